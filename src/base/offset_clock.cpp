@@ -4,14 +4,15 @@
 namespace skiff {
 
 WallTime OffsetClock::wall() const noexcept {
-  if (!told_) return clock_.wall();
-  return *told_ + std::chrono::duration_cast<std::chrono::microseconds>(clock_.now() - at_);
+  if (!reference_time_) return clock_.wall();
+  return *reference_time_ +
+         std::chrono::duration_cast<std::chrono::microseconds>(clock_.now() - at_);
 }
 
 bool OffsetClock::observe_time(WallTime notified, Duration tolerance) {
-  told_.reset();
+  reference_time_.reset();
   if (std::chrono::abs(clock_.wall() - notified) <= tolerance) return false;
-  told_ = notified;
+  reference_time_ = notified;
   at_ = clock_.now();
   return true;
 }

@@ -151,9 +151,9 @@ Task<Result<void>> EtcdElection::wait_for_end(Revision after) {
   const std::string body = watch_body(keys_.leader, keys_.leader + '\0', after);
   auto lines = co_await gateway_.open("/v3/watch", body);
   if (!lines) co_return lines.error();
-  const TimePoint look_again = env_.clock->now() + options_.lease * 2 / 3;
-  while (env_.clock->now() < look_again) {
-    const auto line = co_await (*lines)->next(look_again - env_.clock->now());
+  const TimePoint recheck_at = env_.clock->now() + options_.lease * 2 / 3;
+  while (env_.clock->now() < recheck_at) {
+    const auto line = co_await (*lines)->next(recheck_at - env_.clock->now());
     if (!line && line.error().code == Code::timeout) break;
     if (!line) co_return line.error();
     const auto response = read_watch(*line);

@@ -76,7 +76,7 @@ Task<void> EtcdLog::follow() {
   Duration pause = options_.backoff;
   for (;;) {
     followed_ = false;
-    asked_ = false;
+    health_check_failed_ = false;
     Error ended = co_await watch_once();
     if (ended.code == Code::expired) {
       log::warn("etcd", "reloading all state from etcd", {{"reason", ended}});
@@ -89,7 +89,7 @@ Task<void> EtcdLog::follow() {
       const bool others = options_.endpoints.size() > 1;
       gateway_.move_on();
       Result<Revision> there = ended;
-      if (!asked_ || others) there = co_await probe();
+      if (!health_check_failed_ || others) there = co_await probe();
       if (there) {
         co_await env_.clock->sleep_for(options_.backoff);
         continue;
@@ -123,7 +123,7 @@ Task<Error> EtcdLog::watch_once() {
     const auto line = co_await (*lines)->next(idle);
     if (!line && line.error().code == Code::timeout) {
       newest = co_await probe();
-      asked_ = newest.has_error();
+      health_check_failed_ = newest.has_error();
       if (!newest) co_return newest.error();
       if (quick || due >= next_) co_return Error{Code::unavailable, "etcd's watch has stalled"};
       due = *newest;
@@ -182,7 +182,7 @@ Task<Result<void>> EtcdLog::resync() {
   at.resumable = listing->revision;
   next_ = listing->revision + 1;
   user_->replace(at, std::move(listing->records));
-  read_anew_.add();
+  relists_.add();
   co_return Result<void>();
 }
 

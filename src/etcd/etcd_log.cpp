@@ -24,9 +24,8 @@ EtcdLog::EtcdLog(Env env, EtcdOptions options)
       watches_(registry_of(env, own_metrics_)
                    .counter("skiff_etcd_watches_total",
                             "Number of times the etcd watch was started or resumed.")),
-      read_anew_(
-          registry_of(env, own_metrics_)
-              .counter("skiff_etcd_rereads_total", "Number of full state reloads from etcd.")),
+      relists_(registry_of(env, own_metrics_)
+                   .counter("skiff_etcd_rereads_total", "Number of full state reloads from etcd.")),
       tasks_(env.executor) {}
 
 store::LeaderRole EtcdLog::leader_role() const {

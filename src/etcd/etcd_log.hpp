@@ -111,11 +111,11 @@ class EtcdLog final : public store::Log {
   metrics::Gauge& connected_;
   metrics::Gauge& full_gauge_;
   metrics::Counter& watches_;
-  metrics::Counter& read_anew_;
+  metrics::Counter& relists_;
 
   bool online_ = false;
-  bool followed_ = false;  // the current or last watch was established
-  bool asked_ = false;     // and it ended because a health check failed
+  bool followed_ = false;             // the current or last watch was established
+  bool health_check_failed_ = false;  // and it ended because a health check failed
   bool closed_ = false;
   bool full_ = false;    // according to the last write
   std::string problem_;  // the last reported connection error

@@ -60,7 +60,7 @@ class ServerConnection final : private StreamEvents {
       while (!ready_.empty()) {
         const std::int32_t stream = ready_.front();
         ready_.pop_front();
-        co_await answer(stream);
+        co_await handle_stream(stream);
       }
       const Result<void> sent = co_await link_.flush();
       if (!sent) co_return;
@@ -87,7 +87,7 @@ class ServerConnection final : private StreamEvents {
     co_return co_await std::move(work);
   }
 
-  Task<void> answer(std::int32_t stream) {
+  Task<void> handle_stream(std::int32_t stream) {
     const auto found = calls_.find(stream);
     if (found == calls_.end()) co_return;
     Call& call = found->second;

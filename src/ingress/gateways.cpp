@@ -19,17 +19,19 @@ Gateways::Gateways(Env env, client::Client& client, client::Informer& services,
              others_.get(gateway_kind("referencegrants", "v1beta1")),
              others_.get(client::resources::kNamespaces),
              services} {
-  const auto handler = [this](const ObjectPtr& before, const ObjectPtr& now) { look(before, now); };
+  const auto handler = [this](const ObjectPtr& before, const ObjectPtr& now) {
+    on_object_changed(before, now);
+  };
   for (client::Informer* i :
        {&known_.gateways, &known_.classes, &known_.routes, &known_.grants, &known_.namespaces}) {
     i->add_handler(handler);
   }
   services.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-    if (!before || !now) look(before, now);
+    if (!before || !now) on_object_changed(before, now);
   });
 }
 
-void Gateways::look(const ObjectPtr& before, const ObjectPtr& now) {
+void Gateways::on_object_changed(const ObjectPtr& before, const ObjectPtr& now) {
   const bool same = before && now && (*before)["spec"] == (*now)["spec"] &&
                     before->labels() == now->labels() && before->deleting() == now->deleting();
   if (same) return;

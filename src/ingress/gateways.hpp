@@ -19,7 +19,7 @@ class Gateways {
   GatewayPlan plan(const WebPorts& web) const;
 
  private:
-  void look(const api::ObjectPtr& before, const api::ObjectPtr& now);
+  void on_object_changed(const api::ObjectPtr& before, const api::ObjectPtr& now);
 
   Env env_;
   client::Client& client_;

@@ -41,7 +41,7 @@ Result<IpAddress> AddressPool::take() {
 
 bool AddressPool::take(const IpAddress& address) { return taken_.insert(address).second; }
 
-void AddressPool::give_back(const IpAddress& address) { taken_.erase(address); }
+void AddressPool::deallocate(const IpAddress& address) { taken_.erase(address); }
 
 std::string host_interface(std::string_view pod_id) {
   return fmt::format("skf{:012x}", fnv1a_64(pod_id) >> 16U);

@@ -25,7 +25,7 @@ class AddressPool {
   Result<netlink::IpAddress> take();
   // Marks an address as taken; false when it was already. One outside the prefix is remembered too.
   bool take(const netlink::IpAddress& address);
-  void give_back(const netlink::IpAddress& address);
+  void deallocate(const netlink::IpAddress& address);
 
   netlink::IpAddress gateway() const { return netlink::nth_address(range_, 1); }
   bool v6() const noexcept { return range_.address.v6; }

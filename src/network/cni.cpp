@@ -18,7 +18,7 @@ namespace {
 using api::Value;
 
 constexpr std::size_t kMaxConcurrent = 4;  // concurrent plugin processes
-constexpr Duration kLookAgain = 250ms, kCniRetryDelay = 5s;
+constexpr Duration kConfigPollPeriod = 250ms, kCniRetryDelay = 5s;
 
 // Sorted; none when there is no such directory.
 std::vector<std::string> names_in(const std::string& directory) {
@@ -212,7 +212,7 @@ std::string CniNetwork::not_ready_reason() const { return state_->failure; }
 // Polls, because the directory may not exist until a plugin is installed.
 Task<Result<void>> CniNetwork::wait_ready() {
   while (!ready()) {
-    co_await state_->env.clock->sleep_for(kLookAgain);
+    co_await state_->env.clock->sleep_for(kConfigPollPeriod);
     co_await state_->poll_config();
   }
   co_return Result<void>();

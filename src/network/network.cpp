@@ -62,9 +62,9 @@ struct Network::State {
     return fresh;
   }
 
-  void give_back(const std::vector<IpAddress>& addresses) {
+  void deallocate(const std::vector<IpAddress>& addresses) {
     for (const IpAddress& a : addresses) {
-      if (AddressPool* pool = pool_of(a)) pool->give_back(a);
+      if (AddressPool* pool = pool_of(a)) pool->deallocate(a);
     }
   }
 
@@ -74,7 +74,7 @@ struct Network::State {
     for (AddressPool& pool : pools) {
       const Result<IpAddress> one = pool.take();
       if (!one) {
-        give_back(taken);
+        deallocate(taken);
         return one.error();
       }
       taken.push_back(*one);
@@ -85,7 +85,7 @@ struct Network::State {
   void forget(const std::string& pod_id) {
     const auto it = pods.find(pod_id);
     if (it == pods.end()) return;
-    give_back(it->second.all());
+    deallocate(it->second.all());
     pods.erase(it);
   }
 };

@@ -56,10 +56,10 @@ Result<void> WireGuardLink::set_peers(int link, WireGuardPeers wanted) {
     if (!wanted.contains(key)) SKIFF_CHECK(device.remove_peer(key));
   }
   for (const auto& [key, peer] : wanted) {
-    const bool same = status.peers.contains(key) && told_[key] == peer;
+    const bool same = status.peers.contains(key) && configured_peers_[key] == peer;
     if (!same) SKIFF_CHECK(device.set_peer(key, peer));
   }
-  told_ = std::move(wanted);
+  configured_peers_ = std::move(wanted);
   return {};
 }
 

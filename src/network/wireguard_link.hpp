@@ -21,7 +21,7 @@ class WireGuardLink {
 
  private:
   std::string public_key_;
-  WireGuardPeers told_;
+  WireGuardPeers configured_peers_;
 };
 
 }  // namespace skiff::network

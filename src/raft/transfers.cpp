@@ -18,7 +18,7 @@ void OutgoingSnapshot::add(std::string payload) {
 
 void OutgoingSnapshot::acknowledge(std::uint64_t transfer, std::uint64_t parts) {
   if (transfer != transfer_ || parts > sent_) return;
-  ++answers_;
+  ++ack_count_;
   if (parts <= acknowledged_) return;
   for (; acknowledged_ < parts; ++acknowledged_) unacknowledged_.pop_front();
   SKIFF_ASSERT(unacknowledged_.size() == sent_ - acknowledged_, "parts of a snapshot are missing");

@@ -79,7 +79,7 @@ class Reservations {
   void on_abort(std::function<void()> f) { refused_.push_back(std::move(f)); }
   // Names of allocations (allocations.hpp) that this write needs, or no longer needs.
   void take(std::string name) { taken_.push_back(std::move(name)); }
-  void give_back(std::string name) { released_.push_back(std::move(name)); }
+  void mark_released(std::string name) { released_.push_back(std::move(name)); }
   const std::vector<std::string>& taken() const noexcept { return taken_; }
   const std::vector<std::string>& released() const noexcept { return released_; }
   void settle(bool committed) {

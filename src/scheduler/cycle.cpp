@@ -26,21 +26,21 @@ void Cycle::next(const PodInfo& pod) {
   constexpr std::size_t kMaxRefusals = 64;
   if (rejections_.size() > kMaxRefusals) {
     rejections_.clear();
-    answers_.clear();
+    filter_results_.clear();
   }
-  answers_.resize(snapshot_.nodes().size(), kUnknown);
-  scored_.resize(answers_.size());
+  filter_results_.resize(snapshot_.nodes().size(), kUnknown);
+  scored_.resize(filter_results_.size());
   scores_.resize(framework_.scorers_.size());
   choose_filters();
 }
 
 bool Cycle::keeps(const Plugin& plugin) const {
-  return !answers_.empty() && plugin.sharing() == Sharing::answers;
+  return !filter_results_.empty() && plugin.sharing() == Sharing::answers;
 }
 
 void Cycle::choose_filters() {
   kept_.clear();
-  asked_.clear();
+  uncached_filters_.clear();
   // A pod that is only nominated is in no state yet, and may have something against this one.
   const bool may_skip = !snapshot_.nominates_anti_affinity();
   for (const std::size_t i : all_) {
@@ -48,7 +48,7 @@ void Cycle::choose_filters() {
     if (keeps(plugin)) {
       kept_.push_back(i);
     } else if (!may_skip || !plugin.skips(state_, *pod_)) {
-      asked_.push_back(i);
+      uncached_filters_.push_back(i);
     }
   }
 }
@@ -61,15 +61,15 @@ void Cycle::moved(const PodInfo& other, const NodeInfo& node, int change) {
 }
 
 void Cycle::touched(const NodeInfo& node) {
-  if (answers_.empty()) return;
-  answers_[node.position] = kUnknown;
+  if (filter_results_.empty()) return;
+  filter_results_[node.position] = kUnknown;
   scored_[node.position] = 0;
   if (!evictions_.empty()) evictions_[node.position].reset();
 }
 
 std::shared_ptr<const Eviction>* Cycle::eviction(const NodeInfo& node) {
-  if (answers_.empty() || !asked_.empty() || &node == promised_) return nullptr;
-  evictions_.resize(answers_.size());
+  if (filter_results_.empty() || !uncached_filters_.empty() || &node == promised_) return nullptr;
+  evictions_.resize(filter_results_.size());
   return &evictions_[node.position];
 }
 
@@ -116,14 +116,15 @@ Status Cycle::filter(NodeInfo& node) {
 
 Cycle::FilterResult Cycle::filter_result_for(std::size_t position) {
   NodeInfo& node = *snapshot_.nodes()[position];
-  if (kept_.empty()) return with_nominated_pods(asked_, node);
+  if (kept_.empty()) return with_nominated_pods(uncached_filters_, node);
   if (&node == promised_) return with_nominated_pods(all_, node);
-  FilterResult& kept = answers_[position];
+  FilterResult& kept = filter_results_[position];
   if (kept == kUnknown) kept = with_nominated_pods(kept_, node);
-  if (asked_.empty()) return kept;
-  if (kept == kFits) return with_nominated_pods(asked_, node);
+  if (uncached_filters_.empty()) return kept;
+  if (kept == kFits) return with_nominated_pods(uncached_filters_, node);
   // The reason is that of the first filter that has one.
-  return rejections_[kept].filter < asked_.front() ? kept : with_nominated_pods(all_, node);
+  return rejections_[kept].filter < uncached_filters_.front() ? kept
+                                                              : with_nominated_pods(all_, node);
 }
 
 Search Cycle::search(std::uint64_t tie_breaker) {

@@ -73,11 +73,11 @@ class Cycle {
   CycleState state_;
   Filters all_;
   Filters kept_;                       // filters whose results are cached in answers_
-  Filters asked_;                      // the other filters that are not skipped
+  Filters uncached_filters_;           // the other filters that are not skipped
   std::vector<Rejection> rejections_;  // distinct rejections
 
   // By NodeInfo::position; empty until a second pod comes.
-  std::vector<FilterResult> answers_;
+  std::vector<FilterResult> filter_results_;
   std::vector<std::uint8_t> scored_;
   std::vector<std::vector<std::int64_t>> scores_;  // an array for each scorer, not normalized
   std::vector<std::shared_ptr<const Eviction>> evictions_;

@@ -91,7 +91,7 @@ void Scheduler::Impl::decide(ProfileState& profile, const PodInfoPtr& pod, Place
   }
   unschedulable_.add();
   if (devices_.concerns(*pod)) {
-    if (auto write = devices_.give_back(*pod, snapshot_)) batch.add(std::move(*write), {});
+    if (auto write = devices_.deallocation_write(*pod, snapshot_)) batch.add(std::move(*write), {});
   }
   std::string message = placement.message;
   const std::string nominated = preempt(profile, pod, placement, message, batch);

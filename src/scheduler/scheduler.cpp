@@ -108,7 +108,7 @@ void Scheduler::Impl::add_handlers() {
       });
   pods_.add_index(kPodsByResourceClaim, [](const api::Object& pod) {
     std::vector<std::string> keys;
-    if (!Devices::asks(pod)) return keys;
+    if (!Devices::requests_devices(pod)) return keys;
     for (const std::string& claim : Devices::claims_of(pod)) keys.push_back(pod.ns() + "/" + claim);
     return keys;
   });

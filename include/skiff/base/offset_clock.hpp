@@ -25,7 +25,7 @@ class OffsetClock final : public Clock {
 
  private:
   Clock& clock_;
-  std::optional<WallTime> told_;
+  std::optional<WallTime> reference_time_;
   TimePoint at_{};
 };
 

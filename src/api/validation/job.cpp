@@ -252,11 +252,12 @@ void check_job_update(const Subject& s) {
     check_immutable(s.errors, "spec.completions", spec["completions"], before["completions"]);
   const Value& status = s.before()["status"];
   const auto conditions = status["conditions"].items();
-  const bool says_so = std::any_of(conditions.begin(), conditions.end(), [](const Value& c) {
-    return c["type"].as_string() == "Suspended" && c["status"].as_string() == "True";
-  });
+  const bool has_matching_condition =
+      std::any_of(conditions.begin(), conditions.end(), [](const Value& c) {
+        return c["type"].as_string() == "Suspended" && c["status"].as_string() == "True";
+      });
   const bool waits = before["suspend"].as_bool() && status["active"].as_int() == 0 &&
-                     (says_so || status["startTime"].is_null());
+                     (has_matching_condition || status["startTime"].is_null());
   check_immutable(
       s.errors, "spec.template", spec["template"],
       waits ? with_choices_of(before["template"], spec["template"]) : before["template"]);

@@ -19,16 +19,16 @@ class ResponseCache {
  public:
   static constexpr std::size_t kMax = 4096;
   const T* find(const std::string& key, TimePoint now) const {
-    const auto at = answers_.find(key);
-    return at != answers_.end() && now < at->second.first ? &at->second.second : nullptr;
+    const auto at = responses_.find(key);
+    return at != responses_.end() && now < at->second.first ? &at->second.second : nullptr;
   }
   void add(const std::string& key, TimePoint until, T response) {
-    if (answers_.size() >= kMax) answers_.clear();
-    answers_.insert_or_assign(key, std::pair(until, std::move(response)));
+    if (responses_.size() >= kMax) responses_.clear();
+    responses_.insert_or_assign(key, std::pair(until, std::move(response)));
   }
 
  private:
-  std::map<std::string, std::pair<TimePoint, T>> answers_;
+  std::map<std::string, std::pair<TimePoint, T>> responses_;
 };
 
 class TokenWebhook {

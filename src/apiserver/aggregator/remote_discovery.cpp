@@ -169,7 +169,7 @@ Task<void> RemoteDiscovery::refresh() {
     by_name_.clear();
     co_return;
   }
-  while (asking_) co_await done_.wait();
+  while (fetching_) co_await done_.wait();
   TaskGroup group(env_.executor);
   for (const ApiServicePtr& service : services) {
     const CacheEntry& known = by_name_[service->name];
@@ -180,9 +180,9 @@ Task<void> RemoteDiscovery::refresh() {
                   contain(env_, "apiserver", service->name, send_request(service)));
   }
   if (group.size() == 0) co_return;
-  asking_ = true;
+  fetching_ = true;
   co_await group.join();
-  asking_ = false;
+  fetching_ = false;
   done_.notify_all();
 }
 

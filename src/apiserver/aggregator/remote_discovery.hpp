@@ -41,7 +41,7 @@ class RemoteDiscovery {
   Aggregator& aggregator_;
   std::map<std::string, CacheEntry> by_name_;
   std::uint64_t generation_ = 1;
-  bool asking_ = false;
+  bool fetching_ = false;
   Signal done_;
 };
 

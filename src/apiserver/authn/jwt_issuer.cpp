@@ -151,15 +151,15 @@ Task<Result<registry::User>> JwtIssuer::authenticate(std::string text) {
 
 // Concurrent callers share one key fetch.
 Task<void> JwtIssuer::refresh() {
-  if (asking_) co_return co_await fetched_.wait();
+  if (fetching_) co_return co_await fetched_.wait();
   const TimePoint now = env_.clock->now();
-  if (asked_ && now - *asked_ < kRefetch) co_return;
-  asked_ = now;
-  asking_ = true;
+  if (last_fetch_ && now - *last_fetch_ < kRefetch) co_return;
+  last_fetch_ = now;
+  fetching_ = true;
   struct Done {
     JwtIssuer* issuer;
     ~Done() {
-      issuer->asking_ = false;
+      issuer->fetching_ = false;
       issuer->fetched_.notify_all();
     }
   } done{this};

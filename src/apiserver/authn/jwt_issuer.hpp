@@ -103,8 +103,8 @@ class JwtIssuer {
   std::vector<std::string> algorithms_;
   std::unique_ptr<http::Client> client_;
   std::vector<JsonWebKey> keys_;
-  std::optional<TimePoint> asked_;
-  bool asking_ = false;
+  std::optional<TimePoint> last_fetch_;
+  bool fetching_ = false;
   Signal fetched_;
 };
 

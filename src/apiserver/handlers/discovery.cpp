@@ -319,7 +319,7 @@ void Discovery::refresh() {
   }
 }
 
-std::optional<http::Response> Discovery::answer(const http::Request& request) {
+std::optional<http::Response> Discovery::make_response(const http::Request& request) {
   refresh();
   std::string_view path = request.path;
   while (path.size() > 1 && path.ends_with('/')) path.remove_suffix(1);

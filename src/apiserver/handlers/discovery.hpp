@@ -18,7 +18,7 @@ class Discovery {
       : catalog_(catalog), aggregator_(aggregator), remote_(remote) {}
 
   // /api, /apis, /apis/GROUP, /api/v1, /apis/GROUP/VERSION; empty for other paths.
-  std::optional<http::Response> answer(const http::Request& request);
+  std::optional<http::Response> make_response(const http::Request& request);
 
  private:
   struct Document {

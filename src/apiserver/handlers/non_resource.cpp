@@ -126,8 +126,9 @@ Result<http::Response> NonResourceHandler::respond(Context& c, std::vector<Value
     return json_text_response(openid_configuration(*tokens_));
   }
   if (tokens_ && path == "/openid/v1/jwks") return json_text_response(tokens_->key_set_json());
-  if (auto found = discovery_.answer(c.request)) return std::move(*found);
-  if (auto found = openapi_.answer(c.request, std::move(documents))) return std::move(*found);
+  if (auto found = discovery_.make_response(c.request)) return std::move(*found);
+  if (auto found = openapi_.make_response(c.request, std::move(documents)))
+    return std::move(*found);
   return not_found_path();
 }
 

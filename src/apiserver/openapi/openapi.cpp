@@ -162,8 +162,8 @@ http::Response OpenApi::merged_document(const http::Request& request, std::vecto
   return response;
 }
 
-std::optional<http::Response> OpenApi::answer(const http::Request& request,
-                                              std::vector<Value> others) {
+std::optional<http::Response> OpenApi::make_response(const http::Request& request,
+                                                     std::vector<Value> others) {
   const std::string_view path = request.path;
   if (path == "/openapi/v2") return merged_document(request, std::move(others));
   if (path == "/openapi/v3" || path == "/openapi/v3/") return index();

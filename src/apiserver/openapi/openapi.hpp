@@ -23,8 +23,8 @@ class OpenApi {
 
   // /openapi/v2, /openapi/v3 and /openapi/v3/...; empty for other paths. `others`: the v2 documents
   // of other API servers, to be part of this one's.
-  std::optional<http::Response> answer(const http::Request& request,
-                                       std::vector<api::Value> others = {});
+  std::optional<http::Response> make_response(const http::Request& request,
+                                              std::vector<api::Value> others = {});
 
  private:
   const std::string& digest();  // changes whenever any document does

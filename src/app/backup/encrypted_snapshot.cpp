@@ -165,7 +165,7 @@ class Source {
   const std::optional<Error>& failure() const noexcept { return failure_; }
   std::uint64_t bytes() const noexcept { return bytes_; }
 
-  static la_ssize_t give(archive* /*archive*/, void* self, const void** bytes) {
+  static la_ssize_t read_callback(archive* /*archive*/, void* self, const void** bytes) {
     const auto part = static_cast<Source*>(self)->next();
     if (!part) return -1;
     *bytes = part->data();

@@ -46,7 +46,7 @@ SnapshotUploader::SnapshotUploader(Env env, s3::Settings settings, Options optio
     : env_(env),
       options_(std::move(options)),
       bucket_(env, options_.place.bucket, std::move(settings)),
-      told_(std::move(told)),
+      on_result_(std::move(told)),
       changed_(env.executor) {}
 
 void SnapshotUploader::trigger() {
@@ -90,7 +90,7 @@ Task<void> SnapshotUploader::run() {
     due_ = false;
     const Result<void> done = co_await reconcile();
     failure_ = done ? "" : done.error().message;
-    told_(failure_);
+    on_result_(failure_);
     if (done) {
       wait = kInitialDelay;
       continue;

@@ -49,7 +49,7 @@ class SnapshotUploader {
   Env env_;
   Options options_;
   s3::Bucket bucket_;
-  std::function<void(const std::string&)> told_;
+  std::function<void(const std::string&)> on_result_;
   Signal changed_;
   bool due_ = true;
   std::string failure_;

@@ -105,7 +105,7 @@ class Encryption {
   store::Store* store_ = nullptr;
   std::function<bool()> old_free_;
   bool rewriting_ = false;
-  bool again_ = false;
+  bool rewrite_pending_ = false;
   bool retiring_ = false;
   std::size_t done_ = 0;
   std::size_t total_ = 0;

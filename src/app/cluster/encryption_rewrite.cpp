@@ -47,7 +47,7 @@ void Encryption::start(TaskGroup& group, store::Store& store, std::function<bool
 void Encryption::trigger() {
   if (!group_) return;
   if (due()) {
-    again_ = true;
+    rewrite_pending_ = true;
     if (!std::exchange(rewriting_, true)) group_->spawn("encryption: rewrite", rewrite());
   } else if (!retiring_ && encryptor_->keys()->size() > 1 && source_ == Source::made) {
     retiring_ = true;
@@ -85,8 +85,8 @@ Task<void> Encryption::rewrite() {
     kinds.push_back(progress_.kinds.substr(at, end - at));
     at = end + 1;
   }
-  while (again_) {
-    again_ = false;
+  while (rewrite_pending_) {
+    rewrite_pending_ = false;
     const std::string id = encryptor_->keys()->ids().front();
     std::set<std::string> prefixes(encryptor_->prefixes().begin(), encryptor_->prefixes().end());
     if (const auto before = encryption_prefixes(kinds)) {

@@ -79,12 +79,12 @@ class Demo final : public http::Handler {
   void mark_unready() { stopping_ = true; }
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
-    http::Response response = co_await answer(std::move(request));
+    http::Response response = co_await make_response(std::move(request));
     exchange.respond(std::move(response));
   }
 
  private:
-  Task<http::Response> answer(http::Request request) {
+  Task<http::Response> make_response(http::Request request) {
     const std::string& path = request.path;
     if (path == "/") {
       const std::string& text = settings_.message;

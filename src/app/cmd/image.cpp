@@ -97,7 +97,7 @@ void print_images(const api::Value& list) {
 constexpr int kNodeAttempts = 100;
 constexpr Duration kNodeWait = 100ms;
 
-Task<bool> answers(Env env, const client::ClusterAccess* access) {
+Task<bool> is_reachable(Env env, const client::ClusterAccess* access) {
   http::ClientOptions options;
   options.tls = access->tls;
   http::Client http(env, std::move(options));
@@ -136,7 +136,7 @@ Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, ht
     return !response && response.error().message.find("refused") != std::string::npos;
   };
   // Right after a start the API answers a moment before the node does.
-  for (int i = 0; nobody() && i < kNodeAttempts && co_await answers(env, &access); ++i) {
+  for (int i = 0; nobody() && i < kNodeAttempts && co_await is_reachable(env, &access); ++i) {
     co_await env.clock->sleep_for(kNodeWait);
     response = co_await http.request(request);
   }

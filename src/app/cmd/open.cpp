@@ -63,7 +63,7 @@ class DashboardBackend {
   DashboardBackend(Env env, client::HttpClient* client, std::string scheduler_config)
       : env_(env), client_(client), scheduler_config_(std::move(scheduler_config)) {}
 
-  Task<Result<Value>> answer(std::string name, Value request) {
+  Task<Result<Value>> handle_call(std::string name, Value request) {
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
     if (name == "undo") co_return co_await undo(std::move(request));
     co_return Error{Code::not_found, "dashboard path not found"};
@@ -139,7 +139,7 @@ Task<Result<void>> serve(Env env, OpenArguments requested) {
   options.port = static_cast<std::uint16_t>(requested.port);
   options.cluster = &client;
   options.answer = [&responses](std::string name, Value request) {
-    return responses.answer(std::move(name), std::move(request));
+    return responses.handle_call(std::move(name), std::move(request));
   };
   dashboard::Dashboard page(env, std::move(options));
   SKIFF_CO_CHECK(page.listen());

@@ -57,7 +57,7 @@ void count_pod(const Value& pod, SimSample& out) {
   }
 }
 
-SimSample look(Cluster& cluster, Duration at) {
+SimSample take_sample(Cluster& cluster, Duration at) {
   SimSample out;
   out.at = at;
   Amount wanted;
@@ -151,7 +151,7 @@ Result<SimReport> play(const std::string& name, SimScenario scenario) {
       if (!done) return annotate(done.error(), next->text);
     }
     run_to(at);
-    out.samples.push_back(look(cluster, at));
+    out.samples.push_back(take_sample(cluster, at));
   }
   out.problems = problems(cluster);
   out.state = checksum(cluster);

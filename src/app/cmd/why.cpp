@@ -58,7 +58,7 @@ void print(const Explanation& e, const api::NamespacedName& pod) {
   }
 }
 
-Task<Result<void>> answer(Env env, WhyArguments q) {
+Task<Result<void>> run_why(Env env, WhyArguments q) {
   SKIFF_CO_TRY(scheduler::Options options, load_scheduler_options(q.scheduler_config));
   std::string file = kubeconfig_for(q.data_dir, q.kubeconfig);
   auto access = co_await client::load_kubeconfig(env, std::move(file));
@@ -124,7 +124,7 @@ int why_main(std::vector<std::string> args) {
     return help ? 0 : 1;
   }
   q.pod.name = rest->front();
-  return run_command("why", [&](Env env) { return answer(env, std::move(q)); });
+  return run_command("why", [&](Env env) { return run_why(env, std::move(q)); });
 }
 
 }  // namespace skiff::app

@@ -204,7 +204,7 @@ const Row kRows[] = {
      "certificates rotate automatically; the default seccomp profile is enabled"},
 };
 
-Task<Finding> look(const Row* row, const Probe* probe) {
+Task<Finding> run_check(const Row* row, const Probe* probe) {
   if (row->check != nullptr) co_return co_await row->check(probe);
   const std::string reason = row->reason;
   if (reason.starts_with("? ")) co_return Finding{CheckStatus::manual, reason.substr(2)};
@@ -223,7 +223,7 @@ Task<Result<void>> check_rows(Env env, std::string data_dir) {
   if (encryption) probe.encryption = *encryption;
   std::size_t failed = 0;
   for (const Row& row : kRows) {
-    const Finding finding = co_await look(&row, &probe);
+    const Finding finding = co_await run_check(&row, &probe);
     const char* word = finding.verdict == CheckStatus::pass   ? "ok"
                        : finding.verdict == CheckStatus::fail ? "FAIL"
                        : finding.verdict == CheckStatus::none ? "-"

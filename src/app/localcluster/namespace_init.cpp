@@ -173,7 +173,7 @@ class NamespaceInit {
       if (wait[0].revents == 0) continue;
       auto message = receive_init_message(control_);
       if (!message) return 0;  // the supervisor has exited
-      answer(*message);
+      handle_message(*message);
     }
   }
 
@@ -206,7 +206,7 @@ class NamespaceInit {
     }
   }
 
-  void answer(const InitMessage& message) {
+  void handle_message(const InitMessage& message) {
     const auto& words = message.words;
     if (words.empty()) return;
     if (words[0] == "socket") {

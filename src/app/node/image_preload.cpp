@@ -16,7 +16,7 @@ struct Archives {
 
 std::string record_of(const std::string& directory) { return directory + "/.imported"; }
 
-Archives look(const std::string& directory) {
+Archives scan_archives(const std::string& directory) {
   Archives out;
   std::ifstream record(record_of(directory));
   for (std::string line; std::getline(record, line);) out.done.insert(line);
@@ -36,7 +36,7 @@ Archives look(const std::string& directory) {
 }  // namespace
 
 Task<void> preload_images(Env env, runtime::ImageStore* images, std::string directory) {
-  auto read = [directory] { return look(directory); };
+  auto read = [directory] { return scan_archives(directory); };
   const Archives archives = co_await env.blocking->run(std::move(read));
   for (const auto& [identity, path] : archives.left) {
     const std::string archive = path;

@@ -34,11 +34,11 @@ ClusterApi::ClusterApi(Env env, const ServerOptions& options, const Identity& id
       membership_(membership) {}
 
 Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
-  const Response result = co_await answer(&request);
+  const Response result = co_await dispatch(&request);
   exchange.respond(result ? as_json(200, *result) : apiserver::status_response(result.error()));
 }
 
-Task<ClusterApi::Response> ClusterApi::answer(const http::Request* request) {
+Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
   const std::string path = request->path.substr(std::min(kRoot.size(), request->path.size()));
   const http::Method method = request->method;
   if (path == "ca" && method == http::Method::get) {

@@ -38,7 +38,7 @@ class ClusterApi final : public http::Handler {
 
  private:
   using Response = Result<api::Value>;
-  Task<Response> answer(const http::Request* request);
+  Task<Response> dispatch(const http::Request* request);
   Task<Response> join(const http::Request* request);
   Task<Response> node_certificate(const http::Request* request);
   Task<Response> status(bool local);

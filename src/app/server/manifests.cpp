@@ -107,7 +107,7 @@ Task<void> ManifestController::run() {
     }
     const bool missing = seen.directories.size() < options_.directories.size();
     const bool blind = seen.has_links || missing || !noticed;
-    const bool settled = co_await look(std::move(seen));
+    const bool settled = co_await sync_files(std::move(seen));
     std::optional<Duration> limit;
     if (blind) limit = kPollPeriod;
     if (!settled) limit = retry;
@@ -124,7 +124,7 @@ Task<void> ManifestController::keep(const ManifestRecord* record) {
     log::warn("app", "failed to save the list of applied manifests", {{"error", written.error()}});
 }
 
-Task<bool> ManifestController::look(ManifestFiles seen) {
+Task<bool> ManifestController::sync_files(ManifestFiles seen) {
   auto read = [path = options_.record] { return ManifestRecord::read(path); };
   const ManifestRecord before = co_await env_.blocking->run(std::move(read));
   const std::vector<std::string> removed = removed_manifests(before, seen);

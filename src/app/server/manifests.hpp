@@ -31,7 +31,7 @@ class ManifestController {
   void start(TaskGroup& group);
   // Reconciles the cluster with `seen`. Returns false after a retryable failure. Called by tests
   // and by the task that start() spawns.
-  Task<bool> look(ManifestFiles seen);
+  Task<bool> sync_files(ManifestFiles seen);
 
  private:
   struct Outcome {

@@ -33,8 +33,8 @@ class StatefulSetController final : public LoopController {
 
  private:
   void pvc_deleted(const api::Object& claim, WorkQueue& queue) const;
-  StatefulView look(const ObjectPtr& set, std::vector<ObjectPtr> pods,
-                    const History& history) const;
+  StatefulView make_view(const ObjectPtr& set, std::vector<ObjectPtr> pods,
+                         const History& history) const;
   Task<Result<void>> apply_plan(ObjectPtr set, StatefulPlan plan, Outcome* outcome);
   Task<Result<void>> write(ObjectPtr set, std::vector<Step> steps, Outcome* outcome);
 
@@ -66,8 +66,8 @@ void StatefulSetController::pvc_deleted(const api::Object& claim, WorkQueue& que
   }
 }
 
-StatefulView StatefulSetController::look(const ObjectPtr& set, std::vector<ObjectPtr> pods,
-                                         const History& history) const {
+StatefulView StatefulSetController::make_view(const ObjectPtr& set, std::vector<ObjectPtr> pods,
+                                              const History& history) const {
   StatefulView view;
   view.set = set;
   view.pods = std::move(pods);
@@ -100,7 +100,7 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   if (!set->deleting()) {
     SKIFF_CO_TRY(history, co_await revisions_.sync(set, &outcome));
   }
-  const StatefulView view = look(set, std::move(pods), history);
+  const StatefulView view = make_view(set, std::move(pods), history);
   StatefulPlan plan = plan_stateful_set(view, now());
   outcome.requeue_after = plan.requeue_after;
   Value status = std::move(plan.status);

@@ -67,10 +67,10 @@ class ServiceCidrController final : public LoopController {
   Task<Result<Outcome>> report(ObjectPtr range, std::string status, std::string reason,
                                std::string message) {
     Outcome outcome;
-    Value now_said = (*range)["status"];
-    set_condition(now_said, make_condition("Ready", status, reason, message, now()));
+    Value new_status = (*range)["status"];
+    set_condition(new_status, make_condition("Ready", status, reason, message, now()));
     const Result<void> stored =
-        co_await store_status(ranges_, range, std::move(now_said), &outcome);
+        co_await store_status(ranges_, range, std::move(new_status), &outcome);
     if (!stored) co_return stored.error();
     co_return outcome;
   }

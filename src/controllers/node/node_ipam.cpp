@@ -100,8 +100,8 @@ class NodeIpamController final : public LoopController {
   void forget(const std::string& node) {
     for (Family& f : families_) f.book.remove(node);
   }
-  std::vector<NodeInUse> look() const;
-  Given give(const std::vector<NodeInUse>& nodes, std::vector<ObjectPtr>* omitted);
+  std::vector<NodeInUse> nodes_in_use() const;
+  Given assign_cidrs(const std::vector<NodeInUse>& nodes, std::vector<ObjectPtr>* omitted);
   void report(const std::vector<ObjectPtr>& omitted);
 
   std::string cluster_;
@@ -109,7 +109,7 @@ class NodeIpamController final : public LoopController {
   Informer& nodes_;
   Informer& pods_;
   std::set<std::string> without_;  // names of nodes that have no range
-  std::set<std::string> told_;     // uids of nodes for which none was left
+  std::set<std::string> warned_;   // uids of nodes for which none was left
 };
 
 void NodeIpamController::note(const ObjectPtr& previous, const ObjectPtr& current) {
@@ -138,7 +138,7 @@ void NodeIpamController::note(const ObjectPtr& previous, const ObjectPtr& curren
 }
 
 // The nodes without a range, oldest first.
-std::vector<NodeInUse> NodeIpamController::look() const {
+std::vector<NodeInUse> NodeIpamController::nodes_in_use() const {
   std::vector<NodeInUse> out;
   for (const std::string& name : without_) {
     NodeInUse node{nodes_.get("", name), {}};
@@ -154,8 +154,8 @@ std::vector<NodeInUse> NodeIpamController::look() const {
 }
 
 // A node has a range of every family or none at all.
-NodeIpamController::Given NodeIpamController::give(const std::vector<NodeInUse>& nodes,
-                                                   std::vector<ObjectPtr>* omitted) {
+NodeIpamController::Given NodeIpamController::assign_cidrs(const std::vector<NodeInUse>& nodes,
+                                                           std::vector<ObjectPtr>* omitted) {
   std::map<std::string, std::pair<ObjectPtr, Ranges>> given;
   for (std::size_t i = 0; i < families_.size(); ++i) {
     const auto haunted = [&](std::uint32_t number) {
@@ -164,9 +164,9 @@ NodeIpamController::Given NodeIpamController::give(const std::vector<NodeInUse>&
                                    return !nodes_.get("", (*pod)["spec"]["nodeName"].as_string());
                                  });
     };
-    const CidrPlan plan = families_[i].book.give(nodes, families_[i].next, haunted);
+    const CidrPlan plan = families_[i].book.assign_cidrs(nodes, families_[i].next, haunted);
     families_[i].next = plan.next;
-    for (const auto& [node, range] : plan.give) {
+    for (const auto& [node, range] : plan.assignments) {
       auto& entry = given[node->name()];
       entry.first = node;
       entry.second.push_back(range);
@@ -189,20 +189,20 @@ void NodeIpamController::report(const std::vector<ObjectPtr>& omitted) {
   std::set<std::string> failured;
   for (const ObjectPtr& node : omitted) {
     failured.insert(node->uid());
-    if (told_.contains(node->uid())) continue;
+    if (warned_.contains(node->uid())) continue;
     event(*node, "Normal", "CIDRNotAvailable",
           "Node " + node->name() + " status is now: CIDRNotAvailable");
     log::error("controllers", "failed to allocate pod CIDR: the cluster CIDR is exhausted",
                {{"node", node->name()}, {"clusterCIDR", cluster_}});
   }
-  told_ = std::move(failured);
+  warned_ = std::move(failured);
 }
 
 Task<Result<Outcome>> NodeIpamController::reconcile(NamespacedName) {
   Outcome outcome;
-  const std::vector<NodeInUse> nodes = look();
+  const std::vector<NodeInUse> nodes = nodes_in_use();
   std::vector<ObjectPtr> omitted;
-  const Given given = give(nodes, &omitted);
+  const Given given = assign_cidrs(nodes, &omitted);
   report(omitted);
   if (!omitted.empty()) outcome.requeue_after = kRecheckPeriod;
   std::vector<Write> writes;

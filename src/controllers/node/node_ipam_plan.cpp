@@ -127,12 +127,12 @@ void CidrAllocator::remove(const std::string& node) {
   numbers_of_.erase(at);
 }
 
-CidrPlan CidrAllocator::give(std::span<const NodeInUse> nodes, std::uint32_t next,
-                             const std::function<bool(std::uint32_t)>& haunted) {
+CidrPlan CidrAllocator::assign_cidrs(std::span<const NodeInUse> nodes, std::uint32_t next,
+                                     const std::function<bool(std::uint32_t)>& haunted) {
   CidrPlan plan;
-  const auto give_one = [&](const ObjectPtr& node, std::uint32_t number) {
+  const auto allocate_one = [&](const ObjectPtr& node, std::uint32_t number) {
     take(number, node);
-    plan.give.emplace_back(node, at(number));
+    plan.assignments.emplace_back(node, at(number));
   };
   std::vector<ObjectPtr> any;
   for (const NodeInUse& n : nodes) {
@@ -142,7 +142,7 @@ CidrPlan CidrAllocator::give(std::span<const NodeInUse> nodes, std::uint32_t nex
       if (number && free(*number) && !held) held = number;
     }
     if (held) {
-      give_one(n.node, *held);
+      allocate_one(n.node, *held);
     } else {
       any.push_back(n.node);
     }
@@ -155,7 +155,7 @@ CidrPlan CidrAllocator::give(std::span<const NodeInUse> nodes, std::uint32_t nex
       plan.omitted.push_back(node);
       continue;
     }
-    give_one(node, (next + tried) % count());
+    allocate_one(node, (next + tried) % count());
     next = (next + tried + 1) % count();
   }
   plan.next = next % count();

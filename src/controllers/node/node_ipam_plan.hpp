@@ -38,7 +38,7 @@ struct NodeInUse {
 };
 
 struct CidrPlan {
-  std::vector<std::pair<ObjectPtr, Cidr>> give;
+  std::vector<std::pair<ObjectPtr, Cidr>> assignments;
   std::vector<ObjectPtr> omitted;  // no range is left for these
   std::uint32_t next = 0;          // where the next search begins
 };
@@ -61,8 +61,8 @@ class CidrAllocator {
   // containing them, if free. Others get the next free CIDR, round-robin from `next`, so a
   // just-released one is reused last; CIDRs still used by pods of a deleted node (`haunted`) are
   // skipped. The CIDRs stay reserved until the caller has written them and calls set().
-  CidrPlan give(std::span<const NodeInUse> nodes, std::uint32_t next,
-                const std::function<bool(std::uint32_t)>& haunted);
+  CidrPlan assign_cidrs(std::span<const NodeInUse> nodes, std::uint32_t next,
+                        const std::function<bool(std::uint32_t)>& haunted);
 
  private:
   std::uint32_t count() const { return std::uint32_t{1} << bits_; }

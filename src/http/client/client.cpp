@@ -60,8 +60,8 @@ std::unique_ptr<Stream> Pool::take(const std::string& origin) {
   return found;
 }
 
-void Pool::give_back(const std::string& origin, std::unique_ptr<Stream> stream,
-                     std::uint64_t made_in) {
+void Pool::release_connection(const std::string& origin, std::unique_ptr<Stream> stream,
+                              std::uint64_t made_in) {
   const TimePoint now = env.clock->now();
   // take() never sees the connections of an origin that is not requested again.
   if (now - last_sweep >= options.keep) {
@@ -188,7 +188,7 @@ Task<Result<std::unique_ptr<ResponseReader>>> try_once(std::shared_ptr<Pool> poo
   // A server may reject a request and close before reading the body, so still read its response.
   const Result<void> read = co_await response->read_header();
   if (read) co_return response;
-  *again = kept && idempotent(method) && !response->heard();
+  *again = kept && idempotent(method) && !response->received_bytes();
   co_return read.error();
 }
 

@@ -140,7 +140,7 @@ void ResponseReader::completed() {
   // The request is only partly sent, and a task may be waiting to write the rest.
   if (sending_) return stream_->close();
   if (parser_->keep_alive() && input_.empty()) {
-    pool_->give_back(origin_, std::move(stream_), generation_);
+    pool_->release_connection(origin_, std::move(stream_), generation_);
   }
   stream_.reset();
 }
@@ -150,7 +150,7 @@ Task<Result<void>> ResponseReader::advance() {
   const IoResult read = co_await stream_->read_some(pool_->scratch.input);
   ParseStatus status = ParseStatus::failed;
   if (read.status == IoStatus::ok) {
-    heard_ = true;
+    received_bytes_ = true;
     status = feed(std::string_view(pool_->scratch.input.data(), read.bytes));
   } else if (read.status == IoStatus::closed && stream_->closed_cleanly()) {
     status = parser_->finish();

@@ -32,7 +32,8 @@ struct Pool {
   void use_tls(std::shared_ptr<const TlsContext> created);
   Task<Result<void>> make_tls();
   std::unique_ptr<Stream> take(const std::string& origin);  // null: connect
-  void give_back(const std::string& origin, std::unique_ptr<Stream> stream, std::uint64_t made_in);
+  void release_connection(const std::string& origin, std::unique_ptr<Stream> stream,
+                          std::uint64_t made_in);
   Task<Result<std::vector<Endpoint>>> look_up(Url url);
   Task<Result<std::unique_ptr<Stream>>> connect(Url url);
 };
@@ -47,7 +48,7 @@ class ResponseReader final : public RequestStream {
   // The same, and the body will follow through write().
   Task<void> send_header(std::string header, bool chunked);
   Task<Result<void>> read_header();
-  bool heard() const noexcept { return heard_; }  // any byte was received
+  bool received_bytes() const noexcept { return received_bytes_; }  // any byte was received
 
   int status() const noexcept override { return parser_->status(); }
   const Headers& headers() const noexcept override { return parser_->headers(); }
@@ -74,7 +75,7 @@ class ResponseReader final : public RequestStream {
   bool no_body_;
   bool chunked_ = false;  // the request's body
   bool sending_ = false;  // the request body is unfinished
-  bool heard_ = false;
+  bool received_bytes_ = false;
   bool complete_ = false;
 };
 

@@ -56,7 +56,7 @@ struct Server::Impl : ServerCore {
   // Takes what waits in the backlog; false when the process is out of descriptors.
   bool accept_some();
   Task<void> reap();
-  void give_back();
+  void trim_heap();
   Task<void> sweep();
   Task<Result<void>> wait_for_earlier();
   Task<Result<void>> wait_until_empty();
@@ -112,13 +112,13 @@ Task<void> Server::Impl::reap() {
     co_await connection->join();
     connections.erase(connection);
     slot_free.notify_all();
-    give_back();
+    trim_heap();
   }
 }
 
 // malloc retains fragmented free memory until it is trimmed, which matters after many connections
 // close.
-void Server::Impl::give_back() {
+void Server::Impl::trim_heap() {
   if (crowd < kTrimThreshold || connections.size() > crowd / 4) return;
   crowd = connections.size();
   ::malloc_trim(0);

@@ -54,7 +54,7 @@ Choice choose(const std::vector<ObjectPtr>& pods, const Options& options) {
 }
 
 Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint end) {
-  constexpr Duration kAgain = 5s;
+  constexpr Duration kEvictionRetryDelay = 5s;
   const client::Ref ref = client::resources::kPods.at(pod->ns(), pod->name());
   std::printf("evicting pod %s/%s\n", pod->ns().c_str(), pod->name().c_str());
   std::fflush(stdout);
@@ -70,9 +70,9 @@ Task<Result<void>> evict(Session* s, ObjectPtr pod, TimePoint end) {
     if (done.error().code != Code::too_many_requests) co_return done.error();
     std::fprintf(stderr, "error when evicting pods/\"%s\" -n \"%s\" (will retry after 5s): %s\n",
                  pod->name().c_str(), pod->ns().c_str(), done.error().message.c_str());
-    if (s->env.clock->now() + kAgain > end)
+    if (s->env.clock->now() + kEvictionRetryDelay > end)
       co_return bad_request("drain did not complete within the timeout");
-    co_await s->env.clock->sleep_for(kAgain);
+    co_await s->env.clock->sleep_for(kEvictionRetryDelay);
   }
   for (;;) {
     const auto now = co_await s->client.get(ref);

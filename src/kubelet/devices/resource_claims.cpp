@@ -375,7 +375,7 @@ Value DraManager::health(const api::Object& pod, const Value& container) const {
 }
 
 // A killed driver leaves its sockets behind, so check that a connection is accepted.
-Task<bool> DraManager::answers(std::string driver) const {
+Task<bool> DraManager::driver_responds(std::string driver) const {
   const std::vector<Endpoint> endpoints = drivers_.at(driver);
   for (const Endpoint& endpoint : endpoints) {
     asio::local::stream_protocol::socket socket(env_.executor);
@@ -405,7 +405,7 @@ Task<void> DraManager::run() {
     std::vector<std::string> names;
     for (const auto& [driver, endpoints] : drivers_) names.push_back(driver);
     for (const std::string& driver : names) {
-      const bool there = co_await answers(driver);
+      const bool there = co_await driver_responds(driver);
       const TimePoint now = env_.clock->now();
       if (there) {
         away_.erase(driver);

@@ -83,7 +83,7 @@ class DraManager {
                               const std::string& response);
   Task<ClaimLock> acquire_lock(std::vector<std::string> claims);
   Task<Result<void>> delete_slices(std::string driver);
-  Task<bool> answers(std::string driver) const;
+  Task<bool> driver_responds(std::string driver) const;
   void read_checkpoint();
   void write_checkpoint() const;
 

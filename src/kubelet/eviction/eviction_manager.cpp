@@ -47,7 +47,7 @@ Result<void> EvictionManager::prepare() {
 
 Task<void> EvictionManager::run() {
   for (;;) {
-    co_await look();
+    co_await synchronize();
     co_await env_.clock->sleep_for(kInterval);
   }
 }
@@ -59,7 +59,7 @@ Task<Signals> EvictionManager::read() {
   co_return co_await env_.blocking->run(std::move(look));
 }
 
-Task<void> EvictionManager::look() {
+Task<void> EvictionManager::synchronize() {
   record_used_images();
   Signals signals = co_await read();
   const auto full = [&] {

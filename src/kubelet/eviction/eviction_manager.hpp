@@ -29,7 +29,7 @@ class EvictionManager {
 
  private:
   Task<Signals> read();
-  Task<void> look();
+  Task<void> synchronize();
   Task<void> record_conditions(const std::vector<ThresholdBreach>& found);
   Task<bool> evict_one(ThresholdBreach shortage, Duration grace);
   Task<DirUsage> dir_usage_of(ObjectPtr pod);

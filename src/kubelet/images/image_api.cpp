@@ -28,7 +28,7 @@ http::Response json(const api::Value& value) {
   return http::Response::make(200, "application/json", std::move(body));
 }
 
-http::Response answer(const std::vector<runtime::PullProgress>& pulls) {
+http::Response to_response(const std::vector<runtime::PullProgress>& pulls) {
   api::Value items = api::Value::array();
   for (const runtime::PullProgress& pull : pulls) {
     api::Value item = api::Value::object({{"ref", pull.ref}});
@@ -39,7 +39,7 @@ http::Response answer(const std::vector<runtime::PullProgress>& pulls) {
   return json(api::Value::object({{"items", std::move(items)}}));
 }
 
-http::Response answer(const Result<std::vector<runtime::Image>>& images) {
+http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
   if (!images) {
     const int status = images.error().code == Code::not_found ? 404 : 400;
     return http::Response::text(status, images.error().message + "\n");
@@ -93,7 +93,7 @@ Task<http::Response> handle_images(runtime::ImageStore* images, http::Request re
   if (request.method == http::Method::get && request.path == "/images") {
     result = co_await images->list();
   } else if (request.method == http::Method::get && request.path == "/images/pulls") {
-    co_return answer(images->pulls());
+    co_return to_response(images->pulls());
   } else if (request.method != http::Method::post) {
     co_return http::Response::text(405, "method not allowed\n");
   } else if (request.path == "/images/import") {
@@ -120,7 +120,7 @@ Task<http::Response> handle_images(runtime::ImageStore* images, http::Request re
   } else {
     co_return http::Response::text(404, "404 page not found\n");
   }
-  co_return answer(result);
+  co_return to_response(result);
 }
 
 }  // namespace skiff::kubelet

@@ -59,8 +59,8 @@ Task<Result<CsiNodeInfo>> CsiDriver::introduce() {
     SKIFF_CO_TRY(const Fields rpc, Fields::read(text));
     abilities_.insert(static_cast<CsiCapability>(rpc.number(1)));
   }
-  auto asking_who = call("/csi.v1.Node/NodeGetInfo", "");
-  SKIFF_CO_TRY(const std::string response, co_await std::move(asking_who));
+  auto node_info_call = call("/csi.v1.Node/NodeGetInfo", "");
+  SKIFF_CO_TRY(const std::string response, co_await std::move(node_info_call));
   SKIFF_CO_TRY(const Fields info, Fields::read(response));
   CsiNodeInfo out;
   out.node_id = info.text(1);

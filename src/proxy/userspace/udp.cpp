@@ -121,7 +121,7 @@ std::shared_ptr<UdpProxy::Flow> UdpProxy::flow_for(const std::shared_ptr<Descrip
   auto flow = std::make_shared<Flow>(env_.executor, fd, *target);
   flow->frontend = frontend;
   flows_.emplace(key, flow);
-  tasks_.spawn("UDP answers", answer(key, flow));
+  tasks_.spawn("UDP answers", relay_replies(key, flow));
   if (!std::exchange(sweeping_, true)) tasks_.spawn("UDP flows", sweep());
   return flow;
 }
@@ -147,7 +147,7 @@ Task<void> UdpProxy::serve(std::shared_ptr<Descriptor> frontend, Choose choose) 
   }
 }
 
-Task<void> UdpProxy::answer(Key key, std::shared_ptr<Flow> flow) {
+Task<void> UdpProxy::relay_replies(Key key, std::shared_ptr<Flow> flow) {
   const auto& [frontend, client, requested] = key;
   const auto packet = std::make_unique<Packet>();
   boost::system::error_code ec;

@@ -37,7 +37,7 @@ class UdpProxy {
   std::shared_ptr<Flow> flow_for(const std::shared_ptr<Descriptor>& frontend,
                                  const SocketAddress& client, const IpAddress& requested,
                                  const Choose& choose);
-  Task<void> answer(Key key, std::shared_ptr<Flow> flow);
+  Task<void> relay_replies(Key key, std::shared_ptr<Flow> flow);
   Task<void> sweep();
   void expire_idle(Duration once, Duration often);
 

@@ -8,13 +8,13 @@ constexpr std::size_t kMaxWaiting = 4096;
 }  // namespace
 
 void DiskQueue::loaded(HardState state, SnapshotMark snapshot) {
-  SKIFF_ASSERT(asked_ == 0, "a write was queued before the log was loaded");
+  SKIFF_ASSERT(queued_count_ == 0, "a write was queued before the log was loaded");
   state_ = state;
   snapshot_ = std::move(snapshot);
 }
 
 Entries::Batch& DiskQueue::pending_batch() {
-  ++asked_;
+  ++queued_count_;
   wanted_ = true;
   request_signal_.notify_all();
   return next_;
@@ -26,7 +26,7 @@ std::uint64_t DiskQueue::put_state(const HardState& state) {
                "a second vote in one term");
   state_ = state;
   pending_batch().state = state;
-  return asked_;
+  return queued_count_;
 }
 
 std::uint64_t DiskQueue::put_entries(Index first, std::span<const Entry> entries) {
@@ -39,7 +39,7 @@ std::uint64_t DiskQueue::put_entries(Index first, std::span<const Entry> entries
     batch.entries.resize(first - batch.first);
   }
   batch.entries.insert(batch.entries.end(), entries.begin(), entries.end());
-  return asked_;
+  return queued_count_;
 }
 
 std::uint64_t DiskQueue::put_snapshot(SnapshotMark mark, Index keep_from) {
@@ -48,7 +48,7 @@ std::uint64_t DiskQueue::put_snapshot(SnapshotMark mark, Index keep_from) {
   snapshot_ = mark;
   batch.snapshot = std::move(mark);
   batch.keep_from = keep_from;
-  return asked_;
+  return queued_count_;
 }
 
 std::uint64_t DiskQueue::put_received_snapshot(SnapshotMark mark) {
@@ -57,7 +57,7 @@ std::uint64_t DiskQueue::put_received_snapshot(SnapshotMark mark) {
   batch.restart = true;
   batch.committed = mark.index;
   batch.snapshot = std::move(mark);
-  return asked_;
+  return queued_count_;
 }
 
 void DiskQueue::drop_entries() {
@@ -69,14 +69,15 @@ Task<DiskQueue::Write> DiskQueue::take() {
   while (!wanted_) co_await request_signal_.wait();
   Write out;
   out.batch = std::move(next_);
-  out.number = asked_;
+  out.number = queued_count_;
   next_ = Entries::Batch{};
   wanted_ = false;
   co_return out;
 }
 
 void DiskQueue::written(std::uint64_t number) {
-  SKIFF_ASSERT(number > written_ && number <= asked_, "completed a write that was never queued");
+  SKIFF_ASSERT(number > written_ && number <= queued_count_,
+               "completed a write that was never queued");
   written_ = number;
   written_signal_.notify_all();
 }

@@ -48,7 +48,7 @@ class DiskQueue {
   const std::string& failure() const { return failure_; }
   void recovered() { failure_.clear(); }
 
-  bool idle() const { return written_ == asked_; }
+  bool idle() const { return written_ == queued_count_; }
   Task<void> wait_written(std::uint64_t number);
   Task<void> wait_idle();
 
@@ -59,7 +59,7 @@ class DiskQueue {
   SnapshotMark snapshot_;
   Entries::Batch next_;
   bool wanted_ = false;  // `next_` holds something
-  std::uint64_t asked_ = 0;
+  std::uint64_t queued_count_ = 0;
   std::uint64_t written_ = 0;
   std::string failure_;
   Signal request_signal_;

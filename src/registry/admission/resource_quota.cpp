@@ -33,8 +33,8 @@ std::string list(const ResourceList& amounts, const ResourceList& which) {
   return out;
 }
 
-Result<void> check_said(const Call& call, const std::string& quota, const api::QuotaTally& tally,
-                        const Value& pod) {
+Result<void> check_specified(const Call& call, const std::string& quota,
+                             const api::QuotaTally& tally, const Value& pod) {
   const std::string missing_constraints = tally.missing_constraints(pod);
   if (missing_constraints.empty()) return {};
   return errors::forbidden(call.resource, api::object_meta(pod).name(),
@@ -169,7 +169,7 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   for (auto& [name, account] : page.accounts) {
     account.tally.forget_stuck(call.core.env.clock->wall());
     if (resource.is("", "pods") && old == nullptr) {
-      SKIFF_CHECK(check_said(call, name, account.tally, doc));
+      SKIFF_CHECK(check_specified(call, name, account.tally, doc));
     }
     ResourceList wanted = account.tally.increase(page.kind, old, &doc);
     if (wanted.empty()) continue;

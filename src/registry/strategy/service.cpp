@@ -313,13 +313,13 @@ void release_later(Call& call, const Value& old, const Value* kept) {
     const std::string& text = ip.as_string();
     if (text == kNone || std::find(still.begin(), still.end(), ip) != still.end()) continue;
     call.reservations.on_commit([&allocator, text] { allocator.release_ip(text); });
-    call.reservations.give_back("ip/" + text);
+    call.reservations.mark_released("ip/" + text);
   }
   const std::set<int> ports = kept ? ports_of(*kept) : std::set<int>();
   for (const int port : ports_of(old)) {
     if (ports.contains(port)) continue;
     call.reservations.on_commit([&allocator, port] { allocator.release_port(port); });
-    call.reservations.give_back("port/" + std::to_string(port));
+    call.reservations.mark_released("port/" + std::to_string(port));
   }
 }
 

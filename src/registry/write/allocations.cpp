@@ -10,7 +10,7 @@ namespace skiff::registry {
 namespace {
 
 constexpr std::string_view kPrefix = "/skiff/allocations/";
-constexpr Duration kFirstLook = 1min;
+constexpr Duration kFirstRepairDelay = 1min;
 constexpr Duration kPollPeriod = 1h;
 // A write that takes longer than this between key and Service, clocks that differ included, does
 // not happen: requests end after a minute.
@@ -188,7 +188,7 @@ Task<void> watch_services(Core* core) {
 }
 
 Task<void> repair_allocations(Core* core) {
-  co_await core->env.clock->sleep_for(kFirstLook);
+  co_await core->env.clock->sleep_for(kFirstRepairDelay);
   for (;;) {
     std::set<std::string> used;
     for (const ItemPtr& item : core->all("", "services", "")) {

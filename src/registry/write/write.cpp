@@ -20,7 +20,7 @@ constexpr Duration kRaceWait = 2ms;
 constexpr int kAccountAttempts = 400;
 constexpr Duration kAccountWait = 5ms;
 
-Written answer(const Target& target, const Plan& plan, const ItemPtr& item) {
+Written write_result(const Target& target, const Plan& plan, const ItemPtr& item) {
   Written out;
   out.item = plan.render ? plan.render(target, item) : served_item(*target.resource, item);
   out.created = plan.created;
@@ -44,7 +44,7 @@ Written uncommitted(const Target& target, const Plan& plan) {
   if (op.expect.value_or(0) != 0 && op.revision_slot != store::kNoSlot) {
     json.insert(op.revision_slot, std::to_string(*op.expect));
   }
-  return answer(target, plan, make_item(op.key, std::move(json), 0, op.expect.value_or(0)));
+  return write_result(target, plan, make_item(op.key, std::move(json), 0, op.expect.value_or(0)));
 }
 
 // A verdict of the store in the words of the API.
@@ -301,7 +301,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
     co_await settle_allocations(core, &plan, verdict);
     if (verdict) {
       committed(*core, write.target, *verdict, plan);
-      co_return answer(write.target, plan, *verdict);
+      co_return write_result(write.target, plan, *verdict);
     }
     const Error error = explain(*core, write.target, plan, verdict.error(), lost);
     if (attempt == kMaxAttempts || !should_retry(write, plan, verdict.error())) co_return error;
@@ -370,8 +370,8 @@ Task<void> write_in_order(Core* core, std::vector<Write>* writes, std::vector<st
 
 // Writes a batch that needs dynamic admission, so that a slow call for one object does not delay
 // the others.
-Task<std::vector<Result<Written>>> write_asking(Core* core, std::vector<Write> writes,
-                                                WriteContext context) {
+Task<std::vector<Result<Written>>> write_with_async_admission(Core* core, std::vector<Write> writes,
+                                                              WriteContext context) {
   std::vector<Result<Written>> results(writes.size(), Error{Code::internal, "not written"});
   std::map<std::string, std::vector<std::size_t>> by_object;
   for (std::size_t i = 0; i < writes.size(); ++i) {
@@ -401,7 +401,7 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
   }
   if (std::any_of(writes.begin(), writes.end(),
                   [&](const Write& w) { return needs_external_admission(*core, w); })) {
-    co_return co_await write_asking(core, std::move(writes), std::move(context));
+    co_return co_await write_with_async_admission(core, std::move(writes), std::move(context));
   }
   const store::Author author = core->authors.of(context);
   std::vector<std::size_t> left(writes.size());
@@ -452,7 +452,7 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
       co_await settle_allocations(core, &one.plan, verdict);
       if (verdict) {
         committed(*core, target, *verdict, one.plan);
-        results[one.write] = answer(target, one.plan, *verdict);
+        results[one.write] = write_result(target, one.plan, *verdict);
       } else {
         results[one.write] = explain(*core, target, one.plan, verdict.error(), shown[p]);
         if (should_retry(writes[one.write], one.plan, verdict.error())) again.push_back(one.write);

@@ -90,14 +90,14 @@ WallTime created(const api::Value& record) {
 void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
                  const std::set<std::string>& containers, const std::set<std::string>& pod_groups,
                  sys::Cgroups& cgroups) {
-  auto complain = [](const Result<void>& r) {
+  auto log_failure = [](const Result<void>& r) {
     if (!r) log::warn("runtime", "sweeping", {{"error", r.error()}});
   };
   for (const auto& id : names_in(layout.namespaces())) {
-    if (sandboxes.count(id) == 0) complain(sys::unpin_namespace(layout.netns(id)));
+    if (sandboxes.count(id) == 0) log_failure(sys::unpin_namespace(layout.netns(id)));
   }
   for (const auto& id : names_in(layout.layers())) {
-    if (containers.count(id) == 0) complain(remove_all(layout.layer(id)));
+    if (containers.count(id) == 0) log_failure(remove_all(layout.layer(id)));
   }
   auto classes = cgroups.children("pods");
   if (!classes) return;
@@ -110,10 +110,10 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
       if (!members) continue;
       for (const auto& id : *members) {
         if (containers.count(id) != 0) continue;
-        complain(cgroups.kill(group + "/" + id));
-        complain(cgroups.remove(group + "/" + id));
+        log_failure(cgroups.kill(group + "/" + id));
+        log_failure(cgroups.remove(group + "/" + id));
       }
-      if (pod_groups.count(group) == 0) complain(cgroups.remove(group));
+      if (pod_groups.count(group) == 0) log_failure(cgroups.remove(group));
     }
   }
 }

@@ -149,10 +149,12 @@ ResourceClasses Devices::extended_of(const PodInfo& pod) const {
 }
 
 bool Devices::concerns(const PodInfo& pod) const {
-  return asks(*pod.object) || !extended_of(pod).empty();
+  return requests_devices(*pod.object) || !extended_of(pod).empty();
 }
 
-bool Devices::asks(const api::Object& pod) { return !pod["spec"]["resourceClaims"].empty(); }
+bool Devices::requests_devices(const api::Object& pod) {
+  return !pod["spec"]["resourceClaims"].empty();
+}
 
 std::vector<std::string> Devices::claims_of(const api::Object& pod) {
   std::vector<std::string> out;
@@ -393,8 +395,8 @@ Task<Result<void>> Devices::wait_ready(PodInfoPtr pod) {
   }
 }
 
-std::optional<client::Write> Devices::give_back(const PodInfo& pod,
-                                                const Snapshot& snapshot) const {
+std::optional<client::Write> Devices::deallocation_write(const PodInfo& pod,
+                                                         const Snapshot& snapshot) const {
   const auto without_devices = [](const api::Object& claim) {
     client::Write write;
     write.type = client::Write::Type::update;

@@ -44,7 +44,7 @@ class Devices {
   Devices(Env env, client::Client& client, client::InformerFactory& informers, Changed changed);
 
   // Whether the pod has claims at all, and the names of those that exist or should.
-  static bool asks(const api::Object& pod);
+  static bool requests_devices(const api::Object& pod);
   static std::vector<std::string> claims_of(const api::Object& pod);
 
   // Extended resources that device classes stand for.
@@ -74,7 +74,8 @@ class Devices {
 
   // Returns a write that deallocates an otherwise unused claim which keeps the pod off other nodes,
   // or nullopt.
-  std::optional<client::Write> give_back(const PodInfo& pod, const Snapshot& snapshot) const;
+  std::optional<client::Write> deallocation_write(const PodInfo& pod,
+                                                  const Snapshot& snapshot) const;
 
  private:
   struct Reservation {

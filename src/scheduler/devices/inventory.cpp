@@ -103,15 +103,15 @@ const Value& Device::attribute(const std::string& name) const {
 }
 
 const Result<bool>& Device::satisfies(const std::string& expression) const {
-  const auto at = answers_.find(expression);
-  if (at != answers_.end()) return at->second;
-  if (answers_.size() >= kMaxCachedMatches) answers_.clear();
+  const auto at = match_cache_.find(expression);
+  if (at != match_cache_.end()) return at->second;
+  if (match_cache_.size() >= kMaxCachedMatches) match_cache_.clear();
   const auto& selector = compiled(expression);
   Result<bool> result = selector ? selector->matches(driver, *document) : selector.error();
   if (!result) {
     result = annotate(result.error(), selector ? "CEL runtime error" : "CEL compile error");
   }
-  return answers_.emplace(expression, std::move(result)).first->second;
+  return match_cache_.emplace(expression, std::move(result)).first->second;
 }
 
 Slice::Slice(api::ObjectPtr slice) : object(std::move(slice)) {

@@ -46,7 +46,7 @@ struct Device {
   const Result<bool>& satisfies(const std::string& expression) const;
 
  private:
-  mutable std::unordered_map<std::string, Result<bool>> answers_;
+  mutable std::unordered_map<std::string, Result<bool>> match_cache_;
 };
 
 struct Slice {

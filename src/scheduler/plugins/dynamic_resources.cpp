@@ -13,7 +13,7 @@ Result<Duration> DynamicResources::wait_timeout(const api::Value& args) {
 }
 
 std::string DynamicResources::holds(const PodInfo& pod) const {
-  return Devices::asks(*pod.object) ? devices_.waits_for(*pod.object) : "";
+  return Devices::requests_devices(*pod.object) ? devices_.waits_for(*pod.object) : "";
 }
 
 void DynamicResources::prepare(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {

@@ -101,7 +101,7 @@ class SqliteLog final : public Log {
     if (limit != 0) search->most = limit;
     std::vector<Record> all;
     if (after < compacted_) co_return expired(after);
-    SKIFF_CO_CHECK(co_await look(search));
+    SKIFF_CO_CHECK(co_await run_search(search));
     search->keep(limit);
     SKIFF_CO_CHECK(co_await fetch(search, 0, &all));
     if (after < compacted_) co_return expired(after);
@@ -212,7 +212,7 @@ class SqliteLog final : public Log {
 
   using SearchPtr = std::shared_ptr<SqliteReader::Search>;
 
-  Task<Result<void>> look(SearchPtr search) {
+  Task<Result<void>> run_search(SearchPtr search) {
     for (;;) {
       auto job = [this, search] { return reader_->search(*search); };
       const auto done = co_await side_.run(std::move(job));
@@ -261,7 +261,7 @@ class SqliteLog final : public Log {
           part_->until = at_;
           part_->state = true;
           part_->most = most_;
-          SKIFF_CO_CHECK(co_await log_.look(part_));
+          SKIFF_CO_CHECK(co_await log_.run_search(part_));
           part_->keep(0);
         }
         SKIFF_CO_CHECK(co_await log_.fetch(part_, limit, &all));

@@ -22,7 +22,7 @@ TEST_CASE("addresses go round: one given back is the last to be used again") {
   CHECK(pool.gateway().to_string() == "10.42.0.1");
   CHECK(next(pool) == "10.42.0.2");
   CHECK(next(pool) == "10.42.0.3");
-  pool.give_back(*IpAddress::parse("10.42.0.2"));
+  pool.deallocate(*IpAddress::parse("10.42.0.2"));
   CHECK(next(pool) == "10.42.0.4");
   CHECK(next(pool) == "10.42.0.5");
   CHECK(next(pool) == "10.42.0.6");

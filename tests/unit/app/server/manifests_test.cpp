@@ -54,9 +54,9 @@ class Bench {
   }
   void remove(const std::string& name) const { fs::remove(directory.path + "/m/" + name); }
   // Until everything is settled, or for a minute.
-  bool look() {
+  bool sync_files() {
     for (int i = 0; i < 60; ++i) {
-      if (cluster.run(manifests->look(read_manifests({directory.path + "/m"})))) return true;
+      if (cluster.run(manifests->sync_files(read_manifests({directory.path + "/m"})))) return true;
       cluster.advance(1s);
     }
     return false;
@@ -82,7 +82,7 @@ class Bench {
 TEST_CASE("what stands in manifests is applied, changed and pruned") {
   Bench b;
   b.write("My_App.yaml", map("one", "1") + map("two", "2", "kube-system"));
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   CHECK(b.value("one") == "1");
   CHECK(b.value("two", "kube-system") == "2");
   const api::Value addon = b.addon("my-app");
@@ -90,12 +90,12 @@ TEST_CASE("what stands in manifests is applied, changed and pruned") {
   CHECK(addon["status"]["objects"].size() == 2);
 
   b.write("My_App.yaml", map("one", "changed"));
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   CHECK(b.value("one") == "changed");
   CHECK(b.value("two", "kube-system") == "-");
 
   b.remove("My_App.yaml");
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   CHECK(b.value("one") == "-");
   CHECK(b.addon("my-app").is_null());
 }
@@ -103,11 +103,11 @@ TEST_CASE("what stands in manifests is applied, changed and pruned") {
 TEST_CASE("an object that moves to another file stays the same object") {
   Bench b;
   b.write("a.yaml", map("kept", "1"));
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   const auto before = b.cluster.run(b.cluster.client().get(kConfigMaps.at("default", "kept")));
   b.remove("a.yaml");
   b.write("b.yaml", map("kept", "2"));
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   const auto after = b.cluster.run(b.cluster.client().get(kConfigMaps.at("default", "kept")));
   REQUIRE(after.has_value());
   CHECK((*before)->uid() == (*after)->uid());
@@ -117,9 +117,9 @@ TEST_CASE("an object that moves to another file stays the same object") {
 TEST_CASE("half a manifest removes nothing, and says what is wrong") {
   Bench b;
   b.write("a.yaml", map("one", "1") + map("two", "1"));
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   b.write("a.yaml", map("one", "2") + "apiVersion: v1\nkind: [");
-  REQUIRE(b.look());  // trying again would not help
+  REQUIRE(b.sync_files());  // trying again would not help
   CHECK(b.value("one") == "1");
   CHECK(b.value("two") == "1");
   const api::Value condition = b.addon("a")["status"]["conditions"][std::size_t{0}];
@@ -131,20 +131,20 @@ TEST_CASE("files removed while the server was away are noticed, a lost directory
   Bench b;
   b.write("a.yaml", map("a", "1"));
   b.write("b.yaml", map("b", "1"));
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   b.remove("a.yaml");
   b.restart();
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   CHECK(b.value("a") == "-");
   fs::remove_all(b.directory.path + "/m");
   b.restart();
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   CHECK(b.value("b") == "1");
   // A restored cluster on a new machine: an empty directory and no record.
   fs::create_directories(b.directory.path + "/m");
   fs::remove(b.directory.path + "/record.json");
   b.restart();
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   CHECK(b.value("b") == "1");
 }
 
@@ -153,11 +153,11 @@ TEST_CASE("kinds and namespaces come before what needs them, and a skipped file 
   b.write("z.yaml", map("inside", "1", "shop") +
                         "apiVersion: v1\nkind: Namespace\n"
                         "metadata: {name: shop}\n");
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   CHECK(b.value("inside", "shop") == "1");
   b.write("z.yaml.skip", "");
   b.write("z.yaml", map("other", "1"));
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   CHECK(b.value("inside", "shop") == "1");
   CHECK(b.value("other") == "-");
 }
@@ -165,14 +165,14 @@ TEST_CASE("kinds and namespaces come before what needs them, and a skipped file 
 TEST_CASE("a manifest's object that somebody made anew is left to him") {
   Bench b;
   b.write("a.yaml", map("one", "1"));
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   const client::Ref at = kConfigMaps.at("default", "one");
   REQUIRE(b.cluster.run(b.cluster.client().remove(at, {})).has_value());
   api::Value mine = *api::parse_yaml("metadata: {name: one}\ndata: {a: mine}");
   REQUIRE(
       b.cluster.run(b.cluster.client().create(kConfigMaps.in("default"), mine, {})).has_value());
   b.remove("a.yaml");
-  REQUIRE(b.look());
+  REQUIRE(b.sync_files());
   CHECK(b.value("one") == "mine");
 }
 

@@ -54,10 +54,11 @@ std::string plan(const Cidr& cluster, const std::vector<NodeInUse>& nodes, std::
     }
     if ((*n.node)["spec"]["podCIDRs"].empty()) without.push_back(n);
   }
-  const CidrPlan plan =
-      allocator.give(without, next, [&](std::uint32_t number) { return haunted.contains(number); });
+  const CidrPlan plan = allocator.assign_cidrs(
+      without, next, [&](std::uint32_t number) { return haunted.contains(number); });
   std::string out;
-  for (const auto& [node, range] : plan.give) out += node->name() + "=" + range.to_string() + " ";
+  for (const auto& [node, range] : plan.assignments)
+    out += node->name() + "=" + range.to_string() + " ";
   for (const auto& node : plan.omitted) out += node->name() + "=none ";
   return out + doubled + std::to_string(plan.next);
 }
@@ -123,8 +124,8 @@ TEST_CASE("IPv6 ranges are divided likewise") {
     const auto list = nodes_of(nodes);
     for (const NodeInUse& n : list) allocator.set(n.node);
     const std::vector<NodeInUse> last = {list.back()};
-    const auto plan = allocator.give(last, 0, [](std::uint32_t) { return false; });
-    return plan.give.empty() ? "none" : plan.give.front().second.to_string();
+    const auto plan = allocator.assign_cidrs(last, 0, [](std::uint32_t) { return false; });
+    return plan.assignments.empty() ? "none" : plan.assignments.front().second.to_string();
   };
   CHECK(given("fd00:42::/56", 64, "a") == "fd00:42::/64");
   CHECK(given("fd00:42::/56", 64, "a=fd00:42::/64 b=10.42.0.0/24 c") == "fd00:42:0:1::/64");
@@ -139,12 +140,13 @@ TEST_CASE("a range is free again when its node is gone") {
   for (const NodeInUse& n : nodes) CHECK(!allocator.set(n.node));
   const std::vector<NodeInUse> last = {nodes[2]};
   const auto quiet = [](std::uint32_t) { return false; };
-  CHECK(allocator.give(last, 0, quiet).omitted.size() == 1);
+  CHECK(allocator.assign_cidrs(last, 0, quiet).omitted.size() == 1);
   allocator.remove("b");
-  const CidrPlan plan = allocator.give(last, 0, quiet);
-  REQUIRE(plan.give.size() == 1);
-  CHECK(plan.give.front().second.to_string() == "10.42.1.0/24");
-  CHECK(allocator.give(nodes_of("d"), 0, quiet).omitted.size() == 1);  // until it says otherwise
+  const CidrPlan plan = allocator.assign_cidrs(last, 0, quiet);
+  REQUIRE(plan.assignments.size() == 1);
+  CHECK(plan.assignments.front().second.to_string() == "10.42.1.0/24");
+  CHECK(allocator.assign_cidrs(nodes_of("d"), 0, quiet).omitted.size() ==
+        1);  // until it says otherwise
 }
 
 TEST_CASE("ranges as text") {
