@@ -12,6 +12,8 @@
 #include "options/yaml_file.hpp"
 #include "process/process.hpp"
 #include "process/service_manager.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/kubectl/flags.hpp"
 
 namespace skiff::app {
@@ -57,13 +59,12 @@ Result<void> write_config(const std::vector<std::string>& flags) {
   }
   const Value reported = as_settings(flags);
   for (const api::Member& m : reported.members()) settings.set(m.name, m.value);
-  std::ofstream out(kConfig);
-  fs::permissions(kConfig, fs::perms::owner_read | fs::perms::owner_write, ec);  // it has tokens
-  out << "# Keys are the flags of `skiff server` (or `skiff agent`) without the leading dashes.\n";
-  if (!settings.empty()) out << api::to_yaml(settings);
-  out.close();
-  if (!out) return Error{Code::unavailable, std::string("failed to write ") + kConfig};
-  return {};
+  std::string text =
+      "# Keys are the flags of `skiff server` (or `skiff agent`) without the leading dashes.\n";
+  if (!settings.empty()) text += api::to_yaml(settings);
+  // Private, because it may contain tokens. A symlink that the administrator made is kept.
+  const fs::path target = fs::canonical(kConfig, ec);
+  return files::write_private(ec ? kConfig : target.string(), text);
 }
 
 // Installs this binary and keeps the previous one. Returns true for an upgrade.
@@ -72,13 +73,20 @@ Result<bool> install_binary() {
   const fs::path own = fs::read_symlink("/proc/self/exe", ec);
   if (own == kProgram) return false;
   const bool upgrade = fs::exists(kProgram, ec);
-  const std::string fresh = std::string(kProgram) + ".new";
   fs::create_directories(fs::path(kProgram).parent_path(), ec);
-  fs::copy_file(own, fresh, fs::copy_options::overwrite_existing, ec);
-  if (ec) return failed("copy the skiff binary to " + fresh, ec);
-  if (upgrade) fs::rename(kProgram, kPrevious, ec);
-  if (!ec) fs::rename(fresh, kProgram, ec);
-  if (ec) return failed("move " + std::string(kProgram) + " into place", ec);
+  files::AtomicFile program(kProgram, ".new");
+  SKIFF_CHECK(program.open(0755));
+  fs::copy_file(own, program.temporary_path(), fs::copy_options::overwrite_existing, ec);
+  if (ec) return failed("copy the skiff binary to " + program.temporary_path(), ec);
+  SKIFF_CHECK(program.sync());
+  if (upgrade) {
+    // A link instead of a rename, so that a power failure never leaves the service without a
+    // binary.
+    fs::remove(kPrevious, ec);
+    fs::create_hard_link(kProgram, kPrevious, ec);
+    if (ec) return failed("keep the previous binary as " + std::string(kPrevious), ec);
+  }
+  SKIFF_CHECK(program.commit());
   return upgrade;
 }
 

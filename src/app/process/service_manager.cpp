@@ -5,6 +5,7 @@
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include "skiff/base/atomic_file.hpp"
 
 namespace skiff::app {
 namespace {
@@ -23,13 +24,11 @@ Result<void> run(const std::string& command) {
 }
 
 Result<void> write(const fs::path& path, const std::string& text, fs::perms mode) {
-  std::ofstream out(path);
-  out << text;
-  out.close();
-  if (!out) return Error{Code::unavailable, "failed to write " + path.string()};
-  std::error_code ec;
-  fs::permissions(path, mode, ec);
-  return {};
+  files::AtomicFile file(path.string());
+  SKIFF_CHECK(file.open(static_cast<mode_t>(mode)));
+  SKIFF_CHECK(file.write(text));
+  SKIFF_CHECK(file.sync());
+  return file.commit();
 }
 
 constexpr fs::perms kPlain =
