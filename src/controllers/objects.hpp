@@ -12,6 +12,7 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/object.hpp"
 #include "skiff/base/clock.hpp"
+#include "skiff/base/seconds.hpp"
 
 namespace skiff::controllers {
 
@@ -26,11 +27,6 @@ Value make_condition(std::string_view type, std::string_view status, std::string
 
 // A count in a status; zero is left out, as the API's own encoding does where it may.
 void set_count(Value& status, std::string_view field, std::int64_t value);
-
-// A 64-bit count of seconds from the API, limited to 68 years so that times cannot overflow.
-inline std::chrono::seconds clamped_seconds(std::int64_t count) {
-  return std::chrono::seconds(std::clamp<std::int64_t>(count, INT32_MIN, INT32_MAX));
-}
 
 std::optional<WallTime> time_of(const Value& text);
 WallTime created_at(const api::Object& object);

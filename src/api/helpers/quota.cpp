@@ -6,6 +6,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/volume_match.hpp"
+#include "skiff/base/seconds.hpp"
 
 namespace skiff::api {
 namespace {
@@ -257,8 +258,7 @@ bool QuotaTally::change(const GroupResource& kind, const Value* before, const Va
     const auto grace = metadata.deletion_grace_period_seconds();
     const auto deleted = parse_time(metadata.deletion_timestamp());
     if (is_pods(kind) && deleted && metadata.has_deletion_grace_period_seconds() && !more.empty()) {
-      const WallTime stuck =
-          *deleted + std::chrono::seconds(std::min<std::int64_t>(grace, INT32_MAX));
+      const WallTime stuck = *deleted + clamped_seconds(grace);
       leaving_[metadata.uid()] = {stuck, more};
     }
   }

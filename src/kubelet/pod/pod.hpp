@@ -9,6 +9,7 @@
 
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/object.hpp"
+#include "skiff/base/seconds.hpp"
 
 namespace skiff::kubelet {
 
@@ -53,11 +54,6 @@ inline std::string container_field(const Value& pod, const std::string& name) {
     }
   }
   return "";
-}
-
-// A 64-bit count of seconds from the API, limited to 68 years so that times cannot overflow.
-inline std::chrono::seconds clamped_seconds(std::int64_t count) {
-  return std::chrono::seconds(std::clamp<std::int64_t>(count, INT32_MIN, INT32_MAX));
 }
 
 inline bool is_host_network(const Value& pod) { return pod["spec"]["hostNetwork"].as_bool(); }

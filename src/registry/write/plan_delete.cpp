@@ -3,6 +3,7 @@
 #include "corrupt_record.hpp"
 #include "errors.hpp"
 #include "keys.hpp"
+#include "skiff/base/seconds.hpp"
 #include "write/encode.hpp"
 #include "write/plan.hpp"
 
@@ -52,11 +53,6 @@ void bump_generation(Value& metadata) {
   }
 }
 
-// Limited to 68 years, so that the deletion timestamp cannot overflow.
-std::chrono::seconds grace_duration(std::int64_t seconds) {
-  return std::chrono::seconds(std::clamp<std::int64_t>(seconds, INT32_MIN, INT32_MAX));
-}
-
 Result<void> check_preconditions(const Call& call, const DeleteOptions& options,
                                  const Value& metadata) {
   const std::string& name = metadata["name"].as_string();
@@ -92,14 +88,14 @@ Graceful start_grace(Call& call, const Strategy& strategy, const DeleteOptions& 
     if (!requested || *requested >= current.as_int()) return Graceful::pending;
     const auto deadline = parse_time(metadata["deletionTimestamp"].as_string());
     const std::int64_t seconds = std::max<std::int64_t>(*requested, 0);
-    const auto shift = grace_duration(seconds) - grace_duration(current.as_int());
+    const auto shift = clamped_seconds(seconds) - clamped_seconds(current.as_int());
     if (deadline) metadata.set("deletionTimestamp", format_time(*deadline + shift));
     metadata.set("deletionGracePeriodSeconds", seconds);
     return Graceful::updated;
   }
   const std::int64_t seconds = strategy.grace(doc, requested);
   metadata.set("deletionTimestamp",
-               format_time(call.core.env.clock->wall() + grace_duration(seconds)));
+               format_time(call.core.env.clock->wall() + clamped_seconds(seconds)));
   metadata.set("deletionGracePeriodSeconds", seconds);
   bump_generation(metadata);
   return Graceful::updated;
