@@ -181,7 +181,7 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
   tasks_.spawn("raft apply", apply_loop());
   started_ = true;
   options_.network->receive([this](std::string frame) { receive(std::move(frame)); });
-  told_.leader_role = leader_role();
+  published_.leader_role = leader_role();
   settle();
   co_return *recovered;
 }

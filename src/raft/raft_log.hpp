@@ -195,7 +195,7 @@ class RaftLogImpl final : public RaftLog {
     Term term = 0;
     store::LeaderRole leader_role = store::LeaderRole::nobody;
     bool operator==(const PublishedState&) const = default;
-  } told_;
+  } published_;
 
   bool started_ = false;
   bool closing_ = false;

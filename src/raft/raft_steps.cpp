@@ -147,17 +147,17 @@ void RaftLogImpl::state_changed() {
 void RaftLogImpl::settle() {
   if (!core_.started() || closed_) return;
   arm();
-  const PublishedState before = told_;
-  told_.leader = core_.leader();
-  told_.term = core_.term();
-  if (told_ != before) {
+  const PublishedState before = published_;
+  published_.leader = core_.leader();
+  published_.term = core_.term();
+  if (published_ != before) {
     // Pending requests have an unknown outcome and may never get a response.
     requests_.fail_all(
         {Code::unavailable, "the leader changed; it is not known whether the request was applied"});
   }
-  told_.leader_role = leader_role();
-  const bool changed = told_ != before;
-  if (told_.leader_role != before.leader_role && user_ != nullptr && started_)
+  published_.leader_role = leader_role();
+  const bool changed = published_ != before;
+  if (published_.leader_role != before.leader_role && user_ != nullptr && started_)
     user_->leader_changed();
   if (changed) status_signal_.notify_all();
 }

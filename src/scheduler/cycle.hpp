@@ -72,7 +72,7 @@ class Cycle {
   const NodeInfo* promised_ = nullptr;  // the node nominated for this pod
   CycleState state_;
   Filters all_;
-  Filters kept_;                       // filters whose results are cached in answers_
+  Filters kept_;                       // filters whose results are cached in filter_results_
   Filters uncached_filters_;           // the other filters that are not skipped
   std::vector<Rejection> rejections_;  // distinct rejections
 

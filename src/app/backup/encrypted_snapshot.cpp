@@ -203,7 +203,8 @@ class Reader {
   Result<EncryptedSnapshot> run() {
     SKIFF_CHECK(source_.check_open());
     archive_read_support_format_tar(archive_);
-    if (archive_read_open(archive_, &source_, nullptr, Source::give, nullptr) != ARCHIVE_OK) {
+    if (archive_read_open(archive_, &source_, nullptr, Source::read_callback, nullptr) !=
+        ARCHIVE_OK) {
       return problem();
     }
     for (;;) {
