@@ -63,7 +63,7 @@ struct ApiServer::State {
       .aggregator_proxy = {env, aggregator, flow_control, request_metrics},
       .non_resource = {env, registry.catalog(), health, discovery, remote_discovery, openapi,
                        tokens, version_json(options)},
-      .skiff_api = {env, registry, history, options.backups, options.git_version},
+      .skiff_api = {env, registry, authorizer, history, options.backups, options.git_version},
   };
   Router router{env, registry, admission, flow_control, request_metrics, handlers};
 

@@ -1,6 +1,7 @@
 #include "handlers/skiff_api.hpp"
 
 #include <fstream>
+#include <set>
 
 #include "handlers/state_export.hpp"
 
@@ -48,6 +49,27 @@ Task<Result<http::Response>> SkiffApiHandler::snapshots(Context* c) {
   }
   SKIFF_CO_TRY(const Value report, co_await backups_->report());
   co_return json_text_response(api::to_json(report));
+}
+
+// Monitoring roles often grant every non-resource URL, which must not expose objects. "*" covers
+// stored resources that are not served; the others are named for webhooks that deny one of them.
+Task<Result<void>> SkiffApiHandler::authorize_export(const User* user) {
+  std::set<std::pair<std::string, std::string>> resources;
+  resources.emplace("*", "*");
+  for (const api::ResourcePtr& r : registry_.catalog().all())
+    resources.emplace(r->group, r->plural);
+  Attributes a;
+  a.verb = "list";
+  for (const auto& resource : resources) {
+    a.group = resource.first;
+    a.resource = resource.second;
+    const Authorization result = co_await authorizer_.authorize(user, &a);
+    if (result.allowed()) continue;
+    Error error = forbidden_error(*user, a);
+    error.message += "; exporting the cluster state requires permission to list all resources";
+    co_return error;
+  }
+  co_return Result<void>();
 }
 
 Task<Result<void>> SkiffApiHandler::stream_snapshot(Context* c, http::Exchange* exchange) {
@@ -100,9 +122,10 @@ Task<void> SkiffApiHandler::serve(Context* c, http::Exchange* exchange) {
   } else if (path == "snapshots") {
     response = co_await snapshots(c);
   } else if (path == "snapshot" || path == "state") {
-    if (path == "snapshot") {
+    streamed = co_await authorize_export(c->user.get());
+    if (streamed && path == "snapshot") {
       streamed = co_await stream_snapshot(c, exchange);
-    } else {
+    } else if (streamed) {
       streamed = co_await stream_state(&registry_, c, exchange);
     }
     if (exchange->answered()) co_return;

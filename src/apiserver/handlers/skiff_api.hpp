@@ -1,6 +1,7 @@
 // skiff-specific endpoints below /skiff/v1: history, snapshots and store status.
 #pragma once
 
+#include "authz/authorizer.hpp"
 #include "handlers/history.hpp"
 #include "request_context.hpp"
 
@@ -11,10 +12,11 @@ bool is_skiff_api_path(std::string_view path);
 // `backups` is null if snapshots are disabled.
 class SkiffApiHandler {
  public:
-  SkiffApiHandler(Env env, registry::Registry& registry, HistoryHandler& history, Backups* backups,
-                  std::string version)
+  SkiffApiHandler(Env env, registry::Registry& registry, Authorizer& authorizer,
+                  HistoryHandler& history, Backups* backups, std::string version)
       : env_(env),
         registry_(registry),
+        authorizer_(authorizer),
         history_(history),
         backups_(backups),
         version_(std::move(version)) {}
@@ -25,10 +27,12 @@ class SkiffApiHandler {
  private:
   http::Response store_status() const;
   Task<Result<http::Response>> snapshots(Context* c);
+  Task<Result<void>> authorize_export(const User* user);
   Task<Result<void>> stream_snapshot(Context* c, http::Exchange* exchange);
 
   Env env_;
   registry::Registry& registry_;
+  Authorizer& authorizer_;
   HistoryHandler& history_;
   Backups* backups_;
   std::string version_;

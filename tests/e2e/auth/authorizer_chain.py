@@ -52,7 +52,7 @@ def as_node(name):
 
 class Test:
     def __init__(self):
-        self.cluster = RestCluster(["alice", "bob", "carol", "dave", "reader", "narrow"])
+        self.cluster = RestCluster(["alice", "bob", "carol", "dave", "reader", "narrow", "monitor"])
         self.expect = self.cluster.expect
         self.flags = self.cluster.flags
         http.server.ThreadingHTTPServer.request_queue_size = 128
@@ -146,6 +146,15 @@ class Test:
                 self.expect(status, "GET", "/skiff/v1/" + path, user=user)
         self.expect(403, "DELETE", "/skiff/v1/servers/a", user="bob")
 
+    def exports_require_reading_everything(self):
+        self.expect(201, "POST", RBAC + "/clusterroles", named("urls", rules=[{"nonResourceURLs": ["*"], "verbs": ["get"]}]))
+        self.expect(201, "POST", RBAC + "/clusterrolebindings", binding("urls", "ClusterRole", "urls", "monitor", "reader"))
+        for user in "monitor", "reader", "dave":
+            for path in "state", "state?revision=1", "snapshot", "tunnel":
+                self.expect(403, "GET", "/skiff/v1/" + path, user=user)
+        for user in "alice", "carol":
+            self.expect(200, "GET", "/skiff/v1/snapshot", user=user)
+
     def history_omits_denied_resources(self):
         for user, visible in ("carol", True), ("dave", False):
             resources = {change["resource"] for change in self.expect(200, "GET", HISTORY, user=user)["changes"]}
@@ -181,6 +190,7 @@ def main():
     return harness.run_steps("authorizer_chain", [
         test.start, test.webhook_precedes_rbac, test.impersonation, test.streams, test.escalate_and_bind, test.create_by_apply,
         test.certificate_approval, test.resource_claim_status, test.cel_authorizer, test.reviews, test.skiff_endpoints,
+        test.exports_require_reading_everything,
         test.history_omits_denied_resources, test.history_of_cluster_scoped_resources, test.history_with_a_selector,
         test.watch_of_a_subresource, test.history_of_a_name_without_a_resource, test.other_orders], test.cluster)
 
