@@ -115,9 +115,11 @@ Result<void> AdmissionChain::admit_certificate(AccessChecks& checks,
   if (!request.old || subresource.empty()) return {};
   const CertificateSigningRequest old(*request.old);
   const bool approves = subresource == "approval";
-  const bool signs = subresource == "status" &&
-                     !(old.status().certificate() ==
-                       CertificateSigningRequest(*request.object).status().certificate());
+  const auto status = CertificateSigningRequest(*request.object).status();
+  const bool signs =
+      subresource == "status" && (status.certificate() != old.status().certificate() ||
+                                  !std::ranges::equal(status.conditions().json().items(),
+                                                      old.status().conditions().json().items()));
   const Plugin plugin = approves ? Plugin::certificate_approval : Plugin::certificate_signing;
   if ((!approves && !signs) || !has(plugin)) return {};
   const std::string_view verb = approves ? "approve" : "sign";

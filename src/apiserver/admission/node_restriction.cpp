@@ -91,7 +91,8 @@ Result<void> admit_new_pod(const std::string& node, const AdmissionRequest& r) {
     if (owner.kind() != "Node" || owner.name() != node)
       return refused(r, "a mirror pod may only be owned by its node");
   }
-  if (!used_by(pod).empty()) {
+  // A claim from a template appears in used_by() only once a controller has created it.
+  if (!used_by(pod).empty() || !corev1::Pod(pod).spec().resource_claims().empty()) {
     return refused(r,
                    "a mirror pod may not reference Secrets, ConfigMaps, ServiceAccounts, PVCs or "
                    "ResourceClaims");
@@ -176,9 +177,10 @@ void add_volume(std::vector<std::string>& out, const std::string& ns, const Valu
     add(out, "persistentvolumeclaims", ns, claim);
   }
   add(out, "secrets", ns, volume.csi().node_publish_secret_ref().name());
-  for (const auto secret : {volume.cephfs().secret_ref(), volume.flex_volume().secret_ref(),
-                            volume.iscsi().secret_ref(), volume.rbd().secret_ref(),
-                            volume.scale_io().secret_ref(), volume.storageos().secret_ref()}) {
+  for (const auto secret :
+       {volume.cephfs().secret_ref(), volume.cinder().secret_ref(),
+        volume.flex_volume().secret_ref(), volume.iscsi().secret_ref(), volume.rbd().secret_ref(),
+        volume.scale_io().secret_ref(), volume.storageos().secret_ref()}) {
     add(out, "secrets", ns, secret.name());
   }
   add(out, "secrets", ns, volume.azure_file().secret_name());

@@ -39,7 +39,8 @@ std::string node_of(resourcev1::AllocationResult allocation) {
   const auto fields = terms[kFirst].match_fields();
   const auto nodes = fields[kFirst].values();
   const bool one = terms.size() == 1 && terms[kFirst].match_expressions().empty() &&
-                   fields.size() == 1 && nodes.size() == 1;
+                   fields.size() == 1 && nodes.size() == 1 &&
+                   fields[kFirst].key() == "metadata.name" && fields[kFirst].operator_() == "In";
   return one ? nodes[kFirst] : "";
 }
 

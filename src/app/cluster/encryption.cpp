@@ -195,7 +195,7 @@ Task<Result<void>> Encryption::reload() {
 Task<Result<void>> Encryption::add_key(std::string key, bool encrypt) {
   if (source_ != Source::made) {
     co_return Error{Code::conflict,
-                    "the encryption keys come from " + origin_ +
+                    "the encryption keys come from " + public_origin() +
                         ": put the new key there, above the others, on every server, and run "
                         "skiff encryption reload"};
   }
@@ -211,13 +211,18 @@ Task<Result<void>> Encryption::add_key(std::string key, bool encrypt) {
   co_return Result<void>();
 }
 
+// A command line may contain credentials, or the keys themselves.
+std::string Encryption::public_origin() const {
+  return source_ == Source::command ? "--encryption-keys-command" : origin_;
+}
+
 api::Value Encryption::status() const {
   const std::vector<std::string> ids = encryptor_->keys()->ids();
   api::Value keys = api::Value::array();
   for (const std::string& id : ids) keys.push_back(id);
   static constexpr std::string_view kSources[] = {"file", "command", "generated"};
   api::Value out = api::Value::object({{"source", kSources[static_cast<int>(source_)]},
-                                       {"from", origin_},
+                                       {"from", public_origin()},
                                        {"kinds", kinds_},
                                        {"encrypting", ids.front()},
                                        {"rewritten", done_},

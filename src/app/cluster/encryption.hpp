@@ -93,6 +93,7 @@ class Encryption {
   Task<void> rewrite();
   Task<bool> rewrite_page(std::string prefix, std::string* from);
   Task<void> retire();
+  std::string public_origin() const;  // for API responses
 
   Env env_;
   std::string directory_;
