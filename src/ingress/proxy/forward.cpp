@@ -4,6 +4,7 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/redirect_error.hpp>
 
+#include "proxy/capacity.hpp"
 #include "proxy/headers.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/websocket.hpp"
@@ -65,9 +66,10 @@ struct Forwarder::RequestState {
   bool allows_trailers = false;  // fields may follow the answer's body
 };
 
-Forwarder::Forwarder(Env env, TaskGroup& group)
+Forwarder::Forwarder(Env env, TaskGroup& group, std::size_t tunnels)
     : env_(env),
       group_(group),
+      free_tunnel_slots_(tunnels),
       client_(env, client_options()),
       h2c_(env, group, client_options()),
       backends_(env),
@@ -210,6 +212,17 @@ struct Busy {
   Endpoint& endpoint;
   explicit Busy(Endpoint& e) : endpoint(e) { ++e.active; }
   ~Busy() { --endpoint.active; }
+};
+
+// Takes one of `*available` for its lifetime, unless that is null.
+struct TunnelSlot {
+  std::size_t* available;
+  explicit TunnelSlot(std::size_t* slots) : available(slots) {
+    if (available != nullptr) --*available;
+  }
+  ~TunnelSlot() {
+    if (available != nullptr) ++*available;
+  }
 };
 
 }  // namespace
@@ -396,6 +409,11 @@ Task<void> Forwarder::proxy_upgrade(RequestState* work, http::ResponseStream* re
   work->visit.status = 101;
   auto client = co_await work->exchange->upgrade(std::move(headers));
   if (!client) co_return;
+  // The backend accepted this client, and the connection carries no further requests. Within the
+  // budget, idle tunnels would be the first to be evicted.
+  const bool has_slot = free_tunnel_slots_ > 0 && fits_tunnel_slot(work->request);
+  const TunnelSlot slot(has_slot ? &free_tunnel_slots_ : nullptr);
+  if (has_slot) work->exchange->mark_authenticated();
   const std::unique_ptr<http::ByteStream> backend = response->upgraded();
   co_await http::join(env_.clock, *client, backend.get());
 }

@@ -13,8 +13,9 @@ namespace skiff::ingress {
 
 class Forwarder final : public http::BodyHandler {
  public:
-  // `group` runs work that continues after a response. *this must outlive it.
-  Forwarder(Env env, TaskGroup& group);
+  // `group` runs work that continues after a response. *this must outlive it. Up to `tunnels`
+  // upgraded connections are exempted from the server's memory budget.
+  Forwarder(Env env, TaskGroup& group, std::size_t tunnels);
 
   // For requests that come from now on.
   void set_routes(std::vector<Route> routes) {
@@ -46,6 +47,7 @@ class Forwarder final : public http::BodyHandler {
 
   Env env_;
   TaskGroup& group_;
+  std::size_t free_tunnel_slots_;
   std::size_t copies_ = 0;  // mirrored requests in flight
   http::Client client_;
   http::H2cClient h2c_;

@@ -7,6 +7,7 @@
 #include <map>
 
 #include "frames.hpp"
+#include "proxy/capacity.hpp"
 #include "proxy/forward.hpp"
 #include "proxy/sandbox.hpp"
 #include "skiff/base/log.hpp"
@@ -17,18 +18,18 @@ namespace skiff::ingress {
 namespace {
 
 constexpr Duration kGrace = 10s;  // for requests that are being answered when the end comes
-// For all listeners together. Every client of the proxy is anonymous.
+// For all listeners together. Every client of the proxy is anonymous; see also tunnel_slots().
 constexpr std::size_t kMemoryBudgetBytes = 64 * 1024 * 1024;
 
 class Proxy {
  public:
-  explicit Proxy(asio::io_context& io)
+  Proxy(asio::io_context& io, std::size_t tunnels)
       // No threads: nothing here has to wait for a disk, and the jail allows none.
       : blocking_(0),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         node_(env_.executor, STDIN_FILENO),
         tasks_(env_.executor),
-        forwarder_(env_, tasks_) {}
+        forwarder_(env_, tasks_, tunnels) {}
 
   Task<void> run() {
     tasks_.spawn("access log", forwarder_.log().run());
@@ -123,13 +124,14 @@ class Proxy {
 }  // namespace
 
 int proxy_main() {
+  const std::size_t tunnels = tunnel_slots();
   if (const auto jailed = enter_sandbox(); !jailed) {
     log::error("ingress", "failed to sandbox the ingress proxy; exiting",
                {{"error", jailed.error()}});
     return 1;
   }
   asio::io_context io(1);
-  Proxy proxy(io);
+  Proxy proxy(io, tunnels);
   run_to_completion(io, proxy.run());
   return 0;
 }

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
 """Clients without valid credentials cannot exhaust memory through the API port, the kubelet port or the ingress proxy,
-and authenticated clients are served meanwhile. Each flood is bounded and stops as soon as the limit is exceeded."""
+and authenticated clients and established WebSockets are served meanwhile.
+Each flood is bounded and stops as soon as the limit is exceeded."""
 import contextlib
 import http.client
 import json
 import re
 import resource
+import select
 import socket
 import ssl
 import struct
@@ -121,9 +123,38 @@ def main():
             wait_for("a new client is served", lambda: served(connect(port)), 10)
             check_memory()
 
+    def websockets_survive_a_flood():
+        address = "192.0.2.10"
+        subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
+        cluster.kubectl("create", "service", "clusterip", "web", "--tcp=80")
+        cluster.kubectl("create", "-f", "-", stdin=json.dumps({
+            "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+            "metadata": {"name": "web", "labels": {"kubernetes.io/service-name": "web"}},
+            "ports": [{"name": "80", "port": 8080}], "endpoints": [{"addresses": [address]}]}))
+        upgrade = b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+        with contextlib.ExitStack() as sockets:
+            listener = sockets.enter_context(socket.create_server((address, 8080)))
+
+            def open_tunnel():
+                client = sockets.enter_context(socket.create_connection(("127.0.0.1", INGRESS), 30))
+                client.sendall(b"GET / HTTP/1.1\r\nHost: web.example\r\nCookie: " + b"c" * 12_000 + b"\r\n" + upgrade)
+                if listener not in select.select([listener, client], [], [], 30)[0]:
+                    return None  # the proxy does not know the endpoint yet
+                backend = sockets.enter_context(listener.accept()[0])
+                backend.recv(65536)
+                backend.sendall(b"HTTP/1.1 101 Switching Protocols\r\n" + upgrade)
+                check(client.recv(4096).startswith(b"HTTP/1.1 101"), "the upgrade failed")
+                return client, backend
+
+            client, backend = wait_for("a WebSocket", open_tunnel)
+            # With its cookie, the tunnel is both the largest and the longest idle connection.
+            flood(INGRESS, 3000, HEAD + b"X: " + b"v" * 20_000)
+            backend.sendall(b"x")
+            check(client.recv(1) == b"x", "the WebSocket was closed")
+
     steps = [named(f"{name}_{port}", lambda args=(port, count, payload): flood(*args))
              for name, (ports, count, payload) in FLOODS.items() for port in ports]
-    return run_steps("anonymous_memory", [start, *steps], cluster)
+    return run_steps("anonymous_memory", [start, *steps, websockets_survive_a_flood], cluster)
 
 
 if __name__ == "__main__":
