@@ -108,6 +108,24 @@ void Catalog::refresh(TaskGroup& group) {
   refresh_pools();
 }
 
+void Catalog::refuse_restricted_hosts() {
+  const std::set<std::string> logged = std::exchange(refused_hosts_, {});
+  std::vector<Route> refusals;
+  for (const ObjectPtr& ingress : served_ingresses()) {
+    for (Route& route : host_refusals_of(*ingress, web_)) {
+      if (!refused_hosts_.insert(route.host).second) continue;
+      if (!logged.contains(route.host)) {
+        log::warn("ingress",
+                  "refusing all Ingresses of a host: a host-wide restriction is not implemented",
+                  {{"host", route.host}, {"ingress", ingress->key().to_string()}});
+      }
+      refusals.push_back(std::move(route));
+    }
+  }
+  std::erase_if(routes_, [this](const Route& r) { return refused_hosts_.contains(r.host); });
+  std::ranges::move(refusals, std::back_inserter(routes_));
+}
+
 void Catalog::refresh_routes(TaskGroup& group) {
   routes_.clear();
   certificates_.clear();
@@ -117,6 +135,7 @@ void Catalog::refresh_routes(TaskGroup& group) {
       certificates_.push_back({std::move(use), {web_.https}, false});
     }
   }
+  refuse_restricted_hosts();
   ports_.clear();
   if (!routes_.empty()) ports_ = {{web_.http, false}, {web_.https, true}};
   GatewayPlan plan = gateways_.plan(web_);

@@ -50,6 +50,7 @@ class Catalog {
 
   void refresh_routes(TaskGroup& group);
   void refresh_identities();
+  void refuse_restricted_hosts();
   void refresh_pools();
   Identity default_identity() const;
   void record_service(const NamespacedName& service);
@@ -72,6 +73,7 @@ class Catalog {
   std::set<std::string> pools_stale_;
 
   std::vector<Route> routes_;
+  std::set<std::string> refused_hosts_;  // already logged
   std::vector<Certificate> certificates_;
   std::map<std::uint16_t, bool> ports_;
   std::vector<Identity> identities_;

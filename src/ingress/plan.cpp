@@ -5,11 +5,14 @@
 #include <algorithm>
 
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {
 
 constexpr const char* kTraefikScheme = "traefik.ingress.kubernetes.io/service.serversscheme";
+constexpr const char* kTraefikEntryPoints = "traefik.ingress.kubernetes.io/router.entrypoints";
+constexpr const char* kTraefikTls = "traefik.ingress.kubernetes.io/router.tls";
 
 std::string authority(const std::string& address, std::int64_t port) {
   const bool v6 = address.find(':') != std::string::npos;
@@ -62,6 +65,22 @@ Route widest_match(Route route) {
   return route;
 }
 
+// Traefik's entry points on k3s are "web" for HTTP and "websecure" for HTTPS.
+std::vector<std::uint16_t> served_ports(const Value& annotations, const WebPorts& ports) {
+  const std::string& entry_points = annotations[kTraefikEntryPoints].as_string();
+  if (entry_points == "websecure" || annotations[kTraefikTls].as_string() == "true") {
+    return {ports.https};
+  }
+  if (entry_points == "web") return {ports.http};
+  return {ports.http, ports.https};
+}
+
+bool restricts_whole_host(const std::string& annotation) {
+  const std::string name = lower(annotation.substr(annotation.find('/') + 1));
+  return name.starts_with("auth-tls-") || name.starts_with("server-snippet") ||
+         name == "ssl-passthrough" || name == "router.tls.options";
+}
+
 }  // namespace
 
 PoolSource PoolSource::parse(const std::string& name) {
@@ -109,6 +128,7 @@ std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports) 
   base.name = "ingress/" + ingress.key().to_string();
   base.ports = {ports.http, ports.https};
   base.refused = !api::unsupported_in_ingress(ingress.root()).restricting.empty();
+  if (!base.refused) base.ports = served_ports(ingress.annotations(), ports);
   const bool regex_paths = ingress.annotations().has(api::kRewriteTarget) ||
                            ingress.annotations()[api::kUseRegex].as_string() == "true";
   std::vector<Route> routes;
@@ -149,7 +169,7 @@ std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports) 
   const std::size_t count = routes.size();
   for (std::size_t i = 0; i < count; ++i) {
     Route secure = routes[i];
-    secure.ports = {ports.https};
+    std::erase(secure.ports, ports.http);
     routes[i].ports = {ports.http};
     Redirect redirect;
     redirect.scheme = "https";
@@ -157,6 +177,20 @@ std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports) 
     redirect.status = 308;
     routes[i].redirect = std::move(redirect);
     routes.push_back(std::move(secure));
+  }
+  return routes;
+}
+
+std::vector<Route> host_refusals_of(const api::Object& ingress, const WebPorts& ports) {
+  const api::UnsupportedSettings settings = api::unsupported_in_ingress(ingress.root());
+  if (std::ranges::none_of(settings.restricting, restricts_whole_host)) return {};
+  std::vector<Route> routes;
+  for (const Value& rule : ingress["spec"]["rules"].items()) {
+    Route& route = routes.emplace_back();
+    route.name = "ingress/" + ingress.key().to_string();
+    route.ports = {ports.http, ports.https};
+    route.host = rule["host"].as_string();
+    route.refused = true;
   }
   return routes;
 }

@@ -32,6 +32,10 @@ std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& servi
 
 std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports);
 
+// Some restrictions, such as nginx's client certificates, cover every Ingress of a host. Returns a
+// refused route for all paths of each host that `ingress` restricts in this way.
+std::vector<Route> host_refusals_of(const api::Object& ingress, const WebPorts& ports);
+
 // A Secret with a certificate, and the hosts it is meant for; none: those it names itself.
 struct CertificateUse {
   NamespacedName secret;

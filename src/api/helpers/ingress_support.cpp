@@ -80,6 +80,16 @@ bool implements_rewrite(const Value& ingress, std::string_view target) {
   return true;
 }
 
+// Whether the annotation only limits the Ingress to the HTTP or the HTTPS port, which
+// ingress::routes_of() implements.
+bool selects_one_port(const Value& annotations, std::string_view key) {
+  constexpr std::string_view kEntryPoints = "traefik.ingress.kubernetes.io/router.entrypoints";
+  const std::string& entry_points = annotations[kEntryPoints].as_string();
+  if (key == kEntryPoints) return entry_points == "web" || entry_points == "websecure";
+  return key == "traefik.ingress.kubernetes.io/router.tls" &&
+         annotations[key].as_string() == "true" && entry_points != "web";
+}
+
 void add_unsupported_filters(const Value& filters, std::string_view implemented,
                              UnsupportedSettings& out) {
   for (const Value& filter : filters.items()) {
@@ -149,7 +159,8 @@ UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
     const std::string key(annotation.name);
     const std::string& value = annotation.value.as_string();
     if (key == kUseRegex || (key == kForceSslRedirect && (value == "true" || value == "false")) ||
-        (key == kRewriteTarget && implements_rewrite(ingress, value))) {
+        (key == kRewriteTarget && implements_rewrite(ingress, value)) ||
+        selects_one_port(ingress["metadata"]["annotations"], key)) {
       continue;
     }
     const std::string lowered = lower(key);  // Traefik ignores case

@@ -1,4 +1,4 @@
-// The Gateway API controller: installs missing CRDs, leaving existing ones alone, and writes
+// The Gateway API controller: installs the built-in CRDs unless others exist, and writes
 // statuses. The ingress module evaluates and serves the routes.
 #include "network/load_balancer_plan.hpp"
 #include "network/network.hpp"
@@ -51,6 +51,7 @@ class GatewayController final : public Controller, public client::Reconciler {
 
  private:
   Task<void> begin(TaskGroup* group);
+  Task<Result<void>> install(Value definition) const;
   Task<bool> is_served(Ref ref) const;
   Task<Result<void>> make_class(Outcome* outcome);
   Task<void> inspect_certificates();
@@ -77,13 +78,38 @@ Task<bool> GatewayController::is_served(Ref ref) const {
   co_return listed.has_value();
 }
 
+// Also updates a CRD that an earlier version installed, whose schema may prune access restrictions.
+Task<Result<void>> GatewayController::install(Value definition) const {
+  // Upstream's CRDs name a pull request here, and the built-in ones name the repository.
+  constexpr std::string_view kApproval = "api-approved.kubernetes.io";
+  const Ref& definitions = resources::kCustomResourceDefinitions;
+  const auto created = co_await context_.client->create(definitions, definition);
+  if (created) co_return Result<void>();
+  if (created.error().code != Code::already_exists) co_return created.error();
+  const Ref ref = definitions.of(definition);
+  SKIFF_CO_TRY(const ObjectPtr existing, co_await context_.client->get(ref));
+  const Value& versions = definition["spec"]["versions"];
+  if (existing->annotations()[kApproval] != definition["metadata"]["annotations"][kApproval] ||
+      (*existing)["spec"]["versions"] == versions) {
+    co_return Result<void>();
+  }
+  Value next = existing->root();
+  next.member("spec").set("versions", versions);
+  const auto updated = co_await context_.client->update(ref, std::move(next));
+  if (!updated) co_return updated.error();
+  co_return Result<void>();
+}
+
 Task<void> GatewayController::begin(TaskGroup* group) {
   constexpr Duration kPause = 200ms;
-  for (Value& definition : gateway_definitions()) {
-    const auto created = co_await context_.client->create(resources::kCustomResourceDefinitions,
-                                                          std::move(definition));
-    if (!created && created.error().code != Code::already_exists) {
-      log::warn("controllers", "failed to install Gateway API CRD", {{"error", created.error()}});
+  for (const Value& definition : gateway_definitions()) {
+    Result<void> done = co_await install(definition);
+    while (!done && done.error().code == Code::conflict) {
+      co_await context_.env.clock->sleep_for(kPause);
+      done = co_await install(definition);
+    }
+    if (!done) {
+      log::warn("controllers", "failed to install Gateway API CRD", {{"error", done.error()}});
     }
   }
   const std::vector<Ref> needed = {gateway_kind("gatewayclasses"), gateway_kind("gateways"),

@@ -428,6 +428,9 @@ system:controller:ingress-controller
   get,list,watch networking.k8s.io ingresses
   update networking.k8s.io ingresses/status
   create apiextensions.k8s.io customresourcedefinitions
+  get,update apiextensions.k8s.io customresourcedefinitions gateways.gateway.networking.k8s.io,
+      gatewayclasses.gateway.networking.k8s.io,httproutes.gateway.networking.k8s.io,
+      referencegrants.gateway.networking.k8s.io
   create,get,list,watch gateway.networking.k8s.io gatewayclasses
   get,list,watch gateway.networking.k8s.io gateways,httproutes,referencegrants
   update gateway.networking.k8s.io gatewayclasses/status,gateways/status,httproutes/status

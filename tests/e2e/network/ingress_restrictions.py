@@ -115,6 +115,38 @@ def main():
             check(get("site", path)[0] == 403, f"{path}: {get('site', path)}")
         check(get("site", "/public")[0] == 200, "other paths are served")
 
+    def entry_points_select_the_port():
+        for name, annotations, tls in (("web", {"entrypoints": "web"}, False), ("websecure", {"entrypoints": "websecure"}, True),
+                                       ("tls", {"tls": "true"}, True), ("both", {"entrypoints": "websecure", "tls": "true"}, True)):
+            warnings = create(ingress(name, {TRAEFIK + "router." + key: value for key, value in annotations.items()}))
+            check(not warnings, warnings)
+            wait_for(name, lambda: get(name, tls=tls)[0] == 200)
+            check(get(name, tls=not tls)[0] == 404, f"{name} is served on the other port")
+
+    def host_wide_restrictions_cover_other_ingresses():
+        for name, value in ("auth-tls-secret", "default/ca"), ("server-snippet", "deny all;"):
+            create(ingress(name + "-open", None, name, "/open"), ingress(name, {NGINX + name: value}, name, "/closed"))
+            wait_for(name, lambda: get(name, "/closed")[0] == 403)
+            for path in "/open", "/unmatched":
+                check(get(name, path)[0] == get(name, path, tls=True)[0] == 403, f"{name} does not cover {path}")
+            check(get("pub", "/pub")[0] == 200, "other hosts are served")
+            cluster.kubectl("delete", "ingress", name)
+            wait_for("served without the restriction", lambda: get(name, "/open")[0] == 200)
+
+    def only_built_in_crds_are_updated():
+        def fields(name):
+            return cluster.json("get", "crd", name)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]
+        wait_for("the GatewayClass", lambda: cluster.kubectl("get", "gatewayclass", "skiff", ok=False).returncode == 0)
+        foreign, own = "gatewayclasses.gateway.networking.k8s.io", "gateways.gateway.networking.k8s.io"  # in order of installation
+        for name, field in (foreign, "description"), (own, "tls"):
+            path = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/" + field
+            cluster.kubectl("patch", "crd", name, "--type=json", "-p", json.dumps([{"op": "remove", "path": path}]))
+        cluster.kubectl("annotate", "--overwrite", "crd", foreign, "api-approved.kubernetes.io=https://example.com/pull/1")
+        cluster.stop()
+        cluster.start()
+        wait_for("spec.tls in the Gateway CRD", lambda: "tls" in fields(own))
+        check("description" not in fields(foreign), "a CRD from another source was overwritten")
+
     def restricted_gateway_routes_are_refused():
         wait_for("the GatewayClass", lambda: cluster.kubectl("get", "gatewayclass", "skiff", ok=False).returncode == 0)
         version, echo = "gateway.networking.k8s.io/v1", {"name": "echo", "port": 80}
@@ -135,8 +167,10 @@ def main():
         check(get("gateway")[0] == 200, "other rules and listeners are served")
         check_reported(["Middleware/auth", "spec.tls.frontend"], warnings, "TrafficRefused")
 
-    return run_steps("ingress_restrictions", [start, the_matched_path_is_sent, restricted_ingresses_are_refused,
+    return run_steps("ingress_restrictions", [start, the_matched_path_is_sent, entry_points_select_the_port,
+                                              restricted_ingresses_are_refused,
                                               other_annotations_are_named, refused_paths_do_not_fall_through,
+                                              host_wide_restrictions_cover_other_ingresses, only_built_in_crds_are_updated,
                                               restricted_gateway_routes_are_refused], cluster)
 
 
