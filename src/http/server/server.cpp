@@ -94,7 +94,7 @@ Task<void> Server::Impl::accept_all() {
                                   asio::redirect_error(asio::use_awaitable, ec));
     if (ec || stopping) co_return;
     if (!accept_some()) co_await env.clock->sleep_for(kAcceptDelay);
-    if (accepted < kAcceptsPerTurn) continue;
+    if (accepted < kAcceptsPerIteration) continue;
     accepted = 0;
     if (options.budget->nearly_full()) co_await env.clock->sleep_for(kAcceptThrottle);
   }
