@@ -265,11 +265,10 @@ TEST_CASE("parts of a device, and shares of one") {
     const auto asks = [&](const std::string& speed) {
       return found("true", ", capacity: {requests: {speed: " + speed + "}}");
     };
-    CHECK(requests_devices("5632Mi").find("\"consumedCapacity\":{\"speed\":\"6Gi\"}") !=
-          std::string::npos);
-    CHECK(requests_devices("5Gi") == "cannot allocate all claims");
+    CHECK(asks("5632Mi").find("\"consumedCapacity\":{\"speed\":\"6Gi\"}") != std::string::npos);
+    CHECK(asks("5Gi") == "cannot allocate all claims");
     CHECK(found("true").find("\"speed\":\"1Gi\"") != std::string::npos);
-    CHECK(requests_devices("3Gi").find("\"shareID\":\"share\"") != std::string::npos);
+    CHECK(asks("3Gi").find("\"shareID\":\"share\"") != std::string::npos);
     CHECK(found("true") == "cannot allocate all claims");
   }
 }

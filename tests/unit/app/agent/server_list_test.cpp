@@ -2,9 +2,9 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-#include "../../support/fake_client.hpp"
 #include "skiff/http/server.hpp"
 #include "skiff/pki/certificate.hpp"
+#include "support/fake_client.hpp"
 #include "tunnel/client.hpp"
 #include "unit/app/fixture.hpp"
 

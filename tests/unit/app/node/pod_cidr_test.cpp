@@ -4,7 +4,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <fstream>
 
-#include "../../support/fake_client.hpp"
+#include "support/fake_client.hpp"
 #include "unit/app/fixture.hpp"
 
 using namespace skiff;
