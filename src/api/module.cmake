@@ -29,6 +29,8 @@ add_custom_command(OUTPUT ${schema_tables} ${views}
   COMMAND ${schema_compiler} ${schema_tables} ${views_dir} ${schema_files}
   DEPENDS ${schema_compiler} ${schema_files}
   COMMENT "Compiling the API schema")
+add_custom_target(skiff_schema DEPENDS ${schema_tables})
+add_dependencies(skiff_api skiff_schema)
 target_sources(skiff_api PRIVATE ${schema_tables} ${views})
 target_include_directories(skiff_api PUBLIC ${CMAKE_BINARY_DIR}/generated/include)
 
