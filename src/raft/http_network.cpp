@@ -160,7 +160,7 @@ class Impl final : public HttpNetwork, public http::Handler {
       co_return;
     }
     const std::string peer =
-        request.connection ? request.connection->peer_address : std::string("somebody");
+        request.connection ? request.connection->peer_address : std::string("unknown");
     throttled_log_(peer, "rejected Raft request", refused);
     const int status = refused.code == Code::not_found            ? 404
                        : refused.code == Code::forbidden          ? 403

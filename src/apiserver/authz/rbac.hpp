@@ -1,5 +1,5 @@
 // Role-based access control ("Using RBAC Authorization"): rules compiled from Roles and bindings,
-// kept up to date from the store's own changes, looked at when somebody asks.
+// updated from the changes in the store before each check.
 #pragma once
 
 #include <map>

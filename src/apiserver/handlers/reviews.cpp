@@ -98,7 +98,7 @@ bool is_review(const api::Resource& resource) {
 
 Task<Result<Value>> ReviewHandler::token_review(Value doc) {
   const auto spec = authenticationv1::TokenReview(doc).spec();
-  const std::string token = spec.token();
+  const std::string& token = spec.token();
   if (token.empty()) {
     api::FieldErrors problems;
     problems.required("spec.token", "token is required for TokenReview in authentication");

@@ -294,7 +294,7 @@ Result<void> finish(Core& core, const Write& write, const WriteContext& context,
   if (core.admission) {
     const std::optional<Result<void>> permitted = core.admission->try_permit(request);
     plan.needs_permit = !permitted.has_value();
-    if (permitted.has_value()) SKIFF_CHECK(*permitted);
+    if (permitted.has_value() && permitted->has_error()) return permitted->error();
   }
   SKIFF_CHECK(admission::pod_security(call, request));
   SKIFF_CHECK(admission::checks(call, request));
