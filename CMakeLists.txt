@@ -3,6 +3,7 @@ project(skiff VERSION 0.1.0 LANGUAGES C CXX)
 
 option(SKIFF_STATIC "Link one fully static, stripped executable" OFF)
 option(SKIFF_UNITY "Compile each source folder as one translation unit" ON)
+option(SKIFF_WERROR "Treat compiler warnings as errors" OFF)
 option(SKIFF_TESTS "Build tests and benchmarks" ON)
 
 set(CMAKE_CXX_STANDARD 20)
@@ -48,7 +49,10 @@ target_link_libraries(skiff PRIVATE ${hot_libraries} skiff_app)
 target_include_directories(skiff PRIVATE src/app)
 target_precompile_headers(skiff REUSE_FROM skiff_base)
 if(SKIFF_STATIC)
-  target_link_options(skiff PRIVATE -static -s)
+  # skiff.debug keeps the symbols, for decoding crash reports.
+  add_custom_command(TARGET skiff POST_BUILD
+    COMMAND ${CMAKE_OBJCOPY} --only-keep-debug $<TARGET_FILE:skiff> $<TARGET_FILE:skiff>.debug
+    COMMAND ${CMAKE_STRIP} $<TARGET_FILE:skiff>)
 endif()
 
 include(cmake/sdk.cmake)

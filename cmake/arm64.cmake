@@ -18,4 +18,4 @@ set(CMAKE_CXX_FLAGS_INIT "${CMAKE_C_FLAGS_INIT}")
 # Link the sysroot's C library, which has Debian's latest fixes, instead of the cross compiler's
 # copy. The host's linker supports all targets.
 set(CMAKE_EXE_LINKER_FLAGS_INIT
-    "-B${CMAKE_SYSROOT}/usr/lib/aarch64-linux-gnu/ -L${CMAKE_SYSROOT}/usr/lib/aarch64-linux-gnu -static -B/usr/bin/ -fuse-ld=mold")
+    "-B${CMAKE_SYSROOT}/usr/lib/aarch64-linux-gnu/ -L${CMAKE_SYSROOT}/usr/lib/aarch64-linux-gnu -static-pie -B/usr/bin/ -fuse-ld=mold")

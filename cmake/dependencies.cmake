@@ -3,10 +3,22 @@ find_package(Threads REQUIRED)
 
 if(SKIFF_STATIC)
   set(CMAKE_FIND_LIBRARY_SUFFIXES .a)
-  add_link_options(-static)
+  add_link_options(-static-pie)
 endif()
-add_link_options(-fuse-ld=mold)
-add_compile_options(-Wall -Wextra -Werror -Wno-missing-field-initializers
+find_program(SKIFF_MOLD mold)
+if(SKIFF_MOLD)
+  add_link_options(-fuse-ld=mold)
+endif()
+if(SKIFF_WERROR)
+  add_compile_options(-Werror)
+endif()
+
+# Exploit mitigations (docs/security.md). e2e.hardening checks them in the binary.
+add_compile_options(-fPIE -fstack-protector-strong -fstack-clash-protection)
+add_compile_definitions(_GLIBCXX_ASSERTIONS $<$<CONFIG:Release>:_FORTIFY_SOURCE=2>)
+add_link_options(-Wl,-z,relro,-z,now,-z,noexecstack -Wl,--build-id=sha1)
+
+add_compile_options(-Wall -Wextra -Wno-missing-field-initializers
                     "$<$<COMPILE_LANGUAGE:CXX>:-Wno-maybe-uninitialized;-Wno-mismatched-new-delete>" -fpch-preprocess)
 if(SKIFF_UNITY)
   # GCC treats an included source file as a header, which causes false linkage warnings. Its garbage

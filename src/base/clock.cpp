@@ -1,12 +1,30 @@
 // System and virtual clocks, and RFC 3339 timestamps.
 #include "skiff/base/clock.hpp"
 
+#include <sys/timerfd.h>
+
+#include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/redirect_error.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <boost/system/system_error.hpp>
 #include <charconv>
+#include <limits>
 
 namespace skiff {
+
+Task<void> Clock::wait_for_wall_step() {
+  Signal never(co_await asio::this_coro::executor);
+  co_await never.wait();
+}
+
+Task<void> Clock::sleep_until_wall(WallTime when) {
+  // The limit keeps a deadline centuries away from overflowing the nanosecond count.
+  constexpr std::chrono::microseconds kMaxSleep = 24h;
+  while (wall() < when) {
+    const Duration left = std::min(when - wall(), kMaxSleep);
+    co_await race(sleep_for(left), wait_for_wall_step());
+  }
+}
 
 TimePoint RealClock::now() const noexcept { return std::chrono::steady_clock::now(); }
 
@@ -17,6 +35,22 @@ WallTime RealClock::wall() const noexcept {
 Task<void> RealClock::sleep_until(TimePoint when) {
   asio::steady_timer timer(co_await asio::this_coro::executor, when);
   co_await timer.async_wait(asio::use_awaitable);
+}
+
+// The kernel makes a timer with TFD_TIMER_CANCEL_ON_SET readable when the clock is set.
+Task<void> RealClock::wait_for_wall_step() {
+  asio::posix::stream_descriptor timer(co_await asio::this_coro::executor);
+  const int fd = ::timerfd_create(CLOCK_REALTIME, TFD_NONBLOCK | TFD_CLOEXEC);
+  if (fd >= 0) timer.assign(fd);
+  itimerspec never{};
+  never.it_value.tv_sec = std::numeric_limits<time_t>::max();
+  if (fd < 0 ||
+      ::timerfd_settime(fd, TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET, &never, nullptr) != 0) {
+    // Out of descriptors: have the caller read the clock again soon.
+    co_await sleep_for(10s);
+    co_return;
+  }
+  co_await timer.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
 }
 
 VirtualClock::VirtualClock(WallTime start) : start_(start) {}
@@ -42,6 +76,21 @@ Task<void> VirtualClock::sleep_until(TimePoint when) {
   if (state.cancelled() != asio::cancellation_type::none) {
     throw boost::system::system_error(asio::error::operation_aborted);
   }
+}
+
+Task<void> VirtualClock::wait_for_wall_step() {
+  Signal stepped(co_await asio::this_coro::executor);
+  struct Guard {
+    std::list<Signal*>& waiters;
+    std::list<Signal*>::iterator entry;
+    ~Guard() { waiters.erase(entry); }
+  } const guard{step_waiters_, step_waiters_.insert(step_waiters_.end(), &stepped)};
+  co_await stepped.wait();
+}
+
+void VirtualClock::jump_wall(Duration d) {
+  skew_ += d;
+  for (Signal* waiter : step_waiters_) waiter->notify_all();
 }
 
 bool VirtualClock::advance_to_next() {

@@ -75,13 +75,13 @@ void set_clock(const Clock* clock) noexcept { g_clock = clock; }
 
 bool enabled(Level level) noexcept { return level >= g_level.load(std::memory_order_relaxed); }
 
-void write(Level level, std::string_view room, std::string_view message, Fields fields) {
+void write(Level level, std::string_view component, std::string_view message, Fields fields) {
   const Clock* clock = g_clock.load();
   std::string line = format_micro_time(clock != nullptr ? clock->wall() : RealClock().wall());
   line += ' ';
   line += name_of(level);
   line += ' ';
-  line += room;
+  line += component;
   line += ": ";
   line += message;
   for (const Field& field : fields) {

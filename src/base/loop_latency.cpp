@@ -9,7 +9,7 @@ namespace skiff {
 namespace {
 
 constexpr Duration kMinute = 1min;
-thread_local LoopLatency* measured = nullptr;  // NOLINT: Asio has nobody to ask
+thread_local LoopLatency* measured = nullptr;  // NOLINT: Asio's poll has no user data
 
 TimePoint now() noexcept { return std::chrono::steady_clock::now(); }
 

@@ -78,7 +78,7 @@ const int watches_forks = ::pthread_atfork(nullptr, nullptr, [] { ++process; });
 }  // namespace
 
 void SystemRandom::fill(std::span<std::uint8_t> out) {
-  if (out.size() > kFromStock || watches_forks != 0) return read_entropy(out);
+  if (out.size() > kMaxBufferedRead || watches_forks != 0) return read_entropy(out);
   if (entropy_pool.left < out.size() || entropy_pool.process != process) {
     entropy_pool.process = process;
     read_entropy(entropy_pool.bytes);

@@ -6,6 +6,7 @@
 #include <boost/asio/steady_timer.hpp>
 #include <chrono>
 #include <cstdint>
+#include <list>
 #include <map>
 #include <memory>
 
@@ -28,8 +29,13 @@ class Clock {
   virtual WallTime wall() const noexcept = 0;
   // Returns at or after `when`. Throws operation_aborted when the task is cancelled.
   virtual Task<void> sleep_until(TimePoint when) = 0;
+  // Returns when calendar time is next stepped, or the machine resumes from suspend. The default
+  // never returns.
+  virtual Task<void> wait_for_wall_step();
 
   Task<void> sleep_for(Duration d) { return sleep_until(now() + d); }
+  // Returns once calendar time has reached `when`, also if it is stepped meanwhile.
+  Task<void> sleep_until_wall(WallTime when);
 };
 
 class RealClock final : public Clock {
@@ -37,6 +43,7 @@ class RealClock final : public Clock {
   TimePoint now() const noexcept override;
   WallTime wall() const noexcept override;
   Task<void> sleep_until(TimePoint when) override;
+  Task<void> wait_for_wall_step() override;  // holds one file descriptor while it waits
 };
 
 // A manually advanced clock. Tasks with the same deadline wake in the order they began to sleep.
@@ -46,6 +53,7 @@ class VirtualClock final : public Clock {
   TimePoint now() const noexcept override { return now_; }
   WallTime wall() const noexcept override;
   Task<void> sleep_until(TimePoint when) override;
+  Task<void> wait_for_wall_step() override;
 
   // Advances to the earliest deadline and wakes its task. Returns false if no task is sleeping.
   bool advance_to_next();
@@ -53,7 +61,7 @@ class VirtualClock final : public Clock {
   void run_until(asio::io_context& io, TimePoint end);
   void run_for(asio::io_context& io, Duration d) { run_until(io, now_ + d); }
   // Calendar time jumps by `d`; monotonic time does not.
-  void jump_wall(Duration d) { skew_ += d; }
+  void jump_wall(Duration d);
 
  private:
   TimePoint now_{};
@@ -61,6 +69,7 @@ class VirtualClock final : public Clock {
   Duration skew_{};
   std::uint64_t next_ = 0;
   std::map<std::pair<TimePoint, std::uint64_t>, asio::steady_timer*> sleepers_;
+  std::list<Signal*> step_waiters_;
 };
 
 // Cancels `task` after `limit` and returns Code::timeout with `what` in the message.

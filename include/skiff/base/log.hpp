@@ -1,4 +1,4 @@
-// Structured logging to standard error, one line per entry: `TIME LEVEL module message key=value
+// Structured logging to standard error, one line per entry: `TIME LEVEL component message key=value
 // ...`. Thread-safe.
 #pragma once
 
@@ -36,19 +36,19 @@ void set_sink(std::function<void(std::string_view)> sink);
 void set_clock(const Clock* clock) noexcept;
 
 bool enabled(Level level) noexcept;
-void write(Level level, std::string_view room, std::string_view message, Fields fields);
+void write(Level level, std::string_view component, std::string_view message, Fields fields);
 
-inline void debug(std::string_view room, std::string_view message, Fields fields = {}) {
-  if (enabled(Level::debug)) write(Level::debug, room, message, fields);
+inline void debug(std::string_view component, std::string_view message, Fields fields = {}) {
+  if (enabled(Level::debug)) write(Level::debug, component, message, fields);
 }
-inline void info(std::string_view room, std::string_view message, Fields fields = {}) {
-  if (enabled(Level::info)) write(Level::info, room, message, fields);
+inline void info(std::string_view component, std::string_view message, Fields fields = {}) {
+  if (enabled(Level::info)) write(Level::info, component, message, fields);
 }
-inline void warn(std::string_view room, std::string_view message, Fields fields = {}) {
-  if (enabled(Level::warn)) write(Level::warn, room, message, fields);
+inline void warn(std::string_view component, std::string_view message, Fields fields = {}) {
+  if (enabled(Level::warn)) write(Level::warn, component, message, fields);
 }
-inline void error(std::string_view room, std::string_view message, Fields fields = {}) {
-  if (enabled(Level::error)) write(Level::error, room, message, fields);
+inline void error(std::string_view component, std::string_view message, Fields fields = {}) {
+  if (enabled(Level::error)) write(Level::error, component, message, fields);
 }
 
 }  // namespace skiff::log

@@ -17,6 +17,7 @@ class OffsetClock final : public Clock {
   // Returns the system time or, if corrected, the reported time plus the time elapsed since.
   WallTime wall() const noexcept override;
   Task<void> sleep_until(TimePoint when) override { return clock_.sleep_until(when); }
+  Task<void> wait_for_wall_step() override { return clock_.wait_for_wall_step(); }
 
   // Records that another machine reports the time `notified`. If the system clock is within
   // `tolerance` of it, any earlier correction is dropped. Returns true if a correction is in

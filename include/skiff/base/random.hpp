@@ -22,11 +22,11 @@ class Random {
   std::string name_suffix(std::size_t length);
 };
 
-// Uses getrandom(2). Thread-safe. Reads of up to kFromStock bytes (identifiers) come from a
+// Uses getrandom(2). Thread-safe. Reads of up to kMaxBufferedRead bytes (identifiers) come from a
 // per-thread buffer, to save a system call per request. Keys come directly from the kernel.
 class SystemRandom final : public Random {
  public:
-  static constexpr std::size_t kFromStock = 16;  // bytes
+  static constexpr std::size_t kMaxBufferedRead = 16;  // bytes
   void fill(std::span<std::uint8_t> out) override;
 };
 

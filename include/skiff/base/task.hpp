@@ -55,8 +55,8 @@ class TaskGroup {
   TaskGroup& operator=(const TaskGroup&) = delete;
   ~TaskGroup();  // requires that all tasks have ended
 
-  // Starts `task`. An exception other than cancellation is logged with `name` and terminates the
-  // process; return expected failures as Results.
+  // Starts `task`. Return expected failures as Results: an exception other than cancellation is
+  // logged with `name` and fails the task's whole component.
   void spawn(std::string name, Task<void> task);
 
   // Asks every running task to stop at its next suspension point. Tasks spawned later are not
