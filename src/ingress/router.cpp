@@ -180,19 +180,19 @@ const Route* Router::find(std::uint16_t number, const http::Request& request) co
 const Route* Router::find_path(const Port& port, std::string_view path,
                                const http::Request& request) const {
   const std::string host = host_name(request.headers.get("Host"));
-  const auto look = [&](std::string_view pattern, bool deep) -> const Route* {
+  const auto find_route = [&](std::string_view pattern, bool deep) -> const Route* {
     const auto found = port.hosts.find(pattern);
     if (found == port.hosts.end()) return nullptr;
     return first_match(found->second, path, request, deep);
   };
-  const Route* route = host.empty() ? nullptr : look(host, false);
+  const Route* route = host.empty() ? nullptr : find_route(host, false);
   bool deep = false;
   for (std::size_t dot = host.find('.'); route == nullptr && dot != std::string::npos;
        dot = host.find('.', dot + 1)) {
-    if (dot > 0) route = look("*" + host.substr(dot), deep);
+    if (dot > 0) route = find_route("*" + host.substr(dot), deep);
     deep = true;
   }
-  if (route == nullptr) route = look("", false);
+  if (route == nullptr) route = find_route("", false);
   if (route == nullptr) route = first_match(port.is_default_backend, path, request, false);
   return route;
 }

@@ -61,8 +61,9 @@ Task<Result<void>> PluginWatcher::introduce(std::string socket, PluginEntry* kno
 }
 
 Task<TimePoint> PluginWatcher::reconcile() {
-  auto look = [directory = directory_] { return sockets_in(directory); };
-  const std::map<std::string, std::string> there = co_await env_.blocking->run(std::move(look));
+  auto list_sockets = [directory = directory_] { return sockets_in(directory); };
+  const std::map<std::string, std::string> there =
+      co_await env_.blocking->run(std::move(list_sockets));
   for (auto it = known_.begin(); it != known_.end();) {
     const auto now = there.find(it->first);
     if (now != there.end() && now->second == it->second.identity) {

@@ -336,10 +336,10 @@ bool none_tentative(std::string_view link) {
 bool settled(const VethConfig& p) {
   const bool v6 = std::ranges::any_of(p.owner.addresses, &IpAddress::v6);
   if (!v6) return true;
-  const auto look = [] {
+  const auto probe = [] {
     return none_tentative(kPodInterface) ? Result<void>() : Error{Code::unavailable, ""};
   };
-  return none_tentative(p.bridge_name) && netlink::in_netns(p.netns_path, look).has_value();
+  return none_tentative(p.bridge_name) && netlink::in_netns(p.netns_path, probe).has_value();
 }
 
 Result<void> detach_veth(const VethConfig& p) {

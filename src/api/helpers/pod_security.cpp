@@ -46,11 +46,11 @@ struct Violators {
 };
 
 template <class F>
-void each_container(PodSpec spec, F&& look) {
-  for (const Container container : spec.init_containers()) look(container);
-  for (const Container container : spec.containers()) look(container);
+void each_container(PodSpec spec, F&& visit) {
+  for (const Container container : spec.init_containers()) visit(container);
+  for (const Container container : spec.containers()) visit(container);
   // An ephemeral container has all the fields of a container.
-  for (const auto container : spec.ephemeral_containers()) look(Container(container.json()));
+  for (const auto container : spec.ephemeral_containers()) visit(Container(container.json()));
 }
 
 // `bad(x, values)` says whether a container is at fault, and adds the values that are.
@@ -248,7 +248,7 @@ constexpr auto bad_seccomp = [](auto context, std::set<std::string>& values) {
 
 void seccomp_annotations(ObjectMeta metadata, PodSpec spec, Found& found) {
   std::set<std::string> bad;
-  const auto look = [&](const std::string& name) {
+  const auto visit = [&](const std::string& name) {
     const Value& value = metadata.annotations().json()[name];
     const std::string& profile = value.as_string();
     if (value.is_null() || profile == "runtime/default" || profile == "docker/default" ||
@@ -257,9 +257,9 @@ void seccomp_annotations(ObjectMeta metadata, PodSpec spec, Found& found) {
     }
     bad.insert(name + "=\"" + profile + '"');
   };
-  look("seccomp.security.alpha.kubernetes.io/pod");
+  visit("seccomp.security.alpha.kubernetes.io/pod");
   each_container(spec, [&](Container container) {
-    look("container.seccomp.security.alpha.kubernetes.io/" + container.name());
+    visit("container.seccomp.security.alpha.kubernetes.io/" + container.name());
   });
   if (bad.empty()) return;
   std::string list;

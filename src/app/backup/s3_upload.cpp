@@ -59,10 +59,10 @@ Task<void> SnapshotUploader::pause(Duration limit) { co_await env_.clock->sleep_
 Task<Result<void>> SnapshotUploader::reconcile() {
   const std::string prefix = folder_prefix(options_.place);
   const std::string directory = options_.directory;
-  const std::function<std::vector<std::string>()> look = [directory] {
+  const std::function<std::vector<std::string>()> list_files = [directory] {
     return list_snapshots(directory);
   };
-  const std::vector<std::string> here = co_await env_.blocking->run(look);
+  const std::vector<std::string> here = co_await env_.blocking->run(list_files);
   std::string requested = prefix;
   SKIFF_CO_TRY(const std::vector<s3::Object> objects, co_await bucket_.list(std::move(requested)));
   std::vector<std::string> there;

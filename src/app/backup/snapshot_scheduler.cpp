@@ -55,7 +55,7 @@ void describe(Value& one, const SnapshotInfo& info) {
 Value describe_file(const fs::path& path, const std::string& passphrase) {
   const std::string name = path.filename();
   const bool encrypted = name.ends_with(kEncryptedSuffix);
-  Value one = Value::object({{"file", name}, {"sealed", encrypted}});
+  Value one = Value::object({{"file", name}, {"encrypted", encrypted}});
   if (encrypted && passphrase.empty()) {
     std::error_code ec;
     const auto parsed = SnapshotName::parse(name);
@@ -185,12 +185,12 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool aside) {
 
 Task<Result<Value>> SnapshotScheduler::report() {
   const std::string directory = options_.directory;
-  std::function<Result<Value>()> look = [directory]() -> Result<Value> {
+  std::function<Result<Value>()> list_files = [directory]() -> Result<Value> {
     std::error_code ec;
     if (!fs::exists(directory, ec)) return Value::array();
     return describe_snapshots(directory, "");
   };
-  SKIFF_CO_TRY(Value items, co_await env_.blocking->run(look));
+  SKIFF_CO_TRY(Value items, co_await env_.blocking->run(list_files));
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.every).count();
   Value doc = Value::object({{"directory", options_.directory}, {"everySeconds", seconds}});
   doc.set("keep", static_cast<std::int64_t>(options_.keep));
@@ -202,10 +202,10 @@ Task<Result<Value>> SnapshotScheduler::report() {
 
 Task<Duration> SnapshotScheduler::initial_delay() {
   const std::string directory = options_.directory;
-  std::function<std::vector<std::string>()> look = [directory] {
+  std::function<std::vector<std::string>()> list_files = [directory] {
     return list_snapshots(directory);
   };
-  std::vector<std::string> files = co_await env_.blocking->run(look);
+  std::vector<std::string> files = co_await env_.blocking->run(list_files);
   // After a configuration change, take the first snapshot immediately.
   std::erase_if(files, [this](const std::string& file) {
     return SnapshotName::parse(file)->owner != options_.owner;

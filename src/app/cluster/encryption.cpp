@@ -144,14 +144,14 @@ Result<Encryption::Progress> Encryption::read_progress(const std::string& path) 
   // The progress file only avoids repeated work, so it is safe to start over.
   if (!document) return Progress();
   Progress p;
-  p.encrypted_with = (*document)["sealedWith"].as_string();
+  p.encrypted_with = (*document)["encryptedWith"].as_string();
   p.kinds = (*document)["kinds"].as_string();
   p.revision = (*document)["revision"].as_int();
   return p;
 }
 
 Result<void> Encryption::write_progress() const {
-  const api::Value document = api::Value::object({{"sealedWith", progress_.encrypted_with},
+  const api::Value document = api::Value::object({{"encryptedWith", progress_.encrypted_with},
                                                   {"kinds", progress_.kinds},
                                                   {"revision", progress_.revision}});
   return files::write_private(progress_path(directory_), api::to_json(document) + "\n");

@@ -83,11 +83,10 @@ void print_table(const api::Value& status) {
     std::printf("%-20s %-30s %-8s %-10s %s\n", name.c_str(), s["address"].as_string().c_str(),
                 s["role"].as_string().c_str(), lag_of(s).c_str(), health_of(s).c_str());
   }
-  std::printf("\ndatastore %s, revision %lld, history from %lld; reported by %s (*)\n",
-              status["datastore"].as_string().c_str(),
-              static_cast<long long>(status["revision"].as_int()),
-              static_cast<long long>(status["compacted"].as_int()),
-              status["answeredBy"].as_string().c_str());
+  std::printf(
+      "\ndatastore %s, revision %lld, history from %lld; reported by %s (*)\n",
+      status["datastore"].as_string().c_str(), static_cast<long long>(status["revision"].as_int()),
+      static_cast<long long>(status["compacted"].as_int()), status["servedBy"].as_string().c_str());
   if (over_etcd(status) && !status["quorum"].as_bool()) {
     std::printf("NO ETCD: writes fail, reads may be stale.\n");
   } else if (!status["quorum"].as_bool()) {

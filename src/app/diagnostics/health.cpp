@@ -83,7 +83,7 @@ void check_server(const Value& server, Health& out) {
   // A long event loop iteration delays all requests.
   const std::int64_t turn = server["longestTurnMs"].as_int();
   if (turn < kNoticed) return;
-  out.warnings.push_back({"server " + server["answeredBy"].as_string() +
+  out.warnings.push_back({"server " + server["servedBy"].as_string() +
                               " blocked its event loop for " + std::to_string(turn) +
                               " ms within the last minute, delaying responses",
                           "check the machine's load: the server needs up to one full CPU"});

@@ -152,7 +152,7 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   api::Value out = co_await membership_.report();
   out.set("revision", registry_.store().revision());
   out.set("compacted", registry_.store().compacted());
-  out.set("answeredBy", options_.node_name);
+  out.set("servedBy", options_.node_name);
   const auto turn = std::chrono::duration_cast<std::chrono::milliseconds>(LoopLatency::longest());
   out.set("longestTurnMs", static_cast<std::int64_t>(turn.count()));
   // How far behind the others are only the leader knows.

@@ -40,11 +40,11 @@ class HelmController final : public LoopController {
   void start(TaskGroup& group) override { group.spawn("helm kinds", begin(&group)); }
 
   void watch(WorkQueue& queue) override {
-    const auto look = [&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    const auto enqueue = [&queue](const ObjectPtr& previous, const ObjectPtr& current) {
       queue.add((current ? current : previous)->key());
     };
-    charts_.add_handler(look);
-    configs_.add_handler(look);
+    charts_.add_handler(enqueue);
+    configs_.add_handler(enqueue);
     jobs_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
       const api::Object& job = current ? *current : *previous;
       const std::string& chart = job.labels()[kHelmChartLabel].as_string();

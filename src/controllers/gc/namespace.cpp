@@ -50,7 +50,7 @@ class NamespaceController final : public LoopController {
   void watch(WorkQueue& queue) override {
     namespaces_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (!current) {
-        looks_.erase(previous->name());
+        recheck_delays_.erase(previous->name());
       } else if (current->deleting() && holds(current->root())) {
         queue.add(current->key());
       }
@@ -77,7 +77,7 @@ class NamespaceController final : public LoopController {
   Informer& definitions_;
   Informer& services_;
   ReadApi read_api_;
-  std::map<std::string, Duration> looks_;  // recheck backoff
+  std::map<std::string, Duration> recheck_delays_;  // recheck backoff
 };
 
 Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
@@ -97,9 +97,9 @@ Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
     outcome.removed(namespaces_, *ns);
     co_return outcome;
   }
-  Duration& look = looks_[ns->name()];
-  look = look == Duration{} ? kInitialRecheck : std::min(look * 2, kMaxRecheck);
-  outcome.requeue_after = look;
+  Duration& delay = recheck_delays_[ns->name()];
+  delay = delay == Duration{} ? kInitialRecheck : std::min(delay * 2, kMaxRecheck);
+  outcome.requeue_after = delay;
   co_return outcome;
 }
 

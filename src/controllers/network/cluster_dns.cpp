@@ -86,14 +86,14 @@ class ClusterDnsController final : public LoopController {
   std::string_view name() const override { return "cluster-dns"; }
 
   void watch(WorkQueue& queue) override {
-    const auto look = [&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    const auto enqueue = [&queue](const ObjectPtr& previous, const ObjectPtr& current) {
       const api::Object& object = current ? *current : *previous;
       if (object.ns() == kNamespace && object.name().starts_with(kName)) {
         queue.add({kNamespace, kName});
       }
     };
-    services_.add_handler(look);
-    slices_.add_handler(look);
+    services_.add_handler(enqueue);
+    slices_.add_handler(enqueue);
     queue.add({kNamespace, kName});
   }
 

@@ -28,16 +28,16 @@ class GatewayController final : public Controller, public client::Reconciler {
 
   // Everything hangs together, and there are few of them: one key stands for all.
   void watch(WorkQueue& queue) override {
-    const auto look = [this, &queue](const ObjectPtr& before, const ObjectPtr& now) {
+    const auto enqueue = [this, &queue](const ObjectPtr& before, const ObjectPtr& now) {
       if (!now) unsupported_.forget(*before);
       const bool same = before && now && (*before)["spec"] == (*now)["spec"] &&
                         before->labels() == now->labels() && before->deleting() == now->deleting();
       if (!same) queue.add({"", kGatewayClass});
     };
     for (Informer* i : {&known_.classes, &known_.gateways, &known_.routes, &known_.grants})
-      i->add_handler(look);
-    const auto beside = [this, look](const ObjectPtr& before, const ObjectPtr& now) {
-      if (!known_.gateways.all().empty()) look(before, now);
+      i->add_handler(enqueue);
+    const auto beside = [this, enqueue](const ObjectPtr& before, const ObjectPtr& now) {
+      if (!known_.gateways.all().empty()) enqueue(before, now);
     };
     for (Informer* i : {&known_.services, &known_.namespaces}) i->add_handler(beside);
     nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {

@@ -206,17 +206,17 @@ Task<Result<void>> DeviceManager::grant(const Value* pod, std::string container,
   const std::string socket = resources_.at(resource).socket;
   auto calling = grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
                             Message().item(1, wanted.take()).take(), kDevicePluginTimeout);
-  const auto answer = co_await std::move(calling);
+  const auto reply = co_await std::move(calling);
   DeviceAllocation* grant = find(uid, container, resource);
   if (grant == nullptr) co_return Error{Code::canceled, "the pod was deleted"};
-  const auto fields = answer ? Fields::read(*answer) : answer.error();
+  const auto fields = reply ? Fields::read(*reply) : reply.error();
   if (!fields || fields->items(1).size() != 1) {
     grants_.erase(grants_.begin() + (grant - grants_.data()));
     co_return fields ? Error{Code::invalid, "the device plugin of " + resource +
                                                 " returned no container allocation response"}
                      : annotate(fields.error(), "Allocate failed");
   }
-  grant->answer = fields->items(1).front();
+  grant->reply = fields->items(1).front();
   grant->settled = true;
   write_checkpoint();
   co_return Result<void>();
@@ -231,7 +231,7 @@ Task<Result<DeviceEdits>> DeviceManager::allocate(ObjectPtr pod, std::string con
     if (!given && !resources_.contains(resource)) continue;
     SKIFF_CO_CHECK(co_await grant(&pod->root(), container, resource, count));
     const DeviceAllocation* grant = find(pod->uid(), container, resource);
-    const std::string answer = grant->answer;
+    const std::string reply = grant->reply;
     if (resources_.contains(resource) && resources_.at(resource).pre_start) {
       Message ids;
       for (const std::string& id : grant->ids) ids.item(1, id);
@@ -243,7 +243,7 @@ Task<Result<DeviceEdits>> DeviceManager::allocate(ObjectPtr pod, std::string con
     }
     auto read = [] { return read_cdi_directories(); };
     const std::vector<Value> cdi = co_await env_.blocking->run(std::move(read));
-    SKIFF_CO_TRY(const DeviceEdits edits, edits_of(answer, cdi));
+    SKIFF_CO_TRY(const DeviceEdits edits, edits_of(reply, cdi));
     out.env.insert(out.env.end(), edits.env.begin(), edits.env.end());
     out.mounts.insert(out.mounts.end(), edits.mounts.begin(), edits.mounts.end());
     out.devices.insert(out.devices.end(), edits.devices.begin(), edits.devices.end());
@@ -290,9 +290,9 @@ void DeviceManager::read_checkpoint() {
     grant.container = g["containerName"].as_string();
     grant.resource = g["resourceName"].as_string();
     for (const Value& id : g["deviceIDs"].items()) grant.ids.push_back(id.as_string());
-    const auto answer = base64_decode(g["allocResp"].as_string());
-    if (!answer) continue;
-    grant.answer = *answer;
+    const auto reply = base64_decode(g["allocResp"].as_string());
+    if (!reply) continue;
+    grant.reply = *reply;
     grant.settled = true;
     grant.reusable = g["reusable"].as_bool();
     grants_.push_back(std::move(grant));
@@ -308,7 +308,7 @@ void DeviceManager::write_checkpoint() const {
     Value g = Value::object({{"podUID", grant.uid},
                              {"containerName", grant.container},
                              {"resourceName", grant.resource},
-                             {"allocResp", base64_encode(grant.answer)},
+                             {"allocResp", base64_encode(grant.reply)},
                              {"reusable", grant.reusable}});
     g.set("deviceIDs", std::move(ids));
     all.push_back(std::move(g));

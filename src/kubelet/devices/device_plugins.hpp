@@ -57,8 +57,8 @@ class DeviceManager {
     std::string container;
     std::string resource;
     std::vector<std::string> ids;
-    std::string answer;     // the plugin's ContainerAllocateResponse
-    bool settled = false;   // `answer` is there
+    std::string reply;      // the plugin's ContainerAllocateResponse
+    bool settled = false;   // `reply` is there
     bool reusable = false;  // an init container's, so later containers may reuse it
   };
 

@@ -53,10 +53,10 @@ Task<void> EvictionManager::run() {
 }
 
 Task<Signals> EvictionManager::read() {
-  auto look = [root = options_.root_dir] {
+  auto read_usage = [root = options_.root_dir] {
     return Signals{read_node_usage(), read_disk_usage(root)};
   };
-  co_return co_await env_.blocking->run(std::move(look));
+  co_return co_await env_.blocking->run(std::move(read_usage));
 }
 
 Task<void> EvictionManager::synchronize() {

@@ -80,10 +80,10 @@ StaticPods::Manifests StaticPods::read(const std::string& directory, const std::
 }
 
 Task<void> StaticPods::reconcile() {
-  auto look = [directory = options_.static_pods, node = options_.node_name] {
+  auto read_files = [directory = options_.static_pods, node = options_.node_name] {
     return read(directory, node);
   };
-  Manifests wanted = co_await env_.blocking->run(std::move(look));
+  Manifests wanted = co_await env_.blocking->run(std::move(read_files));
   const auto here = pods_.all();  // a copy: the cache goes on changing
   for (const auto& [key, pod] : here) {
     if (pod->annotations()[kSource].as_string() != "file") continue;

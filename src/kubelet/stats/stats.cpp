@@ -135,8 +135,10 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
     NodeUsage node;
     DiskUsage disk;
   };
-  auto look = [root = options_.root_dir] { return Seen{read_node_usage(), read_disk_usage(root)}; };
-  const Seen seen = co_await env_.blocking->run(std::move(look));
+  auto read_usage = [root = options_.root_dir] {
+    return Seen{read_node_usage(), read_disk_usage(root)};
+  };
+  const Seen seen = co_await env_.blocking->run(std::move(read_usage));
   const WallTime at = env_.clock->wall();
   std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
   Value node = node_stats(seen.node, at);

@@ -378,10 +378,10 @@ Task<Result<void>> CsiVolumes::undo(MountPtr mount) {
   const CsiCheckpoint record = mount->record;
   SKIFF_CO_TRY(const auto driver, drivers_.find(record.driver));
   SKIFF_CO_CHECK(co_await driver->unpublish(record.handle, record.target));
-  auto look = [root = options_.root_dir, record] {
+  auto scan = [root = options_.root_dir, record] {
     return csi_volume_used_by_others(root, record);
   };
-  const bool others = co_await env_.blocking->run(std::move(look));
+  const bool others = co_await env_.blocking->run(std::move(scan));
   if (!record.staging.empty() && !others) {
     SKIFF_CO_CHECK(co_await driver->unstage(record.handle, record.staging));
   }

@@ -42,7 +42,7 @@ struct Plan {
   // The Ops to commit, starting with the object's. If empty, the write is a no-op and `answer` is
   // the response.
   std::vector<store::Op> ops;
-  ItemPtr answer;
+  ItemPtr response;
   // How the committed item is shown (a Scale, a Status); null: as it is served.
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
   bool created = false;

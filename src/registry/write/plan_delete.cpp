@@ -112,7 +112,7 @@ void mark_deleted(Call& call, Value& doc) {
 
 void defer_deletion(Call& call, Value doc, Plan& plan) {
   if (doc == object_of(plan.replaces)->root()) {
-    plan.answer = plan.replaces;
+    plan.response = plan.replaces;
     return;
   }
   plan.ops.push_back(put_op(call.resource, *plan.replaces, doc));
@@ -146,7 +146,7 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
   if (begin_namespace(call, options, doc, plan)) return {};
   const Graceful graceful = start_grace(call, strategy, options, doc);
   if (graceful == Graceful::pending) {
-    plan.answer = plan.replaces;
+    plan.response = plan.replaces;
     return {};
   }
   set_collector_finalizers(strategy, options.propagation_policy, doc);

@@ -225,7 +225,7 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
   plan.document = std::move(eviction);
   plan.created = true;
   plan.render = success_status;
-  if (plan.answer) plan.answer = success_status(write.target, plan.replaces);
+  if (plan.response) plan.response = success_status(write.target, plan.replaces);
   return {};
 }
 

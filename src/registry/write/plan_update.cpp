@@ -95,7 +95,7 @@ bool is_unchanged(const Value& old, Plan& plan) {
       !api::equal_ignoring_timestamps(*plan.managed_fields, managed_fields_of(*plan.replaces))) {
     return false;
   }
-  plan.answer = plan.replaces;
+  plan.response = plan.replaces;
   return true;
 }
 

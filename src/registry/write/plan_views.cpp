@@ -120,7 +120,7 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
       !plan.managed_fields ||
       api::equal_ignoring_timestamps(*plan.managed_fields, managed_fields_of(*item));
   if (same && same_owners) {
-    plan.answer = scale_of(*target.resource, item);
+    plan.response = scale_of(*target.resource, item);
     return {};
   }
   if (!same) {
@@ -159,21 +159,21 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
   SKIFF_CHECK(bind_token(core, target, request["spec"]["boundObjectRef"], claims));
   SKIFF_TRY(const IssuedToken issued, core.options.tokens->issue(claims));
 
-  Value answer =
+  Value response =
       Value::object({{"kind", "TokenRequest"}, {"apiVersion", "authentication.k8s.io/v1"}});
   Value metadata = Value::object({{"name", target.name}, {"namespace", target.ns}});
   metadata.set("creationTimestamp", core.now());
-  answer.set("metadata", std::move(metadata));
+  response.set("metadata", std::move(metadata));
   Value spec = request["spec"].is_object() ? request["spec"] : Value::object();
   Value audiences = Value::array();
   for (const std::string& a : issued.audiences) audiences.push_back(a);
   spec.set("audiences", std::move(audiences));
   spec.set("expirationSeconds", claims.expiration_seconds);
-  answer.set("spec", std::move(spec));
+  response.set("spec", std::move(spec));
   Value status = Value::object({{"token", issued.token}});
   status.set("expirationTimestamp", format_time(issued.expires));
-  answer.set("status", std::move(status));
-  plan.answer = make_item(account->key, api::to_json(answer), 0, 0);
+  response.set("status", std::move(status));
+  plan.response = make_item(account->key, api::to_json(response), 0, 0);
   plan.created = true;
   return {};
 }

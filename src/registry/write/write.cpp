@@ -31,11 +31,11 @@ Written write_result(const Target& target, const Plan& plan, const ItemPtr& item
 
 // Builds the response to a dry run or a no-op write.
 Written uncommitted(const Target& target, const Plan& plan) {
-  if (plan.answer) {
+  if (plan.response) {
     Written out;
     const bool stored = !plan.render && target.subresource != "scale" &&
                         target.subresource != "token" && target.subresource != "eviction";
-    out.item = stored ? served_item(*target.resource, plan.answer) : plan.answer;
+    out.item = stored ? served_item(*target.resource, plan.response) : plan.response;
     out.created = plan.created;
     return out;
   }

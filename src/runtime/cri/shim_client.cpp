@@ -116,13 +116,13 @@ Task<Result<ShimClient::ResponsePtr>> ShimClient::call(std::uint64_t request, st
   } forget{*this, request};
   pending_[request] = pending;
   post(std::move(frame), std::move(descriptors));
-  while (!pending->answer && !pending->lost) co_await pending->done.wait();
-  if (!pending->answer) co_return Error{Code::unavailable, "the pod's shim has exited"};
-  if (pending->answer->message.type == Type::failed) {
-    co_return Error{Code::internal, std::string(pending->answer->message.text(Tag::message))};
+  while (!pending->response && !pending->lost) co_await pending->done.wait();
+  if (!pending->response) co_return Error{Code::unavailable, "the pod's shim has exited"};
+  if (pending->response->message.type == Type::failed) {
+    co_return Error{Code::internal, std::string(pending->response->message.text(Tag::message))};
   }
-  pending->answer->entries = std::move(pending->entries);
-  co_return pending->answer;
+  pending->response->entries = std::move(pending->entries);
+  co_return pending->response;
 }
 
 std::shared_ptr<ShimClient::ExecExit> ShimClient::expect_exec(const std::string& id) {
@@ -205,16 +205,16 @@ void ShimClient::dispatch(std::string_view bytes, const Message& m,
   }
   auto it = pending_.find(m.request);
   if (it == pending_.end()) return;
-  auto answer = std::make_shared<Response>();
-  answer->bytes = bytes;
+  auto response = std::make_shared<Response>();
+  response->bytes = bytes;
   std::size_t used = 0;
-  protocol::parse(answer->bytes, answer->message, used);
-  answer->descriptors = std::move(descriptors);
+  protocol::parse(response->bytes, response->message, used);
+  response->descriptors = std::move(descriptors);
   if (m.type == Type::entry) {
-    it->second->entries.push_back(std::move(answer));
+    it->second->entries.push_back(std::move(response));
     return;
   }
-  it->second->answer = std::move(answer);
+  it->second->response = std::move(response);
   it->second->done.notify_all();
 }
 

@@ -64,7 +64,7 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
  private:
   struct Pending {
     explicit Pending(Executor executor) : done(std::move(executor)) {}
-    ResponsePtr answer;
+    ResponsePtr response;
     std::vector<ResponsePtr> entries;
     bool lost = false;
     Signal done;

@@ -78,7 +78,7 @@ TEST_CASE("keys that are missing or wrong are told in one line, and nothing is m
   const Directory directory;
   ServerOptions options = options_in(directory);
   REQUIRE(ok(files::write_private(directory.path + "/pki/encryption.json",
-                                  R"({"sealedWith":"0011223344556677"})")));
+                                  R"({"encryptedWith":"0011223344556677"})")));
   const auto missing = Encryption::open(loop.env, options);
   REQUIRE_FALSE(missing.has_value());
   CHECK(

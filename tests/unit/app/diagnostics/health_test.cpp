@@ -52,7 +52,7 @@ items:
 TEST_CASE("a server that is too busy to answer is told of") {
   const api::Value none;
   const auto turn = [&](int ms) {
-    const api::Value server = api::Value::object({{"answeredBy", "a"}, {"longestTurnMs", ms}});
+    const api::Value server = api::Value::object({{"servedBy", "a"}, {"longestTurnMs", ms}});
     return cluster_health(server, none, none).warnings;
   };
   CHECK(turn(40).empty());
