@@ -5,7 +5,10 @@
 #include <string>
 
 #include "options/options.hpp"
+#include "skiff/base/memory.hpp"
+#include "skiff/base/offload.hpp"
 #include "skiff/base/program.hpp"
+#include "skiff/linux/memory_limit.hpp"
 
 namespace skiff::app {
 
@@ -49,6 +52,8 @@ int run_process(ServerOptions options) {
   raise_file_limit();
   int exit_code = 0;
   {
+    MemoryMonitor memory{sys::MemoryLimitReader()};
+    const OffloadPool workers(MemoryMonitor::limit() < (2ULL << 30U) ? 2 : 4);
     asio::io_context io(1);
     Part part(io, std::move(options));
     run_to_completion(io, part.run(&exit_code));

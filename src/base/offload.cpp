@@ -1,0 +1,241 @@
+#include "skiff/base/offload.hpp"
+
+#include <sys/mman.h>
+#include <ucontext.h>
+
+#include "skiff/base/memory.hpp"
+
+namespace skiff {
+namespace {
+
+constexpr std::size_t kMiB = std::size_t{1} << 20U;
+constexpr std::size_t kStackBytes = 4 * kMiB;  // documents nest up to 1,000 levels
+constexpr std::size_t kGuardBytes = kMiB;
+constexpr std::size_t kMaxDocumentBytes = 128 * kMiB;
+constexpr std::size_t kMinStepBytes = kMiB / 2;  // ordinary requests work however short memory is
+
+// A thread, and a stack for the function whose steps it runs.
+class Worker {
+ public:
+  Worker() {
+    memory_ = ::mmap(nullptr, kGuardBytes + kStackBytes, PROT_NONE,
+                     MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
+    if (memory_ == MAP_FAILED) throw std::bad_alloc();
+    if (::mprotect(stack(), kStackBytes, PROT_READ | PROT_WRITE) != 0) {
+      ::munmap(memory_, kGuardBytes + kStackBytes);
+      throw std::bad_alloc();
+    }
+  }
+  ~Worker() { ::munmap(memory_, kGuardBytes + kStackBytes); }
+  Worker(const Worker&) = delete;
+  Worker& operator=(const Worker&) = delete;
+
+  Task<Result<void>> run(std::function<Result<void>()> function);
+  // Called on the separate stack; returns when `step` has run on the thread.
+  void suspend(std::function<void()> step);
+
+  static inline thread_local Worker* running = nullptr;  // NOLINT: whose stack this thread is on
+
+ private:
+  void* stack() const { return static_cast<char*>(memory_) + kGuardBytes; }
+  static void enter();
+  void prepare();
+  void resume();
+
+  BlockingPool thread_{1};
+  void* memory_ = nullptr;
+  ucontext_t loop_{}, suspended_{};
+  std::function<Result<void>()> function_;
+  std::function<void()> step_;  // empty once the function has returned
+  Result<void> result_;
+  std::exception_ptr error_;
+};
+
+void Worker::enter() {
+  Worker& self = *running;
+  try {
+    self.result_ = self.function_();
+  } catch (...) {
+    self.error_ = std::current_exception();
+  }
+}
+
+void Worker::prepare() {
+  ::getcontext(&suspended_);
+  suspended_.uc_stack.ss_sp = stack();
+  suspended_.uc_stack.ss_size = kStackBytes;
+  suspended_.uc_link = &loop_;
+  ::makecontext(&suspended_, enter, 0);
+}
+
+void Worker::resume() {
+  step_ = nullptr;
+  running = this;
+  ::swapcontext(&loop_, &suspended_);
+  running = nullptr;
+}
+
+void Worker::suspend(std::function<void()> step) {
+  step_ = std::move(step);
+  ::swapcontext(&suspended_, &loop_);
+  if (error_) std::rethrow_exception(std::exchange(error_, nullptr));
+}
+
+Task<Result<void>> Worker::run(std::function<Result<void>()> function) {
+  function_ = std::move(function);
+  prepare();
+  resume();
+  while (step_) {
+    // The function is always resumed, even after a cancellation, so that its stack unwinds.
+    try {
+      Task<void> running_step = thread_.run(std::move(step_));
+      co_await std::move(running_step);
+    } catch (...) {
+      error_ = std::current_exception();
+    }
+    resume();
+  }
+  function_ = nullptr;
+  if (error_) std::rethrow_exception(std::exchange(error_, nullptr));
+  co_return std::move(result_);
+}
+
+thread_local OffloadPool::State* offload_pool = nullptr;  // NOLINT: Env has no access to it
+thread_local bool in_step = false;                        // NOLINT
+thread_local bool on_worker = false;                      // NOLINT
+
+}  // namespace
+
+struct OffloadPool::State {
+  struct Ticket;
+  struct Flow {
+    std::list<Ticket*> waiting;
+    std::size_t running = 0;
+    std::uint64_t last_turn = 0;
+  };
+
+  // A place in the queue, and then the right to use one worker.
+  struct Ticket {
+    Ticket(State& state, const std::string& name, Executor executor)
+        : pool(state),
+          flow(pool.flows.try_emplace(name).first),
+          position(flow->second.waiting.insert(flow->second.waiting.end(), this)),
+          granted_signal(std::move(executor)) {
+      pool.grant();
+    }
+    ~Ticket() {
+      if (worker) pool.idle.push_back(std::move(worker));
+      if (granted) {
+        --flow->second.running;
+        --pool.running;
+      } else {
+        flow->second.waiting.erase(position);
+      }
+      if (flow->second.running == 0 && flow->second.waiting.empty()) pool.flows.erase(flow);
+      pool.grant();
+    }
+    Ticket(const Ticket&) = delete;
+    Ticket& operator=(const Ticket&) = delete;
+
+    State& pool;
+    std::map<std::string, Flow>::iterator flow;
+    std::list<Ticket*>::iterator position;
+    Signal granted_signal;
+    bool granted = false;
+    std::unique_ptr<Worker> worker;
+  };
+
+  // Serves the flows that have waited longest for their turn.
+  void grant() {
+    while (running < threads) {
+      Flow* next = nullptr;
+      for (auto& [name, flow] : flows) {
+        if (flow.waiting.empty() || 2 * flow.running >= threads) continue;
+        if (next == nullptr || flow.last_turn < next->last_turn) next = &flow;
+      }
+      if (next == nullptr) return;
+      Ticket* ticket = next->waiting.front();
+      next->waiting.pop_front();
+      next->last_turn = ++turns;
+      ++next->running;
+      ++running;
+      ticket->granted = true;
+      ticket->granted_signal.notify_all();
+    }
+  }
+
+  std::size_t threads = 0;
+  std::size_t running = 0;
+  std::uint64_t turns = 0;
+  std::map<std::string, Flow> flows;
+  std::vector<std::unique_ptr<Worker>> idle;
+};
+
+OffloadPool::OffloadPool(std::size_t threads) : state_(std::make_unique<State>()) {
+  SKIFF_ASSERT(offload_pool == nullptr && threads > 0, "expected one pool with threads");
+  state_->threads = threads;
+  state_->idle.reserve(threads);
+  offload_pool = state_.get();
+}
+
+OffloadPool::~OffloadPool() { offload_pool = nullptr; }
+
+Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()> function) {
+  if (offload_pool == nullptr) co_return function();
+  const Executor executor = co_await asio::this_coro::executor;
+  OffloadPool::State::Ticket ticket(*offload_pool, flow, executor);
+  while (!ticket.granted) co_await ticket.granted_signal.wait();
+  if (ticket.pool.idle.empty()) {
+    ticket.worker = std::make_unique<Worker>();
+  } else {
+    ticket.worker = std::move(ticket.pool.idle.back());
+    ticket.pool.idle.pop_back();
+  }
+  Task<Result<void>> running = ticket.worker->run(std::move(function));
+  co_return co_await std::move(running);
+}
+
+Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* step) {
+  if (in_step) return call(step);
+  const std::size_t limit = MemoryMonitor::limit();
+  const std::size_t max_bytes =
+      output == StepOutput::document ? std::min(limit / 16, kMaxDocumentBytes) : limit / 4;
+  // A request has several steps, and an eighth is left to the other components.
+  const std::size_t spare = std::max(MemoryMonitor::available(), limit / 8) - limit / 8;
+  const std::size_t bytes = std::min(max_bytes, std::max(spare / 3, kMinStepBytes));
+  // An unused server has less than the whole limit available, too.
+  const bool is_short = bytes < max_bytes && spare < limit / 2;
+  Result<void> result;
+  const auto run = [&] {
+    struct Scope {
+      Scope() { in_step = true; }
+      ~Scope() { in_step = false; }
+    } const scope;
+    try {
+      const AllocationLimit allocations(bytes);
+      result = call(step);
+    } catch (const AllocationLimit::Exceeded&) {
+      const char* remedy = output == StepOutput::document
+                               ? "make the object smaller"
+                               : "request fewer objects with the limit parameter, or compact JSON";
+      result = is_short ? low_memory_error()
+                        : Error{Code::too_large,
+                                fmt::format("the request needs more than {} MiB of memory; {}",
+                                            bytes / kMiB, remedy)};
+    }
+  };
+  if (Worker::running == nullptr) {
+    run();
+  } else {
+    Worker::running->suspend([&run] {
+      on_worker = true;
+      run();
+    });
+  }
+  return result;
+}
+
+bool is_on_worker() noexcept { return on_worker; }
+bool is_offloading() noexcept { return Worker::running != nullptr; }
+
+}  // namespace skiff
