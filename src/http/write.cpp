@@ -4,6 +4,8 @@
 
 #include "skiff/base/text.hpp"
 
+#include "skiff/base/memory.hpp"
+
 namespace skiff::http {
 namespace {
 
@@ -149,7 +151,9 @@ std::string gzip(const Buffers& body) {
 }
 
 bool should_compress(const Response& response) noexcept {
-  return response.compressible && total_size(response.body) > kMinGzipBytes &&
+  // The plain body shares the store's memory, but its compressed copy does not.
+  const std::size_t size = total_size(response.body);
+  return response.compressible && size > kMinGzipBytes && size < MemoryMonitor::available() / 32 &&
          !response.headers.has("Content-Encoding");
 }
 

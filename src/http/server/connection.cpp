@@ -17,6 +17,7 @@ constexpr std::string_view kPlainOnTls =
 constexpr std::size_t kLingerBytes = 32 * 1024 * 1024;
 constexpr Duration kLinger = 2s;
 constexpr std::size_t kConnectionOverheadBytes = 8 * 1024;  // objects and coroutine frames
+constexpr std::size_t kConnectionBaseBytes = 64 * 1024;     // including an ordinary TLS handshake
 
 }  // namespace
 
@@ -27,7 +28,7 @@ Connection::Connection(ServerCore& server, int fd)
       stream(server.env.executor, fd, server.scratch) {
   if (core.open_connections != nullptr) core.open_connections->add(1);
   stream.before_wait([this] {
-    if (!memory.is_exempt()) stream_charge_.set(kConnectionOverheadBytes + stream.memory());
+    stream_charge_.set(kConnectionOverheadBytes + stream.memory(), kConnectionBaseBytes);
   });
 }
 
@@ -38,9 +39,9 @@ Connection::~Connection() {
 void Connection::begin(Version plain) { tasks.spawn("http connection", run(plain)); }
 
 Authentication Connection::authenticate(const Request& header) {
-  if (memory.is_exempt()) return Authentication::succeeded;
+  if (memory.is_authenticated()) return Authentication::succeeded;
   const Authentication result = core.handler.authenticate(header);
-  if (result == Authentication::succeeded) memory.exempt();
+  if (result == Authentication::succeeded) memory.mark_authenticated();
   return result;
 }
 
@@ -113,7 +114,7 @@ Task<bool> Connection::open(Version* version) {
       co_return false;
     }
     tls->describe(*stream.tls(), core.env.clock->wall(), *described);
-    if (described->client_certificate) memory.exempt();
+    if (described->client_certificate) memory.mark_authenticated();
     *version = speaks_http2(*stream.tls()) ? Version::http2 : Version::http1;
   } else if (core.options.h2c) {
     arm(core.options.limits.idle);

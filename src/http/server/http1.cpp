@@ -56,7 +56,6 @@ ParseStatus Http1::feed(std::string_view bytes) {
 }
 
 void Http1::charge_input() {
-  if (connection_.memory.is_exempt()) return;
   input_charge_.set(input_.capacity() + (parser_ ? request_memory(parser_->request()) : 0));
 }
 
@@ -146,7 +145,7 @@ Task<void> Http1::start_handler() {
   read_ahead_ = 0;
   connection_.memory.record_progress();
   charge_input();
-  handler_charge_.set(handler_memory(request));
+  handler_charge_.set(connection_.memory.handler_memory(request));
   method_ = request.method;
   minor_version_ = request.minor_version;
   accepts_gzip_ = accepts_gzip(request.headers);

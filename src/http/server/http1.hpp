@@ -27,7 +27,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   void abort() noexcept override { aborted_ = true; }
   Task<Result<ByteStream*>> upgrade(Headers headers) override;
   bool answered() const noexcept override { return form_ != Form::none; }
-  void mark_authenticated() override { connection_.memory.exempt(); }
+  void mark_authenticated() override { connection_.memory.mark_authenticated(); }
   void set_read_ahead(std::size_t bytes) override { read_ahead_ = bytes; }
   bool body_follows() const noexcept override { return body_follows_; }
   Task<Result<std::string>> read_body() override;

@@ -64,7 +64,7 @@ Task<Result<void>> Http1::send(Outgoing out) {
     }
     if (status == IoStatus::would_block && !expired_) {
       if (!patient_) connection_.arm(core_.options.limits.write_stall);
-      unsent.set(out.head.capacity() + response_memory(out.keep) + read_ahead_);
+      unsent.set(out.head.capacity() + connection_.memory.response_memory(out.keep) + read_ahead_);
       co_await stream_.writable();
       if (!expired_) continue;
     }

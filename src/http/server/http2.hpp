@@ -48,7 +48,10 @@ class Http2 final : public Protocol {
   struct Callbacks;  // what nghttp2 calls
 
   void take(std::span<const char> bytes);
-  void update_charge() { charge_.set(session_bytes_ + unsent_.head.capacity()); }
+  void update_charge() {
+    constexpr std::size_t kSessionBaseBytes = 64 * 1024;
+    charge_.set(session_bytes_ + unsent_.head.capacity(), kSessionBaseBytes);
+  }
   IoStatus send_some();
   std::string next_frames();
   Task<void> write_rest();

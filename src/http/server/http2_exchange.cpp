@@ -40,9 +40,10 @@ void Http2Exchange::arm(Duration limit) {
 // --- the request ---------------------------------------------------------------------------------
 
 void Http2Exchange::charge_request() {
-  if (memory().is_exempt()) return;
-  request_charge_.set(sizeof(*this) + unread_.capacity() + last_read_bytes_ +
-                      (incoming_ ? sizeof(*incoming_) + request_memory(incoming_->request()) : 0));
+  request_charge_.set(
+      sizeof(*this) + unread_.capacity() + last_read_bytes_ +
+          (incoming_ ? sizeof(*incoming_) + request_memory(incoming_->request()) : 0),
+      2 * sizeof(*this));
 }
 
 bool Http2Exchange::admit() {
@@ -136,7 +137,7 @@ void Http2Exchange::handle() {
   deadline_ = TimePoint::max();
   handling_ = true;
   memory().record_progress();
-  handler_charge_.set(handler_memory(incoming_->request()));
+  handler_charge_.set(memory().handler_memory(incoming_->request()));
   http2_.handler_begins();
   tasks_.spawn("http request", run());
 }
@@ -233,7 +234,7 @@ void Http2Exchange::send_buffered(Response response) {
   send_head(response, bodiless ? std::nullopt : std::optional(length), body_follows);
   body_ = Outgoing();
   if (body_follows) body_.keep = std::move(response.body);
-  response_charge_.set(response_memory(body_.keep));
+  response_charge_.set(memory().response_memory(body_.keep));
 }
 
 Task<Result<void>> Http2Exchange::start(Response response) {
@@ -268,7 +269,7 @@ Task<Result<void>> Http2Exchange::send_part() {
   if (!patient_ && !body_.done()) arm(http2_.connection().core.options.limits.write_stall);
   while (!body_.done() && !closed_) {
     waiting_ = true;
-    response_charge_.set(response_memory(body_.keep) + read_ahead_);
+    response_charge_.set(memory().response_memory(body_.keep) + read_ahead_);
     co_await http2_.progress().wait();
   }
   waiting_ = false;

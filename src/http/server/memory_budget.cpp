@@ -2,14 +2,21 @@
 
 #include <algorithm>
 
+#include "skiff/base/memory.hpp"
+
 namespace skiff::http {
 namespace {
 
 // With Authentication::failed: enough for health checks and for joining a cluster.
 constexpr std::size_t kMaxUnauthenticatedBodyBytes = 64 * 1024;
 constexpr std::size_t kMaxUnauthenticatedConnectionBytes = 1024 * 1024;
-// Otherwise one connection may use this fraction of the budget.
+// Otherwise one anonymous connection may use this fraction of the budget.
 constexpr std::size_t kConnectionShareDivisor = 4;
+// Smaller requests of authenticated clients are still served when the budget is exceeded.
+constexpr std::size_t kLargeBytes = 32 * 1024;
+// Authenticated connections have this long to send or read before they can be evicted.
+constexpr Duration kEvictionGrace = 2s;
+constexpr Duration kSearchInterval = 100ms;
 
 }  // namespace
 
@@ -17,65 +24,129 @@ std::shared_ptr<MemoryBudget> make_memory_budget(std::size_t bytes) {
   return std::make_shared<MemoryBudget>(bytes);
 }
 
+void MemoryUse::replace(const MemoryUse& before, const MemoryUse& after) noexcept {
+  base = base - before.base + after.base;
+  buffers = buffers - before.buffers + after.buffers;
+  handler = handler - before.handler + after.handler;
+}
+
+MemoryBudget& MemoryBudget::authenticated() {
+  static thread_local MemoryBudget budget(SIZE_MAX, false);
+  return budget;
+}
+
+std::size_t MemoryBudget::limit() const { return std::min(max_limit_, MemoryMonitor::limit() / 8); }
+
+std::size_t MemoryBudget::charged(const MemoryUse& use) const {
+  const std::size_t allowance = MemoryMonitor::limit() / (anonymous_ ? 16 : 8);
+  return use.total() - std::min(use.base, allowance);
+}
+
+void MemoryBudget::enforce(TimePoint now) {
+  const std::size_t max = limit();
+  // Until it is far over its limit, the authenticated budget refuses requests instead.
+  const bool patient = !anonymous_ && charged(open_) <= 2 * max;
+  if (patient && now >= last_search_ && now < last_search_ + kSearchInterval) return;
+  last_search_ = now;
+  const bool base_counts = charged(open_) > open_.buffers + open_.handler;
+  const std::size_t target = anonymous_ || patient ? max / 8 * 7 : max / 4 * 7;
+  evict(now, base_counts, patient ? kEvictionGrace : Duration::zero(),
+        [&] { return charged(open_) <= target; });
+}
+
+void MemoryBudget::evict_idle(TimePoint now) {
+  const std::size_t target = open_.total() / 8 * 7;
+  evict(now, true, Duration::zero(), [&] { return open_.total() <= target; });
+}
+
 // Ranking by size alone would let many idle connections displace a client in its TLS handshake;
 // ranking by age alone would let a few large ones do so.
-void MemoryBudget::evict(TimePoint now) {
+void MemoryBudget::evict(TimePoint now, bool count_base, Duration min_age,
+                         const std::function<bool()>& done) {
   std::vector<std::pair<double, MemoryAccount*>> ranked;
-  for (MemoryAccount* account : open_) {
-    const std::chrono::duration<double> stalled = now - account->last_progress_ + 10ms;
-    ranked.emplace_back(stalled.count() * static_cast<double>(account->bytes_), account);
+  for (MemoryAccount* account : accounts_) {
+    const MemoryUse& use = account->use_;
+    const std::size_t bytes =
+        use.buffers + (count_base ? use.base : 0) + (anonymous_ ? use.handler : 0);
+    const bool worthwhile = anonymous_ || count_base || bytes >= kLargeBytes;
+    if (!worthwhile || account->age(now) < min_age) continue;
+    const std::chrono::duration<double> age = account->age(now) + 10ms;
+    ranked.emplace_back(age.count() * static_cast<double>(bytes), account);
   }
-  std::ranges::sort(ranked, std::greater<>());
-  const std::size_t target = std::min(open_bytes_, limit_) / 8 * 7;
+  std::ranges::stable_sort(ranked, std::greater<>(), [](const auto& r) { return r.first; });
   for (const auto& [rank, account] : ranked) {
-    if (open_bytes_ <= target) break;
-    open_.erase(account->position_);
-    open_bytes_ -= account->bytes_;
-    evicted_bytes_ += account->bytes_;
-    account->state_ = MemoryAccount::State::evicted;
+    if (done()) break;
+    accounts_.erase(account->position_);
+    open_.replace(account->use_, {});
+    evicted_.replace({}, account->use_);
+    account->evicted_ = true;
     account->close_();
   }
 }
 
 MemoryAccount::MemoryAccount(MemoryBudget& budget, Clock& clock, std::function<void()> close)
-    : budget_(budget),
+    : budget_(&budget),
       clock_(clock),
       close_(std::move(close)),
-      position_(budget.open_.insert(budget.open_.end(), this)),
+      position_(budget.accounts_.insert(budget.accounts_.end(), this)),
       last_progress_(clock.now()) {}
 
-void MemoryAccount::exempt() noexcept {
-  replace(bytes_, 0);
-  if (state_ == State::open) budget_.open_.erase(position_);
-  state_ = State::exempt;
+MemoryAccount::~MemoryAccount() {
+  if (!evicted_) budget_->accounts_.erase(position_);
 }
 
-void MemoryAccount::record_progress() {
-  if (state_ == State::open) last_progress_ = clock_.now();
+void MemoryAccount::mark_authenticated() noexcept {
+  if (is_authenticated() || evicted_) return;
+  MemoryBudget& to = MemoryBudget::authenticated();
+  to.accounts_.splice(to.accounts_.end(), budget_->accounts_, position_);
+  budget_->open_.replace(use_, {});
+  to.open_.replace({}, use_);
+  budget_ = &to;
 }
 
-void MemoryAccount::replace(std::size_t before, std::size_t after) {
-  if (is_exempt()) return;
-  std::size_t& total = state_ == State::open ? budget_.open_bytes_ : budget_.evicted_bytes_;
-  total = total - before + after;
-  bytes_ = bytes_ - before + after;
-  if (after > before && budget_.open_bytes_ > budget_.limit_) budget_.evict(clock_.now());
+void MemoryAccount::record_progress() { last_progress_ = clock_.now(); }
+
+// An authenticated client cannot keep large buffers by making progress on other streams.
+Duration MemoryAccount::age(TimePoint now) const noexcept {
+  return now - (is_authenticated() ? holding_since_.value_or(last_progress_) : last_progress_);
+}
+
+void MemoryAccount::replace(const MemoryUse& before, const MemoryUse& after) {
+  MemoryBudget& budget = *budget_;
+  (evicted_ ? budget.evicted_ : budget.open_).replace(before, after);
+  use_.replace(before, after);
+  if (use_.buffers < kLargeBytes) {
+    holding_since_.reset();
+  } else if (!holding_since_) {
+    holding_since_ = clock_.now();
+  }
+  if (after.total() > before.total() && budget.charged(budget.open_) > budget.limit()) {
+    budget.enforce(clock_.now());
+  }
 }
 
 std::optional<Rejection> MemoryAccount::check(const Request& request,
                                               Authentication authentication) const {
-  if (is_exempt()) return std::nullopt;
-  const bool failed = authentication == Authentication::failed;
-  // Not 413: a client whose token has expired refreshes it only after a 401.
-  if (failed && request.body.size() > kMaxUnauthenticatedBodyBytes) {
-    return Rejection{401, "Unauthorized"};
+  const std::size_t limit = budget_->limit();
+  const std::size_t used = budget_->charged(budget_->open_) + budget_->evicted_.total();
+  bool refused = evicted_;
+  if (is_authenticated()) {
+    const bool large = request_memory(request) >= kLargeBytes;
+    const bool exhausted = MemoryMonitor::available() < MemoryMonitor::limit() / 16;
+    refused = refused || (large ? used > limit || exhausted : used > 3 * limit);
+  } else {
+    const bool failed = authentication == Authentication::failed;
+    // Not 413: a client whose token has expired refreshes it only after a 401.
+    if (failed && request.body.size() > kMaxUnauthenticatedBodyBytes) {
+      return Rejection{401, "Unauthorized"};
+    }
+    const std::size_t connection_limit =
+        failed ? kMaxUnauthenticatedConnectionBytes : limit / kConnectionShareDivisor;
+    // The base costs of evicted connections may exceed the limit for buffers many times over.
+    refused =
+        refused || use_.total() > connection_limit || used - budget_->evicted_.base > limit / 4 * 5;
   }
-  const std::size_t connection_limit =
-      failed ? kMaxUnauthenticatedConnectionBytes : budget_.limit_ / kConnectionShareDivisor;
-  const bool exhausted = budget_.open_bytes_ + budget_.evicted_bytes_ > budget_.limit_ / 4 * 5;
-  if (state_ == State::evicted || bytes_ > connection_limit || exhausted)
-    return overload_rejection();
-  return std::nullopt;
+  return refused ? std::optional(overload_rejection()) : std::nullopt;
 }
 
 std::size_t request_memory(const Request& request) noexcept {
@@ -89,20 +160,26 @@ std::size_t request_memory(const Request& request) noexcept {
   return bytes + parameters * kFieldOverhead + request.target.size();
 }
 
-std::size_t handler_memory(const Request& request) noexcept {
+MemoryUse MemoryAccount::handler_memory(const Request& request) const noexcept {
+  constexpr std::size_t kCoroutineFrames = 12 * 1024, kMaxBase = 32 * 1024;
   // A proxy holds the request, the copy for its backend, and that copy serialized.
-  constexpr std::size_t kCoroutineFrames = 12 * 1024, kCopies = 3;
-  return kCoroutineFrames + kCopies * request_memory(request);
+  const std::size_t copies = is_authenticated() ? 1 : 3;
+  const std::size_t bytes = kCoroutineFrames + copies * request_memory(request);
+  return {.base = std::min(bytes, kMaxBase), .handler = bytes - std::min(bytes, kMaxBase)};
 }
 
-std::size_t response_memory(const Buffers& body) noexcept {
-  // Without a cap, a response larger than the budget could never be sent.
-  constexpr std::size_t kMaxCharge = 4 * 1024 * 1024;
-  return std::min(total_size(body), kMaxCharge);
+std::size_t MemoryAccount::response_memory(const Buffers& body) const {
+  // The pieces of a list mostly share the store's memory. A piece that is larger than any stored
+  // object does not. Without the caps, a response larger than the budget could never be sent.
+  constexpr std::size_t kMaxShared = 4 * 1024 * 1024;
+  std::size_t shared = 0, owned = 0;
+  for (const Buffer& piece : body) (piece.size() > kMaxShared ? owned : shared) += piece.size();
+  if (!is_authenticated()) return std::min(shared + owned, kMaxShared);
+  return std::min(std::min(shared, kMaxShared) + owned, budget_->limit() / 2);
 }
 
 Rejection overload_rejection() {
-  return {429, "unauthenticated requests exceed the server's memory budget; try again later"};
+  return {429, "requests in progress exceed the server's memory budget; try again later"};
 }
 
 }  // namespace skiff::http

@@ -1,5 +1,11 @@
-// Memory accounting for anonymous connections: a MemoryBudget has one MemoryAccount per connection,
-// which sums the MemoryCharges of that connection's buffers. Sizes are in bytes. Loop thread only.
+// Memory accounting for connections: a MemoryBudget has one MemoryAccount per connection, which
+// sums the MemoryCharges of that connection's buffers. A connection starts in its server's budget
+// for anonymous clients, and moves to the process's budget for authenticated ones. Sizes are in
+// bytes. Loop thread only.
+//
+// A budget has two parts. What any open connection or running handler needs, its base cost, has an
+// allowance that scales with the process's memory, so a large machine serves many idle clients.
+// Buffers, which a few connections can inflate cheaply, have a smaller limit.
 #pragma once
 
 #include <functional>
@@ -12,20 +18,40 @@ namespace skiff::http {
 
 class MemoryAccount;
 
+struct MemoryUse {
+  std::size_t base = 0;
+  std::size_t buffers = 0;  // released by closing the connection
+  std::size_t handler = 0;  // released when a handler returns
+  std::size_t total() const noexcept { return base + buffers + handler; }
+  void replace(const MemoryUse& before, const MemoryUse& after) noexcept;
+};
+
 class MemoryBudget {
  public:
-  explicit MemoryBudget(std::size_t limit) : limit_(limit) {}
+  explicit MemoryBudget(std::size_t max_limit, bool anonymous = true)
+      : max_limit_(max_limit), anonymous_(anonymous) {}
+  static MemoryBudget& authenticated();
 
-  bool nearly_full() const noexcept { return open_bytes_ > limit_ / 4 * 3; }
-  // Evicts connections until an eighth of the memory in use, and any excess, is being released.
-  void evict(TimePoint now);
+  bool nearly_full() const { return charged(open_) > limit() / 4 * 3; }
+  std::size_t connections() const noexcept { return accounts_.size(); }
+  // Closes an eighth of the connections by size, to make room for new ones.
+  void evict_idle(TimePoint now);
 
  private:
   friend class MemoryAccount;
-  const std::size_t limit_;
-  std::size_t open_bytes_ = 0;
-  std::size_t evicted_bytes_ = 0;  // still held, for example by handlers that have not returned
-  std::list<MemoryAccount*> open_;
+  std::size_t limit() const;
+  // What counts against limit(): everything but the base costs within their allowance.
+  std::size_t charged(const MemoryUse& use) const;
+  void enforce(TimePoint now);
+  // Closes connections older than `min_age` in the order of size times age, until `done()`.
+  void evict(TimePoint now, bool count_base, Duration min_age, const std::function<bool()>& done);
+
+  const std::size_t max_limit_;
+  const bool anonymous_;
+  MemoryUse open_;
+  MemoryUse evicted_;  // still held, for example by handlers that have not returned
+  std::list<MemoryAccount*> accounts_;  // of open connections
+  TimePoint last_search_{};
 };
 
 class MemoryAccount {
@@ -35,29 +61,34 @@ class MemoryAccount {
   MemoryAccount(MemoryBudget& budget, Clock& clock, std::function<void()> close);
   MemoryAccount(const MemoryAccount&) = delete;
   MemoryAccount& operator=(const MemoryAccount&) = delete;
-  ~MemoryAccount() { exempt(); }
+  ~MemoryAccount();  // after its charges
 
-  // Removes the connection from the budget permanently.
-  void exempt() noexcept;
-  bool is_exempt() const noexcept { return state_ == State::exempt; }
+  // Moves the connection to the budget for authenticated clients.
+  void mark_authenticated() noexcept;
+  bool is_authenticated() const noexcept { return !budget_->anonymous_; }
   // Connections that made progress recently are evicted last.
   void record_progress();
   // Why a request, as far as it has been received, must be refused; empty if it may continue.
   std::optional<Rejection> check(const Request& request, Authentication authentication) const;
 
+  // Estimated memory of a handler working on `request`, and of an unsent response body.
+  MemoryUse handler_memory(const Request& request) const noexcept;
+  std::size_t response_memory(const Buffers& body) const;
+
  private:
   friend class MemoryBudget;
   friend class MemoryCharge;
-  enum class State : std::uint8_t { open, evicted, exempt };
-  void replace(std::size_t before, std::size_t after);
+  void replace(const MemoryUse& before, const MemoryUse& after);
+  Duration age(TimePoint now) const noexcept;
 
-  MemoryBudget& budget_;
+  MemoryBudget* budget_;
   Clock& clock_;
   std::function<void()> close_;
-  std::list<MemoryAccount*>::iterator position_;  // in budget_.open_, while open
+  std::list<MemoryAccount*>::iterator position_;  // in budget_->accounts_, unless evicted
   TimePoint last_progress_;
-  std::size_t bytes_ = 0;
-  State state_ = State::open;
+  std::optional<TimePoint> holding_since_;  // while its buffers are large
+  MemoryUse use_;
+  bool evicted_ = false;
 };
 
 class MemoryCharge {
@@ -68,17 +99,19 @@ class MemoryCharge {
   ~MemoryCharge() { set(0); }
 
   // An increase may evict connections, including this one.
-  void set(std::size_t bytes) { account_.replace(std::exchange(bytes_, bytes), bytes); }
+  void set(MemoryUse use) { account_.replace(std::exchange(use_, use), use); }
+  // Up to `max_base` of `bytes` is base cost, and the rest buffers.
+  void set(std::size_t bytes, std::size_t max_base = 0) {
+    set({.base = std::min(bytes, max_base), .buffers = bytes - std::min(bytes, max_base)});
+  }
 
  private:
   MemoryAccount& account_;
-  std::size_t bytes_ = 0;
+  MemoryUse use_;
 };
 
-// Estimated memory of a parsed request, of a handler working on it, and of an unsent response body.
+// Estimated memory of a parsed request.
 std::size_t request_memory(const Request& request) noexcept;
-std::size_t handler_memory(const Request& request) noexcept;
-std::size_t response_memory(const Buffers& body) noexcept;
 
 Rejection overload_rejection();
 

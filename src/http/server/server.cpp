@@ -21,6 +21,9 @@ constexpr Duration kAcceptDelay = 100ms;
 // Between batches of accepts while the budget is nearly full, so that clients have time to
 // authenticate before newer connections displace them.
 constexpr Duration kAcceptThrottle = 20ms;
+// Less than half of the default Limits::connections, so that idle anonymous connections cannot
+// keep the server from accepting others.
+constexpr std::size_t kMaxAnonymous = 9000;
 constexpr int kAcceptsPerIteration = 64;      // then others have theirs
 constexpr std::size_t kTrimThreshold = 1000;  // closed connections that justify trimming the heap
 
@@ -74,10 +77,12 @@ bool Server::Impl::accept_some() {
       crowd = std::max(crowd, connections.size());
       ++accepted;
       added->begin();
+      if (options.budget->connections() > kMaxAnonymous)
+        options.budget->evict_idle(env.clock->now());
     } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
       log::warn("http", "failed to accept connections; raise the open file limit",
                 {{"server", options.name}, {"error", errno_error(errno, "accept")}});
-      options.budget->evict(env.clock->now());
+      options.budget->evict_idle(env.clock->now());
       return false;
     } else if (errno != EINTR && errno != ECONNABORTED) {
       break;
@@ -158,9 +163,9 @@ void Server::Impl::register_metrics() {
                                          {options.name});
   requests = &env.metrics->counter("skiff_http_requests_total", "Requests dispatched to a handler.",
                                    {"server"}, {options.name});
-  evictions = &env.metrics->counter(
-      "skiff_http_evictions_total",
-      "Anonymous connections closed to stay within the memory budget.", {"server"}, {options.name});
+  evictions = &env.metrics->counter("skiff_http_evictions_total",
+                                    "Connections closed to stay within the memory budget.",
+                                    {"server"}, {options.name});
   rejections = &env.metrics->counter("skiff_http_refusals_total",
                                      "Requests refused as malformed, too large or too slow.",
                                      {"server"}, {options.name});

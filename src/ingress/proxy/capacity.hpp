@@ -8,7 +8,7 @@
 namespace skiff::ingress {
 
 // How many upgraded connections, such as WebSockets, are kept outside the budget for anonymous
-// connections. Reads /proc and the cgroup hierarchy, so call it before entering the sandbox.
+// connections. Reads the process's limits, so call it before entering the sandbox.
 std::size_t tunnel_slots();
 
 // Whether `request`, which a tunnel keeps in memory, is small enough for one of these slots.

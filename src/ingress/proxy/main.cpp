@@ -11,8 +11,10 @@
 #include "proxy/forward.hpp"
 #include "proxy/sandbox.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/memory.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/ingress/ingress.hpp"
+#include "skiff/linux/memory_limit.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -124,6 +126,8 @@ class Proxy {
 }  // namespace
 
 int proxy_main() {
+  // The sandbox allows no files to be opened, so the limit is read once.
+  MemoryMonitor memory([limit = sys::MemoryLimitReader()()] { return limit; });
   const std::size_t tunnels = tunnel_slots();
   if (const auto jailed = enter_sandbox(); !jailed) {
     log::error("ingress", "failed to sandbox the ingress proxy; exiting",

@@ -17,6 +17,7 @@ import sys
 from harness import Cluster, check, enter_namespace, fetch_kubectl, named, run_steps, text_of, wait_for
 
 API, KUBELET, INGRESS = 6443, 10250, 80
+BACKEND = "192.0.2.10"
 MAX_GROWTH_MB = 128
 DATA, HEADERS, RST_STREAM, SETTINGS, CONTINUATION = 0, 1, 3, 4, 9
 END_STREAM, END_HEADERS = 1, 4
@@ -124,16 +125,15 @@ def main():
             check_memory()
 
     def websockets_survive_a_flood():
-        address = "192.0.2.10"
-        subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
+        subprocess.run(["ip", "address", "add", BACKEND, "dev", "lo"], check=True)
         cluster.kubectl("create", "service", "clusterip", "web", "--tcp=80")
         cluster.kubectl("create", "-f", "-", stdin=json.dumps({
             "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
             "metadata": {"name": "web", "labels": {"kubernetes.io/service-name": "web"}},
-            "ports": [{"name": "80", "port": 8080}], "endpoints": [{"addresses": [address]}]}))
+            "ports": [{"name": "80", "port": 8080}], "endpoints": [{"addresses": [BACKEND]}]}))
         upgrade = b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
         with contextlib.ExitStack() as sockets:
-            listener = sockets.enter_context(socket.create_server((address, 8080)))
+            listener = sockets.enter_context(socket.create_server((BACKEND, 8080)))
 
             def open_tunnel():
                 client = sockets.enter_context(socket.create_connection(("127.0.0.1", INGRESS), 30))
@@ -152,9 +152,36 @@ def main():
             backend.sendall(b"x")
             check(client.recv(1) == b"x", "the WebSocket was closed")
 
+    def many_clients_authenticate_late():
+        with contextlib.ExitStack() as stack:
+            clients = [stack.enter_context(contextlib.closing(connect(API))) for _ in range(5000)]
+            for client in clients:
+                client.connect()
+            for client in clients:
+                client.request("GET", "/version", None, headers)
+                check(client.getresponse().status == 200, "a waiting client was not served")
+
+    def many_event_streams():
+        with contextlib.ExitStack() as sockets:
+            listener = sockets.enter_context(socket.create_server((BACKEND, 8080)))
+            listener.settimeout(30)
+            streams = []
+            for _ in range(4000):
+                client = sockets.enter_context(socket.create_connection(("127.0.0.1", INGRESS), 30))
+                client.sendall(b"GET / HTTP/1.1\r\nHost: web.example\r\nCookie: " + b"c" * 1000 + b"\r\n\r\n")
+                backend = sockets.enter_context(listener.accept()[0])
+                backend.recv(65536)
+                backend.sendall(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+                check(client.recv(4096).startswith(b"HTTP/1.1 200"), "a stream was refused")
+                streams.append((client, backend))
+            for client, backend in streams:
+                backend.sendall(b"1\r\nx\r\n")
+                check(b"x" in client.recv(4096), "an idle stream was closed")
+
     steps = [named(f"{name}_{port}", lambda args=(port, count, payload): flood(*args))
              for name, (ports, count, payload) in FLOODS.items() for port in ports]
-    return run_steps("anonymous_memory", [start, *steps, websockets_survive_a_flood], cluster)
+    return run_steps("anonymous_memory", [start, *steps, websockets_survive_a_flood, many_event_streams,
+                                          many_clients_authenticate_late], cluster)
 
 
 if __name__ == "__main__":
