@@ -6,11 +6,25 @@
 #include <cmath>
 #include <set>
 
+#include "skiff/base/memory.hpp"
+
 namespace skiff::api {
 namespace {
 
 // Below this many levels documents are released by plain recursion.
 constexpr unsigned kReleaseDepth = 200;
+
+// The heap memory of one value without that of its children, for the AllocationLimit.
+constexpr std::size_t kAllocation = 48;
+std::size_t own_bytes(std::string_view text) { return kAllocation + text.size(); }
+std::size_t own_bytes(const std::vector<Value>& items) {
+  return kAllocation + items.size() * sizeof(Value);
+}
+std::size_t own_bytes(const std::vector<Member>& members) {
+  std::size_t bytes = kAllocation + members.size() * sizeof(Member);
+  for (const Member& m : members) bytes += m.name.size();
+  return bytes;
+}
 
 const Value& shared_null() noexcept {
   static const Value null;
@@ -61,6 +75,7 @@ struct Value::Members {
   }
 
   Value& append(std::string_view key) {
+    AllocationLimit::charge(sizeof(Member) + key.size());
     list.push_back({Name(key), Value()});
     if (Index* current = index.load(std::memory_order_relaxed)) {
       if (current->size() + 1 == list.size()) {
@@ -84,11 +99,13 @@ struct Value::Members {
 };
 
 Value::Value(std::string_view s) : Value() {
+  AllocationLimit::charge(own_bytes(s));
   data_.string = new std::string(s);
   type_ = Type::string;
 }
 
 Value::Value(std::string s) : Value() {
+  AllocationLimit::charge(own_bytes(s));
   data_.string = new std::string(std::move(s));
   type_ = Type::string;
 }
@@ -96,12 +113,15 @@ Value::Value(std::string s) : Value() {
 Value::Value(const Value& other) : Value() {
   switch (other.type_) {
     case Type::string:
+      AllocationLimit::charge(own_bytes(*other.data_.string));
       data_.string = new std::string(*other.data_.string);
       break;
     case Type::array:
+      AllocationLimit::charge(own_bytes(*other.data_.array));
       data_.array = new std::vector<Value>(*other.data_.array);
       break;
     case Type::object:
+      AllocationLimit::charge(own_bytes(other.data_.object->list));
       data_.object = new Members(other.data_.object->list);
       break;
     default:
@@ -111,6 +131,7 @@ Value::Value(const Value& other) : Value() {
 }
 
 Value Value::array(std::vector<Value> items) {
+  AllocationLimit::charge(own_bytes(items));
   Value v;
   v.data_.array = new std::vector<Value>(std::move(items));
   v.type_ = Type::array;
@@ -118,6 +139,7 @@ Value Value::array(std::vector<Value> items) {
 }
 
 Value Value::object(std::vector<Member> members) {
+  AllocationLimit::charge(own_bytes(members));
   Value v;
   v.data_.object = new Members(std::move(members));
   v.type_ = Type::object;
@@ -143,6 +165,7 @@ Value Value::object(std::initializer_list<Entry> members) {
 void Value::release(unsigned level) noexcept {
   const Type type = std::exchange(type_, Type::null);
   if (type == Type::string) {
+    AllocationLimit::refund(own_bytes(*data_.string));
     delete data_.string;
   } else if (type == Type::array || type == Type::object) {
     if (level == kReleaseDepth) {
@@ -154,11 +177,13 @@ void Value::release(unsigned level) noexcept {
       for (Value& v : *data_.array) {
         if (v.type_ >= Type::string) v.release(level + 1);
       }
+      AllocationLimit::refund(own_bytes(*data_.array));
       delete data_.array;
     } else {
       for (Member& m : data_.object->list) {
         if (m.value.type_ >= Type::string) m.value.release(level + 1);
       }
+      AllocationLimit::refund(own_bytes(data_.object->list));
       delete data_.object;
     }
   }
@@ -214,7 +239,10 @@ std::vector<Value>& Value::mutable_items() {
   return *data_.array;
 }
 
-Value& Value::push_back(Value v) { return mutable_items().emplace_back(std::move(v)); }
+Value& Value::push_back(Value v) {
+  AllocationLimit::charge(sizeof(Value));
+  return mutable_items().emplace_back(std::move(v));
+}
 
 std::span<const Member> Value::members() const noexcept {
   if (!is_object()) return {};
@@ -270,7 +298,6 @@ std::size_t Value::size() const noexcept {
 }
 
 std::size_t Value::footprint() const {
-  constexpr std::size_t kAllocation = 48;
   std::size_t bytes = 0;
   std::vector<const Value*> pending;
   const auto visit = [&](const Value& v) {

@@ -9,6 +9,7 @@
 
 #include "codec/json_text.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/base/memory.hpp"
 
 namespace skiff::api {
 namespace {
@@ -149,6 +150,7 @@ class Writer {
 
   void new_line() {
     put('\n');
+    AllocationLimit::charge(2 * static_cast<std::size_t>(level_ * indent_));
     for (int i = 0; i < level_ * indent_; ++i) put(' ');
   }
 

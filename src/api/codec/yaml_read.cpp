@@ -205,6 +205,7 @@ Result<YamlScalar> Reader::resolve(const yaml_event_t& event) const {
   const std::string_view tag(reinterpret_cast<const char*>(s.tag));
   if (!tag.starts_with(kTagPrefix)) return YamlScalar{YamlTag::string, text};
   const std::string_view kind = tag.substr(kTagPrefix.size());
+  if (kind == "merge" && text == "<<") return YamlScalar{YamlTag::merge, text};
   if (kind == "binary") {
     auto bytes = base64_decode(text);
     if (!bytes) return error(event, "!!binary value contains invalid base64 data");

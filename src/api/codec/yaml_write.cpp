@@ -8,6 +8,7 @@
 
 #include "codec/yaml_scalar.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/base/memory.hpp"
 
 namespace skiff::api {
 namespace {
@@ -88,9 +89,9 @@ bool has_wide_break(std::string_view s) noexcept {
 
 class Emitter {
  public:
-  explicit Emitter(std::string& out) {
+  explicit Emitter(std::string& out) : out_(out) {
     SKIFF_ENSURE(yaml_emitter_initialize(&emitter_) == 1, "no memory for a YAML emitter");
-    yaml_emitter_set_output(&emitter_, &Emitter::append, &out);
+    yaml_emitter_set_output(&emitter_, &Emitter::append, this);
     yaml_emitter_set_unicode(&emitter_, 1);
   }
   ~Emitter() { yaml_emitter_delete(&emitter_); }
@@ -112,14 +113,23 @@ class Emitter {
   }
 
  private:
-  static int append(void* out, unsigned char* bytes, std::size_t n) {
-    static_cast<std::string*>(out)->append(reinterpret_cast<const char*>(bytes), n);
-    return 1;
+  // An exception must not pass through libyaml.
+  static int append(void* emitter, unsigned char* bytes, std::size_t n) noexcept {
+    Emitter& self = *static_cast<Emitter*>(emitter);
+    try {
+      AllocationLimit::charge(2 * n);  // indentation can make it far larger than the document
+      self.out_.append(reinterpret_cast<const char*>(bytes), n);
+      return 1;
+    } catch (...) {
+      self.error_ = std::current_exception();
+      return 0;
+    }
   }
 
   void emit(yaml_event_t& e) {
-    SKIFF_ENSURE(yaml_emitter_emit(&emitter_, &e) == 1,
-                 emitter_.problem != nullptr ? emitter_.problem : "cannot write YAML");
+    const bool emitted = yaml_emitter_emit(&emitter_, &e) == 1;
+    if (error_) std::rethrow_exception(error_);
+    SKIFF_ENSURE(emitted, emitter_.problem != nullptr ? emitter_.problem : "cannot write YAML");
   }
 
   void node(const Value& v) {
@@ -193,6 +203,8 @@ class Emitter {
     emit(e);
   }
 
+  std::string& out_;
+  std::exception_ptr error_;
   yaml_emitter_t emitter_{};
 };
 

@@ -2,6 +2,7 @@
 // schemas, pruning, defaulting, nullable).
 #include "crd/custom.hpp"
 #include "member_index.hpp"
+#include "skiff/base/memory.hpp"
 
 namespace skiff::api::custom {
 namespace {
@@ -129,6 +130,8 @@ Result<void> decode(const Value& schema, Value& doc, std::vector<std::string>* u
 
 void apply_defaults(const Value& schema, Value& value) {
   if (value.is_object()) {
+    // Allocates nothing, but many objects times many properties must be bounded too.
+    AllocationLimit::charge(schema["properties"].size());
     for (const Member& property : schema["properties"].members()) {
       if (wants_default(value.find(property.name), property.value)) {
         value.set(property.name, property.value["default"]);

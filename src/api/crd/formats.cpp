@@ -12,14 +12,20 @@ namespace {
 
 // Per-thread cache of compiled patterns, bounded so that CRD churn cannot exhaust memory.
 constexpr std::size_t kMaxPatterns = 4096;
+constexpr std::size_t kMaxPatternSize = 512 * 1024;  // characters and instructions, in total
 
 const re2::RE2& compiled_regex(const std::string& pattern) {
   static thread_local std::unordered_map<std::string, std::unique_ptr<re2::RE2>> known;
   if (const auto at = known.find(pattern); at != known.end()) return *at->second;
-  if (known.size() >= kMaxPatterns) known.clear();
+  static thread_local std::size_t size = 0;
+  if (known.size() >= kMaxPatterns || size > kMaxPatternSize) {
+    known.clear();
+    size = 0;
+  }
   re2::RE2::Options options;
   options.set_log_errors(false);
   auto created = std::make_unique<re2::RE2>(pattern, options);
+  size += pattern.size() + static_cast<std::size_t>(std::max(created->ProgramSize(), 0));
   return *known.emplace(pattern, std::move(created)).first->second;
 }
 

@@ -14,6 +14,7 @@ using cel::Program;
 // Ten expressions at their limit, as upstream has it for one object.
 constexpr std::uint64_t kObjectBudget = 10 * cel::kExpressionBudget;
 constexpr std::size_t kMaxPrograms = 8192;
+constexpr std::size_t kMaxProgramBytes = 1U << 20U;  // of source text
 
 const std::set<std::string>& variables() {
   static const std::set<std::string> names = {"self", "oldSelf"};
@@ -24,7 +25,12 @@ const std::set<std::string>& variables() {
 const Result<Program>& compiled(const std::string& text) {
   static thread_local std::unordered_map<std::string, Result<Program>> known;
   if (const auto at = known.find(text); at != known.end()) return at->second;
-  if (known.size() >= kMaxPrograms) known.clear();
+  static thread_local std::size_t bytes = 0;
+  if (known.size() >= kMaxPrograms || bytes > kMaxProgramBytes) {
+    known.clear();
+    bytes = 0;
+  }
+  bytes += text.size();
   return known.emplace(text, Program::compile(text, variables())).first->second;
 }
 

@@ -233,6 +233,24 @@ void check_autoscaler(const Subject& s) {
   if (high.as_int() < 1) s.errors.invalid("spec.maxReplicas", high, "must be greater than 0");
   if (!low.is_null() && high.as_int() < low.as_int())
     s.errors.invalid("spec.maxReplicas", high, "must be greater than or equal to `minReplicas`");
+  const Value& target = spec["scaleTargetRef"];
+  const std::string& kind = target["kind"].as_string();
+  const bool has_group = target["apiVersion"].as_string().find('/') != std::string::npos;
+  if (!has_group && !kind.empty() && kind != "ReplicationController" &&
+      target != s.before()["spec"]["scaleTargetRef"]) {
+    s.errors.invalid("spec.scaleTargetRef.apiVersion", target["apiVersion"].as_string(),
+                     "apiVersion must specify API group");
+  }
+  std::size_t index = 0;
+  for (const Value& metric : spec["metrics"].items()) {
+    const Path here = at("spec.metrics", index++);
+    for (const char* source : {"resource", "containerResource"}) {
+      const Value& amounts = metric[source]["target"];
+      if (!amounts.has("averageUtilization") || !amounts.has("averageValue")) continue;
+      s.errors.forbidden(child(child(here, source), "target.averageValue"),
+                         "may not set both a target raw value and a target utilization");
+    }
+  }
   const Value& cpu = spec["targetCPUUtilizationPercentage"];
   if (!cpu.is_null() && cpu.as_int() < 1)
     s.errors.invalid("spec.targetCPUUtilizationPercentage", cpu, "must be greater than 0");

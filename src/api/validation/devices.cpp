@@ -318,9 +318,8 @@ void check_container_claims(FieldErrors& errors, const Path& path, const Value& 
       check_text(errors, child(here, "request"), claim["request"], dns1123_label_errors);
     }
     const std::string whole = request.empty() ? name : name + "/" + request;
-    const bool in_parts = request.empty() && std::ranges::any_of(seen, [&](const auto& other) {
-                            return other.starts_with(name + "/");
-                          });
+    const auto part = seen.lower_bound(name + "/");
+    const bool in_parts = request.empty() && part != seen.end() && part->starts_with(name + "/");
     if (seen.contains(name)) {
       errors.duplicate(here, name);
     } else if (in_parts || !seen.insert(whole).second) {

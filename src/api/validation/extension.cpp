@@ -18,6 +18,11 @@ void validate_crd_columns(FieldErrors& errors, const Path& path, const Value& co
     if (!type.empty() && std::find(kTypes.begin(), kTypes.end(), type) == kTypes.end())
       errors.invalid(child(here, "type"), type,
                      "must be one of boolean,date,integer,number,string");
+    static const std::vector<std::string> kFormats = {"byte",  "date",  "date-time", "double",
+                                                      "float", "int32", "int64",     "password"};
+    const std::string& format = c["format"].as_string();
+    if (!format.empty() && std::ranges::count(kFormats, format) == 0)
+      errors.invalid(child(here, "format"), format, "must be one of " + join(kFormats, ","));
     const std::string& json_path = c["jsonPath"].as_string();
     if (!json_path.empty() && json_path.front() != '.')
       errors.invalid(child(here, "JSONPath"), json_path,

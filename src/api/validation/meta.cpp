@@ -18,6 +18,8 @@ NameRule name_rule(const Resource& r) {
   if (r.group == "rbac.authorization.k8s.io") return NameRule::path_segment;
   if (r.group == "certificates.k8s.io") return NameRule::any;
   if (r.custom) return NameRule::subdomain;
+  // Recorders name an Event after its object. Only events.k8s.io requires a subdomain.
+  if (r.is("", "events") || r.is("policy", "poddisruptionbudgets")) return NameRule::path_segment;
   if (r.is("", "namespaces")) return NameRule::label;
   if (r.is("", "services")) return NameRule::label;
   if (r.is("networking.k8s.io", "ipaddresses"))
@@ -97,8 +99,15 @@ void validate_owners(FieldErrors& errors, const Value& owners) {
   }
 }
 
-// `built_in`: upstream validates finalizers of built-in kinds more strictly.
-void validate_finalizers(const Value& meta, const Value* old, bool built_in, FieldErrors& errors) {
+// Upstream requires a domain in the finalizers of most built-in kinds.
+bool needs_qualified_finalizers(const Resource& r) {
+  constexpr std::string_view kLenientGroups[] = {"policy", "coordination.k8s.io", "events.k8s.io",
+                                                 "apiregistration.k8s.io",
+                                                 "admissionregistration.k8s.io"};
+  return !r.custom && !r.is("", "events") && std::ranges::count(kLenientGroups, r.group) == 0;
+}
+
+void validate_finalizers(const Value& meta, const Value* old, bool qualified, FieldErrors& errors) {
   const Value& finalizers = meta["finalizers"];
   if (finalizers.empty()) return;
   const Path path = "metadata.finalizers";
@@ -108,7 +117,7 @@ void validate_finalizers(const Value& meta, const Value* old, bool built_in, Fie
     const std::string& name = f.as_string();
     add_error(errors, path, f, label_key_errors(name));
     bool standard = name == "kubernetes" || name == "orphan" || name == "foregroundDeletion";
-    if (built_in && !standard && name.find('/') == std::string::npos)
+    if (qualified && !standard && name.find('/') == std::string::npos)
       errors.invalid(at(path, index), f,
                      "name is neither a standard finalizer name nor is it fully qualified");
     ++index;
@@ -193,7 +202,7 @@ void validate_metadata(const Resource& resource, const Value& doc, const Value* 
   if (const Value& annotations = meta["annotations"]; !annotations.empty())
     validate_annotations(errors, "metadata.annotations", annotations);
   validate_owners(errors, meta["ownerReferences"]);
-  validate_finalizers(meta, old, !resource.custom, errors);
+  validate_finalizers(meta, old, needs_qualified_finalizers(resource), errors);
   validate_managed_fields(meta["managedFields"], errors);
 }
 

@@ -140,16 +140,15 @@ void validate_pod_security(FieldErrors& errors, const Path& path, const Value& s
 // --- updates ---
 
 bool only_adds_tolerations(const Value& now, const Value& before) {
-  auto list = now.items();
-  return std::all_of(before.items().begin(), before.items().end(), [&](const Value& old) {
-    return std::any_of(list.begin(), list.end(), [&](const Value& t) {
-      Value comparable = old;
-      comparable.erase("tolerationSeconds");
-      Value candidate = t;
-      candidate.erase("tolerationSeconds");
-      return comparable == candidate;
-    });
-  });
+  if (now == before) return true;
+  const auto identity = [](const Value& t) {
+    return std::array<std::string_view, 4>{t["key"].as_string(), t["operator"].as_string(),
+                                           t["value"].as_string(), t["effect"].as_string()};
+  };
+  std::set<std::array<std::string_view, 4>> kept;
+  for (const Value& t : now.items()) kept.insert(identity(t));
+  return std::ranges::all_of(before.items(),
+                             [&](const Value& old) { return kept.contains(identity(old)); });
 }
 
 void check_deadline(FieldErrors& errors, const Value& now, const Value& before) {

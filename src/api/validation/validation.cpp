@@ -43,6 +43,34 @@ const PartRule* rule_of(const Type& type) {
   return found == rules.end() ? nullptr : found->second;
 }
 
+// Lists whose items each cause work in a controller, the scheduler or the kubelet, or are matched
+// against each item of another list. Upstream has no limit for them, because there they cannot
+// delay the API server.
+constexpr std::size_t kMaxCostlyItems = 1000;
+bool has_costly_items(const Type& type, const Field& f) {
+  static constexpr std::pair<std::string_view, std::string_view> kLists[] = {
+      {".PodSpec", "containers"},
+      {".PodSpec", "initContainers"},
+      {".PodSpec", "ephemeralContainers"},
+      {".PodSpec", "volumes"},
+      {".PodSpec", "tolerations"},
+      {".PodSpec", "topologySpreadConstraints"},
+      {".PodSpec", "resourceClaims"},
+      {".PodSpec", "imagePullSecrets"},
+      {"Affinity", "requiredDuringSchedulingIgnoredDuringExecution"},
+      {"Affinity", "preferredDuringSchedulingIgnoredDuringExecution"},
+      {".NodeSpec", "taints"},
+      {".Scheduling", "tolerations"},
+      {".LimitRangeSpec", "limits"},
+      {".StatefulSetSpec", "volumeClaimTemplates"},
+      {".IngressSpec", "tls"},
+      {".AggregationRule", "clusterRoleSelectors"},
+  };
+  return std::ranges::any_of(kLists, [&](const auto& list) {
+    return f.name == list.second && type.name.ends_with(list.first);
+  });
+}
+
 class Walk {
  public:
   explicit Walk(FieldErrors& errors) : errors_(errors) {}
@@ -54,7 +82,12 @@ class Walk {
     for (const Field& f : type.fields) {
       const Value* now = v.find(f.name);
       if (!now && !f.required && !old) continue;
-      field(f, now, old ? old->find(f.name) : nullptr, old != nullptr, up);
+      const Value* before = old ? old->find(f.name) : nullptr;
+      if (now && now->size() > std::max(kMaxCostlyItems, before ? before->size() : 0) &&
+          has_costly_items(type, f)) {
+        errors_.too_many(PathFrame{up, f.name, 0, false}.text(), now->size(), kMaxCostlyItems);
+      }
+      field(f, now, before, old != nullptr, up);
     }
   }
 

@@ -248,7 +248,7 @@ base:
   apiVersion: autoscaling/v2
   kind: HorizontalPodAutoscaler
   metadata: {name: h, namespace: default}
-  spec: {maxReplicas: 3, scaleTargetRef: {kind: Deployment, name: web}}
+  spec: {maxReplicas: 3, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}
 ---
 row: bounds
 merge: {spec: {minReplicas: 5, maxReplicas: 2}}
