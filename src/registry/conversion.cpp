@@ -3,6 +3,8 @@
 #include "corrupt_record.hpp"
 #include "keys.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/base/memory.hpp"
 #include "skiff/registry/registry.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/encode.hpp"
@@ -259,7 +261,19 @@ store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& it
     doc = object_of(stored)->root();
   }
   if (served.custom && keys::converts(served)) prune(keys::stored(served), doc);
-  to_served(served, doc);
+  // A default that was added to the CRD later may be large, and apply to each item of a long list.
+  try {
+    constexpr std::size_t kMinDefaultBytes = 256 * 1024, kMaxGrowth = 16;
+    const AllocationLimit limit(served.custom ? kMinDefaultBytes + kMaxGrowth * stored->value.size()
+                                              : SIZE_MAX);
+    to_served(served, doc);
+  } catch (const AllocationLimit::Exceeded&) {
+    log::warn("registry", "serving an object without its CRD's newer defaults: they are too large",
+              {{"key", stored->key}});
+    doc = object_of(stored)->root();
+    prune(served, doc);
+    set_type(doc, served);
+  }
   return with_document(*stored, doc);
 }
 

@@ -44,6 +44,7 @@ struct Core {
   EventRateLimiter event_rate;
   // The first objects are written in one commit, with the namespaces they live in.
   bool bootstrapping = false;
+  std::size_t work_bytes = 0;  // see should_yield()
 
   Core(Env env_, store::Store& store_, Catalog& catalog_, Options options_,
        ServiceAllocator services_)
@@ -63,6 +64,14 @@ struct Core {
   // Every stored object of a kind, or of one namespace of it.
   std::vector<ItemPtr> all(std::string_view group, std::string_view plural,
                            std::string_view ns) const;
+  // Counts work on documents of that size. In-process clients make many calls without suspending,
+  // so the caller must yield when this returns true.
+  bool should_yield(std::size_t bytes) {
+    constexpr std::size_t kYieldBytes = 2 * 1024 * 1024;
+    if ((work_bytes += bytes) <= kYieldBytes) return false;
+    work_bytes = 0;
+    return true;
+  }
   std::string now() const { return format_time(env.clock->wall()); }
   // Returns true if an admission plugin is enabled.
   bool has(Plugin plugin) const { return options.admission->has(plugin); }

@@ -209,6 +209,8 @@ Task<Result<ItemPtr>> Registry::fetch(Target target, ListOptions options,
                                       std::vector<std::string>* warnings) {
   SKIFF_CO_CHECK(co_await catch_up(options.resource_version, warnings));
   Core* core = state_->core.get();
+  constexpr std::size_t kReadCost = 2048;
+  if (core->should_yield(kReadCost)) co_await yield();
   const api::ResourcePtr served = target.resource;
   const bool scale = target.subresource == "scale";
   SKIFF_CO_TRY(ItemPtr item, co_await read_one_at(core, std::move(target), std::move(options)));

@@ -2,11 +2,20 @@
 
 #include <algorithm>
 
+#include "skiff/base/memory.hpp"
+
 namespace skiff::store {
 namespace {
 
 // Maximum history changes processed in one step.
 constexpr std::size_t kCatchUpStep = 4096;
+
+// Whether a reader that has left events unread keeps too many old versions from being freed.
+bool holds_too_much(const Watcher& watcher) {
+  constexpr std::size_t kAlwaysAllowed = 1U << 20U;
+  return watcher.pending_bytes > kAlwaysAllowed &&
+         (watcher.pending_bytes > MemoryMonitor::limit() / 32 || MemoryMonitor::is_low());
+}
 
 bool has(const Attributes& attributes, const std::pair<std::string, std::string>& wanted) {
   return std::find(attributes.begin(), attributes.end(), wanted) != attributes.end();
@@ -176,6 +185,13 @@ void WatchDispatcher::offer(Watcher& watcher, const Change& change) {
   if (!watcher.touched) {
     watcher.touched = true;
     touched_.push_back(&watcher);
+    // Checked once per batch, because no reader can run in the middle of one.
+    if (holds_too_much(watcher)) {
+      ++expired_;
+      return fail(watcher, {Code::expired,
+                            "the watch's unread events exceed its memory limit: list again and "
+                            "watch from there"});
+    }
   }
   if (watcher.pending.size() >= watcher.options.max_pending) {
     ++expired_;
@@ -186,6 +202,9 @@ void WatchDispatcher::offer(Watcher& watcher, const Change& change) {
   }
   ++events_;
   watcher.pending.push_back(change.event());
+  if (const ItemPtr* previous = change.previous()) {
+    watcher.pending_bytes += (*previous)->value.size();
+  }
 }
 
 void WatchDispatcher::fail(Watcher& watcher, Error error) {
@@ -197,7 +216,7 @@ void WatchDispatcher::fail(Watcher& watcher, Error error) {
 void WatchDispatcher::finish(Watcher& watcher, Error error) {
   watcher.cursor = progress(watcher);
   watcher.over = std::move(error);
-  watcher.pending = {};
+  watcher.pending = std::vector<Event>();
 }
 
 void WatchDispatcher::offer_attributes(const Change& change, const Attributes& attributes) {
@@ -268,6 +287,7 @@ Result<std::vector<Event>> WatchDispatcher::take(Watcher& watcher) {
       !watcher.waiting) {
     catch_up(watcher);
   }
+  watcher.pending_bytes = 0;
   return std::exchange(watcher.pending, {});
 }
 

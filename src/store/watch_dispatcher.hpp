@@ -31,6 +31,7 @@ struct Watcher {
 
   WatchOptions options;
   std::vector<Event> pending;
+  std::size_t pending_bytes = 0;  // of the replaced versions that `pending` keeps alive
   std::optional<Error> over;
   Signal wake;
   Registration place = Registration::none;

@@ -3,8 +3,66 @@
 #include "printers/printers.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/base/offload.hpp"
 
 namespace skiff::apiserver {
+namespace {
+
+constexpr std::size_t kLargeBodyBytes = 32 * 1024;
+constexpr std::size_t kLargeResponseBytes = 128 * 1024;
+
+Task<Result<void>> run_step(const Context* c, bool large, StepOutput output,
+                            std::function<Result<void>()> step) {
+  std::function<Result<void>()> limited = [&] { return offload(std::ref(step), output); };
+  if (!large) co_return limited();
+  Task<Result<void>> running = run_offloading(c->user->name, std::move(limited));
+  co_return co_await std::move(running);
+}
+
+// `bytes`: the size of the stored objects in `source`.
+template <class Source>
+Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat format, Source source,
+                                           std::size_t bytes) {
+  const Form& form = format.form;
+  const bool as_stored =
+      form.encoding == Encoding::json && form.shape == Shape::object && !form.pretty;
+  if (as_stored) co_return present(format, source);
+  http::Buffers body;
+  std::function<Result<void>()> step = [&]() -> Result<void> {
+    SKIFF_TRY(body, present(format, source));
+    return {};
+  };
+  // A CRD may have any number of expensive columns.
+  const bool columns = form.shape == Shape::table && format.resource && format.resource->custom;
+  Task<Result<void>> running =
+      run_step(c, columns || bytes > kLargeResponseBytes, StepOutput::response, std::move(step));
+  const Result<void> done = co_await std::move(running);
+  if (!done) co_return done.error();
+  co_return body;
+}
+
+}  // namespace
+
+Task<Result<void>> process_body(const Context* c, std::function<Result<void>()> step) {
+  const std::string& body = c->request.body;
+  const bool yaml_aliases =
+      body.find('&') != std::string::npos && body.find('*') != std::string::npos;
+  return run_step(c, yaml_aliases || body.size() > kLargeBodyBytes, StepOutput::document,
+                  std::move(step));
+}
+
+Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,
+                                            registry::ItemPtr item) {
+  const std::size_t bytes = item->value.size();
+  return encode_objects(c, std::move(format), std::move(item), bytes);
+}
+
+Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,
+                                            registry::Listing listing) {
+  std::size_t bytes = 0;
+  for (const registry::ItemPtr& item : listing.items) bytes += item->value.size();
+  return encode_objects(c, std::move(format), std::move(listing), bytes);
+}
 
 Result<api::Value> parse_body(const http::Request& request, std::string_view kind,
                               std::vector<std::string>* duplicates) {

@@ -11,6 +11,16 @@ namespace skiff::apiserver {
 Result<api::Value> parse_body(const http::Request& request, std::string_view kind,
                               std::vector<std::string>* duplicates);
 
+// Runs `step`, which reads the request's body and nothing that is shared, within the memory limit
+// for documents, and on a worker thread if the body is large or may expand.
+Task<Result<void>> process_body(const Context* c, std::function<Result<void>()> step);
+
+// present() within the memory limit for responses, and on a worker thread if it is much work.
+Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,
+                                            registry::ItemPtr item);
+Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,
+                                            registry::Listing listing);
+
 // Negotiates the format for c.resource. Ages in tables are relative to `now`.
 Result<ResponseFormat> response_format(const Context& c, WallTime now);
 

@@ -178,8 +178,6 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
 
 }  // namespace
 
-constexpr std::size_t kManyObjects = 100;
-
 Task<Result<http::Response>> ResourceHandler::read(Context* c) {
   SKIFF_CO_TRY(const ResponseFormat p, response_format(*c, env_.clock->wall()));
   SKIFF_CO_TRY(const registry::ListOptions options, read_options(c->request.query));
@@ -189,13 +187,8 @@ Task<Result<http::Response>> ResourceHandler::read(Context* c) {
     if (!c->resource->allows(api::kList)) co_return method_not_allowed();
     SKIFF_CO_TRY(registry::Listing listing,
                  co_await registry_.fetch_list(std::move(target), options, &c->warnings));
-    if (p.form.encoding == Encoding::protobuf && listing.items.size() > kManyObjects) {
-      // JSON is sent as it is stored; this takes 10 us an object, which others need not wait for.
-      auto work = [p, listing = std::move(listing)] { return present(p, listing); };
-      SKIFF_CO_TRY(body, co_await env_.blocking->run(std::move(work)));
-    } else {
-      SKIFF_CO_TRY(body, present(p, listing));
-    }
+    Task<Result<http::Buffers>> encoding = encode_response(c, p, std::move(listing));
+    SKIFF_CO_TRY(body, co_await std::move(encoding));
   } else {
     const api::Subresource* sub = c->resource->subresource(c->info.subresource);
     const bool allowed = c->info.subresource.empty() ? c->resource->allows(api::kGet)
@@ -203,19 +196,27 @@ Task<Result<http::Response>> ResourceHandler::read(Context* c) {
     if (!allowed) co_return method_not_allowed();
     SKIFF_CO_TRY(const registry::ItemPtr item,
                  co_await registry_.fetch(std::move(target), options, &c->warnings));
-    SKIFF_CO_TRY(body, present(p, item));
+    Task<Result<http::Buffers>> encoding = encode_response(c, p, item);
+    SKIFF_CO_TRY(body, co_await std::move(encoding));
   }
   co_return http::Response::make(200, p.form.content_type(), std::move(body));
 }
 
-Result<http::Response> ResourceHandler::respond(Context& c,
-                                                const registry::Written& written) const {
-  SKIFF_TRY(ResponseFormat p, response_format(c, env_.clock->wall()));
+Task<Result<http::Response>> ResourceHandler::respond(Context* c, registry::Written written) const {
+  SKIFF_CO_TRY(ResponseFormat p, response_format(*c, env_.clock->wall()));
   if (registry::scan::equals(registry::scan::find(written.item->value, {"kind"}), "Status")) {
     p.form.shape = Shape::object;
   }
-  SKIFF_TRY(http::Buffers body, present(p, written.item));
-  return http::Response::make(written.created ? 201 : 200, p.form.content_type(), std::move(body));
+  Task<Result<http::Buffers>> encoding = encode_response(c, p, written.item);
+  Result<http::Buffers> body = co_await std::move(encoding);
+  // The write has happened, so the client must not get a status that makes it try again.
+  if (!body && body.error().code != Code::not_acceptable) {
+    co_return Error{Code::internal,
+                    "the write succeeded, but its response failed: " + body.error().message};
+  }
+  if (!body) co_return body.error();
+  co_return http::Response::make(written.created ? 201 : 200, p.form.content_type(),
+                                 std::move(*body));
 }
 
 Task<Result<http::Response>> ResourceHandler::write(Context* c) {
@@ -238,10 +239,14 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
     SKIFF_CO_TRY(type, patch_type(c->request));
     const bool applies = type == api::PatchType::apply;
     SKIFF_CO_TRY(context.force, read_force(c->request.query, applies));
-    SKIFF_CO_TRY(document, parse_patch(c->request, type, context.duplicate_fields));
-  } else {
-    SKIFF_CO_TRY(document, parse_body(c->request, c->resource->kind, &context.duplicate_fields));
   }
+  Task<Result<void>> parsing = process_body(c, [&]() -> Result<void> {
+    SKIFF_TRY(document, patch
+                            ? parse_patch(c->request, type, context.duplicate_fields)
+                            : parse_body(c->request, c->resource->kind, &context.duplicate_fields));
+    return {};
+  });
+  SKIFF_CO_CHECK(co_await std::move(parsing));
   Target target = target_of(*c);
   Result<registry::Written> written = Error{};
   if (create) {
@@ -253,7 +258,8 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
     written = co_await registry_.update(std::move(target), std::move(document), std::move(context));
   }
   if (!written) co_return written.error();
-  co_return respond(*c, *written);
+  Task<Result<http::Response>> responding = respond(c, std::move(*written));
+  co_return co_await std::move(responding);
 }
 
 Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
@@ -263,21 +269,27 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
   registry::WriteContext context;
   SKIFF_CO_TRY(context, write_context(*c, "DeleteOptions"));
   registry::DeleteOptions options;
-  SKIFF_CO_TRY(options, delete_options(c->request));
+  Task<Result<void>> parsing = process_body(c, [&]() -> Result<void> {
+    SKIFF_TRY(options, delete_options(c->request));
+    return {};
+  });
+  SKIFF_CO_CHECK(co_await std::move(parsing));
   Target target = target_of(*c);
   if (!c->info.name.empty()) {
     auto written =
         co_await registry_.remove(std::move(target), std::move(options), std::move(context));
     if (!written) co_return written.error();
     if (written->brief) co_return removed_status(*c->resource, written->item);
-    co_return respond(*c, *written);
+    Task<Result<http::Response>> responding = respond(c, std::move(*written));
+    co_return co_await std::move(responding);
   }
   registry::ListOptions which;
   SKIFF_CO_TRY(which, read_options(c->request.query));
   auto listing = co_await registry_.remove_collection(std::move(target), std::move(which),
                                                       std::move(options), std::move(context));
   if (!listing) co_return listing.error();
-  SKIFF_CO_TRY(http::Buffers body, present(p, *listing));
+  Task<Result<http::Buffers>> encoding = encode_response(c, p, std::move(*listing));
+  SKIFF_CO_TRY(http::Buffers body, co_await std::move(encoding));
   co_return http::Response::make(200, p.form.content_type(), std::move(body));
 }
 

@@ -14,7 +14,7 @@ class ResourceHandler {
   Task<Result<http::Response>> remove(Context* c);  // delete, deletecollection
 
  private:
-  Result<http::Response> respond(Context& c, const registry::Written& written) const;
+  Task<Result<http::Response>> respond(Context* c, registry::Written written) const;
 
   Env env_;
   registry::Registry& registry_;

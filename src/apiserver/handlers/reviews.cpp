@@ -179,14 +179,15 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
                     "the server does not allow this method on the requested resource"};
   }
   SKIFF_CO_TRY(const Form form, negotiate(c.request, false, true));
-  std::vector<std::string> duplicates;
-  SKIFF_CO_TRY(Value doc, parse_body(c.request, c.resource->kind, &duplicates));
-  if (!doc.is_object()) {
-    co_return Error{Code::bad_request, "the object provided is unrecognized (must be of type " +
-                                           std::string(c.resource->kind) + ")"};
-  }
-  std::vector<std::string> unknown;
-  if (auto ok = api::decode(*c.resource->type, doc, &unknown); !ok) co_return ok.error();
+  Value doc;
+  Task<Result<void>> decoding = process_body(context, [&]() -> Result<void> {
+    std::vector<std::string> duplicates;
+    SKIFF_TRY(doc, parse_body(c.request, c.resource->kind, &duplicates));
+    if (doc.is_object()) return api::decode(*c.resource->type, doc, nullptr);
+    return bad_request("the object provided is unrecognized (must be of type " +
+                       std::string(c.resource->kind) + ")");
+  });
+  SKIFF_CO_CHECK(co_await std::move(decoding));
   doc.set("kind", c.resource->kind);
   doc.set("apiVersion",
           api::GroupVersion{std::string(c.resource->group), std::string(c.resource->version)}

@@ -13,7 +13,8 @@ constexpr Duration kMaxWatch = std::chrono::hours(24);
 // A watch gathers events where there are fewer than one each millisecond.
 constexpr Duration kInitialDelay = std::chrono::milliseconds(1);
 constexpr Duration kEach = std::chrono::milliseconds(1);
-constexpr std::size_t kMany = 8;  // minimum sample for a rate estimate
+constexpr std::size_t kMany = 8;                   // minimum sample for a rate estimate
+constexpr std::size_t kMaxPartBytes = 512 * 1024;  // of objects encoded in one loop iteration
 constexpr Duration kBusy = std::chrono::seconds(1);
 
 std::string_view opening(WatchEvent::Type type) {
@@ -115,9 +116,19 @@ class WatchSession {
       http::Buffers part;
       response_format_.now = clock_.wall();
       part.reserve(events->size() * 3);
-      for (const WatchEvent& e : *events) append(part, e);
-      const bool sent = co_await write(std::move(part));
-      if (!sent) co_return;
+      std::size_t bytes = 0;
+      for (WatchEvent& e : *events) {
+        append(part, e);
+        bytes += std::exchange(e.item, nullptr)->value.size();
+        const bool last = &e == &events->back();
+        if (!last && bytes < kMaxPartBytes) continue;
+        unsent_ = !last;
+        Task<bool> sending = write(std::exchange(part, {}));
+        const bool sent = co_await std::move(sending);
+        if (!sent) co_return;
+        bytes = 0;
+        if (!last) co_await yield();
+      }
       co_await gather(events->size());
     }
   }
@@ -143,7 +154,7 @@ class WatchSession {
       co_await clock_.sleep_until(next);
       const bool over = clock_.now() >= end_;
       // Bookmarks are unnecessary while events are being sent.
-      if (!writing_) {
+      if (!writing_ && !unsent_) {
         if (const registry::ItemPtr mark = watcher_->bookmark()) {
           http::Buffers part;
           append(part, {WatchEvent::Type::bookmark, mark});
@@ -171,6 +182,7 @@ class WatchSession {
   std::uint32_t slice_ = 0;   // the pace's
   std::uint32_t spread_ = 0;  // below 512
   bool writing_ = false;
+  bool unsent_ = false;  // events were taken from the watcher that a bookmark must not overtake
   bool first_ = true;
 };
 

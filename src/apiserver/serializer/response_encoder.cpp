@@ -3,6 +3,8 @@
 #include "printers/printers.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/base/memory.hpp"
+#include "skiff/base/offload.hpp"
 #include "skiff/registry/scan.hpp"
 
 namespace skiff::apiserver {
@@ -11,6 +13,9 @@ namespace {
 namespace scan = registry::scan;
 using api::Value;
 using registry::ItemPtr;
+
+// A string that grows by doubling, or is copied once more, needs twice its size.
+void charge_output(std::size_t bytes) { AllocationLimit::charge(2 * bytes); }
 
 std::string list_metadata(const registry::Listing& listing) {
   Value metadata = Value::object({{"resourceVersion", std::to_string(listing.revision)}});
@@ -48,6 +53,7 @@ std::string opening_of(const api::Resource& resource) {
 
 void append_partial(std::string& out, const Form& form, std::string_view object) {
   const std::string_view metadata = scan::find(object, {"metadata"});
+  charge_output(metadata.size());
   out += head("PartialObjectMetadata", form.meta_version, metadata.empty() ? "{}" : metadata);
   out += '}';
 }
@@ -67,17 +73,22 @@ void append_columns(std::string& out, const api::Resource& resource) {
 }
 
 void append_row(std::string& out, const ResponseFormat& p, const ItemPtr& item) {
-  Cells cells = cells_of(*p.resource, registry::object_of(item)->root(), p.now);
+  // The decoded object that readers share belongs to the event loop.
+  const api::ObjectPtr object =
+      is_on_worker() ? api::Object::wrap(item, item->value) : registry::object_of(item);
+  Cells cells = cells_of(*p.resource, object->root(), p.now);
   cells.resize(columns_of(*p.resource).size());
   out += R"({"cells":[)";
   for (std::size_t i = 0; i < cells.size(); ++i) {
     if (i != 0) out += ',';
+    charge_output(cells[i].footprint());
     api::append_json(out, cells[i]);
   }
   out += ']';
   if (p.include != IncludeObject::none) {
     out += R"(,"object":)";
     if (p.include == IncludeObject::object) {
+      charge_output(item->value.size());
       out += item->value;
     } else {
       append_partial(out, p.form, item->value);
@@ -142,6 +153,7 @@ std::string_view content_type(const Form& form) noexcept { return form.content_t
 
 http::Buffers encode_as(const Form& form, http::Buffers json) {
   if (form.encoding == Encoding::json && !form.pretty) return json;
+  charge_output(2 * http::total_size(json));  // the input and the output
   const auto parsed = api::parse_json(http::join(json), {.max_bytes = SIZE_MAX});
   if (!parsed) return json;
   if (form.encoding == Encoding::yaml) return whole(api::to_yaml(*parsed));
@@ -185,7 +197,9 @@ http::Buffers protobuf_list(const ResponseFormat& p, const registry::Listing& li
   items.reserve(listing.items.size());
   for (const ItemPtr& item : listing.items) {
     const auto doc = api::parse_json(item->value, {.max_bytes = SIZE_MAX});
-    if (doc) items.push_back(protobuf::write_message(*type, *doc));
+    if (!doc) continue;
+    items.push_back(protobuf::write_message(*type, *doc));
+    charge_output(items.back().size());
   }
   const auto list_meta = api::parse_json(metadata);
   return whole(protobuf::write_list(api_version, kind + "List", *list_meta, items));

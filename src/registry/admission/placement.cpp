@@ -79,6 +79,9 @@ bool covers(const Value& wide_json, const Value& narrow_json) {
 Value merge(const Value& first, const Value& second) {
   std::vector<Value> all(first.items().begin(), first.items().end());
   all.insert(all.end(), second.items().begin(), second.items().end());
+  // Validation rejects so many, and comparing them all would take too long.
+  constexpr std::size_t kMaxCompared = 1000;
+  if (all.size() > kMaxCompared) return Value::array(std::move(all));
   Value merged = Value::array();
   for (std::size_t i = 0; i < all.size(); ++i) {
     const auto redundant = [&](const Value& other) { return covers(other, all[i]); };
@@ -179,12 +182,14 @@ void tolerate_devices(Value& pod) {
       }
     }
   }
+  const auto toleration = [](const std::string& device) {
+    return Value::object({{"key", device}, {"operator", "Exists"}, {"effect", "NoSchedule"}});
+  };
+  for (const auto given : spec.tolerations()) {
+    if (given.json() == toleration(given.key())) devices.erase(given.key());
+  }
   for (const std::string& device : devices) {
-    const Value toleration =
-        Value::object({{"key", device}, {"operator", "Exists"}, {"effect", "NoSchedule"}});
-    Value& all = pod.member("spec").member("tolerations");
-    const auto given = all.items();
-    if (std::find(given.begin(), given.end(), toleration) == given.end()) all.push_back(toleration);
+    pod.member("spec").member("tolerations").push_back(toleration(device));
   }
 }
 

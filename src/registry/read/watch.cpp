@@ -113,10 +113,6 @@ Result<void> check_options(const ListOptions& o) {
       return refuse("resourceVersionMatch",
                     "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan");
     }
-    if (*o.send_initial_events && !o.bookmarks) {
-      return refuse("allowWatchBookmarks",
-                    "sendInitialEvents requires setting allowWatchBookmarks to true");
-    }
   } else if (!match.empty()) {
     return refuse("resourceVersionMatch",
                   "resourceVersionMatch is forbidden for watch unless sendInitialEvents is "
@@ -160,7 +156,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
     return errors::expired("too old resource version: " + std::to_string(requested) + " (" +
                            std::to_string(core.store.compacted()) + ")");
   }
-  const bool mark = options.send_initial_events.value_or(false);
+  const bool mark = options.send_initial_events.value_or(false) && options.bookmarks;
   return std::unique_ptr<Watcher>(std::make_unique<SelectingWatcher>(
       CurrentKind(core.catalog, target.resource), std::move(selection), std::move(*events),
       std::move(initial), known, options.bookmarks, mark));

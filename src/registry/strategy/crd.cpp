@@ -16,6 +16,7 @@ void record_stored_version(Value& doc) {
     if (std::find(known.begin(), known.end(), v["name"]) == known.end()) {
       stored.push_back(v["name"]);
     }
+    return;  // validation rejects a second storage version
   }
 }
 

@@ -195,6 +195,13 @@ void deployment_status(Call&, Value& doc, const Value& old) {
   }
 }
 
+Result<void> priority_class_remove(Call& call, const Value& doc) {
+  const std::string& name = doc["metadata"]["name"].as_string();
+  if (name != "system-node-critical" && name != "system-cluster-critical") return {};
+  return errors::forbidden(call.resource, name,
+                           "this is a system priority class and cannot be deleted");
+}
+
 Result<void> priority_class_admit(Call& call, Value& doc, const Value*) {
   if (!doc["globalDefault"].as_bool()) return {};
   const std::string& name = doc["metadata"]["name"].as_string();

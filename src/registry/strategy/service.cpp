@@ -117,7 +117,13 @@ Result<std::vector<IpFamily>> init_ip_families(Call& call, Value& doc, const Val
                       what + " are specified");
   }
   std::vector<IpFamily> families;
-  for (const Value& f : spec["ipFamilies"].items()) families.push_back(parse_family(f.as_string()));
+  for (const Value& f : spec["ipFamilies"].items()) {
+    if (f.as_string() != "IPv4" && f.as_string() != "IPv6") {
+      return reject(call, doc, "spec.ipFamilies[" + std::to_string(families.size()) + "]", f,
+                    R"(supported values: "IPv4", "IPv6")");
+    }
+    families.push_back(parse_family(f.as_string()));
+  }
   for (std::size_t i = families.size(); i < spec["clusterIPs"].size(); ++i) {
     const auto family = family_of(spec["clusterIPs"][i].as_string());
     if (!family) continue;  // "None", or what validation refuses
@@ -263,13 +269,14 @@ void keep_allocated(Value& doc, const Value& old) {
     }
   }
   if (may_have_ports(doc) && may_have_ports(old) && spec.has("ports")) {
+    const auto key = [](const Value& p) {
+      return std::pair(p["port"].as_int(), p["protocol"].as_string());
+    };
+    std::map<std::pair<std::int64_t, std::string>, const Value*> allocated;
+    for (const Value& q : was["ports"].items()) allocated[key(q)] = q.find("nodePort");
     for (Value& p : spec.member("ports").mutable_items()) {
-      if (p["nodePort"].as_int() != 0) continue;
-      for (const Value& q : was["ports"].items()) {
-        if (p["port"] == q["port"] && p["protocol"] == q["protocol"] && q.has("nodePort")) {
-          p.set("nodePort", q["nodePort"]);
-        }
-      }
+      const Value* kept = p["nodePort"].as_int() == 0 ? allocated[key(p)] : nullptr;
+      if (kept) p.set("nodePort", *kept);
     }
   }
   if (needs_health_port(doc) && spec["healthCheckNodePort"].as_int() == 0 &&

@@ -101,6 +101,7 @@ Result<void> crd_update(Call& call, Value& doc, const Value& old);
 void crd_delete(Call& call, Value& doc);
 void deployment_status(Call& call, Value& doc, const Value& old);
 Result<void> priority_class_admit(Call& call, Value& doc, const Value* old);
+Result<void> priority_class_remove(Call& call, const Value& doc);
 Result<void> pvc_admit(Call& call, Value& doc, const Value* old);
 Result<void> pv_admit(Call& call, Value& doc, const Value* old);
 }  // namespace kinds

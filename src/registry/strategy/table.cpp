@@ -169,6 +169,7 @@ void add_workloads(std::vector<Strategy>& rows) {
   rows.push_back(budget);
   Strategy priority = counted("scheduling.k8s.io", "priorityclasses");
   priority.admit = kinds::priority_class_admit;
+  priority.on_remove = kinds::priority_class_remove;
   rows.push_back(priority);
 }
 

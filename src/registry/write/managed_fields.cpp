@@ -4,6 +4,7 @@
 #include "errors.hpp"
 #include "keys.hpp"
 #include "skiff/api/apply.hpp"
+#include "skiff/base/offload.hpp"
 #include "write/encode.hpp"
 
 namespace skiff::registry {
@@ -13,15 +14,19 @@ std::string api_version_of(const api::Resource& resource) {
   return api::GroupVersion{std::string(resource.group), std::string(resource.version)}.to_string();
 }
 
-// The versions that one kind is served in; managers may have written in any of them.
+// The versions that one kind is served in; managers may have written in any of them. After
+// construction it does not use the catalog, so it may be used on a worker thread.
 class ServedVersions final : public api::KindVersions {
  public:
-  ServedVersions(Catalog& catalog, const api::Resource& served)
-      : catalog_(catalog), served_(served) {}
+  ServedVersions(Catalog& catalog, const api::ResourcePtr& served) : served_(*served) {
+    if (!served->custom) return;
+    custom_ = catalog.same_objects(*served);
+    custom_.push_back(served);
+  }
 
   const api::Type* type(std::string_view api_version) const override {
     const api::ResourcePtr other = find(api_version);
-    return other ? other->type : nullptr;  // the catalog keeps it for this turn of the loop
+    return other ? other->type : nullptr;
   }
   Value convert(const Value& doc, std::string_view api_version) const override {
     Value out = doc;
@@ -33,14 +38,15 @@ class ServedVersions final : public api::KindVersions {
  private:
   api::ResourcePtr find(std::string_view api_version) const {
     const auto gv = api::GroupVersion::parse(api_version);
-    api::ResourcePtr other =
-        gv ? catalog_.find(gv->group, gv->version, served_.plural) : api::ResourcePtr();
-    const bool same = other && (served_.custom ? other->group == served_.group
-                                               : &keys::stored(*other) == &keys::stored(served_));
-    return same ? other : api::ResourcePtr();
+    if (!gv) return {};
+    for (const api::ResourcePtr& other : custom_) {
+      if (other->group == gv->group && other->version == gv->version) return other;
+    }
+    const api::Resource* other = api::find_resource(gv->group, gv->version, served_.plural);
+    return other && &keys::stored(*other) == &keys::stored(served_) ? other : nullptr;
   }
-  Catalog& catalog_;
   const api::Resource& served_;
+  std::vector<api::ResourcePtr> custom_;
 };
 
 // Fields that this request cannot set. They are reset to their old values and gain no owner.
@@ -81,7 +87,7 @@ struct Writer {
       : api_version(api_version_of(*target.resource)),
         now(core.now()),
         ignored(ignored_fields(*target.resource, target.subresource)),
-        versions(core.catalog, *target.resource) {
+        versions(core.catalog, target.resource) {
     write.type = target.resource->type;
     write.kind = target.resource->kind;
     write.api_version = api_version;
@@ -104,21 +110,22 @@ struct Writer {
 // The object that is there now, in its served form.
 class Live {
  public:
-  Live(const api::Resource& served, const ItemPtr& item) {
-    if (!item) return;
-    object_ = object_of(item);
-    if (!keys::converts(served)) return;
-    converted_ = object_->root();
-    to_served(served, converted_);
-  }
-  // Null when there is none.
-  const Value* document() const {
-    if (!object_) return nullptr;
-    return converted_.is_null() ? &object_->root() : &converted_;
+  Live(const api::Resource& served, const ItemPtr& item)
+      : served_(served),
+        object_(item ? object_of(item) : nullptr),
+        stored_(object_ ? &object_->root() : nullptr) {}
+  // Null when there is none. May be called on a worker thread.
+  const Value* document() {
+    if (!stored_ || !keys::converts(served_)) return stored_;
+    converted_ = *stored_;
+    to_served(served_, converted_);
+    return &converted_;
   }
 
  private:
+  const api::Resource& served_;
   ObjectPtr object_;
+  const Value* stored_;
   Value converted_;
 };
 
@@ -140,14 +147,16 @@ Value take_managed_fields(Value& doc) {
   return taken;
 }
 
-void track_fields(const Core& core, const Target& target, const WriteContext& context,
-                  const Value& given, Plan& plan) {
+Result<void> track_fields(const Core& core, const Target& target, const WriteContext& context,
+                          const Value& given, Plan& plan) {
   const Writer writer(core, target, context);
   const std::string_view before =
       plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
-  const Live live(*target.resource, plan.replaces);
-  plan.managed_fields =
-      api::track_fields(writer.write, live.document(), before, given, plan.document);
+  Live live(*target.resource, plan.replaces);
+  return offload([&] {
+    plan.managed_fields =
+        api::track_fields(writer.write, live.document(), before, given, plan.document);
+  });
 }
 
 Result<void> apply_configuration(const Core& core, const Target& target,
@@ -161,12 +170,14 @@ Result<void> apply_configuration(const Core& core, const Target& target,
                             "uid mismatch: the provided object specified uid " + uid +
                                 ", and no existing object was found");
   }
-  const Live live(*target.resource, plan.replaces);
-  SKIFF_TRY(api::Applied applied,
-            api::apply_configuration(writer.write, live.document(), before, config, context.force));
-  plan.document = std::move(applied.document);
-  plan.managed_fields = std::move(applied.managed_fields);
-  return {};
+  Live live(*target.resource, plan.replaces);
+  return offload([&]() -> Result<void> {
+    SKIFF_TRY(api::Applied applied, api::apply_configuration(writer.write, live.document(), before,
+                                                             config, context.force));
+    plan.document = std::move(applied.document);
+    plan.managed_fields = std::move(applied.managed_fields);
+    return {};
+  });
 }
 
 std::string_view managed_fields_after(const Plan& plan) {

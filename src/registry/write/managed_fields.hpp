@@ -12,8 +12,8 @@ Value take_managed_fields(Value& doc);
 
 // Notes in plan.managed_fields who owns what once plan.document, decoded and in its served form,
 // has replaced plan.replaces. `given` is the client's list.
-void track_fields(const Core& core, const Target& target, const WriteContext& context,
-                  const Value& given, Plan& plan);
+Result<void> track_fields(const Core& core, const Target& target, const WriteContext& context,
+                          const Value& given, Plan& plan);
 
 // Applies `config` to plan.replaces (null: there is no such object yet). Then plan.document is the
 // outcome, neither decoded nor defaulted.

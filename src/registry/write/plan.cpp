@@ -9,9 +9,12 @@
 #include "skiff/api/equivalence.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/base/memory.hpp"
+#include "skiff/base/offload.hpp"
 #include "skiff/base/text.hpp"
 #include "write/encode.hpp"
 #include "write/ingress_warnings.hpp"
+#include "write/managed_fields.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -75,6 +78,57 @@ void drop_repeated_owners(Value& metadata) {
                 [&](const Value& owner) { return !seen.insert(api::to_json(owner)).second; });
 }
 
+api::FieldErrors validate_document(const Target& target, const Value& doc, const Value* old) {
+  api::FieldErrors problems;
+  const api::Resource& served = *target.resource;
+  if (served.custom && keys::converts(served)) {
+    // Use the schema of the request's API version.
+    Value now = doc, before = old ? *old : Value();
+    to_served(served, now);
+    if (old) to_served(served, before);
+    api::validate(served, now, old ? &before : nullptr, target.subresource, problems);
+    return problems;
+  }
+  const api::Resource& stored = keys::stored(served);
+  api::validate(stored, doc, old, target.subresource, problems);
+  if (served.is("events.k8s.io", "events")) api::validate_metadata(served, doc, old, problems);
+  // An immutable field may be rewritten in an equivalent form. That is rare, so the copy is made
+  // only after a failure.
+  if (old && !problems.empty()) {
+    Value aligned = *old;
+    if (api::align_equivalent(*stored.type, aligned, doc, api::Equivalence::semantic)) {
+      problems = api::FieldErrors();
+      api::validate(stored, doc, &aligned, target.subresource, problems);
+    }
+  }
+  return problems;
+}
+
+// While memory is low, only these may be stored: updates that leave an object about as large as it
+// was or small, and what nodes and servers need to stay in the cluster.
+bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& plan) {
+  constexpr std::size_t kSmallBytes = 16 * 1024, kMaxGrowthBytes = 1024;
+  if (plan.dry_run || !call.context.user) return true;
+  const std::size_t size = op.value.size();
+  if (plan.replaces) {
+    return size <= std::max(kSmallBytes, plan.replaces->value.size() + kMaxGrowthBytes);
+  }
+  const api::Resource& r = call.resource;
+  const bool system = call.target.ns == "kube-system" || call.target.ns == "kube-node-lease";
+  return size <= kSmallBytes && ((system && r.is("coordination.k8s.io", "leases")) ||
+                                 r.is("", "nodes") || r.group == "certificates.k8s.io");
+}
+
+// Parses a stored object on a worker thread, before anything else on the loop can see the result.
+ObjectPtr decode_offloaded(const ItemPtr& item) {
+  if (!item->decoded.expired()) return object_of(item);
+  const ObjectPtr object = api::Object::wrap(item, item->value);
+  // After a failure it is parsed on first use: any stored object can be deleted.
+  (void)offload([&] { object->root(); });
+  if (item->decoded.expired()) item->decoded = object;
+  return object_of(item);
+}
+
 }  // namespace
 
 Result<void> read_document(const Target& target, const api::Type& type, Value& doc,
@@ -98,8 +152,12 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
   std::vector<std::string> unknown;
   const bool strategic = patch && patch->patch_type == api::PatchType::strategic;
   const bool applied = patch && patch->patch_type == api::PatchType::apply;
-  const auto ok =
-      strategic ? api::decode_patched(type, doc, &unknown) : api::decode(type, doc, &unknown);
+  const Result<void> ok = offload([&]() -> Result<void> {
+    SKIFF_CHECK(strategic ? api::decode_patched(type, doc, &unknown)
+                          : api::decode(type, doc, &unknown));
+    if (Value* metadata = doc.find("metadata")) drop_repeated_owners(*metadata);
+    return {};
+  });
   if (!ok) {
     if (ok.error().code != Code::bad_request) return ok.error();
     if (patch && !applied) return bad_patch(*patch, doc, ok.error().message);
@@ -109,7 +167,6 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
   Value& metadata = doc.member("metadata");
   if (metadata.is_null()) metadata = Value::object();
   metadata.erase("selfLink");
-  drop_repeated_owners(metadata);
   const std::string& ns = metadata["namespace"].as_string();
   if (!resource.namespaced) {
     metadata.erase("namespace");
@@ -126,27 +183,13 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
   return {};
 }
 
+Result<void> set_defaults(const api::Resource& resource, Value& doc) {
+  return offload([&] { api::apply_defaults(resource, doc); });
+}
+
 Result<void> check_document(Call& call, const Value& doc, const Value* old) {
   api::FieldErrors problems;
-  const api::Resource& served = *call.target.resource;
-  if (served.custom && keys::converts(served)) {
-    // Use the schema of the request's API version.
-    Value now = doc, before = old ? *old : Value();
-    to_served(served, now);
-    if (old) to_served(served, before);
-    api::validate(served, now, old ? &before : nullptr, call.target.subresource, problems);
-  } else {
-    api::validate(call.resource, doc, old, call.target.subresource, problems);
-    // An immutable field may be rewritten in an equivalent form. That is rare, so the copy is
-    // made only after a failure.
-    if (old && !problems.empty()) {
-      Value aligned = *old;
-      if (api::align_equivalent(*call.resource.type, aligned, doc, api::Equivalence::semantic)) {
-        problems = api::FieldErrors();
-        api::validate(call.resource, doc, &aligned, call.target.subresource, problems);
-      }
-    }
-  }
+  SKIFF_CHECK(offload([&] { problems = validate_document(call.target, doc, old); }));
   const Strategy& strategy = strategy_of(call.resource);
   if (strategy.check) strategy.check(call, doc, old, problems);
   if (problems.empty()) {
@@ -173,6 +216,18 @@ store::Op put_op(const api::Resource& resource, std::string key, const Value& do
 
 store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc) {
   return put_op(resource, item.key, doc, managed_fields_of(item), item.modified);
+}
+
+Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
+  store::Op op;
+  SKIFF_CHECK(offload([&] {
+    // Later updates copy the document, so it must stay well below their limit.
+    if (is_on_worker()) AllocationLimit::charge(plan.document.footprint() / 2 * (expect ? 3 : 4));
+    op = put_op(call.resource, std::move(key), plan.document, managed_fields_after(plan), expect);
+  }));
+  if (MemoryMonitor::is_low() && !allowed_in_low_memory(call, op, plan)) return low_memory_error();
+  plan.ops.push_back(std::move(op));
+  return {};
 }
 
 store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last) {
@@ -248,6 +303,10 @@ Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan
 Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan) {
   const Target& t = write.target;
   plan.dry_run = context.dry_run || write.delete_options.dry_run;
+  if (is_offloading() && !t.name.empty()) {
+    const auto item = core.store.get(keys::of(*t.resource, t.ns, t.name));
+    if (item) plan.decoded = decode_offloaded(*item);
+  }
   switch (write.type) {
     case Write::Type::create:
       if (t.subresource == "binding" || is_binding(*t.resource)) {

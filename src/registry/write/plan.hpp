@@ -21,6 +21,7 @@ struct Plan {
   // The existing object in the request's version, or null on create. Set before draft() if it needs
   // a conversion webhook.
   ItemPtr replaces;
+  ObjectPtr decoded;  // keeps the document of a large `replaces` from being parsed again
   // The requested object, decoded and defaulted, in its storage version; after finish(), the object
   // to commit. A retry after a conflict starts from it.
   Value document;
@@ -82,7 +83,13 @@ Result<void> apply_scale(const Core& core, const Target& target, const WriteCont
 // The object a write is about, as it is now. not_found when there is none.
 Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan& plan);
 
-// Shared steps.
+// Shared steps. Those that take time in proportion to the document use offload(), so the store may
+// change while they run; the commit detects changes to the object itself.
+
+// Applies the defaults of `resource`.
+Result<void> set_defaults(const api::Resource& resource, Value& doc);
+// Adds the Op that stores plan.document under `key`, unless memory is too short for it.
+Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan);
 
 // Decodes `doc` as the target's kind: shape, unknown fields, kind and apiVersion, namespace.
 // `patch`: what made it of the object that was there, for messages; null: it came as it is.

@@ -3,6 +3,7 @@
 #include "errors.hpp"
 #include "keys.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/base/offload.hpp"
 #include "strategy/strategy.hpp"
 #include "write/encode.hpp"
 #include "write/managed_fields.hpp"
@@ -14,6 +15,11 @@ namespace {
 // Generated names keep their suffix: the base gives way.
 constexpr std::size_t kMaxNameBase = 58;
 constexpr std::size_t kSuffixLength = 5;
+
+Error terminating_definition() {
+  return {Code::method_not_allowed,
+          "create not allowed while custom resource definition is terminating"};
+}
 
 Result<void> assign_name(Core& core, const Target& target, Value& metadata, Plan& plan) {
   if (metadata["name"].as_string().empty() && !target.name.empty()) {
@@ -53,6 +59,16 @@ Result<void> fill_status(const api::Resource& resource, const Strategy& strategy
   return {};
 }
 
+Result<void> check_can_hold(Core& core, const Target& target, std::string_view name) {
+  const api::Resource& served = *target.resource;
+  if (served.custom) {
+    const api::ResourcePtr current = core.catalog.stored(served.group, served.plural);
+    if (!current || current->custom->terminating) return terminating_definition();
+  }
+  if (!served.namespaced) return {};
+  return admission::namespace_usable(core, served, target.ns, name);
+}
+
 Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   Value& doc = plan.document;
   const Strategy& strategy = strategy_of(call.resource);
@@ -66,7 +82,9 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   if (plan.dry_run && call.core.store.get(key)) {
     return errors::already_exists(*write.target.resource, name);
   }
-  plan.ops.push_back(put_op(call.resource, std::move(key), doc, managed_fields_after(plan), 0));
+  SKIFF_CHECK(add_put(call, std::move(key), 0, plan));
+  // The namespace or the CRD may have been deleted while steps were offloaded.
+  if (is_offloading()) SKIFF_CHECK(check_can_hold(call.core, write.target, name));
   plan.created = true;
   return {};
 }
@@ -81,10 +99,7 @@ Result<void> draft_create(Core& core, Write& write, const WriteContext& context,
 Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan) {
   const api::Resource& served = *target.resource;
   const api::Resource& stored = keys::stored(served);
-  if (served.custom && served.custom->terminating) {
-    return Error{Code::method_not_allowed,
-                 "create not allowed while custom resource definition is terminating"};
-  }
+  if (served.custom && served.custom->terminating) return terminating_definition();
   if (!served.allows(api::kCreate)) return errors::method_not_allowed(served, "create");
   plan.operation = Operation::create;
   plan.finish = finish_create;
@@ -107,12 +122,14 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   if (served.namespaced) {
     SKIFF_CHECK(admission::namespace_usable(core, served, target.ns, metadata["name"].as_string()));
   }
-  api::apply_defaults(served, doc);
+  SKIFF_CHECK(set_defaults(served, doc));
   // Server-side apply has already computed managedFields.
-  if (!plan.managed_fields) track_fields(core, target, context, managed_fields, plan);
+  if (!plan.managed_fields) {
+    SKIFF_CHECK(track_fields(core, target, context, managed_fields, plan));
+  }
   if (keys::converts(served)) {
     to_stored(served, doc);
-    api::apply_defaults(stored, doc);
+    SKIFF_CHECK(set_defaults(stored, doc));
   }
   const Strategy& strategy = strategy_of(stored);
   Call call{core, target, stored, context, plan.reservations};

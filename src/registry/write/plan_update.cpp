@@ -8,6 +8,7 @@
 #include "skiff/api/equivalence.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/base/offload.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/encode.hpp"
 #include "write/managed_fields.hpp"
@@ -64,10 +65,11 @@ Result<void> check_name(const Target& target, Value& doc) {
 
 Result<void> check_finalizers(const api::Resource& resource, const Value& doc, const Value& old) {
   if (old["metadata"]["deletionTimestamp"].is_null()) return {};
-  const auto before = old["metadata"]["finalizers"].items();
+  std::set<std::string_view> before;
+  for (const Value& f : old["metadata"]["finalizers"].items()) before.insert(f.as_string());
   std::string added;
   for (const Value& f : doc["metadata"]["finalizers"].items()) {
-    if (std::find(before.begin(), before.end(), f) != before.end()) continue;
+    if (before.contains(f.as_string())) continue;
     if (!added.empty()) added += ", ";
     added += '"' + f.as_string() + '"';
   }
@@ -162,15 +164,15 @@ void take_spec_part(Value& doc, const Value& old, std::string_view subresource) 
 // Ephemeral containers are only ever added (KEP-277).
 void check_ephemeral(const Value& doc, const Value& old, api::FieldErrors& problems) {
   constexpr std::string_view kField = "ephemeralContainers";
+  std::map<std::string_view, const Value*> now;
+  for (const Value& c : doc["spec"][kField].items()) now.emplace(c["name"].as_string(), &c);
   for (const Value& was : old["spec"][kField].items()) {
     const std::string& name = was["name"].as_string();
-    const auto now = doc["spec"][kField].items();
-    const auto at = std::find_if(now.begin(), now.end(),
-                                 [&](const Value& c) { return c["name"] == was["name"]; });
+    const auto at = now.find(name);
     if (at == now.end()) {
       problems.forbidden("spec.ephemeralContainers",
                          "existing ephemeral containers \"" + name + "\" may not be removed");
-    } else if (!(*at == was)) {
+    } else if (!(*at->second == was)) {
       problems.forbidden("spec.ephemeralContainers",
                          "existing ephemeral containers \"" + name + "\" may not be changed");
     }
@@ -241,11 +243,13 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
     plan.finish = finish_scale;
     return {};
   }
-  api::apply_defaults(served, doc);
+  SKIFF_CHECK(set_defaults(served, doc));
   // Before field tracking: what the client's encoding or version lost is not a change.
   bool unchanged = false;
   if (!keys::converts(served)) {
-    api::align_equivalent(*served.type, doc, old->root(), api::Equivalence::encoding);
+    const Value& before = old->root();
+    SKIFF_CHECK(offload(
+        [&] { api::align_equivalent(*served.type, doc, before, api::Equivalence::encoding); }));
   } else if (!served.custom) {
     Value as_read = old->root();
     to_served(served, as_read);
@@ -253,12 +257,14 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
     if (unchanged) doc = std::move(as_read);
   }
   // Server-side apply has already computed managedFields.
-  if (!plan.managed_fields) track_fields(core, target, context, managed_fields, plan);
+  if (!plan.managed_fields) {
+    SKIFF_CHECK(track_fields(core, target, context, managed_fields, plan));
+  }
   if (unchanged) {
     doc = old->root();
   } else if (keys::converts(served)) {
     to_stored(served, doc);
-    api::apply_defaults(stored, doc);
+    SKIFF_CHECK(set_defaults(stored, doc));
   }
   plan.finish = target.subresource.empty() ? finish_update : finish_subresource;
   const Strategy& strategy = strategy_of(stored);
@@ -297,11 +303,9 @@ Result<void> replace(Call& call, Plan& plan) {
     if (strategy.on_erase) strategy.on_erase(call, doc);
     plan.ops.push_back(erase_op(call.resource, item, doc));
     plan.removed = true;
-  } else {
-    plan.ops.push_back(
-        put_op(call.resource, item.key, doc, managed_fields_after(plan), item.modified));
+    return {};
   }
-  return {};
+  return add_put(call, item.key, item.modified, plan);
 }
 
 Result<void> draft_update(Core& core, Write& write, const WriteContext& context, Plan& plan) {
@@ -362,13 +366,12 @@ bool names_managed_fields(api::PatchType type, const Value& patch) {
   });
 }
 
-// Patches the object, or its subresource representation.
+// Patches `base`: the object, or its subresource representation. Uses no shared state.
 Result<void> patch_document(const Target& target, const api::Type& type, const Write& write,
-                            Plan& plan) {
+                            const Value& base, Plan& plan) {
   const api::Resource& served = *target.resource;
   const bool scale = target.subresource == "scale";
-  const ObjectPtr base = object_of(scale ? scale_of(served, plan.replaces) : plan.replaces);
-  plan.document = base->root();
+  plan.document = base;
   Value& doc = plan.document;
   if (!scale) to_served(served, doc);
   const Value& patch = write.object;
@@ -415,7 +418,10 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
   } else if (!plan.replaces) {
     return errors::not_found(served, target.name);
   } else {
-    SKIFF_CHECK(patch_document(target, *type, write, plan));
+    const bool scale = target.subresource == "scale";
+    const ObjectPtr shown = object_of(scale ? scale_of(served, plan.replaces) : plan.replaces);
+    const Value& before = shown->root();
+    SKIFF_CHECK(offload([&] { return patch_document(target, *type, write, before, plan); }));
   }
   Value& doc = plan.document;
   const Value managed_fields = take_managed_fields(doc);

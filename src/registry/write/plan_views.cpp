@@ -133,7 +133,7 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   changed.document = std::move(doc);
   changed.managed_fields = plan.managed_fields;
   if (!changed.managed_fields) {
-    track_fields(call.core, target, call.context, Value(), changed);
+    SKIFF_CHECK(track_fields(call.core, target, call.context, Value(), changed));
   }
   plan.ops.push_back(put_op(call.resource, item->key, changed.document,
                             managed_fields_after(changed), item->modified));

@@ -6,6 +6,7 @@
 #include "keys.hpp"
 #include "read/read.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/offload.hpp"
 #include "skiff/registry/deletion.hpp"
 #include "write/allocations.hpp"
 #include "write/encode.hpp"
@@ -202,17 +203,61 @@ Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
   co_return co_await core->admission->mutate(request);
 }
 
+// About the memory of the documents that a write works on, in bytes. Some small requests can cause
+// much work, such as custom resources with defaults and CEL rules; they count as large.
+constexpr std::size_t kLargeWriteBytes = 128 * 1024;
+std::size_t size_of_work(const Core& core, const Write& write) {
+  constexpr std::size_t kExpansion = 4;  // from JSON to a document
+  const Target& t = write.target;
+  std::size_t bytes = write.object.footprint();
+  if (!t.name.empty()) {
+    const auto item = core.store.get(keys::of(*t.resource, t.ns, t.name));
+    if (item) bytes += kExpansion * (*item)->value.size();
+  }
+  const bool evaluates = t.resource->custom || t.resource->group == "apiextensions.k8s.io" ||
+                         t.resource->group == "admissionregistration.k8s.io";
+  const bool copies = std::ranges::any_of(write.object.items(), [](const Value& operation) {
+    constexpr std::string_view kOperation = "op";  // of a JSON patch
+    return operation[kOperation].as_string() == "copy";
+  });
+  const bool amplifies = write.type != Write::Type::remove && (evaluates || copies);
+  return amplifies ? std::max(bytes, kLargeWriteBytes) : bytes;
+}
+
+// Runs one or both halves of a plan, offloading their expensive steps if the write is large.
+enum class Half : std::uint8_t { draft, finish, both };
+Result<void> run_halves(Half half, Core& core, Write& write, const WriteContext& context,
+                        Plan& plan) {
+  if (half != Half::finish) SKIFF_CHECK(draft(core, write, context, plan));
+  return half == Half::draft ? Result<void>() : finish(core, write, context, plan);
+}
+
+Task<Result<void>> offload_halves(Half half, Core* core, Write* write, const WriteContext* context,
+                                  Plan* plan) {
+  return run_offloading(context->user ? context->user->name : std::string(),
+                        [=] { return run_halves(half, *core, *write, *context, *plan); });
+}
+
 // Admits and validates the draft. Webhooks may write to the same object, so the locks are released
 // meanwhile; the commit detects concurrent changes.
 Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteContext* context,
                                           Plan* plan, KeyLocks::Guard* guard,
                                           std::vector<std::string> keys) {
   SKIFF_CO_CHECK(co_await convert_replaced(core, write, plan));
-  SKIFF_CO_CHECK(draft(*core, *write, *context, *plan));
+  const bool large = size_of_work(*core, *write) >= kLargeWriteBytes;
+  if (large) {
+    SKIFF_CO_CHECK(co_await offload_halves(Half::draft, core, write, context, plan));
+  } else {
+    SKIFF_CO_CHECK(draft(*core, *write, *context, *plan));
+  }
   *guard = {};
   SKIFF_CO_CHECK(co_await run_mutating_admission(core, write, context, plan));
   if (!keys.empty()) *guard = co_await core->locks.lock(keys);
-  SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
+  if (large || plan->document.footprint() >= kLargeWriteBytes) {
+    SKIFF_CO_CHECK(co_await offload_halves(Half::finish, core, write, context, plan));
+  } else {
+    SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
+  }
   *guard = {};
   const AdmissionRequest request = admission_request(*write, *context, *plan);
   if (plan->needs_permit) {
@@ -225,8 +270,13 @@ Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteC
 
 Task<Result<void>> prepare_write(Core* core, Write* write, const WriteContext* context,
                                  Plan* plan) {
-  SKIFF_CO_CHECK(draft(*core, *write, *context, *plan));
-  SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
+  const std::size_t bytes = size_of_work(*core, *write);
+  if (bytes >= kLargeWriteBytes) {
+    SKIFF_CO_CHECK(co_await offload_halves(Half::both, core, write, context, plan));
+  } else {
+    if (core->should_yield(bytes)) co_await yield();
+    SKIFF_CO_CHECK(run_halves(Half::both, *core, *write, *context, *plan));
+  }
   if (!plan->needs_permit) co_return Result<void>();
   const AdmissionRequest request = admission_request(*write, *context, *plan);
   co_return co_await core->admission->permit(&request);
