@@ -91,7 +91,7 @@ struct EventRecorder::State {
   Task<void> run();
 };
 
-// Upstream's spam filter: a token bucket per object.
+// Upstream's spam filter: a token bucket per object and Event type.
 bool EventRecorder::State::is_rate_limited(const std::string& object_key) {
   const TimePoint now = env.clock->now();
   Bucket& bucket = buckets.try_emplace(object_key, Bucket{kSpamBurst, now}).first->second;
@@ -166,7 +166,7 @@ void EventRecorder::State::record(const Value& about, std::string_view type,
                                  involved["kind"].as_string() + "\n" +
                                  involved["namespace"].as_string() + "\n" +
                                  involved["name"].as_string() + "\n" + involved["uid"].as_string();
-  if (is_rate_limited(object_key)) return;
+  if (is_rate_limited(object_key + "\n" + std::string(type))) return;
   std::string key = object_key + "\n" + std::string(field_path) + "\n" + std::string(type) + "\n" +
                     std::string(reason);
   if (combine(key, message)) {

@@ -1,9 +1,10 @@
-// Limits the memory of the objects that a controller builds before it creates them.
+// Limits how many pods a controller builds at once, and how far it gets ahead of the scheduler.
 #pragma once
 
 #include <algorithm>
+#include <span>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/object.hpp"
 
 namespace skiff::controllers {
 
@@ -14,5 +15,14 @@ template <class Count>
 Count burst_size(const api::Value& owner, Count limit) {
   return std::clamp<Count>(static_cast<Count>(kBurstBytes / owner.footprint()), 1, limit);
 }
+
+// How many more pods `owner` may create before some of its `pods` have been scheduled. Without this
+// limit, a huge replica count would fill the memory with pods that no node can run.
+std::int64_t unscheduled_headroom(const api::Value& owner, std::span<const api::ObjectPtr> pods);
+
+// The Event for an owner that has no headroom.
+inline constexpr const char* kUnscheduledReason = "TooManyUnscheduledPods";
+inline constexpr const char* kUnscheduledMessage =
+    "More pods will be created once some of the pending ones have been scheduled";
 
 }  // namespace skiff::controllers

@@ -102,7 +102,11 @@ Task<Result<void>> ReplicaSetController::manage_replicas(ObjectPtr owner,
   const std::int64_t limit =
       missing > 0 ? burst_size(owner->root(), kReplicaSetBurst) : kReplicaSetBurst;
   // A large ReplicaSet runs several bursts per scan of its pods. The next sync follows immediately.
-  const std::int64_t count = std::min(std::abs(missing), std::max(limit, std::ssize(active) / 2));
+  std::int64_t count = std::min(std::abs(missing), std::max(limit, std::ssize(active) / 2));
+  if (missing > 0) {
+    count = std::min(count, unscheduled_headroom(owner->root(), active));
+    if (count == 0) event(*owner, "Warning", kUnscheduledReason, kUnscheduledMessage);
+  }
   std::vector<ObjectPtr> victims;
   if (missing < 0) {
     const std::map<std::string, int> crowded = pods_per_node(*owner, active);

@@ -13,7 +13,7 @@ namespace skiff::controllers {
 namespace {
 
 constexpr const char* kPodIndexLabel = "apps.kubernetes.io/pod-index";
-constexpr std::size_t kStatefulSetBurst = 500;  // pods created by one plan
+constexpr std::int64_t kStatefulSetBurst = 500;  // pods created by one plan
 
 std::string pod_name(const api::Object& set, std::int64_t ordinal) {
   return set.name() + "-" + std::to_string(ordinal);
@@ -120,7 +120,8 @@ class StatefulPlanner {
         now_(now),
         min_ready_(std::chrono::seconds(spec_["minReadySeconds"].as_int())),
         start_(spec_["ordinals"]["start"].as_int()),
-        ordered_(spec_["podManagementPolicy"].as_string() != "Parallel") {
+        ordered_(spec_["podManagementPolicy"].as_string() != "Parallel"),
+        max_new_pods_(std::min(kStatefulSetBurst, unscheduled_headroom(set_.root(), view.pods))) {
     for (const ObjectPtr& pod : view.pods) {
       const std::optional<std::int64_t> ordinal = ordinal_of(set_.name(), pod->name());
       if (!ordinal) continue;
@@ -138,7 +139,7 @@ class StatefulPlanner {
       update();
     }
     write_status();
-    if (full()) plan_.requeue_after = Duration{};
+    if (full() && max_new_pods_ > 0) plan_.requeue_after = Duration{};
     return std::move(plan_);
   }
 
@@ -157,7 +158,7 @@ class StatefulPlanner {
     return spec_["updateStrategy"]["rollingUpdate"]["partition"].as_int();
   }
 
-  bool full() const { return memory_.exceeded() || plan_.new_pods.size() >= kStatefulSetBurst; }
+  bool full() const { return memory_.exceeded() || std::ssize(plan_.new_pods) >= max_new_pods_; }
 
   Next ensure_replicas();
   Next keep(ObjectPtr& pod, std::int64_t ordinal);
@@ -178,6 +179,7 @@ class StatefulPlanner {
   Duration min_ready_;
   std::int64_t start_;
   bool ordered_;
+  std::int64_t max_new_pods_;
   Budget memory_{kBurstBytes};
   std::map<std::int64_t, ObjectPtr> replicas_;  // existing pods by ordinal; null: terminal
   std::vector<std::pair<std::int64_t, ObjectPtr>> condemned_;  // highest ordinal first
@@ -234,7 +236,7 @@ void StatefulPlanner::make(std::int64_t ordinal) {
 bool StatefulPlanner::add_missing_claims(std::int64_t ordinal) {
   for (const Value& claim_template : spec_["volumeClaimTemplates"].items()) {
     if (view_.claim(claim_name(set_, claim_template, ordinal))) continue;
-    if (full()) return false;
+    if (memory_.exceeded()) return false;
     Value claim = new_claim(set_, claim_template, ordinal);
     owners_.own_new(claim);
     memory_.spend(claim.footprint());

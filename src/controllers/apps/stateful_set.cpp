@@ -2,6 +2,7 @@
 #include "apps/stateful_set.hpp"
 
 #include "apps/revisions.hpp"
+#include "burst.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -102,6 +103,10 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   }
   const StatefulView view = make_view(set, std::move(pods), history);
   StatefulPlan plan = plan_stateful_set(view, now());
+  if (std::ssize(view.pods) < (*set)["spec"]["replicas"].as_int() &&
+      unscheduled_headroom(set->root(), view.pods) == 0) {
+    event(*set, "Warning", kUnscheduledReason, kUnscheduledMessage);
+  }
   outcome.requeue_after = plan.requeue_after;
   Value status = std::move(plan.status);
   const Result<void> done = co_await apply_plan(set, std::move(plan), &outcome);

@@ -66,14 +66,15 @@ class RoleAggregationController final : public LoopController {
   // Selector by selector and, within one, by name, each rule once: as upstream orders them.
   Value combine(const api::Object& role) const {
     Value rules = Value::array();
+    std::set<const api::Object*> merged{&role};
+    std::set<std::string> seen;
     for (const Value& text : role["aggregationRule"]["clusterRoleSelectors"].items()) {
       const auto selector = api::LabelSelector::from(text);
       if (!selector) continue;
       for (const auto& [key, other] : roles_.all()) {
-        if (other->name() == role.name() || !selector->matches(other->labels())) continue;
+        if (!selector->matches(other->labels()) || !merged.insert(other.get()).second) continue;
         for (const Value& rule : (*other)["rules"].items()) {
-          const auto have = rules.items();
-          if (std::find(have.begin(), have.end(), rule) == have.end()) rules.push_back(rule);
+          if (seen.insert(api::to_json(rule)).second) rules.push_back(rule);
         }
       }
     }

@@ -1,6 +1,7 @@
 // The Job controller: runs pods to completion.
 #include "batch/job.hpp"
 
+#include "burst.hpp"
 #include "controller_ref_manager.hpp"
 #include "pod_control.hpp"
 
@@ -124,6 +125,7 @@ Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {
   SKIFF_CO_TRY(std::vector<ObjectPtr> pods,
                co_await pods_.claim(job, selector, std::move(candidates), &outcome));
   JobPlan plan = plan_job(*job, std::move(pods), now());
+  if (plan.waits_for_scheduler) event(*job, "Warning", kUnscheduledReason, kUnscheduledMessage);
   outcome.requeue_after = plan.requeue_after;
   const auto done = co_await apply_plan(job, std::move(plan), &outcome);
   if (!done) outcome.retry = done.error();

@@ -47,8 +47,9 @@ struct JobPlan {
   std::vector<ObjectPtr> uncounted;
   std::vector<ObjectPtr> removed;
   std::vector<Value> created;
-  Value status;                     // equal to the present one when nothing changed
-  std::vector<ObjectPtr> released;  // finalizers to remove once the status is written
+  bool waits_for_scheduler = false;  // see unscheduled_headroom()
+  Value status;                      // equal to the present one when nothing changed
+  std::vector<ObjectPtr> released;   // finalizers to remove once the status is written
   std::optional<Duration> requeue_after;
 };
 

@@ -333,7 +333,10 @@ void JobPlanner::manage_replicas() {
   }
   const std::int64_t away = replaces_failed_only_ ? terminating_ : 0;
   const std::int64_t missing = desired - std::ssize(active_) - away;
-  if (missing > 0) make(std::min(missing, burst_size(spec_, kBurst)));
+  if (missing <= 0) return;
+  const std::int64_t headroom = unscheduled_headroom(job_.root(), active_);
+  plan_.waits_for_scheduler = headroom == 0;
+  if (headroom > 0) make(std::min({missing, headroom, burst_size(spec_, kBurst)}));
 }
 
 std::int64_t JobPlanner::desired_active() const {

@@ -391,8 +391,9 @@ Task<Result<void>> GarbageCollector::drop_references(Ref ref, ObjectPtr object,
   Value next = object->root();
   Value& meta = next.member("metadata");
   auto& references = meta.member("ownerReferences").mutable_items();
+  std::ranges::sort(owners);
   std::erase_if(references, [&](const Value& r) {
-    return std::ranges::find(owners, r["uid"].as_string()) != owners.end();
+    return std::ranges::binary_search(owners, r["uid"].as_string());
   });
   if (references.empty()) meta.erase("ownerReferences");
   const auto written = co_await update(std::move(ref), std::move(next));

@@ -131,7 +131,7 @@ Result<runtime::ContainerConfig> container_config(const Value& pod, const Value&
   c.image_id = image.id;
   c.image_config = image.config;
   c.rootfs.lower_dirs = image.layers;
-  Budget expanded(kMaxExpandedBytes);
+  Budget expanded(environment.max_bytes());
   for (const std::string& part : container.command()) {
     SKIFF_TRY(c.command.emplace_back(), expand(part, environment, expanded));
   }

@@ -20,10 +20,13 @@ std::string_view name_of_option(std::string_view option) {
 }
 
 // The later setting of an option wins.
-void set_option(std::vector<std::string>& options, const std::string& option) {
-  std::erase_if(options,
-                [&](const auto& o) { return name_of_option(o) == name_of_option(option); });
-  options.push_back(option);
+void drop_overridden(std::vector<std::string>& options) {
+  std::set<std::string_view> seen;
+  std::vector<std::string> kept;
+  for (auto it = options.rbegin(); it != options.rend(); ++it) {
+    if (seen.insert(name_of_option(*it)).second) kept.push_back(*it);
+  }
+  options.assign(kept.rbegin(), kept.rend());
 }
 
 bool uses_cluster_dns(const Value& pod, const Options& options) {
@@ -73,15 +76,16 @@ PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& 
   } else if (pod["spec"]["dnsPolicy"].as_string() != "None") {
     for (const std::string& server : host.servers) add_once(dns.servers, server);
     for (const std::string& search : host.searches) add_once(dns.searches, search);
-    for (const std::string& option : host.options) set_option(dns.options, option);
+    dns.options = host.options;
   }
   const Value& extra = pod["spec"]["dnsConfig"];
   for (const Value& v : extra["nameservers"].items()) add_once(dns.servers, v.as_string());
   for (const Value& v : extra["searches"].items()) add_once(dns.searches, v.as_string());
   for (const Value& v : extra["options"].items()) {
     const std::string& value = v["value"].as_string();
-    set_option(dns.options, v["name"].as_string() + (value.empty() ? "" : ":" + value));
+    dns.options.push_back(v["name"].as_string() + (value.empty() ? "" : ":" + value));
   }
+  drop_overridden(dns.options);
   out.omitted = fit(dns);
   return out;
 }

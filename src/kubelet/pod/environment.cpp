@@ -5,6 +5,7 @@
 
 #include <climits>
 #include "skiff/api/quantity.hpp"
+#include "skiff/base/memory.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::kubelet {
@@ -171,7 +172,24 @@ const std::string* Environment::find(std::string_view name) const {
 
 Result<void> Environment::check_size() const {
   if (!bytes_.exceeded()) return {};
-  return invalid("failed to build the environment: it exceeds 8 MiB; use a volume for large data");
+  const bool reduced = max_bytes_ < kMaxExpandedBytes;
+  return invalid(fmt::format(
+      "failed to build the environment: it exceeds {}; use a volume for large data",
+      reduced ? fmt::format("the {} KiB left for this pod", max_bytes_ >> 10U) : "8 MiB"));
+}
+
+std::size_t EnvironmentBudget::reserve(const std::string& container) {
+  constexpr std::size_t kMinBytes = 128 * 1024;
+  set_used(container, 0);
+  const std::size_t pod_limit = std::min(2 * kMaxExpandedBytes, MemoryMonitor::available() / 64);
+  const std::size_t bytes =
+      std::clamp(pod_limit - std::min(pod_limit, total_), kMinBytes, kMaxExpandedBytes);
+  set_used(container, bytes);
+  return bytes;
+}
+
+void EnvironmentBudget::set_used(const std::string& container, std::size_t bytes) {
+  total_ += bytes - std::exchange(used_[container], bytes);
 }
 
 Result<std::string> downward_field(const Value& pod, const std::string& path,
@@ -289,8 +307,8 @@ Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
   const Value& root = pod->root();
   const Value* spec = find_container(root, container);
   if (spec == nullptr) co_return invalid("container " + container + " not found");
-  Environment env;
-  Budget expanded(kMaxExpandedBytes);
+  Environment env(sources.max_bytes);
+  Budget expanded(sources.max_bytes);
   // Service variables can be referenced as $(NAME) and overridden by the container.
   add_services(env, root, sources);
   for (const Value& source : (*spec)["envFrom"].items()) {

@@ -15,6 +15,10 @@
 
 namespace skiff::kubelet {
 
+// Applies to a container's environment, and separately to its command and arguments. execve(2)
+// accepts at most 6 MiB for all of them together.
+inline constexpr std::size_t kMaxExpandedBytes = 8U << 20U;
+
 // Where the values that are not in the spec come from.
 struct EnvironmentSources {
   std::string pod_ip, second_pod_ip;  // the second: of the other family, or ""
@@ -24,30 +28,43 @@ struct EnvironmentSources {
   // fileKeyRef: a file in one of the pod's volumes; not_found when there is none.
   std::function<Task<Result<std::string>>(api::ObjectPtr pod, std::string volume, std::string path)>
       read_file;
+  std::size_t max_bytes = kMaxExpandedBytes;
 };
-
-// Applies to a container's environment, and separately to its command and arguments. execve(2)
-// accepts at most 6 MiB for all of them together.
-inline constexpr std::size_t kMaxExpandedBytes = 8U << 20U;
 
 // Variables in the order of their first definition.
 class Environment {
  public:
   using Variable = std::pair<std::string, std::string>;
+  explicit Environment(std::size_t max_bytes) : max_bytes_(max_bytes), bytes_(max_bytes) {}
   Environment() = default;
   Environment(std::initializer_list<Variable> variables);
 
   void put(const std::string& name, std::string value);
   const std::string* find(std::string_view name) const;  // null if undefined
-  // Code::invalid once all definitions, including overridden ones, exceed kMaxExpandedBytes.
+  // Code::invalid once all definitions, including overridden ones, exceed max_bytes().
   Result<void> check_size() const;
+  std::size_t max_bytes() const { return max_bytes_; }
   auto begin() const { return variables_.begin(); }
   auto end() const { return variables_.end(); }
 
  private:
   std::vector<Variable> variables_;
   std::map<std::string, std::size_t, std::less<>> positions_;
+  std::size_t max_bytes_ = kMaxExpandedBytes;
   Budget bytes_{kMaxExpandedBytes};
+};
+
+// Divides memory among the environments and command lines of one pod's containers, which the
+// runtime keeps for as long as the containers exist.
+class EnvironmentBudget {
+ public:
+  // The limit for the container's next start, which counts as used until set_used() is called.
+  std::size_t reserve(const std::string& container);
+  void set_used(const std::string& container, std::size_t bytes);
+
+ private:
+  std::map<std::string, std::size_t> used_;
+  std::size_t total_ = 0;
 };
 
 // Code::invalid when a reference cannot be resolved: the container waits with

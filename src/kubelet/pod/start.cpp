@@ -35,6 +35,14 @@ std::string whole_seconds(Duration d) {
                  : std::to_string(s) + "s";
 }
 
+std::size_t process_bytes(const runtime::ContainerConfig& config) {
+  std::size_t bytes = 0;
+  for (const auto& [name, value] : config.env) bytes += name.size() + value.size();
+  for (const std::string& part : config.command) bytes += part.size();
+  for (const std::string& part : config.args) bytes += part.size();
+  return bytes;
+}
+
 // Parses the pod's bandwidth annotations.
 Result<network::Bandwidth> bandwidth_of(const Value& pod) {
   const Value& annotations = pod["metadata"]["annotations"];
@@ -240,6 +248,7 @@ Task<TimePoint> PodWorker::start_all(std::vector<std::string> names) {
       sync_trigger_.request();
     } else {
       next = std::min(next, attempt.retry_at);
+      co_await yield();  // a failure may not have suspended
     }
   }
   co_return next;
@@ -367,12 +376,15 @@ Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
   const auto refuse = [&](const char* reason, const Error& error) {
     return start_failed(name, reason, error);
   };
-  Result<Environment> environment =
-      co_await make_environment(pod, name, ctx_.sources(pod_ip_, second_pod_ip_), &ctx_.objects);
+  EnvironmentSources sources = ctx_.sources(pod_ip_, second_pod_ip_);
+  sources.max_bytes = environments_.reserve(name);
+  auto building = make_environment(pod, name, std::move(sources), &ctx_.objects);
+  Result<Environment> environment = co_await std::move(building);
   if (!environment) co_return refuse("CreateContainerConfigError", environment.error());
   const Value& container = *find_container(pod->root(), name);
   auto config = container_config(pod->root(), container, image, *environment);
   if (!config) co_return refuse("CreateContainerConfigError", config.error());
+  environments_.set_used(name, process_bytes(*config));
   auto mounts = ctx_.volumes.mounts(pod->root(), container, *environment);
   if (!mounts) co_return refuse("CreateContainerConfigError", mounts.error());
   auto& list = instances_[name];

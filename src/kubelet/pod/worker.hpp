@@ -7,6 +7,7 @@
 #include <string>
 
 #include "context.hpp"
+#include "pod/environment.hpp"
 #include "pod/plan.hpp"
 #include "pod/status.hpp"
 #include "pod/sync_trigger.hpp"
@@ -166,6 +167,7 @@ class PodWorker {
   Duration disrupted_grace_{};
   std::map<std::string, std::vector<Instance>> instances_;  // oldest first, by container
   std::map<std::string, Waiting> waiting_;
+  EnvironmentBudget environments_;
   std::map<std::string, std::string> image_volumes_;  // image ids by volume
   std::map<std::string, BackOff> back_off_;
   std::map<std::string, std::string> messages_;  // termination messages by container id

@@ -46,29 +46,23 @@ const std::vector<std::string>& default_readonly_paths() {
   return paths;
 }
 
-void set_env(std::vector<std::string>& env, const std::string& name, const std::string& value,
-             bool replace = true) {
-  for (auto& entry : env) {
-    if (!entry.starts_with(name + "=")) continue;
-    if (replace) entry = name + "=" + value;
-    return;
-  }
-  env.push_back(name + "=" + value);
-}
-
 std::vector<std::string> environment(const OciInputs& in) {
   const auto& c = *in.container;
   std::vector<std::string> env;
-  set_env(env, "PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
-  set_env(env, "HOSTNAME", in.hostname);
-  if (c.tty) set_env(env, "TERM", "xterm");
+  std::map<std::string, std::size_t> positions;
+  const auto set = [&](const std::string& name, const std::string& value) {
+    const auto [it, added] = positions.try_emplace(name, env.size());
+    (added ? env.emplace_back() : env[it->second]) = name + "=" + value;
+  };
+  set("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
+  set("HOSTNAME", in.hostname);
+  if (c.tty) set("TERM", "xterm");
   for (const auto& entry : c.image_config.env) {
     auto equals = entry.find('=');
-    if (equals == std::string::npos) continue;
-    set_env(env, entry.substr(0, equals), entry.substr(equals + 1));
+    if (equals != std::string::npos) set(entry.substr(0, equals), entry.substr(equals + 1));
   }
-  for (const auto& [name, value] : c.env) set_env(env, name, value);
-  set_env(env, "HOME", in.user.home, false);
+  for (const auto& [name, value] : c.env) set(name, value);
+  if (!positions.contains("HOME")) set("HOME", in.user.home);
   return env;
 }
 
