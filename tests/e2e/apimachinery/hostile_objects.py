@@ -81,6 +81,16 @@ def pods():
     wait_for_text(CORE + "events", "exceed 64 MiB")
 
 
+def large_environments():
+    """Each container's environment is 4 MiB, and within its own limit."""
+    env = [{"name": f"V{i + 1}", "value": "$(V0)"} for i in range(64)]
+    containers = [{**CONTAINER, "name": f"c{i}", "env": env, "envFrom": [{"configMapRef": {"name": "base"}}]} for i in range(6)]
+    create(CORE + "configmaps", "base", data={"V0": "x" * 64_000})
+    create(CORE + "pods", "environments", spec={"containers": containers, "terminationGracePeriodSeconds": 0})
+    wait_for_text(CORE + "pods/environments", "CreateContainerConfigError")
+    expect(200, "DELETE", CORE + "pods/environments")
+
+
 def stateful_sets():
     create(CORE + "resourcequotas", "pods", spec={"hard": {"pods": "5"}})
     wait_for_text(CORE + "resourcequotas/pods", "'used'")
@@ -98,5 +108,5 @@ def restart():
     check("unexpected exception" not in cluster.log_file.read_text(), "an input caused an exception")
 
 
-STEPS = [nested_yaml, empty_containers, large_maps, json_patch, role_cross_product, pods, stateful_sets, restart]
+STEPS = [nested_yaml, empty_containers, large_maps, json_patch, role_cross_product, pods, large_environments, stateful_sets, restart]
 sys.exit(harness.run_steps("hostile_objects", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))

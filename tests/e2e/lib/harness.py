@@ -181,6 +181,8 @@ def remove_files(state, data):
 class Cluster:
     """A skiff server with a data directory of its own."""
 
+    before_exec = None  # called in the server's process
+
     def __init__(self, skiff=None, flags=()):
         self.skiff = str(skiff or os.environ.get("SKIFF", ROOT / "build" / "skiff"))
         self.data = pathlib.Path(tempfile.mkdtemp(prefix="skiff-e2e-"))
@@ -195,7 +197,7 @@ class Cluster:
         began = time.monotonic()
         self.process = subprocess.Popen(
             [self.skiff, "server", "--data-dir", str(self.data)] + self.flags,
-            stdout=self.log, stderr=self.log, start_new_session=True)
+            stdout=self.log, stderr=self.log, start_new_session=True, preexec_fn=self.before_exec)
 
         def ready():
             check(self.process.poll() is None, "the server ended: " + self.tail())

@@ -1,0 +1,203 @@
+#!/usr/bin/env python3
+"""Under a memory limit of 256 MB, a server answers an authenticated client's excesses with 413 or 429, and stays up.
+
+The limit is a cgroup's, or RLIMIT_DATA with --rlimit. With other arguments: only the named steps."""
+import concurrent.futures
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import re
+import resource
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+
+import harness
+from harness import check, wait_for
+from rest import RestCluster
+
+LIMIT = 256 << 20
+CORE = "/api/v1/namespaces/default/"
+THINGS = "/apis/example.com/v1/namespaces/default/things"
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+HEAD = " HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer admin\r\nContent-Type: application/json\r\n"
+LARGE = {"k": "x" * 900_000}
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+cluster = RestCluster()
+cluster.flags[1] = "kubelet,network,proxy,dns,ingress"  # the value of --disable
+expect = cluster.expect
+
+
+@contextlib.contextmanager
+def memory_cgroup():
+    """Yields the cgroup.procs file of a new cgroup. Mounts the hierarchy again, because a network namespace's /sys shows none."""
+    with tempfile.TemporaryDirectory(prefix="skiff-e2e-groups-") as place:
+        v1 = subprocess.run(["mount", "-t", "cgroup", "-o", "memory", "none", place], capture_output=True).returncode == 0
+        if not v1:
+            subprocess.run(["mount", "-t", "cgroup2", "none", place], check=True)
+        group = pathlib.Path(place, f"skiff-e2e-memory-{os.getpid()}")
+        try:
+            group.mkdir()
+            (group / ("memory.limit_in_bytes" if v1 else "memory.max")).write_text(str(LIMIT))
+            yield group / "cgroup.procs"
+        finally:
+            group.rmdir()
+            subprocess.run(["umount", place], check=True)
+
+
+def start():
+    cluster.start(60)
+
+
+def send(method, path, body=None, headers=None):
+    """Returns the status, or None if the server closed the connection."""
+    connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=cluster.tls)
+    try:
+        connection.request(method, path, body, {"Authorization": "Bearer admin", "Content-Type": "application/json", **(headers or {})})
+        response = connection.getresponse()
+        response.read()
+        return response.status
+    except (ConnectionError, ssl.SSLError, http.client.IncompleteRead):
+        return None
+    finally:
+        connection.close()
+
+
+def create(name, **fields):
+    return send("POST", CORE + "configmaps", json.dumps({"metadata": {"name": name}, **fields}))
+
+
+def check_serving():
+    check(cluster.process.poll() is None, f"the server exited with {cluster.process.poll()}")
+    expect(200, "GET", "/api/v1/namespaces/default")
+    wait_for("a large write", lambda: send("POST", CORE + "configmaps?dryRun=All", json.dumps({"metadata": {"name": "a"}, "data": LARGE})) == 201, 90)
+
+
+@contextlib.contextmanager
+def stalled_clients(count, payload):
+    """Connections that send the payload, and then neither send nor read."""
+    with contextlib.ExitStack() as sockets:
+        for _ in range(count):
+            raw = sockets.enter_context(socket.socket())
+            raw.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            raw.settimeout(60)
+            raw.connect(("127.0.0.1", 6443))
+            with contextlib.suppress(ConnectionError, ssl.SSLError):  # the server may close it at any time
+                sockets.enter_context(cluster.tls.wrap_socket(raw)).sendall(payload)
+        yield
+
+
+def at_once(count, *request):
+    with concurrent.futures.ThreadPoolExecutor(count) as pool:
+        return set(pool.map(lambda _: send(*request), range(count)))
+
+
+def unfinished_bodies():
+    with stalled_clients(120, f"POST {CORE}configmaps{HEAD}Content-Length: 3000000\r\n\r\n".encode() + bytes(2_900_000)):
+        check_serving()
+
+
+def definition(item):
+    schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True,
+              "properties": {"list": {"type": "array", "items": {"type": "object", "properties": {"text": {"type": "string", **item}}}}}}
+    return {"group": "example.com", "scope": "Namespaced", "names": {"plural": "things", "kind": "Thing"},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}]}
+
+
+def thing(name, **fields):
+    return json.dumps({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": name}, **fields}, separators=",:").encode()
+
+
+def large_documents():
+    expect(201, "POST", DEFINITIONS, {"metadata": {"name": "things.example.com"}, "spec": definition({})})
+    wait_for("the custom resource", lambda: send("GET", THINGS) == 200)
+    statuses = at_once(20, "POST", THINGS, thing("a", free=[{}] * 1_000_000))
+    check(413 in statuses and statuses <= {413, 429, None}, statuses)
+    statuses = at_once(30, "POST", THINGS + "?dryRun=All", thing("a", free=[{}] * 100_000))
+    check(201 in statuses and statuses <= {201, 429}, statuses)
+    check_serving()
+
+
+def deep_indentation():
+    nested = b"[" * 900 + b"1," * 200_000 + b"1" + b"]" * 900
+    expect(201, "POST", THINGS, thing("deep", free=0).replace(b":0}", b":" + nested + b"}"))
+    check(send("GET", THINGS + "/deep?pretty=true") in (413, 429), "pretty JSON")
+    check(send("GET", THINGS + "/deep", None, {"Accept": "application/yaml"}) in (413, 429), "YAML")
+    check(send("DELETE", THINGS + "/deep") == 200, "the object cannot be deleted")
+
+
+def large_default():
+    expect(201, "POST", THINGS, thing("old", list=[{}] * 20_000))
+    expect(200, "PATCH", DEFINITIONS + "/things.example.com", {"spec": definition({"default": "x" * 500_000})})
+    wait_for("status 413", lambda: send("POST", THINGS + "?dryRun=All", thing("new", list=[{}] * 20_000)) == 413)
+    check(len(expect(200, "GET", THINGS)["items"]) == 1, "the older object is not listed")
+    expect(200, "DELETE", THINGS + "/old")
+
+
+def slow_watchers():
+    check(create("watched") == 201, "create")
+    with stalled_clients(20, f"GET {CORE}configmaps?watch=1{HEAD}\r\n".encode()):
+        for i in range(300):
+            body = json.dumps({"metadata": {"name": "watched"}, "data": {**LARGE, "i": str(i)}})
+            wait_for("an update", lambda: send("PUT", CORE + "configmaps/watched", body) == 200, 90)
+        check_serving()
+
+
+def large_lists():
+    for i in range(12):
+        wait_for("a create", lambda: create(f"listed-{i}", data=LARGE) == 201)
+    protobuf = "application/vnd.kubernetes.protobuf"
+    check(send("GET", CORE + "configmaps", None, {"Accept": protobuf}) == 200, "one list is not served")
+    with stalled_clients(40, f"GET {CORE}configmaps{HEAD}Accept: {protobuf}\r\n\r\n".encode()):
+        check(send("GET", CORE + "configmaps", None, {"Accept": protobuf}) in (200, 429, None), "a list among stalled ones")
+        check_serving()
+
+
+def stored_objects():
+    count = next((i for i in range(400) if create(f"fill-{i}", data=LARGE) != 201), None)
+    check(count and count > 40, f"objects stored: {count}")
+    check("low on memory" in expect(429, "POST", CORE + "configmaps", {"metadata": {"name": "a"}, "data": LARGE})["message"], "the reason")
+    check(send("GET", CORE + "configmaps") == 200, "a JSON list is not served")
+    restart()
+    for item in expect(200, "GET", CORE + "configmaps", headers={"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"})["items"]:
+        expect(200, "DELETE", CORE + "configmaps/" + item["metadata"]["name"])
+    wait_for("a create", lambda: create("afterwards", data=LARGE) == 201, 90)
+
+
+def replica_counts():
+    """The pods are large, so that few of them reach the limit."""
+    pod = {"containers": [{"name": "a", "image": "a", "args": ["x" * 20_000]}]}
+    labels = {"app": "huge"}
+    spec = {"replicas": 2_000_000_000, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}
+    job = {"parallelism": 2_000_000_000, "template": {"spec": {**pod, "restartPolicy": "Never"}}}
+    for group, plural, fields in (("apps", "deployments", spec), ("apps", "statefulsets", {**spec, "podManagementPolicy": "Parallel"}), ("batch", "jobs", job)):
+        collection = f"/apis/{group}/v1/namespaces/default/{plural}"
+        expect(201, "POST", collection, {"metadata": {"name": plural}, "spec": fields})
+        wait_for(plural, lambda: any(event["involvedObject"]["name"].startswith(plural) for event in
+                                     expect(200, "GET", CORE + "events?fieldSelector=reason=TooManyUnscheduledPods")["items"]), 120)
+        expect(200, "DELETE", f"{collection}/{plural}?propagationPolicy=Background")
+        wait_for("no pods", lambda: not expect(200, "GET", CORE + "pods?limit=1")["items"], 120)
+
+
+def restart():
+    print("     peak memory:", re.search(r"VmHWM:\s*(.*)", harness.text_of(f"/proc/{cluster.process.pid}/status"))[1])
+    cluster.stop()
+    start()
+    check("unexpected exception" not in cluster.log_file.read_text(), "a request caused an exception")
+
+
+def main():
+    names = [argument for argument in sys.argv[1:] if argument != "--rlimit"]
+    steps = [unfinished_bodies, large_documents, deep_indentation, large_default, slow_watchers, large_lists, replica_counts, stored_objects]
+    with contextlib.nullcontext() if "--rlimit" in sys.argv else memory_cgroup() as procs:
+        cluster.before_exec = lambda: procs.write_text("0") if procs else resource.setrlimit(resource.RLIMIT_DATA, (LIMIT, LIMIT))
+        return harness.run_steps("memory_limit", [start] + [s for s in steps if s.__name__ in names or not names], cluster)
+
+
+sys.exit(main())

@@ -1,0 +1,362 @@
+"""Inflates each list, map, string and number of each kind in the server's OpenAPI document, one at a time, and measures
+how long the event loop of a complete server leaves another client's request unanswered.
+
+A stall is measured in CPU time of the loop's thread, so it does not depend on the load of the machine."""
+import collections
+import copy
+import http.client
+import json
+import re
+import resource
+import select
+import threading
+import time
+
+from harness import Failure, check, wait_for
+from rest import RestCluster
+from seeds import FIELDS, NAMES, signing_request
+
+FIELD_BYTES = 900_000  # below the 1 MiB limit of ConfigMaps and Secrets
+MAX_ITEMS = 20_000
+MEMORY_LIMIT = 2 << 30
+HUNG_SECONDS = 4  # of CPU time; the server is then replaced
+NAMESPACE = "inflated"
+http.client._MAXHEADERS = 1000  # each warning is a header
+
+CONTAINER = "{name: c, image: skiff/demo}"
+RUNNING = "{terminationGracePeriodSeconds: 0, containers: [%s], volumes: [{name: v, emptyDir: {}}], restartPolicy: %%s}" % CONTAINER
+# Only the kind Pod runs on the node, so that a replica count does not start a hundred containers.
+PENDING = "template: {metadata: {labels: {a: b}}, spec: {nodeSelector: {absent: x}, containers: [%s], restartPolicy: %%s}}" % CONTAINER
+WORKLOAD = "spec: {selector: {matchLabels: {a: b}}, %s}" % (PENDING % "Always")
+WIDGET_SCHEMA = """{type: object, properties: {spec: {type: object, properties: {
+    size: {type: integer}, text: {type: string, pattern: '^(a|b)*$'}, free: {type: object, x-kubernetes-preserve-unknown-fields: true},
+    set: {type: array, x-kubernetes-list-type: set, items: {type: string}},
+    map: {type: object, additionalProperties: {type: string}},
+    checked: {type: array, maxItems: 20000, items: {type: integer}, x-kubernetes-validations: [{rule: 'self.all(x, x >= 0)'}]},
+    keyed: {type: array, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [name],
+            items: {type: object, required: [name], properties: {name: {type: string}, color: {type: string, default: red}}}}}}}}"""
+WIDGETS = ("{metadata: {name: widgets.inflate.example.com}, spec: {group: inflate.example.com, scope: Namespaced, names: {plural: widgets,"
+           " kind: Widget}, versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: %s}}]}}" % WIDGET_SCHEMA)
+SEEDS = {
+    **FIELDS,
+    "configmaps": "", "secrets": "",
+    "pods": "spec: " + RUNNING % "Always",
+    "deployments": WORKLOAD, "replicasets": WORKLOAD, "daemonsets": WORKLOAD,
+    "statefulsets": WORKLOAD.replace("{selector", "{podManagementPolicy: Parallel, selector"),
+    "replicationcontrollers": "spec: {%s}" % (PENDING % "Always"),
+    "jobs": "spec: {%s}" % (PENDING % "Never"),
+    "events": "involvedObject: {namespace: %s}, reason: a, message: b" % NAMESPACE,
+    "services": "spec: {selector: {app: resident}, ports: [{name: a, port: 65000}]}",
+    "endpointslices": "addressType: IPv4, endpoints: [{addresses: [192.0.2.1]}], ports: [{name: a, port: 80}]",
+    "endpoints": "subsets: [{addresses: [{ip: 192.0.2.1}], ports: [{name: a, port: 80}]}]",
+    "networkpolicies": "spec: {podSelector: {}}",
+    "poddisruptionbudgets": "spec: {selector: {}}",
+    "horizontalpodautoscalers": "spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}, maxReplicas: 2}",
+    "gatewayclasses": "spec: {controllerName: example.com/a}",
+    "gateways": "spec: {gatewayClassName: skiff, listeners: [{name: a, port: 8080, protocol: HTTP}]}",
+    "httproutes": "spec: {parentRefs: [{name: resident}]}",
+    "referencegrants": "spec: {from: [{group: '', kind: A, namespace: a}], to: [{group: '', kind: Secret}]}",
+}
+# Valid list items and nested objects where the required fields alone are not valid, by type name. # is the item's index.
+EXAMPLES = {
+    "Container": {"name": "n#", "image": "absent", "imagePullPolicy": "Never"},
+    "ContainerPort": {"containerPort": "#"},
+    "EnvVar": {"name": "N#", "value": "$(N1)"},
+    "EnvFromSource": {"configMapRef": {"name": "kube-root-ca.crt"}, "prefix": "n#"},
+    "VolumeMount": {"name": "v", "mountPath": "/n#"},
+    "Volume": {"name": "n#"},
+    "VolumeProjection": {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "n#"}]}},
+    "KeyToPath": {"key": "ca.crt", "path": "n#"},
+    "ConfigMapVolumeSource": {"name": "kube-root-ca.crt"},
+    "DownwardAPIVolumeFile": {"path": "n#", "fieldRef": {"fieldPath": "metadata.name"}},
+    "ExecAction": {"command": ["a"]},
+    "HTTPGetAction": {"port": 80},
+    "HostAlias": {"ip": "10.9.#", "hostnames": ["a"]},
+    "Toleration": {"key": "n#", "operator": "Exists"},
+    "Taint": {"key": "n#", "effect": "NoSchedule"},
+    "LabelSelectorRequirement": {"key": "n#", "operator": "NotIn", "values": ["a"]},
+    "NodeSelectorRequirement": {"key": "n#", "operator": "NotIn", "values": ["a"]},
+    "NodeSelector": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "a", "operator": "DoesNotExist"}]}]},
+    "NodeSelectorTerm": {"matchExpressions": [{"key": "n#", "operator": "DoesNotExist"}]},
+    "PreferredSchedulingTerm": {"weight": 1, "preference": {"matchExpressions": [{"key": "n#", "operator": "Exists"}]}},
+    "PodAffinityTerm": {"topologyKey": "n#", "labelSelector": {}},
+    "WeightedPodAffinityTerm": {"weight": 1, "podAffinityTerm": {"topologyKey": "n#", "labelSelector": {}}},
+    "TopologySpreadConstraint": {"maxSkew": 1, "topologyKey": "n#", "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {}},
+    "PodResourceClaim": {"name": "n#", "resourceClaimName": "n#"},
+    "OwnerReference": {"apiVersion": "v1", "kind": "ConfigMap", "name": "n#", "uid": "n#"},
+    "PersistentVolumeClaim": {"metadata": {"name": "n#"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}}},
+    "ServicePort": {"name": "n#", "port": "#"},
+    "EndpointPort": {"name": "n#", "port": "#"},
+    "EndpointAddress": {"ip": "10.9.#"},
+    "EndpointSubset": {"addresses": [{"ip": "10.9.#"}], "ports": [{"name": "a", "port": "#"}]},
+    "LoadBalancerIngress": {"ip": "10.9.#"},
+    "IPBlock": {"cidr": "10.0.0.0/8"},
+    "NetworkPolicyPeer": {"podSelector": {"matchLabels": {"n#": "a"}}},
+    "NetworkPolicyPort": {"port": "#"},
+    "NetworkPolicyIngressRule": {"ports": [{"port": "#"}]},
+    "NetworkPolicyEgressRule": {"ports": [{"port": "#"}]},
+    "IngressRule": {"host": "n#.example", "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "n#", "port": {"number": 80}}}}]}},
+    "HTTPIngressPath": {"path": "/n#", "pathType": "Prefix", "backend": {"service": {"name": "a", "port": {"number": 80}}}},
+    "IngressTLS": {"hosts": ["n#.example"], "secretName": "n#"},
+    "PolicyRule": {"verbs": ["get"], "apiGroups": [""], "resources": ["n#"]},
+    "Subject": {"kind": "User", "name": "n#"},
+    "LimitRangeItem": {"type": "example.com/n#"},
+    "MetricSpec": {"type": "Resource", "resource": {"name": "n#", "target": {"type": "Utilization", "averageUtilization": 50}}},
+    "Validation": {"expression": "# > 0"},
+    "Variable": {"name": "n#", "expression": "#"},
+    "ValidationRule": {"rule": "# > 0"},
+    "RuleWithOperations": {"apiGroups": ["n#"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["a"]},
+    "NamedRuleWithOperations": {"apiGroups": ["n#"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["a"]},
+    "ValidatingWebhook": {"name": "n#.example.com", "clientConfig": {"url": "https://a.invalid"}, "sideEffects": "None", "admissionReviewVersions": ["v1"]},
+    "JSONSchemaProps": {"type": "string"},
+    "CustomResourceDefinitionVersion": {"name": "v#", "served": True, "storage": False, "schema": {"openAPIV3Schema": {"type": "object"}}},
+    "Quantity": "1", "IntOrString": "#", "Time": "2026-01-01T00:00:00Z", "MicroTime": "2026-01-01T00:00:00.000000Z",
+}
+EXAMPLES["MutatingWebhook"] = EXAMPLES["ValidatingWebhook"]
+# The same for strings, and for the keys of maps, by field name.
+STRINGS = {"finalizers": "example.com/n#", "externalIPs": "10.9.#", "except": "10.9.#/32", "loadBalancerSourceRanges": "10.9.#/32",
+           "addresses": "10.9.#", "ip": "10.9.#", "status": "True", "limits": "example.com/n#", "requests": "example.com/n#",
+           "hard": "count/n#", "capacity": "example.com/n#", "allocatable": "example.com/n#", "nonResourceURLs": "/n#"}
+
+Kind = collections.namedtuple("Kind", "name plural collection api_version has_status schema")
+Case = collections.namedtuple("Case", "name kind path schemas")  # in a path, 0 is a list's first item and "*" a map's value
+
+
+class Schemas:
+    def __init__(self, definitions):
+        self.definitions = definitions
+
+    def resolve(self, schema):
+        """Returns the type's short name, if it has one, and its schema."""
+        name = schema.get("$ref", "").rpartition("/")[2]
+        return name.rpartition(".")[2], self.definitions.get(name, schema)
+
+    def example(self, schema, field):
+        name, schema = self.resolve(schema)
+        if name in EXAMPLES:
+            return copy.deepcopy(EXAMPLES[name])
+        if "enum" in schema:
+            return schema["enum"][0]
+        kind = schema.get("type", "object")
+        if kind == "object":
+            wanted = schema.get("required", []) + ["name"]
+            return {key: self.example(value, key) for key, value in schema.get("properties", {}).items() if key in wanted}
+        if kind == "array":
+            return [self.example(schema["items"], field)]
+        if kind == "string":
+            return "YQ==" if schema.get("format") == "byte" else STRINGS.get(field, "n#")
+        return False if kind == "boolean" else "#"
+
+    def fields(self, schema, seen, path=(), schemas=()):
+        """Yields the path of each list, map, string and number. Each type in `seen` is visited only once."""
+        name, resolved = self.resolve(schema)
+        kind = resolved.get("type", "object")
+        if "properties" in resolved:
+            if schema.get("$ref") in seen:
+                return
+            seen.update([schema["$ref"]] if name else [])
+            children = sorted(resolved["properties"].items())  # containers before initContainers, which allow less
+        else:
+            if kind != "boolean" and "enum" not in resolved and name not in ("Time", "MicroTime"):
+                yield path, schemas
+            inner = resolved.get("items") or resolved.get("additionalProperties")
+            children = [(0 if kind == "array" else "*", inner)] if isinstance(inner, dict) else []
+        for key, child in children:
+            if path or key not in ("apiVersion", "kind"):
+                yield from self.fields(child, seen, path + (key,), schemas + (child,))
+
+    def inflated(self, schema, field, max_items):
+        name, schema = self.resolve(schema)
+        kind = schema.get("type", "object")
+        if kind in ("integer", "number") or name == "IntOrString":
+            return 2**63 - 1 if schema.get("format") == "int64" else 2**31 - 1
+        if kind == "string":
+            return ("9" if name == "Quantity" else "a") * FIELD_BYTES
+        inner = schema.get("items") or schema.get("additionalProperties")
+        item = json.dumps(self.example(inner, field) if isinstance(inner, dict) else "a")
+        if kind == "object":
+            item = json.dumps(STRINGS.get(field, "n#")) + ":" + item
+        count = min(max_items, schema.get("maxItems", max_items), FIELD_BYTES // (len(item) + 10))
+        items = ",".join(numbered(item, i + 1) for i in range(count))
+        return json.loads(f"[{items}]" if kind == "array" else "{" + items + "}")
+
+    def document(self, seed, case, max_items):
+        document = parent = copy.deepcopy(seed)
+        field = ""
+        for depth, (key, schema) in enumerate(zip(case.path, case.schemas)):
+            field = key if key not in (0, "*") else field
+            key = numbered(STRINGS.get(field, "n#"), 1) if key == "*" else key
+            if depth >= 2 and case.path[depth - 2] == "volumes" and key != "name":
+                parent.pop("emptyDir", None)  # a volume has one source
+            if key == 0 and not parent:
+                parent.append(None)
+            if depth == len(case.path) - 1:
+                value, old = self.inflated(schema, field, max_items), parent[key] if key == 0 else parent.get(key)
+                # Other fields of the seed may refer to what it already has.
+                if isinstance(value, list) and old and old[0] != value[0]:
+                    value = old + value[len(old):]
+                parent[key] = {**old, **value} if isinstance(value, dict) and old else value
+            elif not (parent[key] if key == 0 else parent.get(key)):
+                parent[key] = json.loads(numbered(json.dumps(self.example(schema, field)), 1))
+            parent = parent[key]
+        return document
+
+
+def numbered(text, i):
+    return text.replace("10.9.#", f"10.9.{i // 250}.{i % 250 + 1}").replace('"#"', str(i)).replace("#", str(i))
+
+
+def loop_seconds(pid):
+    """CPU time of the event loop, which runs on the main thread."""
+    with open(f"/proc/{pid}/task/{pid}/schedstat") as file:
+        return int(file.read().split()[0]) / 1e9
+
+
+class Prober(threading.Thread):
+    """Keeps in `longest` the most CPU time that the loop used while one GET was unanswered. Kills a server that hangs."""
+
+    def __init__(self, cluster):
+        super().__init__(daemon=True)
+        self.process, self.longest = cluster.process, 0.0
+        self.connection = http.client.HTTPSConnection("127.0.0.1", 6443, context=cluster.tls)
+        self.start()
+
+    def run(self):
+        try:
+            while True:
+                self.connection.request("GET", "/api/v1/namespaces/default", headers={"Authorization": "Bearer admin"})
+                sent = now = loop_seconds(self.process.pid)
+                while not select.select([self.connection.sock], [], [], 0.005)[0]:
+                    self.longest = max(self.longest, now - sent)
+                    if now - sent > HUNG_SECONDS:
+                        self.process.kill()
+                    now = loop_seconds(self.process.pid)
+                self.connection.getresponse().read()
+                time.sleep(0.02)
+        except (OSError, http.client.HTTPException):
+            pass  # the server has ended
+
+
+class Inflater:
+    def __init__(self):
+        self.cluster = None
+        self.replace_cluster()
+        self.schemas = Schemas(self.cluster.expect(200, "GET", "/openapi/v2")["definitions"])
+        self.seeds = {}
+
+    def replace_cluster(self):
+        if self.cluster:
+            self.cluster.process.kill()
+            self.cluster.process.wait()
+            self.cluster.remove()
+        cluster = self.cluster = RestCluster()
+        del cluster.flags[:2]  # --disable
+        cluster.start()
+        resource.prlimit(cluster.process.pid, resource.RLIMIT_DATA, (MEMORY_LIMIT,) * 2)
+        self.connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=cluster.tls)
+        pods = f"/api/v1/namespaces/{NAMESPACE}/pods"
+        for path, text in (("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGETS),
+                           ("/api/v1/namespaces", "{metadata: {name: %s}}" % NAMESPACE),
+                           (pods, "{metadata: {name: resident, labels: {app: resident}}, %s}" % SEEDS["pods"])):
+            cluster.expect(201, "POST", path, ("---\n" + text).encode(), headers={"Content-Type": "application/yaml"})
+        wait_for("a running pod", lambda: cluster.expect(200, "GET", pods + "/resident")["status"]["phase"] == "Running", 120)
+        self.prober = Prober(cluster)
+
+    def send(self, method, path, body=None, kind="application/json"):
+        self.connection.request(method, path, body, {"Authorization": "Bearer admin", "Content-Type": kind})
+        response = self.connection.getresponse()
+        return response.status, response.read()
+
+    def kinds(self):
+        by_kind = {}
+        for name, schema in self.schemas.definitions.items():
+            for gvk in schema.get("x-kubernetes-group-version-kind", []):
+                by_kind[f"{gvk['group']}/{gvk['version']}".lstrip("/"), gvk["kind"]] = {"$ref": "#/definitions/" + name}
+        groups = self.cluster.expect(200, "GET", "/apis")["groups"]
+        for version in ["v1"] + [group["preferredVersion"]["groupVersion"] for group in groups if group["name"] != "events.k8s.io"]:
+            root = "/api/v1" if version == "v1" else "/apis/" + version
+            resources = {r["name"]: r for r in self.cluster.expect(200, "GET", root)["resources"]}
+            for plural, r in resources.items():
+                if {"create", "delete"} <= set(r["verbs"]) and "/" not in plural:
+                    collection = root + (f"/namespaces/{NAMESPACE}/" if r["namespaced"] else "/") + plural
+                    yield Kind(r["kind"], plural, collection, version, plural + "/status" in resources, by_kind[version, r["kind"]])
+
+    def cases(self, every_kind=False):
+        """Types that several kinds share, such as PodSpec, are inflated in Pod or the first such kind, or else in `every_kind`."""
+        seen = set()
+        for kind in sorted(self.kinds(), key=lambda kind: (kind.name != "Pod", kind.name)):
+            seen = set() if every_kind else seen - {kind.schema["$ref"]}
+            for path, schemas in self.schemas.fields(kind.schema, seen):
+                yield Case(".".join([kind.name, *map(str, path)]), kind, path, schemas)
+
+    def seed(self, kind):
+        if kind.name not in self.seeds:
+            fields = SEEDS.get(kind.plural, "")
+            if "$CSR" in fields:
+                fields = fields.replace("$CSR", signing_request(self.cluster.data))
+            text = f"---\n{{apiVersion: {kind.api_version}, kind: {kind.name}, metadata: {{name: {NAMES.get(kind.plural, 'sample')}}}, {fields}}}"
+            seed = self.cluster.expect(201, "POST", kind.collection + "?dryRun=All", text.encode(), headers={"Content-Type": "application/yaml"})
+            seed["metadata"] = {"name": seed["metadata"]["name"]}
+            if kind.name == "Job":  # generated from the UID
+                del seed["spec"]["selector"], seed["spec"]["template"]["metadata"]
+            self.seeds[kind.name] = seed
+        return self.seeds[kind.name]
+
+    def settle(self, cpu_seconds):
+        """Waits until the loop is idle or has used that much CPU time."""
+        pid = self.cluster.process.pid
+        began = before = loop_seconds(pid)
+        while before - began < cpu_seconds:
+            time.sleep(0.04)
+            now = loop_seconds(pid)
+            with open(f"/proc/{pid}/task/{pid}/stat") as file:
+                runnable = file.read().rpartition(") ")[2].startswith("R")
+            if now - before < 0.003 and not runnable:
+                return
+            before = now
+
+    def exercise(self, case, number, max_items=MAX_ITEMS):
+        """Creates, updates, applies and deletes the object. Returns the status of the write that carried the field."""
+        kind = case.kind
+        seed = self.seed(kind)
+        if kind.plural not in NAMES:
+            seed["metadata"]["name"] = f"sample-{number}"
+        path = f"{kind.collection}/{seed['metadata']['name']}"
+        body = json.dumps(self.schemas.document(seed, case, max_items)).encode()
+        if case.path[0] == "status" and kind.has_status:
+            self.send("POST", kind.collection, json.dumps(seed).encode())
+            target = path + "/status"
+            status, answer = self.send("PATCH", target, body, "application/merge-patch+json")
+        else:
+            target = path
+            status, answer = self.send("POST", kind.collection, body)
+        check(status < 500, f"status {status}: {answer[:300]}")
+        if status < 300:
+            self.settle(1)
+            self.send("PATCH", target + "?fieldManager=other&force=true", body, "application/apply-patch+yaml")
+            self.send("PATCH", path, b'{"metadata": {"annotations": {"changed": "yes"}}}', "application/merge-patch+json")
+            self.settle(0.5)
+        if self.send("DELETE", path + "?propagationPolicy=Background&gracePeriodSeconds=0")[0] != 404:
+            if case.path[-1] == "finalizers" or case.path[-2:] == ("finalizers", 0):
+                self.send("PATCH", path, b'{"metadata": {"finalizers": null}}', "application/merge-patch+json")
+            self.settle(10)
+        limit = re.search(rb"must have at most (\d+) items", answer) if status == 422 else None
+        if (limit or status == 413) and max_items == MAX_ITEMS:  # try again just below the limit
+            return self.exercise(case, number, int(limit[1]) * 99 // 100 if limit else 990)
+        return status
+
+    def run(self, cases, report):
+        """Calls report(case, status, seconds of the longest stall). The status is a message if the server failed."""
+        for number, case in enumerate(cases):
+            self.prober.longest = 0.0
+            log_offset = self.cluster.log_file.stat().st_size
+            try:
+                status = self.exercise(case, number)
+                with open(self.cluster.log_file, "rb") as log:
+                    log.seek(log_offset)
+                    check(b"unexpected exception" not in log.read(), "an exception was logged")
+            except (Failure, OSError, http.client.HTTPException) as problem:
+                status = f"{problem}; log: {self.cluster.tail(3)[-600:]}"
+            report(case, status, self.prober.longest)
+            if isinstance(status, str):
+                self.replace_cluster()
