@@ -65,10 +65,15 @@ Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int
   return errno_error(number, "failed to listen on " + where);
 }
 
-Result<void> hold_address(const netlink::IpAddress& address) {
+// Returns true if the address was missing.
+Result<bool> hold_address(const netlink::IpAddress& address) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto lo, route.link("lo"));
-  return route.add_address(lo.index, {address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)});
+  const netlink::Prefix wanted{address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
+  SKIFF_TRY(const auto present, route.addresses(lo.index));
+  if (std::ranges::find(present, wanted) != present.end()) return false;
+  SKIFF_CHECK(route.add_address(lo.index, wanted));
+  return true;
 }
 
 // A batch of datagrams and their source addresses.
@@ -185,12 +190,35 @@ struct Server::State {
     log::warn("dns", "invalid entry in ConfigMap kube-system/kube-dns", {{"error", problem}});
   }
 
+  Task<void> keep_addresses();
   Task<void> serve_datagrams(Descriptor* socket);
   Task<void> accept(Descriptor* listener);
   Task<void> serve_stream(int fd);
   Task<void> resolve_async(Message query, Endpoint to, int fd);
   void ingest(std::string_view packet, const Endpoint& from, int fd, Replies& replies);
 };
+
+Task<void> Server::State::keep_addresses() {
+  const auto monitor = netlink::RouteMonitor::open(env.executor);
+  if (!monitor) {
+    log::warn("dns", "failed to watch for address changes", {{"error", monitor.error()}});
+    co_return;
+  }
+  for (;;) {
+    co_await (*monitor)->next();
+    co_await env.clock->sleep_for(1s);
+    for (const netlink::IpAddress& address : options.addresses) {
+      auto work = [address] { return hold_address(address); };
+      const Result<bool> added = co_await env.blocking->run(std::move(work));
+      if (!added) {
+        log::warn("dns", "failed to restore the DNS server's address", {{"error", added.error()}});
+      } else if (*added) {
+        log::warn("dns", "restored the DNS server's address, which was removed externally",
+                  {{"address", address.to_string()}});
+      }
+    }
+  }
+}
 
 void Server::State::ingest(std::string_view packet, const Endpoint& from, int fd,
                            Replies& replies) {
@@ -328,6 +356,7 @@ Result<void> Server::listen() {
 
 void Server::start(TaskGroup& group) {
   state_->tasks = &group;
+  group.spawn("DNS address watcher", state_->keep_addresses());
   for (const auto& port : state_->ports) {
     group.spawn("DNS by datagrams", state_->serve_datagrams(&port->datagrams));
     group.spawn("DNS by connections", state_->accept(&port->listener));

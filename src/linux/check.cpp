@@ -17,7 +17,6 @@
 #include <filesystem>
 
 #include "skiff/linux/cgroup.hpp"
-#include "skiff/linux/netlink.hpp"
 #include "skiff/linux/overlay.hpp"
 #include "skiff/linux/security.hpp"
 
@@ -241,80 +240,6 @@ Result<void> probe_overlay(const std::string& directory) {
   std::filesystem::remove_all(probe, ignored);
   if (error) return errno_error(error, "failed to mount an overlay below " + directory);
   return {};
-}
-
-namespace {
-
-// nf_tables' own numbers (linux/netfilter/nf_tables.h).
-constexpr std::uint16_t kGetChain = 0x0a04;
-constexpr std::uint16_t kChainTable = 1;
-constexpr std::uint16_t kChainName = 3;
-constexpr std::uint16_t kChainHook = 4;
-constexpr std::uint16_t kChainPolicy = 5;
-constexpr std::uint32_t kForwardHook = 2;
-constexpr std::size_t kFamilyHeader = 4;
-
-std::uint32_t big_endian(netlink::ByteView bytes) {
-  std::uint32_t value = 0;
-  for (std::size_t i = 0; i < 4 && i < bytes.size(); ++i) value = value << 8U | bytes[i];
-  return value;
-}
-
-std::string text_of(netlink::ByteView bytes) {
-  std::string out(bytes.begin(), bytes.end());
-  out.resize(std::min(out.size(), out.find('\0')));
-  return out;
-}
-
-// Returns "table chain" for a forward chain with policy drop.
-std::string dropping_chain(const netlink::Message& message) {
-  if (message.payload.size() < kFamilyHeader) return "";
-  std::string table;
-  std::string name;
-  std::uint32_t hook = ~0U;
-  std::uint32_t policy = 1;  // accept
-  netlink::for_each_attribute(netlink::ByteView(message.payload).subspan(kFamilyHeader),
-                              [&](std::uint16_t type, netlink::ByteView value) {
-                                if (type == kChainTable) table = text_of(value);
-                                if (type == kChainName) name = text_of(value);
-                                if (type == kChainPolicy) policy = big_endian(value);
-                                if (type != kChainHook) return;
-                                netlink::for_each_attribute(
-                                    value, [&](std::uint16_t inner, netlink::ByteView number) {
-                                      if (inner == 1) hook = big_endian(number);
-                                    });
-                              });
-  return hook == kForwardHook && policy == 0 ? table + " " + name : "";
-}
-
-}  // namespace
-
-Finding check_firewall() {
-  Finding f;
-  f.what = "forwarded packets";
-  f.ok = true;
-  f.detail = "no firewall chain drops them by default";
-  auto socket = netlink::open_socket(netlink::Protocol::netfilter);
-  if (!socket) return f;
-  for (const std::uint8_t family : {std::uint8_t{1} /* inet */, std::uint8_t{2} /* ip */}) {
-    netlink::Writer writer;
-    writer.begin_message(kGetChain, NLM_F_REQUEST | NLM_F_DUMP);
-    const std::array<std::uint8_t, kFamilyHeader> header{family, 0, 0, 0};
-    writer.raw(header);
-    writer.end_message();
-    const auto reply = (*socket)->exchange(writer.bytes(), netlink::Until::done);
-    if (!reply) continue;  // another check reports missing nf_tables access
-    for (const netlink::Message& message : reply->messages) {
-      const std::string chain = dropping_chain(message);
-      if (chain.empty() || !f.ok) continue;
-      f.ok = false;
-      f.detail = "the chain \"" + chain + "\" has a default drop policy";
-      f.advice =
-          "pod egress and NodePorts may be blocked; in that chain, accept traffic from and to the "
-          "pod CIDR (10.42.0.0/16) and the bridge skiff0";
-    }
-  }
-  return f;
 }
 
 std::vector<Finding> check_host() {

@@ -38,7 +38,8 @@ class AddressPool {
   std::set<netlink::IpAddress> taken_;
 };
 
-// The host's end of a pod's veth pair: "skf" and twelve hex digits made from the pod's id.
+inline constexpr std::string_view kHostPrefix = "skf";
+// The host's end of a pod's veth pair: that prefix and twelve hex digits made from the pod's id.
 std::string host_interface(std::string_view pod_id);
 // Derives a locally administered MAC from the address, so that neighbor caches stay valid when the
 // address is reused.

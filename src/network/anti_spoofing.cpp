@@ -2,7 +2,7 @@
 
 #include <netinet/in.h>
 
-#include "skiff/linux/nftables.hpp"
+#include "addresses.hpp"
 
 namespace skiff::network {
 namespace {
@@ -19,140 +19,134 @@ constexpr const char* kTable = "skiff-guard";
 const nft::Verdict kAcceptFrame{nft::Verdict::Type::accept, ""};
 const nft::Verdict kDrop{nft::Verdict::Type::drop, ""};
 
-struct Kind {
-  const char* name;
-  Bytes ether_type;
-  std::uint32_t offset, size;  // of the sender's address in the header
-  const char* set;
-};
+constexpr std::uint16_t kEtherIpv4 = 0x0800, kEtherArp = 0x0806, kEtherIpv6 = 0x86dd;
+constexpr std::uint8_t kRouterSolicitation = 133, kNeighborSolicitation = 135,
+                       kNeighborAdvertisement = 136, kRedirect = 137;
 
-// For frames of this kind: port and sender must belong together.
-void write_check(nft::Batch& batch, const Kind& kind) {
-  Rule known;
-  known.meta(Meta::protocol, Reg{0})
-      .compare(Compare::eq, Reg{0}, kind.ether_type)
-      .meta(Meta::iif, Reg{0})
-      .payload(Base::network, kind.offset, kind.size, Reg{1})
-      .in_set(kind.set, Reg{0})
-      .verdict(kAcceptFrame);
-  batch.add_rule("prerouting", known);
-  Rule forged;
-  forged.meta(Meta::protocol, Reg{0})
-      .compare(Compare::eq, Reg{0}, kind.ether_type)
-      .verdict(kDrop)
-      .comment(kind.name);
-  batch.add_rule("prerouting", forged);
+// An address field in a frame.
+struct Field {
+  Base base;
+  std::uint32_t offset, size;
+};
+constexpr Field kSourceMac{Base::link, 6, 6};
+constexpr Field kArpSenderMac{Base::network, 8, 6}, kArpSender{Base::network, 14, 4};
+constexpr Field kIpv4Source{Base::network, 12, 4}, kIpv6Source{Base::network, 8, 16};
+constexpr Field kNeighborTarget{Base::transport, 8, 16};
+
+Rule from_pod(Compare op) {
+  return Rule()
+      .meta(Meta::iifname, Reg{0})
+      .compare(op, Reg{0}, Bytes(kHostPrefix.begin(), kHostPrefix.end()));
 }
 
-constexpr std::uint8_t kRouterAdvertisement = 134, kNeighbourAdvertisement = 136, kRedirect = 137;
+// Reads the Ethernet header, because `meta protocol` skips a VLAN tag.
+Rule frame_of(std::uint16_t type) {
+  const Bytes value{static_cast<std::uint8_t>(type >> 8U), static_cast<std::uint8_t>(type)};
+  return Rule().payload(Base::link, 12, 2, Reg{0}).compare(Compare::eq, Reg{0}, value);
+}
 
-Rule neighbour_discovery(const Kind& ip6, std::uint8_t type) {
-  Rule rule;
-  rule.meta(Meta::protocol, Reg{0})
-      .compare(Compare::eq, Reg{0}, ip6.ether_type)
+Rule icmpv6(std::uint8_t first, std::uint8_t last) {
+  return frame_of(kEtherIpv6)
       .meta(Meta::l4proto, Reg{0})
       .compare(Compare::eq, Reg{0}, Bytes{IPPROTO_ICMPV6})
       .payload(Base::transport, 0, 1, Reg{0})
-      .compare(Compare::eq, Reg{0}, Bytes{type});
-  return rule;
+      .compare(Compare::gte, Reg{0}, Bytes{first})
+      .compare(Compare::lte, Reg{0}, Bytes{last});
 }
 
-// Pods may advertise only their own addresses (RFC 4861).
-void write_neighbours(nft::Batch& batch, const Kind& ip6) {
-  constexpr std::uint32_t kTarget = 8;
-  for (const std::uint8_t type : {kRouterAdvertisement, kRedirect}) {
-    batch.add_rule("prerouting", neighbour_discovery(ip6, type).verdict(kDrop));
-  }
-  Rule forged = neighbour_discovery(ip6, kNeighbourAdvertisement);
-  forged.payload(Base::transport, kTarget, 2, Reg{0})
-      .bitwise(Reg{0}, Reg{0}, Bytes{0xff, 0xc0}, Bytes(2))
-      .compare(Compare::neq, Reg{0}, Bytes{0xfe, 0x80})
-      .meta(Meta::iif, Reg{0})
-      .payload(Base::transport, kTarget, 16, Reg{1})
-      .in_set(ip6.set, Reg{0}, true)
-      .verdict(kDrop)
-      .comment("spoofed neighbor discovery");
-  batch.add_rule("prerouting", forged);
+// Matches if `set` pairs the frame's port with the address in `field`.
+Rule owns(Rule rule, const Field& field, const char* set, bool inverted = false) {
+  return rule.meta(Meta::iifname, Reg{0})
+      .payload(field.base, field.offset, field.size, Reg{4})
+      .in_set(set, Reg{0}, inverted);
 }
 
-void write_skeleton(nft::Batch& batch) {
-  const Kind ip{"spoofed IPv4 source", {0x08, 0x00}, 12, 4, "senders"};
-  const Kind arp{"spoofed ARP sender", {0x08, 0x06}, 14, 4, "senders"};
-  const Kind ip6{"spoofed IPv6 source", {0x86, 0xdd}, 8, 16, "senders6"};
-  batch.add_table();
-  batch.delete_table();
-  batch.add_table();
-  batch.add_set({.name = "pods", .key = {Part::mark}});
-  batch.add_set({.name = "senders", .key = {Part::mark, Part::ipv4}});
-  batch.add_set({.name = "senders6", .key = {Part::mark, Part::ipv6}});
+Rule not_for_host(Rule rule) {
+  return rule.meta(Meta::pkttype, Reg{0}).compare(Compare::neq, Reg{0}, Bytes{0});
+}
+
+void write_prerouting(nft::Batch& batch) {
   batch.add_chain("prerouting", nft::BaseChain{"filter", nft::Hook::prerouting, nft::kPriorityRaw});
-  Rule others;
-  others.meta(Meta::iif, Reg{0}).in_set("pods", Reg{0}, true).verdict(kAcceptFrame);
-  batch.add_rule("prerouting", others);
-  write_check(batch, ip);
-  write_check(batch, arp);
-  write_neighbours(batch, ip6);
-  // Neighbor discovery also uses link-local addresses, which are not routed, and the unspecified
-  // address.
-  for (const auto& [first, mask] :
-       {std::pair{Bytes{0xfe, 0x80}, Bytes{0xff, 0xc0}}, std::pair{Bytes(16), Bytes(16, 0xff)}}) {
-    Rule local;
-    local.meta(Meta::protocol, Reg{0})
-        .compare(Compare::eq, Reg{0}, ip6.ether_type)
-        .payload(Base::network, ip6.offset, static_cast<std::uint32_t>(mask.size()), Reg{0})
-        .bitwise(Reg{0}, Reg{0}, mask, Bytes(mask.size()))
-        .compare(Compare::eq, Reg{0}, first)
-        .verdict(kAcceptFrame);
-    batch.add_rule("prerouting", local);
-  }
-  write_check(batch, ip6);
+  const auto add = [&](Rule rule, const nft::Verdict& verdict, const char* comment) {
+    batch.add_rule("prerouting", rule.verdict(verdict).comment(comment));
+  };
+  add(from_pod(Compare::neq), kAcceptFrame, "not from a pod");
+  add(owns(Rule(), kSourceMac, "macs", true), kDrop, "spoofed MAC address");
+  add(owns(owns(frame_of(kEtherArp), kArpSenderMac, "macs"), kArpSender, "senders"), kAcceptFrame,
+      "ARP for the pod's own addresses");
+  // RFC 4861.
+  add(owns(icmpv6(kNeighborSolicitation, kNeighborSolicitation), kIpv6Source, "neighbors"),
+      kAcceptFrame, "neighbor solicitation");
+  const Rule advertisement = icmpv6(kNeighborAdvertisement, kNeighborAdvertisement);
+  add(owns(owns(advertisement, kIpv6Source, "neighbors"), kNeighborTarget, "neighbors"),
+      kAcceptFrame, "neighbor advertisement for the pod's own addresses");
+  add(icmpv6(kRouterSolicitation, kRedirect), kDrop, "other neighbor discovery");
+  add(not_for_host(Rule()), kDrop, "not addressed to the gateway");
+  add(owns(frame_of(kEtherIpv4), kIpv4Source, "senders"), kAcceptFrame, "");
+  add(owns(frame_of(kEtherIpv6), kIpv6Source, "senders6"), kAcceptFrame, "");
+  add(Rule(), kDrop, "spoofed source, VLAN tag or unknown protocol");
 }
 
-nft::Element key_of(const Port& port, const netlink::IpAddress* address) {
-  nft::Element element;
-  nft::append_mark(element.key, static_cast<std::uint32_t>(port.link));
-  if (address != nullptr) nft::append_part(element.key, *address);
-  return element;
+// The address that the kernel derives from a MAC address (RFC 4291, appendix A).
+netlink::IpAddress link_local_of(const netlink::MacAddress& m) {
+  const auto first = static_cast<std::uint8_t>(m[0] ^ 2U);
+  return {true, {0xfe, 0x80, 0, 0, 0, 0, 0, 0, first, m[1], m[2], 0xff, 0xfe, m[3], m[4], m[5]}};
 }
 
-void write_port(nft::Batch& batch, const Port& port, bool there) {
-  const auto change = [&](const char* set, const nft::Element& element) {
-    if (there) {
+void write_port(nft::Batch& batch, const Port& port, bool add) {
+  const auto change = [&](const char* set, netlink::ByteView address) {
+    nft::Element element;
+    nft::append_ifname(element.key, port.name);
+    element.key.insert(element.key.end(), address.begin(), address.end());
+    if (add) {
       batch.add_elements(set, {&element, 1});
     } else {
       batch.delete_elements(set, {&element, 1});
     }
   };
+  const netlink::MacAddress mac = mac_of(port.addresses.front());
+  Bytes padded;
+  nft::append_mac(padded, mac);
+  change("macs", padded);
   for (const netlink::IpAddress& a : port.addresses) {
-    change(a.v6 ? "senders6" : "senders", key_of(port, &a));
+    change(a.v6 ? "senders6" : "senders", a.view());
+    if (!a.v6) continue;
+    change("neighbors", a.view());
+    change("neighbors", link_local_of(mac).view());
   }
-  change("pods", key_of(port, nullptr));
-}
-
-Result<void> commit(nft::Batch batch) {
-  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
-  return nft::commit(*socket, std::move(batch));
 }
 
 }  // namespace
 
-Result<void> enable_anti_spoofing_all(const std::vector<Port>& ports) {
+nft::Batch anti_spoofing_table(const std::vector<Port>& ports) {
   nft::Batch batch(nft::Family::bridge, kTable);
-  write_skeleton(batch);
+  batch.add_table();
+  batch.delete_table();
+  batch.add_table();
+  batch.add_set({.name = "macs", .key = {Part::ifname, Part::mac}});
+  batch.add_set({.name = "senders", .key = {Part::ifname, Part::ipv4}});
+  batch.add_set({.name = "senders6", .key = {Part::ifname, Part::ipv6}});
+  batch.add_set({.name = "neighbors", .key = {Part::ifname, Part::ipv6}});
+  write_prerouting(batch);
+  // Frames for the gateway pass, because br_netfilter bridges them to a pod after DNAT.
+  batch.add_chain("forward", nft::BaseChain{"filter", nft::Hook::forward, nft::kPriorityRaw});
+  batch.add_rule("forward", not_for_host(from_pod(Compare::eq))
+                                .verdict(kDrop)
+                                .comment("ARP and neighbor discovery do not reach other pods"));
   for (const Port& port : ports) write_port(batch, port, true);
-  return commit(std::move(batch));
+  return batch;
 }
 
-Result<void> guard(const Port& port) {
+nft::Batch allow_port(const Port& port) {
   nft::Batch batch(nft::Family::bridge, kTable);
   write_port(batch, port, true);
-  return commit(std::move(batch));
+  return batch;
 }
 
-Result<void> disable_anti_spoofing(const Port& port) {
+nft::Batch remove_port(const Port& port) {
   nft::Batch batch(nft::Family::bridge, kTable);
   write_port(batch, port, false);
-  return commit(std::move(batch));
+  return batch;
 }
 
 }  // namespace skiff::network

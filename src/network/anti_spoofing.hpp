@@ -1,23 +1,26 @@
-// Anti-spoofing: pods may send only from their own addresses, since NetworkPolicies match by
-// address. A bridge-family nftables table ("skiff-guard") maps bridge ports to addresses and also
-// checks ARP and neighbor discovery. All functions block.
+// The filter for frames from pods: the bridge-family nftables table "skiff-guard". Pure.
+//
+// NetworkPolicies match by address and apply to routed packets. So a pod may send only untagged IP
+// packets from its own addresses to its gateway, and the ARP and neighbor discovery messages that
+// this needs. Everything else is dropped, and no frame is bridged from one pod to another.
 #pragma once
 
+#include <string>
 #include <vector>
 
-#include "skiff/linux/netlink.hpp"
+#include "skiff/linux/nftables.hpp"
 
 namespace skiff::network {
 
-// A pod's host-side veth and its allowed source addresses.
+// A pod's host-side veth and its allowed source addresses. The first determines its MAC address.
 struct Port {
-  int link = 0;
+  std::string name;
   std::vector<netlink::IpAddress> addresses;
 };
 
-// Replaces the table. Code::unavailable when the kernel has no filter for bridges.
-Result<void> enable_anti_spoofing_all(const std::vector<Port>& ports);
-Result<void> guard(const Port& port);
-Result<void> disable_anti_spoofing(const Port& port);
+// Replaces the table.
+nft::Batch anti_spoofing_table(const std::vector<Port>& ports);
+nft::Batch allow_port(const Port& port);
+nft::Batch remove_port(const Port& port);
 
 }  // namespace skiff::network

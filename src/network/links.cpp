@@ -3,14 +3,16 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <linux/rtnetlink.h>
+#include <netinet/in.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <fstream>
 
-#include "anti_spoofing.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/linux/bridge_port.hpp"
 #include "skiff/linux/ip_header.hpp"
+#include "skiff/linux/sysctl.hpp"
 #include "skiff/linux/traffic.hpp"
 #include "wireguard_link.hpp"
 
@@ -21,7 +23,6 @@ using netlink::LinkChange;
 using netlink::RouteEntry;
 
 constexpr std::string_view kPodInterface = "eth0";
-constexpr std::string_view kHostPrefix = "skf";
 
 Result<netlink::Link> bridge_link(netlink::Route& route, const Options& options,
                                   const IpAddress& gateway) {
@@ -40,7 +41,7 @@ Result<netlink::Link> bridge_link(netlink::Route& route, const Options& options,
   return link;
 }
 
-Result<void> masquerade_outbound(const Options& options, const Prefix& pod_cidr) {
+nft::Batch masquerade_table(const Options& options, const Prefix& pod_cidr) {
   const nft::Reg r{0};
   const nft::IpHeader ip = nft::ip_header(pod_cidr.address.v6);
   nft::Batch batch(ip.family, options.table);
@@ -55,14 +56,34 @@ Result<void> masquerade_outbound(const Options& options, const Prefix& pod_cidr)
   nft::match_range(leave, ip.source, pod_cidr, nft::Compare::eq, r);
   nft::match_range(leave, ip.destination, cluster != nullptr ? *cluster : pod_cidr,
                    nft::Compare::neq, r);
-  netlink::Bytes bridge(16, 0);
-  std::copy(options.bridge.begin(), options.bridge.end(), bridge.begin());
+  netlink::Bytes bridge;
+  nft::append_ifname(bridge, options.bridge);
   leave.meta(nft::Meta::oifname, r).compare(nft::Compare::neq, r, bridge);
   leave.masquerade().comment("masquerade pod egress");
   batch.add_rule("postrouting", leave);
+  return batch;
+}
 
+Result<void> commit_batch(nft::Batch batch) {
   SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
   return nft::commit(*socket, std::move(batch));
+}
+
+std::vector<Prefix> wanted_addresses(const Options& options, const Ranges& pod_cidrs) {
+  std::vector<Prefix> addresses;
+  for (const Prefix& range : pod_cidrs.list) {
+    addresses.push_back({netlink::nth_address(range, 1), range.length});
+  }
+  for (const IpAddress& a : options.node_addresses) {
+    const bool gateway = std::ranges::any_of(addresses, [&](auto& p) { return p.address == a; });
+    if (!gateway) addresses.push_back(alone(a));
+  }
+  return addresses;
+}
+
+bool has_route(const std::vector<RouteEntry>& routes, const Prefix& range) {
+  return std::ranges::any_of(
+      routes, [&](const RouteEntry& r) { return r.destination == netlink::network_of(range); });
 }
 
 bool link_local(const IpAddress& a) {
@@ -86,19 +107,19 @@ Result<void> bridge_addresses(netlink::Route& route, int bridge, const std::vect
   return {};
 }
 
-// Services are reached through the bridge, with its address, which may have changed.
-Result<void> route_services(netlink::Route& route, int bridge, const Prefix& services,
-                            const IpAddress& gateway) {
+// Routes `range` to the bridge, with its address as the source, which may have changed.
+Result<void> route_to_bridge(netlink::Route& route, int bridge, const Prefix& range,
+                             const IpAddress& gateway) {
   RouteEntry wanted;
-  wanted.destination = services;
+  wanted.destination = range;
   wanted.interface = bridge;
   wanted.link_scope = true;
   wanted.source = gateway;
   SKIFF_TRY(const auto present, route.routes());
   for (const RouteEntry& r : present) {
-    const bool former = r.destination == wanted.destination && r.interface == bridge &&
-                        r.protocol == 0 && r.source != wanted.source;
-    if (former) SKIFF_CHECK(route.delete_route(r));
+    if (r.destination != wanted.destination || r.interface != bridge) continue;
+    if (r.protocol == RTPROT_KERNEL) return {};  // added with the address
+    if (r.protocol == 0 && r.source != wanted.source) SKIFF_CHECK(route.delete_route(r));
   }
   return route.add_route(wanted);
 }
@@ -121,29 +142,56 @@ Result<std::vector<Owner>> list_attachments(netlink::Route& route) {
 }
 
 // Whether pods are kept from sending in another's name.
-bool protect_existing(const std::vector<Owner>& pods) {
-  std::vector<Port> ports;
-  for (const Owner& pod : pods) ports.push_back({pod.link, pod.addresses});
-  const Result<void> guarded = enable_anti_spoofing_all(ports);
+bool protect_existing(const std::vector<Owner>& pods, std::vector<Port> ports) {
+  for (const Owner& pod : pods) ports.push_back({host_interface(pod.pod_id), pod.addresses});
+  const Result<void> guarded = commit_batch(anti_spoofing_table(ports));
   if (guarded) return true;
-  log::warn("network", "failed to install anti-spoofing rules; pods can spoof source addresses",
+  log::warn("network",
+            "failed to install anti-spoofing rules; pods can spoof source addresses and bypass "
+            "NetworkPolicies",
             {{"error", guarded.error()}});
   return false;
 }
 
-Result<void> forward_v4(const std::string& bridge) {
-  SKIFF_CHECK(netlink::write_sysctl("net/ipv4/ip_forward", "1"));
+// Succeeds if the kernel has no IPv6.
+Result<void> write_ipv6_sysctl(const std::string& link, const char* name, const char* value) {
+  const auto done = netlink::write_sysctl(fmt::format("net/ipv6/conf/{}/{}", link, name), value);
+  return done || done.error().code == Code::not_found ? Result<void>() : done;
+}
+
+// Makes the host's end of a veth pair a port of the bridge.
+//
+// The bridge handles frames for the reserved addresses 01:80:c2:00:00:0X without its prerouting
+// hook: it learns their source, and passes them to the host's IP stack through the port itself.
+// Therefore the port does not learn, has no IPv6, and fails every reverse path check.
+Result<void> connect_port(netlink::Route& route, int link, int bridge, const Owner& owner) {
+  const std::string name = host_interface(owner.pod_id);
+  SKIFF_CHECK(write_ipv6_sysctl(name, "disable_ipv6", "1"));
+  SKIFF_CHECK(netlink::write_sysctl("net/ipv4/conf/" + name + "/rp_filter", "1"));
+  LinkChange change;
+  change.alias = alias_of(owner);
+  change.master = bridge;
+  change.up = true;
+  SKIFF_CHECK(route.change_link(link, change));
+  SKIFF_CHECK(route.set_hairpin(link, true));
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::route));
+  return netlink::pin_bridge_port(*socket, link, mac_of(owner.addresses.front()));
+}
+
+std::vector<sys::Sysctl> forwarding_sysctls(const std::string& bridge, bool v6) {
+  if (v6) return {{"net/ipv6/conf/all/forwarding", "1"}};
   // Pods of one node talk through us by design. Redirects to a direct path would break services,
   // and even unsent ones use up the allowance of ICMP errors. A link redirects unless "all" and its
   // own setting are off, so no other link is touched.
-  SKIFF_CHECK(netlink::write_sysctl("net/ipv4/conf/all/send_redirects", "0"));
-  return netlink::write_sysctl("net/ipv4/conf/" + bridge + "/send_redirects", "0");
+  return {{"net/ipv4/ip_forward", "1"},
+          {"net/ipv4/conf/" + bridge + "/forwarding", "1"},
+          {"net/ipv4/conf/all/send_redirects", "0"},
+          {"net/ipv4/conf/" + bridge + "/send_redirects", "0"}};
 }
 
-// IPv6 has no sysctl for sending redirects. Pods get none, because they know only their gateway.
-Result<void> forward_v6(netlink::Route& route) {
-  // Forwarding disables router advertisements, which would drop the default route. accept_ra=2
-  // keeps them enabled.
+// IPv6 forwarding disables router advertisements, which would drop the default route. accept_ra=2
+// keeps them enabled.
+Result<void> keep_router_advertisements(netlink::Route& route) {
   SKIFF_TRY(const auto routes, route.routes());
   SKIFF_TRY(const auto links, route.links());
   for (const RouteEntry& r : routes) {
@@ -153,7 +201,7 @@ Result<void> forward_v6(netlink::Route& route) {
       SKIFF_CHECK(netlink::write_sysctl("net/ipv6/conf/" + link.name + "/accept_ra", "2"));
     }
   }
-  return netlink::write_sysctl("net/ipv6/conf/all/forwarding", "1");
+  return {};
 }
 
 // Prepares an interface that has only statically assigned addresses.
@@ -186,21 +234,16 @@ std::uint32_t uplink_mtu(netlink::Route& route) {
   return 1500;
 }
 
-Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs) {
+Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vector<Port> known) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto link,
             bridge_link(route, options, netlink::nth_address(pod_cidrs.list.front(), 1)));
   if (pod_cidrs.of(true) != nullptr) SKIFF_CHECK(prepare_v6(options.bridge));
+  SKIFF_CHECK(write_ipv6_sysctl(options.bridge, "accept_ra", "0"));
   SKIFF_TRY(auto pods, list_attachments(route));
-  std::vector<Prefix> addresses;
-  for (const Prefix& range : pod_cidrs.list) {
-    addresses.push_back({netlink::nth_address(range, 1), range.length});
-  }
-  for (const IpAddress& a : options.node_addresses) {
-    const bool gateway = std::ranges::any_of(addresses, [&](auto& p) { return p.address == a; });
-    if (!gateway) addresses.push_back(alone(a));
-  }
-  SKIFF_CHECK(bridge_addresses(route, link.index, addresses, !pods.empty()));
+  const bool guarded = options.nftables && protect_existing(pods, std::move(known));
+  SKIFF_CHECK(
+      bridge_addresses(route, link.index, wanted_addresses(options, pod_cidrs), !pods.empty()));
   LinkChange change;
   if (!link.up) change.up = true;
   if (options.mtu != 0 && link.mtu != options.mtu) change.mtu = options.mtu;
@@ -209,29 +252,91 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs) {
   SKIFF_CHECK(route.change_link(link.index, change));
   for (const Prefix& range : pod_cidrs.list) {
     const bool v6 = range.address.v6;
-    SKIFF_CHECK(v6 ? forward_v6(route) : forward_v4(options.bridge));
-    if (const Prefix* services = options.service_cidr.of(v6)) {
-      SKIFF_CHECK(route_services(route, link.index, *services, netlink::nth_address(range, 1)));
+    if (v6) SKIFF_CHECK(keep_router_advertisements(route));
+    for (const sys::Sysctl& s : forwarding_sysctls(options.bridge, v6)) {
+      SKIFF_CHECK(netlink::write_sysctl(s.name, s.value));
     }
-    if (options.nftables) SKIFF_CHECK(masquerade_outbound(options, range));
+    const IpAddress gateway = netlink::nth_address(range, 1);
+    SKIFF_CHECK(route_to_bridge(route, link.index, netlink::network_of(range), gateway));
+    if (const Prefix* services = options.service_cidr.of(v6)) {
+      SKIFF_CHECK(route_to_bridge(route, link.index, *services, gateway));
+    }
+    if (options.nftables) SKIFF_CHECK(commit_batch(masquerade_table(options, range)));
   }
-  const bool guarded = options.nftables && protect_existing(pods);
+  for (const Owner& pod : pods) {
+    // The kernel removes the veth pair of a deleted namespace at any time.
+    const Result<void> connected = connect_port(route, pod.link, link.index, pod);
+    if (!connected && connected.error().code != Code::not_found) return connected.error();
+  }
   return Bridge{link.index, change.mtu.value_or(link.mtu), std::move(pods), guarded};
+}
+
+std::string sysctl_drift(const Options& options, const Ranges& pod_cidrs) {
+  for (const Prefix& range : pod_cidrs.list) {
+    for (const sys::Sysctl& s : forwarding_sysctls(options.bridge, range.address.v6)) {
+      if (s.differs()) return fmt::format("sysctl {} is not {}", s.name, s.value);
+    }
+  }
+  return "";
+}
+
+Result<std::string> link_drift(const Options& options, const Ranges& pod_cidrs, int bridge) {
+  SKIFF_TRY(auto route, netlink::Route::open());
+  SKIFF_TRY(const auto links, route.links());
+  const auto found = std::ranges::find(links, options.bridge, &netlink::Link::name);
+  if (found == links.end() || found->index != bridge) return options.bridge + " is missing";
+  if (!found->up) return options.bridge + " is down";
+  for (const netlink::Link& link : links) {
+    const auto owner = owner_of(link.alias);
+    if (!owner || host_interface(owner->pod_id) != link.name) continue;
+    if (link.master != bridge || !link.up) return link.name + " is disconnected";
+  }
+  SKIFF_TRY(const auto addresses, route.addresses(bridge));
+  for (const Prefix& wanted : wanted_addresses(options, pod_cidrs)) {
+    if (std::ranges::find(addresses, wanted) != addresses.end()) continue;
+    return "address " + wanted.to_string() + " is missing";
+  }
+  SKIFF_TRY(const auto routes, route.routes());
+  for (const Prefix& range : pod_cidrs.list) {
+    for (const Prefix* wanted : {&range, options.service_cidr.of(range.address.v6)}) {
+      if (wanted == nullptr || has_route(routes, *wanted)) continue;
+      return "the route to " + wanted->to_string() + " is missing";
+    }
+  }
+  return std::string();
+}
+
+Result<std::string> table_drift(const Options& options, const Ranges& pod_cidrs,
+                                const std::vector<Port>* ports, nft::Check check) {
+  nft::ExpectedTables expected;
+  for (const Prefix& range : pod_cidrs.list) expected.record(masquerade_table(options, range));
+  if (ports != nullptr) expected.record(anti_spoofing_table(*ports));
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  return expected.compare(*socket, check);
+}
+
+Result<void> delete_unmasqueraded_flows(const Options& options, const Ranges& pod_cidrs) {
+  SKIFF_TRY(auto conntrack, netlink::Conntrack::open());
+  for (const Prefix& range : pod_cidrs.list) {
+    const auto remove_if_stale = [&](const netlink::Flow& flow) {
+      const IpAddress &from = flow.original.source, &to = flow.original.destination;
+      const bool translated = flow.reply.destination != from || flow.reply.source != to;
+      const bool internal = options.cluster_cidr.contains(to) || options.service_cidr.contains(to);
+      if (range.contains(from) && !translated && !internal) (void)conntrack.remove(flow);
+    };
+    SKIFF_CHECK(conntrack.for_each(range.address.v6, IPPROTO_UDP, remove_if_stale));
+  }
+  return {};
 }
 
 namespace {
 
-Port port_of(const VethConfig& p, int link) { return {link, p.owner.addresses}; }
+Port port_of(const VethConfig& p) { return {p.host_interface, p.owner.addresses}; }
 
 Result<void> set_up_host_veth(netlink::Route& route, const VethConfig& p) {
   SKIFF_TRY(const auto link, route.link(p.host_interface));
-  if (p.guarded) SKIFF_CHECK(guard(port_of(p, link.index)));
-  LinkChange change;
-  change.alias = alias_of(p.owner);
-  change.master = p.bridge;
-  change.up = true;
-  SKIFF_CHECK(route.change_link(link.index, change));
-  return route.set_hairpin(link.index, true);
+  if (p.guarded) SKIFF_CHECK(commit_batch(allow_port(port_of(p))));
+  return connect_port(route, link.index, p.bridge, p.owner);
 }
 
 Result<void> set_up_pod_veth(const VethConfig& p) {
@@ -345,14 +450,11 @@ bool settled(const VethConfig& p) {
 Result<void> detach_veth(const VethConfig& p) {
   SKIFF_TRY(auto route, netlink::Route::open());
   const auto link = route.link(p.host_interface);
-  if (!link) {
-    if (link.error().code == Code::not_found) return {};
-    return link.error();
-  }
-  auto gone = route.delete_link(link->index);
-  // Leftover entries are harmless, because interface indexes are not reused.
-  if (p.guarded) (void)disable_anti_spoofing(port_of(p, link->index));
-  return gone;
+  if (!link && link.error().code != Code::not_found) return link.error();
+  if (link) SKIFF_CHECK(route.delete_link(link->index));
+  // This fails if the entries are missing. Leftover entries are found by table_drift().
+  if (p.guarded) (void)commit_batch(remove_port(port_of(p)));
+  return {};
 }
 
 Result<void> check() {

@@ -6,7 +6,9 @@
 #include <vector>
 
 #include "addresses.hpp"
+#include "anti_spoofing.hpp"
 #include "skiff/linux/netlink.hpp"
+#include "skiff/linux/nft_drift.hpp"
 #include "skiff/network/network.hpp"
 
 namespace skiff::network {
@@ -22,9 +24,21 @@ struct Bridge {
   bool guarded = false;     // see anti_spoofing.hpp
 };
 
-// Creates or completes the shared network state. Deletes skiff's incomplete veth pairs (without
-// alias).
-Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs);
+// Creates or completes the shared network state, and reconnects the pods. `known` are pods that may
+// have lost their veth pair. Deletes skiff's incomplete veth pairs (without alias), so it must not
+// overlap with attach_veth().
+Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vector<Port> known);
+
+// These describe how the kernel's state differs from what set_up() leaves, or return "".
+std::string sysctl_drift(const Options& options, const Ranges& pod_cidrs);
+Result<std::string> link_drift(const Options& options, const Ranges& pod_cidrs, int bridge);
+// `ports` is null if the anti-spoofing table is not in use.
+Result<std::string> table_drift(const Options& options, const Ranges& pod_cidrs,
+                                const std::vector<Port>* ports, nft::Check check);
+
+// Deletes the conntrack entries of UDP flows that left the cluster without being masqueraded. A
+// client that keeps sending would never get a reply.
+Result<void> delete_unmasqueraded_flows(const Options& options, const Ranges& pod_cidrs);
 
 struct VethConfig {
   Owner owner;

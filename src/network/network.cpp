@@ -13,11 +13,14 @@
 namespace skiff::network {
 
 struct Network::State {
-  State(Env e, Options o) : env(e), options(std::move(o)), started(env.executor) {}
+  State(Env e, Options o) : env(e), options(std::move(o)), started(env.executor), unlocked(env.executor) {}
 
   Env env;
   Options options;
-  Signal started;
+  Signal started, unlocked;
+  bool locked = false;         // see lock()
+  bool repair_failed = false;  // retried periodically
+  Ranges pod_cidrs;
   std::vector<AddressPool> pools;  // one a family; empty before the start
   Bridge bridge;
   // A pod is recorded before its veth pair is created, so its address stays reserved until it is
@@ -88,19 +91,149 @@ struct Network::State {
     deallocate(it->second.all());
     pods.erase(it);
   }
+
+  std::vector<Port> ports() const {
+    std::vector<Port> all;
+    for (const auto& [id, address] : pods) all.push_back({address.host_interface, address.all()});
+    return all;
+  }
+
+  Task<std::shared_ptr<void>> lock();
+  Task<std::string> find_drift(bool links);
+  Task<void> repair(std::string change);
+  Task<void> reconcile(bool links);
+  Task<void> watch_links();
+  Task<void> watch_sysctls();
+  Task<void> watch_ruleset();
 };
 
 namespace {
 
 constexpr Duration kTimeout = 10s;
 constexpr Duration kLinkTimeout = 3s, kLinkDelay = 2ms;
+constexpr Duration kSysctlPeriod = 5s, kLinkEventDelay = 500ms;
 
 }  // namespace
+
+// Waits until no pod is being attached or detached, and delays new such operations until the result
+// is destroyed.
+Task<std::shared_ptr<void>> Network::State::lock() {
+  while (locked) co_await unlocked.wait();
+  locked = true;
+  const std::shared_ptr<void> held(nullptr, [this](void*) {
+    locked = false;
+    unlocked.notify_all();
+  });
+  while (!busy.empty()) co_await env.clock->sleep_for(kLinkDelay);
+  co_return held;
+}
+
+Task<std::string> Network::State::find_drift(bool links) {
+  auto work = [o = options, cidrs = pod_cidrs, index = bridge.index, links] {
+    const auto found = links ? link_drift(o, cidrs, index) : Result<std::string>(std::string());
+    if (!found) log::debug("network", "failed to verify links", {{"error", found.error()}});
+    return found && !found->empty() ? *found : sysctl_drift(o, cidrs);
+  };
+  co_return co_await env.blocking->run(std::move(work));
+}
+
+// Requires the lock.
+Task<void> Network::State::repair(std::string change) {
+  auto work = [o = options, cidrs = pod_cidrs, known = ports(), guarded = bridge.guarded] {
+    Result<Bridge> done = set_up(o, cidrs, known);
+    if (done && guarded && !done->guarded) done = Error{Code::unavailable, "no anti-spoofing rules"};
+    // Without ctnetlink, such flows end by their own timeout.
+    if (done && o.nftables) (void)delete_unmasqueraded_flows(o, cidrs);
+    return done;
+  };
+  Result<Bridge> done = co_await env.blocking->run(std::move(work));
+  if (done) {
+    bridge = std::move(*done);
+    log::warn("network", "restored the pod network, which was changed externally",
+              {{"change", change}});
+  } else if (!repair_failed) {
+    log::error("network", "failed to restore the pod network; retrying",
+               {{"change", change}, {"error", done.error()}});
+  }
+  repair_failed = !done;
+}
+
+Task<void> Network::State::reconcile(bool links) {
+  std::string change = co_await find_drift(links);
+  if (change.empty()) co_return;
+  // A pod that is being attached or detached can look like drift, so check again.
+  const std::shared_ptr<void> held = co_await lock();
+  change = co_await find_drift(links);
+  if (!change.empty()) co_await repair(std::move(change));
+}
+
+Task<void> Network::State::watch_links() {
+  while (pools.empty()) co_await started.wait();
+  const auto monitor = netlink::RouteMonitor::open(env.executor);
+  if (!monitor) {
+    log::warn("network", "failed to watch for link changes", {{"error", monitor.error()}});
+    co_return;
+  }
+  for (;;) {
+    if (!repair_failed) co_await reconcile(true);
+    co_await (*monitor)->next();
+    co_await env.clock->sleep_for(kLinkEventDelay);
+  }
+}
+
+// The kernel does not report most sysctl changes.
+Task<void> Network::State::watch_sysctls() {
+  while (pools.empty()) co_await started.wait();
+  for (;;) {
+    co_await env.clock->sleep_for(kSysctlPeriod);
+    if (!repair_failed) {
+      co_await reconcile(false);
+      continue;
+    }
+    const std::shared_ptr<void> held = co_await lock();
+    std::string change = "an earlier repair failed";
+    co_await repair(std::move(change));
+  }
+}
+
+Task<void> Network::State::watch_ruleset() {
+  while (pools.empty()) co_await started.wait();
+  nft::RulesetWatcher watcher(env);
+  for (;;) {
+    nft::Check check = co_await watcher.next();
+    if (repair_failed) continue;
+    // Comparing contents needs the lock. Waiting for it would delay pods that are starting.
+    std::shared_ptr<void> held;
+    const bool full = check == nft::Check::contents && busy.empty();
+    if (full) held = co_await lock();
+    if (!full && check == nft::Check::contents) watcher.postpone();
+    if (!full) check = nft::Check::existence;
+    auto work = [o = options, cidrs = pod_cidrs, known = ports(), guarded = bridge.guarded, check] {
+      return table_drift(o, cidrs, guarded ? &known : nullptr, check);
+    };
+    const Result<std::string> change = co_await env.blocking->run(std::move(work));
+    if (!change) {
+      log::debug("network", "failed to verify nftables rules", {{"error", change.error()}});
+      watcher.postpone();
+      continue;
+    }
+    if (full) watcher.checked(pods.size(), *change);
+    if (change->empty()) continue;
+    if (!full) held = co_await lock();
+    co_await repair(*change);
+  }
+}
 
 Network::Network(Env env, Options options)
     : state_(std::make_shared<State>(env, std::move(options))) {}
 
 Network::~Network() = default;
+
+void Network::watch(TaskGroup& group) {
+  group.spawn("pod network link watcher", state_->watch_links());
+  group.spawn("pod network sysctl watcher", state_->watch_sysctls());
+  if (state_->options.nftables) group.spawn("pod network ruleset watcher", state_->watch_ruleset());
+}
 
 IpAddress Network::gateway() const {
   return state_->pools.empty() ? IpAddress{} : state_->pools.front().gateway();
@@ -126,10 +259,14 @@ Task<Result<void>> Network::start(Ranges pod_cidrs) {
   }
   if (pools.empty()) co_return Error{Code::invalid, "the pod network needs a pod CIDR"};
   const auto options = state->options;
-  auto work = [options, pod_cidrs] { return set_up(options, pod_cidrs); };
+  const std::shared_ptr<void> held_lock = co_await state->lock();
+  auto work = [options, pod_cidrs, known = state->ports()] {
+    return set_up(options, pod_cidrs, known);
+  };
   auto bridge = co_await state->env.blocking->run(std::move(work));
   if (!bridge) co_return annotate(bridge.error(), "pod network");
   state->pools = std::move(pools);
+  state->pod_cidrs = pod_cidrs;
   state->bridge = std::move(*bridge);
   for (const auto& [id, held] : state->pods) state->hold(held.all());
   for (const auto& owner : state->bridge.pods) {
@@ -178,6 +315,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
                       "the pod network is not ready: this node has no pod CIDR yet"};
     }
   }
+  while (state->locked) co_await state->unlocked.wait();
   const Busy busy(state->busy, pod_id);
   if (!busy.ours()) co_return busy_error(pod_id);
 
@@ -217,6 +355,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
 
 Task<Result<void>> Network::detach(std::string pod_id) {
   const auto state = state_;
+  while (state->locked) co_await state->unlocked.wait();
   const Busy busy(state->busy, pod_id);
   if (!busy.ours()) co_return busy_error(pod_id);
   if (!state->pods.contains(pod_id)) co_return Result<void>{};

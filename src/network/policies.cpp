@@ -5,6 +5,7 @@
 
 #include "policy_table.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/linux/nft_drift.hpp"
 
 namespace skiff::network {
 
@@ -58,11 +59,20 @@ std::vector<PolicyTable> tables_for(const netlink::Ranges& cluster) {
 // The netlink socket, opened when first needed; used by one blocking call at a time.
 struct Kernel {
   std::unique_ptr<netlink::Socket> socket;
+  nft::ExpectedTables expected;
+
+  Result<std::string> compare(nft::Check check) {
+    if (!socket) {
+      SKIFF_TRY(socket, netlink::open_socket(netlink::Protocol::netfilter));
+    }
+    return expected.compare(*socket, check);
+  }
 
   Result<void> apply(nft::Batch batch) {
     if (!socket) {
       SKIFF_TRY(socket, netlink::open_socket(netlink::Protocol::netfilter));
     }
+    expected.record(batch);
     auto done = nft::commit(*socket, std::move(batch));
     if (!done) socket.reset();
     return done;
@@ -79,6 +89,7 @@ struct PolicyController::State {
         policies(f.get(kPolicies)),
         local_pods(f.get(resources::kPods, of_node(options.node_name))),
         tables(tables_for(options.cluster_cidr)),
+        watcher(e),
         changed(e.executor),
         applied(e.executor) {}
 
@@ -90,6 +101,8 @@ struct PolicyController::State {
   TaskGroup* group = nullptr;
   std::vector<PolicyTable> tables;  // one a family
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
+  nft::RulesetWatcher watcher;
+  std::optional<nft::Check> due_check;
   // Addresses of local pods. These are always current, unlike the pod status.
   std::map<NamespacedName, std::vector<IpAddress>> addresses;
   bool active = false;  // the table exists, and all pods are watched
@@ -192,6 +205,7 @@ struct PolicyController::State {
     co_await namespaces.wait_synced();
     co_await pods.wait_synced();
     active = rebuild = true;
+    group->spawn("network policy ruleset watcher", watch_ruleset());
   }
 
   // Without nftables: a pod that is to be closed does not start open.
@@ -223,6 +237,8 @@ struct PolicyController::State {
   }
 
   Task<void> run();
+  Task<void> watch_ruleset();
+  Task<void> verify();
   Task<bool> sync();
   Task<bool> apply(nft::Batch batch);
 };
@@ -239,6 +255,34 @@ Task<bool> PolicyController::State::apply(nft::Batch batch) {
   failure = ok.error().message;
   rebuild = dirty = true;
   co_return false;
+}
+
+Task<void> PolicyController::State::watch_ruleset() {
+  // Pods are unprotected from a flush until the next poll, so poll often while there are policies.
+  for (;;) {
+    const Duration period = tables.front().policies() > 0 ? 250ms : 1000ms;
+    const nft::Check check = co_await watcher.next(period);
+    due_check = std::max(check, due_check.value_or(check));
+    changed.notify_all();
+  }
+}
+
+// Runs in the same task as sync(), so that no transaction is in progress.
+Task<void> PolicyController::State::verify() {
+  const std::optional<nft::Check> check = std::exchange(due_check, std::nullopt);
+  if (!check || rebuild) co_return;
+  auto work = [kernel = kernel, check] { return kernel->compare(*check); };
+  const Result<std::string> difference = co_await env.blocking->run(std::move(work));
+  if (!difference) {
+    log::debug("network", "failed to verify NetworkPolicy rules", {{"error", difference.error()}});
+    watcher.postpone();
+    co_return;
+  }
+  if (check == nft::Check::contents) watcher.checked(kernel->expected.size(), *difference);
+  if (difference->empty()) co_return;
+  log::warn("network", "restoring NetworkPolicy rules that were changed externally",
+            {{"change", *difference}});
+  rebuild = true;
 }
 
 Task<bool> PolicyController::State::sync() {
@@ -276,8 +320,9 @@ Task<void> PolicyController::State::run() {
   Duration retry = kInitialRetry;
   bool first_failure = true;
   for (;;) {
-    if (!dirty) co_await changed.wait();
+    if (!dirty && !due_check) co_await changed.wait();
     co_await yield();  // the rest of this turn's events belong to the same transaction
+    co_await verify();
     if (co_await sync()) {
       retry = kInitialRetry;
       first_failure = true;

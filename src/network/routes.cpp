@@ -49,6 +49,8 @@ Result<void> make_tunnel(netlink::Route& route, const LocalNode& here,
   auto created = route.add_vxlan(here.tunnel, mac, kTunnelPort, tunnel_mtu(route, peers));
   if (!created && created.error().code != Code::already_exists) return created;
   SKIFF_TRY(const auto link, route.link(here.tunnel));
+  // Setting the address causes a link event even if it is the same, and so another sync.
+  if (link.up && link.mac == mac) return {};
   netlink::LinkChange change;
   change.up = true;
   change.mac = mac;

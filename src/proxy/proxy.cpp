@@ -6,9 +6,11 @@
 #include <algorithm>
 #include <set>
 
+#include "healthz.hpp"
 #include "nftables/table.hpp"
 #include "skiff/base/log.hpp"
-#include "skiff/linux/nftables.hpp"
+#include "skiff/linux/nft_drift.hpp"
+#include "skiff/linux/sysctl.hpp"
 #include "userspace/balancer.hpp"
 
 namespace skiff::proxy {
@@ -22,13 +24,28 @@ constexpr const char* kZoneLabel = "topology.kubernetes.io/zone";
 constexpr const char* kServiceLabel = "kubernetes.io/service-name";
 constexpr const char* kIndex = "service-name";  // DNS has the same
 constexpr Duration kInitialRetry = 1s, kLastRetry = 1min;
+constexpr Duration kSysctlPeriod = 5s;
 
-// Packets that conntrack considers invalid are not translated back, and the receiver resets the
-// connection. This affects out-of-window packets and connections half-closed for a minute. Failure
-// to set these sysctls is not fatal.
-void keep_connections() {
-  (void)netlink::write_sysctl("net/netfilter/nf_conntrack_tcp_be_liberal", "1");
-  (void)netlink::write_sysctl("net/netfilter/nf_conntrack_tcp_timeout_close_wait", "3600");
+// Sets the proxy's sysctls and returns the names of those that changed. `localnet` requires the
+// IPv4 table, which guards 127.0.0.0/8.
+std::vector<std::string> apply_sysctls(bool localnet, bool log_errors) {
+  // Packets that conntrack considers invalid are not translated back, and the receiver resets the
+  // connection. This affects out-of-window packets and connections half-closed for a minute.
+  // Failure to set these is not fatal.
+  const sys::Sysctl conntrack[] = {{"net/netfilter/nf_conntrack_tcp_be_liberal", "1"},
+                                   {"net/netfilter/nf_conntrack_tcp_timeout_close_wait", "3600"}};
+  std::vector<std::string> changed;
+  for (const sys::Sysctl& s : conntrack) {
+    if (s.differs() && netlink::write_sysctl(s.name, s.value)) changed.push_back(s.name);
+  }
+  const sys::Sysctl loopback{"net/ipv4/conf/all/route_localnet", "1"};
+  if (!localnet || !loopback.differs()) return changed;
+  const Result<void> set = netlink::write_sysctl(loopback.name, loopback.value);
+  if (set) changed.push_back(loopback.name);
+  if (!set && log_errors) {
+    log::warn("proxy", "failed to enable NodePorts on 127.0.0.1", {{"error", set.error()}});
+  }
+  return changed;
 }
 
 client::ListOptions of_node(const std::string& name) {
@@ -51,18 +68,27 @@ NamespacedName service_of(const api::Object& slice) {
 struct Kernel {
   std::unique_ptr<netlink::Socket> netfilter;
   std::optional<netlink::Conntrack> conntrack;
+  nft::ExpectedTables expected;
 
   Result<std::size_t> apply(nft::Batch batch) {
     if (!netfilter) {
       SKIFF_TRY(netfilter, netlink::open_socket(netlink::Protocol::netfilter));
     }
     std::size_t bytes = 0;
-    auto result = nft::commit(*netfilter, std::move(batch), &bytes);
+    expected.record(batch);
+    auto result = nft::commit_in_parts(*netfilter, std::move(batch), &bytes);
     if (!result) {
       netfilter.reset();
       return result.error();
     }
     return bytes;
+  }
+
+  Result<std::string> compare(nft::Check check) {
+    if (!netfilter) {
+      SKIFF_TRY(netfilter, netlink::open_socket(netlink::Protocol::netfilter));
+    }
+    return expected.compare(*netfilter, check);
   }
 
   // Removes a previous run's nftables table, if any, before the userspace proxy starts.
@@ -111,7 +137,9 @@ struct Proxy::State {
         pods(factory.get(client::resources::kPods, of_node(options.node_name))),
         node(factory.get(client::resources::kNodes, called(options.node_name))),
         health(e, options.cluster_cidr.of(true) != nullptr),
+        healthz(e, options.health_address, options.health_port),
         tables(tables_for(options)),
+        watcher(e),
         changed(e.executor),
         idle(e.executor) {
     if (!options.userspace) return;
@@ -126,7 +154,10 @@ struct Proxy::State {
   client::Informer& pods;  // this node's
   client::Informer& node;  // this one alone
   HealthPorts health;
+  Healthz healthz;
   std::vector<Table> tables;  // one a family
+  nft::RulesetWatcher watcher;
+  std::optional<nft::Check> due_check;
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
   std::unique_ptr<UserspaceProxy> balancer;  // in the kernel's stead
   client::Informer* nodes = nullptr;         // all of them, for the balancer
@@ -176,6 +207,7 @@ struct Proxy::State {
     });
     node.add_handler([this](const ObjectPtr&, const ObjectPtr& now) {
       if (!now) return;
+      healthz.set_node(*now);
       bool moved = false;
       for (Table& t : tables) moved = t.set_zone(now->labels()[kZoneLabel].as_string()) || moved;
       if (!moved) return;
@@ -201,6 +233,9 @@ struct Proxy::State {
 
   Task<void> run();
   Task<void> follow();
+  Task<void> watch_ruleset();
+  Task<void> watch_sysctls();
+  Task<void> verify();
   Task<void> balance();
   Task<bool> sync();
   Task<bool> write(Table* table, bool whole);
@@ -209,6 +244,45 @@ struct Proxy::State {
   Task<void> clear_conntrack(bool v6, std::vector<UdpFrontends> fronts);
   HealthMap health_of_all() const;
 };
+
+Task<void> Proxy::State::watch_ruleset() {
+  for (;;) {
+    const nft::Check check = co_await watcher.next();
+    due_check = std::max(check, due_check.value_or(check));
+    changed.notify_all();
+  }
+}
+
+Task<void> Proxy::State::watch_sysctls() {
+  for (;;) {
+    co_await env.clock->sleep_for(kSysctlPeriod);
+    if (statistics.rebuilds == 0 || !failure.empty()) continue;
+    const bool localnet = options.localhost_node_ports && !tables.front().v6();
+    auto work = [localnet] { return apply_sysctls(localnet, false); };
+    const std::vector<std::string> restored = co_await env.blocking->run(std::move(work));
+    if (restored.empty()) continue;
+    log::warn("proxy", "restored sysctls that were changed externally",
+              {{"sysctls", join(restored, ", ")}});
+  }
+}
+
+// Runs in the same task as sync(), so that no transaction is in progress.
+Task<void> Proxy::State::verify() {
+  const std::optional<nft::Check> check = std::exchange(due_check, std::nullopt);
+  if (!check || rebuild) co_return;
+  auto work = [kernel = kernel, check] { return kernel->compare(*check); };
+  const Result<std::string> difference = co_await env.blocking->run(std::move(work));
+  if (!difference) {
+    log::debug("proxy", "failed to verify Service rules", {{"error", difference.error()}});
+    watcher.postpone();
+    co_return;
+  }
+  if (check == nft::Check::contents) watcher.checked(kernel->expected.size(), *difference);
+  if (difference->empty()) co_return;
+  log::warn("proxy", "restoring Service rules that were changed externally",
+            {{"change", *difference}});
+  rebuild = true;
+}
 
 // One transaction a family for everything dirty; false when the kernel refused one.
 Task<bool> Proxy::State::sync() {
@@ -229,14 +303,14 @@ Task<bool> Proxy::State::sync() {
       done = written && done;
     }
   }
+  healthz.record_sync(done);
   if (!done) co_return false;
   HealthMap ports = health_of_all();
   co_await health.follow(std::move(ports));
   co_return true;
 }
 
-// One Service must not block the others. In a user namespace, for example, a batch cannot exceed
-// net.core.wmem_max.
+// One Service must not block the others if the kernel has no memory for it.
 Task<bool> Proxy::State::write_without_largest(Table* table) {
   std::set<NamespacedName> removed;
   for (;;) {
@@ -301,13 +375,7 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
   const bool localnet = whole && !v6 && options.localhost_node_ports;
   auto work = [kernel = kernel, batch = std::move(batch), whole, localnet]() mutable {
     auto done = kernel->apply(std::move(batch));
-    if (done && whole) keep_connections();
-    if (done && localnet) {
-      // The table guards 127.0.0.0/8 from here on.
-      auto set = netlink::write_sysctl("net/ipv4/conf/all/route_localnet", "1");
-      if (!set)
-        log::warn("proxy", "failed to enable NodePorts on 127.0.0.1", {{"error", set.error()}});
-    }
+    if (done && whole) apply_sysctls(localnet, true);
     return done;
   };
   auto done = co_await env.blocking->run(std::move(work));
@@ -352,11 +420,13 @@ Task<void> Proxy::State::run() {
   // Cancellation waits until the ports are closed.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   co_await health.stop();
+  co_await healthz.stop();
   if (balancer) co_await balancer->stop();
   std::rethrow_exception(stopped);
 }
 
 Task<void> Proxy::State::follow() {
+  healthz.listen();
   co_await services.wait_synced();
   co_await slices.wait_synced();
   co_await pods.wait_synced();
@@ -369,13 +439,14 @@ Task<void> Proxy::State::follow() {
   Duration retry = kInitialRetry;
   bool first_failure = true;
   for (;;) {
-    if (dirty.empty() && dirty_pods.empty() && !rebuild) {
+    if (dirty.empty() && dirty_pods.empty() && !rebuild && !due_check) {
       working = false;
       idle.notify_all();
       co_await changed.wait();
       working = true;
     }
     co_await yield();  // the rest of this turn's events belong to the same transaction
+    co_await verify();
     if (co_await sync()) {
       retry = kInitialRetry;
       first_failure = true;
@@ -399,7 +470,12 @@ Proxy::Proxy(Env env, client::InformerFactory& informers, Options options)
 
 Proxy::~Proxy() = default;
 
-void Proxy::start(TaskGroup& group) { group.spawn("proxy", state_->run()); }
+void Proxy::start(TaskGroup& group) {
+  group.spawn("proxy", state_->run());
+  if (state_->options.userspace) return;
+  group.spawn("proxy ruleset watcher", state_->watch_ruleset());
+  group.spawn("proxy sysctl watcher", state_->watch_sysctls());
+}
 
 Task<void> Proxy::wait_idle() {
   co_await yield();

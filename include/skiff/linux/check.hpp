@@ -19,9 +19,4 @@ struct Finding {
 // of milliseconds.
 std::vector<Finding> check_host();
 
-// Checks whether other software (a host firewall, another container engine) drops forwarded packets
-// by default, which would confine pods to their node. Reads the chains of the current network
-// namespace.
-Finding check_firewall();
-
 }  // namespace skiff::sys

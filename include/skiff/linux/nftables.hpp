@@ -47,8 +47,9 @@ enum class Meta : std::uint8_t {  // linux/netfilter/nf_tables.h, enum nft_meta_
   iifname = 6,
   oifname = 7,
   l4proto = 16,
+  pkttype = 19,
 };
-enum class Base : std::uint8_t { network = 1, transport = 2 };
+enum class Base : std::uint8_t { link = 0, network = 1, transport = 2 };
 enum class Compare : std::uint8_t { eq, neq, lt, lte, gt, gte };
 
 struct Verdict {
@@ -112,7 +113,7 @@ struct BaseChain {
 
 // The component types of keys and values, which `nft list` needs to print them. Each occupies whole
 // registers.
-enum class Part : std::uint8_t { ipv4, ipv6, protocol, port, mark };
+enum class Part : std::uint8_t { ipv4, ipv6, protocol, port, mark, ifname, mac };
 
 struct Set {
   std::string name;
@@ -139,6 +140,8 @@ void append_part(Bytes& to, const netlink::IpAddress& address);
 void append_protocol(Bytes& to, std::uint8_t protocol);
 void append_port(Bytes& to, std::uint16_t port);
 void append_mark(Bytes& to, std::uint32_t mark);
+void append_ifname(Bytes& to, std::string_view name);
+void append_mac(Bytes& to, const netlink::MacAddress& mac);
 
 // One transaction on one table. Operations apply in the order they were added.
 class Batch {
@@ -160,6 +163,7 @@ class Batch {
   bool empty() const noexcept { return operations_ == 0; }
   std::size_t operations() const noexcept { return operations_; }
   std::size_t size() const noexcept;  // bytes on the wire
+  ByteView messages() const noexcept { return writer_.bytes(); }
   // Returns the datagram (batch begin, operations, batch end) and consumes the batch.
   Bytes finish();
 
@@ -177,6 +181,10 @@ class Batch {
 // Applies the batch as one transaction. The error names the first refused operation. `bytes`, when
 // given, receives the size of the datagram.
 Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes = nullptr);
+
+// Like commit(), but a batch that exceeds the socket's send buffer is applied as several
+// transactions. In a user namespace, that buffer is limited to net.core.wmem_max.
+Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* bytes = nullptr);
 
 // Checks that the kernel supports all the expressions above and that this process may use
 // nf_tables, with a small transaction that is undone. The error gives the cause and a remedy.

@@ -59,6 +59,9 @@ class Network final : public PodNetwork {
   // existing pods keep their addresses. Fails with forbidden without CAP_NET_ADMIN, unavailable if
   // the kernel lacks bridges, veth or nftables, and invalid for bad options.
   Task<Result<void>> start(Ranges pod_cidrs);
+  // Spawns tasks that repeat start()'s work whenever another program changes the links, addresses,
+  // routes, sysctls or tables. They end when the group is cancelled; *this must outlive the group.
+  void watch(TaskGroup& group);
   bool ready() const noexcept override;  // start() has succeeded
   Task<Result<void>> wait_ready() override;
   std::string not_ready_reason() const override;

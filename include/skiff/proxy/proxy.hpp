@@ -15,7 +15,7 @@
 //
 // At start the table is rebuilt whole in one transaction that replaces the table of an earlier run:
 // traffic sees either the old or the new rules. The table stays when skiff stops. A rejected
-// transaction is followed by a rebuild, with back-off.
+// transaction is followed by a rebuild, with back-off, and so is a change by another program.
 //
 // If nftables is unavailable or not permitted, a userspace proxy forwards connections to the same
 // endpoints (Options::userspace; src/proxy/userspace/balancer.hpp lists the differences).
@@ -34,6 +34,8 @@
 
 namespace skiff::proxy {
 
+inline constexpr std::uint16_t kHealthPort = 10256;
+
 struct Options {
   std::string node_name;
   std::string zone;  // initial value, until read from the Node (topology.kubernetes.io/zone)
@@ -46,6 +48,9 @@ struct Options {
   // nothing else is exposed.
   bool localhost_node_ports = true;
   bool userspace = false;  // proxy without nftables; deletes an earlier run's table
+  // Where /healthz and /livez are served, as by kube-proxy on port 10256. Port 0: nowhere.
+  std::string health_address = "0.0.0.0";
+  std::uint16_t health_port = 0;
 };
 
 struct Statistics {

@@ -4,6 +4,7 @@
 #include <cstdio>
 
 #include "cmd/commands.hpp"
+#include "diagnostics/check_firewall.hpp"
 #include "diagnostics/check_security.hpp"
 #include "options/options.hpp"
 #include "skiff/base/program.hpp"
@@ -114,7 +115,7 @@ int check_main(std::vector<std::string> args) {
       finding("services", proxy::check(),
               "the userspace proxy is used: client IPs are not preserved, pod egress is not "
               "masqueraded, and pods selected by a NetworkPolicy cannot run on this node"));
-  findings.push_back(sys::check_firewall());
+  findings.push_back(check_firewall(data_dir));
   std::size_t missing = 0;
   for (const sys::Finding& f : findings) {
     std::printf("%-5s %s: %s\n", f.ok ? "ok" : "MISS", f.what.c_str(), f.detail.c_str());

@@ -7,6 +7,7 @@
 
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "diagnostics/check_firewall.hpp"
 #include "node/cleanup.hpp"
 #include "options/options.hpp"
 #include "options/yaml_file.hpp"
@@ -191,6 +192,9 @@ Task<Result<void>> install(Env env, Installation requested) {
               std::string(service->name()).c_str(), kConfig);
   if (!requested.agent) {
     std::printf("\n  export KUBECONFIG=%s\n  kubectl get nodes\n", options.kubeconfig().c_str());
+  }
+  if (const sys::Finding firewall = check_firewall(options.data_dir); !firewall.ok) {
+    std::printf("\nWarning: %s\n  %s\n", firewall.detail.c_str(), firewall.advice.c_str());
   }
   co_return Result<void>();
 }

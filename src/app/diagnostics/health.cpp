@@ -4,6 +4,7 @@
 
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/network/host_firewall.hpp"
 
 namespace skiff::app {
 namespace {
@@ -24,6 +25,12 @@ void check_node(const Value& node, Health& out) {
                                 name});
   } else if (node["spec"]["unschedulable"].as_bool()) {
     out.warnings.push_back({"node " + name + " is cordoned", "skiff kubectl uncordon " + name});
+  }
+  const Value& annotations = node["metadata"]["annotations"];
+  if (annotations.has(network::kFirewallProblemAnnotation)) {
+    out.warnings.push_back(
+        {"node " + name + ": " + annotations[network::kFirewallProblemAnnotation].as_string(),
+         "on that node, run: " + annotations[network::kFirewallCommandAnnotation].as_string()});
   }
   for (const char* type : {"MemoryPressure", "DiskPressure", "PIDPressure"}) {
     const Value& pressure = condition(node, type);

@@ -10,6 +10,7 @@
 
 #include "options/options.hpp"
 #include "skiff/linux/cgroup.hpp"
+#include "skiff/linux/firewall.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/linux/nftables.hpp"
 #include "skiff/network/routes.hpp"
@@ -136,7 +137,7 @@ Task<Result<void>> clean_up_node(Env env, std::string data_dir) {
   Result<void> outcome = co_await kill_pods(env, data_dir);
   const std::string state = runtime_state_dir(data_dir);
   for (const Result<void>& step :
-       {unmount_below({data_dir, state}), remove_links(), remove_tables()}) {
+       {unmount_below({data_dir, state}), remove_links(), remove_tables(), firewall::remove_rules()}) {
     if (outcome) outcome = step;
   }
   remove_cgroups(state);

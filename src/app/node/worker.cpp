@@ -7,6 +7,7 @@
 #include <set>
 #include <sstream>
 
+#include "diagnostics/check_firewall.hpp"
 #include "node/cleanup.hpp"
 #include "node/image_preload.hpp"
 #include "node/images_lock.hpp"
@@ -143,6 +144,8 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
   if (ingress_) ingress_->start(group);
   if (pod_cidr_) pod_cidr_->start(group);
   if (cni_) cni_->start(group);
+  if (network_) network_->watch(group);
+  if (firewall_) firewall_->start(group);
   if (routes_) routes_->start(group);
   if (policies_) policies_->start(group);
   if (kubelet_) SKIFF_CO_CHECK(co_await kubelet_->start(group));
@@ -171,6 +174,7 @@ Task<void> Worker::stop() {
   ingress_.reset();
   routes_.reset();
   policies_.reset();
+  firewall_.reset();
   pod_cidr_.reset();
   if (runtime_) co_await runtime_->close();
   if (images_open_) co_await images_->stop();
@@ -190,6 +194,8 @@ void Worker::make_proxy() {
   o.userspace = uses_userspace_proxy();
   o.node_name = options_.node_name;
   o.cluster_cidr = ranges_.cluster;
+  o.health_address = options_.bind_address;
+  o.health_port = proxy::kHealthPort;
   proxy_ = std::make_unique<proxy::Proxy>(env_, informers_, std::move(o));
 }
 
@@ -254,6 +260,11 @@ Task<Result<void>> Worker::make_network() {
   rules.cluster_cidr = ranges_.cluster;
   rules.nftables = nftables_;
   policies_ = std::make_unique<network::PolicyController>(env_, informers_, std::move(rules));
+  const firewall::PodTraffic traffic{
+      ranges_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
+  save_pod_traffic(options_.data_dir, traffic);
+  firewall_ = std::make_unique<network::HostFirewall>(env_, client_, informers_, options_.node_name,
+                                                      traffic, nftables_);
   pod_cidr_ = std::make_unique<PodCidr>(
       env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
       [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });

@@ -12,6 +12,7 @@
 #include "skiff/kubelet/kubelet.hpp"
 #include "skiff/linux/ranges.hpp"
 #include "skiff/network/cni.hpp"
+#include "skiff/network/host_firewall.hpp"
 #include "skiff/network/network.hpp"
 #include "skiff/network/policies.hpp"
 #include "skiff/network/routes.hpp"
@@ -74,6 +75,7 @@ class Worker {
   std::unique_ptr<network::CniNetwork> cni_;  // replaces the built-in network, routes and policies
   std::unique_ptr<network::RouteController> routes_;
   std::unique_ptr<network::PolicyController> policies_;
+  std::unique_ptr<network::HostFirewall> firewall_;
   std::unique_ptr<PodCidr> pod_cidr_;
   std::unique_ptr<kubelet::Kubelet> kubelet_;
 };

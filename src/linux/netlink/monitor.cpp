@@ -1,4 +1,4 @@
-// Monitors address and route changes through rtnetlink multicast groups.
+// Monitors link, address and route changes through rtnetlink multicast groups.
 #include <linux/netlink.h>
 #include <linux/rtnetlink.h>
 #include <sys/socket.h>
@@ -22,7 +22,8 @@ Result<std::unique_ptr<RouteMonitor>> RouteMonitor::open(Executor executor) {
   if (fd < 0) return errno_error(errno, "failed to open a netlink socket");
   sockaddr_nl here{};
   here.nl_family = AF_NETLINK;
-  here.nl_groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_IFADDR | RTMGRP_IPV6_ROUTE;
+  // The kernel does not report the IPv4 routes that it removes with a link.
+  here.nl_groups = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_IFADDR | RTMGRP_IPV6_ROUTE;
   if (::bind(fd, reinterpret_cast<const sockaddr*>(&here), sizeof here) != 0) {
     const Error error = errno_error(errno, "failed to listen for changes of routes");
     ::close(fd);
@@ -38,7 +39,7 @@ Task<void> RouteMonitor::next() {
   // Discard the messages, because callers reread the state. An overflow (ENOBUFS) also counts as a
   // change.
   char byte = 0;
-  while (::recv(socket.native_handle(), &byte, 1, MSG_DONTWAIT | MSG_TRUNC) > 0) {
+  while (::recv(socket.native_handle(), &byte, 1, MSG_DONTWAIT | MSG_TRUNC) > 0 || errno == ENOBUFS) {
   }
 }
 

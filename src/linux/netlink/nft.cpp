@@ -53,13 +53,19 @@ std::uint32_t type_number(Part part) {
       return 13;
     case Part::mark:
       return 19;
+    case Part::ifname:
+      return 41;
+    case Part::mac:
+      return 9;
   }
   return 0;
 }
 
 std::uint32_t length_of(const std::vector<Part>& parts) {
   std::uint32_t length = 0;
-  for (const Part p : parts) length += p == Part::ipv6 ? 16 : 4;
+  for (const Part p : parts) {
+    length += p == Part::ipv6 || p == Part::ifname ? 16 : p == Part::mac ? 8 : 4;
+  }
   return length;
 }
 
@@ -131,6 +137,16 @@ void append_port(Bytes& to, std::uint16_t port) {
 void append_mark(Bytes& to, std::uint32_t mark) {
   const auto* p = reinterpret_cast<const std::uint8_t*>(&mark);
   to.insert(to.end(), p, p + sizeof mark);
+}
+void append_ifname(Bytes& to, std::string_view name) {
+  constexpr std::size_t kSize = 16;
+  const std::size_t end = to.size() + kSize;
+  to.insert(to.end(), name.begin(), name.end());
+  to.resize(end);
+}
+void append_mac(Bytes& to, const netlink::MacAddress& mac) {
+  to.insert(to.end(), mac.begin(), mac.end());
+  to.insert(to.end(), {0, 0});
 }
 
 Batch::Batch(Family family, std::string table) : family_(family), table_(std::move(table)) {
@@ -326,16 +342,42 @@ std::string describe(ByteView batch, std::uint32_t sequence) {
   return "nftables: the transaction";
 }
 
+Result<void> outcome_of(ByteView datagram, const Result<netlink::Reply>& reply) {
+  if (!reply) return annotate(reply.error(), "nftables");
+  if (reply->rejections.empty()) return {};
+  const auto& first = reply->rejections.front();
+  return netlink::kernel_error(first, describe(datagram, first.sequence));
+}
+
 }  // namespace
 
 Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
   const Bytes datagram = batch.finish();
   if (bytes != nullptr) *bytes = datagram.size();
-  auto reply = socket.exchange(datagram, netlink::Until::sent);
-  if (!reply) return annotate(reply.error(), "nftables");
-  if (reply->rejections.empty()) return {};
-  const auto& first = reply->rejections.front();
-  return netlink::kernel_error(first, describe(datagram, first.sequence));
+  return outcome_of(datagram, socket.exchange(datagram, netlink::Until::sent));
+}
+
+Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
+  constexpr std::size_t kPartBytes = 128U << 10U;
+  constexpr std::size_t kDelimiter = sizeof(nlmsghdr) + sizeof(nfgenmsg);  // batch begin or end
+  const Bytes datagram = batch.finish();
+  if (bytes != nullptr) *bytes = datagram.size();
+  const auto reply = socket.exchange(datagram, netlink::Until::sent);
+  if (reply || datagram.size() <= kPartBytes) return outcome_of(datagram, reply);
+  const ByteView begin = ByteView(datagram).first(kDelimiter);
+  const ByteView end = ByteView(datagram).last(kDelimiter);
+  for (ByteView rest(begin.end(), end.begin()); !rest.empty();) {
+    Bytes part(begin.begin(), begin.end());
+    while (!rest.empty() && part.size() < kPartBytes) {
+      nlmsghdr header{};
+      std::memcpy(&header, rest.data(), sizeof header);
+      part.insert(part.end(), rest.begin(), rest.begin() + header.nlmsg_len);
+      rest = rest.subspan(header.nlmsg_len);
+    }
+    part.insert(part.end(), end.begin(), end.end());
+    SKIFF_CHECK(outcome_of(part, socket.exchange(part, netlink::Until::sent)));
+  }
+  return {};
 }
 
 Result<void> probe(netlink::Socket& socket) {

@@ -20,10 +20,10 @@ void write_sets(nft::Batch& batch, Part address) {
   const std::vector<Part> node_port{Part::protocol, Part::port};
   const std::vector<Part> target{address, Part::port};
   for (const FrontendKind f : kFrontendKinds) {
-    // pool, its size, affinity in seconds, masquerading
+    // unused, pool, its size, affinity in seconds, masquerading
     batch.add_set({.name = std::string(name_of(f)),
                    .key = by_node_port(f) ? node_port : front,
-                   .value = {Part::mark, Part::mark, Part::mark, Part::mark}});
+                   .value = std::vector(5, Part::mark)});
     batch.add_set({.name = picker_map(f), .key = {Part::mark, Part::mark}, .verdicts = true});
   }
   batch.add_set({.name = "firewalled", .key = front, .verdicts = true});
@@ -35,28 +35,29 @@ void write_sets(nft::Batch& batch, Part address) {
   batch.add_set({.name = "refused-node-ports", .key = node_port});
   batch.add_set({.name = "dropped", .key = front});
   batch.add_set({.name = "dropped-node-ports", .key = node_port});
-  batch.add_set({.name = "sticky", .key = {Part::mark, address, Part::port}});
+  const std::vector<Part> member{Part::mark, address, Part::port};  // a pool and one of its targets
+  batch.add_set({.name = "sticky", .key = member});
+  batch.add_set({.name = "sticky-endpoints", .key = {Part::mark, Part::mark}, .value = member});
   batch.add_set({.name = "affinity",
                  .key = {Part::mark, address},
-                 .value = target,
+                 .value = member,
                  .dynamic = true,
                  .timeout = true,
                  .size = kAffinityClients});
 }
 
 // Looks up the frontend's pool, then jumps to the picker for that pool size.
-Rule& pick(Rule& rule, FrontendKind front) {
-  return rule.map(name_of(front), kKey, kPool).verdict_map(picker_map(front), kCount);
+Rule& pick(Rule& rule, const IpHeader& ip, FrontendKind front) {
+  return look_up_frontend(rule, ip, front).verdict_map(picker_map(front), kCount);
 }
 
 Rule& masquerades(Rule& rule, const IpHeader& ip, FrontendKind front, std::uint32_t flag) {
-  return load_key(rule, ip, front)
-      .map(name_of(front), kKey, kPool)
+  return look_up_frontend(rule, ip, front)
       .bitwise(kFlags, kFlags, word(flag), word(0))
       .compare_u32(Compare::neq, kFlags, 0);
 }
 
-// The comments are for operators: nft(8) can not print a map that is looked up by another's value.
+// The comments explain the placeholders that nft(8) prints; see look_up_frontend().
 //
 // Clients on this side of the balancer are not what policy Local is for: they go on to every
 // endpoint, as they would through the cluster IP. A pool of size 0 has none on this node.
@@ -65,18 +66,22 @@ void write_front(nft::Batch& batch, const IpHeader& ip, const Prefix* cluster, F
   Rule outside;
   if (cluster != nullptr) nft::match_range(outside, ip.source, *cluster, Compare::neq, kScratch);
   from_this_node(outside, false);
-  pick(load_key(outside, ip, local), local).comment("policy Local");
+  const auto shape_from = [](FrontendKind map) {
+    return "meta mark stands for the size and affinity in @" + std::string(name_of(map));
+  };
+  const std::string flags = "; meta mark stands for the flags in @" + std::string(name_of(front));
+  pick(outside, ip, local).comment("policy Local; " + shape_from(local));
   batch.add_rule("services", outside);
   Rule all;
   mark_for_masquerade(masquerades(all, ip, front, kMasqueradeAll))
-      .comment("masquerade all clients");
+      .comment("masquerade all clients" + flags);
   batch.add_rule("services", all);
   Rule node;
   mark_for_masquerade(from_this_node(masquerades(node, ip, front, kMasqueradeNode), true))
-      .comment("masquerade the node itself");
+      .comment("masquerade the node itself" + flags);
   batch.add_rule("services", node);
   Rule spread;
-  pick(load_key(spread, ip, front), front).comment("select an endpoint by endpoint count");
+  pick(spread, ip, front).comment(shape_from(front));
   batch.add_rule("services", spread);
 }
 

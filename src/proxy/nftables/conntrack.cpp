@@ -2,13 +2,15 @@
 
 namespace skiff::proxy {
 
-bool stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed) {
+bool stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed,
+           const std::set<IpAddress>& own) {
   const Target front{flow.original.destination, flow.original.destination_port};
   const Target back{flow.reply.source, flow.reply.source_port};
   for (const auto& c : changed) {
-    // A node port is known by its number; a flow to that port that was not led elsewhere belongs to
-    // some program of the machine.
-    const bool by_node_port = c.node_port != 0 && front.port == c.node_port && front != back;
+    // An untranslated flow to one of this host's addresses began before the port had an endpoint.
+    const bool missed = !c.live.empty() && (front.address.loopback() || own.contains(front.address));
+    const bool by_node_port =
+        c.node_port != 0 && front.port == c.node_port && (front != back || missed);
     if ((c.fronts.contains(front) || by_node_port) && !c.live.contains(back)) return true;
   }
   return false;
@@ -16,10 +18,14 @@ bool stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed) 
 
 Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
                                  const std::vector<UdpFrontends>& changed) {
+  SKIFF_TRY(auto route, netlink::Route::open());
+  SKIFF_TRY(const auto addresses, route.addresses());
+  std::set<IpAddress> own;
+  for (const netlink::LinkAddress& a : addresses) own.insert(a.prefix.address);
   std::vector<netlink::Flow> found;
   SKIFF_CHECK(conntrack.for_each(v6, static_cast<std::uint8_t>(Protocol::udp),
                                  [&](const netlink::Flow& flow) {
-                                   if (stale(flow, changed)) found.push_back(flow);
+                                   if (stale(flow, changed, own)) found.push_back(flow);
                                  }));
   for (const auto& flow : found) {
     auto gone = conntrack.remove(flow);

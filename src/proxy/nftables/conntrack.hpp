@@ -15,11 +15,13 @@ struct UdpFrontends {
   std::set<Target> fronts;  // cluster IP, external addresses
   std::uint16_t node_port = 0;
   std::set<Target> live;
+  bool operator==(const UdpFrontends&) const = default;
 };
 
 // Returns true if the flow entered through one of the frontends and leads to none of the endpoints.
-// Pure.
-bool stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed);
+// `own` lists this host's addresses. Pure.
+bool stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed,
+           const std::set<IpAddress>& own = {});
 
 // Deletes stale flows of a family; how many. Blocking.
 Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,

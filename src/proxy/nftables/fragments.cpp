@@ -35,8 +35,14 @@ Rule& only_new(Rule& rule) {
       .compare_u32(Compare::neq, kScratch, 0);
 }
 
-Rule& load_key(Rule& rule, const IpHeader& ip, FrontendKind front) {
-  return by_node_port(front) ? load_node_port(rule) : load_frontend(rule, ip);
+Rule& look_up_frontend(Rule& rule, const IpHeader& ip, FrontendKind front) {
+  if (by_node_port(front)) {
+    load_node_port(rule);
+  } else {
+    load_frontend(rule, ip);
+  }
+  for (const Reg reg : {kPool, kCount, kAffinity, kFlags}) rule.meta(Meta::mark, reg);
+  return rule.map(name_of(front), kKey, kFrontend);
 }
 
 Rule& from_this_node(Rule& rule, bool yes) {

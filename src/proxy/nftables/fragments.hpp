@@ -30,7 +30,8 @@ netlink::Bytes word(std::uint32_t v);
 
 // What the rules keep in registers. An IPv6 address takes four of them, an IPv4 address one.
 inline constexpr Reg kKey{0};       // frontend map key: up to six registers
-inline constexpr Reg kPool{6};      // what that map says: the pool,
+inline constexpr Reg kFrontend{5};  // that map's value: an unused word (see look_up_frontend),
+inline constexpr Reg kPool{6};      //   the pool,
 inline constexpr Reg kCount{7};     //   its size; the number drawn takes its place,
 inline constexpr Reg kAffinity{8};  //   seconds,
 inline constexpr Reg kFlags{9};     //   masquerading
@@ -42,8 +43,13 @@ inline constexpr Reg kScratch{12};  // where no endpoint is needed
 Rule& load_frontend(Rule& rule, const IpHeader& ip);
 // kKey.. = protocol, destination port; only for packets to one of this machine's addresses.
 Rule& load_node_port(Rule& rule);
-// kKey.. = key of the map for packets of that kind.
-Rule& load_key(Rule& rule, const IpHeader& ip, FrontendKind front);
+// kFrontend.. = the value in the map for packets of that kind.
+//
+// nft(8), and firewalld through its library, abort on a rule that uses a map's value as part of a
+// key, because they do not know its length. They attribute the value only to its first register. So
+// that register is not used in keys, and the others are loaded with placeholders of the right
+// length, which the lookup overwrites. `nft list` shows the placeholders: "meta mark".
+Rule& look_up_frontend(Rule& rule, const IpHeader& ip, FrontendKind front);
 // The rest use kScratch and leave the others alone.
 Rule& mark_for_masquerade(Rule& rule);
 Rule& only_new(Rule& rule);

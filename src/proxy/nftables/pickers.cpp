@@ -19,15 +19,20 @@ Rule& dnat(Rule& rule, const IpHeader& ip) {
 // Rules cannot share registers, so each repeats the frontend lookup.
 Rule look_up(const IpHeader& ip, FrontendKind front) {
   Rule rule;
-  load_key(rule, ip, front).map(name_of(front), kKey, kPool);
-  return rule;
+  look_up_frontend(rule, ip, front);
+  return rule.comment(fmt::format("meta mark stands for the pool in @{}", name_of(front)));
 }
 
 Rule draw(const IpHeader& ip, FrontendKind front, std::uint32_t count) {
-  Rule rule = look_up(ip, front);
-  rule.random(count, kCount);
-  map_to_endpoint(rule);
-  return rule;
+  return look_up(ip, front).random(count, kCount);
+}
+
+// kSticky.. = the pool and target in `map`. The placeholders are as in look_up_frontend().
+Rule& map_to_member(Rule& rule, const IpHeader& ip, std::string_view map, Reg key) {
+  return rule.payload(Base::network, ip.destination, ip.size, kTarget)
+      .payload(Base::transport, kDestinationPort, 2, ip.behind(kTarget))
+      .map(map, key, kSticky)
+      .bitwise(kPool, kSticky, word(~0U), word(0));
 }
 
 // kKey.. = pool and client, which the map `affinity` knows.
@@ -41,18 +46,16 @@ void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, FrontendKind fro
   const std::uint64_t timeout = std::uint64_t{shape.affinity_seconds} * 1000;
   // The client's last endpoint, as long as the pool still has it.
   Rule again = look_up(ip, front);
-  load_client(again, ip)
-      .bitwise(kPool, kSticky, word(~0U), word(0))
-      .map("affinity", kKey, kTarget)
+  map_to_member(load_client(again, ip), ip, "affinity", kKey)
       .in_set("sticky", kSticky)
-      .change_set(Rule::SetOp::update, "affinity", kKey, kTarget, timeout);
+      .change_set(Rule::SetOp::update, "affinity", kKey, kSticky, timeout);
   rules.push_back(dnat(again, ip));
   // An update does not replace an existing element's value, so delete it first. If the map is full,
   // the next rule serves the client without affinity.
   Rule remember = draw(ip, front, shape.count);
-  load_client(remember, ip)
-      .change_set(Rule::SetOp::remove, "affinity", kKey, kTarget, 0)
-      .change_set(Rule::SetOp::update, "affinity", kKey, kTarget, timeout);
+  map_to_member(load_client(remember, ip), ip, "sticky-endpoints", kPool)
+      .change_set(Rule::SetOp::remove, "affinity", kKey, kSticky, 0)
+      .change_set(Rule::SetOp::update, "affinity", kKey, kSticky, timeout);
   rules.push_back(dnat(remember, ip));
 }
 
@@ -90,10 +93,10 @@ RulesPtr Pickers::get(FrontendKind front, const PoolShape& shape) {
   std::vector<Rule> rules;
   if (shape.affinity_seconds != 0) add_affinity(rules, ip_, front, shape);
   Rule drawn = draw(ip_, front, shape.count);
-  rules.push_back(dnat(drawn, ip_));
+  rules.push_back(dnat(map_to_endpoint(drawn), ip_));
   // The pool may shrink between lookups. Fall back to index 0, which every nonempty pool has.
   Rule first = look_up(ip_, front);
-  first.load(kCount, word(0));
+  first.random(1, kCount);
   map_to_endpoint(first);
   rules.push_back(dnat(first, ip_));
   cached = std::make_shared<const std::vector<Rule>>(std::move(rules));

@@ -71,7 +71,7 @@ class Writer {
     const auto count = static_cast<std::uint32_t>(pool.targets.size());
     const PoolShape shape{count, count == 0 ? 0 : port_.affinity_seconds};
     Held held;
-    for (const std::uint32_t v : {pool.id, shape.count, shape.affinity_seconds, flags}) {
+    for (const std::uint32_t v : {0U, pool.id, shape.count, shape.affinity_seconds, flags}) {
       nft::append_mark(held.value, v);
     }
     items_.elements[std::move(slot)] = std::move(held);
@@ -89,10 +89,11 @@ class Writer {
       const auto bytes = target_bytes(pool.targets[i]);
       Slot slot{"endpoints", word(pool.id)};
       nft::append_mark(slot.key, i);
-      items_.elements[std::move(slot)] = {bytes, std::nullopt};
+      items_.elements[slot] = {bytes, std::nullopt};
       if (port_.affinity_seconds == 0) continue;
       Slot sticky{"sticky", word(pool.id)};
       sticky.key.insert(sticky.key.end(), bytes.begin(), bytes.end());
+      items_.elements[{"sticky-endpoints", slot.key}] = {sticky.key, std::nullopt};
       items_.elements[std::move(sticky)] = {};
     }
   }

@@ -55,29 +55,41 @@ std::set<Target> Table::targets(const Port& port) {
   return all;
 }
 
-void Table::record_udp(const Port& port, const std::set<Target>& before) {
+void Table::record_udp(Port& port) {
   if (port.spec.protocol != Protocol::udp) return;
-  UdpFrontends fronts;
-  fronts.live = targets(port);
-  // Additions matter only after there was none: then clients were led nowhere.
-  const bool lost =
-      !std::includes(fronts.live.begin(), fronts.live.end(), before.begin(), before.end());
-  if (!lost && !(before.empty() && !fronts.live.empty())) return;
-  fronts.fronts.insert({port.spec.cluster_ip, port.spec.port});
-  for (const auto& a : port.spec.external_ips) fronts.fronts.insert({a, port.spec.port});
-  for (const auto& a : port.spec.load_balancer_ips) fronts.fronts.insert({a, port.spec.port});
-  fronts.node_port = port.spec.node_port;
-  udp_.push_back(std::move(fronts));
+  UdpFrontends now{{{port.spec.cluster_ip, port.spec.port}}, port.spec.node_port, targets(port)};
+  for (const auto& a : port.spec.external_ips) now.fronts.insert({a, port.spec.port});
+  for (const auto& a : port.spec.load_balancer_ips) now.fronts.insert({a, port.spec.port});
+  const UdpFrontends before = std::exchange(port.udp, now);
+  UdpFrontends removed;
+  std::ranges::set_difference(before.fronts, now.fronts,
+                              std::inserter(removed.fronts, removed.fronts.end()));
+  if (before.node_port != now.node_port) removed.node_port = before.node_port;
+  if (removed != UdpFrontends()) udp_.push_back(std::move(removed));
+  const bool lost = !std::ranges::includes(now.live, before.live);
+  // Clients that sent before a frontend had endpoints have untranslated flows.
+  const bool opened = !now.live.empty() && (before.live.empty() || before.fronts != now.fronts ||
+                                            before.node_port != now.node_port);
+  if (lost || opened) udp_.push_back(std::move(now));
+}
+
+Changes Table::take_everything() {
+  for (const auto& [id, port] : ports_) {
+    if (!port.udp.live.empty()) udp_.push_back(port.udp);
+  }
+  for (const auto& [key, ports] : pods_) {
+    for (const PodPort& port : ports) record_udp(port, true);
+  }
+  return ruleset_.take_everything();
 }
 
 void Table::remove_port(const std::string& id) {
   const auto it = ports_.find(id);
   if (it == ports_.end()) return;
-  const auto before = targets(it->second);
   endpoints_ -= it->second.cluster.targets.size() + it->second.local.targets.size();
   it->second.cluster.targets.clear();
   it->second.local.targets.clear();
-  record_udp(it->second, before);
+  record_udp(it->second);
   ports_.erase(it);
   ruleset_.set(id, {});
 }
@@ -87,14 +99,13 @@ void Table::update_port(Port& port, const std::vector<const api::Value*>& slices
   const auto endpoints = endpoints_of(port.spec, slices, place);
   const Backends backends = choose(endpoints, place);
   port.any = backends.any;
-  const auto before = targets(port);
   endpoints_ -= port.cluster.targets.size() + port.local.targets.size();
   const std::vector<Target> none;
   port.cluster.targets =
       arrange(port.cluster.targets, port.spec.uses_cluster() ? backends.cluster : none);
   port.local.targets = arrange(port.local.targets, port.spec.uses_local() ? backends.local : none);
   endpoints_ += port.cluster.targets.size() + port.local.targets.size();
-  record_udp(port, before);
+  record_udp(port);
   std::vector<Target> on_this_node;
   port.local_ready.clear();
   for (const auto& e : endpoints) {

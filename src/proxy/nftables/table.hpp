@@ -38,8 +38,9 @@ class Table {
   std::optional<api::NamespacedName> remove_largest();
 
   Changes take_changes() { return ruleset_.take_changes(); }
-  Changes take_everything() { return ruleset_.take_everything(); }
-  // UDP service ports whose endpoints changed since the last call.
+  // Also marks all UDP ports as changed, because flows may have begun while the table was missing.
+  Changes take_everything();
+  // UDP ports whose frontends or endpoints changed since the last call.
   std::vector<UdpFrontends> take_udp() { return std::exchange(udp_, {}); }
 
   // Adds this family's Services to `out` as frontends for the userspace proxy.
@@ -57,6 +58,7 @@ class Table {
     Pool cluster, local;
     bool any = false;                 // some endpoint could be reached from somewhere
     std::set<IpAddress> local_ready;  // addresses of ready endpoints on this node
+    UdpFrontends udp;                 // as of the last update
   };
   struct PodPort {
     HostPort spec;
@@ -65,7 +67,7 @@ class Table {
   void update_health(const api::NamespacedName& key, const std::vector<std::string>& ids);
   void update_port(Port& port, const std::vector<const api::Value*>& slices);
   void remove_port(const std::string& id);
-  void record_udp(const Port& port, const std::set<Target>& before);
+  void record_udp(Port& port);
   void record_udp(const PodPort& port, bool live);
   static std::set<Target> targets(const Port& port);
 

@@ -1,0 +1,43 @@
+// Coexistence with host firewalls: Docker's FORWARD policy, ufw, firewalld and nftables rules.
+//
+// A packet must pass every table, so an accept rule in skiff's own tables cannot override another
+// table's drop. All functions block, need CAP_NET_ADMIN, and use the calling thread's network
+// namespace.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "skiff/linux/ranges.hpp"
+
+namespace skiff::firewall {
+
+struct PodTraffic {
+  netlink::Ranges cluster_cidr;
+  std::uint16_t api_port = 0;  // of an API server on this host; 0: none
+  std::string bridge = "skiff0";
+};
+
+struct Report {
+  std::string problem;    // "" if no firewall blocks pod traffic
+  std::string command;    // the shell command with which an administrator allows it
+  std::size_t rules = 0;  // number of rules read
+};
+
+// Evaluates the input and forward chains of other programs' nftables tables, including those of
+// iptables-nft, for new connections from a pod to DNS, the API server and another pod. A rule with
+// an unsupported expression is assumed not to match. Changes nothing, and does not report the
+// policy of iptables' FORWARD chain, which configure() handles.
+Result<Report> inspect(const PodTraffic& traffic);
+
+// Like inspect(), but if the policy of iptables' FORWARD chain would drop pod traffic, first
+// appends rules that accept traffic from and to the pod CIDRs. Runs the host's iptables for that.
+Result<Report> configure(const PodTraffic& traffic);
+
+// Appends the same rules with iptables-legacy, if its filter table is in use.
+Result<void> configure_legacy(const PodTraffic& traffic);
+
+// Deletes the appended rules.
+Result<void> remove_rules();
+
+}  // namespace skiff::firewall

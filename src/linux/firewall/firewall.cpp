@@ -1,0 +1,218 @@
+#include "skiff/linux/firewall.hpp"
+
+#include <fmt/format.h>
+#include <netinet/in.h>
+
+#include <algorithm>
+
+#include "firewall/evaluator.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/linux/ip_header.hpp"
+#include "skiff/linux/program.hpp"
+
+namespace skiff::firewall {
+namespace {
+
+using netlink::Prefix;
+using nft::Hook;
+
+constexpr const char* kRuleComment = "skiff-pod-network";
+
+enum class Backend : std::uint8_t { nft, legacy };
+
+std::string iptables_name(bool v6) { return v6 ? "ip6tables" : "iptables"; }
+
+// Other programs' chains are edited only through iptables, which refuses to work with a table that
+// holds rules in an encoding it does not know.
+Result<std::string> iptables(Backend backend, bool v6, const std::string& arguments) {
+  sys::Program program;
+  program.words = split_nonempty<std::string>("iptables -w 10 " + arguments, " ");
+  program.words.front() = iptables_name(v6) + (backend == Backend::nft ? "-nft" : "-legacy");
+  program.most = 16U << 20U;
+  auto done = sys::run_program(program);
+  if (!done && done.error().code == Code::not_found) {
+    program.words.front() = iptables_name(v6);
+    done = sys::run_program(program);
+  }
+  if (!done) return done.error();
+  if (done->status == 0) return std::move(done->output);
+  return Error{Code::unavailable, fmt::format("{}: {}", join(program.words, " "), done->errors)};
+}
+
+// The rules are appended, so that the administrator's own rules take precedence.
+Result<void> allow_forwarding(Backend backend, const Prefix& cidr) {
+  const bool v6 = cidr.address.v6;
+  SKIFF_TRY(const std::string listed, iptables(backend, v6, "-S FORWARD"));
+  if (listed.find("-P FORWARD DROP") == std::string::npos) return {};
+  bool added = false;
+  for (const char* match : {"-s", "-d"}) {
+    const std::string rule = fmt::format("-A FORWARD {} {} -m comment --comment {} -j ACCEPT", match,
+                                         netlink::network_of(cidr).to_string(), kRuleComment);
+    if (listed.find(rule) != std::string::npos) continue;
+    SKIFF_CHECK(iptables(backend, v6, rule));
+    added = true;
+  }
+  if (added) {
+    log::info("network", "added accept rules for pods to the iptables FORWARD chain",
+              {{"cidr", cidr.to_string()}});
+  }
+  return {};
+}
+
+bool uses_legacy_filter(bool v6) {
+  const auto names =
+      files::read(fmt::format("/proc/thread-self/net/{}_tables_names", v6 ? "ip6" : "ip"));
+  return names && names->find("filter") != std::string::npos;
+}
+
+bool is_iptables_chain(const HostTable& table, const std::string& chain) {
+  return table.family != nft::Family::inet && table.name == "filter" &&
+         (chain == "INPUT" || chain == "FORWARD");
+}
+
+struct Probe {
+  const char* what;  // null: an administrator may block this on purpose, so it is not reported
+  Packet packet;
+};
+
+std::vector<Probe> probes_for(const PodTraffic& traffic, const Prefix& cidr) {
+  const auto host = netlink::nth_address(cidr, 1), pod = netlink::nth_address(cidr, 2);
+  const auto peer = netlink::nth_address(cidr, 3);
+  const auto external = *netlink::IpAddress::parse(cidr.address.v6 ? "2001:db8::1" : "192.0.2.1");
+  const std::string& bridge = traffic.bridge;
+  constexpr std::uint16_t kAnyPort = 8123;
+  std::vector<Probe> probes{
+      {"DNS", {Hook::input, bridge, "", pod, host, IPPROTO_UDP, 53, false}},
+      {"other pods", {Hook::forward, bridge, bridge, pod, peer, IPPROTO_TCP, kAnyPort, false}},
+      {nullptr, {Hook::forward, "uplink", bridge, external, pod, IPPROTO_TCP, kAnyPort, true}}};
+  if (traffic.api_port != 0) {
+    probes.push_back({"the API server",
+                      {Hook::input, bridge, "", pod, host, IPPROTO_TCP, traffic.api_port, true}});
+  }
+  return probes;
+}
+
+// Returns the commands that make `chain` accept pod traffic.
+std::vector<std::string> commands_for(const HostTable& table, const std::string& chain, Hook hook,
+                                      const Prefix& range) {
+  const std::string cidr = netlink::network_of(range).to_string();
+  const bool v6 = range.address.v6;
+  if (table.name == "firewalld") {
+    return {"firewall-cmd --permanent --zone=trusted --add-source=" + cidr};
+  }
+  const bool ufw = table.chains.contains(v6 ? "ufw6-user-input" : "ufw-user-input");
+  const bool inet = table.family == nft::Family::inet;
+  const char* ip = v6 ? "ip6" : "ip";
+  const auto command = [&](bool source) {
+    if (ufw) {
+      return fmt::format("ufw {}prepend allow {} {}", hook == Hook::forward ? "route " : "",
+                         source ? "from" : "to", cidr);
+    }
+    if (is_iptables_chain(table, chain)) {
+      return fmt::format("{} -I {} {} {} -j ACCEPT", iptables_name(v6), chain, source ? "-s" : "-d",
+                         cidr);
+    }
+    return fmt::format("nft insert rule {} {} {} {} {} {} accept", inet ? "inet" : ip, table.name,
+                       chain, ip, source ? "saddr" : "daddr", cidr);
+  };
+  if (hook == Hook::input) return {command(true)};
+  return {command(true), command(false)};
+}
+
+void add_unique(std::vector<std::string>& list, std::string item) {
+  if (std::ranges::find(list, item) == list.end()) list.push_back(std::move(item));
+}
+
+class Inspection {
+ public:
+  Inspection(netlink::Socket& socket, const PodTraffic& traffic, bool configure)
+      : socket_(socket), traffic_(traffic), configure_(configure) {}
+
+  void add(const HostTable& table) {
+    for (const auto& [name, chain] : table.chains) {
+      rules_ += chain.rules.size();
+      for (const Prefix& cidr : traffic_.cluster_cidr.list) {
+        const nft::Family family = nft::ip_header(cidr.address.v6).family;
+        if (!chain.hook || (table.family != nft::Family::inet && table.family != family)) continue;
+        add_chain(table, name, cidr);
+      }
+    }
+  }
+
+  Report report() {
+    if (blocked_.empty()) return {"", "", rules_};
+    const auto is_firewalld = [](const std::string& c) { return c.starts_with("firewall-cmd"); };
+    if (std::ranges::any_of(commands_, is_firewalld)) commands_.emplace_back("firewall-cmd --reload");
+    return {fmt::format("the host firewall blocks traffic from pods to {} (chain {})",
+                        join(blocked_, ", "), join(chains_, ", ")),
+            join(commands_, " && "), rules_};
+  }
+
+ private:
+  void add_chain(const HostTable& table, const std::string& name, const Prefix& cidr) {
+    const HostChain& chain = table.chains.at(name);
+    for (const Probe& probe : probes_for(traffic_, cidr)) {
+      const Hook hook = probe.packet.hook;
+      if (chain.hook != static_cast<std::uint32_t>(hook)) continue;
+      const Decision decision = evaluate(socket_, table, chain, probe.packet);
+      if (decision == Decision::accept) continue;
+      if (decision == Decision::drop_by_policy && hook == Hook::forward &&
+          is_iptables_chain(table, name)) {
+        const Result<void> allowed =
+            configure_ ? allow_forwarding(Backend::nft, cidr) : Result<void>();
+        if (allowed) continue;
+        log::debug("network", "failed to add iptables rules", {{"error", allowed.error()}});
+      }
+      if (probe.what == nullptr) continue;
+      add_unique(blocked_, probe.what);
+      add_unique(chains_, table.name + "/" + name);
+      for (std::string& c : commands_for(table, name, hook, cidr)) add_unique(commands_, c);
+    }
+  }
+
+  netlink::Socket& socket_;
+  const PodTraffic& traffic_;
+  bool configure_;
+  std::vector<std::string> blocked_, chains_, commands_;
+  std::size_t rules_ = 0;
+};
+
+Result<Report> run_inspection(const PodTraffic& traffic, bool configure) {
+  SKIFF_TRY(const auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  SKIFF_TRY(const auto tables, read_host_tables(*socket));
+  Inspection inspection(*socket, traffic, configure);
+  for (const HostTable& table : tables) inspection.add(table);
+  return inspection.report();
+}
+
+}  // namespace
+
+Result<Report> inspect(const PodTraffic& traffic) { return run_inspection(traffic, false); }
+Result<Report> configure(const PodTraffic& traffic) { return run_inspection(traffic, true); }
+
+Result<void> configure_legacy(const PodTraffic& traffic) {
+  for (const Prefix& cidr : traffic.cluster_cidr.list) {
+    if (uses_legacy_filter(cidr.address.v6)) SKIFF_CHECK(allow_forwarding(Backend::legacy, cidr));
+  }
+  return {};
+}
+
+Result<void> remove_rules() {
+  for (const Backend backend : {Backend::nft, Backend::legacy}) {
+    for (const bool v6 : {false, true}) {
+      // Listing would load the legacy tables.
+      if (backend == Backend::legacy && !uses_legacy_filter(v6)) continue;
+      const auto listed = iptables(backend, v6, "-S FORWARD");
+      if (!listed) continue;  // without a working iptables, no rules were added
+      for (const std::string& line : split_nonempty<std::string>(*listed, "\n")) {
+        if (!line.starts_with("-A ") || line.find(kRuleComment) == std::string::npos) continue;
+        SKIFF_CHECK(iptables(backend, v6, "-D" + line.substr(2)));
+      }
+    }
+  }
+  return {};
+}
+
+}  // namespace skiff::firewall

@@ -1,0 +1,104 @@
+#include "skiff/network/host_firewall.hpp"
+
+#include "skiff/base/log.hpp"
+#include "skiff/linux/nft_drift.hpp"
+
+namespace skiff::network {
+
+struct HostFirewall::State {
+  Env env;
+  client::Client& client;
+  client::Informer& nodes;
+  std::string node_name;
+  firewall::PodTraffic traffic;
+  bool nftables;
+  Signal changed;  // the report or the Node
+  std::optional<firewall::Report> report;
+
+  Task<void> watch_ruleset() {
+    // skiff's own transactions also cause inspections. This limits them to one in three seconds.
+    constexpr std::size_t kMinSize = 5000;
+    nft::RulesetWatcher watcher(env);
+    for (;;) {
+      const nft::Check check = co_await watcher.next();
+      if (check != nft::Check::contents) continue;
+      auto work = [traffic = traffic] { return firewall::configure(traffic); };
+      Result<firewall::Report> found = co_await env.blocking->run(std::move(work));
+      watcher.checked(std::max(kMinSize, found ? found->rules : 0), "");
+      if (!found) {
+        log::warn("network", "failed to inspect the host firewall", {{"error", found.error()}});
+        continue;
+      }
+      const std::string previous = report ? report->problem : "";
+      if (found->problem != previous && found->problem.empty()) {
+        log::info("network", "the host firewall no longer blocks pod traffic");
+      } else if (found->problem != previous) {
+        log::error("network", found->problem, {{"run", found->command}});
+      }
+      report = std::move(*found);
+      changed.notify_all();
+    }
+  }
+
+  // iptables-legacy has no generation number.
+  Task<void> watch_legacy() {
+    for (bool failed = false;;) {
+      auto work = [traffic = traffic] { return firewall::configure_legacy(traffic); };
+      const Result<void> done = co_await env.blocking->run(std::move(work));
+      if (!done && !failed) {
+        log::warn("network", "failed to allow pod traffic in iptables-legacy",
+                  {{"error", done.error()}});
+      }
+      failed = !done;
+      co_await env.clock->sleep_for(10s);
+    }
+  }
+
+  // Returns the patch that makes the Node match the report, or null.
+  api::Value patch() const {
+    const api::ObjectPtr node = nodes.get("", node_name);
+    api::Value patch;
+    if (!node || !report) return patch;
+    for (const auto& [key, text] : {std::pair(kFirewallProblemAnnotation, report->problem),
+                                    std::pair(kFirewallCommandAnnotation, report->command)}) {
+      if (node->annotations()[key].as_string() == text) continue;
+      patch.member("metadata")
+          .member("annotations")
+          .set(key, text.empty() ? api::Value() : api::Value(text));
+    }
+    return patch;
+  }
+
+  Task<void> publish() {
+    const client::Ref ref = client::resources::kNodes.at("", node_name);
+    for (;;) {
+      while (patch().is_null()) co_await changed.wait();
+      api::Value document = patch();
+      const auto done = co_await client.patch(ref, api::PatchType::merge, std::move(document));
+      if (!done) log::debug("network", "failed to annotate the Node", {{"error", done.error()}});
+      const Duration pause = done ? 1s : 10s;
+      co_await env.clock->sleep_for(pause);
+    }
+  }
+};
+
+HostFirewall::HostFirewall(Env env, client::Client& client, client::InformerFactory& informers,
+                           std::string node_name, firewall::PodTraffic traffic, bool nftables)
+    : state_(new State{env, client, informers.get(client::resources::kNodes), std::move(node_name),
+                       std::move(traffic), nftables, Signal(env.executor), std::nullopt}) {
+  state_->nodes.add_handler(
+      [state = state_.get()](const api::ObjectPtr&, const api::ObjectPtr& node) {
+        if (node && node->name() == state->node_name) state->changed.notify_all();
+      });
+}
+
+HostFirewall::~HostFirewall() = default;
+
+void HostFirewall::start(TaskGroup& group) {
+  group.spawn("iptables-legacy watcher", state_->watch_legacy());
+  if (!state_->nftables) return;
+  group.spawn("host firewall watcher", state_->watch_ruleset());
+  group.spawn("host firewall status", state_->publish());
+}
+
+}  // namespace skiff::network

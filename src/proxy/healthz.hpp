@@ -1,0 +1,36 @@
+// kube-proxy's health endpoints, which external load balancers use to select nodes (KEP-3836).
+//
+// /livez returns 200 if the last sync succeeded, else 503. /healthz also fails while the Node is
+// being deleted, so that load balancers drain it.
+#pragma once
+
+#include <string>
+
+#include "skiff/api/object.hpp"
+#include "skiff/http/server.hpp"
+
+namespace skiff::proxy {
+
+class Healthz final : public http::Handler {
+ public:
+  Healthz(Env env, std::string address, std::uint16_t port)
+      : env_(env), address_(std::move(address)), port_(port) {}
+
+  // Does nothing for port 0. A port in use is logged.
+  void listen();
+  Task<void> stop();
+  void record_sync(bool succeeded);
+  void set_node(const api::Object& node);
+
+  Task<void> handle(http::Request request, http::Exchange& exchange) override;
+
+ private:
+  Env env_;
+  std::string address_;
+  std::uint16_t port_;
+  std::unique_ptr<http::Server> server_;
+  WallTime last_updated_{};
+  bool healthy_ = false, eligible_ = true;
+};
+
+}  // namespace skiff::proxy
