@@ -4,6 +4,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 #include "webhook_request.hpp"
+#include "skiff/http/proxy.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -69,6 +70,7 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
       client_for(config["caBundle"].as_string(), to.server_name);
   const auto transport = [&](http::ClientRequest r) {
     r.url = to.endpoint + r.url;
+    if (to.server_name.empty()) http::allow_proxy(r);  // Services are reached directly
     return client->request(std::move(r));
   };
   auto sending = send_to_webhook(env_.clock, to.origin, transport, std::move(request));

@@ -7,6 +7,7 @@
 
 #include "skiff/client/reflector.hpp"
 #include "skiff/client/watch_line.hpp"
+#include "skiff/http/proxy.hpp"
 
 namespace skiff::client {
 namespace {
@@ -179,6 +180,7 @@ struct HttpClient::State {
 
   http::ClientRequest complete(http::ClientRequest request) const {
     request.url = access.server + request.url;
+    http::allow_proxy(request);
     if (!access.token.empty()) request.headers.set("Authorization", "Bearer " + access.token);
     if (!request.headers.has("Accept")) request.headers.add("Accept", "application/json");
     return request;

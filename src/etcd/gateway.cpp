@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "skiff/http/proxy.hpp"
+
 namespace skiff::etcd {
 namespace {
 
@@ -132,6 +134,7 @@ Gateway::Gateway(Env env, const EtcdOptions& options)
 
 http::ClientRequest Gateway::request_to(const std::string& path, std::string body) const {
   http::ClientRequest request;
+  http::allow_proxy(request);
   request.method = http::Method::post;
   request.url = endpoint() + path;
   if (request.url[endpoint().size() - 1] == '/') request.url = endpoint() + path.substr(1);

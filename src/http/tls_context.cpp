@@ -7,7 +7,10 @@
 #include <openssl/x509v3.h>
 #include <unistd.h>
 
+#include <filesystem>
+
 #include "pem.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::http {
 namespace {
@@ -97,15 +100,33 @@ Result<void> trust(SSL_CTX* context, std::string_view ca_pem) {
   return {};
 }
 
-Result<void> trust_system(SSL_CTX* context) {
+// Returns the path of the bundle, or "" if there is none.
+Result<std::string> trust_bundle(SSL_CTX* context) {
   if (const char* file = ::getenv("SSL_CERT_FILE"); file != nullptr) {
-    if (SSL_CTX_load_verify_file(context, file) == 1) return {};
+    if (SSL_CTX_load_verify_file(context, file) == 1) return std::string(file);
     return tls_error(Code::invalid, "SSL_CERT_FILE names a file that contains no certificates");
   }
   for (const char* file : kSystemRoots) {
-    if (::access(file, R_OK) == 0 && SSL_CTX_load_verify_file(context, file) == 1) return {};
+    if (::access(file, R_OK) == 0 && SSL_CTX_load_verify_file(context, file) == 1) {
+      return std::string(file);
+    }
   }
   SSL_CTX_set_default_verify_paths(context);
+  return std::string();
+}
+
+// As in Go, all files in the directories of SSL_CERT_DIR are trusted in addition to the bundle.
+Result<void> trust_system(SSL_CTX* context) {
+  SKIFF_TRY(const std::string bundle, trust_bundle(context));
+  const char* directories = ::getenv("SSL_CERT_DIR");
+  for (const auto& path : split_nonempty<std::string>(directories ? directories : "", ":")) {
+    // The system's bundle already holds the certificates beside it.
+    if (bundle == kSystemRoots[0] && path == "/etc/ssl/certs") continue;
+    std::error_code ec;
+    for (std::filesystem::directory_iterator it(path, ec), end; !ec && it != end; it.increment(ec)) {
+      SSL_CTX_load_verify_file(context, it->path().c_str());
+    }
+  }
   ERR_clear_error();
   return {};
 }

@@ -9,6 +9,7 @@
 #include "sign.hpp"
 #include "skiff/pki/keys.hpp"
 #include "xml.hpp"
+#include "skiff/http/proxy.hpp"
 
 namespace skiff::s3 {
 namespace {
@@ -101,6 +102,7 @@ Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
   request.body = std::move(call.body);
   request.timeout = kRequestLimit;
   request.max_body = kMaxResponseBytes;
+  http::allow_proxy(request);
   co_return request;
 }
 

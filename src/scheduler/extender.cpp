@@ -5,6 +5,7 @@
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/scheduler/plugin.hpp"
+#include "skiff/http/proxy.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -60,6 +61,7 @@ bool Extender::is_interested(const PodInfo& pod) const {
 
 Task<Result<Value>> Extender::send_request(std::string verb, Value body) {
   http::ClientRequest request;
+  http::allow_proxy(request);
   request.method = http::Method::post;
   request.url = options_.url + "/" + verb;
   request.headers.add("Content-Type", "application/json");

@@ -5,6 +5,7 @@
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
+#include "skiff/http/proxy.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -172,6 +173,7 @@ Task<void> JwtIssuer::refresh() {
 
 Task<Result<Value>> JwtIssuer::get(std::string url) {
   http::ClientRequest request;
+  http::allow_proxy(request);
   request.url = url;
   request.headers.add("Accept", "application/json");
   request.timeout = 10s;

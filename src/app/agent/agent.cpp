@@ -12,6 +12,7 @@
 #include "server/addresses.hpp"
 #include "skiff/base/files.hpp"
 #include "tunnel/client.hpp"
+#include "process/proxy_environment.hpp"
 
 namespace skiff::app {
 namespace {
@@ -166,6 +167,7 @@ class Agent {
     options_.service_cidr = s["service-cidr"].as_string();
     options_.cluster_domain = s["cluster-domain"].as_string();
     if (options_.pod_network.empty()) options_.pod_network = s["pod-network"].as_string_or("plain");
+    exempt_cluster_from_proxy(options_);
     SKIFF_TRY(ranges_.cluster, Ranges::parse(options_.cluster_cidr));
     SKIFF_TRY(ranges_.service, Ranges::parse(options_.service_cidr));
     const auto second = netlink::IpAddress::parse(options_.second_node_ip);

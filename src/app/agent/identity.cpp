@@ -7,6 +7,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
+#include "skiff/http/proxy.hpp"
 
 namespace skiff::app {
 namespace {
@@ -118,6 +119,7 @@ Task<Result<pki::KeyPair>> renew_expired(Env env, std::string server, NodeIdenti
   options.tls.server_name = kServerName;
   http::Client client(env, std::move(options));
   http::ClientRequest request;
+  http::allow_proxy(request);
   request.method = http::Method::post;
   request.url = server + "/skiff/v1/node-certificate";
   request.headers.add("Content-Type", "application/json");

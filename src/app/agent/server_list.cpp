@@ -8,6 +8,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/pki/certificate.hpp"
+#include "skiff/http/proxy.hpp"
 
 namespace skiff::app {
 namespace {
@@ -94,6 +95,7 @@ Task<Result<api::Value>> ServerList::handshake(std::string cluster_id) {
 
 Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
   http::ClientRequest request;
+  http::allow_proxy(request);
   request.url = url + "/skiff/v1/ca";
   request.timeout = kResponseTimeout;
   SKIFF_CO_TRY(const auto response, co_await http->request(std::move(request)));

@@ -8,6 +8,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/pki/certificate.hpp"
+#include "skiff/http/proxy.hpp"
 
 namespace skiff::app {
 namespace {
@@ -43,6 +44,7 @@ std::string amount(Duration d) {
 }
 
 Task<Result<api::Value>> send_request(http::Client* client, http::ClientRequest request) {
+  http::allow_proxy(request);
   request.timeout = 60s;
   request.max_body = 1U << 20U;
   const std::string url = request.url;

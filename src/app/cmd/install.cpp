@@ -16,6 +16,7 @@
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/kubectl/flags.hpp"
+#include "process/proxy_environment.hpp"
 
 namespace skiff::app {
 namespace {
@@ -157,6 +158,7 @@ Result<ServerOptions> parse_options(bool agent, const std::vector<std::string>& 
 Task<Result<void>> install(Env env, Installation requested) {
   SKIFF_CO_TRY(const auto service, ServiceManager::find());
   SKIFF_CO_CHECK(write_config(requested.flags));
+  SKIFF_CO_CHECK(save_proxy_environment(kEnvironmentFile));
   const std::vector<std::string> by_file{"--config", kConfig};
   SKIFF_CO_TRY(const ServerOptions options, parse_options(requested.agent, by_file));
   SKIFF_CO_TRY(const bool upgrade, install_binary());
@@ -223,7 +225,7 @@ Task<Result<void>> uninstall(Env env, bool keep_data) {
   }
   SKIFF_CO_CHECK(co_await clean_up_node(env, data_dir));
   std::error_code ec;
-  for (const char* file : {kProgram, kPrevious, kConfig}) fs::remove(file, ec);
+  for (const char* file : {kProgram, kPrevious, kConfig, kEnvironmentFile}) fs::remove(file, ec);
   if (!keep_data) SKIFF_CO_CHECK(remove_data(data_dir));
   std::printf(keep_data ? "Uninstalled skiff; its data remains in %s.\n"
                         : "Uninstalled skiff and removed its data in %s.\n",

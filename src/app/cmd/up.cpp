@@ -21,6 +21,8 @@
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/kubectl/kubeconfig_file.hpp"
 #include "skiff/linux/system.hpp"
+#include "process/proxy_environment.hpp"
+#include "localcluster/namespace_init.hpp"
 
 namespace skiff::app {
 namespace {
@@ -55,9 +57,12 @@ Result<pid_t> start_supervisor(const LocalCluster& cluster) {
   const std::string program = self_executable();
   std::string words[] = {program, "keep", cluster.directory(), program};
   char* argv[] = {words[0].data(), words[1].data(), words[2].data(), words[3].data(), nullptr};
-  // Nothing of this shell's environment is a cluster's business.
-  char path[] = "PATH=/usr/sbin:/usr/bin:/sbin:/bin";
-  char* environment[] = {path, nullptr};
+  // The cluster inherits only the proxy settings from this shell.
+  SKIFF_CHECK(save_proxy_environment(cluster.file("proxy.env")));
+  auto variables = local_proxy_environment(cluster.file("proxy.env"), kBridgeNetwork);
+  variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
+  std::vector<char*> environment(variables.size() + 1);
+  for (std::size_t i = 0; i < variables.size(); ++i) environment[i] = variables[i].data();
   const std::string log = cluster.file("log");
   posix_spawn_file_actions_t files;
   posix_spawn_file_actions_init(&files);
@@ -68,7 +73,7 @@ Result<pid_t> start_supervisor(const LocalCluster& cluster) {
   posix_spawnattr_init(&attributes);
   posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID);
   pid_t pid = 0;
-  const int error = ::posix_spawn(&pid, program.c_str(), &files, &attributes, argv, environment);
+  const int error = ::posix_spawn(&pid, program.c_str(), &files, &attributes, argv, environment.data());
   posix_spawnattr_destroy(&attributes);
   posix_spawn_file_actions_destroy(&files);
   if (error != 0) return errno_error(error, "failed to start " + program);

@@ -8,6 +8,9 @@
 
 namespace skiff::app {
 
+// The service's environment variables, if the file exists.
+inline constexpr const char* kEnvironmentFile = "/etc/skiff.env";
+
 class ServiceManager {
  public:
   virtual ~ServiceManager() = default;

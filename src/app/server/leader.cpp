@@ -4,6 +4,8 @@
 
 #include "server/aggregated_client.hpp"
 #include "skiff/controllers/helm.hpp"
+#include "skiff/http/proxy.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::app {
 
@@ -43,11 +45,18 @@ namespace {
 controllers::HelmSettings helm_settings(const std::string& image) {
   controllers::HelmSettings out;
   out.job_image = image;
+  std::string no_proxy = http::proxy_exceptions();
   for (const char* name : {"all_proxy", "ALL_PROXY", "http_proxy", "HTTP_PROXY", "https_proxy",
                            "HTTPS_PROXY", "no_proxy", "NO_PROXY"}) {
     const char* value = std::getenv(name);
-    if (value != nullptr && *value != '\0') out.environment.emplace_back(name, value);
+    if (value == nullptr || *value == '\0') continue;
+    if (iequals(name, "no_proxy")) {
+      no_proxy += std::string(",") + value;
+    } else {
+      out.environment.emplace_back(name, value);
+    }
   }
+  if (!out.environment.empty()) out.environment.emplace_back("NO_PROXY", no_proxy);
   return out;
 }
 

@@ -28,6 +28,7 @@
 #include "skiff/raft/http_network.hpp"
 #include "skiff/store/format.hpp"
 #include "tunnel/server.hpp"
+#include "process/proxy_environment.hpp"
 
 namespace skiff::app {
 namespace {
@@ -101,6 +102,7 @@ class Server {
     if (uses_ipv6(options_) && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
     SKIFF_CO_CHECK(check_cluster_range());
     choose_node_ip();
+    exempt_cluster_from_proxy(options_);
     SKIFF_CO_TRY(scheduler_, load_scheduler_options(options_.scheduler_config));
     SKIFF_CO_TRY(simulated_, load_simulated_options(options_));
     if (options_.datastore == "sqlite") {  // before anything is written to the data directory

@@ -6,6 +6,7 @@
 #include "skiff/base/text.hpp"
 #include "tunnel/server.hpp"
 #include "tunnel/tcp_stream.hpp"
+#include "skiff/http/proxy.hpp"
 
 namespace skiff::app {
 namespace {
@@ -59,6 +60,7 @@ Task<Result<std::unique_ptr<http::ByteStream>>> TunnelClient::open() {
   http::ClientRequest request;
   request.url = options_.server + kTunnelPath;
   request.headers.add("Upgrade", kTunnelProtocol);
+  http::allow_proxy(request);
   SKIFF_CO_TRY(const auto response, co_await http_.stream(std::move(request)));
   if (response->status() == 101) co_return response->upgraded();
   if (response->status() == 204) co_return nullptr;

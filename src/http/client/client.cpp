@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "client/response_reader.hpp"
+#include "skiff/base/text.hpp"
 #include "sockets.hpp"
 #include "write.hpp"
 
@@ -25,6 +26,34 @@ bool expects_body(Method method) noexcept {
 
 std::string origin_of(const Url& url) {
   return (url.tls ? "https://" : "http://") + url.authority();
+}
+
+// Asks the proxy at the other end of `stream` for a tunnel to `url` (RFC 9110 section 9.3.6).
+Task<Result<void>> open_tunnel(Stream* stream, Url url, std::string authorization) {
+  constexpr std::size_t kMaxHeader = 64 * 1024;
+  url.tls = false;
+  const std::string target = url.authority() + (url.port == 80 ? ":80" : "");
+  Outgoing out;
+  out.head = "CONNECT " + target + " HTTP/1.1\r\nHost: " + target + "\r\n";
+  if (!authorization.empty()) out.head += "Proxy-Authorization: " + authorization + "\r\n";
+  out.head += "\r\n";
+  while (stream->write_now(out) == IoStatus::would_block) co_await stream->writable();
+  // Nothing follows a successful response until the client has begun the TLS handshake.
+  std::string header, buffer(1024, '\0');
+  while (header.find("\r\n\r\n") == std::string::npos) {
+    const IoResult read = co_await stream->read_some(buffer);
+    if (read.status != IoStatus::ok || header.size() > kMaxHeader) {
+      co_return Error{Code::unavailable, "no valid response to CONNECT"};
+    }
+    header.append(buffer, 0, read.bytes);
+  }
+  std::string_view line = header;
+  const bool is_http = next_token(line, ' ').starts_with("HTTP/1.");
+  const int status = is_http ? parse_integer<int>(line.substr(0, 3)).value_or(0) : 0;
+  if (status / 100 == 2) co_return Result<void>();
+  std::string message = "CONNECT failed with status " + std::to_string(status);
+  if (status == 407) message += "; check the user and password in HTTPS_PROXY";
+  co_return Error{Code::unavailable, std::move(message)};
 }
 
 }  // namespace
@@ -81,7 +110,7 @@ Task<Result<std::vector<Endpoint>>> Pool::look_up(Url url) {
   co_return found;
 }
 
-Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url) {
+Task<Result<std::unique_ptr<Stream>>> Pool::connect_tcp(Url url) {
   auto found = co_await look_up(url);
   if (!found) co_return found.error();
   Error problem{Code::unavailable, "\"" + url.host + "\" has no address"};
@@ -98,15 +127,27 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url) {
       problem = Error{Code::unavailable, text};
       continue;
     }
-    if (!url.tls) co_return stream;
-    auto session = tls->client_session(env.clock->wall(), url.host);
-    if (!session) co_return session.error();
-    stream->set_tls(std::move(*session));
-    const Result<void> shaken = co_await stream->handshake();
-    if (!shaken) co_return shaken.error();
     co_return stream;
   }
   co_return problem;
+}
+
+Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<ProxyServer> proxy) {
+  const Url peer = proxy ? proxy->url : url;
+  Result<std::unique_ptr<Stream>> stream = co_await connect_tcp(peer);
+  if (stream && proxy && url.tls) {
+    Task<Result<void>> opening = open_tunnel(stream->get(), url, proxy->authorization);
+    const Result<void> opened = co_await std::move(opening);
+    if (!opened) stream = opened.error();
+  }
+  if (!stream && proxy) co_return annotate(stream.error(), "proxy " + peer.authority());
+  if (!stream || !url.tls) co_return stream;
+  auto session = tls->client_session(env.clock->wall(), url.host);
+  if (!session) co_return session.error();
+  (*stream)->set_tls(std::move(*session));
+  const Result<void> shaken = co_await (*stream)->handshake();
+  if (!shaken) co_return shaken.error();
+  co_return stream;
 }
 
 Client::Client(Env env, ClientOptions options)
@@ -132,7 +173,7 @@ std::string header_of(const ClientOptions& options, const Url& url, const Client
   if (!options.user_agent.empty() && !request.headers.has("User-Agent"))
     headers.add("User-Agent", options.user_agent);
   for (const Headers::Field& f : request.headers) {
-    if (f.name != kBodyFollows) headers.add(f.name, f.value);
+    if (f.name != kBodyFollows && f.name != kProxyAllowed) headers.add(f.name, f.value);
   }
   if (request.headers.has("Upgrade")) framing.connection = "Upgrade";
   return request_head(
@@ -150,8 +191,9 @@ Outgoing outgoing(const ClientOptions& options, const Url& url, ClientRequest re
   return out;
 }
 
-Task<Result<std::unique_ptr<Stream>>> connect(std::shared_ptr<Pool> pool, Url url) {
-  Task<Result<std::unique_ptr<Stream>>> connecting = pool->connect(std::move(url));
+Task<Result<std::unique_ptr<Stream>>> connect(std::shared_ptr<Pool> pool, Url url,
+                                              std::optional<ProxyServer> proxy) {
+  Task<Result<std::unique_ptr<Stream>>> connecting = pool->connect(std::move(url), std::move(proxy));
   return with_timeout(*pool->env.clock, pool->options.connect_timeout, "connecting",
                       std::move(connecting));
 }
@@ -161,13 +203,24 @@ Task<Result<std::unique_ptr<Stream>>> connect(std::shared_ptr<Pool> pool, Url ur
 Task<Result<std::unique_ptr<ResponseReader>>> try_once(std::shared_ptr<Pool> pool, Url url,
                                                        ClientRequest request, bool fresh,
                                                        bool* again) {
-  const std::string origin = origin_of(url);
+  std::string origin = origin_of(url);
+  std::optional<ProxyServer> proxy;
+  if (request.headers.has(kProxyAllowed)) {
+    SKIFF_CO_TRY(proxy, proxy_for(url));
+  }
+  if (proxy && !url.tls) {
+    url.target = origin + url.target;  // absolute form (RFC 9112 section 3.2.2)
+    if (!proxy->authorization.empty()) {
+      request.headers.set("Proxy-Authorization", proxy->authorization);
+    }
+  }
+  if (proxy) origin += " via " + proxy->url.authority();
   std::unique_ptr<Stream> stream;
   const std::string* follows = request.headers.find(kBodyFollows);
   if (!fresh && follows == nullptr) stream = pool->take(origin);
   const bool kept = stream != nullptr;
   if (!kept) {
-    auto connected = co_await connect(pool, url);
+    auto connected = co_await connect(pool, url, proxy);
     if (!connected) co_return connected.error();
     stream = std::move(*connected);
   }

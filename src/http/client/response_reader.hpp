@@ -8,10 +8,14 @@
 
 #include "parser.hpp"
 #include "skiff/http/bodies.hpp"
+#include "skiff/http/proxy.hpp"
 #include "sockets.hpp"
 #include "stream.hpp"
 
 namespace skiff::http {
+
+// Internal header that allow_proxy() sets. Its name is invalid on the wire.
+inline constexpr std::string_view kProxyAllowed = ":proxy-allowed";
 
 struct Pool {
   Pool(Env e, ClientOptions o) : env(std::move(e)), options(std::move(o)) {}
@@ -35,7 +39,8 @@ struct Pool {
   void release_connection(const std::string& origin, std::unique_ptr<Stream> stream,
                           std::uint64_t made_in);
   Task<Result<std::vector<Endpoint>>> look_up(Url url);
-  Task<Result<std::unique_ptr<Stream>>> connect(Url url);
+  Task<Result<std::unique_ptr<Stream>>> connect_tcp(Url url);
+  Task<Result<std::unique_ptr<Stream>>> connect(Url url, std::optional<ProxyServer> proxy);
 };
 
 class ResponseReader final : public RequestStream {

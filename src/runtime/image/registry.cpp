@@ -9,6 +9,7 @@
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/redirect.hpp"
+#include "skiff/http/proxy.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -118,6 +119,7 @@ Task<Result<Repository::Response>> Repository::send(std::string url, http::Heade
   request.url = url;
   request.headers = std::move(headers);
   request.timeout = kResponseLimit;
+  http::allow_proxy(request);
   auto stream = co_await http_.stream(std::move(request));
   if (!stream) co_return with_message(stream.error(), "Get", url);
   Response response{std::move(*stream), std::move(url)};
@@ -269,6 +271,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
     request.url = realm + separator + query.to_string();
     if (auth) request.headers.add("Authorization", basic(*auth));
   }
+  http::allow_proxy(request);
   auto response = co_await http_.request(std::move(request));
   if (!response)
     co_return annotate(with_message(response.error(), "Get", realm), "failed to authorize");

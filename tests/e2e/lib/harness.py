@@ -49,7 +49,9 @@ def enter_namespace():
         subprocess.run(["ip", "netns", "exec", name, "ip", "link", "set", "lo", "up"], check=True)
         # kubectl remembers what kinds there are by the server's address, which every test's server has.
         with tempfile.TemporaryDirectory(prefix="skiff-e2e-kinds-") as kinds:
-            env = dict(os.environ, SKIFF_E2E_NETNS=name, KUBECACHEDIR=kinds)
+            # This machine's HTTP proxy is unreachable from the namespace.
+            env = {key: value for key, value in os.environ.items() if not key.lower().endswith("_proxy")}
+            env.update(SKIFF_E2E_NETNS=name, KUBECACHEDIR=kinds)
             done = subprocess.run(["ip", "netns", "exec", name, sys.executable] + sys.argv, env=env)
         code = done.returncode
     finally:

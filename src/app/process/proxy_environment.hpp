@@ -1,0 +1,24 @@
+// The HTTP proxy settings of servers and agents (skiff/http/proxy.hpp).
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "options/options.hpp"
+
+namespace skiff::app {
+
+// Exempts the cluster's CIDRs and names, and this node's addresses, on the calling thread's loop.
+void exempt_cluster_from_proxy(const ServerOptions& options);
+
+// Saves this process's proxy and CA variables in `path`, with mode 0600, for a service that does
+// not inherit them. Keeps the file if no proxy variable is set. Both systemd and sh can read it.
+Result<void> save_proxy_environment(const std::string& path);
+
+// Returns the saved variables as "NAME=VALUE" for a local cluster, whose nodes in `node_cidr` reach
+// each other directly. Omits, with a warning, a proxy on the loopback interface, which they cannot
+// reach.
+std::vector<std::string> local_proxy_environment(const std::string& path,
+                                                 const std::string& node_cidr);
+
+}  // namespace skiff::app
