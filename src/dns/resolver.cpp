@@ -55,13 +55,27 @@ Resolver::Resolution Resolver::begin(const Message& query) {
     }
     p.next.question.name = answer.back().data;
   }
-  if (auto known = cache_.find(p.next, env_.clock->now())) {
+  if (answer_host(p.next.question, p.reply)) {
+    p.done = true;
+  } else if (auto known = cache_.find(p.next, env_.clock->now())) {
     finish(p, std::move(*known));
   } else if (!query.recursion_desired) {
     if (p.reply.answer.empty()) p.reply.rcode = Rcode::refused;
     p.done = true;
   }
   return p;
+}
+
+bool Resolver::answer_host(const Question& question, Message& reply) const {
+  constexpr std::uint32_t kHostTtl = 30;
+  if (!hosts_ || (question.type != type::a && question.type != type::aaaa)) return false;
+  const std::vector<netlink::IpAddress> addresses = hosts_(lower(question.name));
+  for (const netlink::IpAddress& a : addresses) {
+    if (a.v6 != (question.type == type::aaaa)) continue;
+    reply.answer.push_back({question.name, question.type, kInternet, kHostTtl,
+                            std::string(a.view().begin(), a.view().end())});
+  }
+  return !addresses.empty();
 }
 
 void Resolver::finish(Resolution& p, Message found) const {

@@ -12,6 +12,10 @@ class Resolver {
   // All references outlive this.
   Resolver(Env env, const Zone& zone, Upstream& upstream);
 
+  // Sets a source of addresses for names outside the zone. Names without any go upstream.
+  using Hosts = std::function<std::vector<netlink::IpAddress>(const Name& lower_case)>;
+  void set_hosts(Hosts hosts) { hosts_ = std::move(hosts); }
+
   // Returns the response if no upstream query is needed.
   std::optional<Message> resolve_local(const Message& query);
   // Always returns a response; SERVFAIL if resolution fails.
@@ -25,12 +29,14 @@ class Resolver {
     bool done = false;
   };
   Resolution begin(const Message& query);
+  bool answer_host(const Question& question, Message& reply) const;
   void finish(Resolution& pursuit, Message found) const;
 
   Env env_;
   const Zone& zone_;
   Upstream& upstream_;
   Cache cache_;
+  Hosts hosts_;
 };
 
 // Returns an empty response with the query's ID, question and flags.

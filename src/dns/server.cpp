@@ -11,6 +11,7 @@
 
 #include "resolver.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/api/helpers/views.hpp"
 
 namespace skiff::dns {
 namespace {
@@ -158,7 +159,9 @@ struct Server::State {
         domain(name_from_text(options.domain)),
         zone(informers, domain ? *domain : Name(1, '\0'), options),
         upstream(env, options.addresses, options.resolv_conf),
-        resolver(env, zone, upstream) {
+        resolver(env, zone, upstream),
+        nodes(informers.get(client::resources::kNodes)) {
+    resolver.set_hosts([this](const Name& name) { return host_addresses(name); });
     const client::Ref ref = client::resources::kConfigMaps.in("kube-system");
     client::ListOptions only;
     only.field_selector = "metadata.name=kube-dns";
@@ -174,6 +177,8 @@ struct Server::State {
   Zone zone;
   Upstream upstream;
   Resolver resolver;
+  client::Informer& nodes;
+  std::map<Name, std::vector<netlink::IpAddress>> hosts;
   struct Port {
     Descriptor datagrams, listener;
   };
@@ -185,9 +190,26 @@ struct Server::State {
   void configure(const client::ObjectPtr& map) {
     static const api::Value none;
     std::string problem;
-    upstream.set(Settings::parse(map ? (*map)["data"] : none, &problem));
+    Settings settings = Settings::parse(map ? (*map)["data"] : none, &problem);
+    hosts = std::move(settings.hosts);
+    upstream.set(std::move(settings));
     if (problem.empty()) return;
     log::warn("dns", "invalid entry in ConfigMap kube-system/kube-dns", {{"error", problem}});
+  }
+
+  std::vector<netlink::IpAddress> host_addresses(const Name& name) const {
+    if (const auto found = hosts.find(name); found != hosts.end()) return found->second;
+    // Nodes choose their own names, so one with dots could take over an external name.
+    const std::vector<std::string_view> labels = labels_of(name);
+    std::vector<netlink::IpAddress> addresses;
+    if (labels.size() != 1) return addresses;
+    const client::ObjectPtr node = nodes.get("", std::string(labels.front()));
+    if (!node) return addresses;
+    for (const auto entry : api::corev1::Node(node->root()).status().addresses()) {
+      if (entry.type() != "InternalIP") continue;
+      if (const auto a = netlink::IpAddress::parse(entry.address())) addresses.push_back(*a);
+    }
+    return addresses;
   }
 
   Task<void> keep_addresses();

@@ -45,10 +45,26 @@ api::Value json_of(const api::Value& text, const char* key, std::string* problem
   return {};
 }
 
+// The format of hosts(5).
+void parse_hosts(std::string_view text, Settings& out, std::string* problem) {
+  for (std::string_view line : split(text, '\n')) {
+    const auto words = split_nonempty(next_token(line, '#'), " \t\r");
+    if (words.empty()) continue;
+    const auto address = netlink::IpAddress::parse(words.front());
+    if (!address) *problem = "hosts: " + address.error().message;
+    for (std::size_t i = 1; address && i < words.size(); ++i) {
+      const auto name = name_from_text(words[i]);
+      if (!name) *problem = "hosts: \"" + std::string(words[i]) + "\" is not a valid name";
+      if (name) out.hosts[lower(*name)].push_back(*address);
+    }
+  }
+}
+
 }  // namespace
 
 Settings Settings::parse(const api::Value& data, std::string* problem) {
   Settings out;
+  parse_hosts(data["hosts"].as_string(), out, problem);
   out.servers =
       peers_of(json_of(data["upstreamNameservers"], "upstreamNameservers", problem), problem);
   const api::Value stubs = json_of(data["stubDomains"], "stubDomains", problem);

@@ -19,10 +19,11 @@ struct Peer {
   bool operator==(const Peer&) const = default;
 };
 
-// Nameservers that override resolv.conf.
+// Nameservers that override resolv.conf, and additional hosts.
 struct Settings {
   std::vector<Peer> servers;                // empty: those of resolv.conf
   std::map<Name, std::vector<Peer>> stubs;  // by domain, in lower case
+  std::map<Name, std::vector<netlink::IpAddress>> hosts;  // by name, in lower case
   bool operator==(const Settings&) const = default;
 
   // Parses the ConfigMap's `data`. Invalid entries are skipped and reported in `problem`.

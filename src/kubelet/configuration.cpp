@@ -6,6 +6,7 @@
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/kubelet/kubelet.hpp"
+#include "skiff/linux/netlink.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -57,6 +58,17 @@ constexpr Field kFields[] = {
     {"maxPods",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        SKIFF_TRY(o.max_pods, whole(f, v, 0, 100'000));
+       return {};
+     }},
+    {"clusterDNS",
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       if (!v.is_array()) return bad(f, "expected a list of IP addresses");
+       o.cluster_dns.clear();
+       for (const Value& item : v.items()) {
+         const auto address = netlink::IpAddress::parse(item.as_string());
+         if (!address) return bad(f, address.error().message);
+         o.cluster_dns += (o.cluster_dns.empty() ? "" : ",") + item.as_string();
+       }
        return {};
      }},
     {"podPidsLimit",

@@ -16,6 +16,8 @@ struct HelmSettings {
   std::string job_image;  // default for charts that specify no image
   // Environment of the Jobs: this server's HTTP_PROXY and related variables.
   std::vector<std::pair<std::string, std::string>> environment;
+  std::int64_t api_port = 6443;  // where bootstrap Jobs reach the API server on their node
+  std::string static_dir;        // holds the files of https://%{KUBERNETES_API}%/static/ charts
 };
 
 class HelmCharts {

@@ -8,7 +8,8 @@
 //
 // The optional ConfigMap kube-system/kube-dns configures forwarding: `upstreamNameservers` (a JSON
 // list of addresses with optional ports) overrides resolv.conf, and `stubDomains` maps domains to
-// such lists. Changes take effect immediately.
+// such lists. `hosts` adds names in the format of /etc/hosts. Changes take effect immediately.
+// The names of nodes also resolve, unless they contain dots.
 //
 // Each node assigns the addresses of the Service kube-system/kube-dns to its `lo`, so a pod's
 // queries are answered locally and need no service proxy rule.

@@ -2,6 +2,7 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
+#include "skiff/api/helpers/builtins.hpp"
 
 namespace skiff::api {
 namespace {
@@ -103,7 +104,7 @@ void check_storage_class(const Subject& s) {
     add_error(s.errors, "provisioner", name, label_key_errors(lower(name.as_string())));
   for (const Member& m : s.doc["parameters"].members())
     if (m.name.empty()) s.errors.invalid("parameters", m.name, "field can not be empty.");
-  if (!s.old) return;
+  if (!s.old || replaces_local_path_class(s.before(), s.doc)) return;
   for (const char* field : {"parameters", "provisioner", "reclaimPolicy"}) {
     const Value& now = s.doc[field];
     const Value& before = s.before()[field];

@@ -166,6 +166,8 @@ class Agent {
     options_.cluster_cidr = s["cluster-cidr"].as_string();
     options_.service_cidr = s["service-cidr"].as_string();
     options_.cluster_domain = s["cluster-domain"].as_string();
+    if (options_.nameservers.empty()) options_.nameservers = s["cluster-dns"].as_string();
+    if (s.has("disable")) options_.disable.push_back(s["disable"].as_string());
     if (options_.pod_network.empty()) options_.pod_network = s["pod-network"].as_string_or("plain");
     exempt_cluster_from_proxy(options_);
     SKIFF_TRY(ranges_.cluster, Ranges::parse(options_.cluster_cidr));

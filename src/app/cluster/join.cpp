@@ -185,11 +185,14 @@ Result<void> check_clocks(WallTime mine, WallTime theirs) {
 }
 
 api::Value cluster_settings(const ServerOptions& o) {
-  return api::Value::object({{"cluster-cidr", o.cluster_cidr},
+  api::Value settings = api::Value::object({{"cluster-cidr", o.cluster_cidr},
                              {"service-cidr", o.service_cidr},
                              {"service-node-port-range", o.node_ports},
                              {"cluster-domain", o.cluster_domain},
                              {"pod-network", o.pod_network}});
+  if (!o.nameservers.empty()) settings.set("cluster-dns", o.nameservers);
+  if (o.disabled("ingress")) settings.set("disable", "ingress");
+  return settings;
 }
 
 Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {

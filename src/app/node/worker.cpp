@@ -65,6 +65,7 @@ Result<void> configure(const ServerOptions& options, kubelet::Options& o) {
       log::warn("app", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
     }
   }
+  if (!options.nameservers.empty()) o.cluster_dns = options.nameservers;
   if (!options.credential_providers.empty()) {
     auto read = kubelet::read_credential_providers(options.credential_providers,
                                                    options.credential_provider_dir);

@@ -20,8 +20,9 @@
 namespace skiff::app {
 namespace {
 
-constexpr std::array<std::string_view, 8> kComponents = {
-    "scheduler", "controllers", "kubelet", "network", "proxy", "dns", "ingress", "helm"};
+constexpr std::array<std::string_view, 11> kComponents = {
+    "scheduler", "controllers", "kubelet",   "network",       "proxy",         "dns",
+    "ingress",   "helm",        "servicelb", "local-storage", "metrics-server"};
 constexpr std::array<std::string_view, 4> kAgentComponents = {"network", "proxy", "dns", "ingress"};
 
 void add_workload_flags(kubectl::Flags& f, ServerOptions& o) {
@@ -121,7 +122,8 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
         "YAML configuration file whose keys are flag names without the leading dashes");
   f.add(
       "disable", &o.disable, "COMPONENT,...",
-      "components to disable: scheduler, controllers, kubelet, network, proxy, dns, ingress, helm");
+      "components to disable: scheduler, controllers, kubelet, network, proxy, dns (or coredns), "
+      "ingress (or traefik), helm, servicelb, local-storage, metrics-server");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("API server");
@@ -197,6 +199,9 @@ void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("image-credential-provider-bin-dir", &o.credential_provider_dir, "DIR",
         "directory of the image credential provider plugins");
   f.group("Networking");
+  f.add("cluster-dns", &o.nameservers, "ADDR,...",
+        "DNS server addresses for pods (default: the tenth address of --service-cidr; agents default "
+        "to the cluster's setting at join time)");
   f.add("proxy-mode", &o.proxy_mode, "MODE",
         "Service proxy mode: nftables or userspace (default: nftables if available)");
   f.add("pod-network", &o.pod_network, "KIND",
@@ -329,6 +334,33 @@ Result<void> check_addresses(ServerOptions& o) {
   return {};
 }
 
+std::string default_dns_addresses(const std::string& service_cidr) {
+  const auto ranges = netlink::Ranges::parse(service_cidr);
+  std::vector<std::string> addresses;
+  if (!ranges) return "";
+  for (const netlink::Prefix& range : ranges->list) {
+    const netlink::IpAddress tenth = netlink::nth_address(range, 10);
+    if (!range.contains(tenth)) return "";
+    addresses.push_back(tenth.to_string());
+  }
+  return join(addresses, ",");
+}
+
+// Validates --cluster-dns and translates k3s' component names.
+Result<void> check_builtins(ServerOptions& o) {
+  for (const std::string_view address : split_nonempty(o.nameservers, ",")) {
+    const auto parsed = netlink::IpAddress::parse(address);
+    if (!parsed) return annotate(parsed.error(), "--cluster-dns");
+  }
+  // As in k3s, pods keep using the usual address, where the replacement is expected.
+  if (o.disabled("coredns") && o.nameservers.empty() && !o.agent) {
+    o.nameservers = default_dns_addresses(o.service_cidr);
+  }
+  std::ranges::replace(o.disable, std::string("coredns"), std::string("dns"));
+  std::ranges::replace(o.disable, std::string("traefik"), std::string("ingress"));
+  return {};
+}
+
 Result<void> check_node(const ServerOptions& o, std::span<const std::string_view> components) {
   for (const std::string& label : o.node_labels) {
     if (label.find('=') == std::string::npos)
@@ -379,6 +411,7 @@ Result<void> check(ServerOptions& o) {
   if (o.simulated_nodes < 0 || o.simulated_nodes > kMaxSimulated) {
     return bad_request("--sim-nodes: expected a number from 0 to 1000000");
   }
+  SKIFF_CHECK(check_builtins(o));
   return check_node(o, kComponents);
 }
 
@@ -392,6 +425,7 @@ Result<void> check_agent(ServerOptions& o) {
   o.server = o.servers.front();
   o.agent = true;
   SKIFF_CHECK(check_addresses(o));
+  SKIFF_CHECK(check_builtins(o));
   return check_node(o, kAgentComponents);
 }
 
@@ -440,14 +474,22 @@ std::string ServerOptions::own_url() const {
 
 std::string ServerOptions::cluster_dns() const {
   const auto ranges = netlink::Ranges::parse(service_cidr);
-  std::string out;
-  if (disabled("dns") || !ranges) return out;
+  if (disabled("dns") || !ranges) return "";
+  // The server moves to the address in --cluster-dns only if that is a cluster IP. Others belong to
+  // a cache or replacement, such as NodeLocal DNSCache.
+  std::vector<std::string> addresses;
   for (const netlink::Prefix& range : ranges->list) {
-    const netlink::IpAddress tenth = netlink::nth_address(range, 10);
-    if (!range.contains(tenth)) return "";
-    out += (out.empty() ? "" : ",") + tenth.to_string();
+    std::string chosen = default_dns_addresses(range.to_string());
+    for (const std::string_view text : split_nonempty(nameservers, ",")) {
+      const auto address = netlink::IpAddress::parse(text);
+      if (!address || !range.contains(*address)) continue;
+      chosen = address->to_string();
+      break;
+    }
+    if (chosen.empty()) return "";
+    addresses.push_back(std::move(chosen));
   }
-  return out;
+  return join(addresses, ",");
 }
 
 Result<Duration> parse_span(std::string_view text) {

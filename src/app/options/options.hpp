@@ -40,6 +40,7 @@ struct ServerOptions {
   std::string service_cidr = "10.43.0.0/16";
   std::string node_ports = "30000-32767";
   std::string cluster_domain = "cluster.local";
+  std::string nameservers;  // --cluster-dns: comma-separated addresses; "": those of cluster_dns()
   std::string pod_network;  // plain, wireguard or cni; of an agent also "": the cluster's
   std::string cni_config_dir = "/etc/cni/net.d";
   std::vector<std::string> cni_plugin_dirs;  // default: /opt/cni/bin, /usr/lib/cni
@@ -106,7 +107,7 @@ struct ServerOptions {
   bool binds_one_address() const { return bind_address != "0.0.0.0" && bind_address != "::"; }
   // https://NODE-IP:PORT, where other servers reach this one. `node_ip` must be known by then.
   std::string own_url() const;
-  // The address of the Service kube-dns; "" when this cluster has no DNS of ours.
+  // The addresses of the built-in DNS server, one per family, comma-separated; "" if disabled.
   std::string cluster_dns() const;
   std::string kubeconfig() const { return data_dir + "/kubeconfig"; }
 };

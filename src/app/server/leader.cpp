@@ -6,6 +6,8 @@
 #include "skiff/controllers/helm.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/base/text.hpp"
+#include "server/builtins.hpp"
+#include "skiff/proxy/proxy.hpp"
 
 namespace skiff::app {
 
@@ -16,6 +18,7 @@ struct Leader::Components {
         manager(registry, registry::component_user("system:kube-controller-manager")),
         scheduler_client(registry, registry::component_user("system:kube-scheduler")),
         helm_client(registry, registry::master_user("system:helm-controller")),
+        builtins_client(registry, registry::master_user("system:builtin-addons")),
         informers(env, manager) {}
 
   client::Client& controller_client(const std::string& account) {
@@ -33,6 +36,7 @@ struct Leader::Components {
   std::map<std::string, std::unique_ptr<AggregatedClient>> accounts;
   registry::DirectClient scheduler_client;
   registry::DirectClient helm_client;  // a chart may hold anything, roles too
+  registry::DirectClient builtins_client;
   client::InformerFactory informers;
   std::unique_ptr<controllers::Controllers> controllers;
   std::unique_ptr<scheduler::Scheduler> scheduler;
@@ -42,9 +46,11 @@ struct Leader::Components {
 
 namespace {
 
-controllers::HelmSettings helm_settings(const std::string& image) {
+controllers::HelmSettings helm_settings(const ServerOptions& options) {
   controllers::HelmSettings out;
-  out.job_image = image;
+  out.job_image = options.helm_job_image;
+  out.api_port = options.https_port;
+  out.static_dir = options.data_dir + "/static";
   std::string no_proxy = http::proxy_exceptions();
   for (const char* name : {"all_proxy", "ALL_PROXY", "http_proxy", "HTTP_PROXY", "https_proxy",
                            "HTTPS_PROXY", "no_proxy", "NO_PROXY"}) {
@@ -68,14 +74,15 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
     : env_(env),
       registry_(registry),
       api_(api),
+      options_(options),
       autoscaler_api_(api, "system:serviceaccount:kube-system:horizontal-pod-autoscaler",
                       {"system:serviceaccounts", "system:serviceaccounts:kube-system"}),
       autoscaler_period_(options.autoscaler_interval),
       cluster_cidr_(options.cluster_cidr),
       cluster_dns_(options.cluster_dns()),
       node_ports_in_use_{"TCP/" + std::to_string(options.https_port),
-                         "TCP/" + std::to_string(options.kubelet_port)},
-      helm_job_image_(options.helm_job_image),
+                         "TCP/" + std::to_string(options.kubelet_port),
+                         "TCP/" + std::to_string(proxy::kHealthPort)},
       run_controllers_(!options.disabled("controllers")),
       runs_helm_(!options.disabled("helm")),
       run_scheduler_(!options.disabled("scheduler")),
@@ -166,6 +173,7 @@ controllers::Options Leader::controller_options() const {
     own.insert("serviceaccount");  // pods require their ServiceAccount
     o.disabled = all_except(own);
   }
+  if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
   if (!serves_ingresses_) o.disabled.insert({"ingress", "gateway"});
   const auto pair = pki::load_key_pair(pki_directory_, "ca");
   auto authority = pair ? pki::CertificateAuthority::load(*pair) : pair.error();
@@ -187,7 +195,7 @@ void Leader::start_components() {
       env_, client_of, parts_->informers, controller_options());
   if (runs_helm_) {
     parts_->helm = std::make_unique<controllers::HelmCharts>(
-        env_, parts_->helm_client, parts_->informers, helm_settings(helm_job_image_));
+        env_, parts_->helm_client, parts_->informers, helm_settings(options_));
   }
   if (!api_only_) {
     parts_->simulated = std::make_unique<simulated::Nodes>(
@@ -200,6 +208,9 @@ void Leader::start_components() {
   }
   parts_->informers.start(leading_);
   parts_->controllers->start(leading_);
+  if (!api_only_ && !fork_) {
+    leading_.spawn("built-in add-ons", sync_builtins(env_, &parts_->builtins_client, &options_));
+  }
   if (parts_->helm) parts_->helm->start(leading_);
   if (parts_->simulated) parts_->simulated->start(leading_);
   if (parts_->scheduler) parts_->scheduler->start(leading_);

@@ -44,12 +44,12 @@ class Leader {
   Env env_;
   registry::Registry& registry_;
   http::Handler& api_;
+  const ServerOptions options_;
   LoopbackClient autoscaler_api_;
   Duration autoscaler_period_;
   std::string cluster_cidr_;
   std::string cluster_dns_;
   std::set<std::string> node_ports_in_use_;
-  std::string helm_job_image_;
   bool run_controllers_;
   bool runs_helm_;
   bool run_scheduler_;

@@ -7,6 +7,8 @@
 #include "addons/helm_kinds.hpp"
 #include "addons/helm_plan.hpp"
 #include "controller.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -58,6 +60,7 @@ class HelmController final : public LoopController {
   Task<void> begin(TaskGroup* group);
   Task<Result<void>> define();
   Task<HelmSecrets> secrets_of(const api::Object* chart, const Value* config);
+  Task<Result<ObjectPtr>> with_static_content(ObjectPtr chart);
   Task<Result<Outcome>> install(ObjectPtr chart);
   Task<Result<Outcome>> uninstall(ObjectPtr chart);
   Task<Result<bool>> is_released(const api::Object* chart);
@@ -127,13 +130,36 @@ Task<HelmSecrets> HelmController::secrets_of(const api::Object* chart, const Val
   co_return out;
 }
 
+// k3s serves these charts without authentication. Here the Job gets the file as its chartContent.
+Task<Result<ObjectPtr>> HelmController::with_static_content(ObjectPtr chart) {
+  constexpr std::string_view kPrefix = "https://%{KUBERNETES_API}%/static/";
+  constexpr std::size_t kMaxBytes = 750 * 1024;  // 1 MiB in base64, the limit of a ConfigMap
+  const Value& spec = (*chart)["spec"];
+  const std::string& url = spec["chart"].as_string();
+  if (!url.starts_with(kPrefix) || !spec["chartContent"].as_string().empty()) co_return chart;
+  if (url.find("/..") != std::string::npos) co_return bad_request("the chart URL contains \"..\"");
+  const std::string path = settings_.static_dir + "/" + url.substr(kPrefix.size());
+  auto read = [path] { return files::read(path); };
+  SKIFF_CO_TRY(const std::string archive, co_await context_.env.blocking->run(std::move(read)));
+  if (archive.size() > kMaxBytes) co_return bad_request(path + " is larger than 750 KiB");
+  Value next = chart->root();
+  next.member("spec").set("chartContent", base64_encode(archive));
+  co_return api::Object::make(std::move(next));
+}
+
 Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   Outcome outcome;
   const ObjectPtr config = configs_.get(chart->key());
   const Value none;
   const Value& more = config ? config->root() : none;
   const HelmSecrets secrets = co_await secrets_of(chart.get(), &more);
-  HelmInstall plan = plan_install(*chart, more, secrets, settings_);
+  const Result<ObjectPtr> complete = co_await with_static_content(chart);
+  if (!complete) {
+    event(*chart, "Warning", "ChartUnavailable", complete.error().message);
+    outcome.requeue_after = kMaxWait;
+    co_return outcome;
+  }
+  HelmInstall plan = plan_install(**complete, more, secrets, settings_);
   const ObjectPtr job = jobs_.get(chart->ns(), install_job_name(chart->root()));
   if (job && !job->deleting() && job->annotations()[kHelmHash].as_string() != plan.hash) {
     client::DeleteOptions options;
@@ -159,7 +185,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
           api::find_condition(status, "Failed")["message"].as_string());
   }
   SKIFF_CO_CHECK(co_await store_status(charts_, chart, std::move(status), &outcome));
-  if (!secrets.empty()) outcome.requeue_after = kSecretPollPeriod;
+  if (!secrets.empty() || *complete != chart) outcome.requeue_after = kSecretPollPeriod;
   co_return outcome;
 }
 

@@ -106,6 +106,14 @@ Value environment(const Value& chart, const Value& config, const HelmSettings& s
   env.push_back(pair("PLAIN_HTTP", flag("plainHTTP")));
   if (!text(spec, "timeout").empty()) env.push_back(pair("TIMEOUT", text(spec, "timeout")));
   for (const auto& [name, value] : settings.environment) env.push_back(pair(name, value));
+  if (spec["bootstrap"].as_bool()) {
+    // The chart may provide the Service proxy, so the Job cannot use the cluster IP.
+    Value host = Value::object({{"name", "KUBERNETES_SERVICE_HOST"}});
+    host.member("valueFrom").member("fieldRef").set("fieldPath", "status.hostIP");
+    env.push_back(std::move(host));
+    env.push_back(pair("KUBERNETES_SERVICE_PORT", std::to_string(settings.api_port)));
+    env.push_back(pair("BOOTSTRAP", "true"));
+  }
   env.push_back(pair("FAILURE_POLICY", chosen("failurePolicy", "reinstall")));
   env.push_back(pair("SERVER_SIDE", chosen("serverSide", "auto")));
   const Value& forced = config["spec"]["forceConflicts"];
@@ -150,6 +158,12 @@ spec:
 - {key: node-role.kubernetes.io/etcd, operator: Exists, effect: NoExecute}
 - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
 )");
+  static const Value bootstrap_affinity = *api::parse_yaml(R"(
+nodeAffinity:
+  requiredDuringSchedulingIgnoredDuringExecution:
+    nodeSelectorTerms:
+    - matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
+)");
   const Value& spec = chart["spec"];
   Value out = base;
   out.member("metadata").set("labels", Value::object({{kHelmChartLabel, name_of(chart)}}));
@@ -161,6 +175,7 @@ spec:
   if (spec["bootstrap"].as_bool()) {
     pod.set("hostNetwork", true);
     pod.set("tolerations", bootstrap_tolerations);
+    pod.set("affinity", bootstrap_affinity);
   }
   if (spec["podSecurityContext"].is_object()) {
     pod.set("securityContext", spec["podSecurityContext"]);

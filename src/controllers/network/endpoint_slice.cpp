@@ -3,6 +3,8 @@
 #include "network/endpoint_plan.hpp"
 
 #include "network/service_pods.hpp"
+#include "network/topology_hints.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -123,6 +125,11 @@ class EndpointSliceController final : public SliceWriter {
     pods_.watch(queue);
     watch_slices(queue);
     nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      if (changes_capacity(previous, current)) {
+        for (const auto& [key, service] : pods_.services().all()) {
+          if (uses_topology_mode(*service)) queue.add_after(key, batch_period(nodes_.all().size()));
+        }
+      }
       if (!current) return;
       const Value& before = previous ? previous->labels()[kZone] : Value();
       if (before == current->labels()[kZone]) return;
@@ -146,6 +153,7 @@ class EndpointSliceController final : public SliceWriter {
     for (const Value& f : spec["ipFamilies"].items()) families.push_back(f.as_string());
     const std::vector<ObjectPtr> selected = pods_.of(*service);
     std::vector<EndpointGroup> groups = service_groups(service->root(), selected, zone_of);
+    if (uses_topology_mode(*service)) add_zone_hints(*service, groups);
     const Value frame = slice_frame(*service, kManager, headless(service->root()));
     SliceChanges changes = plan_slices(std::move(groups), existing(key), frame, families);
     auto applied = co_await apply(key, std::move(changes));
@@ -153,6 +161,20 @@ class EndpointSliceController final : public SliceWriter {
   }
 
  private:
+  static bool changes_capacity(const ObjectPtr& previous, const ObjectPtr& current) {
+    if (!previous || !current) return true;
+    return api::is_ready(previous->root()) != api::is_ready(current->root()) ||
+           previous->labels() != current->labels() ||
+           (*previous)["status"]["allocatable"] != (*current)["status"]["allocatable"];
+  }
+
+  void add_zone_hints(const api::Object& service, std::vector<EndpointGroup>& groups) const {
+    std::vector<ObjectPtr> nodes;
+    for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
+    const std::string reason = assign_zone_hints(groups, cpu_by_zone(nodes));
+    if (!reason.empty()) event(service, "Warning", "TopologyAwareHintsDisabled", reason);
+  }
+
   ServicePods pods_;
   Informer& nodes_;
 };

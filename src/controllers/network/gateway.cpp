@@ -7,6 +7,7 @@
 #include "skiff/http/tls.hpp"
 #include "skiff/ingress/gateway_informers.hpp"
 #include "skiff/pki/keys.hpp"
+#include "skiff/api/helpers/builtins.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -80,8 +81,6 @@ Task<bool> GatewayController::is_served(Ref ref) const {
 
 // Also updates a CRD that an earlier version installed, whose schema may prune access restrictions.
 Task<Result<void>> GatewayController::install(Value definition) const {
-  // Upstream's CRDs name a pull request here, and the built-in ones name the repository.
-  constexpr std::string_view kApproval = "api-approved.kubernetes.io";
   const Ref& definitions = resources::kCustomResourceDefinitions;
   const auto created = co_await context_.client->create(definitions, definition);
   if (created) co_return Result<void>();
@@ -89,7 +88,7 @@ Task<Result<void>> GatewayController::install(Value definition) const {
   const Ref ref = definitions.of(definition);
   SKIFF_CO_TRY(const ObjectPtr existing, co_await context_.client->get(ref));
   const Value& versions = definition["spec"]["versions"];
-  if (existing->annotations()[kApproval] != definition["metadata"]["annotations"][kApproval] ||
+  if (!api::is_builtin_gateway_definition(existing->root()) ||
       (*existing)["spec"]["versions"] == versions) {
     co_return Result<void>();
   }

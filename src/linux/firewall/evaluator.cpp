@@ -1,6 +1,9 @@
 // Sources: linux/netfilter/nf_tables.h, nf_tables_compat.h and the xt_*.h headers of the matches.
 #include "firewall/evaluator.hpp"
 
+// The kernel's headers define the same names unless this one comes first.
+#include <netinet/in.h>
+// Kernel headers.
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_conntrack_common.h>
 #include <linux/netfilter/nf_tables.h>
@@ -231,7 +234,7 @@ class Evaluator {
 
   Step run_ct(const Attributes& a) {
     if (!a.has(NFTA_CT_DREG)) return {};
-    const std::uint32_t key = a.number(NFTA_CT_KEY), status = packet_.dnat ? IPS_DST_NAT : 0;
+    const std::uint32_t key = a.number(NFTA_CT_KEY), status = packet_.dnat ? unsigned{IPS_DST_NAT} : 0U;
     if (key != NFT_CT_STATE && key != NFT_CT_STATUS) return proceed_if(false);
     return store(a.number(NFTA_CT_DREG), host_word(key == NFT_CT_STATE ? nft::kCtNew : status));
   }

@@ -3,6 +3,7 @@
 #include "errors.hpp"
 #include "keys.hpp"
 #include "write/write.hpp"
+#include "skiff/api/helpers/builtins.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -23,18 +24,6 @@ Value critical(std::string_view name, std::int64_t value, std::string_view descr
   Value doc = named("scheduling.k8s.io/v1", "PriorityClass", name);
   doc.set("value", value);
   doc.set("description", description);
-  return doc;
-}
-
-// The default StorageClass: a directory on the node of the first consuming pod.
-Value local_path_class() {
-  Value doc = named("storage.k8s.io/v1", "StorageClass", "local-path");
-  doc.member("metadata")
-      .set("annotations", Value::object({{"storageclass.kubernetes.io/is-default-class", "true"}}));
-  doc.set("provisioner", "skiff.io/local-path");
-  doc.set("reclaimPolicy", "Delete");
-  doc.set("volumeBindingMode", "WaitForFirstConsumer");
-  doc.set("allowVolumeExpansion", true);
   return doc;
 }
 
@@ -154,7 +143,8 @@ std::vector<Write> missing(const Core& core) {
   add(core, writes,
       critical("system-node-critical", kNodeCritical,
                "Used for system critical pods that must not be moved from their current node."));
-  add(core, writes, local_path_class());
+  // After the first start, the leader creates or deletes it, depending on --disable.
+  if (!core.find("", "namespaces", "", "kube-system")) add(core, writes, api::local_path_class());
   add_roles(core, writes);
   for (Value& service : outdated_api_services(core)) add(core, writes, std::move(service), true);
   return writes;

@@ -5,6 +5,7 @@
 #include "keys.hpp"
 #include "skiff/api/apply.hpp"
 #include "write/encode.hpp"
+#include "skiff/api/helpers/builtins.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -73,6 +74,14 @@ std::string_view manager_of(const WriteContext& context) {
   if (user.starts_with("system:serviceaccount:kube-system:")) return "kube-controller-manager";
   constexpr std::string_view kSystem = "system:kube-";
   return user.starts_with(kSystem) ? user.substr(kSystem.size() - 5) : std::string_view();
+}
+
+// Built-in objects yield to upstream's manifests without conflicts.
+bool replaces_builtin(const api::Resource& r, const Value* live, const Value& config) {
+  if (live == nullptr) return false;
+  if (r.is("storage.k8s.io", "storageclasses")) return api::replaces_local_path_class(*live, config);
+  return r.is("apiextensions.k8s.io", "customresourcedefinitions") &&
+         api::is_builtin_gateway_definition(*live);
 }
 
 // One write as the rules see it, with all that it points to.
@@ -162,8 +171,9 @@ Result<void> apply_configuration(const Core& core, const Target& target,
                                 ", and no existing object was found");
   }
   const Live live(*target.resource, plan.replaces);
+  const bool force = context.force || replaces_builtin(*target.resource, live.document(), config);
   SKIFF_TRY(api::Applied applied,
-            api::apply_configuration(writer.write, live.document(), before, config, context.force));
+            api::apply_configuration(writer.write, live.document(), before, config, force));
   plan.document = std::move(applied.document);
   plan.managed_fields = std::move(applied.managed_fields);
   return {};
