@@ -2,9 +2,9 @@
 
 #include "proxy/service_resolver.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
 #include "webhook_request.hpp"
-#include "skiff/http/proxy.hpp"
 
 namespace skiff::apiserver {
 namespace {

@@ -10,8 +10,8 @@
 #include <boost/asio/write.hpp>
 
 #include "resolver.hpp"
-#include "skiff/base/log.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/base/log.hpp"
 
 namespace skiff::dns {
 namespace {

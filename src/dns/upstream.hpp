@@ -21,8 +21,8 @@ struct Peer {
 
 // Nameservers that override resolv.conf, and additional hosts.
 struct Settings {
-  std::vector<Peer> servers;                // empty: those of resolv.conf
-  std::map<Name, std::vector<Peer>> stubs;  // by domain, in lower case
+  std::vector<Peer> servers;                              // empty: those of resolv.conf
+  std::map<Name, std::vector<Peer>> stubs;                // by domain, in lower case
   std::map<Name, std::vector<netlink::IpAddress>> hosts;  // by name, in lower case
   bool operator==(const Settings&) const = default;
 

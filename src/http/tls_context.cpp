@@ -123,7 +123,8 @@ Result<void> trust_system(SSL_CTX* context) {
     // The system's bundle already holds the certificates beside it.
     if (bundle == kSystemRoots[0] && path == "/etc/ssl/certs") continue;
     std::error_code ec;
-    for (std::filesystem::directory_iterator it(path, ec), end; !ec && it != end; it.increment(ec)) {
+    for (std::filesystem::directory_iterator it(path, ec), end; !ec && it != end;
+         it.increment(ec)) {
       SSL_CTX_load_verify_file(context, it->path().c_str());
     }
   }

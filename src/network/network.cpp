@@ -13,7 +13,8 @@
 namespace skiff::network {
 
 struct Network::State {
-  State(Env e, Options o) : env(e), options(std::move(o)), started(env.executor), unlocked(env.executor) {}
+  State(Env e, Options o)
+      : env(e), options(std::move(o)), started(env.executor), unlocked(env.executor) {}
 
   Env env;
   Options options;
@@ -141,7 +142,8 @@ Task<std::string> Network::State::find_drift(bool links) {
 Task<void> Network::State::repair(std::string change) {
   auto work = [o = options, cidrs = pod_cidrs, known = ports(), guarded = bridge.guarded] {
     Result<Bridge> done = set_up(o, cidrs, known);
-    if (done && guarded && !done->guarded) done = Error{Code::unavailable, "no anti-spoofing rules"};
+    if (done && guarded && !done->guarded)
+      done = Error{Code::unavailable, "no anti-spoofing rules"};
     // Without ctnetlink, such flows end by their own timeout.
     if (done && o.nftables) (void)delete_unmasqueraded_flows(o, cidrs);
     return done;

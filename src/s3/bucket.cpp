@@ -7,9 +7,9 @@
 #include "error_response.hpp"
 #include "file.hpp"
 #include "sign.hpp"
+#include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
 #include "xml.hpp"
-#include "skiff/http/proxy.hpp"
 
 namespace skiff::s3 {
 namespace {

@@ -4,8 +4,8 @@
 
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/scheduler/plugin.hpp"
 #include "skiff/http/proxy.hpp"
+#include "skiff/scheduler/plugin.hpp"
 
 namespace skiff::scheduler {
 namespace {

@@ -41,7 +41,8 @@ class ExpectedTables {
   };
   struct Elements {
     bool dynamic = false;
-    std::unordered_map<std::uint64_t, std::uint64_t> values;  // hash of the value by hash of the key
+    std::unordered_map<std::uint64_t, std::uint64_t>
+        values;  // hash of the value by hash of the key
     bool operator==(const Elements&) const = default;
   };
   struct Table {

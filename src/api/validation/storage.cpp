@@ -1,8 +1,8 @@
 // Validates PersistentVolumeClaims, PersistentVolumes and StorageClasses.
+#include "skiff/api/helpers/builtins.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
-#include "skiff/api/helpers/builtins.hpp"
 
 namespace skiff::api {
 namespace {

@@ -4,8 +4,8 @@
 
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/pki/keys.hpp"
 #include "skiff/http/proxy.hpp"
+#include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {
 namespace {

@@ -9,10 +9,10 @@
 #include "node/worker.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
+#include "process/proxy_environment.hpp"
 #include "server/addresses.hpp"
 #include "skiff/base/files.hpp"
 #include "tunnel/client.hpp"
-#include "process/proxy_environment.hpp"
 
 namespace skiff::app {
 namespace {

@@ -6,8 +6,8 @@
 #include "cluster/join.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/pki/keys.hpp"
 #include "skiff/http/proxy.hpp"
+#include "skiff/pki/keys.hpp"
 
 namespace skiff::app {
 namespace {

@@ -7,8 +7,8 @@
 #include "cluster/join.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
-#include "skiff/pki/certificate.hpp"
 #include "skiff/http/proxy.hpp"
+#include "skiff/pki/certificate.hpp"
 
 namespace skiff::app {
 namespace {

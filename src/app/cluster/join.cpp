@@ -7,8 +7,8 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
-#include "skiff/pki/certificate.hpp"
 #include "skiff/http/proxy.hpp"
+#include "skiff/pki/certificate.hpp"
 
 namespace skiff::app {
 namespace {
@@ -186,10 +186,10 @@ Result<void> check_clocks(WallTime mine, WallTime theirs) {
 
 api::Value cluster_settings(const ServerOptions& o) {
   api::Value settings = api::Value::object({{"cluster-cidr", o.cluster_cidr},
-                             {"service-cidr", o.service_cidr},
-                             {"service-node-port-range", o.node_ports},
-                             {"cluster-domain", o.cluster_domain},
-                             {"pod-network", o.pod_network}});
+                                            {"service-cidr", o.service_cidr},
+                                            {"service-node-port-range", o.node_ports},
+                                            {"cluster-domain", o.cluster_domain},
+                                            {"pod-network", o.pod_network}});
   if (!o.nameservers.empty()) settings.set("cluster-dns", o.nameservers);
   if (o.disabled("ingress")) settings.set("disable", "ingress");
   return settings;

@@ -12,11 +12,11 @@
 #include "options/options.hpp"
 #include "options/yaml_file.hpp"
 #include "process/process.hpp"
+#include "process/proxy_environment.hpp"
 #include "process/service_manager.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/kubectl/flags.hpp"
-#include "process/proxy_environment.hpp"
 
 namespace skiff::app {
 namespace {

@@ -16,13 +16,12 @@
 #include "localcluster/local_cluster.hpp"
 #include "localcluster/namespace_init.hpp"
 #include "localcluster/user.hpp"
+#include "process/proxy_environment.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/kubectl/kubeconfig_file.hpp"
 #include "skiff/linux/system.hpp"
-#include "process/proxy_environment.hpp"
-#include "localcluster/namespace_init.hpp"
 
 namespace skiff::app {
 namespace {
@@ -73,7 +72,8 @@ Result<pid_t> start_supervisor(const LocalCluster& cluster) {
   posix_spawnattr_init(&attributes);
   posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID);
   pid_t pid = 0;
-  const int error = ::posix_spawn(&pid, program.c_str(), &files, &attributes, argv, environment.data());
+  const int error =
+      ::posix_spawn(&pid, program.c_str(), &files, &attributes, argv, environment.data());
   posix_spawnattr_destroy(&attributes);
   posix_spawn_file_actions_destroy(&files);
   if (error != 0) return errno_error(error, "failed to start " + program);

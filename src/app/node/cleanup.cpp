@@ -136,8 +136,8 @@ std::string runtime_state_dir(const std::string& data_dir) {
 Task<Result<void>> clean_up_node(Env env, std::string data_dir) {
   Result<void> outcome = co_await kill_pods(env, data_dir);
   const std::string state = runtime_state_dir(data_dir);
-  for (const Result<void>& step :
-       {unmount_below({data_dir, state}), remove_links(), remove_tables(), firewall::remove_rules()}) {
+  for (const Result<void>& step : {unmount_below({data_dir, state}), remove_links(),
+                                   remove_tables(), firewall::remove_rules()}) {
     if (outcome) outcome = step;
   }
   remove_cgroups(state);

@@ -120,10 +120,9 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + default_data_dir() + ")", 'd');
   f.add("config", &o.config, "FILE",
         "YAML configuration file whose keys are flag names without the leading dashes");
-  f.add(
-      "disable", &o.disable, "COMPONENT,...",
-      "components to disable: scheduler, controllers, kubelet, network, proxy, dns (or coredns), "
-      "ingress (or traefik), helm, servicelb, local-storage, metrics-server");
+  f.add("disable", &o.disable, "COMPONENT,...",
+        "components to disable: scheduler, controllers, kubelet, network, proxy, dns (or coredns), "
+        "ingress (or traefik), helm, servicelb, local-storage, metrics-server");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("API server");
@@ -199,9 +198,10 @@ void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("image-credential-provider-bin-dir", &o.credential_provider_dir, "DIR",
         "directory of the image credential provider plugins");
   f.group("Networking");
-  f.add("cluster-dns", &o.nameservers, "ADDR,...",
-        "DNS server addresses for pods (default: the tenth address of --service-cidr; agents default "
-        "to the cluster's setting at join time)");
+  f.add(
+      "cluster-dns", &o.nameservers, "ADDR,...",
+      "DNS server addresses for pods (default: the tenth address of --service-cidr; agents default "
+      "to the cluster's setting at join time)");
   f.add("proxy-mode", &o.proxy_mode, "MODE",
         "Service proxy mode: nftables or userspace (default: nftables if available)");
   f.add("pod-network", &o.pod_network, "KIND",

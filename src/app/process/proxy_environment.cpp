@@ -31,9 +31,9 @@ Result<void> append_variable(std::string& text, const std::string& name) {
 }  // namespace
 
 void exempt_cluster_from_proxy(const ServerOptions& options) {
-  std::vector<std::string> list{".svc",          "." + options.cluster_domain,
-                                options.cluster_cidr, options.service_cidr,
-                                options.node_ip, options.second_node_ip};
+  std::vector<std::string> list{
+      ".svc",          "." + options.cluster_domain, options.cluster_cidr, options.service_cidr,
+      options.node_ip, options.second_node_ip};
   // Servers replicate over direct connections, so they also join directly.
   const auto server = http::Url::parse(options.server);
   if (server && !options.agent) list.push_back(server->host);

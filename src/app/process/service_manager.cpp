@@ -48,7 +48,8 @@ Wants=network-online.target
 
 [Service]
 ExecStart=)" + command + R"(
-EnvironmentFile=-)" + kEnvironmentFile + R"(
+EnvironmentFile=-)" + kEnvironmentFile +
+                             R"(
 KillMode=process
 Delegate=yes
 Restart=always
@@ -94,7 +95,8 @@ rc_ulimit="-n 1048576"
 rc_cgroup_cleanup="no"
 output_log=/var/log/skiff.log
 error_log=/var/log/skiff.log
-environment_file=)" + kEnvironmentFile + R"(
+environment_file=)" + kEnvironmentFile +
+                               R"(
 if [ -f "$environment_file" ]; then set -a; . "$environment_file"; set +a; fi
 
 depend() {

@@ -3,10 +3,10 @@
 #include <map>
 
 #include "server/aggregated_client.hpp"
+#include "server/builtins.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/controllers/helm.hpp"
 #include "skiff/http/proxy.hpp"
-#include "skiff/base/text.hpp"
-#include "server/builtins.hpp"
 #include "skiff/proxy/proxy.hpp"
 
 namespace skiff::app {

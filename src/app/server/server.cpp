@@ -13,6 +13,7 @@
 #include "options/token_file.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
+#include "process/proxy_environment.hpp"
 #include "server/addresses.hpp"
 #include "server/aggregated_client.hpp"
 #include "server/cluster_api.hpp"
@@ -28,7 +29,6 @@
 #include "skiff/raft/http_network.hpp"
 #include "skiff/store/format.hpp"
 #include "tunnel/server.hpp"
-#include "process/proxy_environment.hpp"
 
 namespace skiff::app {
 namespace {

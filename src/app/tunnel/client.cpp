@@ -4,9 +4,9 @@
 
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/http/proxy.hpp"
 #include "tunnel/server.hpp"
 #include "tunnel/tcp_stream.hpp"
-#include "skiff/http/proxy.hpp"
 
 namespace skiff::app {
 namespace {

@@ -3,11 +3,11 @@
 #include "network/load_balancer_plan.hpp"
 #include "network/network.hpp"
 #include "network/unsupported_reporter.hpp"
+#include "skiff/api/helpers/builtins.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/ingress/gateway_informers.hpp"
 #include "skiff/pki/keys.hpp"
-#include "skiff/api/helpers/builtins.hpp"
 
 namespace skiff::controllers {
 namespace {

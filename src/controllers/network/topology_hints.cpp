@@ -61,7 +61,8 @@ std::string assign_family(const std::vector<Value*>& ready,
 bool uses_topology_mode(const api::Object& service) {
   const Value& annotations = service.annotations();
   const char* deprecated = "service.kubernetes.io/topology-aware-hints";
-  const char* key = annotations.has(deprecated) ? deprecated : "service.kubernetes.io/topology-mode";
+  const char* key =
+      annotations.has(deprecated) ? deprecated : "service.kubernetes.io/topology-mode";
   return annotations[key].as_string() == "Auto" || annotations[key].as_string() == "auto";
 }
 

@@ -193,7 +193,8 @@ Outgoing outgoing(const ClientOptions& options, const Url& url, ClientRequest re
 
 Task<Result<std::unique_ptr<Stream>>> connect(std::shared_ptr<Pool> pool, Url url,
                                               std::optional<ProxyServer> proxy) {
-  Task<Result<std::unique_ptr<Stream>>> connecting = pool->connect(std::move(url), std::move(proxy));
+  Task<Result<std::unique_ptr<Stream>>> connecting =
+      pool->connect(std::move(url), std::move(proxy));
   return with_timeout(*pool->env.clock, pool->options.connect_timeout, "connecting",
                       std::move(connecting));
 }

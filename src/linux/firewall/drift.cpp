@@ -48,7 +48,8 @@ std::uint64_t hash_rule(const Attributes& rule, std::uint64_t hash) {
 std::uint64_t hash_hook(const Attributes& chain) {
   const Attributes hook = chain.nested(NFTA_CHAIN_HOOK);
   const std::uint64_t hash = hash_bytes(chain.bytes(NFTA_CHAIN_POLICY));
-  return hash_bytes(hook.bytes(NFTA_HOOK_PRIORITY), hash_bytes(hook.bytes(NFTA_HOOK_HOOKNUM), hash));
+  return hash_bytes(hook.bytes(NFTA_HOOK_PRIORITY),
+                    hash_bytes(hook.bytes(NFTA_HOOK_HOOKNUM), hash));
 }
 
 // Returns the name of the first entry that differs or exists on one side only.

@@ -205,7 +205,8 @@ class Evaluator {
   Step run_bitwise(const Attributes& a) {
     const ByteView mask = a.nested(NFTA_BITWISE_MASK).bytes(NFTA_DATA_VALUE);
     const ByteView flip = a.nested(NFTA_BITWISE_XOR).bytes(NFTA_DATA_VALUE);
-    const ByteView from = registers(a.number(NFTA_BITWISE_SREG), std::min(mask.size(), flip.size()));
+    const ByteView from =
+        registers(a.number(NFTA_BITWISE_SREG), std::min(mask.size(), flip.size()));
     Bytes value(from.size());
     for (std::size_t i = 0; i < value.size(); ++i) {
       value[i] = static_cast<std::uint8_t>((from[i] & mask[i]) ^ flip[i]);
@@ -214,8 +215,12 @@ class Evaluator {
   }
 
   Step run_lookup(const Attributes& a) {
-    nft::Query request{NFT_MSG_GETSET, static_cast<std::uint8_t>(table_.family), false,
-                       table_.name,    a.text(NFTA_LOOKUP_SET),                  {}};
+    nft::Query request{NFT_MSG_GETSET,
+                       static_cast<std::uint8_t>(table_.family),
+                       false,
+                       table_.name,
+                       a.text(NFTA_LOOKUP_SET),
+                       {}};
     const auto set = nft::query(socket_, request);
     if (!set || set->empty()) return proceed_if(false);
     request.type = NFT_MSG_GETSETELEM;
@@ -234,7 +239,8 @@ class Evaluator {
 
   Step run_ct(const Attributes& a) {
     if (!a.has(NFTA_CT_DREG)) return {};
-    const std::uint32_t key = a.number(NFTA_CT_KEY), status = packet_.dnat ? unsigned{IPS_DST_NAT} : 0U;
+    const std::uint32_t key = a.number(NFTA_CT_KEY),
+                        status = packet_.dnat ? unsigned{IPS_DST_NAT} : 0U;
     if (key != NFT_CT_STATE && key != NFT_CT_STATUS) return proceed_if(false);
     return store(a.number(NFTA_CT_DREG), host_word(key == NFT_CT_STATE ? nft::kCtNew : status));
   }

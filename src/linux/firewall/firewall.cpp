@@ -48,8 +48,9 @@ Result<void> allow_forwarding(Backend backend, const Prefix& cidr) {
   if (listed.find("-P FORWARD DROP") == std::string::npos) return {};
   bool added = false;
   for (const char* match : {"-s", "-d"}) {
-    const std::string rule = fmt::format("-A FORWARD {} {} -m comment --comment {} -j ACCEPT", match,
-                                         netlink::network_of(cidr).to_string(), kRuleComment);
+    const std::string rule =
+        fmt::format("-A FORWARD {} {} -m comment --comment {} -j ACCEPT", match,
+                    netlink::network_of(cidr).to_string(), kRuleComment);
     if (listed.find(rule) != std::string::npos) continue;
     SKIFF_CHECK(iptables(backend, v6, rule));
     added = true;
@@ -144,7 +145,8 @@ class Inspection {
   Report report() {
     if (blocked_.empty()) return {"", "", rules_};
     const auto is_firewalld = [](const std::string& c) { return c.starts_with("firewall-cmd"); };
-    if (std::ranges::any_of(commands_, is_firewalld)) commands_.emplace_back("firewall-cmd --reload");
+    if (std::ranges::any_of(commands_, is_firewalld))
+      commands_.emplace_back("firewall-cmd --reload");
     return {fmt::format("the host firewall blocks traffic from pods to {} (chain {})",
                         join(blocked_, ", "), join(chains_, ", ")),
             join(commands_, " && "), rules_};

@@ -32,8 +32,8 @@ std::uint32_t Attributes::number(std::uint16_t type) const {
 
 std::vector<Attributes> Attributes::list(std::uint16_t type) const {
   std::vector<Attributes> members;
-  netlink::for_each_attribute(bytes(type),
-                              [&](std::uint16_t, ByteView member) { members.emplace_back(member); });
+  netlink::for_each_attribute(
+      bytes(type), [&](std::uint16_t, ByteView member) { members.emplace_back(member); });
   return members;
 }
 

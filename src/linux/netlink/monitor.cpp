@@ -23,7 +23,8 @@ Result<std::unique_ptr<RouteMonitor>> RouteMonitor::open(Executor executor) {
   sockaddr_nl here{};
   here.nl_family = AF_NETLINK;
   // The kernel does not report the IPv4 routes that it removes with a link.
-  here.nl_groups = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_IFADDR | RTMGRP_IPV6_ROUTE;
+  here.nl_groups =
+      RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_IFADDR | RTMGRP_IPV6_ROUTE;
   if (::bind(fd, reinterpret_cast<const sockaddr*>(&here), sizeof here) != 0) {
     const Error error = errno_error(errno, "failed to listen for changes of routes");
     ::close(fd);
@@ -39,7 +40,8 @@ Task<void> RouteMonitor::next() {
   // Discard the messages, because callers reread the state. An overflow (ENOBUFS) also counts as a
   // change.
   char byte = 0;
-  while (::recv(socket.native_handle(), &byte, 1, MSG_DONTWAIT | MSG_TRUNC) > 0 || errno == ENOBUFS) {
+  while (::recv(socket.native_handle(), &byte, 1, MSG_DONTWAIT | MSG_TRUNC) > 0 ||
+         errno == ENOBUFS) {
   }
 }
 

@@ -8,7 +8,8 @@ bool stale(const netlink::Flow& flow, const std::vector<UdpFrontends>& changed,
   const Target back{flow.reply.source, flow.reply.source_port};
   for (const auto& c : changed) {
     // An untranslated flow to one of this host's addresses began before the port had an endpoint.
-    const bool missed = !c.live.empty() && (front.address.loopback() || own.contains(front.address));
+    const bool missed =
+        !c.live.empty() && (front.address.loopback() || own.contains(front.address));
     const bool by_node_port =
         c.node_port != 0 && front.port == c.node_port && (front != back || missed);
     if ((c.fronts.contains(front) || by_node_port) && !c.live.contains(back)) return true;

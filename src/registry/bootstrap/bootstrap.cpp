@@ -2,8 +2,8 @@
 
 #include "errors.hpp"
 #include "keys.hpp"
-#include "write/write.hpp"
 #include "skiff/api/helpers/builtins.hpp"
+#include "write/write.hpp"
 
 namespace skiff::registry {
 namespace {

@@ -4,8 +4,8 @@
 #include "errors.hpp"
 #include "keys.hpp"
 #include "skiff/api/apply.hpp"
-#include "write/encode.hpp"
 #include "skiff/api/helpers/builtins.hpp"
+#include "write/encode.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -79,7 +79,8 @@ std::string_view manager_of(const WriteContext& context) {
 // Built-in objects yield to upstream's manifests without conflicts.
 bool replaces_builtin(const api::Resource& r, const Value* live, const Value& config) {
   if (live == nullptr) return false;
-  if (r.is("storage.k8s.io", "storageclasses")) return api::replaces_local_path_class(*live, config);
+  if (r.is("storage.k8s.io", "storageclasses"))
+    return api::replaces_local_path_class(*live, config);
   return r.is("apiextensions.k8s.io", "customresourcedefinitions") &&
          api::is_builtin_gateway_definition(*live);
 }

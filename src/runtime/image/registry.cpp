@@ -8,8 +8,8 @@
 #include "image/digest.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/http/redirect.hpp"
 #include "skiff/http/proxy.hpp"
+#include "skiff/http/redirect.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -94,7 +94,9 @@ Error with_message(Error error, std::string_view method, std::string_view url) {
   const std::string text = lower(error.message);
   const auto says = [&](std::string_view what) { return text.find(what) != std::string::npos; };
   std::string reason = error.message;
-  if (says("refused") && !says("certificate")) {
+  if (says(": proxy ")) {
+    reason = "proxyconnect: " + error.message.substr(text.find(": proxy ") + 2);
+  } else if (says("refused") && !says("certificate")) {
     reason = "dial tcp: connect: connection refused";
   } else if (says("name or service not known") || says("no such host") ||
              says("no address associated")) {

@@ -24,6 +24,12 @@ PUBLISHED = {
     "MetalLB": ("go.universe.tf/metallb@v0.16.2", "charts/metallb", "speaker.frr.enabled=true,frrk8s.enabled=false"),
 }
 
+# Manifests that replace built-in objects.
+REPLACEMENTS = {
+    "sigs.k8s.io/gateway-api@v1.6.1": "config/crd/standard",
+    "github.com/rancher/local-path-provisioner@v0.0.37": "deploy/local-path-storage.yaml",
+}
+
 
 def fetch(module):
     """Where a module's files lie, or why they do not."""
@@ -84,12 +90,28 @@ def main():
         place, why = fetch(module)
         check(place is not None, f"failed to download {name}: {why}")
         found[name] = (pathlib.Path(place) / path, values[0] if values else None)
+    replacements = {fetch(module)[0]: path for module, path in REPLACEMENTS.items()}
+    check(None not in replacements, f"failed to download {list(REPLACEMENTS)}")
     harness.enter_namespace()
     cluster = Cluster(flags=["--disable", "kubelet,network,proxy"])
 
     def start():
         cluster.start()
-    steps = [start] + [harness.named(name, Installation(cluster, name, *what).run) for name, what in found.items()]
+
+    def builtins_are_replaced():
+        cluster.stop()
+        cluster.start()  # creates the CRDs that the other steps have deleted
+        wait_for("the built-in CRDs", lambda: cluster.kubectl("get", "gatewayclass/skiff", ok=False).returncode == 0)
+        for place, path in replacements.items():
+            cluster.kubectl("apply", "--server-side", "-f", f"{place}/{path}")
+        cluster.stop()
+        cluster.start()
+        check(cluster.json("get", "storageclass/local-path")["provisioner"] == "rancher.io/local-path", "the StorageClass")
+        for crd in cluster.json("get", "crds")["items"]:
+            if crd["spec"]["group"] == "gateway.networking.k8s.io":
+                check(crd["metadata"]["annotations"]["gateway.networking.k8s.io/bundle-version"] == "v1.6.1", crd["metadata"]["name"])
+
+    steps = [start] + [harness.named(name, Installation(cluster, name, *what).run) for name, what in found.items()] + [builtins_are_replaced]
     return harness.run_steps("published software", steps, cluster)
 
 

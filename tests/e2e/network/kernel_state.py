@@ -53,7 +53,7 @@ def start():
     node.apply(
         service("web", "web", [{"port": 80, "nodePort": 30080}], type="NodePort", clusterIPs=[WEB, WEB6], clusterIP=WEB, **both),
         service("sticky", "web", [{"port": 81}], type="LoadBalancer", clusterIPs=[STICKY, STICKY6], clusterIP=STICKY, sessionAffinity="ClientIP",
-                externalTrafficPolicy="Local", externalIPs=["203.0.113.9"], loadBalancerSourceRanges=[" 198.51.100.0/24 ", "2001:db8::/32"], **both),
+                externalTrafficPolicy="Local", externalIPs=["203.0.113.9"], loadBalancerSourceRanges=["198.51.100.0/24", "2001:db8::/32"], **both),
         service("empty", "none", [{"port": 82, "protocol": "SCTP"}], type="NodePort", **both),
         policy("closed", "closed", policyTypes=["Ingress", "Egress"], egress=[{"to": blocks, "ports": [{"port": p} for p in (1, 3, 5)]}],
                ingress=[{"from": [{"podSelector": {"matchLabels": {"app": "web"}}}, *blocks], "ports": [{"port": "http"}, {"port": 1, "endPort": 9}]}]),

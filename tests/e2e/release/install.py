@@ -16,6 +16,7 @@ harness.enter_namespace()  # of mounts too
 
 home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-install-"))
 data = home / "data"
+PROXY = "http://ali:a$b@proxy.example:3128"
 
 
 def prepare():
@@ -35,8 +36,8 @@ def prepare():
     os.environ["PATH"] = f"{program.parent}:{os.environ['PATH']}"
 
 
-def skiff(program, *words, ok=True):
-    done = subprocess.run([program, *words], capture_output=True, text=True, timeout=120)
+def skiff(program, *words, ok=True, **environment):
+    done = subprocess.run([program, *words], env=dict(os.environ, **environment), capture_output=True, text=True, timeout=120)
     check(not ok or done.returncode == 0, done.stdout + done.stderr)
     return done
 
@@ -60,7 +61,11 @@ class TestCluster:
 
 def it_runs_as_a_service():
     prepare()
-    told = skiff(SKIFF, "install", "--", "--data-dir", str(data), "--node-name", "box", "--https-port", "7443")
+    subprocess.run(["iptables", "-P", "FORWARD", "DROP"], check=True)
+    subprocess.run(["iptables", "-A", "INPUT", "-p", "udp", "-j", "DROP"], check=True)
+    told = skiff(SKIFF, "install", "--", "--data-dir", str(data), "--node-name", "box", "--https-port", "7443", https_proxy=PROXY)
+    check("run: iptables -I INPUT -s 10.42.0.0/16 -j ACCEPT" in told.stdout, told.stdout)
+    wait_for("the FORWARD rules", lambda: "skiff" in subprocess.check_output(["iptables", "-S"], text=True))
     check("skiff is running under systemd" in told.stdout, told.stdout)
     check("https-port: 7443" in pathlib.Path("/etc/skiff.yaml").read_text().replace('"', ""), "the settings are kept")
     wait_for("a ready node", lambda: " Ready " in kubectl("get", "nodes", "--no-headers").stdout)
@@ -87,6 +92,8 @@ def an_upgrade_keeps_pods():
     check("skiff is running" in told.stdout, told.stdout)
     check(pathlib.Path("/usr/local/bin/skiff.previous").read_bytes() == before, "the version before is kept")
     check(pod.endswith(" 0 true;") and running() == pod, "the pod went on")
+    saved = subprocess.check_output('. /etc/skiff.env; echo "$HTTPS_PROXY"', shell=True, text=True).strip()
+    check(saved == PROXY and os.stat("/etc/skiff.env").st_mode & 0o077 == 0, "the proxy is kept, privately")
 
 
 def failed_upgrades_roll_back():
@@ -103,12 +110,13 @@ def failed_upgrades_roll_back():
 
 def nothing_is_left():
     skiff("/usr/local/bin/skiff", "uninstall")
-    for path in ("/usr/local/bin/skiff", "/usr/local/bin/skiff.previous", "/etc/skiff.yaml", "/etc/systemd/system/skiff.service",
+    for path in ("/usr/local/bin/skiff", "/usr/local/bin/skiff.previous", "/etc/skiff.yaml", "/etc/skiff.env", "/etc/systemd/system/skiff.service",
                  str(data), harness.state_dir(data)):
         check(not os.path.exists(path), path)
     left = subprocess.run(["ip", "-o", "link"], capture_output=True, text=True).stdout
     check("skiff" not in left and "skf" not in left, left)
     check("skiff" not in subprocess.run(["nft", "list", "tables"], capture_output=True, text=True).stdout, "rules")
+    check("skiff" not in subprocess.check_output(["iptables", "-S"], text=True), "iptables rules")
     check(str(home / "data") not in pathlib.Path("/proc/self/mountinfo").read_text(), "mounts")
     groups = subprocess.run(["find", "/sys/fs/cgroup", "-name", harness.group_name(harness.state_dir(data))],
                             capture_output=True, text=True).stdout
