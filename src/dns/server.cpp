@@ -10,6 +10,7 @@
 #include <boost/asio/write.hpp>
 
 #include "resolver.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::dns {
@@ -65,10 +66,15 @@ Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int
   return errno_error(number, "failed to listen on " + where);
 }
 
-Result<void> hold_address(const netlink::IpAddress& address) {
+// Returns true if the address was missing.
+Result<bool> hold_address(const netlink::IpAddress& address) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto lo, route.link("lo"));
-  return route.add_address(lo.index, {address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)});
+  const netlink::Prefix wanted{address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
+  SKIFF_TRY(const auto present, route.addresses(lo.index));
+  if (std::ranges::find(present, wanted) != present.end()) return false;
+  SKIFF_CHECK(route.add_address(lo.index, wanted));
+  return true;
 }
 
 // A batch of datagrams and their source addresses.
@@ -153,7 +159,9 @@ struct Server::State {
         domain(name_from_text(options.domain)),
         zone(informers, domain ? *domain : Name(1, '\0'), options),
         upstream(env, options.addresses, options.resolv_conf),
-        resolver(env, zone, upstream) {
+        resolver(env, zone, upstream),
+        nodes(informers.get(client::resources::kNodes)) {
+    resolver.set_hosts([this](const Name& name) { return host_addresses(name); });
     const client::Ref ref = client::resources::kConfigMaps.in("kube-system");
     client::ListOptions only;
     only.field_selector = "metadata.name=kube-dns";
@@ -169,6 +177,8 @@ struct Server::State {
   Zone zone;
   Upstream upstream;
   Resolver resolver;
+  client::Informer& nodes;
+  std::map<Name, std::vector<netlink::IpAddress>> hosts;
   struct Port {
     Descriptor datagrams, listener;
   };
@@ -180,17 +190,57 @@ struct Server::State {
   void configure(const client::ObjectPtr& map) {
     static const api::Value none;
     std::string problem;
-    upstream.set(Settings::parse(map ? (*map)["data"] : none, &problem));
+    Settings settings = Settings::parse(map ? (*map)["data"] : none, &problem);
+    hosts = std::move(settings.hosts);
+    upstream.set(std::move(settings));
     if (problem.empty()) return;
     log::warn("dns", "invalid entry in ConfigMap kube-system/kube-dns", {{"error", problem}});
   }
 
+  std::vector<netlink::IpAddress> host_addresses(const Name& name) const {
+    if (const auto found = hosts.find(name); found != hosts.end()) return found->second;
+    // Nodes choose their own names, so one with dots could take over an external name.
+    const std::vector<std::string_view> labels = labels_of(name);
+    std::vector<netlink::IpAddress> addresses;
+    if (labels.size() != 1) return addresses;
+    const client::ObjectPtr node = nodes.get("", std::string(labels.front()));
+    if (!node) return addresses;
+    for (const auto entry : api::corev1::Node(node->root()).status().addresses()) {
+      if (entry.type() != "InternalIP") continue;
+      if (const auto a = netlink::IpAddress::parse(entry.address())) addresses.push_back(*a);
+    }
+    return addresses;
+  }
+
+  Task<void> keep_addresses();
   Task<void> serve_datagrams(Descriptor* socket);
   Task<void> accept(Descriptor* listener);
   Task<void> serve_stream(int fd);
   Task<void> resolve_async(Message query, Endpoint to, int fd);
   void ingest(std::string_view packet, const Endpoint& from, int fd, Replies& replies);
 };
+
+Task<void> Server::State::keep_addresses() {
+  const auto monitor = netlink::RouteMonitor::open(env.executor);
+  if (!monitor) {
+    log::warn("dns", "failed to watch for address changes", {{"error", monitor.error()}});
+    co_return;
+  }
+  for (;;) {
+    co_await (*monitor)->next();
+    co_await env.clock->sleep_for(1s);
+    for (const netlink::IpAddress& address : options.addresses) {
+      auto work = [address] { return hold_address(address); };
+      const Result<bool> added = co_await env.blocking->run(std::move(work));
+      if (!added) {
+        log::warn("dns", "failed to restore the DNS server's address", {{"error", added.error()}});
+      } else if (*added) {
+        log::warn("dns", "restored the DNS server's address, which was removed externally",
+                  {{"address", address.to_string()}});
+      }
+    }
+  }
+}
 
 void Server::State::ingest(std::string_view packet, const Endpoint& from, int fd,
                            Replies& replies) {
@@ -328,6 +378,7 @@ Result<void> Server::listen() {
 
 void Server::start(TaskGroup& group) {
   state_->tasks = &group;
+  group.spawn("DNS address watcher", state_->keep_addresses());
   for (const auto& port : state_->ports) {
     group.spawn("DNS by datagrams", state_->serve_datagrams(&port->datagrams));
     group.spawn("DNS by connections", state_->accept(&port->listener));

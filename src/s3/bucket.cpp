@@ -7,6 +7,7 @@
 #include "error_response.hpp"
 #include "file.hpp"
 #include "sign.hpp"
+#include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
 #include "xml.hpp"
 
@@ -101,6 +102,7 @@ Task<Result<http::ClientRequest>> Bucket::prepare(Call call) {
   request.body = std::move(call.body);
   request.timeout = kRequestLimit;
   request.max_body = kMaxResponseBytes;
+  http::allow_proxy(request);
   co_return request;
 }
 

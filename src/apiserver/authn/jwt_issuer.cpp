@@ -4,6 +4,7 @@
 
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {
@@ -172,6 +173,7 @@ Task<void> JwtIssuer::refresh() {
 
 Task<Result<Value>> JwtIssuer::get(std::string url) {
   http::ClientRequest request;
+  http::allow_proxy(request);
   request.url = url;
   request.headers.add("Accept", "application/json");
   request.timeout = 10s;

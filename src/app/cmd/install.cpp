@@ -7,10 +7,12 @@
 
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "diagnostics/check_firewall.hpp"
 #include "node/cleanup.hpp"
 #include "options/options.hpp"
 #include "options/yaml_file.hpp"
 #include "process/process.hpp"
+#include "process/proxy_environment.hpp"
 #include "process/service_manager.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
@@ -156,6 +158,7 @@ Result<ServerOptions> parse_options(bool agent, const std::vector<std::string>& 
 Task<Result<void>> install(Env env, Installation requested) {
   SKIFF_CO_TRY(const auto service, ServiceManager::find());
   SKIFF_CO_CHECK(write_config(requested.flags));
+  SKIFF_CO_CHECK(save_proxy_environment(kEnvironmentFile));
   const std::vector<std::string> by_file{"--config", kConfig};
   SKIFF_CO_TRY(const ServerOptions options, parse_options(requested.agent, by_file));
   SKIFF_CO_TRY(const bool upgrade, install_binary());
@@ -192,6 +195,9 @@ Task<Result<void>> install(Env env, Installation requested) {
   if (!requested.agent) {
     std::printf("\n  export KUBECONFIG=%s\n  kubectl get nodes\n", options.kubeconfig().c_str());
   }
+  if (const sys::Finding firewall = check_firewall(options.data_dir); !firewall.ok) {
+    std::printf("\nWarning: %s\n  %s\n", firewall.detail.c_str(), firewall.advice.c_str());
+  }
   co_return Result<void>();
 }
 
@@ -219,7 +225,7 @@ Task<Result<void>> uninstall(Env env, bool keep_data) {
   }
   SKIFF_CO_CHECK(co_await clean_up_node(env, data_dir));
   std::error_code ec;
-  for (const char* file : {kProgram, kPrevious, kConfig}) fs::remove(file, ec);
+  for (const char* file : {kProgram, kPrevious, kConfig, kEnvironmentFile}) fs::remove(file, ec);
   if (!keep_data) SKIFF_CO_CHECK(remove_data(data_dir));
   std::printf(keep_data ? "Uninstalled skiff; its data remains in %s.\n"
                         : "Uninstalled skiff and removed its data in %s.\n",
