@@ -182,9 +182,10 @@ Result<void> apply_configuration(const Core& core, const Target& target,
   }
   Live live(*target.resource, plan.replaces);
   return offload([&]() -> Result<void> {
-    const bool force = context.force || replaces_builtin(*target.resource, live.document(), config);
+    const Value* current = live.document();
+    const bool force = context.force || replaces_builtin(*target.resource, current, config);
     SKIFF_TRY(api::Applied applied,
-              api::apply_configuration(writer.write, live.document(), before, config, force));
+              api::apply_configuration(writer.write, current, before, config, force));
     plan.document = std::move(applied.document);
     plan.managed_fields = std::move(applied.managed_fields);
     return {};
