@@ -33,6 +33,14 @@ Result<void> write_all(int fd, std::string_view bytes, const std::string& name) 
   return {};
 }
 
+Result<void> rename_durably(const std::string& from, const std::string& to) {
+  if (::rename(from.c_str(), to.c_str()) != 0) {
+    return errno_error(errno, "failed to rename " + from + " to " + to);
+  }
+  SKIFF_CHECK(sync_parent_directory(to));
+  return sync_parent_directory(from);
+}
+
 AtomicFile::~AtomicFile() {
   if (pending_) ::unlink(temporary_path_.c_str());
 }

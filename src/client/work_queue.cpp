@@ -9,6 +9,7 @@ namespace {
 
 constexpr Duration kInitialDelay = 5ms;
 constexpr Duration kMaxDelay = 1000s;
+constexpr Duration kClockStep = 1s;  // smaller steps of the wall clock are ignored
 
 // The names upstream's workqueue exports, so that existing dashboards read them.
 struct Metrics {
@@ -60,6 +61,7 @@ struct WorkQueue::State {
   std::map<Key, unsigned> failures;
   bool timekeeper = false;  // a task in get() sleeps until the first of `due`
   bool shut_down = false;
+  Duration wall_offset{};  // wall time minus monotonic time when the delays were computed
 
   void add(Key key) {
     if (shut_down || !dirty.insert(key).second) return;
@@ -74,6 +76,7 @@ struct WorkQueue::State {
   }
   void add_at(const Key& key, TimePoint when) {
     if (shut_down) return;
+    if (due.empty()) wall_offset = current_wall_offset();
     const auto it = delayed.find(key);
     if (it != delayed.end()) {
       if (it->second <= when) return;
@@ -83,8 +86,17 @@ struct WorkQueue::State {
     due.emplace(when, key);
     if (due.begin()->second == key) changed.notify();  // the timekeeper must wake earlier
   }
+  Duration current_wall_offset() const {
+    return env.clock->wall().time_since_epoch() - env.clock->now().time_since_epoch();
+  }
+  // Most delays are computed from a calendar deadline, such as a CronJob's next run. After a clock
+  // step or a suspend, all delayed keys are therefore processed again to compute new ones.
   void promote_due() {
-    const TimePoint now = env.clock->now();
+    if (due.empty()) return;
+    const Duration offset = current_wall_offset();
+    const bool stepped = std::chrono::abs(offset - wall_offset) > kClockStep;
+    if (stepped) wall_offset = offset;
+    const TimePoint now = stepped ? TimePoint::max() : env.clock->now();
     while (!due.empty() && due.begin()->first <= now) {
       Key key = due.begin()->second;
       due.erase(due.begin());
@@ -150,7 +162,14 @@ Task<std::optional<api::NamespacedName>> WorkQueue::get() {
     };
     {
       const Guard guard{state.get()};
-      co_await state->changed.wait_until(seen, state->env.clock, state->due.begin()->first);
+      Clock* clock = state->env.clock;
+      const TimePoint when = state->due.begin()->first;
+      Task<void> waiting = state->changed.wait_until(seen, clock, when);
+      if (when - clock->now() > kClockStep) {
+        co_await race(std::move(waiting), clock->wait_for_wall_step());
+      } else {
+        co_await std::move(waiting);
+      }
     }
   }
 }

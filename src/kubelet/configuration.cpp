@@ -159,6 +159,13 @@ Result<Duration> parse_duration(std::string_view field, std::string_view text) {
   return bad(field, "\"" + std::string(text) + "\" is not a valid duration, such as 1m30s");
 }
 
+std::string default_eviction_hard(std::int64_t memory_bytes) {
+  constexpr std::string_view kUpstream = "100Mi";
+  const std::int64_t mebibytes = std::min<std::int64_t>(100, memory_bytes / 10 >> 20);
+  std::string out = Options().eviction_hard;
+  return out.replace(out.find(kUpstream), kUpstream.size(), std::to_string(mebibytes) + "Mi");
+}
+
 Result<std::vector<std::string>> read_configuration(std::string_view text, Options& options) {
   SKIFF_TRY(const Value document, api::parse_yaml(text));
   if (document["kind"].as_string() != "KubeletConfiguration") {

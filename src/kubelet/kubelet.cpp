@@ -153,24 +153,33 @@ class Kubelet::Impl {
 
   // KEP-2000. Critical pods run on until the others had their time.
   Task<void> kill_pods() {
-    if (options_.shutdown_grace <= Duration::zero()) co_return;
-    log::info("kubelet", "node is shutting down; terminating pods");
+    constexpr Duration kDefaultGrace = 10s, kDefaultCriticalGrace = 5s;
+    const bool configured = options_.shutdown_grace > Duration::zero();
+    const Duration critical = configured ? options_.shutdown_grace_critical : kDefaultCriticalGrace;
+    const Duration others = configured ? options_.shutdown_grace - critical : kDefaultGrace;
+    // A terminated pod needs a control plane to replace it, and a bare pod would be lost.
+    const bool terminate = configured && !options_.autonomous;
+    log::info("kubelet", "node is shutting down; stopping pods");
+    shutting_down_ = true;
     node_.set_network_ready(false, "node is shutting down");
     worker_tasks_.spawn("node status", node_.report());
-    const Duration others = options_.shutdown_grace - options_.shutdown_grace_critical;
-    co_await shut_down_pods(false, others);
-    co_await shut_down_pods(true, options_.shutdown_grace_critical);
+    co_await shut_down_pods(false, others, terminate);
+    co_await shut_down_pods(true, critical, terminate);
     co_await env_.clock->sleep_for(1s);  // allow final status updates
   }
 
  private:
-  Task<void> shut_down_pods(bool critical, Duration grace) {
+  Task<void> shut_down_pods(bool critical, Duration grace, bool terminate) {
     constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
     std::vector<std::shared_ptr<PodWorker>> ending;
     for (const auto& worker : workers()) {
       const bool is_critical = (*worker->pod())["spec"]["priority"].as_int() >= kCritical;
-      if (is_critical != critical || !worker->runs()) continue;
-      worker->end("Terminated", "Pod was terminated in response to imminent node shutdown.", grace);
+      if (is_critical != critical) continue;
+      if (terminate && worker->runs()) {
+        worker->end("Terminated", "Pod was terminated in response to imminent node shutdown.", grace);
+      } else {
+        worker->suspend(grace);
+      }
       ending.push_back(worker);
     }
     const TimePoint end = env_.clock->now() + grace;
@@ -239,6 +248,7 @@ class Kubelet::Impl {
     group->spawn("drivers of devices", claims_.run());
     group->spawn("plugins", plugins_.run());
     group->spawn("runtime events", watch_runtime());
+    group->spawn("clock steps", watch_clock());
     pods_.start(*group);
     co_await pods_.wait_synced();
     while (!services_.synced()) co_await services_.wait_synced();
@@ -309,7 +319,7 @@ class Kubelet::Impl {
       const auto it = workers_.find(old->uid());
       if (it != workers_.end()) it->second->update(nullptr);
     }
-    if (!now || stopping_) return;
+    if (!now || stopping_ || (shutting_down_ && !workers_.contains(now->uid()))) return;
     PodWorker& w = worker(now);
     if (running_.insert(now->uid()).second) {
       w.update(now);
@@ -324,6 +334,14 @@ class Kubelet::Impl {
     co_await worker->run();
     running_.erase(uid);
     workers_.erase(uid);
+  }
+
+  // activeDeadlineSeconds is a calendar deadline.
+  Task<void> watch_clock() {
+    for (;;) {
+      co_await env_.clock->wait_for_wall_step();
+      for (const auto& [uid, w] : workers_) w->request_sync();
+    }
   }
 
   Task<void> watch_runtime() {
@@ -385,6 +403,7 @@ class Kubelet::Impl {
   bool listening_ = false;
   bool network_is_late_ = false;  // there was none when the kubelet started
   bool stopping_ = false;
+  bool shutting_down_ = false;  // the host; no further pods are started
   std::map<std::string, std::shared_ptr<PodWorker>> workers_;  // by pod uid
   std::set<std::string> running_;
   TaskGroup worker_tasks_;

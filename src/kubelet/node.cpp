@@ -298,6 +298,12 @@ Task<void> NodeReporter::report() {
   }
 }
 
+Task<void> NodeReporter::try_report() {
+  const Result<void> written =
+      co_await with_timeout(*env_.clock, 2s, "node status", write_status());
+  outdated_ = !written;
+}
+
 // Serializes status writes, so that an older status cannot overwrite a newer one.
 Task<Result<void>> NodeReporter::write_status() {
   while (writing_) co_await written_.wait();
@@ -375,11 +381,13 @@ Task<void> NodeReporter::run() {
   for (;;) {
     co_await renew_lease();
     const Result<ObjectPtr> node = co_await client_.get(kNodes.at("", options_.node_name));
-    const bool due = env_.clock->now() - status_written_ >= kStatusInterval ||
+    const bool due = outdated_ || env_.clock->now() - status_written_ >= kStatusInterval ||
                      (node && is_thought_silent(**node));
     // A node whose network is late is first reported when that is there, or takes too long.
     if (reported_ && due) {
+      outdated_ = false;
       const Result<void> written = co_await write_status();
+      outdated_ = outdated_ || !written;
       if (!written)
         log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
     }

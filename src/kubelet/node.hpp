@@ -35,6 +35,9 @@ class NodeReporter {
   Task<void> register_node();
   // Writes the status if it changed. Tried again until it succeeds.
   Task<void> report();
+  // Makes one brief attempt to write the status and leaves retries to run(). For callers that must
+  // work on a full disk or without the API server.
+  Task<void> try_report();
   // Renews the lease every 10 s (KEP-589) and the status when it changed, at most every 10 s, else
   // every 5 minutes. Runs until cancelled.
   Task<void> run();
@@ -71,6 +74,7 @@ class NodeReporter {
   std::map<std::string, std::string> allocatable_;
   std::function<Extras()> read_extras_;
   bool reported_ = false;
+  bool outdated_ = false;  // try_report() failed
   bool network_ready_ = true;
   std::string network_message_;
   const std::set<std::string>* pressures_ = nullptr;

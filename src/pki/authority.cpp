@@ -109,6 +109,7 @@ CertificateAuthority CertificateAuthority::self_signed(const Clock& clock, Rando
   X509Ptr x509 = blank(random);
   X509* x = x509.get();
   set_validity(x, clock.wall(), lifetime, WallTime::max());
+  ASN1_TIME_set(X509_getm_notBefore(x), 0);
   fill_name(X509_get_subject_name(x), {std::string(common_name), {}});
   X509_set_issuer_name(x, X509_get_subject_name(x));
   X509_set_pubkey(x, key.impl().key.get());
@@ -180,6 +181,7 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
   X509* x = x509.get();
   X509* issuer = certificate_.impl().x509.get();
   set_validity(x, clock.wall(), options.lifetime, certificate_.not_after());
+  if (options.valid_from_epoch) ASN1_TIME_set(X509_getm_notBefore(x), 0);
   fill_name(X509_get_subject_name(x), options.subject);
   X509_set_issuer_name(x, X509_get_subject_name(issuer));
   X509_set_pubkey(x, key.impl().key.get());

@@ -171,7 +171,9 @@ PublicKey Certificate::public_key() const {
 }
 
 WallTime Certificate::renew_at() const {
-  return not_before() + (not_after() - not_before()) / 3 * 2;
+  constexpr std::chrono::days kMaxRenewalPeriod{122};  // a third of a year
+  const WallTime two_thirds = not_before() + (not_after() - not_before()) / 3 * 2;
+  return std::max<WallTime>(two_thirds, not_after() - kMaxRenewalPeriod);
 }
 
 Result<SigningRequest> SigningRequest::from_pem(std::string_view pem) {

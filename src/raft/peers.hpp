@@ -38,17 +38,11 @@ class Peers {
   // Discards stale peer state on becoming leader.
   void begin_leadership() { peers_.clear(); }
 
-  // Returns the self-reported address of a non-member, which may be about to join.
-  std::optional<Server> unlisted(Id id) const {
+  // Returns the address that a server last reported, which is newer than the configuration's if the
+  // server has moved or is about to join.
+  const std::string* reported_address(Id id) const {
     const auto it = addresses_.find(id);
-    if (it == addresses_.end()) return std::nullopt;
-    Server out;
-    out.id = id;
-    out.address = it->second;
-    return out;
-  }
-  void listed(const Servers& servers) {
-    for (const Server& server : servers) addresses_.erase(server.id);
+    return it == addresses_.end() ? nullptr : &it->second;
   }
 
   // Returns the highest number of repeated snapshots (beyond the first) among the followers for

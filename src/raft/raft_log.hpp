@@ -63,7 +63,7 @@ class RaftLogImpl final : public RaftLog {
   Task<void> status_changed() override { co_await status_signal_.wait(); }
 
  private:
-  enum class Verb : std::uint8_t { add = 1, promote = 2, remove = 3 };
+  enum class Verb : std::uint8_t { add = 1, promote = 2, remove = 3, readdress = 4 };
 
   // raft_log.cpp
   Task<Result<Entries::Loaded>> prepare();
@@ -138,6 +138,9 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<void>> submit_servers(Servers servers);
   Task<Result<void>> catch_up(Id id);
   Task<Result<void>> hand_over(Id to);
+  void check_addresses();
+  Task<void> update_addresses();
+  Servers with_current_addresses() const;
   void members_changed();
   Task<Result<void>> reset_now();
   PeerStatus peer_status(const Server& server) const;
@@ -190,6 +193,7 @@ class RaftLogImpl final : public RaftLog {
   std::optional<TimePoint> leader_contact_;
   bool removed_ = false;
   bool changing_ = false;  // a membership change is in progress
+  TimePoint next_address_check_{};
   struct PublishedState {  // what settle() made known last
     Id leader = 0;
     Term term = 0;

@@ -1,4 +1,6 @@
 // Raft membership changes, leadership transfer and status.
+#include <set>
+
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
 
@@ -23,12 +25,44 @@ std::string named(Id id) { return "server " + std::to_string(id); }
 void RaftLogImpl::members_changed() {
   const Servers now = core_.servers();
   options_.network->set_peers(now);
-  peers_.listed(now);
   for (const auto& [id, out] : transfers_.outgoing()) {
     if (!core_.find(id)) out->stop();
   }
   change_signal_.notify_all();
   status_signal_.notify_all();
+}
+
+// --- Address changes. Every frame carries its sender's address, and messages go to that address,
+// so a moved server needs no quorum to reconnect. The leader then updates the configuration.
+
+// Returns the configuration unchanged if two servers would have the same address.
+Servers RaftLogImpl::with_current_addresses() const {
+  Servers all = core_.servers();
+  std::set<std::string> addresses;
+  for (Server& server : all) {
+    server.address = find(server.id)->address;
+    if (!addresses.insert(server.address).second) return core_.servers();
+  }
+  return all;
+}
+
+void RaftLogImpl::check_addresses() {
+  constexpr Duration kInterval = 1s;
+  const TimePoint now = env_.clock->now();
+  if (now < next_address_check_ || changing_ || leader_role() != LeaderRole::here) return;
+  next_address_check_ = now + kInterval;
+  if (with_current_addresses() != core_.servers()) tasks_.spawn("raft addresses", update_addresses());
+}
+
+Task<void> RaftLogImpl::update_addresses() {
+  if (leader_role() != LeaderRole::here) co_return;
+  Server none;
+  const Result<void> updated = co_await change_as_leader(Verb::readdress, std::move(none));
+  if (updated) {
+    log::info("raft", "updated the address of a server that has moved");
+  } else {
+    throttled_log_("addresses", "failed to update a server's address", updated.error());
+  }
 }
 
 // --- Changes. One at a time, and each is committed before the next begins.
@@ -102,6 +136,8 @@ Task<Result<void>> RaftLogImpl::change_as_leader(Verb verb, Server server) {
       co_return co_await add_here(std::move(server));
     case Verb::promote:
       co_return co_await promote_as_leader(server.id);
+    case Verb::readdress:
+      co_return co_await submit_servers(with_current_addresses());
     default:
       co_return co_await remove_as_leader(server.id);
   }

@@ -160,6 +160,7 @@ void RaftLogImpl::settle() {
   if (published_.leader_role != before.leader_role && user_ != nullptr && started_)
     user_->leader_changed();
   if (changed) status_signal_.notify_all();
+  check_addresses();
 }
 
 // --- Time.
@@ -379,8 +380,12 @@ void RaftLogImpl::receive_non_member(const FrameHeader& header, std::string_view
 }
 
 std::optional<Server> RaftLogImpl::find(Id id) const {
-  auto listed = core_.find(id);
-  return listed ? listed : peers_.unlisted(id);
+  std::optional<Server> server = core_.find(id);
+  const std::string* address = id == options_.id ? &options_.address : peers_.reported_address(id);
+  if (address == nullptr) return server;
+  if (!server) server.emplace().id = id;
+  server->address = *address;
+  return server;
 }
 
 }  // namespace skiff::raft

@@ -70,7 +70,7 @@ Task<void> write_bootstrap_later(Core* core) {
     log::warn("registry", "failed to create bootstrap objects", {{"error", written.error()}});
     co_await core->env.clock->sleep_for(kRetry);
   }
-  co_await adopt_allocations(core);
+  if (core->options.shared) co_await adopt_allocations(core);
 }
 
 // A new leader takes over the expiry of Events that other servers wrote.
@@ -98,17 +98,19 @@ Task<void> adopt_overdue_events(Core* core) {
 }
 
 Task<Result<void>> begin(Core* core, TaskGroup* group) {
-  if (!core->options.shared) co_return co_await write_bootstrap(core);
-  group->spawn("registry: services", watch_services(core));
-  group->spawn("registry: allocations", repair_allocations(core));
-  group->spawn("registry: events", adopt_peer_events(core));
-  group->spawn("registry: overdue events", adopt_overdue_events(core));
+  if (core->options.shared) {
+    group->spawn("registry: services", watch_services(core));
+    group->spawn("registry: allocations", repair_allocations(core));
+    group->spawn("registry: events", adopt_peer_events(core));
+    group->spawn("registry: overdue events", adopt_overdue_events(core));
+  }
+  // Without quorum or on a full disk, the server starts and writes these objects later.
   const Result<void> written = co_await write_bootstrap(core);
   if (!written && written.error().code != Code::unavailable) co_return written;
-  if (written) {
-    co_await adopt_allocations(core);
-  } else {
+  if (!written) {
     group->spawn("registry: first objects", write_bootstrap_later(core));
+  } else if (core->options.shared) {
+    co_await adopt_allocations(core);
   }
   co_return Result<void>();
 }

@@ -17,6 +17,10 @@ namespace skiff::files {
 // Writes all of `bytes` to a blocking descriptor. `name` identifies the file in the error.
 Result<void> write_all(int fd, std::string_view bytes, const std::string& name);
 
+// Renames a file or directory and flushes the directories of both names. The content must already
+// be on disk.
+Result<void> rename_durably(const std::string& from, const std::string& to);
+
 // Call open(), write() any number of times, optionally sync(), and commit().
 class AtomicFile {
  public:

@@ -86,9 +86,11 @@ struct Options {
   std::map<std::string, Duration> eviction_soft_grace;
   Duration eviction_max_grace{};
   // Graceful node shutdown: the time that pods get to terminate, of which the last part is reserved
-  // for critical pods. Zero: pods are not terminated.
+  // for critical pods. Zero: containers get a default time, and their pods resume after the boot.
   Duration shutdown_grace{};
   Duration shutdown_grace_critical{};
+  // The node restarts its pods without the API server, so a shutdown never terminates them.
+  bool autonomous = false;
   // The kubelet's HTTPS API. Clients must present a certificate issued by `tls.client_ca_pem` whose
   // organization is system:masters or whose name is in `api_clients`.
   std::string bind_address = "0.0.0.0";
@@ -98,6 +100,10 @@ struct Options {
   std::vector<std::string> api_clients = {"kube-apiserver-kubelet-client"};
   std::vector<CredentialProvider> credential_providers;
 };
+
+// The default of Options::eviction_hard for a machine with `memory_bytes` of RAM. Upstream's memory
+// threshold is lowered to a tenth of the RAM on small machines.
+std::string default_eviction_hard(std::int64_t memory_bytes);
 
 // Applies a KubeletConfiguration (kubelet.config.k8s.io/v1beta1, YAML) to `options`. Returns the
 // names of fields that are set but unsupported. Fails with bad_request on an invalid value.
@@ -116,7 +122,7 @@ class Kubelet {
   // Opens the port, registers the node, adopts running pods, and spawns everything else in `group`.
   // Fails with a message for the user (busy port).
   Task<Result<void>> start(TaskGroup& group);
-  // Terminates all pods for node shutdown, within Options::shutdown_grace. Call before stop().
+  // Stops all containers for node shutdown; see Options::shutdown_grace. Call before stop().
   Task<void> kill_pods();
   // Closes the port and ends all workers; pods keep running. Call before the group is cancelled.
   Task<void> stop();

@@ -1,8 +1,8 @@
 // X.509 certificates (RFC 5280): skiff's certificate authority (CA), issuance and storage on disk.
 //
-// The clock may be wrong at boot on boards without a battery. Certificates are therefore backdated
-// by an hour, a clock that predates skiff is ignored when choosing the validity period, and checks
-// may use a time known to have passed (see plausible_time).
+// The clock may be wrong at boot on boards without a battery. CAs and a server's own certificates
+// are therefore valid from 1970, others are backdated, and a clock that predates skiff is ignored
+// when choosing the end of the validity period.
 #pragma once
 
 #include <memory>
@@ -49,7 +49,8 @@ class Certificate {
   std::string fingerprint() const;  // SHA-256 of the DER form, hex
   PublicKey public_key() const;
 
-  // Returns the renewal time: two thirds through the validity period.
+  // Returns the renewal time: two thirds through the validity period, but no earlier than 122
+  // days before its end.
   WallTime renew_at() const;
 
   struct Impl;
@@ -83,6 +84,7 @@ struct LeafOptions {
   bool server = false;                    // extended key usage serverAuth
   bool client = false;                    // extended key usage clientAuth
   Duration lifetime = std::chrono::hours(24 * 365);
+  bool valid_from_epoch = false;  // notBefore is 1970, so that a clock that is behind accepts it
 };
 
 // Signs certificates. Copies share the key.

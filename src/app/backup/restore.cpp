@@ -14,6 +14,8 @@
 #include "cluster/encryption.hpp"
 #include "cluster/join.hpp"
 #include "options/snapshot_options.hpp"
+#include "process/data_dir.hpp"
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 
@@ -90,7 +92,8 @@ bool has_keys(const RestoreRequest& r, const std::string& pki) {
 Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   const std::string path = r.data_dir + "/state.db";
   std::error_code ec;
-  if (!fs::exists(path, ec)) co_return kRevisionBump;
+  // An emptied database would open as a new one, whose revision says nothing about the lost one.
+  if (fs::file_size(path, ec) == 0 || ec) co_return kRevisionBump;
   SKIFF_CO_TRY(const ServerOptions options, options_of(r, r.data_dir));
   store::SqliteOptions sqlite;
   sqlite.path = path;
@@ -275,20 +278,21 @@ Result<std::string> install_files(const Found& found, const RestoreRequest& r,
     if (fs::exists(pki, ec)) {
       SKIFF_TRY(kept, set_aside(pki, now));
     }
-    fs::rename(found.pki, pki, ec);
-    if (ec) return errno_error(ec.value(), "failed to move " + pki + " into place");
+    SKIFF_CHECK(files::rename_durably(found.pki, pki));
   }
   // Without this file, the server rechecks encryption at rest on its next start.
   fs::remove(pki + "/encryption.json", ec);
-  if (fs::exists(database, ec)) {
-    SKIFF_TRY(const std::string old, set_aside(database, now));
+  // Auxiliary files of a lost database must not be applied to the restored one.
+  const bool had_database = fs::exists(database, ec);
+  SKIFF_TRY(const std::string old, set_aside(database, now));
+  if (had_database) {
     kept = old + (kept.empty() ? "" : " and " + kept);
   }
   for (const char* part : {"-mark", "-wal", ""}) {
     if (!fs::exists(fresh + part, ec)) continue;
-    fs::rename(fresh + part, database + part, ec);
-    if (ec) return errno_error(ec.value(), "failed to move " + database + " into place");
+    SKIFF_CHECK(files::rename_durably(fresh + part, database + part));
   }
+  SKIFF_CHECK(forget_datastore(r.data_dir));
   return kept;
 }
 

@@ -3,6 +3,7 @@
 #include <filesystem>
 
 #include "backup/snapshot.hpp"
+#include "skiff/base/atomic_file.hpp"
 
 namespace skiff::app {
 namespace {
@@ -40,8 +41,7 @@ Result<std::string> set_aside(const std::string& database, WallTime now) {
   for (const char* part : {"-mark", "-shm", "-wal", ""}) {
     const std::string from = database + part;
     if (!fs::exists(from, ec)) continue;
-    fs::rename(from, database + suffix + part, ec);
-    if (ec) return errno_error(ec.value(), "failed to move " + from + " to its backup path");
+    SKIFF_CHECK(files::rename_durably(from, database + suffix + part));
   }
   return database + suffix;
 }

@@ -171,7 +171,16 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool aside) {
       options_.directory + "/" + std::string(kAside) + env_.random->uuid() + ".snapshot";
   if (!aside) {
     SnapshotName name;
+    // Retention and restore order snapshots by name, which must hold with a clock in 1970 too.
+    std::function<std::vector<std::string>()> list_files = [directory = options_.directory] {
+      return list_snapshots(directory);
+    };
+    const std::vector<std::string> files = co_await env_.blocking->run(list_files);
     name.time = env_.clock->wall();
+    if (!files.empty()) {
+      const WallTime newest = SnapshotName::parse(files.back())->time;
+      if (name.time < newest) name.time = newest + 1s;
+    }
     name.revision = newest_();
     if (options_.encrypt) name.owner = options_.owner;
     path = path_of(name);
@@ -221,7 +230,10 @@ Task<void> SnapshotScheduler::run() {
   if (options_.every <= Duration::zero()) co_return;
   Duration wait = co_await initial_delay();
   while (true) {
-    co_await env_.clock->sleep_for(wait);
+    // The wall clock counts a suspend, and the monotonic clock is unaffected by a step backwards.
+    const WallTime due =
+        env_.clock->wall() + std::chrono::duration_cast<std::chrono::microseconds>(wait);
+    co_await race(env_.clock->sleep_for(wait), env_.clock->sleep_until_wall(due));
     wait = options_.every;
     if (newest_() == last_) continue;
     const Result<SnapshotInfo> done = co_await take(false);

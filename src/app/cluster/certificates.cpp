@@ -1,6 +1,7 @@
 #include "cluster/certificates.hpp"
 
 #include <algorithm>
+#include <filesystem>
 #include <set>
 
 #include "skiff/base/files.hpp"
@@ -23,14 +24,15 @@ bool covers(const std::vector<std::string>& have, const std::vector<std::string>
 }
 
 // Reuses the certificate on disk if it covers `wanted`, was issued by `ca` and is not due for
-// renewal.
+// renewal. Files that are missing or corrupt are replaced.
 Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
                               const std::string& directory, const std::string& name,
-                              const LeafOptions& wanted) {
+                              LeafOptions wanted) {
+  wanted.valid_from_epoch = true;
   const Result<KeyPair> kept = pki::load_key_pair(directory, name);
-  const bool replaceable =
-      kept || kept.error().code == Code::not_found || kept.error().code == Code::conflict;
-  if (!replaceable) return kept.error();
+  if (!kept && kept.error().code != Code::not_found) {
+    log::warn("app", "reissuing an unusable certificate", {{"error", kept.error()}});
+  }
   if (kept) {
     const Result<Certificate> certificate = Certificate::from_pem(kept->certificate_pem);
     const WallTime now = pki::plausible_time(env.clock->wall(), ca.certificate().not_before());
@@ -42,8 +44,27 @@ Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
     }
   }
   SKIFF_TRY(KeyPair fresh, ca.issue(*env.clock, *env.random, wanted));
-  SKIFF_CHECK(pki::save_key_pair(directory, name, fresh));
+  // On a full or read-only disk, the certificate is used from memory and reissued at the next start.
+  if (const Result<void> saved = pki::save_key_pair(directory, name, fresh); !saved) {
+    log::error("app", "failed to save a certificate", {{"error", saved.error()}});
+  }
   return fresh;
+}
+
+// Each server has its own front proxy CA and publishes it at startup, so it can be replaced.
+Result<CertificateAuthority> load_front_proxy_ca(const Env& env, const std::string& directory) {
+  const auto load = [&] {
+    return CertificateAuthority::load_or_create(*env.clock, *env.random, directory,
+                                                "front-proxy-ca", "skiff-front-proxy-ca");
+  };
+  Result<CertificateAuthority> kept = load();
+  if (kept) return kept;
+  log::warn("app", "replacing the unusable front proxy CA", {{"error", kept.error()}});
+  for (const char* name : {"/front-proxy-ca.crt", "/front-proxy-ca.key"}) {
+    std::error_code ec;
+    std::filesystem::remove(directory + name, ec);
+  }
+  return load();
 }
 
 LeafOptions client_leaf(std::string name, std::vector<std::string> organizations) {
@@ -86,7 +107,7 @@ LeafOptions server_leaf(const ServerOptions& options, const std::string& service
 Result<std::string> load_or_create_key(const Env& env, const std::string& path) {
   Result<std::string> kept = files::read(path);
   if (kept) {
-    SKIFF_TRY([[maybe_unused]] const auto key, pki::PrivateKey::from_pem(*kept));
+    if (const auto key = pki::PrivateKey::from_pem(*kept); !key) return annotate(key.error(), path);
     return kept;
   }
   if (kept.error().code != Code::not_found) return kept.error();
@@ -130,9 +151,7 @@ Result<Identity> load_or_create_identity(const Env& env, const ServerOptions& op
                                              client_leaf("kube-apiserver-kubelet-client", {})));
   SKIFF_TRY(out.peer, load_or_issue(env, ca, directory, "peer",
                                     client_leaf(options.node_name, {"skiff:servers"})));
-  SKIFF_TRY(const CertificateAuthority proxy_ca,
-            CertificateAuthority::load_or_create(*env.clock, *env.random, directory,
-                                                 "front-proxy-ca", "skiff-front-proxy-ca"));
+  SKIFF_TRY(const CertificateAuthority proxy_ca, load_front_proxy_ca(env, directory));
   out.front_proxy_ca_pem = proxy_ca.certificate().to_pem();
   SKIFF_TRY(out.front_proxy, load_or_issue(env, proxy_ca, directory, "front-proxy-client",
                                            client_leaf("front-proxy-client", {})));
@@ -158,23 +177,17 @@ Result<Identity> load_or_create_identity(const Env& env, const ServerOptions& op
 
 Task<void> rotate_identity(Env env, ServerOptions options, std::string service_ip,
                            WallTime renew_at, std::function<void(const Identity&)> renewed) {
-  // Calendar time may jump: it is looked at again now and then, however far off the date is.
-  constexpr Duration kMax = 12h;
   constexpr Duration kRetry = 10min;
   for (;;) {
+    co_await env.clock->sleep_until_wall(renew_at);
     const WallTime now = env.clock->wall();
-    if (now < renew_at) {
-      const Duration left = renew_at - now;
-      co_await env.clock->sleep_for(std::min(left, kMax));
-      continue;
-    }
     const auto make = [&] { return load_or_create_identity(env, options, service_ip); };
     const Result<Identity> fresh = co_await env.blocking->run(make);
     if (!fresh || fresh->renew_at <= now) {
       const std::string reason =
           fresh ? "the CA certificate is about to expire" : fresh.error().message;
       log::error("app", "failed to renew certificates; retrying", {{"error", reason}});
-      co_await env.clock->sleep_for(kRetry);
+      co_await race(env.clock->sleep_for(kRetry), env.clock->wait_for_wall_step());
       continue;
     }
     renew_at = fresh->renew_at;

@@ -34,7 +34,7 @@ inline http::TlsIdentity tls_identity(const pki::KeyPair& pair) {
 }
 
 // Loads or creates the certificates. One is reissued if it lacks an address or name of the API, is
-// due for renewal, or does not match its key (an interrupted renewal). Blocks.
+// due for renewal, is corrupt, or does not match its key (an interrupted renewal). Blocks.
 Result<Identity> load_or_create_identity(const Env& env, const ServerOptions& options,
                                          const std::string& service_ip);
 

@@ -125,20 +125,32 @@ class StateBackup {
     std::error_code ec;
     fs::remove_all(copy_, ec);
     fs::create_directory(copy_, ec);
-    return copy(from_, copy_);
-  }
-  Result<void> roll_back() { return copy(copy_, from_); }
-
- private:
-  static Result<void> copy(const fs::path& from, const fs::path& to) {
-    std::error_code ec;
-    for (const char* name : {"state.db", "state.db-wal", "state.db-mark"}) {
-      fs::remove(to / name, ec);
-      if (!fs::exists(from / name, ec)) continue;
-      fs::copy_file(from / name, to / name, ec);
-      if (ec) return failed("copy " + (from / name).string() + " to " + to.string(), ec);
+    for (const char* name : kFiles) {
+      if (fs::exists(from_ / name, ec)) SKIFF_CHECK(copy(from_ / name, copy_ / name));
     }
     return {};
+  }
+  // The new version's auxiliary files go first: they must never be applied to the old database.
+  Result<void> roll_back() {
+    std::error_code ec;
+    for (const char* name : {"state.db-mark", "state.db-wal"}) fs::remove(from_ / name, ec);
+    for (const char* name : kFiles) {
+      if (fs::exists(copy_ / name, ec)) SKIFF_CHECK(files::rename_durably(copy_ / name, from_ / name));
+    }
+    return {};
+  }
+
+ private:
+  static constexpr const char* kFiles[] = {"state.db", "state.db-wal", "state.db-mark"};
+
+  static Result<void> copy(const fs::path& from, const fs::path& to) {
+    files::AtomicFile file(to);
+    SKIFF_CHECK(file.open());
+    std::error_code ec;
+    fs::copy_file(from, file.temporary_path(), fs::copy_options::overwrite_existing, ec);
+    if (ec) return failed("copy " + from.string() + " to " + to.string(), ec);
+    SKIFF_CHECK(file.sync());
+    return file.commit();
   }
   fs::path from_;
   fs::path copy_;
@@ -167,14 +179,19 @@ Task<Result<void>> install(Env env, Installation requested) {
   StateBackup state(options.data_dir);
   if (upgrade && alone) {
     SKIFF_CO_CHECK(service->stop());
-    SKIFF_CO_CHECK(state.take());
+    if (const Result<void> taken = state.take(); !taken) {
+      // On a full disk, for example. The service must not stay stopped.
+      SKIFF_CO_CHECK(files::rename_durably(kPrevious, kProgram));
+      SKIFF_CO_CHECK(service->restart());
+      co_return annotate(taken.error(), "the upgrade was cancelled");
+    }
   }
   const Result<void> started = service->restart();
   const bool ready = started && co_await wait_ready(env, service.get(), options);
   if (!ready && upgrade) {
     SKIFF_CO_CHECK(service->stop());
     if (alone) SKIFF_CO_CHECK(state.roll_back());
-    fs::rename(kPrevious, kProgram, ec);
+    SKIFF_CO_CHECK(files::rename_durably(kPrevious, kProgram));
     const Result<void> again = service->restart();
     const bool back = again && co_await wait_ready(env, service.get(), options);
     co_return Error{

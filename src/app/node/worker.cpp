@@ -53,6 +53,8 @@ std::string kubelet_alias(const std::string& root, bool only_one) {
 
 // Applies the KubeletConfiguration file, then the flags.
 Result<void> configure(const ServerOptions& options, kubelet::Options& o) {
+  o.eviction_hard =
+      kubelet::default_eviction_hard(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
   if (!options.kubelet_config.empty()) {
     const auto text = files::read(options.kubelet_config);
     if (!text) return annotate(text.error(), "--kubelet-config");
@@ -154,7 +156,7 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
 }
 
 Task<void> Worker::kill_pods() {
-  if (!kubelet_ || !ends_pods_) co_return;
+  if (!kubelet_) co_return;
   auto ask = [] { return host_shutting_down(); };
   const bool down = co_await env_.blocking->run(std::move(ask));
   if (down) co_await kubelet_->kill_pods();
@@ -372,7 +374,6 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   std::filesystem::create_directories(o.root_dir, ec);
   o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == default_data_dir());
   SKIFF_CO_CHECK(configure(options_, o));
-  ends_pods_ = o.shutdown_grace > Duration::zero();
   kubelet_ = std::make_unique<kubelet::Kubelet>(env_, client_, informers_, *runtime_, *images_,
                                                 pod_network(), std::move(o));
   co_return Result<void>();

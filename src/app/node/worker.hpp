@@ -64,7 +64,6 @@ class Worker {
   client::InformerFactory informers_;
   bool nftables_ = true;  // the host supports nftables
   bool images_open_ = false;
-  bool ends_pods_ = false;  // when the machine is shut down
   std::unique_ptr<proxy::Proxy> proxy_;
   std::unique_ptr<dns::Server> dns_;
   std::unique_ptr<ingress::Ingress> ingress_;

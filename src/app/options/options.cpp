@@ -11,6 +11,7 @@
 #include <sstream>
 
 #include "options/access_options.hpp"
+#include "process/data_dir.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"
@@ -144,7 +145,7 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("cluster-reset", &o.cluster_reset, "",
         "recover from permanent loss of quorum: make this server the only member, then exit");
   f.group("Node");
-  f.add("node-name", &o.node_name, "NAME", "node name (default: the host name)");
+  f.add("node-name", &o.node_name, "NAME", "node name (default: the name used at the last start, or else the host name)");
   f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
         "node IP address, or one per IP family for dual-stack (default: the source address of the "
         "default route)");
@@ -172,7 +173,7 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("Node");
-  f.add("node-name", &o.node_name, "NAME", "node name (default: the host name)");
+  f.add("node-name", &o.node_name, "NAME", "node name (default: the name used at the last start, or else the host name)");
   f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
         "node IP address, or one per IP family for dual-stack (default: the source address used to "
         "reach the server)");
@@ -233,9 +234,6 @@ Result<api::Value> read_config(const std::string& path) {
 Result<void> check_cluster(const ServerOptions& o) {
   if (o.cluster_init && !o.server.empty()) {
     return bad_request("--cluster-init and --server are mutually exclusive");
-  }
-  if (o.cluster_reset && (o.cluster_init || !o.server.empty())) {
-    return bad_request("--cluster-reset cannot be used with --cluster-init or --server");
   }
   const bool several = o.cluster_init || o.cluster_reset || !o.server.empty();
   if (o.external_datastore() && (o.cluster_init || o.cluster_reset)) {
@@ -409,6 +407,7 @@ Result<ServerOptions> parse(std::span<const std::string> args,
     SKIFF_CHECK(flags.load(document, options.config));
   }
   if (options.data_dir.empty()) options.data_dir = default_data_dir();
+  if (options.node_name.empty()) options.node_name = NodeRecord::read(options.data_dir).node_name;
   if (options.node_name.empty()) options.node_name = host_name();
   if (options.cni_plugin_dirs.empty()) options.cni_plugin_dirs = {"/opt/cni/bin", "/usr/lib/cni"};
   if (options.default_registry == "none") options.default_registry.clear();

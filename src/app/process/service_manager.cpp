@@ -1,6 +1,8 @@
 #include "process/service_manager.hpp"
 
+#include <fcntl.h>
 #include <sys/wait.h>
+#include <unistd.h>
 
 #include <cstdlib>
 #include <filesystem>
@@ -31,6 +33,13 @@ Result<void> write(const fs::path& path, const std::string& text, fs::perms mode
   return file.commit();
 }
 
+// Service managers do not flush the links that start a service at boot.
+Result<void> flush_file_system(const char* path) {
+  const UniqueFd file(::open(path, O_RDONLY | O_CLOEXEC));
+  if (file && ::syncfs(file.get()) == 0) return {};
+  return errno_error(errno, std::string("failed to flush the file system of ") + path);
+}
+
 constexpr fs::perms kPlain =
     fs::perms::owner_read | fs::perms::owner_write | fs::perms::group_read | fs::perms::others_read;
 constexpr fs::perms kProgram =
@@ -45,6 +54,7 @@ class Systemd final : public ServiceManager {
 Description=skiff: Kubernetes in a single binary
 After=network-online.target
 Wants=network-online.target
+StartLimitIntervalSec=0
 
 [Service]
 ExecStart=)" + command + R"(
@@ -60,7 +70,8 @@ WantedBy=multi-user.target
 )";
     SKIFF_CHECK(write(kUnit, unit, kPlain));
     SKIFF_CHECK(run("systemctl daemon-reload"));
-    return run("systemctl enable skiff");
+    SKIFF_CHECK(run("systemctl enable skiff"));
+    return flush_file_system(kUnit);
   }
   Result<void> restart() override { return run("systemctl restart skiff"); }
   Result<void> stop() override { return run("systemctl stop skiff"); }
@@ -88,6 +99,7 @@ supervisor=supervise-daemon
 command=")" + command.substr(0, space) +
                                "\"\ncommand_args=\"" + command.substr(space + 1) + R"("
 respawn_delay=1
+respawn_max=0
 rc_ulimit="-n 1048576"
 # Pods belong to their shims and outlive the server.
 rc_cgroup_cleanup="no"
@@ -100,7 +112,8 @@ depend() {
 }
 )";
     SKIFF_CHECK(write(kScript, script, kProgram));
-    return run("rc-update add skiff default");
+    SKIFF_CHECK(run("rc-update add skiff default"));
+    return flush_file_system(kScript);
   }
   Result<void> restart() override { return run("rc-service skiff restart"); }
   Result<void> stop() override { return run("rc-service --ifstarted skiff stop"); }

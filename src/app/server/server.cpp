@@ -11,6 +11,7 @@
 #include "options/scheduler_options.hpp"
 #include "options/simulated_options.hpp"
 #include "options/token_file.hpp"
+#include "process/data_dir.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
 #include "server/addresses.hpp"
@@ -109,17 +110,42 @@ class Server {
     SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
+    free_space_if_full(options_.data_dir);
+    if (has_database()) SKIFF_CO_CHECK(check_state_is_present(options_));
     membership_ = make_membership(env_, options_);
     SKIFF_CO_CHECK(co_await membership_->prepare());
     service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
-    SKIFF_CO_TRY(identity_, load_or_create_identity(env_, options_, service_ip_));
+    SKIFF_CO_TRY(identity_, advised(load_or_create_identity(env_, options_, service_ip_)));
     SKIFF_CO_TRY(encryption_, Encryption::open(env_, options_));
     SKIFF_CO_CHECK(co_await open());
     if (options_.cluster_reset) co_return co_await membership_->remove_other_members(store_.get());
     co_await membership_->wait_for_state(store_.get());
     SKIFF_CO_CHECK(co_await start_api());
-    SKIFF_CO_CHECK(write_kubeconfigs());
+    SKIFF_CO_CHECK(write_startup_files());
     co_return co_await start_components();
+  }
+
+  bool has_database() const { return options_.datastore == "sqlite"; }
+
+  // Adds the recovery advice to an error that indicates corrupt files.
+  template <class T>
+  Result<T> advised(Result<T> result) const {
+    if (result || !has_database()) return result;
+    const Code code = result.error().code;
+    if (code != Code::invalid && code != Code::internal && code != Code::conflict) return result;
+    return with_recovery_advice(result.error(), options_);
+  }
+
+  // A full disk must not prevent the start, because only a running kubelet can free space.
+  Result<void> write_startup_files() {
+    NodeRecord record{options_.node_name, ""};
+    if (has_database()) record.datastore = membership_->shared() ? "raft" : "sqlite";
+    for (const Result<void>& written : {record.write(options_.data_dir), write_kubeconfigs()}) {
+      if (written) continue;
+      if (written.error().code != Code::unavailable) return written;
+      log::error("app", "failed to write a file; continuing", {{"error", written.error()}});
+    }
+    return {};
   }
 
   void choose_node_ip() {
@@ -174,9 +200,10 @@ class Server {
       mux_.mount(std::string(raft::kRaftPath), peers);
       SKIFF_CO_CHECK(listen());
     }
-    SKIFF_CO_TRY(auto log, membership_->open_log(encryption_->encryptor()));
+    SKIFF_CO_TRY(auto log, advised(membership_->open_log(encryption_->encryptor())));
     const store::StoreOptions store_options;
-    SKIFF_CO_TRY(store_, co_await store::Store::open(env_, std::move(log), store_options));
+    auto opened = co_await store::Store::open(env_, std::move(log), store_options);
+    SKIFF_CO_TRY(store_, advised(std::move(opened)));
     if (!listening_) SKIFF_CO_CHECK(listen());
     co_return Result<void>();
   }
@@ -303,8 +330,8 @@ class Server {
     core_.spawn("certificates", rotate_identity(env_, options_, service_ip_, identity_.renew_at,
                                                 [this](const Identity& fresh) { adopt(fresh); }));
     snapshots_->start(core_, *registry_);
-    // Servers of a cluster know each other by their addresses.
-    if (chose_address_ && !membership_->shared()) core_.spawn("own address", watch_address());
+    if (chose_address_) core_.spawn("own address", watch_address());
+    if (has_database()) parts_.spawn("disk reserve", restore_reserve(env_, options_.data_dir));
     if (options_.fork) {
       fork_client_ =
           std::make_unique<registry::DirectClient>(*registry_, registry::master_user("skiff:fork"));
@@ -351,7 +378,8 @@ class Server {
   // Certificates, endpoints, routes and statuses speak of the node's address. Pods notice nothing
   // of a new start, and it leaves none of them behind.
   Task<void> watch_address() {
-    co_await address_lost(&clock_, options_.node_ip, "skiff0", true);
+    // A server with peers keeps its address while it has no other.
+    co_await address_lost(&clock_, options_.node_ip, "skiff0", !membership_->shared());
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
     end();

@@ -144,7 +144,7 @@ Task<void> EvictionManager::record_conditions(const std::vector<ThresholdBreach>
   for (const auto& [condition, when] : under_pressure_) conditions.insert(condition);
   if (conditions == pressures_) co_return;
   pressures_ = std::move(conditions);
-  co_await node_.report();
+  co_await node_.try_report();
 }
 
 // Measures a pod's disk usage outside its containers' writable layers.

@@ -46,6 +46,7 @@ std::string reported_message(const Value& pod, const std::string& container_id) 
 Duration PodWorker::grace_period() const {
   const Value& deleting = pod_->metadata()["deletionGracePeriodSeconds"];
   if (gone_) return Duration(0);
+  if (suspend_grace_) return *suspend_grace_;
   if (disrupted_) return disrupted_grace_;
   if (deleting.is_int()) return clamped_seconds(deleting.as_int());
   return clamped_seconds((*pod_)["spec"]["terminationGracePeriodSeconds"].as_int(30));

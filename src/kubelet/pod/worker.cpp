@@ -125,6 +125,10 @@ Task<void> PodWorker::live() {
     }
     co_await sync_trigger_.wait(next);
   }
+  if (suspend_grace_) {
+    co_await stop_all();
+    for (;;) co_await changed_.wait();  // until the kubelet stops
+  }
   Task<void> terminating = retry(&PodWorker::terminate);
   co_await std::move(terminating);
 }
@@ -157,6 +161,11 @@ void PodWorker::end(std::string reason, std::string message, Duration grace) {
   disrupted_grace_ = std::min(grace, grace_period());
   disrupted_ = true;
   fail(std::move(reason), std::move(message));
+  request_sync();
+}
+
+void PodWorker::suspend(Duration grace) {
+  suspend_grace_ = std::min(grace, grace_period());
   request_sync();
 }
 
@@ -364,7 +373,7 @@ Value PodWorker::status(bool ended) const {
 }
 
 void PodWorker::publish() {
-  if (!gone_) ctx_.statuses.set(pod_, status(false));
+  if (!gone_ && !suspend_grace_) ctx_.statuses.set(pod_, status(false));
 }
 
 }  // namespace skiff::kubelet

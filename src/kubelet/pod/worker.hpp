@@ -29,6 +29,9 @@ class PodWorker {
   void evict(std::string message, Duration grace = Duration(0));
   // The same for another reason, which is the pod's status.reason.
   void end(std::string reason, std::string message, Duration grace);
+  // Stops the containers gracefully for a host shutdown and starts no more. Their exits are not
+  // reported, so the pod continues after the boot as it does after a power failure.
+  void suspend(Duration grace);
   // Returns true if any part of the pod is running.
   bool runs() const;
   const std::string& sandbox() const noexcept { return sandbox_id_; }
@@ -62,7 +65,7 @@ class PodWorker {
     std::string for_id;  // the ended instance this back-off follows
   };
 
-  bool stopping() const { return gone_ || pod_->deleting(); }
+  bool stopping() const { return gone_ || pod_->deleting() || suspend_grace_; }
   Observed observe() const;
   bool terminal_in_api() const;
   Task<void> live();
@@ -164,6 +167,7 @@ class PodWorker {
   std::string failed_message_;
   bool disrupted_ = false;  // by the node
   Duration disrupted_grace_{};
+  std::optional<Duration> suspend_grace_;  // set by suspend()
   std::map<std::string, std::vector<Instance>> instances_;  // oldest first, by container
   std::map<std::string, Waiting> waiting_;
   std::map<std::string, std::string> image_volumes_;  // image ids by volume

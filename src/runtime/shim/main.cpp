@@ -105,13 +105,15 @@ UniqueFd listen_in(const std::string& directory, std::string& error) {
   ::prctl(PR_SET_CHILD_SUBREAPER, 1);
   UniqueFd null(::open("/dev/null", O_RDWR | O_CLOEXEC));
   for (int fd = 0; fd < 2; ++fd) ::dup2(null.get(), fd);
-  // Ignore termination signals. skiff stops the shim through its socket.
-  for (int number : {SIGHUP, SIGINT, SIGTERM, SIGPIPE, SIGQUIT, SIGUSR1, SIGUSR2}) {
+  // skiff stops the shim through its socket. Only SIGTERM, which the init system sends when the
+  // host shuts down, is handled: see Shim::run().
+  for (int number : {SIGHUP, SIGINT, SIGPIPE, SIGQUIT, SIGUSR1, SIGUSR2}) {
     ::signal(number, SIG_IGN);
   }
   sigset_t wanted;
   sigemptyset(&wanted);
   sigaddset(&wanted, SIGCHLD);
+  sigaddset(&wanted, SIGTERM);
   ::sigprocmask(SIG_BLOCK, &wanted, nullptr);
   UniqueFd signals(::signalfd(-1, &wanted, SFD_CLOEXEC | SFD_NONBLOCK));
   pid_t pause = 0;

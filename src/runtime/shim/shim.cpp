@@ -44,6 +44,12 @@ void Shim::run() {
     loop_.turn(next_deadline());
     check_deadlines();
     drop_clients();
+    // After SIGTERM, the shim stays to record the logs and exit codes of its containers.
+    const auto exited = [](const Container& c) { return c.state == State::exited; };
+    if (terminating_ && !shutting_down_ && std::ranges::all_of(containers_, exited)) {
+      shutting_down_ = true;
+      kill_all();
+    }
     if (shutting_down_ && finished_shutdown()) return;
   }
 }
@@ -114,6 +120,7 @@ void Shim::handle(Client& client, const Message& m, std::vector<UniqueFd> descri
 void Shim::reap() {
   signalfd_siginfo info;
   while (::read(signals_.get(), &info, sizeof info) > 0) {
+    if (info.ssi_signo == SIGTERM) terminating_ = true;
   }
   int status = 0;
   pid_t pid = 0;

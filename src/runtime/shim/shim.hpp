@@ -232,6 +232,7 @@ class Shim {
   std::list<Client> clients_;
   // Deadline for the first connection, in case skiff died during startup.
   std::int64_t abandoned_at_;
+  bool terminating_ = false;  // SIGTERM was received
   bool shutting_down_ = false;
   Client* shutdown_client_ = nullptr;
   std::uint64_t shutdown_request_ = 0;

@@ -98,8 +98,6 @@ TEST_CASE("what a server refuses, in one line") {
        "--encryption-keys and --encryption-keys-command are mutually exclusive"},
       {{"--cluster-init", "--server", "https://a:6443"},
        "--cluster-init and --server are mutually exclusive"},
-      {{"--cluster-init", "--cluster-reset"},
-       "--cluster-reset cannot be used with --cluster-init or --server"},
       {{"--cluster-init", "--datastore", "memory"},
        "high availability requires a persistent datastore; remove --datastore memory"},
       {{"--datastore", "http://a:2379", "--cluster-init"},
