@@ -3,7 +3,6 @@
 
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
-#include <openssl/hmac.h>
 #include <openssl/kdf.h>
 #include <openssl/params.h>
 
@@ -11,6 +10,7 @@
 #include <array>
 
 #include "openssl.hpp"
+#include "skiff/pki/kdf.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::pki {
@@ -49,16 +49,6 @@ struct Secret {
 std::string random_bytes(Random& random, std::size_t size) {
   std::string out(size, '\0');
   random.fill({raw(out), size});
-  return out;
-}
-
-std::string hmac(std::string_view key, std::string_view text) {
-  std::string out(32, '\0');
-  unsigned size = 0;
-  must(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()), raw(text), text.size(),
-            raw(out), &size) != nullptr &&
-           size == out.size(),
-       "HMAC");
   return out;
 }
 

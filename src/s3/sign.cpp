@@ -1,25 +1,17 @@
 #include "sign.hpp"
 
-#include <openssl/hmac.h>
 
 #include <algorithm>
 #include <map>
 
 #include "skiff/base/text.hpp"
+#include "skiff/pki/kdf.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::s3 {
 namespace {
 
-std::string hmac(std::string_view key, std::string_view text) {
-  std::string out(32, '\0');
-  unsigned size = 0;
-  const bool done = HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
-                         reinterpret_cast<const unsigned char*>(text.data()), text.size(),
-                         reinterpret_cast<unsigned char*>(out.data()), &size) != nullptr;
-  SKIFF_ENSURE(done && size == out.size(), "HMAC failed");
-  return out;
-}
+using pki::hmac;
 
 // "20130524T000000Z"
 std::string compact_time(WallTime now) {

@@ -6,6 +6,7 @@
 #include "agent/identity.hpp"
 #include "agent/server_list.hpp"
 #include "cluster/join.hpp"
+#include "cluster/shared_tokens.hpp"
 #include "node/worker.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
@@ -114,6 +115,8 @@ class Agent {
       SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(known->ca_pem));
       cluster_id = ca.fingerprint();
     } else {
+      auto resolving = resolve_join_token(env_, options_.servers, options_.token, JoinRole::agent);
+      SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
       SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
       cluster_id = token.cluster_id;
     }

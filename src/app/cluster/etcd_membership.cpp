@@ -4,6 +4,7 @@
 #include <filesystem>
 
 #include "cluster/join.hpp"
+#include "cluster/shared_tokens.hpp"
 #include "cluster/raft_membership.hpp"
 #include "server/server.hpp"
 #include "server/store.hpp"
@@ -43,6 +44,9 @@ Task<Result<void>> EtcdMembership::prepare() {
     co_return Error{Code::bad_request,
                     "--token is required to join; run skiff token create on an existing server"};
   }
+  std::vector<std::string> servers(1, options_.server);
+  auto resolving = resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server);
+  SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
   if (cluster.empty() || token.cluster_id != cluster) {
     co_return Error{

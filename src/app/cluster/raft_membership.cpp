@@ -4,6 +4,7 @@
 #include <filesystem>
 
 #include "cluster/join.hpp"
+#include "cluster/shared_tokens.hpp"
 #include "server/server.hpp"
 #include "server/store.hpp"
 #include "skiff/base/files.hpp"
@@ -135,6 +136,9 @@ Task<Result<void>> RaftMembership::prepare() {
     co_return Error{Code::bad_request,
                     "--token is required to join; run skiff token create on an existing server"};
   }
+  std::vector<std::string> servers(1, options_.server);
+  auto resolving = resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server);
+  SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
   // Persist the ID before joining, so that a retry after a lost response uses the same ID.
   SKIFF_CO_CHECK(me_.write(options_.data_dir));
   const Result<void> joined = co_await join_cluster(env_, options_, std::to_string(me_.id));

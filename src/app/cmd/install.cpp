@@ -8,6 +8,7 @@
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "node/cleanup.hpp"
+#include "options/config_files.hpp"
 #include "options/options.hpp"
 #include "options/yaml_file.hpp"
 #include "process/process.hpp"
@@ -35,17 +36,39 @@ Error failed(const std::string& what, const std::error_code& reason) {
 Value as_settings(const std::vector<std::string>& flags) {
   Value out = Value::object();
   for (std::size_t i = 0; i < flags.size(); ++i) {
-    const std::string word = flags[i].substr(flags[i].find_first_not_of('-'));
+    const std::string word = flags[i].substr(std::min(flags[i].find_first_not_of('-'), flags[i].size()));
     const std::size_t equals = word.find('=');
+    const std::string key = word == "d" ? "data-dir" : word.substr(0, equals);
+    Value value = true;
     if (equals != std::string::npos) {
-      out.set(word.substr(0, equals), word.substr(equals + 1));
+      value = word.substr(equals + 1);
     } else if (i + 1 < flags.size() && !flags[i + 1].starts_with('-')) {
-      out.set(word, flags[++i]);
-    } else {
-      out.set(word, true);
+      value = flags[++i];
     }
+    // A repeated flag is a list.
+    if (out[key].is_string()) value = out[key].as_string() + "," + value.as_string();
+    out.set(key, std::move(value));
   }
   return out;
+}
+
+// The service does not inherit this command's environment, so its settings are saved like flags.
+Result<std::vector<std::string>> with_environment(std::vector<std::string> flags, bool agent) {
+  const Value given = as_settings(flags);
+  for (const auto& [name, value] : settings_in_environment(environment_variables(), agent)) {
+    if (!given.has(name)) flags.push_back("--" + name + "=" + value);
+  }
+  const Value saved = as_settings(flags);
+  if (saved.has("config")) {
+    return bad_request(std::string("the service reads ") + kConfig + "; instead of --config, put the file in " + kConfig + ".d");
+  }
+  SKIFF_TRY(const Value effective, apply_drop_ins(kConfig, saved));
+  for (const auto& [name, value] : saved.members()) {
+    if (effective[name] == value || effective[name].is_array()) continue;
+    std::fprintf(stderr, "skiff install: warning: a file in %s.d overrides --%s\n", kConfig,
+                 std::string(name).c_str());
+  }
+  return flags;
 }
 
 // Keeps the settings of a previous installation unless `flags` overrides them.
@@ -227,7 +250,7 @@ Task<Result<void>> uninstall(Env env, bool keep_data) {
   SKIFF_CO_TRY(const auto service, ServiceManager::find());
   SKIFF_CO_CHECK(service->remove());
   std::string data_dir = default_data_dir();
-  if (const auto settings = read_yaml_file(kConfig); settings && settings->has("data-dir")) {
+  if (const auto settings = read_config_files(kConfig); settings && settings->has("data-dir")) {
     data_dir = (*settings)["data-dir"].as_string();
   }
   if (!co_await wait_for_predecessor(env.clock, data_dir)) {
@@ -271,8 +294,15 @@ int install_main(std::vector<std::string> args) {
     return 0;
   }
   if (::geteuid() != 0) return fail_command("install", "must be run as root");
-  requested.flags = std::move(*rest);
-  const auto options = parse_options(requested.agent, requested.flags);
+  auto settings = with_environment(*rest, requested.agent);
+  if (!settings) return fail_command("install", settings.error().message);
+  requested.flags = *settings;
+  // Required settings may come from an earlier installation or a drop-in file.
+  std::error_code ec;
+  if (fs::exists(kConfig, ec) || fs::exists(kConfig + std::string(".d"), ec)) {
+    settings->insert(settings->end(), {"--config", kConfig});
+  }
+  const auto options = parse_options(requested.agent, *settings);
   if (!options) return fail_command("install", options.error().message);
   return run_command("install", [requested](Env env) { return install(env, requested); });
 }

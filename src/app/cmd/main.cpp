@@ -12,6 +12,7 @@
 #include "cmd/demo.hpp"
 #include "cmd/envtest.hpp"
 #include "localcluster/supervisor.hpp"
+#include "options/config_files.hpp"
 #include "options/options.hpp"
 #include "server/server.hpp"
 #include "skiff/ingress/ingress.hpp"
@@ -27,7 +28,7 @@ int server(std::vector<std::string> args) {
     args.erase(args.begin());
     return skiff::app::server_remove_main(std::move(args));
   }
-  auto options = skiff::app::parse_server_options(args);
+  auto options = skiff::app::parse_server_options(args, skiff::app::environment_variables());
   if (!options) {
     std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
     return 1;
@@ -40,7 +41,7 @@ int server(std::vector<std::string> args) {
 }
 
 int agent(std::vector<std::string> args) {
-  auto options = skiff::app::parse_agent_options(args);
+  auto options = skiff::app::parse_agent_options(args, skiff::app::environment_variables());
   if (!options) {
     std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
     return 1;

@@ -7,10 +7,10 @@
 #include <array>
 #include <cctype>
 #include <charconv>
-#include <fstream>
-#include <sstream>
 
+#include "cluster/shared_tokens.hpp"
 #include "options/access_options.hpp"
+#include "options/config_files.hpp"
 #include "process/data_dir.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
@@ -119,7 +119,8 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("General");
   f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + default_data_dir() + ")", 'd');
   f.add("config", &o.config, "FILE",
-        "YAML configuration file whose keys are flag names without the leading dashes");
+        "YAML configuration file whose keys are flag names without the leading dashes; "
+        "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
   f.add(
       "disable", &o.disable, "COMPONENT,...",
       "components to disable: scheduler, controllers, kubelet, network, proxy, dns, ingress, helm");
@@ -140,8 +141,11 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("server", &o.server, "URL",
         "URL of an existing server whose cluster to join; requires --token");
   f.add("token", &o.token, "TOKEN",
-        "with --server, the join token from skiff token create; otherwise a static bearer token "
-        "with admin permissions");
+        "with --server, the token to join with; otherwise a pre-shared token of at least 16 "
+        "characters that admits servers and agents and is a bearer token with admin permissions");
+  f.add("agent-token", &o.agent_token, "TOKEN",
+        "pre-shared token of at least 16 characters that admits only agents; has no effect with "
+        "--server");
   f.add("cluster-reset", &o.cluster_reset, "",
         "recover from permanent loss of quorum: make this server the only member, then exit");
   f.group("Node");
@@ -163,11 +167,13 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("server", &o.servers, "URL,...",
         "URLs of one or more servers of the cluster, as https://HOST:6443");
   f.add("token", &o.token, "TOKEN",
-        "join token from skiff token create --agent; required only on the first start");
+        "pre-shared token, or join token from skiff token create --agent; required only on the "
+        "first start");
   f.group("General");
   f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + default_data_dir() + ")", 'd');
   f.add("config", &o.config, "FILE",
-        "YAML configuration file whose keys are flag names without the leading dashes");
+        "YAML configuration file whose keys are flag names without the leading dashes; "
+        "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
   f.add("disable", &o.disable, "COMPONENT,...",
         "components to disable: network, proxy, dns, ingress");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
@@ -220,20 +226,14 @@ std::string host_name() {
   return good.empty() ? "node" : std::string(good);
 }
 
-Result<api::Value> read_config(const std::string& path) {
-  std::ifstream in(path);
-  if (!in)
-    return bad_request("failed to read --config " + path + ": file not found or permission denied");
-  std::stringstream text;
-  text << in.rdbuf();
-  auto document = api::parse_yaml(text.str());
-  if (!document) return annotate(document.error(), path);
-  return document;
-}
-
 Result<void> check_cluster(const ServerOptions& o) {
   if (o.cluster_init && !o.server.empty()) {
     return bad_request("--cluster-init and --server are mutually exclusive");
+  }
+  if (!o.agent_token.empty() && (!is_shared_token(o.agent_token) || o.agent_token == o.token)) {
+    return bad_request(
+        "--agent-token must have at least 16 characters and differ from --token; generate one with "
+        "openssl rand -hex 16");
   }
   const bool several = o.cluster_init || o.cluster_reset || !o.server.empty();
   if (o.external_datastore() && (o.cluster_init || o.cluster_reset)) {
@@ -394,6 +394,7 @@ Result<void> check_agent(ServerOptions& o) {
 }
 
 Result<ServerOptions> parse(std::span<const std::string> args,
+                            std::span<const std::string> environment,
                             void (*add)(kubectl::Flags& flags, ServerOptions& options)) {
   ServerOptions options;
   kubectl::Flags flags;
@@ -402,8 +403,13 @@ Result<ServerOptions> parse(std::span<const std::string> args,
   SKIFF_TRY(const auto rest, flags.parse(args));
   if (!rest.empty()) return bad_request("unexpected argument \"" + rest.front() + "\"");
   if (options.help) return options;
+  for (const auto& [name, value] : settings_in_environment(environment, add == add_agent_flags)) {
+    api::Value setting = api::Value::object();
+    setting.set(name, value);
+    SKIFF_CHECK(flags.load(setting, "environment"));
+  }
   if (!options.config.empty()) {
-    SKIFF_TRY(const auto document, read_config(options.config));
+    SKIFF_TRY(const auto document, read_config_files(options.config));
     SKIFF_CHECK(flags.load(document, options.config));
   }
   if (options.data_dir.empty()) options.data_dir = default_data_dir();
@@ -484,8 +490,32 @@ std::string default_data_dir() {
   return std::string(home != nullptr ? home : ".") + "/.local/share/skiff";
 }
 
-Result<ServerOptions> parse_server_options(std::span<const std::string> args) {
-  SKIFF_TRY(ServerOptions options, parse(args, add_flags));
+std::vector<std::pair<std::string, std::string>> settings_in_environment(
+    std::span<const std::string> environment, bool agent) {
+  constexpr std::string_view kVariablePrefix = "SKIFF_";
+  ServerOptions unused;
+  kubectl::Flags flags;
+  (agent ? add_agent_flags : add_flags)(flags, unused);
+  add_node_flags(flags, unused);
+  std::vector<std::pair<std::string, std::string>> out;
+  for (const std::string& variable : environment) {
+    const std::size_t equals = variable.find('=');
+    if (!variable.starts_with(kVariablePrefix) || equals >= variable.size() - 1) continue;
+    std::string name = lower(variable.substr(0, equals).substr(kVariablePrefix.size()));
+    std::replace(name.begin(), name.end(), '_', '-');
+    // Other variables with the prefix belong to other commands, or to the other role.
+    api::Value probe = api::Value::object();
+    probe.set(name, "");
+    const Result<void> known = flags.load(probe, "");
+    if (name == "help" || (!known && known.error().message.starts_with("unknown flag"))) continue;
+    out.emplace_back(std::move(name), variable.substr(equals + 1));
+  }
+  return out;
+}
+
+Result<ServerOptions> parse_server_options(std::span<const std::string> args,
+                                           std::span<const std::string> environment) {
+  SKIFF_TRY(ServerOptions options, parse(args, environment, add_flags));
   if (options.help) return options;
   SKIFF_CHECK(check(options));
   if (options.encrypt.empty()) options.encrypt = {"secrets"};
@@ -497,8 +527,9 @@ std::string server_help() {
   return "usage: skiff server [FLAGS]\n\nRuns the control plane and a node." + help_of(add_flags);
 }
 
-Result<ServerOptions> parse_agent_options(std::span<const std::string> args) {
-  SKIFF_TRY(ServerOptions options, parse(args, add_agent_flags));
+Result<ServerOptions> parse_agent_options(std::span<const std::string> args,
+                                          std::span<const std::string> environment) {
+  SKIFF_TRY(ServerOptions options, parse(args, environment, add_agent_flags));
   options.agent = true;
   if (options.help) return options;
   SKIFF_CHECK(check_agent(options));

@@ -43,7 +43,9 @@ struct ServerOptions {
   std::string pod_network;  // plain, wireguard or cni; of an agent also "": the cluster's
   std::string cni_config_dir = "/etc/cni/net.d";
   std::vector<std::string> cni_plugin_dirs;  // default: /opt/cni/bin, /usr/lib/cni
-  std::string token;
+  std::string token;        // a join token or a pre-shared token (cluster/shared_tokens.hpp)
+  std::string agent_token;  // a pre-shared token that admits only agents
+  bool autonomous = false;  // an agent starts its last known pods without a server
   std::string datastore = "sqlite";
   std::string datastore_prefix = "/skiff";  // etcd key prefix
   std::string datastore_ca;                 // file paths, named like their flags
@@ -111,12 +113,20 @@ struct ServerOptions {
   std::string kubeconfig() const { return data_dir + "/kubeconfig"; }
 };
 
-// Reads flags and then the file named by --config. Fails with one line for the user.
-Result<ServerOptions> parse_server_options(std::span<const std::string> args);
+// Reads, in order of precedence, flags, the SKIFF_ variables of `environment` ("NAME=VALUE") and the
+// file named by --config with its drop-in files. Fails with one line for the user.
+Result<ServerOptions> parse_server_options(std::span<const std::string> args,
+                                           std::span<const std::string> environment = {});
 std::string server_help();
 // The same for `skiff agent`.
-Result<ServerOptions> parse_agent_options(std::span<const std::string> args);
+Result<ServerOptions> parse_agent_options(std::span<const std::string> args,
+ std::span<const std::string> environment = {});
 std::string agent_help();
+
+// Returns the variables of `environment` that are settings of a server or an agent, as pairs of flag
+// name and value.
+std::vector<std::pair<std::string, std::string>> settings_in_environment(
+    std::span<const std::string> environment, bool agent);
 
 // Parses "90s", "30m", "24h", "7d", or "0" for none. Fails with bad_request, giving the expected
 // format.

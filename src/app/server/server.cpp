@@ -6,6 +6,7 @@
 #include "cluster/certificates.hpp"
 #include "cluster/encryption.hpp"
 #include "cluster/membership.hpp"
+#include "cluster/shared_tokens.hpp"
 #include "node/worker.hpp"
 #include "options/access_options.hpp"
 #include "options/scheduler_options.hpp"
@@ -286,6 +287,10 @@ class Server {
     for (const std::string_view path : ClusterApi::kAuthorizedPaths) {
       api_->mount(std::string(path), loopback_client_.get());
     }
+    shared_tokens_ = std::make_unique<SharedTokens>(env_, options_, *registry_, identity_.ca_pem,
+                                                    identity_.cluster_id);
+    mux_.mount(SharedTokens::kPath, shared_tokens_.get());
+    core_.spawn("pre-shared tokens", shared_tokens_->reconcile());
     api_->mount(kTunnelPath, tunnels_.get());
     mux_.mount("/", api_.get());
     api_->start(core_);
@@ -480,6 +485,7 @@ class Server {
   std::unique_ptr<apiserver::Access> access_;
   std::unique_ptr<apiserver::ApiServer> api_;
   std::unique_ptr<ClusterApi> loopback_client_;
+  std::unique_ptr<SharedTokens> shared_tokens_;
   Mux mux_;
   std::unique_ptr<http::Server> https_;
   std::unique_ptr<AggregatedClient> node_client_;

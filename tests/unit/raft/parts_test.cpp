@@ -335,10 +335,8 @@ TEST_CASE("who spoke last, and where strangers say they live") {
   peers.heard(3, "no address", now);
   CHECK(peers.contacted_within(2, now + 9s, 10s));
   CHECK_FALSE(peers.contacted_within(2, now + 10s, 10s));
-  CHECK(peers.unlisted(2)->address == "https://b:1");
-  CHECK_FALSE(peers.unlisted(3));
-  peers.listed({{2, "https://b:1", Role::voter}});
-  CHECK_FALSE(peers.unlisted(2));
+  CHECK(*peers.reported_address(2) == "https://b:1");
+  CHECK(peers.reported_address(3) == nullptr);
   peers[2].snapshots = 3;
   CHECK(peers.repeated_snapshots([](Id) { return true; }) == 2);
   peers.repeated_snapshots([](Id) { return false; });  // it has everything

@@ -1,0 +1,62 @@
+// Pre-shared tokens: secrets for joining that are chosen before the cluster exists.
+//
+// Such a secret cannot contain the CA's hash, so the server proves that it knows the secret instead:
+//
+//   key    = PBKDF2(secret, salt: the SHA-256 of the CA certificate)
+//   proof  = HMAC(key, "proof for ROLE")
+//   token  = an ordinary join token (join.hpp) whose SECRET comes from HMAC(key, "token for ROLE")
+//
+//   GET /skiff/v1/token-proofs -> {"ca": PEM, "server": PROOF, "agents": PROOF}  unauthenticated
+//
+// A joining machine computes the proof for the CA that it was shown and sends nothing unless it
+// matches, so an on-path attacker cannot substitute a CA. The proofs allow offline guessing, which
+// the minimum length and the slow derivation make expensive. Each derived token is stored as a
+// bootstrap token Secret, so every server accepts it.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "cluster/join.hpp"
+#include "skiff/http/server.hpp"
+
+namespace skiff::registry {
+class Registry;
+}
+
+namespace skiff::app {
+
+// Returns true if `text` has at least 16 characters and is not a generated join token.
+bool is_shared_token(std::string_view text);
+
+// Returns `token` unchanged unless it is pre-shared. Otherwise waits until one of `servers` responds,
+// because the machines of a fleet boot in any order, and returns the join token derived for its
+// cluster. Fails with unauthorized if the server does not prove that it knows the token.
+Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> servers,
+                                             std::string token, JoinRole role);
+
+class SharedTokens final : public http::Handler {
+ public:
+  static constexpr const char* kPath = "/skiff/v1/token-proofs";
+
+  // `options` and `registry` outlive this.
+  SharedTokens(Env env, const ServerOptions& options, registry::Registry& registry,
+               std::string ca_pem, std::string cluster_id);
+
+  // Makes the stored tokens match --token and --agent-token, retrying until it succeeds. Does
+  // nothing on a server with --server, whose outdated settings must not restore a revoked token.
+  Task<void> reconcile();
+  Task<void> handle(http::Request request, http::Exchange& exchange) override;
+
+ private:
+  Task<Result<void>> store_token(JoinRole role, std::string secret);
+
+  Env env_;
+  const ServerOptions& options_;
+  registry::Registry& registry_;
+  std::string ca_pem_;
+  std::string cluster_id_;
+  bool reconciled_ = false;
+};
+
+}  // namespace skiff::app
