@@ -21,6 +21,7 @@ namespace resources = client::resources;
 namespace {
 
 constexpr Duration kNetworkTimeout = 5s;
+constexpr Duration kApiTimeout = 3s;  // for each startup step that can go on without the API
 
 client::ListOptions on_node(const std::string& node) {
   client::ListOptions options;
@@ -65,7 +66,7 @@ class Kubelet::Impl {
         services_(informers.get(resources::kServices)),
         peers_(std::make_shared<PeerImageMirror>(env, informers.get(resources::kNodes), options_)),
         pods_(env, client, resources::kPods, on_node(options_.node_name)),
-        static_pods_(env, client, pods_, options_),
+        static_pods_(env, client, pods_, statuses_, options_),
         context_{env,
                  client,
                  runtime,
@@ -88,6 +89,7 @@ class Kubelet::Impl {
             [this](const std::string& ns, const std::string& name) { return find(ns, name); },
             [this] { return list(); }),
         server_(env, api_, server_options()),
+        registration_(env.executor),
         worker_tasks_(env.executor) {
     if (!options_.as_client.empty()) {
       images.set_peers([all = std::weak_ptr(peers_)](std::string image, runtime::LayerName layer,
@@ -175,7 +177,7 @@ class Kubelet::Impl {
     for (const auto& worker : workers()) {
       const bool is_critical = (*worker->pod())["spec"]["priority"].as_int() >= kCritical;
       if (is_critical != critical) continue;
-      if (terminate && worker->runs()) {
+      if (terminate && worker->runs() && !is_static_uid(worker->pod()->uid())) {
         worker->end("Terminated", "Pod was terminated in response to imminent node shutdown.", grace);
       } else {
         worker->suspend(grace);
@@ -238,7 +240,27 @@ class Kubelet::Impl {
     return o;
   }
 
+  // Pods and eviction do not depend on the registration, which needs a reachable, writable API.
   Task<void> run(TaskGroup* group) {
+    group->spawn("node registration", register_node(group));
+    co_await race(wait_registered(), env_.clock->sleep_for(kApiTimeout));
+    group->spawn("runtime events", watch_runtime());
+    group->spawn("clock steps", watch_clock());
+    pods_.start(*group);
+    co_await race(wait_synced(), env_.clock->sleep_for(kApiTimeout));
+    co_await static_pods_.load();
+    // Adopt all pods before starting any, unless the API server is unreachable.
+    const bool synced = pods_.synced() && services_.synced();
+    co_await adopt(true);
+    if (synced) co_await start_api_pods();
+    static_pods_.start(*group, std::bind_front(&Impl::on_pod, this));
+    group->spawn("eviction", evictor_.run());
+    if (synced) co_return;
+    co_await wait_synced();
+    co_await start_api_pods();
+  }
+
+  Task<void> register_node(TaskGroup* group) {
     co_await node_.register_node();
     // Needed even if the network is ready by now, because the Node status is outdated.
     if (network_is_late_) group->spawn("node network", await_network());
@@ -247,15 +269,24 @@ class Kubelet::Impl {
     co_await claims_.start();
     group->spawn("drivers of devices", claims_.run());
     group->spawn("plugins", plugins_.run());
-    group->spawn("runtime events", watch_runtime());
-    group->spawn("clock steps", watch_clock());
-    pods_.start(*group);
+    registered_ = true;
+    registration_.notify_all();
+  }
+
+  Task<void> wait_registered() {
+    while (!registered_) co_await registration_.wait();
+  }
+
+  Task<void> wait_synced() {
     co_await pods_.wait_synced();
-    while (!services_.synced()) co_await services_.wait_synced();
-    co_await adopt();
-    pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) { on_pod(old, now); });
-    group->spawn("eviction", evictor_.run());
-    group->spawn("static pods", static_pods_.run());
+    co_await services_.wait_synced();
+  }
+
+  Task<void> start_api_pods() {
+    co_await adopt(false);
+    pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
+      on_pod(old, now && !is_mirror_pod(*now) ? now : nullptr);
+    });
   }
 
   // Allow time for pod CIDR allocation before reporting NotReady, which would taint the node.
@@ -268,16 +299,20 @@ class Kubelet::Impl {
       co_await node_.report();
       co_await network_->wait_ready();
     }
+    if (shutting_down_) co_return;
     node_.set_network_ready(true, "");
     co_await node_.report();
   }
 
-  // Assigns the state left by a previous kubelet to its pods, and removes orphans.
-  Task<void> adopt() {
+  // Assigns the state left by a previous kubelet to its pods, and removes orphans: either for the
+  // static pods or for the others.
+  Task<void> adopt(bool static_pods) {
     std::map<std::string, ObjectPtr> known;
-    for (const auto& [key, pod] : pods_.all()) known[pod->uid()] = pod;
+    for (const ObjectPtr& pod : list()) known[pod->uid()] = pod;
+    const auto selected = [&](const std::string& uid) { return is_static_uid(uid) == static_pods; };
     std::vector<std::string> orphans;
     for (const runtime::SandboxStatus& sandbox : runtime_.list_sandboxes()) {
+      if (!selected(sandbox.config.uid)) continue;
       const auto pod = known.find(sandbox.config.uid);
       if (pod == known.end()) {
         orphans.push_back(sandbox.id);
@@ -297,13 +332,23 @@ class Kubelet::Impl {
     }
     const std::vector<std::string> on_disk = co_await volumes_.pods_on_disk();
     for (const std::string& uid : on_disk) {
-      if (!known.contains(uid)) worker_tasks_.spawn("volumes of " + uid, retry_teardown(uid));
+      if (selected(uid) && !known.contains(uid)) worker_tasks_.spawn("volumes of " + uid, retry_teardown(uid));
     }
     for (const std::string& uid : claims_.pods()) {
-      if (!known.contains(uid)) worker_tasks_.spawn("devices of " + uid, release_devices(uid));
+      if (selected(uid) && !known.contains(uid)) worker_tasks_.spawn("devices of " + uid, release_devices(uid));
     }
     std::set<std::string> uids;
     for (const auto& [uid, pod] : known) uids.insert(uid);
+    // A static pod that was rejected or has ended is tried again when the kubelet restarts.
+    if (static_pods) {
+      auto forget = [&root = options_.root_dir, &uids] {
+        for (const std::string& uid : uids) {
+          if (is_static_uid(uid)) remove_terminal_state(root, uid);
+        }
+      };
+      co_await env_.blocking->run(std::move(forget));
+      co_return;
+    }
     auto prune = [&root = options_.root_dir, &uids] { prune_terminal_states(root, uids); };
     co_await env_.blocking->run(std::move(prune));
   }
@@ -334,6 +379,7 @@ class Kubelet::Impl {
     co_await worker->run();
     running_.erase(uid);
     workers_.erase(uid);
+    static_pods_.finished(uid);
   }
 
   // activeDeadlineSeconds is a calendar deadline.
@@ -362,14 +408,17 @@ class Kubelet::Impl {
   }
 
   PodWorker* find(const std::string& ns, const std::string& name) {
-    const ObjectPtr pod = pods_.get(ns, name);
+    ObjectPtr pod = pods_.get(ns, name);
+    if (!pod || is_mirror_pod(*pod)) pod = static_pods_.find({ns, name});
     const auto it = pod ? workers_.find(pod->uid()) : workers_.end();
     return it != workers_.end() ? it->second.get() : nullptr;
   }
 
   std::vector<ObjectPtr> list() {
-    std::vector<ObjectPtr> out;
-    for (const auto& [key, pod] : pods_.all()) out.push_back(pod);
+    std::vector<ObjectPtr> out = static_pods_.all();
+    for (const auto& [key, pod] : pods_.all()) {
+      if (!is_mirror_pod(*pod)) out.push_back(pod);
+    }
     return out;
   }
 
@@ -406,6 +455,8 @@ class Kubelet::Impl {
   bool shutting_down_ = false;  // the host; no further pods are started
   std::map<std::string, std::shared_ptr<PodWorker>> workers_;  // by pod uid
   std::set<std::string> running_;
+  bool registered_ = false;
+  Signal registration_;
   TaskGroup worker_tasks_;
 };
 

@@ -267,7 +267,7 @@ Task<void> NodeReporter::register_node() {
   metadata.set("name", options_.node_name);
   node.set("metadata", std::move(metadata));
   const client::Ref ref = kNodes.at("", options_.node_name);
-  for (;;) {
+  for (std::string last_failure;;) {
     Result<ObjectPtr> known = co_await client_.get(ref);
     if (!known && known.error().code == Code::not_found) {
       Value fresh = node;
@@ -283,8 +283,10 @@ Task<void> NodeReporter::register_node() {
     }
     if (known && !network_ready_) co_return;
     if (known && co_await write_status()) co_return;
-    if (!known)
+    if (!known && last_failure != known.error().message) {
+      last_failure = known.error().message;
       log::warn("kubelet", "failed to register node; retrying", {{"error", known.error()}});
+    }
     co_await env_.clock->sleep_for(1s);
   }
 }

@@ -2,12 +2,16 @@
 
 #include <boost/asio/signal_set.hpp>
 #include <cstdio>
+#include <filesystem>
 
 #include "agent/identity.hpp"
+#include "agent/offline_client.hpp"
 #include "agent/server_list.hpp"
+#include "cluster/encryption.hpp"
 #include "cluster/join.hpp"
 #include "cluster/shared_tokens.hpp"
 #include "node/worker.hpp"
+#include "process/data_dir.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
 #include "server/addresses.hpp"
@@ -67,7 +71,11 @@ class Agent {
 
   // Watches for a node IP change, which invalidates the certificate, routes and statuses.
   Task<void> watch_address(int* exit_code) {
-    co_await address_lost(&clock_, options_.node_ip, "skiff0", false);
+    if (options_.node_ip == "127.0.0.1") {  // the machine had no link at startup
+      while (own_address("skiff0").empty()) co_await clock_.sleep_for(3s);
+    } else {
+      co_await address_lost(&clock_, options_.node_ip, "skiff0", false);
+    }
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     *exit_code = kRestartExitCode;
   }
@@ -76,6 +84,7 @@ class Agent {
     SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
+    free_space_if_full(options_.data_dir);
     choose_node_ip();
     servers_ = std::make_unique<ServerList>(env_, clock_, options_.servers,
                                             options_.data_dir + "/servers");
@@ -83,10 +92,15 @@ class Agent {
     SKIFF_CO_CHECK(apply_settings());
     client_ = std::make_unique<client::HttpClient>(env_, identity_.access(options_.server),
                                                    "skiff-agent");
-    worker_ = std::make_unique<Worker>(env_, options_, ranges_, *client_);
+    SKIFF_CO_CHECK(open_offline_cache());
+    // Every agent caches what the pod network needs, so that static pods start without a server.
+    client::Client* pods_client = client_.get();
+    if (options_.autonomous) pods_client = offline_client_.get();
+    worker_ = std::make_unique<Worker>(env_, options_, ranges_, *pods_client, offline_client_.get());
     SKIFF_CO_CHECK(co_await worker_->make(worker_identity()));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
-    SKIFF_CO_CHECK(write_kubeconfig());
+    write_files();
+    parts_.spawn("disk reserve", restore_reserve(env_, options_.data_dir));
     parts_.spawn("certificates", rotate_certificates());
     ServerList::Callbacks callbacks;
     callbacks.moved = [this] { move(); };
@@ -99,12 +113,37 @@ class Agent {
     co_return Result<void>();
   }
 
-  // That of the data directory, as far as it is good now; a server is only waited for when there is
-  // none yet, when it has expired, or when this machine's clock cannot be right.
+  Result<void> open_offline_cache() {
+    auto encryption = Encryption::open(env_, options_);
+    if (!encryption && options_.encryption_keys_command.empty()) {
+      log::warn("app", "replacing the key of the offline cache", {{"error", encryption.error()}});
+      std::error_code ec;
+      std::filesystem::remove(options_.data_dir + "/pki/encryption.keys", ec);
+      encryption = Encryption::open(env_, options_);
+    }
+    if (!encryption) return encryption.error();
+    offline_store_ = std::make_unique<OfflineStore>(env_, options_.data_dir + "/offline",
+                                                    (*encryption)->encryptor(), options_.autonomous);
+    offline_store_->load();
+    offline_client_ =
+        std::make_unique<OfflineClient>(env_, *client_, *offline_store_, options_.node_name);
+    offline_client_->start(parts_);
+    return {};
+  }
+
+  // Returns the identity in the data directory, after renewing it if necessary and possible. Only a
+  // node that has not joined yet waits for a server for long.
   Task<Result<NodeIdentity>> find_identity() {
+    constexpr Duration kServerTimeout = 5s;
     auto known = load_node_identity(options_);
-    if (!known && known.error().code != Code::not_found) co_return known.error();
-    const bool whole = known && !known->serving.certificate_pem.empty();
+    const bool corrupt = !known && known.error().code == Code::invalid;
+    if (corrupt && !options_.token.empty()) {
+      log::warn("app", "the node's credentials are unusable; joining again", {{"error", known.error()}});
+    } else if (!known && known.error().code != Code::not_found) {
+      co_return known.error();
+    }
+    const bool has_settings = known && known->settings.is_object();
+    const bool whole = has_settings && !known->serving.certificate_pem.empty();
     if (whole && known->valid_at(clock_.wall())) co_return known;
     if (!known && options_.token.empty()) {
       co_return Error{Code::bad_request,
@@ -120,9 +159,21 @@ class Agent {
       SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
       cluster_id = token.cluster_id;
     }
-    SKIFF_CO_TRY(api::Value words, co_await servers_->handshake(std::move(cluster_id)));
+    const Duration limit = has_settings ? kServerTimeout : Duration(24h);
+    auto handshake = with_timeout(clock_, limit, "waiting for a server", servers_->handshake(std::move(cluster_id)));
+    Result<api::Value> words = co_await std::move(handshake);
+    // rotate_certificates() renews the certificates once a server is reachable.
+    if (!words && words.error().code == Code::timeout && has_settings) {
+      if (!whole) known->serving = known->client;  // lets the kubelet API listen until then
+      co_return known;
+    }
+    if (!words) co_return words.error();
     options_.server = servers_->current();
-    if (!known) co_return co_await join_as_node(env_, options_, std::move(words));
+    if (!known) co_return co_await join_as_node(env_, options_, std::move(*words));
+    if (!has_settings) {
+      known->settings = (*words)["settings"];
+      SKIFF_CO_CHECK(save_node_settings(options_, known->settings));
+    }
     if (whole && known->valid_at(clock_.wall())) co_return known;
     co_return co_await renew_node_identity(env_, options_, std::move(*known), false);
   }
@@ -185,43 +236,49 @@ class Agent {
     return out;
   }
 
-  // Calendar time may jump: it is looked at again now and then, however far off the date is.
   Task<void> rotate_certificates() {
-    constexpr Duration kMax = 12h;
-    constexpr Duration kRetry = 1min;
-    for (;;) {
-      const Duration left = identity_.renew_at() - clock_.wall();
-      if (left > Duration::zero()) {
-        auto sleeping = clock_.sleep_for(std::min(left, kMax));
-        auto jumping = changed_.wait();
-        co_await race(std::move(sleeping), std::move(jumping));
+    constexpr Duration kRetry = 1min, kInvalidRetry = 5s;
+    for (std::string last_failure;;) {
+      // A certificate that is not valid yet needs renewal too: the cluster's clock went back.
+      if (!identity_.needs_renewal(options_, clock_.wall())) {
+        auto due = race(clock_.sleep_until_wall(identity_.renew_at()), clock_.wait_for_wall_step());
+        co_await race(std::move(due), changed_.wait());
         continue;
       }
       const auto fresh = co_await renew_node_identity(env_, options_, identity_, false);
       const Result<void> used = fresh ? adopt(*fresh) : fresh.error();
       if (used) {
+        last_failure.clear();
         log::info("app", "certificates renewed",
                   {{"next_renewal", format_time(identity_.renew_at())}});
-        // New certificates are already due if the CA is about to expire or this clock is ahead.
-        if (identity_.renew_at() <= clock_.wall()) co_await clock_.sleep_for(kRetry);
-        continue;
+      } else if (last_failure != used.error().message) {
+        last_failure = used.error().message;
+        log::error("app", "failed to renew certificates; retrying", {{"error", used.error()}});
       }
-      log::error("app", "failed to renew certificates; retrying", {{"error", used.error()}});
-      co_await clock_.sleep_for(kRetry);
+      // New certificates are already due if the CA is about to expire or this clock is ahead.
+      if (!identity_.needs_renewal(options_, clock_.wall())) continue;
+      const bool locked_out = !used && !identity_.valid_at(clock_.wall());
+      auto pause = clock_.sleep_for(locked_out ? kInvalidRetry : kRetry);
+      co_await race(std::move(pause), changed_.wait());
     }
   }
 
-  // For skiff image, and to see the cluster with this node's eyes.
-  Result<void> write_kubeconfig() const {
-    return files::write_private(
-        options_.kubeconfig(),
-        make_kubeconfig(identity_.ca_pem, "node", identity_.client, options_.server));
+  // The kubeconfig is for skiff image, and is the spare copy of the node's credentials. A full disk
+  // must not stop the agent, because only a running kubelet can free space.
+  void write_files() const {
+    const std::string kubeconfig =
+        make_kubeconfig(identity_.ca_pem, "node", identity_.client, options_.server);
+    const NodeRecord record{options_.node_name, ""};
+    for (const Result<void>& written :
+         {record.write(options_.data_dir), files::write_private(options_.kubeconfig(), kubeconfig)}) {
+      if (!written) log::error("app", "failed to write a file; continuing", {{"error", written.error()}});
+    }
   }
 
   Result<void> adopt(const NodeIdentity& fresh) {
     SKIFF_CHECK(client_->set_access(fresh.access(options_.server)));
     identity_ = fresh;
-    SKIFF_CHECK(write_kubeconfig());
+    write_files();
     worker_->set_identity(worker_identity());
     for (const auto& [server, tunnel] : tunnels_) {
       SKIFF_CHECK(tunnel->set_tls(identity_.access(server).tls));
@@ -235,6 +292,7 @@ class Agent {
     tunnels_.clear();
     if (worker_) co_await worker_->stop();
     worker_.reset();
+    if (offline_store_) co_await offline_store_->flush();
     client_.reset();
   }
 
@@ -253,6 +311,8 @@ class Agent {
   std::map<std::string, std::unique_ptr<TunnelClient>> tunnels_;  // by server
   Signal changed_;                                                // calendar time jumped
   std::unique_ptr<client::HttpClient> client_;
+  std::unique_ptr<OfflineStore> offline_store_;
+  std::unique_ptr<OfflineClient> offline_client_;
   std::unique_ptr<Worker> worker_;
 };
 

@@ -4,6 +4,7 @@
 #include <filesystem>
 
 #include "cluster/join.hpp"
+#include "options/yaml_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
@@ -108,6 +109,29 @@ bool serves(const pki::KeyPair& pair, const ServerOptions& options) {
   return certificate && certificate->ip_addresses() == addresses_of(options);
 }
 
+Result<void> read_credentials(const std::string& directory, NodeIdentity& out) {
+  SKIFF_TRY(out.client, pki::load_key_pair(directory, "node"));
+  SKIFF_TRY(out.ca_pem, files::read(directory + "/ca.crt"));
+  const auto ca = pki::Certificate::from_pem(out.ca_pem);
+  return ca ? Result<void>() : annotate(ca.error(), directory + "/ca.crt");
+}
+
+// The kubeconfig is replaced atomically, so it is whole even after an interrupted renewal.
+Result<void> restore_credentials(const ServerOptions& options) {
+  SKIFF_TRY(const Value config, read_yaml_file(options.kubeconfig()));
+  const Value& user = config["users"][std::size_t{0}]["user"];
+  const Value& cluster = config["clusters"][std::size_t{0}]["cluster"];
+  pki::KeyPair pair;
+  SKIFF_TRY(pair.certificate_pem, base64_decode(user["client-certificate-data"].as_string()));
+  SKIFF_TRY(pair.key_pem, base64_decode(user["client-key-data"].as_string()));
+  SKIFF_TRY(const std::string ca, base64_decode(cluster["certificate-authority-data"].as_string()));
+  SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(pair.certificate_pem));
+  SKIFF_CHECK(pki::PrivateKey::from_pem(pair.key_pem));
+  if (certificate.subject().common_name != user_name(options)) return invalid("not this node's");
+  SKIFF_CHECK(files::write_public(pki_dir(options) + "/ca.crt", ca));
+  return pki::save_key_pair(pki_dir(options), "node", pair);
+}
+
 // For a node whose certificate expired while it was offline. Its private key still proves its
 // identity and obtains a one-hour certificate, which is used for normal renewal.
 Task<Result<pki::KeyPair>> renew_expired(Env env, std::string server, NodeIdentity old) {
@@ -150,6 +174,10 @@ bool NodeIdentity::valid_at(WallTime when) const {
   return certificate && certificate->not_before() <= when && when < certificate->not_after();
 }
 
+bool NodeIdentity::needs_renewal(const ServerOptions& options, WallTime now) const {
+  return !valid_at(now) || renew_at() <= now || !serves(serving, options);
+}
+
 client::ClusterAccess NodeIdentity::access(const std::string& server) const {
   client::ClusterAccess out;
   out.server = server;
@@ -168,10 +196,17 @@ Result<NodeIdentity> load_node_identity(const ServerOptions& options) {
                                      "another --data-dir"};
   }
   NodeIdentity out;
-  SKIFF_TRY(out.client, pki::load_key_pair(directory, "node"));
-  SKIFF_TRY(out.ca_pem, files::read(directory + "/ca.crt"));
-  SKIFF_TRY(const std::string text, files::read(settings_file(options)));
-  SKIFF_TRY(out.settings, api::parse_json(text));
+  Result<void> read = read_credentials(directory, out);
+  // Removing the whole directory is how an administrator resets the node's identity.
+  if (!read && std::filesystem::exists(directory, ec) && restore_credentials(options)) {
+    log::warn("app", "restored the node's credentials from its kubeconfig", {{"error", read.error()}});
+    read = read_credentials(directory, out);
+  }
+  if (!read && read.error().code == Code::not_found) return read.error();
+  if (!read) return invalid(read.error().message + "; set --token to join again");
+  if (const auto text = files::read(settings_file(options))) {
+    if (auto settings = api::parse_json(*text)) out.settings = std::move(*settings);
+  }
   SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(out.client.certificate_pem));
   if (certificate.subject().common_name != user_name(options)) {
     return Error{Code::conflict, options.data_dir + " belongs to the node " +
@@ -181,6 +216,10 @@ Result<NodeIdentity> load_node_identity(const ServerOptions& options) {
   // A missing certificate is requested again.
   if (auto serving = pki::load_key_pair(directory, "kubelet")) out.serving = std::move(*serving);
   return out;
+}
+
+Result<void> save_node_settings(const ServerOptions& options, const Value& settings) {
+  return files::write_private(settings_file(options), api::to_json(settings));
 }
 
 Task<Result<NodeIdentity>> renew_node_identity(Env env, ServerOptions options, NodeIdentity old,
@@ -224,7 +263,7 @@ Task<Result<NodeIdentity>> join_as_node(Env env, ServerOptions options, Value wo
   out.client = std::move(*pair);
   const std::string directory = pki_dir(options);
   SKIFF_CO_CHECK(files::write_public(directory + "/ca.crt", out.ca_pem));
-  SKIFF_CO_CHECK(files::write_private(settings_file(options), api::to_json(out.settings)));
+  SKIFF_CO_CHECK(save_node_settings(options, out.settings));
   SKIFF_CO_CHECK(pki::save_key_pair(directory, "node", out.client));
   co_return co_await renew_node_identity(env, options, std::move(out), false);
 }

@@ -24,13 +24,18 @@ struct NodeIdentity {
   WallTime renew_at() const;
   // Returns true if `when` is within the client certificate's validity period.
   bool valid_at(WallTime when) const;
+  // Returns true if renew_node_identity() has something to do at `now`.
+  bool needs_renewal(const ServerOptions& options, WallTime now) const;
   // The API at `server`, as this node.
   client::ClusterAccess access(const std::string& server) const;
 };
 
 // Loads the identity from the data directory. Fails with not_found if the node has not joined, and
-// with conflict if the directory belongs to a server or another node. Blocks.
+// with conflict if the directory belongs to a server or another node. Damaged credentials are
+// restored from the kubeconfig; if that fails too, the code is invalid. `serving` and `settings` are
+// empty if they have to be requested again. Blocks.
 Result<NodeIdentity> load_node_identity(const ServerOptions& options);
+Result<void> save_node_settings(const ServerOptions& options, const api::Value& settings);
 
 // Joins through options.server with options.token. `words` is the result of
 // ServerList::handshake. Errors are one user-facing line.

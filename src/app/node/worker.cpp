@@ -12,6 +12,7 @@
 #include "node/images_lock.hpp"
 #include "process/process.hpp"
 #include "server/server.hpp"
+#include "skiff/api/autonomous_node.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -100,12 +101,13 @@ std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
 
 }  // namespace
 
-Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client)
+Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client,
+ client::Client* informer_client)
     : env_(env),
       options_(options),
       ranges_(std::move(ranges)),
       client_(client),
-      informers_(env, client) {}
+      informers_(env, informer_client != nullptr ? *informer_client : client) {}
 Worker::~Worker() = default;
 
 Task<Result<void>> Worker::make(const Identity& identity) {
@@ -363,6 +365,8 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.version = kubernetes_version();
   o.default_registry = options_.default_registry;
   o.node_annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
+  o.autonomous = options_.autonomous;
+  o.node_annotations[api::kAutonomousNode] = options_.autonomous ? "true" : "";
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.bind_address = options_.bind_address;

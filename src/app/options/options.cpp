@@ -186,6 +186,13 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("bind-address", &o.bind_address, "ADDR",
         "IP address that the kubelet API listens on (default 0.0.0.0)");
   f.add("kubelet-port", &o.kubelet_port, "PORT", "kubelet API port (default 10250)");
+  f.group("Offline operation");
+  f.add("autonomous", &o.autonomous, "",
+        "start the last known pods when no server is reachable; the control plane does not replace "
+        "them while this node is offline");
+  f.add("encryption-keys-command", &o.encryption_keys_command, "CMD",
+        "shell command that prints the base64 32-byte key for the offline cache (default: a key "
+        "generated in the data directory)");
   add_ingress_flags(f, o);
   add_registry_flags(f, o);
 }

@@ -2,14 +2,18 @@
 // after tolerationSeconds.
 #include "controller.hpp"
 #include "node/node_plan.hpp"
+#include "skiff/api/autonomous_node.hpp"
 
 namespace skiff::controllers {
 namespace {
 
+// The taints that evict. An autonomous node keeps its pods while it is silent or rebooting.
 Value executing(const api::Object& node) {
   Value out = Value::array();
   for (const Value& taint : node["spec"]["taints"].items()) {
     if (taint["effect"].as_string() != "NoExecute") continue;
+    const std::string& key = taint["key"].as_string();
+    if ((key == kUnreachable || key == kNotReady) && api::is_autonomous(node.root())) continue;
     Value plain = taint;
     plain.erase("timeAdded");
     out.push_back(std::move(plain));
@@ -72,7 +76,7 @@ Task<Result<Outcome>> TaintEvictionController::reconcile(NamespacedName key) {
   const ObjectPtr pod = pods_.get(key);
   const ObjectPtr node = pod ? nodes_.get("", (*pod)["spec"]["nodeName"].as_string()) : nullptr;
   std::optional<Eviction> plan;
-  if (node && !pod->deleting()) plan = plan_eviction(pod->root(), (*node)["spec"]["taints"]);
+  if (node && !pod->deleting()) plan = plan_eviction(pod->root(), executing(*node));
   if (!plan || plan->never) {
     const bool was_waiting = met_.erase(key) > 0 && pod && !pod->deleting();
     if (was_waiting) {

@@ -165,6 +165,7 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) 
   for (const auto& worker : workers) {
     const Value& pod = worker->pod()->root();
     if (!worker->runs() || pod["spec"]["priority"].as_int() >= kCritical) continue;
+    if (is_static_uid(worker->pod()->uid())) continue;  // nothing would replace it
     Candidate c;
     c.uid = worker->pod()->uid();
     c.priority = pod["spec"]["priority"].as_int();

@@ -56,6 +56,12 @@ inline std::string container_field(const Value& pod, const std::string& name) {
   return "";
 }
 
+// A static pod's UID is the hash of its manifest. UIDs from the API server are UUIDs, with dashes.
+inline constexpr std::size_t kStaticUidLength = 32;
+inline bool is_static_uid(std::string_view uid) {
+  return uid.size() == kStaticUidLength && uid.find('-') == std::string_view::npos;
+}
+
 inline bool is_host_network(const Value& pod) { return pod["spec"]["hostNetwork"].as_bool(); }
 
 // "web_default(uid)", as upstream's messages name pods.

@@ -1,38 +1,79 @@
-// Static pods: every manifest in a directory runs on this node, without scheduling. Each has a
-// mirror pod in the API (kubernetes.io/config.mirror), which is recreated if deleted and removed
-// with its file.
+// Static pods: every manifest in a directory runs on this node, without scheduling and without the
+// API server. Each has a mirror pod in the API (kubernetes.io/config.mirror), which only shows its
+// status: it is recreated if deleted and removed with its file.
 #pragma once
 
 #include <map>
 #include <string>
 
 #include "pod/pod.hpp"
+#include "pod/status_writer.hpp"
 #include "skiff/client/informer.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 
 namespace skiff::kubelet {
 
-// The Pod that a manifest's text (YAML or JSON) means on the node `node`. invalid when it is none.
+// The defaulted Pod that a manifest's text (YAML or JSON) means on the node `node`. invalid when it
+// is none.
 Result<Value> static_pod(std::string_view text, const std::string& node);
+
+// Returns true if `pod`, which comes from the API, is the mirror of a static pod.
+bool is_mirror_pod(const api::Object& pod);
 
 class StaticPods {
  public:
   // `pods`: this node's. All references outlive this.
-  StaticPods(Env env, client::Client& client, client::Informer& pods, const Options& options);
+  StaticPods(Env env, client::Client& client, client::Informer& pods, StatusWriter& statuses,
+             const Options& options);
 
-  // Syncs the directory with the API until cancelled. Returns immediately if no directory is set.
-  Task<void> run();
+  // Reads the manifests. Call once, before start().
+  Task<void> load();
+  // Passes the loaded pods and all later changes to `handler`, and maintains the mirror pods. A pod
+  // whose manifest changed or is gone gets a deletionTimestamp and stays until finished().
+  void start(TaskGroup& group, client::Informer::Handler handler);
+  // Reports that nothing is left of the pod with this UID. Other UIDs are ignored.
+  void finished(const std::string& uid);
+
+  std::vector<ObjectPtr> all() const;
+  ObjectPtr find(const api::NamespacedName& key) const;  // null when absent
 
  private:
-  using Manifests = std::map<std::string, Value>;  // by namespace/name
-  Task<void> reconcile();
+  using Manifests = std::map<api::NamespacedName, Value>;
+  struct Entry {
+    ObjectPtr pod;
+    Value status;          // as the worker last reported it; null before that
+    bool restart = false;  // the pod has ended and its mirror was deleted
+  };
+  // A request for a loop to run again, which is not lost while the loop is busy.
+  struct Trigger {
+    explicit Trigger(Executor executor) : signal(std::move(executor)) {}
+    void fire();
+    Task<void> wait();
+    Signal signal;
+    bool fired = false;
+  };
+
   static Manifests read(const std::string& directory, const std::string& node);
+  Task<void> read_manifests();
+  Task<void> watch_manifests();
+  Task<void> run_pods();
+  void sync_pods();
+  void replace(Entry& entry, Value pod);
+  void on_mirror(const ObjectPtr& old, const ObjectPtr& now);
+  Task<void> run_mirrors();
+  Task<Result<void>> delete_stale_mirrors();
+  Task<Result<void>> sync_mirror(api::NamespacedName key);
 
   Env env_;
   client::Client& client_;
   client::Informer& pods_;
+  StatusWriter& statuses_;
   const Options& options_;
-  Signal changed_;
+  client::Informer::Handler handler_;
+  Manifests manifests_;
+  std::map<api::NamespacedName, Entry> entries_;
+  Trigger pods_changed_;
+  Trigger mirrors_changed_;
 };
 
 }  // namespace skiff::kubelet

@@ -60,6 +60,7 @@ bool StatusWriter::is_known(const api::Object& pod, const Value& status) const {
 
 void StatusWriter::set(ObjectPtr pod, Value status) {
   const std::string& uid = pod->uid();
+  if (static_callback_ && is_static_uid(uid)) return static_callback_(*pod, std::move(status));
   if (is_known(*pod, status)) {
     pending_.erase(uid);
     return;
@@ -84,6 +85,7 @@ client::Write StatusWriter::patch(const api::Object& pod, Value status) {
 }
 
 Task<Result<void>> StatusWriter::finish(ObjectPtr pod, std::optional<Value> status) {
+  if (is_static_uid(pod->uid())) co_return Result<void>();
   pending_.erase(pod->uid());
   std::vector<client::Write> writes;
   if (status && !covers((*pod)["status"], *status))
@@ -109,7 +111,7 @@ void StatusWriter::forget(const std::string& uid) {
 }
 
 Task<void> StatusWriter::run() {
-  for (;;) {
+  for (std::string last_failure;;) {
     while (pending_.empty()) co_await changed_.wait();
     co_await yield();  // workers that are ready in this turn join the batch
     const std::map<std::string, Pending> taken = std::exchange(pending_, {});
@@ -130,12 +132,17 @@ Task<void> StatusWriter::run() {
         last->second.revision = client::revision_of(**result);
         last->second.kept = covers((**result)["status"], p.status);
       } else if (result.error().code != Code::not_found && result.error().code != Code::conflict) {
-        log::warn("kubelet", "failed to update pod status",
-                  {{"pod", p.pod->key().to_string()}, {"error", result.error()}});
+        // An outage may last for weeks, so a repeated error is logged once.
+        if (last_failure != result.error().message) {
+          log::warn("kubelet", "failed to update pod status; retrying",
+                    {{"pod", p.pod->key().to_string()}, {"error", result.error()}});
+        }
+        last_failure = result.error().message;
         pending_.try_emplace(uid, p);
         again = true;
       }
     }
+    if (!again) last_failure.clear();
     if (again) co_await env_.clock->sleep_for(1s);
   }
 }

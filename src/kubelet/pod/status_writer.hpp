@@ -20,6 +20,10 @@ class StatusWriter {
   Task<Result<void>> finish(ObjectPtr pod, std::optional<Value> status);
   void forget(const std::string& uid);
 
+  // Statuses of static pods, which do not exist in the API, are passed to `callback` instead.
+  using StaticCallback = std::function<void(const api::Object& pod, Value status)>;
+  void on_static_pod(StaticCallback callback) { static_callback_ = std::move(callback); }
+
   // Runs until cancelled.
   Task<void> run();
 
@@ -42,6 +46,7 @@ class StatusWriter {
   std::map<std::string, Pending> pending_;  // by uid
   std::map<std::string, Written> last_;     // by uid
   Signal changed_;
+  StaticCallback static_callback_;
 };
 
 // Returns true if `shown` contains everything in `wanted`, where null means absent.

@@ -189,7 +189,7 @@ bool PodWorker::admit(const ObjectPtr& node) {
   if (!ctx_.allocations.reserve_ports(pod_->uid(), pod_->root()) && !no && !runs) {
     no = Rejection{"NodePorts", "Predicate NodePorts failed"};
   }
-  if (!no && !runs) no = check_under_pressure(pod_->root(), ctx_.pressures);
+  if (!no && !runs && !is_static_uid(pod_->uid())) no = check_under_pressure(pod_->root(), ctx_.pressures);
   if (!no && !runs && ctx_.devices != nullptr) no = ctx_.devices->check_admission(pod_->root());
   if (no) {
     ctx_.events.event(*pod_, "Warning", no->reason, no->message);
@@ -216,12 +216,12 @@ Task<TimePoint> PodWorker::sync() {
     // A rejection is final, so it must not rest on a cache that is older than the scheduler's.
     const client::Ref ref = client::resources::kNodes.at("", ctx_.options.node_name);
     const Result<ObjectPtr> current = co_await ctx_.client.get(ref);
-    if (!current) {
+    if (!current && !is_static_uid(pod_->uid())) {
       log::warn("kubelet", "failed to read the Node to admit a pod",
                 {{"pod", pod_->key().to_string()}, {"error", current.error()}});
       co_return env_.clock->now() + 5s;
     }
-    node = *current;
+    if (current) node = *current;
   }
   if (!terminal_ && failed_reason_.empty() && admit(node) && deadline() <= env_.clock->now()) {
     fail("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");

@@ -1,0 +1,16 @@
+// Autonomous nodes restart their pods without the API server, so the control plane must not replace
+// those pods while the node is silent. See docs/decisions/0031-unattended-nodes.md.
+#pragma once
+
+#include "skiff/api/value.hpp"
+
+namespace skiff::api {
+
+inline constexpr const char* kAutonomousNode = "skiff.io/autonomous";
+
+// Returns true if a Node has the annotation `skiff.io/autonomous: "true"`.
+inline bool is_autonomous(const Value& node) {
+  return node["metadata"]["annotations"][kAutonomousNode].as_string() == "true";
+}
+
+}  // namespace skiff::api
