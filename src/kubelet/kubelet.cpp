@@ -178,7 +178,8 @@ class Kubelet::Impl {
       const bool is_critical = (*worker->pod())["spec"]["priority"].as_int() >= kCritical;
       if (is_critical != critical) continue;
       if (terminate && worker->runs() && !is_static_uid(worker->pod()->uid())) {
-        worker->end("Terminated", "Pod was terminated in response to imminent node shutdown.", grace);
+        worker->end("Terminated", "Pod was terminated in response to imminent node shutdown.",
+                    grace);
       } else {
         worker->suspend(grace);
       }
@@ -332,10 +333,12 @@ class Kubelet::Impl {
     }
     const std::vector<std::string> on_disk = co_await volumes_.pods_on_disk();
     for (const std::string& uid : on_disk) {
-      if (selected(uid) && !known.contains(uid)) worker_tasks_.spawn("volumes of " + uid, retry_teardown(uid));
+      if (selected(uid) && !known.contains(uid))
+        worker_tasks_.spawn("volumes of " + uid, retry_teardown(uid));
     }
     for (const std::string& uid : claims_.pods()) {
-      if (selected(uid) && !known.contains(uid)) worker_tasks_.spawn("devices of " + uid, release_devices(uid));
+      if (selected(uid) && !known.contains(uid))
+        worker_tasks_.spawn("devices of " + uid, release_devices(uid));
     }
     std::set<std::string> uids;
     for (const auto& [uid, pod] : known) uids.insert(uid);

@@ -142,7 +142,9 @@ struct PolicyController::State {
     local_pods.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
       const NamespacedName key = (now ? now : before)->key();
       // A static pod keeps running when its mirror pod is deleted.
-      if (!now && before->annotations().has("kubernetes.io/config.mirror") && addresses.contains(key)) return;
+      if (!now && before->annotations().has("kubernetes.io/config.mirror") &&
+          addresses.contains(key))
+        return;
       if (!now) addresses.erase(key);
       update_local(key, now);
     });

@@ -10,8 +10,8 @@
 #include <array>
 
 #include "openssl.hpp"
-#include "skiff/pki/kdf.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/pki/kdf.hpp"
 
 namespace skiff::pki {
 namespace {

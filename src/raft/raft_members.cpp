@@ -51,7 +51,8 @@ void RaftLogImpl::check_addresses() {
   const TimePoint now = env_.clock->now();
   if (now < next_address_check_ || changing_ || leader_role() != LeaderRole::here) return;
   next_address_check_ = now + kInterval;
-  if (with_current_addresses() != core_.servers()) tasks_.spawn("raft addresses", update_addresses());
+  if (with_current_addresses() != core_.servers())
+    tasks_.spawn("raft addresses", update_addresses());
 }
 
 Task<void> RaftLogImpl::update_addresses() {

@@ -1,6 +1,5 @@
 #include "sign.hpp"
 
-
 #include <algorithm>
 #include <map>
 

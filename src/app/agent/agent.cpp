@@ -96,7 +96,8 @@ class Agent {
     // Every agent caches what the pod network needs, so that static pods start without a server.
     client::Client* pods_client = client_.get();
     if (options_.autonomous) pods_client = offline_client_.get();
-    worker_ = std::make_unique<Worker>(env_, options_, ranges_, *pods_client, offline_client_.get());
+    worker_ =
+        std::make_unique<Worker>(env_, options_, ranges_, *pods_client, offline_client_.get());
     SKIFF_CO_CHECK(co_await worker_->make(worker_identity()));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
     write_files();
@@ -122,8 +123,8 @@ class Agent {
       encryption = Encryption::open(env_, options_);
     }
     if (!encryption) return encryption.error();
-    offline_store_ = std::make_unique<OfflineStore>(env_, options_.data_dir + "/offline",
-                                                    (*encryption)->encryptor(), options_.autonomous);
+    offline_store_ = std::make_unique<OfflineStore>(
+        env_, options_.data_dir + "/offline", (*encryption)->encryptor(), options_.autonomous);
     offline_store_->load();
     offline_client_ =
         std::make_unique<OfflineClient>(env_, *client_, *offline_store_, options_.node_name);
@@ -138,7 +139,8 @@ class Agent {
     auto known = load_node_identity(options_);
     const bool corrupt = !known && known.error().code == Code::invalid;
     if (corrupt && !options_.token.empty()) {
-      log::warn("app", "the node's credentials are unusable; joining again", {{"error", known.error()}});
+      log::warn("app", "the node's credentials are unusable; joining again",
+                {{"error", known.error()}});
     } else if (!known && known.error().code != Code::not_found) {
       co_return known.error();
     }
@@ -160,7 +162,8 @@ class Agent {
       cluster_id = token.cluster_id;
     }
     const Duration limit = has_settings ? kServerTimeout : Duration(24h);
-    auto handshake = with_timeout(clock_, limit, "waiting for a server", servers_->handshake(std::move(cluster_id)));
+    auto handshake = with_timeout(clock_, limit, "waiting for a server",
+                                  servers_->handshake(std::move(cluster_id)));
     Result<api::Value> words = co_await std::move(handshake);
     // rotate_certificates() renews the certificates once a server is reachable.
     if (!words && words.error().code == Code::timeout && has_settings) {
@@ -269,9 +272,10 @@ class Agent {
     const std::string kubeconfig =
         make_kubeconfig(identity_.ca_pem, "node", identity_.client, options_.server);
     const NodeRecord record{options_.node_name, ""};
-    for (const Result<void>& written :
-         {record.write(options_.data_dir), files::write_private(options_.kubeconfig(), kubeconfig)}) {
-      if (!written) log::error("app", "failed to write a file; continuing", {{"error", written.error()}});
+    for (const Result<void>& written : {record.write(options_.data_dir),
+                                        files::write_private(options_.kubeconfig(), kubeconfig)}) {
+      if (!written)
+        log::error("app", "failed to write a file; continuing", {{"error", written.error()}});
     }
   }
 

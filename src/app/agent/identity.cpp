@@ -199,7 +199,8 @@ Result<NodeIdentity> load_node_identity(const ServerOptions& options) {
   Result<void> read = read_credentials(directory, out);
   // Removing the whole directory is how an administrator resets the node's identity.
   if (!read && std::filesystem::exists(directory, ec) && restore_credentials(options)) {
-    log::warn("app", "restored the node's credentials from its kubeconfig", {{"error", read.error()}});
+    log::warn("app", "restored the node's credentials from its kubeconfig",
+              {{"error", read.error()}});
     read = read_credentials(directory, out);
   }
   if (!read && read.error().code == Code::not_found) return read.error();

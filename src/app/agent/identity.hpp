@@ -32,8 +32,8 @@ struct NodeIdentity {
 
 // Loads the identity from the data directory. Fails with not_found if the node has not joined, and
 // with conflict if the directory belongs to a server or another node. Damaged credentials are
-// restored from the kubeconfig; if that fails too, the code is invalid. `serving` and `settings` are
-// empty if they have to be requested again. Blocks.
+// restored from the kubeconfig; if that fails too, the code is invalid. `serving` and `settings`
+// are empty if they have to be requested again. Blocks.
 Result<NodeIdentity> load_node_identity(const ServerOptions& options);
 Result<void> save_node_settings(const ServerOptions& options, const api::Value& settings);
 

@@ -26,7 +26,8 @@ bool is_outage(const Error& error) {
 }
 
 std::string list_key(const client::Ref& ref, const api::ListOptions& options) {
-  return "LIST " + client::path_of(ref) + " " + options.label_selector + " " + options.field_selector;
+  return "LIST " + client::path_of(ref) + " " + options.label_selector + " " +
+         options.field_selector;
 }
 
 // Sets an EndpointSlice endpoint from its pod's status, as the EndpointSlice controller would.
@@ -76,8 +77,8 @@ class OfflineClient::RecordingWatch final : public client::WatchStream {
       store_.changed(list_);
     }
     // Once the kubelet confirms a deletion, the pod may be replaced on another node. The deletion
-    // must be on disk first, or the pod would run twice after a power failure. So must a new pod, or
-    // it would run nowhere.
+    // must be on disk first, or the pod would run twice after a power failure. So must a new pod,
+    // or it would run nowhere.
     if (urgent && store_.protects(*list_)) co_await store_.save(list_);
     co_return events;
   }
@@ -137,7 +138,8 @@ Task<Result<T>> OfflineClient::call(Task<Result<T>> request, Fallback fallback) 
   auto limited = with_timeout(*env_.clock, limit, "API request", std::move(request));
   Result<T> result = co_await std::move(limited);
   if (!result && is_outage(result.error()) && !std::exchange(offline_, true)) {
-    log::warn("app", "no server is reachable; using the offline cache", {{"error", result.error()}});
+    log::warn("app", "no server is reachable; using the offline cache",
+              {{"error", result.error()}});
     changed_.notify_all();
   }
   co_return result;
@@ -159,11 +161,13 @@ Task<void> OfflineClient::probe_server() {
 
 Task<Result<api::ObjectPtr>> OfflineClient::read_object(std::string key, Verb verb, Ref ref,
                                                         Task<Result<ObjectPtr>> request) {
-  auto calling = call(std::move(request), store_.find(key) ? Fallback::after_timeout : Fallback::none);
+  auto calling =
+      call(std::move(request), store_.find(key) ? Fallback::after_timeout : Fallback::none);
   const Result<ObjectPtr> result = co_await std::move(calling);
   if (result) {
     const CachedResponsePtr response = store_.find_or_add(key, verb, std::move(ref));
-    ObjectPtr& cached = response->objects.empty() ? response->objects[{}] : response->objects.begin()->second;
+    ObjectPtr& cached =
+        response->objects.empty() ? response->objects[{}] : response->objects.begin()->second;
     if (!cached || cached->json() != (*result)->json()) store_.changed(response);
     cached = *result;
     co_return result;
@@ -242,7 +246,8 @@ Task<Result<std::unique_ptr<client::WatchStream>>> OfflineClient::watch(Ref ref,
 Task<Result<api::ObjectPtr>> OfflineClient::create(Ref ref, Value object,
                                                    client::WriteOptions options) {
   if (ref.subresource != "token") {
-    return call(server_.create(std::move(ref), std::move(object), std::move(options)), Fallback::none);
+    return call(server_.create(std::move(ref), std::move(object), std::move(options)),
+                Fallback::none);
   }
   std::string key = "POST " + client::path_of(ref) + " " + api::to_json(object);
   return read_object(std::move(key), Verb::token, ref,
@@ -251,12 +256,14 @@ Task<Result<api::ObjectPtr>> OfflineClient::create(Ref ref, Value object,
 
 Task<Result<api::ObjectPtr>> OfflineClient::update(Ref ref, Value object,
                                                    client::WriteOptions options) {
-  return call(server_.update(std::move(ref), std::move(object), std::move(options)), Fallback::none);
+  return call(server_.update(std::move(ref), std::move(object), std::move(options)),
+              Fallback::none);
 }
 
 Task<Result<api::ObjectPtr>> OfflineClient::patch(Ref ref, api::PatchType type, Value patch,
                                                   client::WriteOptions options) {
-  return call(server_.patch(std::move(ref), type, std::move(patch), std::move(options)), Fallback::none);
+  return call(server_.patch(std::move(ref), type, std::move(patch), std::move(options)),
+              Fallback::none);
 }
 
 Task<Result<api::ObjectPtr>> OfflineClient::remove(Ref ref, api::DeleteOptions options) {

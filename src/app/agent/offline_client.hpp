@@ -1,9 +1,11 @@
 // A Client decorator that records an agent's reads on disk and answers them from there while no
-// server is reachable. The model is OpenYurt's YurtHub; see docs/decisions/0031-unattended-nodes.md.
+// server is reachable. The model is OpenYurt's YurtHub; see
+// docs/decisions/0031-unattended-nodes.md.
 //
 // While offline, writes fail at once and their callers retry. Pod statuses among them are still
-// applied to the cached EndpointSlices, because pods get new addresses after a reboot. When a server
-// responds again, watches of cached lists expire, so that informers relist. Used on the event loop.
+// applied to the cached EndpointSlices, because pods get new addresses after a reboot. When a
+// server responds again, watches of cached lists expire, so that informers relist. Used on the
+// event loop.
 #pragma once
 
 #include "agent/offline_store.hpp"
@@ -24,7 +26,8 @@ class OfflineClient final : public client::Client {
   Task<Result<ObjectPtr>> get(Ref ref) override;
   // Returns all pages at once.
   Task<Result<client::List>> list(Ref ref, api::ListOptions options) override;
-  Task<Result<std::unique_ptr<client::WatchStream>>> watch(Ref ref, api::ListOptions options) override;
+  Task<Result<std::unique_ptr<client::WatchStream>>> watch(Ref ref,
+                                                           api::ListOptions options) override;
   // ServiceAccount tokens are cached too. Offline, they may have expired.
   Task<Result<ObjectPtr>> create(Ref ref, Value object, client::WriteOptions options) override;
   Task<Result<ObjectPtr>> update(Ref ref, Value object, client::WriteOptions options) override;

@@ -14,7 +14,7 @@ namespace {
 constexpr std::size_t kMaxResponses = 4096;
 constexpr std::size_t kMaxResponseBytes = 32U << 20U;
 constexpr std::size_t kWriteBytesPerSecond = 4096;  // for each response
-constexpr Duration kWriteBurst = 1min;  // unused time that may be spent at once
+constexpr Duration kWriteBurst = 1min;              // unused time that may be spent at once
 constexpr Duration kWriteDelay = 50ms;
 constexpr Duration kWriteRetryDelay = 30s;
 constexpr const char* kEncryptionContext = "offline cache";

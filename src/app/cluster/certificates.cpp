@@ -44,7 +44,8 @@ Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
     }
   }
   SKIFF_TRY(KeyPair fresh, ca.issue(*env.clock, *env.random, wanted));
-  // On a full or read-only disk, the certificate is used from memory and reissued at the next start.
+  // On a full or read-only disk, the certificate is used from memory and reissued at the next
+  // start.
   if (const Result<void> saved = pki::save_key_pair(directory, name, fresh); !saved) {
     log::error("app", "failed to save a certificate", {{"error", saved.error()}});
   }

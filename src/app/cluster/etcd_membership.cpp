@@ -4,8 +4,8 @@
 #include <filesystem>
 
 #include "cluster/join.hpp"
-#include "cluster/shared_tokens.hpp"
 #include "cluster/raft_membership.hpp"
+#include "cluster/shared_tokens.hpp"
 #include "server/server.hpp"
 #include "server/store.hpp"
 

@@ -110,9 +110,10 @@ Result<void> save_keys(const ServerOptions& options, const api::Value& response,
 }  // namespace
 
 Result<JoinToken> JoinToken::parse(std::string_view text) {
-  const Error malformed{Code::bad_request,
-                        "--token is not a valid join token: expected skiff10::HASH::ID.SECRET, as "
-                        "printed by skiff token create, or a pre-shared token of at least 16 characters"};
+  const Error malformed{
+      Code::bad_request,
+      "--token is not a valid join token: expected skiff10::HASH::ID.SECRET, as "
+      "printed by skiff token create, or a pre-shared token of at least 16 characters"};
   if (!text.starts_with(kPrefix)) return malformed;
   text.remove_prefix(kPrefix.size());
   const std::size_t colons = text.find("::");

@@ -17,7 +17,9 @@ constexpr const char* kProofField = "skiff-proof";
 constexpr WallTime kSharedTokenExpiry{std::chrono::sys_days{std::chrono::year(2200) / 1 / 1}};
 
 // The bootstrap token's ID, which has six characters.
-std::string shared_token_id(JoinRole role) { return role == JoinRole::server ? "server" : "agents"; }
+std::string shared_token_id(JoinRole role) {
+  return role == JoinRole::server ? "server" : "agents";
+}
 
 struct DerivedToken {
   JoinToken token;
@@ -56,7 +58,7 @@ std::string stored_proof(registry::Registry& registry, JoinRole role) {
 }
 
 Task<Result<std::string>> verify_proofs(Env env, std::string server, std::string token,
-                                             JoinRole role) {
+                                        JoinRole role) {
   http::ClientOptions unverified;
   unverified.tls.insecure_skip_verify = true;
   http::Client client(env, std::move(unverified));
@@ -82,8 +84,9 @@ Task<Result<std::string>> verify_proofs(Env env, std::string server, std::string
     co_return Error{Code::unauthorized, context + ": this token admits only agents"};
   }
   co_return Error{Code::unauthorized,
-                  context + ": the server did not prove that it knows this token; compare --token "
-                            "with --token or --agent-token of the first server"};
+                  context +
+                      ": the server did not prove that it knows this token; compare --token "
+                      "with --token or --agent-token of the first server"};
 }
 
 }  // namespace
@@ -102,7 +105,8 @@ Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> s
     if (code != Code::unavailable && code != Code::timeout && code != Code::too_many_requests) {
       co_return resolved;
     }
-    if (attempt < servers.size()) log::warn("app", "waiting for the server", {{"error", resolved.error()}});
+    if (attempt < servers.size())
+      log::warn("app", "waiting for the server", {{"error", resolved.error()}});
     co_await env.clock->sleep_for(1s);
   }
 }
@@ -142,8 +146,9 @@ Task<Result<void>> SharedTokens::store_token(JoinRole role, std::string secret) 
 
 Task<void> SharedTokens::reconcile() {
   if (options_.server.empty() && !options_.token.empty() && !is_shared_token(options_.token)) {
-    log::warn("app", "--token cannot be used to join: a pre-shared token has at least 16 characters "
-                     "and does not start with skiff10::");
+    log::warn("app",
+              "--token cannot be used to join: a pre-shared token has at least 16 characters "
+              "and does not start with skiff10::");
   }
   for (const JoinRole role : {JoinRole::server, JoinRole::agent}) {
     const std::string secret = role == JoinRole::server ? options_.token : options_.agent_token;

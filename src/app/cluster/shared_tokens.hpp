@@ -1,6 +1,7 @@
 // Pre-shared tokens: secrets for joining that are chosen before the cluster exists.
 //
-// Such a secret cannot contain the CA's hash, so the server proves that it knows the secret instead:
+// Such a secret cannot contain the CA's hash, so the server proves that it knows the secret
+// instead:
 //
 //   key    = PBKDF2(secret, salt: the SHA-256 of the CA certificate)
 //   proof  = HMAC(key, "proof for ROLE")
@@ -29,9 +30,9 @@ namespace skiff::app {
 // Returns true if `text` has at least 16 characters and is not a generated join token.
 bool is_shared_token(std::string_view text);
 
-// Returns `token` unchanged unless it is pre-shared. Otherwise waits until one of `servers` responds,
-// because the machines of a fleet boot in any order, and returns the join token derived for its
-// cluster. Fails with unauthorized if the server does not prove that it knows the token.
+// Returns `token` unchanged unless it is pre-shared. Otherwise waits until one of `servers`
+// responds, because the machines of a fleet boot in any order, and returns the join token derived
+// for its cluster. Fails with unauthorized if the server does not prove that it knows the token.
 Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> servers,
                                              std::string token, JoinRole role);
 

@@ -36,7 +36,8 @@ Error failed(const std::string& what, const std::error_code& reason) {
 Value as_settings(const std::vector<std::string>& flags) {
   Value out = Value::object();
   for (std::size_t i = 0; i < flags.size(); ++i) {
-    const std::string word = flags[i].substr(std::min(flags[i].find_first_not_of('-'), flags[i].size()));
+    const std::string word =
+        flags[i].substr(std::min(flags[i].find_first_not_of('-'), flags[i].size()));
     const std::size_t equals = word.find('=');
     const std::string key = word == "d" ? "data-dir" : word.substr(0, equals);
     Value value = true;
@@ -60,7 +61,8 @@ Result<std::vector<std::string>> with_environment(std::vector<std::string> flags
   }
   const Value saved = as_settings(flags);
   if (saved.has("config")) {
-    return bad_request(std::string("the service reads ") + kConfig + "; instead of --config, put the file in " + kConfig + ".d");
+    return bad_request(std::string("the service reads ") + kConfig +
+                       "; instead of --config, put the file in " + kConfig + ".d");
   }
   SKIFF_TRY(const Value effective, apply_drop_ins(kConfig, saved));
   for (const auto& [name, value] : saved.members()) {
@@ -158,7 +160,8 @@ class StateBackup {
     std::error_code ec;
     for (const char* name : {"state.db-mark", "state.db-wal"}) fs::remove(from_ / name, ec);
     for (const char* name : kFiles) {
-      if (fs::exists(copy_ / name, ec)) SKIFF_CHECK(files::rename_durably(copy_ / name, from_ / name));
+      if (fs::exists(copy_ / name, ec))
+        SKIFF_CHECK(files::rename_durably(copy_ / name, from_ / name));
     }
     return {};
   }

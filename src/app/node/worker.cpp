@@ -102,7 +102,7 @@ std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
 }  // namespace
 
 Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client,
- client::Client* informer_client)
+               client::Client* informer_client)
     : env_(env),
       options_(options),
       ranges_(std::move(ranges)),

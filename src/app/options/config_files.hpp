@@ -8,9 +8,9 @@
 
 namespace skiff::app {
 
-// Reads the YAML mapping in `path`, then PATH.d/*.yaml and *.yml in name order. A later key replaces
-// an earlier one, and "KEY+" appends to a list, as in k3s. `path` may be missing if PATH.d exists.
-// Blocks. Errors name the file.
+// Reads the YAML mapping in `path`, then PATH.d/*.yaml and *.yml in name order. A later key
+// replaces an earlier one, and "KEY+" appends to a list, as in k3s. `path` may be missing if PATH.d
+// exists. Blocks. Errors name the file.
 Result<api::Value> read_config_files(const std::string& path);
 // The same for the drop-in files alone, applied to `settings`.
 Result<api::Value> apply_drop_ins(const std::string& path, api::Value settings);

@@ -149,7 +149,8 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("cluster-reset", &o.cluster_reset, "",
         "recover from permanent loss of quorum: make this server the only member, then exit");
   f.group("Node");
-  f.add("node-name", &o.node_name, "NAME", "node name (default: the name used at the last start, or else the host name)");
+  f.add("node-name", &o.node_name, "NAME",
+        "node name (default: the name used at the last start, or else the host name)");
   f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
         "node IP address, or one per IP family for dual-stack (default: the source address of the "
         "default route)");
@@ -179,7 +180,8 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("Node");
-  f.add("node-name", &o.node_name, "NAME", "node name (default: the name used at the last start, or else the host name)");
+  f.add("node-name", &o.node_name, "NAME",
+        "node name (default: the name used at the last start, or else the host name)");
   f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
         "node IP address, or one per IP family for dual-stack (default: the source address used to "
         "reach the server)");

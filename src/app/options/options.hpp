@@ -113,18 +113,18 @@ struct ServerOptions {
   std::string kubeconfig() const { return data_dir + "/kubeconfig"; }
 };
 
-// Reads, in order of precedence, flags, the SKIFF_ variables of `environment` ("NAME=VALUE") and the
-// file named by --config with its drop-in files. Fails with one line for the user.
+// Reads, in order of precedence, flags, the SKIFF_ variables of `environment` ("NAME=VALUE") and
+// the file named by --config with its drop-in files. Fails with one line for the user.
 Result<ServerOptions> parse_server_options(std::span<const std::string> args,
                                            std::span<const std::string> environment = {});
 std::string server_help();
 // The same for `skiff agent`.
 Result<ServerOptions> parse_agent_options(std::span<const std::string> args,
- std::span<const std::string> environment = {});
+                                          std::span<const std::string> environment = {});
 std::string agent_help();
 
-// Returns the variables of `environment` that are settings of a server or an agent, as pairs of flag
-// name and value.
+// Returns the variables of `environment` that are settings of a server or an agent, as pairs of
+// flag name and value.
 std::vector<std::pair<std::string, std::string>> settings_in_environment(
     std::span<const std::string> environment, bool agent);
 

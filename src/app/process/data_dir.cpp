@@ -39,8 +39,8 @@ bool has_room(const std::string& data_dir, std::uint64_t multiple) {
   if (::statvfs(data_dir.c_str(), &disk) != 0) return true;
   const std::uint64_t blocks = ::geteuid() == 0 ? disk.f_bfree : disk.f_bavail;
   // Some file systems report no totals.
-  const bool bytes = disk.f_blocks == 0 ||
-                     blocks * disk.f_frsize >= multiple * kReserveFiles * kReserveFileBytes;
+  const bool bytes =
+      disk.f_blocks == 0 || blocks * disk.f_frsize >= multiple * kReserveFiles * kReserveFileBytes;
   return bytes && (disk.f_files == 0 || disk.f_ffree >= multiple * kReserveFiles);
 }
 
@@ -84,7 +84,8 @@ NodeRecord NodeRecord::read(const std::string& data_dir) {
 
 Result<void> NodeRecord::write(const std::string& data_dir) const {
   if (read(data_dir) == *this) return {};
-  const api::Value document = api::Value::object({{"nodeName", node_name}, {"datastore", datastore}});
+  const api::Value document =
+      api::Value::object({{"nodeName", node_name}, {"datastore", datastore}});
   return files::write_private(node_record_path(data_dir), api::to_json(document) + "\n");
 }
 
@@ -118,8 +119,8 @@ Result<void> check_state_is_present(const ServerOptions& options) {
 Error with_recovery_advice(Error error, const ServerOptions& options) {
   const std::string& data_dir = options.data_dir;
   if (is_present(data_dir + "/server.json") || NodeRecord::read(data_dir).datastore == "raft") {
-    error.message += "; if other servers are running, run skiff server remove " + options.node_name +
-                     " on one and join again with an empty data directory";
+    error.message += "; if other servers are running, run skiff server remove " +
+                     options.node_name + " on one and join again with an empty data directory";
   }
   const std::string directory =
       options.snapshot_dir.empty() ? data_dir + "/snapshots" : options.snapshot_dir;

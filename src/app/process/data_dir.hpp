@@ -24,15 +24,15 @@ struct NodeRecord {
 // Keeps only the node name in the record. Call after the database was replaced deliberately.
 Result<void> forget_datastore(const std::string& data_dir);
 
-// Fails if a server has used the data directory and its database, Raft log or cluster keys are gone.
-// Starting would silently create a new cluster or split the existing one.
+// Fails if a server has used the data directory and its database, Raft log or cluster keys are
+// gone. Starting would silently create a new cluster or split the existing one.
 Result<void> check_state_is_present(const ServerOptions& options);
 
 // Appends to `error` how to recover the server's state, naming the newest snapshot.
 Error with_recovery_advice(Error error, const ServerOptions& options);
 
-// DATA_DIR/reserve holds a few megabytes and inodes, so that skiff can start on a full disk and then
-// evict pods and remove images.
+// DATA_DIR/reserve holds a few megabytes and inodes, so that skiff can start on a full disk and
+// then evict pods and remove images.
 //
 // If the disk is full, removes rotated container logs and, if that is not enough, the reserve.
 void free_space_if_full(const std::string& data_dir);

@@ -50,7 +50,8 @@ Result<Value> static_pod(std::string_view text, const std::string& node) {
   }
   const api::Resource& resource = *api::find_resource("", "v1", "pods");
   SKIFF_CHECK(api::decode(*resource.type, pod, nullptr));
-  const std::string hash = pki::sha256_hex(node + "\n" + std::string(text)).substr(0, kStaticUidLength);
+  const std::string hash =
+      pki::sha256_hex(node + "\n" + std::string(text)).substr(0, kStaticUidLength);
   Value& metadata = pod.member("metadata");
   metadata.set("name", metadata["name"].as_string() + "-" + node);
   if (metadata["namespace"].as_string().empty()) metadata.set("namespace", "default");

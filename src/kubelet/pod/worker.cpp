@@ -189,7 +189,8 @@ bool PodWorker::admit(const ObjectPtr& node) {
   if (!ctx_.allocations.reserve_ports(pod_->uid(), pod_->root()) && !no && !runs) {
     no = Rejection{"NodePorts", "Predicate NodePorts failed"};
   }
-  if (!no && !runs && !is_static_uid(pod_->uid())) no = check_under_pressure(pod_->root(), ctx_.pressures);
+  if (!no && !runs && !is_static_uid(pod_->uid()))
+    no = check_under_pressure(pod_->root(), ctx_.pressures);
   if (!no && !runs && ctx_.devices != nullptr) no = ctx_.devices->check_admission(pod_->root());
   if (no) {
     ctx_.events.event(*pod_, "Warning", no->reason, no->message);

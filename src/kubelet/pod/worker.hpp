@@ -167,7 +167,7 @@ class PodWorker {
   std::string failed_message_;
   bool disrupted_ = false;  // by the node
   Duration disrupted_grace_{};
-  std::optional<Duration> suspend_grace_;  // set by suspend()
+  std::optional<Duration> suspend_grace_;                   // set by suspend()
   std::map<std::string, std::vector<Instance>> instances_;  // oldest first, by container
   std::map<std::string, Waiting> waiting_;
   std::map<std::string, std::string> image_volumes_;  // image ids by volume
