@@ -21,3 +21,4 @@ encrypt: [secrets]
 # On the other servers:
 #   server: https://FIRST:6443
 #   token: skiff10::...
+# Files in /etc/skiff.yaml.d override this one (docs/guides/install-and-upgrade.md).

@@ -241,9 +241,13 @@ class Agent {
 
   Task<void> rotate_certificates() {
     constexpr Duration kRetry = 1min, kInvalidRetry = 5s;
+    bool moved = !identity_.has_addresses(options_);
+    // A certificate that is not valid yet needs renewal too: the cluster's clock went back.
+    const auto needs_renewal = [&] {
+      return moved || !identity_.valid_at(clock_.wall()) || identity_.renew_at() <= clock_.wall();
+    };
     for (std::string last_failure;;) {
-      // A certificate that is not valid yet needs renewal too: the cluster's clock went back.
-      if (!identity_.needs_renewal(options_, clock_.wall())) {
+      if (!needs_renewal()) {
         auto due = race(clock_.sleep_until_wall(identity_.renew_at()), clock_.wait_for_wall_step());
         co_await race(std::move(due), changed_.wait());
         continue;
@@ -251,6 +255,7 @@ class Agent {
       const auto fresh = co_await renew_node_identity(env_, options_, identity_, false);
       const Result<void> used = fresh ? adopt(*fresh) : fresh.error();
       if (used) {
+        moved = false;
         last_failure.clear();
         log::info("app", "certificates renewed",
                   {{"next_renewal", format_time(identity_.renew_at())}});
@@ -259,7 +264,7 @@ class Agent {
         log::error("app", "failed to renew certificates; retrying", {{"error", used.error()}});
       }
       // New certificates are already due if the CA is about to expire or this clock is ahead.
-      if (!identity_.needs_renewal(options_, clock_.wall())) continue;
+      if (!needs_renewal()) continue;
       const bool locked_out = !used && !identity_.valid_at(clock_.wall());
       auto pause = clock_.sleep_for(locked_out ? kInvalidRetry : kRetry);
       co_await race(std::move(pause), changed_.wait());

@@ -174,8 +174,8 @@ bool NodeIdentity::valid_at(WallTime when) const {
   return certificate && certificate->not_before() <= when && when < certificate->not_after();
 }
 
-bool NodeIdentity::needs_renewal(const ServerOptions& options, WallTime now) const {
-  return !valid_at(now) || renew_at() <= now || !serves(serving, options);
+bool NodeIdentity::has_addresses(const ServerOptions& options) const {
+  return serves(serving, options);
 }
 
 client::ClusterAccess NodeIdentity::access(const std::string& server) const {

@@ -24,8 +24,8 @@ struct NodeIdentity {
   WallTime renew_at() const;
   // Returns true if `when` is within the client certificate's validity period.
   bool valid_at(WallTime when) const;
-  // Returns true if renew_node_identity() has something to do at `now`.
-  bool needs_renewal(const ServerOptions& options, WallTime now) const;
+  // Returns true if the serving certificate has the node's current addresses.
+  bool has_addresses(const ServerOptions& options) const;
   // The API at `server`, as this node.
   client::ClusterAccess access(const std::string& server) const;
 };

@@ -64,24 +64,28 @@ def fetch_kernel():
     return next(KERNEL.glob("lib/modules/*")).name
 
 
-def initramfs(root, release, names):
+def initramfs(root, release, modules, init, script):
     (root / "modules").mkdir()
-    needed = output("modprobe", "-d", KERNEL, "-S", release, "--show-depends", "-a", *FIRST_MODULES, text=True)
+    needed = output("modprobe", "-d", KERNEL, "-S", release, "--show-depends", "-a", *modules, text=True)
     for number, module in enumerate(dict.fromkeys(re.findall(r"^insmod (\S+)", needed, re.M))):
         shutil.copy(module, root / "modules" / f"{number:02}-{os.path.basename(module)}")
     shutil.copy("/bin/busybox", root)
-    (root / "init").write_text(INIT)
+    (root / "init").write_text(init)
     (root / "init").chmod(0o755)
-    commands = " && ".join(shlex.join([str(harness.ROOT / "tests" / "e2e" / "run"), name]) for name in names)
-    (root / "tests").write_text(TESTS.format(modules=shlex.quote(str(KERNEL / "lib" / "modules")), commands=commands))
+    (root / "tests").write_text(script)
     return output("busybox", "cpio", "-o", "-H", "newc", input=output("find", ".", cwd=root), cwd=root)
 
 
 def main(names):
+    if names == ["systemd"]:
+        import vm_systemd
+        return vm_systemd.main()
     harness.fetch_kubectl()
     release = fetch_kernel()
     with tempfile.TemporaryDirectory() as tmp, tempfile.NamedTemporaryFile() as archive:
-        archive.write(initramfs(pathlib.Path(tmp), release, names))
+        commands = " && ".join(shlex.join([str(harness.ROOT / "tests" / "e2e" / "run"), name]) for name in names)
+        script = TESTS.format(modules=shlex.quote(str(KERNEL / "lib" / "modules")), commands=commands)
+        archive.write(initramfs(pathlib.Path(tmp), release, FIRST_MODULES, INIT, script))
         archive.flush()
         machine = subprocess.Popen(
             ["timeout", "1800", "qemu-system-x86_64", "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "4G", "-nodefaults",
@@ -97,4 +101,5 @@ def main(names):
         return machine.wait() or status
 
 
-sys.exit(main(sys.argv[1:]) if sys.argv[1:] else __doc__)
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]) if sys.argv[1:] else __doc__)

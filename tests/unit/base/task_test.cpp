@@ -208,3 +208,32 @@ TEST_CASE("a cancelled caller gets what the pool did for it, then stops") {
   CHECK_FALSE(went_on);
   CHECK(group.size() == 0);
 }
+
+TEST_CASE("a calendar deadline follows steps of the wall clock") {
+  asio::io_context io;
+  VirtualClock clock;
+  TaskGroup group(io.get_executor());
+  group.spawn("forwards", clock.sleep_until_wall(clock.wall() + 10h));
+  clock.run_for(io, 1h);
+  clock.jump_wall(8h);
+  clock.run_for(io, 59min);
+  CHECK(group.size() == 1);
+  clock.run_for(io, 1min);
+  CHECK(group.size() == 0);
+
+  group.spawn("backwards", clock.sleep_until_wall(clock.wall() + 1h));
+  clock.run_for(io, 1min);
+  clock.jump_wall(-48h);
+  clock.run_for(io, 48h);
+  CHECK(group.size() == 1);
+  clock.jump_wall(1h);
+  clock.run_for(io, 0s);
+  CHECK(group.size() == 0);
+
+  group.spawn("never", clock.sleep_until_wall(WallTime::max()));
+  clock.run_for(io, 72h);
+  CHECK(group.size() == 1);
+  group.cancel();
+  clock.run_for(io, 0s);
+  CHECK(group.size() == 0);
+}

@@ -128,3 +128,22 @@ TEST_CASE("cancelling a waiter with a delayed key ends it quietly") {
   }
   CHECK(log.empty());
 }
+
+TEST_CASE("a step of the wall clock makes delayed keys due") {
+  Loop loop;
+  WorkQueue queue(loop.env, "test");
+  std::vector<std::string> log;
+  Tasks tasks(loop);
+  tasks.group.spawn("take", take(&queue, &loop, {}, &log));
+  queue.add_after({"", "a"}, 1h);
+  loop.run(1s);
+  loop.clock.jump_wall(100ms);
+  loop.run(1s);
+  CHECK(log.empty());
+  loop.clock.jump_wall(-10min);
+  loop.run();
+  CHECK(log == std::vector<std::string>{"a@2000"});
+  queue.add_after({"", "b"}, 1min);
+  loop.run(1h);
+  CHECK(log == std::vector<std::string>{"a@2000", "b@62000"});
+}

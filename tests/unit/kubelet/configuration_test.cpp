@@ -121,3 +121,8 @@ devices:
         std::vector<std::string>{R"({"hookName":"createContainer","path":"/bin/x"})"});
   CHECK(edits.mounts.size() == 1);
 }
+
+TEST_CASE("the default memory eviction threshold suits small machines") {
+  CHECK(default_eviction_hard(256 << 20).starts_with("memory.available<25Mi,nodefs"));
+  CHECK(default_eviction_hard(std::int64_t{8} << 30) == Options().eviction_hard);
+}

@@ -86,8 +86,8 @@ TEST_CASE("certificates are renewed while the server runs, long before they expi
   const auto old = pki::Certificate::from_pem(first.server.certificate_pem);
   CHECK(old->not_after() - loop.clock.wall() > std::chrono::hours(24 * 60));
   CHECK(serial(load(loop, options).server) == serial(renewed[0].server));
-  // A clock that jumps a year ahead is noticed within a day.
+  // A clock that jumps a year ahead is noticed at once.
   loop.clock.jump_wall(std::chrono::hours(24 * 365));
-  loop.run(std::chrono::hours(24));
+  loop.run();
   CHECK(renewed.size() == 2);
 }

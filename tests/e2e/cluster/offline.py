@@ -1,0 +1,151 @@
+#!/usr/bin/env python3
+"""Agents that are provisioned with a pre-shared token and reboot while their server is unreachable.
+Node b is autonomous; node c is not and runs only its static pods."""
+import base64
+import json
+import os
+import subprocess
+
+import harness
+from harness import check, text_of, wait_for
+from multinode import TestCluster, run
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+testbed = TestCluster(agents="bc")
+a, b, c = testbed.servers.values()
+HOME = testbed.directory
+SERVER_TOKEN, AGENT_TOKEN, PASSWORD = "chosen-for-the-servers", "chosen-for-the-agents", "a-password-in-a-secret"
+IMAGE = "local/box:1"
+HOST = {"name": "host", "hostPath": {"path": str(HOME)}}
+
+
+def pod_spec(node, script, volumes=(), **more):
+    volumes = [HOST, *volumes]
+    return {"nodeName": node, "terminationGracePeriodSeconds": 1, "volumes": volumes, **more, "containers": [{
+        "name": "main", "image": IMAGE, "command": ["sh", "-c", script],
+        "volumeMounts": [{"name": v["name"], "mountPath": "/" + v["name"]} for v in volumes]}]}
+
+
+def pod(name, spec):
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": name}}, "spec": spec}
+
+
+def starts(name):
+    return text_of(HOME / name).count("start")
+
+
+def counted(name):
+    return f"echo start >> /host/{name}; exec sleep 1000"
+
+
+def field(kind, name, path):
+    return a.kubectl("get", kind, name, "-o", "jsonpath={" + path + "}", ok=False).stdout
+
+
+def start_agent(agent):
+    if agent is b:
+        return b.begin("--config", str(HOME / "b.yaml"))
+    os.environ.update(SKIFF_SERVER=f"https://{a.ip}:6443", SKIFF_TOKEN=AGENT_TOKEN)
+    c.begin()
+    del os.environ["SKIFF_SERVER"], os.environ["SKIFF_TOKEN"]
+
+
+def cut_power(agent):
+    agent.kill()
+    harness.end_pods(agent.state)
+    harness.remove_files(agent.state, agent.state)
+    run("ip", "link", "del", agent.link)
+    run("ip", "netns", "del", agent.space)
+    agent.plug_in(agent.space)
+
+
+def agents_boot_before_the_server():
+    (HOME / "b.yaml.d").mkdir()
+    (HOME / "b.yaml.d/10-join.yaml").write_text(f"server: https://{a.ip}:6443\ntoken: replaced-by-the-next-file\nnode-label: one=1\n")
+    (HOME / "b.yaml.d/20-site.yaml").write_text(f"token: {SERVER_TOKEN}\nautonomous: true\nnode-label+: [two=2]\n")
+    for agent in (b, c):
+        (agent.data / "preload").mkdir(parents=True)
+        harness.docker_archive(agent.data / "preload/box.tar", IMAGE, ["sh"])
+        start_agent(agent)
+    a.start("--token", SERVER_TOKEN, "--agent-token", AGENT_TOKEN)
+    wait_for("three nodes", lambda: a.kubectl("get", "nodes", "--no-headers").stdout.count(" Ready ") == 3, 90)
+    check(a.kubectl("get", "nodes", "-l", "one=1,two=2", "-o", "name").stdout == "node/b\n", "the drop-in files were not merged")
+
+
+def a_server_must_prove_that_it_knows_the_token():
+    join = ["--server", f"https://{a.ip}:6443", "--data-dir", str(HOME / "spare")]
+    line = c.refused(*join, "--token", "not-the-chosen-token")
+    check("did not prove" in line, line)
+    line = a.refused(*join, "--node-name", "spare", "--token", AGENT_TOKEN)
+    check("admits only agents" in line, line)
+
+
+def pods_run():
+    a.kubectl("create", "secret", "generic", "login", f"--from-literal=password={PASSWORD}")
+    a.kubectl("create", "configmap", "page", "--from-literal=index.html=hello")
+    a.kubectl("create", "service", "clusterip", "web", "--tcp=80:8080")
+    fetch = "echo $(cat /login/password) $(wget -T 1 -q -O - http://web.default.svc.cluster.local) > /host/fetched"
+    impatient = [{"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 0}]
+    pods = [pod("web", pod_spec("b", "exec httpd -f -p 8080 -h /page", [{"name": "page", "configMap": {"name": "page"}}])),
+            pod("client", pod_spec("b", f"while true; do {fetch}; sleep 0.3; done", [{"name": "login", "secret": {"secretName": "login"}}])),
+            pod("ordinary", pod_spec("c", counted("ordinary"))), pod("deleted", pod_spec("b", counted("deleted"))),
+            *(pod(f"impatient-{node}", pod_spec(node, "exec sleep 1000", tolerations=impatient)) for node in "bc")]
+    (c.data / "static-pods/early.yaml").write_text(json.dumps(pod("early", pod_spec("c", counted("early")))))
+    for one in pods:  # one at a time, so that the addresses differ from those after the reboot
+        a.kubectl("create", "-f", "-", stdin=json.dumps(one))
+    a.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=90s")
+    wait_for("a response through the Service", lambda: text_of(HOME / "fetched") == f"{PASSWORD} hello\n", 60)
+    wait_for("the mirror pod", lambda: field("pod", "early-c", ".status.phase") == "Running")
+
+
+def a_mirror_pod_is_only_a_view():
+    uid = field("pod", "early-c", ".metadata.uid")
+    a.kubectl("delete", "pod", "early-c", "--wait=false")
+    wait_for("a new mirror pod", lambda: field("pod", "early-c", ".metadata.uid") not in ("", uid))
+    wait_for("its status", lambda: field("pod", "early-c", ".status.phase") == "Running")
+    check(a.kubectl("exec", "early-c", "--", "echo", "here").stdout == "here\n" and starts("early") == 1, "the static pod was restarted")
+
+
+def only_ordinary_nodes_lose_their_pods():
+    for node in "bc":
+        a.kubectl("patch", "node", node, "--subresource=status", "-p", '{"status":{"conditions":[{"type":"Ready","status":"False"}]}}')
+    a.kubectl("taint", "node", "b", "c", "node.kubernetes.io/not-ready:NoExecute", "--overwrite")
+    wait_for("the eviction from c", lambda: not field("pod", "impatient-c", ".metadata.name"), 60)
+    check("NoExecute" in field("node", "b", ".spec.taints"), "node b has no taint")
+    check(field("pod", "impatient-b", ".metadata.name") and not field("pod", "impatient-b", ".metadata.deletionTimestamp"), "evicted from b")
+
+
+def agents_reboot_without_the_server():
+    a.kubectl("delete", "pod", "deleted", "--timeout=60s")
+    cut_power(b)  # right after the deletion was confirmed
+    cut_power(c)
+    a.cut(True)
+    (HOME / "fetched").unlink()
+    (c.data / "static-pods/late.yaml").write_text(json.dumps(pod("late", pod_spec("c", counted("late")))))
+    (b.data / "pki/node.key").write_text("")
+    (b.data / "pki/kubelet.crt").write_text("")
+    for agent in (b, c):
+        start_agent(agent)
+    wait_for("the static pods", lambda: starts("early") == 2 and starts("late") == 1, 90)
+    wait_for("Secret, ConfigMap, DNS and Service", lambda: text_of(HOME / "fetched") == f"{PASSWORD} hello\n", 90)
+    check(starts("ordinary") == 1 and starts("deleted") == 1, "a pod started that may run elsewhere")
+    encoded = base64.b64encode(PASSWORD.encode()).decode()
+    found = subprocess.run(["grep", "-rlsF", "-D", "skip", "-e", PASSWORD, "-e", encoded, b.data], capture_output=True, text=True).stdout
+    check(not found, f"the Secret is readable in {found}")
+
+
+def agents_reconcile_when_the_link_is_back():
+    shims = set(harness.shims_of(b.state))
+    a.cut(False)
+    a.kubectl("patch", "configmap", "page", "-p", '{"data": {"index.html": "changed"}}')
+    wait_for("the new ConfigMap", lambda: text_of(HOME / "fetched") == f"{PASSWORD} changed\n", 120)
+    wait_for("the ordinary pod", lambda: starts("ordinary") == 2, 90)
+    wait_for("the mirror pod", lambda: field("pod", "late-c", ".status.phase") == "Running", 60)
+    wait_for("exec on node b", lambda: a.kubectl("exec", "web", "--", "true", ok=False).returncode == 0, 90)
+    check(set(harness.shims_of(b.state)) == shims and starts("early") == 2, "pods were restarted")
+
+
+STEPS = [agents_boot_before_the_server, a_server_must_prove_that_it_knows_the_token, pods_run, a_mirror_pod_is_only_a_view,
+         only_ordinary_nodes_lose_their_pods, agents_reboot_without_the_server, agents_reconcile_when_the_link_is_back]
+raise SystemExit(harness.run_steps("offline agents", STEPS, testbed))

@@ -1,0 +1,131 @@
+#!/usr/bin/env python3
+"""A server repairs what it can derive, starts on a full disk, stops its pods when the host shuts down,
+and refuses to start without its database or CA."""
+import contextlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+
+import harness
+from harness import Cluster, check, text_of, wait_for
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+cluster = Cluster(flags=["--snapshot-schedule", "24h"])
+HOME = cluster.data  # the log and the test's files stay outside the small disk
+cluster.data = HOME / "disk"
+cluster.kubeconfig, cluster.state = cluster.data / "kubeconfig", harness.state_dir(cluster.data)
+PKI = cluster.data / "pki"
+
+
+def run_pod(name, script, **container):
+    container = {"name": "main", "image": "local/box:1", "command": ["sh", "-c", script], **container,
+                 "volumeMounts": [{"name": "host", "mountPath": "/host"}, {"name": "scratch", "mountPath": "/scratch"}]}
+    cluster.kubectl("create", "-f", "-", stdin=json.dumps({
+        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {"containers": [container], "volumes": [
+            {"name": "host", "hostPath": {"path": str(HOME)}}, {"name": "scratch", "emptyDir": {}}]}}))
+    cluster.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s")
+
+
+def refusal():
+    done = subprocess.run([cluster.skiff, "server", "--data-dir", str(cluster.data)], capture_output=True, text=True, timeout=60)
+    check(done.returncode == 1, done.stderr)
+    return done.stderr
+
+
+def start():
+    cluster.data.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", cluster.data], check=True)
+    (HOME / "systemctl").write_text('#!/bin/sh\ntest -e "$0.down" && echo stopping || echo running\n')
+    (HOME / "systemctl").chmod(0o755)
+    os.environ["PATH"] = f"{HOME}:{os.environ['PATH']}"
+    cluster.flags += ["--node-name", "first-name"]
+    cluster.start()
+    del cluster.flags[-2:]
+    harness.docker_archive(HOME / "box.tar", "local/box:1", ["sh"])
+    cluster.image("import", str(HOME / "box.tar"))
+    cluster.kubectl("create", "configmap", "kept")
+    wait_for("the default ServiceAccount", lambda: cluster.kubectl("get", "sa", "default", ok=False).returncode == 0)
+
+
+def derived_files_are_reissued_and_the_name_is_kept():
+    cluster.stop()
+    ca = text_of(PKI / "ca.crt")
+    for name in ("server.crt", "admin.key", "front-proxy-ca.crt"):
+        (PKI / name).write_text("")
+    for path in (PKI / "kubelet.crt", PKI / "peer.key", cluster.kubeconfig):
+        path.write_bytes(os.urandom(300))
+    cluster.start()
+    check(text_of(PKI / "ca.crt") == ca, "the CA changed")
+    wait_for("the kubelet", lambda: cluster.kubectl("get", "--raw", "/api/v1/nodes/first-name/proxy/healthz", ok=False).stdout == "ok")
+    check(cluster.kubectl("get", "nodes", "-o", "name").stdout == "node/first-name\n", "a second Node")
+    # A clock in 1970 accepts the chain.
+    verified = subprocess.run(["openssl", "verify", "-attime", "60", "-CAfile", PKI / "ca.crt", PKI / "server.crt", PKI / "admin.crt"],
+                              capture_output=True, text=True)
+    check(verified.returncode == 0, verified.stdout + verified.stderr)
+
+
+def a_shutdown_stops_pods_and_they_resume():
+    run_pod("bare", "echo start >> /host/trace; trap 'echo term >> /host/trace; exit 0' TERM; while true; do sleep 0.1; done",
+            lifecycle={"preStop": {"exec": {"command": ["sh", "-c", "echo preStop >> /host/trace"]}}})
+    (HOME / "systemctl.down").touch()
+    cluster.stop(60)
+    (HOME / "systemctl.down").unlink()
+    check(text_of(HOME / "trace") == "start\npreStop\nterm\n", text_of(HOME / "trace"))
+    for shim in cluster.shims():
+        os.kill(shim, signal.SIGTERM)
+    wait_for("the shims to exit", lambda: not cluster.shims())
+    harness.remove_files(cluster.state, cluster.state)
+    cluster.start()
+    wait_for("the pod to resume", lambda: text_of(HOME / "trace").count("start") == 2)
+    cluster.kubectl("delete", "pod", "bare", "--timeout=60s")
+
+
+def a_full_disk_is_freed(reserve=True):
+    run_pod("hog", "exec sleep 1000")
+    cluster.stop()
+    volume = next(cluster.data.glob("kubelet/pods/*/volumes/emptyDir/scratch"))
+    if not reserve:
+        shutil.rmtree(cluster.data / "reserve")
+    with contextlib.suppress(OSError), open(volume / "zeros", "wb", buffering=0) as file:
+        while True:
+            file.write(bytes(4096))
+    cluster.start(60)
+    wait_for("the eviction", lambda: cluster.json("get", "pod", "hog")["status"].get("reason") == "Evicted", 90)
+    wait_for("free space", lambda: shutil.disk_usage(cluster.data).free > 64 << 20)
+    cluster.kubectl("delete", "pod", "hog", "--timeout=60s")
+
+
+def a_full_disk_without_a_reserve_is_freed():
+    cluster.stop()  # clears the DiskPressure condition
+    cluster.start()
+    a_full_disk_is_freed(reserve=False)
+
+
+def lost_state_stops_the_server():
+    snapshot = str(cluster.data / "snapshots" / "skiff-20990101T000000Z-r1.snapshot")
+    cluster.skiff_command("snapshot", "save", snapshot, "--data-dir", str(cluster.data))
+    cluster.stop()
+    for name in ("pki/ca.crt", "pki/ca.key", "pki/service-account.key", "state.db"):
+        path = cluster.data / name
+        good = path.read_bytes()
+        for damage in (lambda: path.write_bytes(b""), lambda: path.write_bytes(b"x" * 5000), path.unlink):
+            damage()
+            message = refusal()
+            check(name in message and snapshot in message, message)
+        path.write_bytes(good)
+    (cluster.data / "state.db").write_bytes(b"")
+    cluster.skiff_command("snapshot", "restore", snapshot, "--data-dir", str(cluster.data))
+    cluster.start()
+    cluster.kubectl("get", "configmap", "kept")
+
+
+try:
+    code = harness.run_steps("self-repair", [
+        start, derived_files_are_reissued_and_the_name_is_kept, a_shutdown_stops_pods_and_they_resume, a_full_disk_is_freed,
+        a_full_disk_without_a_reserve_is_freed, lost_state_stops_the_server], cluster)
+finally:
+    shutil.rmtree(HOME, ignore_errors=True)
+raise SystemExit(code)
