@@ -181,7 +181,8 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
   X509* x = x509.get();
   X509* issuer = certificate_.impl().x509.get();
   set_validity(x, clock.wall(), options.lifetime, certificate_.not_after());
-  if (options.valid_from_epoch) ASN1_TIME_set(X509_getm_notBefore(x), 0);
+  // No earlier than a custom CA, so that the chain verifies at the start of the validity period.
+  if (options.valid_from_epoch) X509_set1_notBefore(x, X509_get0_notBefore(issuer));
   fill_name(X509_get_subject_name(x), options.subject);
   X509_set_issuer_name(x, X509_get_subject_name(issuer));
   X509_set_pubkey(x, key.impl().key.get());

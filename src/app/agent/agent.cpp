@@ -240,7 +240,7 @@ class Agent {
   }
 
   Task<void> rotate_certificates() {
-    constexpr Duration kRetry = 1min, kInvalidRetry = 5s;
+    constexpr Duration kRetry = 1min, kOutageRetry = 5s;
     bool moved = !identity_.has_addresses(options_);
     // A certificate that is not valid yet needs renewal too: the cluster's clock went back.
     const auto needs_renewal = [&] {
@@ -265,8 +265,9 @@ class Agent {
       }
       // New certificates are already due if the CA is about to expire or this clock is ahead.
       if (!needs_renewal()) continue;
-      const bool locked_out = !used && !identity_.valid_at(clock_.wall());
-      auto pause = clock_.sleep_for(locked_out ? kInvalidRetry : kRetry);
+      const Code code = used ? Code::internal : used.error().code;
+      const bool outage = code == Code::unavailable || code == Code::timeout;
+      auto pause = clock_.sleep_for(outage ? kOutageRetry : kRetry);
       co_await race(std::move(pause), changed_.wait());
     }
   }

@@ -4,15 +4,13 @@ port-forward and proxies reach pods on each of them. An agent whose certificate 
 renew it."""
 import json
 import os
-import pathlib
 import shutil
 import subprocess
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import harness
 from harness import check, http_get, wait_for
-from multinode import TestCluster
+from multinode import TestCluster, expire
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -156,45 +154,6 @@ def a_server_that_was_away_is_found_again():
     wait_for("exec on every node", reached, 40)
 
 
-def moment(minutes):
-    """Returns a past time in openssl's format. The CA is backdated by an hour."""
-    return time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() - 60 * minutes))
-
-
-def expire(agent):
-    """What a year does to the certificate of a machine that is switched off."""
-    pki, ca = agent.data / "pki", a.data / "pki"
-    work = pathlib.Path(testbed.directory / "expire")
-    work.mkdir()
-    (work / "index").write_text("")
-    (work / "serial").write_text("1000\n")
-    (work / "conf").write_text(f"""
-[ca]
-default_ca = one
-[one]
-dir = {work}
-new_certs_dir = {work}
-database = {work}/index
-serial = {work}/serial
-default_md = sha256
-policy = any
-x509_extensions = client
-[any]
-commonName = supplied
-organizationName = supplied
-[client]
-extendedKeyUsage = clientAuth
-""")
-    subject = f"/O=system:nodes/CN=system:node:{agent.name}"
-    for words in (["req", "-new", "-key", str(pki / "node.key"), "-subj", subject, "-out", str(work / "csr")],
-                  ["ca", "-batch", "-config", str(work / "conf"), "-cert", str(ca / "ca.crt"), "-keyfile",
-                   str(ca / "ca.key"), "-in", str(work / "csr"), "-out", str(work / "crt"), "-notext",
-                   "-startdate", moment(50), "-enddate", moment(10)]):
-        done = subprocess.run(["openssl"] + words, capture_output=True, text=True)
-        check(done.returncode == 0, done.stderr)
-    (pki / "node.crt").write_bytes((work / "crt").read_bytes())
-
-
 def a_node_comes_back_after_a_year():
     c.stop()
     expire(c)
@@ -209,7 +168,6 @@ def a_node_comes_back_after_a_year():
 def a_node_that_was_removed_stays_out():
     c.stop()
     a.kubectl("delete", "node", "c")
-    shutil.rmtree(testbed.directory / "expire")
     expire(c)
     words = c.refused("--server", f"https://{a.ip}:6443")
     check("the cluster has no node c any more" in words, words)

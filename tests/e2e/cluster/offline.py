@@ -8,7 +8,7 @@ import subprocess
 
 import harness
 from harness import check, text_of, wait_for
-from multinode import TestCluster, run
+from multinode import TestCluster, expire, run
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -85,16 +85,21 @@ def pods_run():
     a.kubectl("create", "secret", "generic", "login", f"--from-literal=password={PASSWORD}")
     a.kubectl("create", "configmap", "page", "--from-literal=index.html=hello")
     a.kubectl("create", "service", "clusterip", "web", "--tcp=80:8080")
-    fetch = "echo $(cat /login/password) $(wget -T 1 -q -O - http://web.default.svc.cluster.local) > /host/fetched"
+    fetch = "echo $(cat /login/password) $(busybox timeout 2 wget -q -O - http://web.default.svc.cluster.local) > /host/fetched"
     impatient = [{"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 0}]
-    pods = [pod("web", pod_spec("b", "exec httpd -f -p 8080 -h /page", [{"name": "page", "configMap": {"name": "page"}}])),
-            pod("client", pod_spec("b", f"while true; do {fetch}; sleep 0.3; done", [{"name": "login", "secret": {"secretName": "login"}}])),
-            pod("ordinary", pod_spec("c", counted("ordinary"))), pod("deleted", pod_spec("b", counted("deleted"))),
-            *(pod(f"impatient-{node}", pod_spec(node, "exec sleep 1000", tolerations=impatient)) for node in "bc")]
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
+             "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}}
+    stateful = pod_spec("", "echo start >> /data/starts; cat /data/starts > /host/stateful; exec sleep 1000",
+                        [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}], nodeSelector={"one": "1"})
+    objects = [claim, pod("stateful", stateful), pod("ordinary", pod_spec("c", counted("ordinary"))),
+               pod("deleted", pod_spec("b", counted("deleted"))),
+               pod("client", pod_spec("b", f"while true; do {fetch}; sleep 0.3; done", [{"name": "login", "secret": {"secretName": "login"}}])),
+               *(pod(f"impatient-{node}", pod_spec(node, "exec sleep 1000", tolerations=impatient)) for node in "bc")]
+    web = pod("web", pod_spec("b", "exec httpd -f -p 8080 -h /page", [{"name": "page", "configMap": {"name": "page"}}]))
     (c.data / "static-pods/early.yaml").write_text(json.dumps(pod("early", pod_spec("c", counted("early")))))
-    for one in pods:  # one at a time, so that the addresses differ from those after the reboot
-        a.kubectl("create", "-f", "-", stdin=json.dumps(one))
-    a.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=90s")
+    for batch in (objects, [web]):  # web gets the last address, which no pod has after the reboot
+        a.kubectl("create", "-f", "-", stdin="\n---\n".join(map(json.dumps, batch)))
+        a.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=90s")
     wait_for("a response through the Service", lambda: text_of(HOME / "fetched") == f"{PASSWORD} hello\n", 60)
     wait_for("the mirror pod", lambda: field("pod", "early-c", ".status.phase") == "Running")
 
@@ -123,12 +128,14 @@ def agents_reboot_without_the_server():
     a.cut(True)
     (HOME / "fetched").unlink()
     (c.data / "static-pods/late.yaml").write_text(json.dumps(pod("late", pod_spec("c", counted("late")))))
-    (b.data / "pki/node.key").write_text("")
+    expire(b)
+    (c.data / "pki/node.key").write_text("")
     (b.data / "pki/kubelet.crt").write_text("")
     for agent in (b, c):
         start_agent(agent)
     wait_for("the static pods", lambda: starts("early") == 2 and starts("late") == 1, 90)
     wait_for("Secret, ConfigMap, DNS and Service", lambda: text_of(HOME / "fetched") == f"{PASSWORD} hello\n", 90)
+    wait_for("the pod with a claim", lambda: starts("stateful") == 2, 60)
     check(starts("ordinary") == 1 and starts("deleted") == 1, "a pod started that may run elsewhere")
     encoded = base64.b64encode(PASSWORD.encode()).decode()
     found = subprocess.run(["grep", "-rlsF", "-D", "skip", "-e", PASSWORD, "-e", encoded, b.data], capture_output=True, text=True).stdout
@@ -136,13 +143,14 @@ def agents_reboot_without_the_server():
 
 
 def agents_reconcile_when_the_link_is_back():
-    shims = set(harness.shims_of(b.state))
+    shims, address = set(harness.shims_of(b.state)), field("pod", "web", ".status.podIP")
     a.cut(False)
     a.kubectl("patch", "configmap", "page", "-p", '{"data": {"index.html": "changed"}}')
     wait_for("the new ConfigMap", lambda: text_of(HOME / "fetched") == f"{PASSWORD} changed\n", 120)
     wait_for("the ordinary pod", lambda: starts("ordinary") == 2, 90)
     wait_for("the mirror pod", lambda: field("pod", "late-c", ".status.phase") == "Running", 60)
     wait_for("exec on node b", lambda: a.kubectl("exec", "web", "--", "true", ok=False).returncode == 0, 90)
+    wait_for("the new address of web", lambda: field("pod", "web", ".status.podIP") not in ("", address), 60)
     check(set(harness.shims_of(b.state)) == shims and starts("early") == 2, "pods were restarted")
 
 

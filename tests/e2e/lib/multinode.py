@@ -8,6 +8,7 @@ import signal
 import ssl
 import subprocess
 import tempfile
+import time
 
 import harness
 from harness import check, wait_for
@@ -158,6 +159,44 @@ table ip nat {{
     def remove(self):
         super().remove()
         subprocess.run(["ip", "netns", "del", self.router])
+
+
+def moment(minutes):
+    """Returns a past time in openssl's format."""
+    return time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() - 60 * minutes))
+
+
+def expire(agent):
+    """What a year does to the certificate of a machine that is switched off."""
+    pki, ca = agent.data / "pki", agent.testbed.servers["a"].data / "pki"
+    work = pathlib.Path(tempfile.mkdtemp(dir=agent.testbed.directory))
+    (work / "index").write_text("")
+    (work / "serial").write_text("1000\n")
+    (work / "conf").write_text(f"""
+[ca]
+default_ca = one
+[one]
+dir = {work}
+new_certs_dir = {work}
+database = {work}/index
+serial = {work}/serial
+default_md = sha256
+policy = any
+x509_extensions = client
+[any]
+commonName = supplied
+organizationName = supplied
+[client]
+extendedKeyUsage = clientAuth
+""")
+    subject = f"/O=system:nodes/CN=system:node:{agent.name}"
+    for words in (["req", "-new", "-key", str(pki / "node.key"), "-subj", subject, "-out", str(work / "csr")],
+                  ["ca", "-batch", "-config", str(work / "conf"), "-cert", str(ca / "ca.crt"), "-keyfile",
+                   str(ca / "ca.key"), "-in", str(work / "csr"), "-out", str(work / "crt"), "-notext",
+                   "-startdate", moment(50), "-enddate", moment(10)]):
+        done = subprocess.run(["openssl"] + words, capture_output=True, text=True)
+        check(done.returncode == 0, done.stderr)
+    (pki / "node.crt").write_bytes((work / "crt").read_bytes())
 
 
 class TestCluster:

@@ -145,6 +145,25 @@ TEST_CASE("a restart goes on with the schedule") {
   CHECK(b.kept().size() == 2);
 }
 
+TEST_CASE("the schedule and the order of snapshots survive clock steps") {
+  Bench b;
+  b.open(store::make_memory_log());
+  b.put("/a");
+  SnapshotScheduler snapshotter(b.env, b.options(24h, 2), b.saving(),
+                                [&] { return b.store->revision(); });
+  b.group.spawn("snapshots", snapshotter.run());
+  b.advance(1min);
+  b.put("/b");
+  b.clock.jump_wall(25h);
+  b.advance(1min);
+  CHECK(b.kept().size() == 2);
+  const store::Revision newest = b.put("/c");
+  b.clock.jump_wall(-b.clock.wall().time_since_epoch());
+  b.advance(24h);
+  REQUIRE(b.kept().size() == 2);
+  CHECK(SnapshotName::parse(b.kept().back())->revision == newest);
+}
+
 TEST_CASE("foreign files are left alone") {
   Bench b;
   b.open(store::make_memory_log());
