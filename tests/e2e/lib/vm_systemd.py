@@ -41,6 +41,8 @@ rm -rf /etc/systemd/system /etc/rc?.d /etc/fstab /etc/resolv.conf /.dockerenv /e
 mkdir -p /etc/systemd/system/multi-user.target.wants /var/lib/skiff
 ln -s {kernel}/lib/modules /lib/modules
 echo box > /etc/hostname
+mkdir /etc/skiff.yaml.d
+echo "node-ip: 127.0.0.1" > /etc/skiff.yaml.d/vm.yaml
 cp -r {resolved}/lib/. /lib/
 cp -r {resolved}/usr/. /usr/
 echo systemd-resolve:x:60999:60999::/:/usr/sbin/nologin >> /etc/passwd
@@ -175,7 +177,7 @@ def the_package_is_installed_in_1970():
     machine.until("systemctl is-active systemd-resolved")
     machine.run(f"date -s @1000; mkdir -p /tmp/dpkg; dpkg --admindir /tmp/dpkg -i {machine.home}/skiff_*.deb; systemctl enable --now skiff")
     machine.until(READY)
-    machine.run(f"mkdir /var/lib/skiff/test; skiff image import {machine.home}/box.tar")
+    machine.until(f"mkdir -p /var/lib/skiff/test; skiff image import {machine.home}/box.tar")
     create(POD)
     pod_has_started(1)
 
