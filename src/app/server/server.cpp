@@ -383,8 +383,8 @@ class Server {
   // Certificates, endpoints, routes and statuses speak of the node's address. Pods notice nothing
   // of a new start, and it leaves none of them behind.
   Task<void> watch_address() {
-    // A single server falls back to the bridge's address, unless it has that already: the bridge may
-    // take long to appear. A server with peers keeps its address while it has no other.
+    // A single server falls back to the bridge's address, unless it has that already: the bridge
+    // may take long to appear. A server with peers keeps its address while it has no other.
     const bool falls_back = !membership_->shared() && ranges_.node_addresses.empty();
     co_await address_lost(&clock_, options_.node_ip, "skiff0", falls_back);
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
