@@ -267,7 +267,7 @@ Task<void> NodeReporter::register_node() {
   metadata.set("name", options_.node_name);
   node.set("metadata", std::move(metadata));
   const client::Ref ref = kNodes.at("", options_.node_name);
-  for (;;) {
+  for (std::string last_failure;;) {
     Result<ObjectPtr> known = co_await client_.get(ref);
     if (!known && known.error().code == Code::not_found) {
       Value fresh = node;
@@ -283,8 +283,10 @@ Task<void> NodeReporter::register_node() {
     }
     if (known && !network_ready_) co_return;
     if (known && co_await write_status()) co_return;
-    if (!known)
+    if (!known && last_failure != known.error().message) {
+      last_failure = known.error().message;
       log::warn("kubelet", "failed to register node; retrying", {{"error", known.error()}});
+    }
     co_await env_.clock->sleep_for(1s);
   }
 }
@@ -296,6 +298,12 @@ Task<void> NodeReporter::report() {
     log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
     co_await env_.clock->sleep_for(1s);
   }
+}
+
+Task<void> NodeReporter::try_report() {
+  const Result<void> written =
+      co_await with_timeout(*env_.clock, 2s, "node status", write_status());
+  outdated_ = !written;
 }
 
 // Serializes status writes, so that an older status cannot overwrite a newer one.
@@ -375,11 +383,13 @@ Task<void> NodeReporter::run() {
   for (;;) {
     co_await renew_lease();
     const Result<ObjectPtr> node = co_await client_.get(kNodes.at("", options_.node_name));
-    const bool due = env_.clock->now() - status_written_ >= kStatusInterval ||
+    const bool due = outdated_ || env_.clock->now() - status_written_ >= kStatusInterval ||
                      (node && is_thought_silent(**node));
     // A node whose network is late is first reported when that is there, or takes too long.
     if (reported_ && due) {
+      outdated_ = false;
       const Result<void> written = co_await write_status();
+      outdated_ = outdated_ || !written;
       if (!written)
         log::warn("kubelet", "failed to update node status", {{"error", written.error()}});
     }

@@ -3,7 +3,6 @@
 
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
-#include <openssl/hmac.h>
 #include <openssl/kdf.h>
 #include <openssl/params.h>
 
@@ -12,6 +11,7 @@
 
 #include "openssl.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/pki/kdf.hpp"
 
 namespace skiff::pki {
 namespace {
@@ -49,16 +49,6 @@ struct Secret {
 std::string random_bytes(Random& random, std::size_t size) {
   std::string out(size, '\0');
   random.fill({raw(out), size});
-  return out;
-}
-
-std::string hmac(std::string_view key, std::string_view text) {
-  std::string out(32, '\0');
-  unsigned size = 0;
-  must(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()), raw(text), text.size(),
-            raw(out), &size) != nullptr &&
-           size == out.size(),
-       "HMAC");
   return out;
 }
 

@@ -13,6 +13,7 @@
 #include "node/images_lock.hpp"
 #include "process/process.hpp"
 #include "server/server.hpp"
+#include "skiff/api/autonomous_node.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -54,6 +55,8 @@ std::string kubelet_alias(const std::string& root, bool only_one) {
 
 // Applies the KubeletConfiguration file, then the flags.
 Result<void> configure(const ServerOptions& options, kubelet::Options& o) {
+  o.eviction_hard =
+      kubelet::default_eviction_hard(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
   if (!options.kubelet_config.empty()) {
     const auto text = files::read(options.kubelet_config);
     if (!text) return annotate(text.error(), "--kubelet-config");
@@ -100,12 +103,13 @@ std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
 
 }  // namespace
 
-Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client)
+Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client,
+               client::Client* informer_client)
     : env_(env),
       options_(options),
       ranges_(std::move(ranges)),
       client_(client),
-      informers_(env, client) {}
+      informers_(env, informer_client != nullptr ? *informer_client : client) {}
 Worker::~Worker() = default;
 
 Task<Result<void>> Worker::make(const Identity& identity) {
@@ -158,7 +162,7 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
 }
 
 Task<void> Worker::kill_pods() {
-  if (!kubelet_ || !ends_pods_) co_return;
+  if (!kubelet_) co_return;
   auto ask = [] { return host_shutting_down(); };
   const bool down = co_await env_.blocking->run(std::move(ask));
   if (down) co_await kubelet_->kill_pods();
@@ -373,6 +377,8 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.version = kubernetes_version();
   o.default_registry = options_.default_registry;
   o.node_annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
+  o.autonomous = options_.autonomous;
+  o.node_annotations[api::kAutonomousNode] = options_.autonomous ? "true" : "";
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.bind_address = options_.bind_address;
@@ -384,7 +390,6 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   std::filesystem::create_directories(o.root_dir, ec);
   o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == default_data_dir());
   SKIFF_CO_CHECK(configure(options_, o));
-  ends_pods_ = o.shutdown_grace > Duration::zero();
   kubelet_ = std::make_unique<kubelet::Kubelet>(env_, client_, informers_, *runtime_, *images_,
                                                 pod_network(), std::move(o));
   co_return Result<void>();

@@ -29,8 +29,10 @@ struct WorkerCidrs {
 
 class Worker {
  public:
-  // `client` writes as this node. All references outlive this.
-  Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client);
+  // `client` writes as this node. `informer_client`, if given, replaces it for the informers that
+  // the components share: Services, EndpointSlices, Nodes and NetworkPolicies. All outlive this.
+  Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client,
+         client::Client* informer_client = nullptr);
   ~Worker();
 
   // Creates the enabled components that the host supports, and logs those it does not.
@@ -65,7 +67,6 @@ class Worker {
   client::InformerFactory informers_;
   bool nftables_ = true;  // the host supports nftables
   bool images_open_ = false;
-  bool ends_pods_ = false;  // when the machine is shut down
   std::unique_ptr<proxy::Proxy> proxy_;
   std::unique_ptr<dns::Server> dns_;
   std::unique_ptr<ingress::Ingress> ingress_;

@@ -125,6 +125,10 @@ Task<void> PodWorker::live() {
     }
     co_await sync_trigger_.wait(next);
   }
+  if (suspend_grace_) {
+    co_await stop_all();
+    for (;;) co_await changed_.wait();  // until the kubelet stops
+  }
   Task<void> terminating = retry(&PodWorker::terminate);
   co_await std::move(terminating);
 }
@@ -160,6 +164,11 @@ void PodWorker::end(std::string reason, std::string message, Duration grace) {
   request_sync();
 }
 
+void PodWorker::suspend(Duration grace) {
+  suspend_grace_ = std::min(grace, grace_period());
+  request_sync();
+}
+
 bool PodWorker::runs() const {
   return std::any_of(instances_.begin(), instances_.end(), [this](const auto& entry) {
     const auto status = instance(entry.first, false);
@@ -180,7 +189,8 @@ bool PodWorker::admit(const ObjectPtr& node) {
   if (!ctx_.allocations.reserve_ports(pod_->uid(), pod_->root()) && !no && !runs) {
     no = Rejection{"NodePorts", "Predicate NodePorts failed"};
   }
-  if (!no && !runs) no = check_under_pressure(pod_->root(), ctx_.pressures);
+  if (!no && !runs && !is_static_uid(pod_->uid()))
+    no = check_under_pressure(pod_->root(), ctx_.pressures);
   if (!no && !runs && ctx_.devices != nullptr) no = ctx_.devices->check_admission(pod_->root());
   if (no) {
     ctx_.events.event(*pod_, "Warning", no->reason, no->message);
@@ -207,12 +217,12 @@ Task<TimePoint> PodWorker::sync() {
     // A rejection is final, so it must not rest on a cache that is older than the scheduler's.
     const client::Ref ref = client::resources::kNodes.at("", ctx_.options.node_name);
     const Result<ObjectPtr> current = co_await ctx_.client.get(ref);
-    if (!current) {
+    if (!current && !is_static_uid(pod_->uid())) {
       log::warn("kubelet", "failed to read the Node to admit a pod",
                 {{"pod", pod_->key().to_string()}, {"error", current.error()}});
       co_return env_.clock->now() + 5s;
     }
-    node = *current;
+    if (current) node = *current;
   }
   if (!terminal_ && failed_reason_.empty() && admit(node) && deadline() <= env_.clock->now()) {
     fail("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
@@ -364,7 +374,7 @@ Value PodWorker::status(bool ended) const {
 }
 
 void PodWorker::publish() {
-  if (!gone_) ctx_.statuses.set(pod_, status(false));
+  if (!gone_ && !suspend_grace_) ctx_.statuses.set(pod_, status(false));
 }
 
 }  // namespace skiff::kubelet
