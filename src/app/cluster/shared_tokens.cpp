@@ -4,6 +4,7 @@
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
+#include "skiff/http/proxy.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/pki/kdf.hpp"
 #include "skiff/registry/direct_client.hpp"
@@ -66,6 +67,7 @@ Task<Result<std::string>> verify_proofs(Env env, std::string server, std::string
   request.url = server + SharedTokens::kPath;
   request.timeout = 60s;
   request.max_body = 1U << 20U;
+  http::allow_proxy(request);
   const std::string context = "cannot join at " + server;
   const auto response = co_await client.request(std::move(request));
   if (!response) co_return annotate(response.error(), context);
