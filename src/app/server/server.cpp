@@ -6,11 +6,13 @@
 #include "cluster/certificates.hpp"
 #include "cluster/encryption.hpp"
 #include "cluster/membership.hpp"
+#include "cluster/shared_tokens.hpp"
 #include "node/worker.hpp"
 #include "options/access_options.hpp"
 #include "options/scheduler_options.hpp"
 #include "options/simulated_options.hpp"
 #include "options/token_file.hpp"
+#include "process/data_dir.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
 #include "process/proxy_environment.hpp"
@@ -111,17 +113,42 @@ class Server {
     SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
+    free_space_if_full(options_.data_dir);
+    if (has_database()) SKIFF_CO_CHECK(check_state_is_present(options_));
     membership_ = make_membership(env_, options_);
     SKIFF_CO_CHECK(co_await membership_->prepare());
     service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
-    SKIFF_CO_TRY(identity_, load_or_create_identity(env_, options_, service_ip_));
+    SKIFF_CO_TRY(identity_, advised(load_or_create_identity(env_, options_, service_ip_)));
     SKIFF_CO_TRY(encryption_, Encryption::open(env_, options_));
     SKIFF_CO_CHECK(co_await open());
     if (options_.cluster_reset) co_return co_await membership_->remove_other_members(store_.get());
     co_await membership_->wait_for_state(store_.get());
     SKIFF_CO_CHECK(co_await start_api());
-    SKIFF_CO_CHECK(write_kubeconfigs());
+    SKIFF_CO_CHECK(write_startup_files());
     co_return co_await start_components();
+  }
+
+  bool has_database() const { return options_.datastore == "sqlite"; }
+
+  // Adds the recovery advice to an error that indicates corrupt files.
+  template <class T>
+  Result<T> advised(Result<T> result) const {
+    if (result || !has_database()) return result;
+    const Code code = result.error().code;
+    if (code != Code::invalid && code != Code::internal && code != Code::conflict) return result;
+    return with_recovery_advice(result.error(), options_);
+  }
+
+  // A full disk must not prevent the start, because only a running kubelet can free space.
+  Result<void> write_startup_files() {
+    NodeRecord record{options_.node_name, ""};
+    if (has_database()) record.datastore = membership_->shared() ? "raft" : "sqlite";
+    for (const Result<void>& written : {record.write(options_.data_dir), write_kubeconfigs()}) {
+      if (written) continue;
+      if (written.error().code != Code::unavailable) return written;
+      log::error("app", "failed to write a file; continuing", {{"error", written.error()}});
+    }
+    return {};
   }
 
   void choose_node_ip() {
@@ -176,9 +203,10 @@ class Server {
       mux_.mount(std::string(raft::kRaftPath), peers);
       SKIFF_CO_CHECK(listen());
     }
-    SKIFF_CO_TRY(auto log, membership_->open_log(encryption_->encryptor()));
+    SKIFF_CO_TRY(auto log, advised(membership_->open_log(encryption_->encryptor())));
     const store::StoreOptions store_options;
-    SKIFF_CO_TRY(store_, co_await store::Store::open(env_, std::move(log), store_options));
+    auto opened = co_await store::Store::open(env_, std::move(log), store_options);
+    SKIFF_CO_TRY(store_, advised(std::move(opened)));
     if (!listening_) SKIFF_CO_CHECK(listen());
     co_return Result<void>();
   }
@@ -261,6 +289,10 @@ class Server {
     for (const std::string_view path : ClusterApi::kAuthorizedPaths) {
       api_->mount(std::string(path), loopback_client_.get());
     }
+    shared_tokens_ = std::make_unique<SharedTokens>(env_, options_, *registry_, identity_.ca_pem,
+                                                    identity_.cluster_id);
+    mux_.mount(SharedTokens::kPath, shared_tokens_.get());
+    core_.spawn("pre-shared tokens", shared_tokens_->reconcile());
     api_->mount(kTunnelPath, tunnels_.get());
     mux_.mount("/", api_.get());
     api_->start(core_);
@@ -305,8 +337,8 @@ class Server {
     core_.spawn("certificates", rotate_identity(env_, options_, service_ip_, identity_.renew_at,
                                                 [this](const Identity& fresh) { adopt(fresh); }));
     snapshots_->start(core_, *registry_);
-    // Servers of a cluster know each other by their addresses.
-    if (chose_address_ && !membership_->shared()) core_.spawn("own address", watch_address());
+    if (chose_address_) core_.spawn("own address", watch_address());
+    if (has_database()) parts_.spawn("disk reserve", restore_reserve(env_, options_.data_dir));
     if (options_.fork) {
       fork_client_ =
           std::make_unique<registry::DirectClient>(*registry_, registry::master_user("skiff:fork"));
@@ -353,7 +385,10 @@ class Server {
   // Certificates, endpoints, routes and statuses speak of the node's address. Pods notice nothing
   // of a new start, and it leaves none of them behind.
   Task<void> watch_address() {
-    co_await address_lost(&clock_, options_.node_ip, "skiff0", true);
+    // A single server falls back to the bridge's address, unless it has that already: the bridge
+    // may take long to appear. A server with peers keeps its address while it has no other.
+    const bool falls_back = !membership_->shared() && ranges_.node_addresses.empty();
+    co_await address_lost(&clock_, options_.node_ip, "skiff0", falls_back);
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
     end();
@@ -454,6 +489,7 @@ class Server {
   std::unique_ptr<apiserver::Access> access_;
   std::unique_ptr<apiserver::ApiServer> api_;
   std::unique_ptr<ClusterApi> loopback_client_;
+  std::unique_ptr<SharedTokens> shared_tokens_;
   Mux mux_;
   std::unique_ptr<http::Server> https_;
   std::unique_ptr<AggregatedClient> node_client_;

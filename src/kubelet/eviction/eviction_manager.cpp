@@ -144,7 +144,7 @@ Task<void> EvictionManager::record_conditions(const std::vector<ThresholdBreach>
   for (const auto& [condition, when] : under_pressure_) conditions.insert(condition);
   if (conditions == pressures_) co_return;
   pressures_ = std::move(conditions);
-  co_await node_.report();
+  co_await node_.try_report();
 }
 
 // Measures a pod's disk usage outside its containers' writable layers.
@@ -165,6 +165,7 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) 
   for (const auto& worker : workers) {
     const Value& pod = worker->pod()->root();
     if (!worker->runs() || pod["spec"]["priority"].as_int() >= kCritical) continue;
+    if (is_static_uid(worker->pod()->uid())) continue;  // nothing would replace it
     Candidate c;
     c.uid = worker->pod()->uid();
     c.priority = pod["spec"]["priority"].as_int();
