@@ -161,6 +161,7 @@ Task<Result<void>> install(Env env, Installation requested) {
   SKIFF_CO_CHECK(save_proxy_environment(kEnvironmentFile));
   const std::vector<std::string> by_file{"--config", kConfig};
   SKIFF_CO_TRY(const ServerOptions options, parse_options(requested.agent, by_file));
+  exempt_cluster_from_proxy(options);
   SKIFF_CO_TRY(const bool upgrade, install_binary());
   const std::string command = std::string(kProgram) + (requested.agent ? " agent" : " server");
   SKIFF_CO_CHECK(service->install(command + " --config " + kConfig));

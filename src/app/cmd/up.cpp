@@ -57,7 +57,9 @@ Result<pid_t> start_supervisor(const LocalCluster& cluster) {
   std::string words[] = {program, "keep", cluster.directory(), program};
   char* argv[] = {words[0].data(), words[1].data(), words[2].data(), words[3].data(), nullptr};
   // The cluster inherits only the proxy settings from this shell.
-  SKIFF_CHECK(save_proxy_environment(cluster.file("proxy.env")));
+  if (const auto saved = save_proxy_environment(cluster.file("proxy.env")); !saved) {
+    std::fprintf(stderr, "warning: ignoring the proxy: %s\n", saved.error().message.c_str());
+  }
   auto variables = local_proxy_environment(cluster.file("proxy.env"), kBridgeNetwork);
   variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
   std::vector<char*> environment(variables.size() + 1);

@@ -82,20 +82,19 @@ Result<void> remove_links() {
   return {};
 }
 
-Result<void> remove_tables() {
+Result<void> remove_table(nft::Family family, const std::string& name) {
   SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
-  const std::pair<nft::Family, const char*> tables[] = {
-      {nft::Family::ipv4, "skiff-proxy"},   {nft::Family::ipv4, "skiff-policy"},
-      {nft::Family::ipv4, "skiff-network"}, {nft::Family::ipv6, "skiff-proxy"},
-      {nft::Family::ipv6, "skiff-policy"},  {nft::Family::ipv6, "skiff-network"},
-      {nft::Family::bridge, "skiff-guard"}};
-  for (const auto& [family, name] : tables) {
-    nft::Batch batch(family, name);
-    batch.add_table();  // makes the deletion succeed if it is missing
-    batch.delete_table();
-    SKIFF_CHECK(nft::commit(*socket, std::move(batch)));
+  nft::Batch batch(family, name);
+  batch.add_table();  // makes the deletion succeed if it is missing
+  batch.delete_table();
+  return nft::commit(*socket, std::move(batch));
+}
+
+Result<void> remove_tables() {
+  for (const char* name : {"skiff-proxy", "skiff-policy", "skiff-network"}) {
+    SKIFF_CHECK(remove_ip_tables(name));
   }
-  return {};
+  return remove_table(nft::Family::bridge, "skiff-guard");
 }
 
 // Removes the empty pod cgroups from every hierarchy. Their location depends on how the server was
@@ -125,6 +124,11 @@ void remove_alias(const std::string& data_dir) {
 }
 
 }  // namespace
+
+Result<void> remove_ip_tables(const std::string& name) {
+  SKIFF_CHECK(remove_table(nft::Family::ipv4, name));
+  return remove_table(nft::Family::ipv6, name);
+}
 
 // The path must be short enough for sockets, cleared on reboot and unique per data directory.
 std::string runtime_state_dir(const std::string& data_dir) {

@@ -14,4 +14,7 @@ std::string runtime_state_dir(const std::string& data_dir);
 // The server must be stopped. Continues after errors and returns the first.
 Task<Result<void>> clean_up_node(Env env, std::string data_dir);
 
+// Deletes the IPv4 and IPv6 nftables tables of this name, if they exist. Blocking.
+Result<void> remove_ip_tables(const std::string& name);
+
 }  // namespace skiff::app

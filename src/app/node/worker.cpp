@@ -117,6 +117,14 @@ Task<Result<void>> Worker::make(const Identity& identity) {
     make_dns();
     SKIFF_CO_CHECK(co_await make_kubelet(identity));
   }
+  // The rules of a component that an earlier run had enabled would become stale. A server without
+  // pods may share its host with another node, so it leaves them alone.
+  if (pod_network() == nullptr || !nftables_) co_return Result<void>();
+  for (const auto& [enabled, table] : {std::pair(proxy_ != nullptr, "skiff-proxy"),
+                                       std::pair(policies_ != nullptr, "skiff-policy")}) {
+    const Result<void> removed = enabled ? Result<void>() : remove_ip_tables(table);
+    if (!removed) log::warn("app", "failed to delete stale rules", {{"error", removed.error()}});
+  }
   co_return Result<void>();
 }
 
@@ -260,7 +268,9 @@ Task<Result<void>> Worker::make_network() {
   rules.cluster_dns = addresses_in(options_.cluster_dns());
   rules.cluster_cidr = ranges_.cluster;
   rules.nftables = nftables_;
-  policies_ = std::make_unique<network::PolicyController>(env_, informers_, std::move(rules));
+  if (!options_.disabled("network-policy")) {
+    policies_ = std::make_unique<network::PolicyController>(env_, informers_, std::move(rules));
+  }
   const firewall::PodTraffic traffic{
       ranges_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
   save_pod_traffic(options_.data_dir, traffic);

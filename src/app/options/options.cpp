@@ -20,10 +20,11 @@
 namespace skiff::app {
 namespace {
 
-constexpr std::array<std::string_view, 11> kComponents = {
-    "scheduler", "controllers", "kubelet",   "network",       "proxy",         "dns",
-    "ingress",   "helm",        "servicelb", "local-storage", "metrics-server"};
-constexpr std::array<std::string_view, 4> kAgentComponents = {"network", "proxy", "dns", "ingress"};
+constexpr std::array<std::string_view, 12> kComponents = {
+    "scheduler", "controllers", "kubelet",   "network",       "proxy",          "dns",
+    "ingress",   "helm",        "servicelb", "local-storage", "metrics-server", "network-policy"};
+constexpr std::array<std::string_view, 5> kAgentComponents = {"network", "proxy", "dns", "ingress",
+                                                              "network-policy"};
 
 void add_workload_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Scheduling and autoscaling");
@@ -122,7 +123,7 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
         "YAML configuration file whose keys are flag names without the leading dashes");
   f.add("disable", &o.disable, "COMPONENT,...",
         "components to disable: scheduler, controllers, kubelet, network, proxy, dns (or coredns), "
-        "ingress (or traefik), helm, servicelb, local-storage, metrics-server");
+        "ingress (or traefik), helm, servicelb, local-storage, metrics-server, network-policy");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("API server");
@@ -169,7 +170,7 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("config", &o.config, "FILE",
         "YAML configuration file whose keys are flag names without the leading dashes");
   f.add("disable", &o.disable, "COMPONENT,...",
-        "components to disable: network, proxy, dns, ingress");
+        "components to disable: network, proxy, dns, ingress, network-policy");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("Node");

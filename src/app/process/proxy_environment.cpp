@@ -34,6 +34,7 @@ void exempt_cluster_from_proxy(const ServerOptions& options) {
   std::vector<std::string> list{
       ".svc",          "." + options.cluster_domain, options.cluster_cidr, options.service_cidr,
       options.node_ip, options.second_node_ip};
+  if (options.binds_one_address()) list.push_back(options.bind_address);
   // Servers replicate over direct connections, so they also join directly.
   const auto server = http::Url::parse(options.server);
   if (server && !options.agent) list.push_back(server->host);

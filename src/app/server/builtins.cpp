@@ -32,7 +32,10 @@ Task<Result<void>> remove_if(client::Client* client, Ref ref, Predicate is_built
 }
 
 bool has_builtin_addresses(const api::Object& object) {
-  return std::ranges::any_of(object.metadata()["managedFields"].items(), [](const Value& entry) {
+  if (object["status"]["loadBalancer"]["ingress"].empty()) return false;
+  const Result<Value> full = api::parse_json(object.json());  // root() omits managedFields
+  if (!full) return false;
+  return std::ranges::any_of((*full)["metadata"]["managedFields"].items(), [](const Value& entry) {
     return entry["manager"].as_string() == "kube-controller-manager" &&
            entry["fieldsV1"]["f:status"]["f:loadBalancer"].has("f:ingress");
   });
