@@ -82,6 +82,25 @@ bool Flags::given(std::string_view name) const {
                      [&](const Flag& f) { return f.name == name && f.given; });
 }
 
+bool Flags::has(std::string_view name) const {
+  return std::ranges::find(flags_, name, &Flag::name) != flags_.end();
+}
+
+std::vector<Flags::Setting> Flags::settings() const {
+  struct Text {
+    std::string operator()(const std::string* text) const { return *text; }
+    std::string operator()(const std::int64_t* number) const { return std::to_string(*number); }
+    std::string operator()(const bool* on) const { return *on ? "true" : "false"; }
+    std::string operator()(const std::vector<std::string>* list) const { return join(*list, ","); }
+    std::string operator()(const Repeated* list) const { return join(list->values, ","); }
+  };
+  std::vector<Setting> out;
+  for (const Flag& f : flags_) {
+    if (f.given) out.push_back({f.name, f.value_name, std::visit(Text(), f.target)});
+  }
+  return out;
+}
+
 Error Flags::unknown(std::string_view shown_as, std::string_view name) const {
   std::string message = "unknown flag " + std::string(shown_as);
   const auto nearest =

@@ -49,6 +49,14 @@ class Flags {
   Result<void> load(const api::Value& document, std::string_view file);
 
   bool given(std::string_view name) const;
+  bool has(std::string_view name) const;
+  // A flag that parse() or load() has set. The elements of a list are joined with commas.
+  struct Setting {
+    std::string name;
+    std::string value_name;
+    std::string value;
+  };
+  std::vector<Setting> settings() const;  // in the order of add()
   std::string help() const;
 
  private:

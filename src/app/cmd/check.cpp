@@ -1,10 +1,15 @@
 // `skiff check`: host preflight checks.
 #include <fmt/format.h>
+#include <sched.h>
+#include <unistd.h>
 
 #include <cstdio>
 
+#include "cmd/cluster_selector.hpp"
 #include "cmd/commands.hpp"
 #include "diagnostics/check_security.hpp"
+#include "localcluster/namespace_init.hpp"
+#include "localcluster/user.hpp"
 #include "options/options.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/client/http_client.hpp"
@@ -73,6 +78,51 @@ void print_writes(const std::string& data_dir) {
   if (rest > 0) std::printf("  %-40s %s\n", "other", format_bytes(rest).c_str());
 }
 
+int check_requirements(bool rootless) {
+  std::vector<sys::Finding> findings = sys::check_host();
+  findings.push_back(
+      finding("pod network", network::check(), "only pods with hostNetwork will run"));
+  findings.push_back(
+      finding("services", proxy::check(),
+              "the userspace proxy is used: client IPs are not preserved, pod egress is not "
+              "masqueraded, and pods selected by a NetworkPolicy cannot run on this node"));
+  findings.push_back(sys::check_firewall());
+  std::size_t missing = 0;
+  for (const sys::Finding& f : findings) {
+    if (rootless && !f.ok && f.what == "cgroups") {
+      std::printf(
+          "note  cgroups: not available without root; CPU and memory limits are not enforced\n");
+      continue;
+    }
+    std::printf("%-5s %s: %s\n", f.ok ? "ok" : "MISS", f.what.c_str(), f.detail.c_str());
+    if (!f.ok) {
+      ++missing;
+      std::printf("      %s\n", f.advice.c_str());
+    }
+  }
+  if (missing == 0) {
+    std::printf("\nThis machine meets all requirements.\n");
+  } else {
+    std::printf("\n%zu of %zu requirements are not met; the impact of each is shown above.\n",
+                missing, findings.size());
+  }
+  std::fflush(stdout);
+  return missing == 0 ? 0 : 1;
+}
+
+// Runs the checks in namespaces like those of a local cluster's nodes.
+int check_for_local_clusters() {
+  const IdMappings users = find_id_mappings();
+  std::printf("Requirements for %slocal clusters (skiff up):\n", users.own ? "rootless " : "");
+  std::fflush(stdout);
+  const auto code = run_as_namespace_root(users, CLONE_NEWNS | CLONE_NEWNET,
+                                          [&] { return check_requirements(users.own); });
+  if (code) return *code;
+  const std::string reason = userns_blocker();
+  std::printf("MISS  namespaces: %s\n", (reason.empty() ? code.error().message : reason).c_str());
+  return 1;
+}
+
 }  // namespace
 
 int check_network_main(std::vector<std::string> args);  // check_network.cpp
@@ -82,11 +132,10 @@ int check_main(std::vector<std::string> args) {
     args.erase(args.begin());
     return check_network_main(std::move(args));
   }
-  std::string data_dir = default_data_dir();
+  ClusterSelector selector;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("data-dir", &data_dir, "DIR",
-            "data directory of the server whose disk writes to report", 'd');
+  selector.add_flags(flags);
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   const bool security = rest && *rest == std::vector<std::string>{"security"};
@@ -106,31 +155,20 @@ int check_main(std::vector<std::string> args) {
         flags.help().c_str());
     return 0;
   }
-  if (security) return check_security(data_dir);
-  std::vector<sys::Finding> findings = sys::check_host();
-  findings.push_back(
-      finding("pod network", network::check(), "only pods with hostNetwork will run"));
-  findings.push_back(
-      finding("services", proxy::check(),
-              "the userspace proxy is used: client IPs are not preserved, pod egress is not "
-              "masqueraded, and pods selected by a NetworkPolicy cannot run on this node"));
-  findings.push_back(sys::check_firewall());
-  std::size_t missing = 0;
-  for (const sys::Finding& f : findings) {
-    std::printf("%-5s %s: %s\n", f.ok ? "ok" : "MISS", f.what.c_str(), f.detail.c_str());
-    if (!f.ok) {
-      ++missing;
-      std::printf("      %s\n", f.advice.c_str());
-    }
+  const auto target = selector.select_data_dir();
+  Result<void> usable = target ? Result<void>() : target.error();
+  if (usable && security && target->local) usable = target->local->require_running();
+  if (usable && target->local) usable = target->local->become_owner();
+  if (!usable) {
+    std::fprintf(stderr, "skiff check: %s\n", usable.error().message.c_str());
+    return 1;
   }
-  if (missing == 0) {
-    std::printf("\nThis machine meets all requirements.\n");
-  } else {
-    std::printf("\n%zu of %zu requirements are not met; the impact of each is shown above.\n",
-                missing, findings.size());
-  }
-  print_writes(data_dir);
-  return missing == 0 ? 0 : 1;
+  if (security) return check_security(target->data_dir);
+  // Without root, pods can run only in a local cluster.
+  const bool local = target->local || (::geteuid() != 0 && selector.data_dir.empty());
+  const int code = local ? check_for_local_clusters() : check_requirements(false);
+  if (!target->local || target->local->require_running()) print_writes(target->data_dir);
+  return code;
 }
 
 }  // namespace skiff::app

@@ -6,8 +6,8 @@
 
 namespace skiff::app {
 
-// `skiff image import|pull|ls|rm|tag`: speaks to the running server; with none running, works on
-// the store itself.
+// `skiff image import|load|pull|ls|rm|tag`: speaks to the running server; with none running, works
+// on the store itself.
 int image_main(std::vector<std::string> args);
 // `skiff check`: host preflight checks.
 int check_main(std::vector<std::string> args);
@@ -22,12 +22,16 @@ int user_main(std::vector<std::string> args);
 // `skiff encryption status|rotate|reload`.
 int encryption_main(std::vector<std::string> args);
 
-// `skiff up`, `ls`, `pause`, `resume`, `down`: local clusters.
+// `skiff up`, `ls`, `pause`, `resume`, `stop`, `start`, `down`: local clusters.
 int up_main(std::vector<std::string> args);
 int ls_main(std::vector<std::string> args);
 int pause_main(std::vector<std::string> args);
 int resume_main(std::vector<std::string> args);
+int stop_main(std::vector<std::string> args);
+int start_main(std::vector<std::string> args);
 int down_main(std::vector<std::string> args);
+// `skiff completion`: prints a shell completion script.
+int completion_main(std::vector<std::string> args);
 // `skiff tour`: a guided demonstration.
 int tour_main(std::vector<std::string> args);
 

@@ -1,35 +1,40 @@
 #include "cmd/connection.hpp"
 
 #include <cstdio>
-#include <filesystem>
 
-#include "options/options.hpp"
 #include "skiff/base/program.hpp"
-#include "skiff/kubectl/kubeconfig_file.hpp"
 
 namespace skiff::app {
+namespace {
 
-std::string kubeconfig_for(const std::string& data_dir, const std::string& given) {
-  if (!given.empty()) return given;
-  const std::string own = data_dir + "/kubeconfig";
-  std::error_code ec;
-  const bool a_server = std::filesystem::exists(own, ec) ||
-                        std::filesystem::exists(data_dir + "/state.db", ec) ||
-                        data_dir != default_data_dir();
-  return a_server ? own : kubectl::find_kubeconfig("");
+Task<Result<client::ClusterAccess>> read_access(Env env, std::string file, std::string context) {
+  auto access = co_await client::load_kubeconfig(env, std::move(file), std::move(context));
+  if (access) co_return std::move(access);
+  co_return unavailable(
+      "no cluster is configured (create one with skiff up, or select one with --cluster, "
+      "--context, --kubeconfig or --data-dir): " +
+      access.error().message);
 }
 
-Task<Result<std::shared_ptr<client::HttpClient>>> connect_remote(Env env, std::string data_dir,
-                                                                 std::string kubeconfig) {
-  const bool own = kubeconfig.empty();
-  std::string file = kubeconfig_for(data_dir, kubeconfig);
-  auto access = co_await client::load_kubeconfig(env, std::move(file), "");
-  if (!access) {
-    Error e = annotate(access.error(), kNoCluster);
-    if (own) e.code = Code::unavailable;
-    co_return e;
-  }
-  co_return std::make_shared<client::HttpClient>(env, std::move(*access));
+}  // namespace
+
+Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selector) {
+  SKIFF_CO_TRY(const ClusterTarget target, selector.select());
+  if (target.local) SKIFF_CO_CHECK(target.local->require_running());
+  auto reading = read_access(env, target.kubeconfig, target.context);
+  co_return co_await std::move(reading);
+}
+
+Task<Result<std::shared_ptr<client::HttpClient>>> connect_remote(Env env,
+                                                                 ClusterSelector selector) {
+  SKIFF_CO_TRY(auto access, co_await load_access(env, selector));
+  co_return std::make_shared<client::HttpClient>(env, std::move(access));
+}
+
+Task<Result<std::shared_ptr<client::HttpClient>>> connect_server(Env env, std::string data_dir) {
+  auto reading = read_access(env, data_dir + "/kubeconfig", "");
+  SKIFF_CO_TRY(auto access, co_await std::move(reading));
+  co_return std::make_shared<client::HttpClient>(env, std::move(access));
 }
 
 Task<Result<api::Value>> call_remote(client::HttpClient* client, std::string path) {

@@ -5,22 +5,18 @@
 #include <memory>
 #include <string>
 
+#include "cmd/cluster_selector.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/client/http_client.hpp"
 
 namespace skiff::app {
 
-inline constexpr const char* kNoCluster =
-    "no cluster is configured (create one with skiff up, or select one with --data-dir or "
-    "--kubeconfig)";
-
-// Returns `given`, or else the kubeconfig of the server in `data_dir`. If the default data
-// directory has no server, returns kubectl's kubeconfig, which includes `skiff up` clusters.
-std::string kubeconfig_for(const std::string& data_dir, const std::string& given);
-
-// The server of kubeconfig_for(). unavailable when there is no such file.
-Task<Result<std::shared_ptr<client::HttpClient>>> connect_remote(Env env, std::string data_dir,
-                                                                 std::string kubeconfig);
+// Reads the credentials of the selected cluster. Fails with unavailable if there are none, or if it
+// is a local cluster that is stopped or paused.
+Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selector);
+Task<Result<std::shared_ptr<client::HttpClient>>> connect_remote(Env env, ClusterSelector selector);
+// Connects as the administrator of the server in `data_dir`; unavailable if it has never run.
+Task<Result<std::shared_ptr<client::HttpClient>>> connect_server(Env env, std::string data_dir);
 // GETs `path` and parses the response.
 Task<Result<api::Value>> call_remote(client::HttpClient* client, std::string path);
 

@@ -27,8 +27,7 @@ constexpr const char* kForkUsage =
 constexpr std::size_t kMaxLineLength = 16U << 20U;
 
 struct ForkArguments {
-  std::string data_dir = default_data_dir();
-  std::string kubeconfig;
+  ClusterSelector cluster;
   std::int64_t https_port = 7443;
   std::int64_t revision = 0;
   std::string log_level = "warn";
@@ -77,8 +76,7 @@ Result<void> take_line(const std::string& line, State* state) {
 }
 
 Task<Result<void>> read_state(Env env, ForkArguments requested, State* state) {
-  SKIFF_CO_TRY(const auto client,
-               co_await connect_remote(env, requested.data_dir, requested.kubeconfig));
+  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, requested.cluster));
   http::ClientRequest request;
   request.url = "/skiff/v1/state";
   if (requested.revision > 0) request.url += "?revision=" + std::to_string(requested.revision);
@@ -156,10 +154,7 @@ int run_fork(const ForkArguments& requested, const std::string& directory) {
 int fork_main(std::vector<std::string> args) {
   ForkArguments requested;
   kubectl::Flags flags;
-  flags.add("data-dir", &requested.data_dir, "DIR",
-            "data directory of the server to copy (default " + default_data_dir() + ")", 'd');
-  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
-            "kubeconfig of the cluster to copy, instead of --data-dir");
+  requested.cluster.add_flags(flags);
   flags.add("https-port", &requested.https_port, "PORT",
             "API server port of the copy (default 7443)");
   flags.add("revision", &requested.revision, "N", "revision to copy (default: the latest)");

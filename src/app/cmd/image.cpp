@@ -6,11 +6,13 @@
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
+#include <set>
 
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "cmd/image_spool.hpp"
 #include "cmd/pull_bar.hpp"
-#include "localcluster/local_cluster.hpp"
+#include "localcluster/node_root.hpp"
 #include "node/images_lock.hpp"
 #include "options/options.hpp"
 #include "skiff/api/value.hpp"
@@ -19,7 +21,6 @@
 #include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/kubectl/flags.hpp"
-#include "skiff/kubectl/kubeconfig_file.hpp"
 #include "skiff/runtime/images.hpp"
 
 namespace skiff::app {
@@ -27,49 +28,21 @@ namespace {
 
 constexpr const char* kImageUsage =
     "usage: skiff image import FILE|- [--name NAME]   import a Docker or OCI archive\n"
+    "       skiff image load NAME                     copy an image from Docker or Podman\n"
     "       skiff image pull NAME                     pull an image from its registry\n"
     "       skiff image ls                            list images\n"
     "       skiff image tag NAME NEW-NAME             add a name to an image\n"
     "       skiff image rm NAME                       remove an image\n\n"
-    "Acts on this machine's server or, if there is none, on every node of the local cluster in the "
-    "current kubectl context.\n\n"
+    "Acts on all nodes of a local cluster, or on this machine's server or agent.\n\n"
     "Flags:\n";
 
 struct Arguments {
-  std::string data_dir = default_data_dir();
-  bool data_dir_given = false;
-  std::string cluster;
+  ClusterSelector cluster;
+  std::string data_dir;  // of the selected node, unless it is a local cluster's
   std::int64_t kubelet_port = 10250;
   std::string name;
   bool help = false;
   std::vector<std::string> words;
-};
-
-// The archive on standard input as a file: the server, another process, reads it by name.
-class Spool {
- public:
-  ~Spool() {
-    if (!path_.empty()) ::unlink(path_.c_str());
-  }
-  Result<std::string> fill_from_stdin(const std::string& directory) {
-    std::string path = directory + "/import-XXXXXX";
-    const int fd = ::mkostemp(path.data(), O_CLOEXEC);
-    if (fd < 0) return errno_error(errno, "failed to create a file in " + directory);
-    path_ = path;
-    std::string buffer(1U << 20U, '\0');
-    int error = 0;
-    for (;;) {
-      const ssize_t n = ::read(STDIN_FILENO, buffer.data(), buffer.size());
-      if (n <= 0) break;
-      if (::write(fd, buffer.data(), static_cast<std::size_t>(n)) != n) error = errno;
-    }
-    ::close(fd);
-    if (error != 0) return errno_error(error, "failed to write " + path);
-    return path;
-  }
-
- private:
-  std::string path_;
 };
 
 std::string format_image_size(std::int64_t bytes) {
@@ -159,47 +132,85 @@ api::Value describe(const std::vector<runtime::Image>& images) {
   return list;
 }
 
-// The cluster of `skiff up` that is meant, if one is.
-Result<std::optional<LocalCluster>> local_cluster_for(const Arguments& args) {
-  if (!args.cluster.empty()) {
-    SKIFF_TRY(const LocalCluster cluster, LocalCluster::named(args.cluster));
-    SKIFF_CHECK(cluster.settings());
-    return std::optional<LocalCluster>(cluster);
+struct NodeCall {
+  http::Method method = http::Method::post;
+  std::string path;  // below /images
+  http::Query query;
+};
+
+Task<Result<api::Value>> call_node(client::HttpClient* client, std::string node, NodeCall call) {
+  http::ClientRequest request;
+  request.method = call.method;
+  request.url = "/api/v1/nodes/" + node + "/proxy/images" + call.path;
+  if (!call.query.empty()) request.url += "?" + call.query.to_string();
+  request.timeout = 1h;  // a large image takes its time
+  SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
+  if (response.status == 200) co_return api::parse_json(response.body);
+  if (response.body.starts_with('{')) {
+    co_return unavailable(node + ": " +
+                          client::error_from_response(response.status, response.body).message);
   }
-  const std::string file = kubeconfig_for(args.data_dir, "");
-  if (args.data_dir_given || file == args.data_dir + "/kubeconfig")
-    return std::optional<LocalCluster>();
-  const auto config = kubectl::read_kubeconfigs(file);
-  return config ? LocalCluster::current(*config) : std::nullopt;
+  co_return Error{response.status == 404 ? Code::not_found : Code::internal,
+                  std::string(trim(response.body, "\n"))};
 }
 
-// Sends the request to every node of a local cluster; they see the host's files at the same paths.
-// Returns the first response, since all nodes have the same images.
-Task<Result<api::Value>> call_local_cluster(Env env, LocalCluster cluster, http::Method method,
-                                            std::string path, http::Query query) {
-  SKIFF_CO_TRY(const LocalClusterSettings settings, cluster.settings());
-  if (cluster.supervisor() == 0) {
-    co_return Error{Code::unavailable, "the cluster \"" + cluster.name() +
-                                           "\" is not running: skiff up " + cluster.name() +
-                                           " starts it"};
-  }
-  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, cluster.file("node-1"), ""));
-  std::optional<api::Value> first;
-  for (std::int64_t node = 1; node <= settings.nodes; ++node) {
-    http::ClientRequest request;
-    request.method = method;
-    request.url = "/api/v1/nodes/node-" + std::to_string(node) + "/proxy/images" + path;
-    if (!query.empty()) request.url += "?" + query.to_string();
-    request.timeout = 1h;  // a large image takes its time
-    SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
-    if (response.status != 200) {
-      co_return Error{Code::internal, std::string(trim(response.body, "\n"))};
+// The names of a local cluster's nodes, with the server last. The API is the only source, because a
+// cluster of root's can be used without access to its files.
+Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client) {
+  client::ListOptions options;
+  options.label_selector = kClusterLabel;
+  SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kNodes, options));
+  std::vector<std::string> nodes;
+  for (const client::ObjectPtr& node : list.items) nodes.push_back(node->name());
+  std::ranges::sort(nodes, std::greater(), node_number);
+  if (!nodes.empty()) co_return nodes;
+  co_return bad_request("the context \"" + client->access().context +
+                        "\" is not a local cluster; use --cluster NAME, or run this command on "
+                        "each node with --data-dir");
+}
+
+// Podman calls its own images localhost/NAME, but manifests say NAME.
+Task<Result<void>> add_short_names(client::HttpClient* client, api::Value* images) {
+  constexpr std::string_view kPrefix = "localhost/";
+  for (api::Value& image : images->member("items").mutable_items()) {
+    const api::Value tags = image["tags"];
+    for (const api::Value& tag : tags.items()) {
+      if (!tag.as_string().starts_with(kPrefix)) continue;
+      const std::string name = tag.as_string().substr(kPrefix.size());
+      NodeCall call;
+      call.path = "/tag";
+      call.query.add("ref", tag.as_string());
+      call.query.add("to", name);
+      auto tagging = call_node(client, node_name(1), call);
+      SKIFF_CO_CHECK(co_await std::move(tagging));
+      image.member("tags").push_back(name);
     }
-    SKIFF_CO_TRY(auto document, api::parse_json(response.body));
-    if (!first) first = std::move(document);
-    if (method == http::Method::get) break;
   }
-  co_return std::move(*first);
+  co_return Result<void>();
+}
+
+// Imports go to the server's store, which the other nodes share. Pulled images are per node.
+Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall call) {
+  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, args.cluster));
+  SKIFF_CO_TRY(std::vector<std::string> nodes, co_await local_nodes(client.get()));
+  if (call.path == "/import") nodes.assign(1, node_name(1));
+  const bool any_node = call.path == "/tag" || call.path == "/rm";
+  Result<api::Value> merged = Error{Code::not_found, ""};
+  std::set<std::string> seen;
+  for (const std::string& node : nodes) {
+    const Result<api::Value> response = co_await call_node(client.get(), node, call);
+    if (!response && (!any_node || response.error().code != Code::not_found)) co_return response;
+    if (!merged) merged = response ? Result<api::Value>(api::Value::object()) : response;
+    if (!response) continue;
+    for (const api::Value& image : (*response)["items"].items()) {
+      const api::Value& names = image["tags"].empty() ? image["id"] : image["tags"];
+      if (seen.insert(api::to_json(names)).second) merged->member("items").push_back(image);
+    }
+  }
+  if (merged && call.path == "/import" && args.name.empty()) {
+    SKIFF_CO_CHECK(co_await add_short_names(client.get(), &*merged));
+  }
+  co_return merged;
 }
 
 // The same without a server.
@@ -238,32 +249,47 @@ Task<Result<api::Value>> run_offline(Env env, std::string data_dir, std::string 
   co_return describe(*images);
 }
 
+// Returns the path of the archive to import. `directory` is where a temporary one may be created.
+Result<std::string> find_archive(Arguments& args, ImageSpool& spool, const std::string& directory) {
+  const std::string& source = args.words[1];
+  if (args.words[0] == "load") {
+    const auto reference = runtime::ImageReference::parse(source);
+    if (!reference) return reference.error();
+    // Podman would call the image localhost/NAME.
+    if (args.name.empty() && reference->digest.empty()) args.name = source;
+    return spool.save_from_engine(source, directory);
+  }
+  if (source == "-") return spool.copy(STDIN_FILENO, directory);
+  const UniqueFd file(::open(source.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return errno_error(errno, "failed to read " + source);
+  std::error_code ec;
+  const std::string path = std::filesystem::canonical(source, ec);
+  if (std::filesystem::is_regular_file(path, ec)) return path;
+  return spool.copy(file.get(), directory);  // such as <(docker save NAME)
+}
+
 Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
-  const std::string verb = args.words[0];
+  const std::string verb = args.words[0] == "load" ? "import" : args.words[0];
   std::vector<std::string> words(args.words.begin() + 1, args.words.end());
-  SKIFF_CO_TRY(const std::optional<LocalCluster> cluster, local_cluster_for(args));
-  Spool spool;
+  if (verb != "import" && !args.name.empty()) {
+    co_return bad_request("--name can only be used with import and load");
+  }
+  SKIFF_CO_TRY(const ClusterTarget target, args.cluster.select());
+  if (!target.local) args.data_dir = target.data_dir;
+  const bool by_api = args.data_dir.empty();
+  ImageSpool spool;
   if (verb == "import") {
-    if (words[0] == "-") {
-      const std::string where = cluster ? cluster->directory() : args.data_dir;
-      std::error_code ec;
-      std::filesystem::create_directories(where, ec);
-      SKIFF_CO_TRY(words[0], spool.fill_from_stdin(where));
-    } else {
-      words[0] = std::filesystem::absolute(words[0]);
-      if (::access(words[0].c_str(), R_OK) != 0) {
-        co_return errno_error(errno, "failed to read " + words[0]);
-      }
-    }
+    SKIFF_CO_TRY(words[0], find_archive(args, spool, target.data_dir));
   }
   http::Query query;
-  if (verb == "import") query.add("path", words[0]);
+  if (verb == "import") query.add("path", by_api ? path_on_node(words[0]) : words[0]);
   if (!args.name.empty()) query.add("name", args.name);
   if (verb != "import" && !words.empty()) query.add("ref", words[0]);
   if (verb == "tag") query.add("to", words[1]);
   const http::Method method = verb == "ls" ? http::Method::get : http::Method::post;
   const std::string path = verb == "ls" ? "" : "/" + verb;
-  if (cluster) co_return co_await call_local_cluster(env, *cluster, method, path, query);
+  const NodeCall call{method, path, query};
+  if (by_api) co_return co_await call_local_cluster(env, args, call);
   // A node that starts has its images a moment before it listens.
   const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeWait;
   while (env.clock->now() < deadline) {
@@ -315,9 +341,7 @@ Task<void> run(Env env, Arguments args, int* exit_code) {
 int image_main(std::vector<std::string> args) {
   Arguments parsed;
   kubectl::Flags flags;
-  flags.add("data-dir", &parsed.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("cluster", &parsed.cluster, "NAME",
-            "local cluster (see skiff ls) whose nodes to act on");
+  parsed.cluster.add_flags(flags);
   flags.add("kubelet-port", &parsed.kubelet_port, "PORT", "kubelet API port (default 10250)");
   flags.add("name", &parsed.name, "NAME",
             "name for the imported image (default: the name in the archive)");
@@ -328,9 +352,8 @@ int image_main(std::vector<std::string> args) {
     return 1;
   }
   parsed.words = std::move(*rest);
-  parsed.data_dir_given = flags.given("data-dir");
-  const std::map<std::string, std::size_t> wanted = {
-      {"import", 2}, {"pull", 2}, {"ls", 1}, {"tag", 3}, {"rm", 2}};
+  const std::map<std::string, std::size_t> wanted = {{"import", 2}, {"load", 2}, {"pull", 2},
+                                                     {"ls", 1},     {"tag", 3},  {"rm", 2}};
   const auto it = parsed.words.empty() ? wanted.end() : wanted.find(parsed.words[0]);
   if (parsed.help || it == wanted.end() || it->second != parsed.words.size()) {
     std::fprintf(parsed.help ? stdout : stderr, "%s%s", kImageUsage, flags.help().c_str());

@@ -96,7 +96,7 @@ Task<bool> wait_ready(Env env, const ServiceManager* service, ServerOptions opti
     co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
     if (!service->active()) continue;
     if (options.agent) co_return true;
-    const auto client = co_await connect_remote(env, "", options.data_dir + "/kubeconfig");
+    const auto client = co_await connect_server(env, options.data_dir);
     if (!client) continue;
     http::ClientRequest request;
     request.url = "/readyz";

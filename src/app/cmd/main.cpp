@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "agent/agent.hpp"
+#include "cmd/cluster_selector.hpp"
 #include "cmd/commands.hpp"
 #include "cmd/demo.hpp"
 #include "cmd/envtest.hpp"
@@ -86,6 +87,8 @@ constexpr Command kCommands[] = {
     {"ls", skiff::app::ls_main, kLocal, "list local clusters"},
     {"pause", skiff::app::pause_main, kLocal, "suspend a local cluster"},
     {"resume", skiff::app::resume_main, kLocal, "resume a paused local cluster"},
+    {"stop", skiff::app::stop_main, kLocal, "stop a local cluster and keep its data"},
+    {"start", skiff::app::start_main, kLocal, "start a stopped local cluster"},
     {"down", skiff::app::down_main, kLocal, "delete a local cluster"},
     {"tour", skiff::app::tour_main, kLocal, "run a one-minute demonstration"},
     {"install", skiff::app::install_main, kNodes,
@@ -95,7 +98,8 @@ constexpr Command kCommands[] = {
     {"agent", agent, kNodes, "run an agent (worker) node in the foreground"},
     {"token", skiff::app::token_main, kNodes, "create a join token for servers or agents"},
     {"user", skiff::app::user_main, kNodes, "manage users, their roles and kubeconfigs"},
-    {"image", skiff::app::image_main, kNodes, "import, pull, list and remove container images"},
+    {"image", skiff::app::image_main, kNodes,
+     "import, load, pull, list and remove container images"},
     {"encryption", skiff::app::encryption_main, kNodes,
      "show and rotate the keys for encryption at rest"},
     {"open", skiff::app::open_main, kManagement, "open the dashboard in a browser"},
@@ -109,6 +113,7 @@ constexpr Command kCommands[] = {
      "run a temporary copy of the cluster on another port"},
     {"snapshot", skiff::app::snapshot_main, kManagement,
      "back up and restore cluster state, using files or S3"},
+    {"completion", skiff::app::completion_main, kManagement, "print a shell completion script"},
     {"check", skiff::app::check_main, kDiagnostics,
      "check host requirements, networking or security"},
     {"support", skiff::app::support_main, kDiagnostics, "write a support bundle without secrets"},
@@ -138,7 +143,14 @@ int unknown(const std::string& name) {
   for (const Command& command : kCommands) {
     if (command.heading != nullptr) names.emplace_back(command.name);
   }
-  const std::string meant = skiff::kubectl::nearest(name, names);
+  std::string meant = skiff::kubectl::nearest(name, names);
+  // The commands of kind, k3d and minikube.
+  constexpr std::pair<const char*, const char*> kSynonyms[] = {
+      {"create", "up"},       {"delete", "down"},    {"list", "ls"},
+      {"load", "image load"}, {"dashboard", "open"}, {"unpause", "resume"}};
+  for (const auto& [theirs, ours] : kSynonyms) {
+    if (name == theirs) meant = ours;
+  }
   std::fprintf(stderr, "skiff: unknown command \"%s\"%s%s\n", name.c_str(),
                meant.empty() ? "; skiff --help lists the commands" : "; did you mean: skiff ",
                meant.c_str());
@@ -166,6 +178,9 @@ int main(int argc, char** argv) {
   const std::string command = args.empty() ? "" : args.front();
   if (!args.empty()) args.erase(args.begin());
   if (command == "--version") return version(std::move(args));
+  if (command == "kubectl" || command == "history" || command == "undo") {
+    skiff::app::use_invoking_users_cluster();
+  }
   for (const Command& known : kCommands) {
     if (command == known.name) return known.run(std::move(args));
   }

@@ -11,11 +11,9 @@
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "cmd/why.hpp"
-#include "localcluster/local_cluster.hpp"
 #include "skiff/dashboard/dashboard.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/kubectl/history.hpp"
-#include "skiff/kubectl/kubeconfig_file.hpp"
 
 namespace skiff::app {
 namespace {
@@ -23,9 +21,7 @@ namespace {
 using api::Value;
 
 struct OpenArguments {
-  std::string kubeconfig;
-  std::string context;
-  std::string data_dir;
+  ClusterSelector cluster;
   std::string scheduler_config;
   std::string address = "127.0.0.1";
   std::int64_t port = 0;
@@ -127,10 +123,7 @@ Task<void> more_links(Env env, dashboard::Dashboard* page) {
 }
 
 Task<Result<void>> serve(Env env, OpenArguments requested) {
-  const std::string own = requested.data_dir.empty() ? "" : requested.data_dir + "/kubeconfig";
-  const std::string file =
-      kubectl::find_kubeconfig(requested.kubeconfig.empty() ? own : requested.kubeconfig);
-  SKIFF_CO_TRY(auto access, co_await client::load_kubeconfig(env, file, requested.context));
+  SKIFF_CO_TRY(auto access, co_await load_access(env, requested.cluster));
   client::HttpClient client(env, std::move(access), "skiff-page");
   SKIFF_CO_TRY(const Value version, co_await call_remote(&client, "/version"));
   DashboardBackend responses(env, &client, requested.scheduler_config);
@@ -172,11 +165,7 @@ int open_main(std::vector<std::string> args) {
   OpenArguments requested;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
-            "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
-  flags.add("context", &requested.context, "NAME", "kubeconfig context to use");
-  flags.add("data-dir", &requested.data_dir, "DIR",
-            "use the kubeconfig in this server data directory", 'd');
+  requested.cluster.add_flags(flags);
   flags.add("address", &requested.address, "ADDR",
             "loopback address to listen on (default 127.0.0.1)");
   flags.add("port", &requested.port, "PORT", "port to listen on (default: any free port)");
@@ -202,13 +191,8 @@ int open_main(std::vector<std::string> args) {
   if (requested.port < 0 || requested.port > kLastPort)
     return fail_open("--port: expected 0 to 65535");
   if (!words->empty()) {
-    if (!requested.kubeconfig.empty() || !requested.data_dir.empty()) {
-      return fail_open("NAME cannot be combined with --kubeconfig or --data-dir");
-    }
-    const auto cluster = LocalCluster::named(words->front());
-    if (!cluster) return fail_open(cluster.error().message);
-    if (!cluster->exists()) return fail_open("no cluster \"" + words->front() + "\": see skiff ls");
-    requested.kubeconfig = cluster->kubeconfig();
+    const auto named = requested.cluster.set_name(words->front());
+    if (!named) return fail_open(named.error().message);
   }
   return run_command("open", [requested](Env env) { return serve(env, requested); });
 }

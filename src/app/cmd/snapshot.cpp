@@ -5,6 +5,7 @@
 #include <cerrno>
 #include <cstdio>
 #include <cstdlib>
+#include <cstring>
 #include <filesystem>
 
 #include "backup/encrypted_snapshot.hpp"
@@ -15,6 +16,7 @@
 #include "cluster/encryption.hpp"
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "localcluster/node_root.hpp"
 #include "options/snapshot_options.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
@@ -39,13 +41,14 @@ constexpr const char* kSnapshotUsage =
 struct SnapshotArguments {
   std::string verb;
   std::string path;
-  std::string data_dir = default_data_dir();
-  std::string kubeconfig;
+  ClusterSelector cluster;
+  std::string data_dir;  // of the selected cluster; "" if it is remote
   std::string passphrase_file;
   std::string encryption_keys;
   std::string encryption_keys_command;
   s3::Settings s3;
   bool force = false;
+  bool local = false;  // a cluster of skiff up
 };
 
 void print_saved(const SnapshotInfo& info, const std::string& path) {
@@ -55,8 +58,7 @@ void print_saved(const SnapshotInfo& info, const std::string& path) {
 }
 
 Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
-  SKIFF_CO_TRY(const auto client,
-               co_await connect_remote(env, requested.data_dir, requested.kubeconfig));
+  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, requested.cluster));
   http::ClientRequest request;
   request.url = "/skiff/v1/snapshot";
   request.timeout = 10min;  // until the first byte: the server writes its file first
@@ -120,7 +122,7 @@ Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments requested) {
   Result<SnapshotInfo> saved = co_await save_online(env, requested);
   std::error_code ec;
   const bool local =
-      requested.kubeconfig.empty() && fs::exists(requested.data_dir + "/state.db", ec);
+      !requested.data_dir.empty() && fs::exists(requested.data_dir + "/state.db", ec);
   if (!saved && saved.error().code == Code::unavailable && local) {
     saved = co_await save_offline(env, requested);
   }
@@ -132,7 +134,7 @@ Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments requested) {
 Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
   ClusterKeys out;
   out.directory = requested.data_dir + "/pki";
-  const auto client = co_await connect_remote(env, requested.data_dir, "");
+  const auto client = co_await connect_remote(env, requested.cluster);
   Result<Value> encryption = Error{Code::unavailable, ""};
   if (client) encryption = co_await call_remote(client->get(), "/skiff/v1/encryption");
   if (!encryption && encryption.error().code == Code::unavailable) {
@@ -143,7 +145,11 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
   }
   if (!encryption) co_return encryption.error();
   if ((*encryption)["source"].as_string() != "command") {
-    SKIFF_CO_TRY(out.encryption, files::read((*encryption)["from"].as_string()));
+    std::string path = (*encryption)["from"].as_string();
+    if (requested.local && path.starts_with(kHostRoot + std::string("/"))) {
+      path.erase(0, std::strlen(kHostRoot));
+    }
+    SKIFF_CO_TRY(out.encryption, files::read(path));
   }
   const auto about = co_await call_remote(client->get(), "/skiff/v1/ca");
   if (about) out.settings = (*about)["settings"];
@@ -179,11 +185,6 @@ std::string encrypted_name(Env env, const SnapshotInfo& info) {
 }
 
 Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
-  if (!requested.kubeconfig.empty()) {
-    co_return bad_request(
-        "an encrypted snapshot includes the keys in the server's data directory; run this command "
-        "on the server, without --kubeconfig");
-  }
   SKIFF_CO_TRY(const std::string passphrase, read_passphrase(requested.passphrase_file, true));
   const bool away = s3::ServiceRef::is_one(requested.path);
   s3::ServiceRef place;
@@ -296,8 +297,7 @@ Task<Result<void>> ls(Env env, SnapshotArguments requested) {
     print_list(items);
     co_return Result<void>();
   }
-  SKIFF_CO_TRY(const auto client,
-               co_await connect_remote(env, requested.data_dir, requested.kubeconfig));
+  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, requested.cluster));
   SKIFF_CO_TRY(const Value report, co_await call_remote(client.get(), "/skiff/v1/snapshots"));
   const std::int64_t every = report["everySeconds"].as_int();
   std::printf("%s", report["directory"].as_string().c_str());
@@ -331,10 +331,31 @@ Task<Result<void>> restore(Env env, SnapshotArguments requested) {
   return restore_snapshot(env, std::move(r));
 }
 
+Result<void> find_data_dir(SnapshotArguments& requested) {
+  if (requested.verb == "ls") return {};
+  const bool restores = requested.verb == "restore";
+  const bool needs_files = restores || !requested.passphrase_file.empty();
+  SKIFF_TRY(const ClusterTarget target,
+            needs_files ? requested.cluster.select_data_dir() : requested.cluster.select());
+  requested.data_dir = target.data_dir;
+  if (needs_files) requested.cluster = {"", "", "", target.data_dir};
+  requested.local = target.local.has_value();
+  if (!target.local) return {};
+  const bool runs = target.local->supervisor() != 0;
+  if (runs && !restores) return target.local->require_running();
+  if (runs) {
+    const std::string& name = target.local->name();
+    return Error{Code::conflict, "the cluster \"" + name + "\" is running; run skiff stop " + name +
+                                     ", restore, and run skiff start " + name};
+  }
+  return target.local->become_owner();  // the database is about to be opened
+}
+
 Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments requested) {
-  if (requested.verb == "save") return save(env, std::move(requested));
-  if (requested.verb == "restore") return restore(env, std::move(requested));
-  return ls(env, std::move(requested));
+  SKIFF_CO_CHECK(find_data_dir(requested));
+  if (requested.verb == "save") co_return co_await save(env, requested);
+  if (requested.verb == "restore") co_return co_await restore(env, requested);
+  co_return co_await ls(env, requested);
 }
 
 }  // namespace
@@ -343,10 +364,7 @@ int snapshot_main(std::vector<std::string> args) {
   SnapshotArguments requested;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("data-dir", &requested.data_dir, "DIR",
-            "the server's data directory (default " + default_data_dir() + ")", 'd');
-  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
-            "kubeconfig of a remote server, for save and ls");
+  requested.cluster.add_flags(flags);
   flags.add("passphrase-file", &requested.passphrase_file, "FILE",
             "file whose first line is the passphrase that encrypts or decrypts the snapshot");
   flags.add("force", &requested.force, "",

@@ -19,8 +19,7 @@ namespace skiff::app {
 namespace {
 
 struct StatusArguments {
-  std::string data_dir = default_data_dir();
-  std::string kubeconfig;
+  ClusterSelector cluster;
   std::string server;
   std::string output;
   std::string span = "24h";
@@ -33,9 +32,8 @@ struct StatusArguments {
 using Action = std::function<Task<Result<void>>(Env env, StatusArguments requested)>;
 
 Task<Result<std::shared_ptr<client::HttpClient>>> connect(Env env, StatusArguments requested) {
-  std::string path = kubeconfig_for(requested.data_dir, requested.kubeconfig);
-  auto access = co_await client::load_kubeconfig(env, std::move(path), "");
-  if (!access) co_return annotate(access.error(), kNoCluster);
+  auto access = co_await load_access(env, requested.cluster);
+  if (!access) co_return access.error();
   // This name is in every server's certificate, regardless of its address.
   access->tls.server_name = "kubernetes";
   if (!requested.server.empty()) access->server = requested.server;
@@ -132,6 +130,7 @@ Task<void> print_health(client::HttpClient* client, const api::Value* server) {
 }
 
 Task<Result<void>> show_status(Env env, StatusArguments requested) {
+  if (!requested.words.empty()) SKIFF_CO_CHECK(requested.cluster.set_name(requested.words[0]));
   SKIFF_CO_TRY(const auto client, co_await connect(env, requested));
   SKIFF_CO_TRY(const api::Value status,
                co_await send_request(client.get(), http::Method::get, "/skiff/v1/status"));
@@ -253,9 +252,7 @@ int run_action(StatusArguments requested, const char* command, const Action& act
 }
 
 void add_common(kubectl::Flags& flags, StatusArguments& requested) {
-  flags.add("data-dir", &requested.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
-            "kubeconfig file (default DATA_DIR/kubeconfig)");
+  requested.cluster.add_flags(flags);
   flags.add("help", &requested.help, "", "show this help", 'h');
 }
 
@@ -282,9 +279,9 @@ int status_main(std::vector<std::string> args) {
   flags.add("output", &requested.output, "json", "print the full status as JSON", 'o');
   const int code =
       parse(flags, requested, args, "status",
-            "usage: skiff status        show cluster health, with a remedy for each warning\n",
+            "usage: skiff status [NAME]      show cluster health, with a remedy for each warning\n",
             [](const StatusArguments& a) {
-              return a.words.empty() && (a.output.empty() || a.output == "json");
+              return a.words.size() <= 1 && (a.output.empty() || a.output == "json");
             });
   return code >= 0 ? code : run_action(std::move(requested), "status", show_status);
 }

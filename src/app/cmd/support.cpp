@@ -15,8 +15,7 @@ namespace skiff::app {
 namespace {
 
 struct SupportArguments {
-  std::string data_dir = default_data_dir();
-  std::string kubeconfig;
+  ClusterSelector cluster;
   std::string output;
 };
 
@@ -117,11 +116,12 @@ Task<std::string> text_at(client::HttpClient* client, std::string path) {
 }
 
 Task<Result<void>> collect(Env env, SupportArguments requested) {
+  SKIFF_CO_CHECK(requested.cluster.select());
   Bundle bundle(requested.output);
   bundle.add("machine.txt", machine());
   bundle.add("journal.txt", journal());
   // The bundle is most useful when the server is down, so continue without it.
-  const auto client = co_await connect_remote(env, requested.data_dir, requested.kubeconfig);
+  const auto client = co_await connect_remote(env, requested.cluster);
   if (client) {
     for (const char* path : kTexts) {
       const std::string text = co_await text_at(client->get(), path);
@@ -153,8 +153,7 @@ int support_main(std::vector<std::string> args) {
   requested.output = "skiff-support.tar.gz";
   bool help = false;
   kubectl::Flags flags;
-  flags.add("data-dir", &requested.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("kubeconfig", &requested.kubeconfig, "FILE", "kubeconfig of a remote server");
+  requested.cluster.add_flags(flags);
   flags.add("output", &requested.output, "FILE", "output file (default skiff-support.tar.gz)", 'o');
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);

@@ -6,7 +6,6 @@
 #include <cerrno>
 #include <cstdio>
 #include <filesystem>
-#include <fstream>
 #include <sstream>
 
 #include "cmd/commands.hpp"
@@ -53,6 +52,8 @@ class Tour {
         "nodes.");
     power_off_node("node-3");
     kubectl("delete node node-3");
+    // The pod garbage collector would wait 40 s in case the Node comes back.
+    kubectl("delete pods --field-selector spec.nodeName=node-3 --force");
     settle();
     kubectl("get pods -o wide");
     report("Delete the Deployment, view its history and restore it.");
@@ -102,11 +103,8 @@ class Tour {
 
   // Where the Service's node port is on this machine.
   std::string address() const {
-    std::ifstream in(cluster_.file("ports"));
-    std::string service;
-    std::string at;
-    while (in >> service >> at) {
-      if (service == "default/web:80") return at;
+    for (const ForwardedAddress& port : cluster_.forwarded_addresses()) {
+      if (port.name == "default/web:80") return port.address;
     }
     return "";
   }
@@ -146,7 +144,7 @@ class Tour {
     api::Value list;
     const std::string directory = cluster_.file("node-1");
     const auto find = [&](Env env) -> Task<Result<void>> {
-      SKIFF_CO_TRY(const auto client, co_await connect_remote(env, directory, ""));
+      SKIFF_CO_TRY(const auto client, co_await connect_server(env, directory));
       SKIFF_CO_TRY(list, co_await call_remote(client.get(), "/api/v1/namespaces/default/pods"));
       co_return Result<void>();
     };
@@ -204,7 +202,7 @@ int tour_main(std::vector<std::string> args) {
     std::fprintf(help ? stdout : stderr,
                  "usage: skiff tour      demonstrate Deployments, Services, rollouts, node failure "
                  "and undo\n\n"
-                 "Takes about a minute and needs no network access.\n\n"
+                 "Takes under a minute and needs no network access.\n\n"
                  "Flags:\n%s",
                  flags.help().c_str());
     return help ? 0 : 1;

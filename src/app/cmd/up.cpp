@@ -1,4 +1,4 @@
-// skiff up, ls, pause, resume, down: local development clusters.
+// skiff up: creates, starts or updates a local cluster.
 #include <fcntl.h>
 #include <spawn.h>
 #include <sys/wait.h>
@@ -13,37 +13,18 @@
 
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
-#include "localcluster/local_cluster.hpp"
+#include "cmd/up_arguments.hpp"
 #include "localcluster/namespace_init.hpp"
 #include "localcluster/user.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/kubectl/flags.hpp"
-#include "skiff/kubectl/kubeconfig_file.hpp"
-#include "skiff/linux/system.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::app {
 namespace {
 
 namespace fs = std::filesystem;
 using api::Value;
-
-struct UpArguments {
-  std::vector<std::string> names;
-  std::int64_t nodes = 0;
-  std::int64_t simulated_nodes = 0;
-  std::int64_t port = 0;
-  std::string address;
-  std::string kubeconfig;
-  bool all = false;
-  bool help = false;
-  std::vector<std::string> server_flags;
-};
-
-std::string variable(const char* name) {
-  const char* value = std::getenv(name);
-  return value != nullptr ? value : "";
-}
 
 std::string self_executable() {
   std::error_code ec;
@@ -53,7 +34,8 @@ std::string self_executable() {
 // Starts the supervisor as a daemon in its own session, detached from the terminal.
 Result<pid_t> start_supervisor(const LocalCluster& cluster) {
   const std::string program = self_executable();
-  std::string words[] = {program, "keep", cluster.directory(), program};
+  std::error_code ec;  // nodes cannot follow symbolic links on the host
+  std::string words[] = {program, "keep", fs::canonical(cluster.directory(), ec), program};
   char* argv[] = {words[0].data(), words[1].data(), words[2].data(), words[3].data(), nullptr};
   // Nothing of this shell's environment is a cluster's business.
   char path[] = "PATH=/usr/sbin:/usr/bin:/sbin:/bin";
@@ -85,107 +67,160 @@ std::string last_fatal_log(const LocalCluster& cluster) {
   return found.empty() ? "see " + cluster.file("log") : found;
 }
 
-std::int64_t count_ready(const Value& nodes) {
-  return std::ranges::count_if(nodes["items"].items(), api::is_ready);
+using AdminClient = std::shared_ptr<client::HttpClient>;
+
+// After a restart, a Node's stored status is Ready before its kubelet runs.
+Task<bool> node_responds(client::HttpClient* client, std::int64_t number) {
+  const client::Ref ref = client::resources::kNodes.at("", node_name(number));
+  const auto node = co_await client->get(ref);
+  if (!node || !api::is_ready((*node)->root())) co_return false;
+  http::ClientRequest request;
+  request.url = client::path_of(ref) + "/proxy/healthz";
+  request.timeout = 5s;
+  const auto response = co_await client->request(std::move(request));
+  co_return response && response->status == 200;
 }
 
-Task<Result<void>> wait_until_ready(Env env, LocalCluster cluster, std::int64_t nodes) {
+Task<Result<AdminClient>> wait_until_ready(Env env, LocalCluster cluster, std::int64_t nodes) {
   constexpr Duration kPause = 10ms;
   constexpr Duration kTimeout = 60s;
   const TimePoint end = env.clock->now() + kTimeout;
-  std::shared_ptr<client::HttpClient> client;
+  const std::string data_dir = cluster.file("node-1");
+  AdminClient client;
+  std::int64_t next = 1;
   for (; env.clock->now() < end; co_await env.clock->sleep_for(kPause)) {
     if (cluster.supervisor() == 0) co_return Error{Code::unavailable, last_fatal_log(cluster)};
-    if (!client) {
-      auto connected = co_await connect_remote(env, cluster.file("node-1"), "");
+    if (next == 1) {  // the server may not have written its current port yet
+      auto connected = co_await connect_server(env, data_dir);
       if (!connected) continue;
       client = std::move(*connected);
     }
-    const auto response = co_await call_remote(client.get(), "/api/v1/nodes");
-    if (response && count_ready(*response) >= nodes) co_return Result<void>();
+    for (; next <= nodes; ++next) {
+      const bool responds = co_await node_responds(client.get(), next);
+      if (!responds) break;
+    }
+    if (next > nodes) co_return client;
   }
-  co_return Error{Code::timeout,
-                  "the cluster did not become ready within a minute: " + last_fatal_log(cluster)};
+  co_return Error{Code::timeout, node_name(next) + " did not become ready within a minute: " +
+                                     last_fatal_log(cluster)};
 }
 
-std::string user_home() {
-  const std::optional<LocalUser> user = sudo_user();
-  return user ? user->home : variable("HOME");
-}
-
-// The configuration that kubectl uses when it is given no flags.
-Result<Value> user_kubeconfig() {
-  const std::string paths = variable("KUBECONFIG");
-  return kubectl::read_kubeconfigs(paths.empty() ? user_home() + "/.kube/config" : paths);
-}
-
-// What was current in the file `path` before skiff added contexts to it.
-std::string context_before(const std::string& path, const Value& config) {
-  const std::string& current = config["current-context"].as_string();
-  const std::optional<LocalCluster> cluster = LocalCluster::current(config);
-  if (!cluster) return current;
-  const auto settings = cluster->settings();
-  if (!settings) return "";
-  for (const AddedContext& added : settings->contexts) {
-    if (added.kubeconfig == path && added.name == current) return added.previous_context;
+// Saves the settings and has the supervisor apply them, starting it if necessary.
+Task<Result<void>> apply_settings(Env env, LocalCluster cluster, LocalClusterSettings settings) {
+  SKIFF_CO_CHECK(cluster.save(settings));
+  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) {
+    if (cluster.paused()) SKIFF_CO_CHECK(signal_inside(cluster, SIGCONT));
+    ::kill(supervisor, SIGHUP);
+    co_return Result<void>();
   }
-  return current;
-}
-
-Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings& settings,
-                              const UpArguments& requested) {
-  const std::string path =
-      fs::absolute(requested.kubeconfig.empty()
-                       ? kubectl::kubeconfig_to_change(variable("KUBECONFIG"), user_home())
-                       : requested.kubeconfig);
-  Value others;
-  if (requested.kubeconfig.empty()) {
-    SKIFF_TRY(others, user_kubeconfig());
-  }
-  SKIFF_TRY(const Value own, cluster.read_kubeconfig());
-  AddedContext added{path, cluster.context()};
-  const auto known = std::ranges::find(settings.contexts, path, &AddedContext::kubeconfig);
-  if (known != settings.contexts.end()) {
-    added = *known;
-    settings.contexts.erase(known);
-  }
-  if (::access(path.c_str(), F_OK) != 0) added.created_kubeconfig = true;
-  const auto add = [&](Value& config) {
-    added.previous_context = context_before(path, config);
-    added.name = kubectl::add_context(config, own, added.name, others);
-    config.set("current-context", added.name);
-    return true;
-  };
-  const std::string directory = fs::path(path).parent_path();
-  const bool had_directory = ::access(directory.c_str(), F_OK) == 0;
-  SKIFF_CHECK(kubectl::change_kubeconfig(path, add));
-  if (const auto user = sudo_user(); user && added.created_kubeconfig) {
-    const bool given = ::chown(path.c_str(), user->uid, user->gid) == 0 &&
-                       (had_directory || ::chown(directory.c_str(), user->uid, user->gid) == 0);
-    if (!given)
-      return errno_error(errno, "failed to change the owner of " + path + " to the invoking user");
-  }
-  settings.contexts.push_back(added);
-  return cluster.save(settings);
-}
-
-Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& own) {
-  if (::access(added.kubeconfig.c_str(), F_OK) != 0) return {};
-  const auto others = user_kubeconfig();
-  bool empty = false;
-  SKIFF_CHECK(kubectl::change_kubeconfig(added.kubeconfig, [&](Value& config) {
-    const bool changed = kubectl::remove_context(config, own, added.name, added.previous_context,
-                                                 others ? *others : Value());
-    empty = config["contexts"].empty() && config["clusters"].empty() && config["users"].empty();
-    return changed;
-  }));
-  if (!empty || !added.created_kubeconfig) return {};
   std::error_code ec;
-  fs::remove(added.kubeconfig, ec);
-  // Any other directory is the user's own, even when it is empty.
-  const fs::path directory = fs::path(added.kubeconfig).parent_path();
-  if (directory.filename() == ".kube") ::rmdir(directory.c_str());
-  return {};
+  for (const char* name : {"log", "ports"}) fs::remove(cluster.file(name), ec);
+  SKIFF_CO_TRY(const pid_t pid, start_supervisor(cluster));
+  while (cluster.supervisor() == 0 && ::waitpid(pid, nullptr, WNOHANG) == 0) {
+    co_await env.clock->sleep_for(1ms);
+  }
+  co_return Result<void>();
+}
+
+// Fails if a node above `nodes` holds the data of a bound volume.
+Task<Result<void>> check_volumes(client::HttpClient* client, std::int64_t nodes) {
+  const client::ListOptions all;
+  SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kPersistentVolumes, all));
+  for (const client::ObjectPtr& object : list.items) {
+    const api::corev1::PersistentVolume volume(object->root());
+    const auto terms = volume.spec().node_affinity().required().node_selector_terms();
+    const std::string& node = terms[0].match_expressions()[0].values()[0];
+    if (volume.status().phase() != "Bound" || node_number(node) <= nodes) continue;
+    const auto claim = volume.spec().claim_ref();
+    co_return Error{Code::conflict, "failed to remove " + node +
+                                        ": it holds the data of the claim " + claim.namespace_() +
+                                        "/" + claim.name() + "; delete the claim first"};
+  }
+  co_return Result<void>();
+}
+
+// Deletes what is left of a node that the supervisor no longer runs. The directory goes last, so
+// that an interrupted removal is repeated.
+Task<Result<void>> remove_node(Env env, LocalCluster cluster, client::HttpClient* client,
+                               std::string name) {
+  constexpr int kTries = 1000;
+  for (int i = 0; i < kTries && power_off(cluster, name); ++i) co_await env.clock->sleep_for(10ms);
+  const client::Ref node = client::resources::kNodes.at("", name);
+  const auto deleted = co_await client->remove(node);
+  if (!deleted && deleted.error().code != Code::not_found) co_return deleted.error();
+  client::ListOptions on_node;
+  on_node.field_selector = "spec.nodeName=" + name;
+  SKIFF_CO_TRY(const auto pods, co_await client->list(client::resources::kPods, on_node));
+  for (const client::ObjectPtr& pod : pods.items) {  // the pod garbage collector would wait 40 s
+    client::DeleteOptions now;
+    now.grace_period_seconds = 0;
+    now.uid = pod->uid();
+    const client::Ref ref = client::resources::kPods.at(pod->key());
+    (void)co_await client->remove(ref, now);
+  }
+  co_return remove_cluster_files(cluster.file(name));
+}
+
+// Sets the node labels of `after`, and removes those that only `before` has.
+Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::string> before,
+                                LocalClusterSettings after) {
+  std::map<std::string, Value> patches;
+  for (const auto* labels : {&before, &after.labels}) {
+    for (std::string_view rest : *labels) {
+      const std::string node(next_token(rest, ':'));
+      const std::string_view key = next_token(rest, '=');
+      if (node_number(node) > after.nodes) continue;
+      patches[node]
+          .member("metadata")
+          .member("labels")
+          .set(key, labels == &before ? Value() : Value(rest));
+    }
+  }
+  for (const auto& [node, patch] : patches) {
+    const client::Ref ref = client::resources::kNodes.at("", node);
+    const auto patched = co_await client->patch(ref, api::PatchType::merge, patch);
+    if (!patched) co_return annotate(patched.error(), "--labels");
+  }
+  co_return Result<void>();
+}
+
+// Tells tools such as Tilt where to push images (KEP-1755).
+Task<Result<void>> announce_registry(client::HttpClient* client, std::int64_t port) {
+  const Value hosting = Value::object({{"host", "localhost:" + std::to_string(port)}});
+  Value map = Value::object({{"apiVersion", "v1"}, {"kind", "ConfigMap"}});
+  map.member("metadata").set("name", "local-registry-hosting");
+  map.member("data").set("localRegistryHosting.v1", api::to_yaml(hosting));
+  const client::Ref ref =
+      client::resources::kConfigMaps.at("kube-public", "local-registry-hosting");
+  client::WriteOptions options;
+  options.field_manager = "skiff-up";
+  SKIFF_CO_CHECK(co_await client->patch(ref, api::PatchType::apply, map, options));
+  co_return Result<void>();
+}
+
+// Takes the cluster from the settings `before` to `after`.
+Task<Result<void>> converge(Env env, LocalCluster cluster, LocalClusterSettings before,
+                            LocalClusterSettings after) {
+  // Fewer nodes and new labels are recorded only after checks that need the API server.
+  LocalClusterSettings first = after;
+  first.nodes = std::max(before.nodes, after.nodes);
+  first.labels = before.labels;
+  SKIFF_CO_CHECK(co_await apply_settings(env, cluster, first));
+  SKIFF_CO_TRY(const AdminClient client, co_await wait_until_ready(env, cluster, after.nodes));
+  if (after.nodes < first.nodes) SKIFF_CO_CHECK(co_await check_volumes(client.get(), after.nodes));
+  SKIFF_CO_CHECK(co_await apply_labels(client.get(), before.labels, after));
+  if (after.nodes < first.nodes || after.labels != first.labels) {
+    SKIFF_CO_CHECK(co_await apply_settings(env, cluster, after));
+  }
+  for (std::int64_t number = kMaxMachines; number > after.nodes; --number) {
+    const std::string name = node_name(number);
+    if (::access(cluster.file(name).c_str(), F_OK) != 0) continue;
+    SKIFF_CO_CHECK(co_await remove_node(env, cluster, client.get(), name));
+  }
+  // A conflict means that the user has pointed the ConfigMap at another registry.
+  const Result<void> announced = co_await announce_registry(client.get(), after.registry_port);
+  if (!announced && announced.error().code != Code::conflict) co_return announced;
+  co_return Result<void>();
 }
 
 // Returns a one-line summary of the features unavailable on this host, or "".
@@ -213,104 +248,43 @@ void print_next_steps(const LocalCluster& cluster, const LocalClusterSettings& s
   std::printf("%s now uses this cluster (context %s in %s).\n",
               has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
               settings.contexts.back().name.c_str(), settings.contexts.back().kubeconfig.c_str());
-  std::printf("Dashboard: skiff open%s    Demo: skiff tour    Delete: skiff down%s\n", name.c_str(),
-              name.c_str());
+  for (const ForwardedAddress& port : cluster.forwarded_addresses()) {
+    if (port.name != "ingress:http") continue;
+    const std::string number = port.address.substr(port.address.find(':'));
+    const bool on_localhost = settings.address == "127.0.0.1" || settings.address == "0.0.0.0";
+    std::printf("Ingress: http://%s%s    ",
+                on_localhost ? "NAME.localhost" : settings.address.c_str(),
+                number == ":80" ? "" : number.c_str());
+  }
+  std::printf("Registry: localhost:%lld\n", static_cast<long long>(settings.registry_port));
+  std::printf("Dashboard: skiff open%s    Demo: skiff tour    Delete: %sskiff down%s\n",
+              name.c_str(), sudo_user() ? "sudo " : "", name.c_str());
 }
 
-// Refuses the flags that cannot be applied to an existing cluster.
-Result<void> check_changes(const LocalCluster& cluster, const LocalClusterSettings& settings,
-                           const UpArguments& requested) {
-  const auto refuse = [&](const std::string& change) {
-    return Error{Code::bad_request,
-                 "failed to " + change + ": cluster \"" + cluster.name() +
-                     "\" already exists; choose another name, or remove it with skiff down " +
-                     cluster.name()};
-  };
-  if (requested.nodes > 0 && requested.nodes < settings.nodes) return refuse("reduce --nodes");
-  if (!requested.address.empty() && requested.address != settings.address)
-    return refuse("change --address");
-  if (requested.port != 0 && requested.port != settings.port && cluster.supervisor() != 0)
-    return refuse("change --port");
-  if (!requested.server_flags.empty() && requested.server_flags != settings.server_flags) {
-    return refuse("change --sim-nodes or the server flags");
-  }
-  return {};
-}
-
-Result<LocalClusterSettings> settings_for(const LocalCluster& cluster, const UpArguments& requested,
-                                          bool fresh) {
-  LocalClusterSettings settings;
-  if (!fresh) {
-    SKIFF_TRY(settings, cluster.settings());
-    SKIFF_CHECK(check_changes(cluster, settings, requested));
-  }
-  if (requested.nodes != 0) settings.nodes = requested.nodes;
-  if (settings.nodes < 1 || settings.nodes > kMaxMachines) {
-    return Error{Code::bad_request, "--nodes: expected 1 to " + std::to_string(kMaxMachines)};
-  }
-  if (cluster.supervisor() != 0) return settings;
-  if (fresh) {
-    if (!requested.address.empty()) settings.address = requested.address;
-    settings.server_flags = requested.server_flags;
-  }
-  if (requested.port != 0) settings.port = requested.port;
-  const std::int64_t port = free_port(settings.address, settings.port);
-  if (port == 0 || (requested.port != 0 && port != requested.port)) {
-    return Error{Code::unavailable, "port " + std::to_string(settings.port) + " on " +
-                                        settings.address +
-                                        " is in use; choose another with --port"};
-  }
-  settings.port = port;
-  return settings;
-}
-
-Result<void> remove_files(const LocalCluster& cluster) {
-  // Pods' users own some of it, and exist only inside.
-  const auto remove = [](const std::string& directory) {
-    std::error_code ec;
-    fs::remove_all(directory, ec);
-    return ec ? 1 : 0;
-  };
-  if (run_as_namespace_root(find_id_mappings(), remove, cluster.directory()) != 0) {
-    std::error_code ec;
-    fs::remove_all(cluster.directory(), ec);
-    if (ec) return errno_error(ec.value(), "failed to remove " + cluster.directory());
-  }
-  std::error_code ec;  // the directories above, where nothing else is in them
-  fs::remove(clusters_directory(), ec);
-  fs::remove(fs::path(clusters_directory()).parent_path(), ec);
-  return {};
+Result<LocalCluster> find_or_name(const std::string& name) {
+  SKIFF_TRY(const LocalCluster cluster, LocalCluster::named(name));
+  SKIFF_CHECK(cluster.exists() ? cluster.become_owner() : Result<void>());
+  const auto existing = ClusterSelector{name, "", "", ""}.select();
+  if (existing && existing->of_root) return existing->of_root->needs_sudo();
+  return cluster;
 }
 
 Task<Result<void>> up(Env env, UpArguments requested) {
-  SKIFF_CO_TRY(const LocalCluster cluster,
-               LocalCluster::named(requested.names.empty() ? "default" : requested.names[0]));
+  SKIFF_CO_TRY(const LocalCluster cluster, find_or_name(requested.name));
   const TimePoint began = env.clock->now();
   const bool fresh = !cluster.exists();
-  SKIFF_CO_TRY(LocalClusterSettings settings, settings_for(cluster, requested, fresh));
-  SKIFF_CO_CHECK(cluster.save(settings));
-  const pid_t supervisor = cluster.supervisor();
-  if (supervisor != 0) {
-    ::kill(supervisor, SIGHUP);  // there may be nodes to add
-  } else {
-    std::ignore = ::truncate(cluster.file("log").c_str(), 0);
-    std::error_code ec;
-    fs::remove(cluster.file("ports"), ec);
-    SKIFF_CO_TRY(const pid_t pid, start_supervisor(cluster));
-    while (cluster.supervisor() == 0 && ::kill(pid, 0) == 0 &&
-           ::waitpid(pid, nullptr, WNOHANG) == 0) {
-      co_await env.clock->sleep_for(1ms);
-    }
-  }
-  const Result<void> ready = co_await wait_until_ready(env, cluster, settings.nodes);
+  SKIFF_CO_TRY(LocalClusterSettings settings, settings_for(cluster, requested));
+  SKIFF_CO_TRY(const LocalClusterSettings before,
+               fresh ? Result<LocalClusterSettings>(LocalClusterSettings()) : cluster.settings());
+  const Result<void> ready = co_await converge(env, cluster, before, settings);
   if (!ready) {
     const bool ended = cluster.supervisor() == 0;
-    if (fresh && ended) (void)remove_files(cluster);
+    if (ended) (void)(fresh ? remove_cluster(cluster) : cluster.save(before));
     const std::string reason = ended ? userns_blocker() : "";
     if (!reason.empty()) co_return Error{Code::forbidden, reason};
     co_return ready.error();
   }
-  const Result<void> merged = merge_kubeconfig(cluster, settings, requested);
+  const Result<void> merged = merge_kubeconfig(cluster, settings, requested.kubeconfig);
   const double seconds = std::chrono::duration<double>(env.clock->now() - began).count();
   std::printf("Cluster \"%s\" is ready: %lld node%s, after %.2f s.\n", cluster.name().c_str(),
               static_cast<long long>(settings.nodes), settings.nodes == 1 ? "" : "s", seconds);
@@ -324,233 +298,22 @@ Task<Result<void>> up(Env env, UpArguments requested) {
   co_return Result<void>();
 }
 
-// --- ls
+}  // namespace
 
-const char* state_of(const LocalCluster& cluster) {
-  const pid_t supervisor = cluster.supervisor();
-  if (supervisor == 0) return "stopped";
-  const std::vector<pid_t> tree = process_tree(supervisor);
-  return tree.size() > 1 && is_stopped(tree[1]) ? "paused" : "running";
-}
-
-std::string ports_of(const LocalCluster& cluster) {
-  std::ifstream in(cluster.file("ports"));
-  std::string out;
-  std::string service;
-  std::string address;
-  while (in >> service >> address) out += (out.empty() ? "" : ", ") + address + "=" + service;
-  return out.empty() ? "-" : out;
-}
-
-int list_clusters() {
-  const std::vector<LocalCluster> all = LocalCluster::all();
-  if (all.empty()) {
-    std::printf("No clusters. Create one with: skiff up\n");
-    return 0;
-  }
-  std::printf("%-16s %-8s %-5s %-26s %-20s %s\n", "NAME", "STATUS", "NODES", "SERVER", "CONTEXT",
-              "PORTS");
-  for (const LocalCluster& cluster : all) {
-    const auto s = cluster.settings();
-    if (!s) continue;
-    const std::string server = "https://" + s->address + ":" + std::to_string(s->port);
-    const bool runs = cluster.supervisor() != 0;
-    std::printf("%-16s %-8s %-5lld %-26s %-20s %s\n", cluster.name().c_str(), state_of(cluster),
-                static_cast<long long>(s->nodes), server.c_str(),
-                s->contexts.empty() ? "-" : s->contexts.back().name.c_str(),
-                runs ? ports_of(cluster).c_str() : "-");
-  }
-  return 0;
-}
-
-// --- pause, resume, down
-
-// Stops or continues every process of the cluster. Stopped processes use no CPU.
-Result<void> signal_inside(const LocalCluster& cluster, int number) {
-  const pid_t supervisor = cluster.supervisor();
-  if (supervisor == 0) {
-    return Error{Code::bad_request, "the cluster \"" + cluster.name() +
-                                        "\" is not running: skiff up " + cluster.name() +
-                                        " starts it"};
-  }
-  std::set<pid_t> notified;
-  for (bool more = true; more;) {  // a process may have forked meanwhile
-    more = false;
-    const std::vector<pid_t> tree = process_tree(supervisor);
-    for (std::size_t i = 1; i < tree.size(); ++i) {
-      if (!notified.insert(tree[i]).second) continue;
-      more = true;
-      if (::kill(tree[i], number) != 0 && errno != ESRCH) {
-        return errno_error(errno, "failed to signal process " + std::to_string(tree[i]));
-      }
-    }
-  }
-  return {};
-}
-
-Result<void> down(const LocalCluster& cluster) {
-  SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
-  const pid_t supervisor = cluster.supervisor();
-  if (supervisor != 0) {
-    ::kill(supervisor, SIGTERM);
-    constexpr int kTries = 2000;
-    constexpr useconds_t kPause = 5'000;
-    for (int i = 0; cluster.supervisor() != 0; ++i) {
-      if (i == kTries)
-        return Error{Code::timeout, "timed out waiting for the cluster's supervisor to exit"};
-      ::usleep(kPause);
-    }
-  }
-  const auto own = cluster.read_kubeconfig();
-  SKIFF_CHECK(remove_files(cluster));
-  Result<void> result;
-  for (const AddedContext& added : settings.contexts) {
-    const Result<void> removed = own ? unmerge_kubeconfig(added, *own) : own.error();
-    if (!removed) result = annotate(removed.error(), "failed to remove context " + added.name);
-  }
-  return result;
-}
-
-// Parses flags and up to `max_names` cluster names. Returns an exit code, or -1 to continue.
-int parse(kubectl::Flags& flags, UpArguments& requested, const std::vector<std::string>& args,
-          std::size_t max_names, const char* command, const char* usage) {
-  flags.add("help", &requested.help, "", "show this help", 'h');
-  auto rest = flags.parse(args);
-  if (!rest) {
-    std::fprintf(stderr, "skiff %s: %s\n", command, rest.error().message.c_str());
-    return 1;
-  }
-  if (requested.help) {
-    std::printf("%s\nFlags:\n%s", usage, flags.help().c_str());
-    return 0;
-  }
-  if (rest->size() > max_names) {
-    std::fprintf(stderr, "skiff %s: unexpected argument \"%s\"\n", command,
-                 (*rest)[max_names].c_str());
-    return 1;
-  }
-  requested.names = std::move(*rest);
-  return -1;
-}
-
-// The cluster of the current context or, if no context is current, the only cluster.
-Result<LocalCluster> implied_cluster() {
-  const std::vector<LocalCluster> all = LocalCluster::all();
-  if (all.empty()) return Error{Code::not_found, "there is no cluster; skiff up creates one"};
-  SKIFF_TRY(const Value config, user_kubeconfig());
-  if (const auto current = LocalCluster::current(config)) return *current;
-  const std::string& context = config["current-context"].as_string();
-  if (context.empty() && all.size() == 1) return all.front();
-  std::string message = "failed to choose a cluster: ";
-  message += context.empty()
-                 ? "there is no current context"
-                 : "the current context \"" + context + "\" is not a cluster of skiff up";
-  message += "; name one of:";
-  for (const LocalCluster& cluster : all) message += " " + cluster.name();
-  return Error{Code::bad_request, message};
-}
-
-// Checks every name first, so that a mistyped command changes nothing.
-Result<std::vector<LocalCluster>> selected_clusters(const UpArguments& requested) {
-  if (requested.all && !requested.names.empty()) {
-    return Error{Code::bad_request, "--all cannot be combined with cluster names"};
-  }
-  if (requested.all) return LocalCluster::all();
-  std::vector<LocalCluster> out;
-  for (const std::string& name : std::set(requested.names.begin(), requested.names.end())) {
-    SKIFF_TRY(const LocalCluster cluster, LocalCluster::named(name));
-    SKIFF_CHECK(cluster.settings());
-    out.push_back(cluster);
-  }
-  if (out.empty()) {
-    SKIFF_TRY(const LocalCluster cluster, implied_cluster());
-    out.push_back(cluster);
-  }
-  return out;
-}
-
-// pause, resume and down: the same for one cluster or for all.
-int for_each(const char* command, const char* usage, const std::vector<std::string>& args,
-             const char* done, Result<void> (*change)(const LocalCluster& cluster)) {
-  UpArguments requested;
-  kubectl::Flags flags;
-  flags.add("all", &requested.all, "", "act on all local clusters", 'a');
-  const std::string help =
-      std::string(usage) + "\nNAME defaults to the cluster of kubectl's current context.\n";
-  if (const int code = parse(flags, requested, args, args.size(), command, help.c_str()); code >= 0)
-    return code;
-  const auto clusters = selected_clusters(requested);
-  if (!clusters) {
-    std::fprintf(stderr, "skiff %s: %s\n", command, clusters.error().message.c_str());
-    return 1;
-  }
-  int code = 0;
-  for (const LocalCluster& cluster : *clusters) {
-    const auto known = cluster.settings();
-    const Result<void> changed = known ? change(cluster) : known.error();
-    if (changed) {
-      std::printf("Cluster \"%s\" %s.\n", cluster.name().c_str(), done);
-      continue;
-    }
-    std::fprintf(stderr, "skiff %s: %s\n", command, changed.error().message.c_str());
-    code = 1;
+int bring_up(const char* command, const UpArguments& requested) {
+  int code = run_command(command, [&](Env env) { return up(env, requested); });
+  for (const std::string& image : requested.images) {
+    const char* verb = image.starts_with('/') ? "import" : "load";
+    if (code == 0) code = image_main({verb, "--cluster", requested.name, "--", image});
   }
   return code;
 }
 
-}  // namespace
-
 int up_main(std::vector<std::string> args) {
-  UpArguments requested;
-  kubectl::Flags flags;
-  flags.add("nodes", &requested.nodes, "N", "number of nodes; can be increased later (default 1)",
-            'n');
-  flags.add("sim-nodes", &requested.simulated_nodes, "N",
-            "number of additional simulated nodes (default 0)");
-  flags.add("port", &requested.port, "PORT",
-            "API server port (default: the first free port from 6443)");
-  flags.add("address", &requested.address, "ADDR",
-            "IP address that the API server and NodePorts listen on (default 127.0.0.1)");
-  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
-            "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
-  if (const auto dashes = std::find(args.begin(), args.end(), "--"); dashes != args.end()) {
-    requested.server_flags.assign(dashes + 1, args.end());
-    args.erase(dashes, args.end());
-  }
-  const int code = parse(flags, requested, args, 1, "up",
-                         "usage: skiff up [NAME] [FLAGS] [-- SERVER FLAGS]\n\n"
-                         "Starts a local cluster in the background, isolated in Linux namespaces. "
-                         "skiff down deletes it.\n");
-  if (code >= 0) return code;
-  if (requested.simulated_nodes != 0) {
-    requested.server_flags.push_back("--sim-nodes=" + std::to_string(requested.simulated_nodes));
-  }
-  return run_command("up", [requested](Env env) { return up(env, requested); });
-}
-
-int ls_main(std::vector<std::string> args) {
-  UpArguments requested;
-  kubectl::Flags flags;
-  const int code =
-      parse(flags, requested, args, 0, "ls", "usage: skiff ls      list local clusters\n");
-  return code >= 0 ? code : list_clusters();
-}
-
-int pause_main(std::vector<std::string> args) {
-  return for_each(
-      "pause", "usage: skiff pause [NAME...]      suspend a local cluster until skiff resume\n",
-      args, "is paused", [](const LocalCluster& d) { return signal_inside(d, SIGSTOP); });
-}
-
-int resume_main(std::vector<std::string> args) {
-  return for_each("resume", "usage: skiff resume [NAME...]      resume a paused local cluster\n",
-                  args, "resumed", [](const LocalCluster& d) { return signal_inside(d, SIGCONT); });
-}
-
-int down_main(std::vector<std::string> args) {
-  return for_each("down",
-                  "usage: skiff down [NAME...]      delete a local cluster and all its data\n",
-                  args, "deleted", down);
+  const auto requested = parse_up_arguments(std::move(args));
+  if (!requested) std::fprintf(stderr, "skiff up: %s\n", requested.error().message.c_str());
+  if (!requested) return 1;
+  return requested->help ? 0 : bring_up("up", *requested);
 }
 
 }  // namespace skiff::app

@@ -30,8 +30,7 @@ constexpr const char* kUserUsage =
     "ROLE is view, edit, admin, cluster-admin, any other ClusterRole, or a Role in --namespace.\n";
 
 struct UserArguments {
-  std::string data_dir = default_data_dir();
-  std::string kubeconfig;
+  ClusterSelector cluster;
   std::string server;
   std::string role;
   std::string ns;
@@ -47,7 +46,7 @@ using ClientPtr = std::shared_ptr<client::HttpClient>;
 std::string prefix_of(const std::string& user) { return "skiff:user:" + user + ":"; }
 
 Task<Result<ClientPtr>> connect(Env env, UserArguments requested) {
-  return connect_remote(env, std::move(requested.data_dir), std::move(requested.kubeconfig));
+  return connect_remote(env, std::move(requested.cluster));
 }
 
 // The role, as bindings refer to it.
@@ -233,9 +232,7 @@ int user_main(std::vector<std::string> args) {
   flags.add("group", &requested.groups, "NAME,...", "groups that the user belongs to");
   flags.add("ttl", &requested.span, "DURATION", "client certificate lifetime (default 365d)");
   flags.add("server", &requested.server, "URL", "API server URL to write into the kubeconfig");
-  flags.add("data-dir", &requested.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
-            "admin kubeconfig file (default DATA_DIR/kubeconfig)");
+  requested.cluster.add_flags(flags);
   flags.add("help", &requested.help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) {

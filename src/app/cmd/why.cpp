@@ -19,8 +19,7 @@ using scheduler::Explanation;
 using scheduler::NodeReport;
 
 struct WhyArguments {
-  std::string kubeconfig;
-  std::string data_dir = default_data_dir();
+  ClusterSelector cluster;
   std::string scheduler_config;
   api::NamespacedName pod;
 };
@@ -60,9 +59,8 @@ void print(const Explanation& e, const api::NamespacedName& pod) {
 
 Task<Result<void>> run_why(Env env, WhyArguments q) {
   SKIFF_CO_TRY(scheduler::Options options, load_scheduler_options(q.scheduler_config));
-  std::string file = kubeconfig_for(q.data_dir, q.kubeconfig);
-  auto access = co_await client::load_kubeconfig(env, std::move(file));
-  if (!access) co_return annotate(access.error(), kNoCluster);
+  auto access = co_await load_access(env, q.cluster);
+  if (!access) co_return access.error();
   if (q.pod.ns.empty()) q.pod.ns = access->ns.empty() ? "default" : access->ns;
   client::HttpClient client(env, std::move(*access));
   SKIFF_CO_TRY(const Explanation explanation,
@@ -105,8 +103,7 @@ int why_main(std::vector<std::string> args) {
   bool help = false;
   kubectl::Flags flags;
   flags.add("namespace", &q.pod.ns, "NS", "the pod's namespace", 'n');
-  flags.add("data-dir", &q.data_dir, "DIR", "the server's data directory", 'd');
-  flags.add("kubeconfig", &q.kubeconfig, "FILE", "kubeconfig file (default DATA_DIR/kubeconfig)");
+  q.cluster.add_flags(flags);
   flags.add("scheduler-config", &q.scheduler_config, "FILE",
             "KubeSchedulerConfiguration file that the server uses, if any");
   flags.add("help", &help, "", "show this help", 'h');

@@ -2,7 +2,7 @@
 #include <cstdio>
 
 #include "cmd/commands.hpp"
-#include "options/options.hpp"
+#include "cmd/connection.hpp"
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/program.hpp"
@@ -231,8 +231,8 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
   }
 }
 
-Task<void> check(Env env, std::string kubeconfig, std::vector<std::string> way, int* exit_code) {
-  auto access = co_await client::load_kubeconfig(env, kubeconfig, "");
+Task<void> check(Env env, ClusterSelector selector, std::vector<std::string> way, int* exit_code) {
+  auto access = co_await load_access(env, selector);
   Cluster cluster;
   Result<void> known = access ? Result<void>() : Result<void>(access.error());
   if (access) {
@@ -258,12 +258,10 @@ Task<void> check(Env env, std::string kubeconfig, std::vector<std::string> way, 
 int check_network_main(std::vector<std::string> args);
 
 int check_network_main(std::vector<std::string> args) {
-  std::string kubeconfig;
-  if (const char* named = std::getenv("KUBECONFIG"); named != nullptr) kubeconfig = named;
-  if (kubeconfig.empty()) kubeconfig = default_data_dir() + "/kubeconfig";
+  ClusterSelector selector;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("kubeconfig", &kubeconfig, "FILE", "kubeconfig of the cluster to check");
+  selector.add_flags(flags);
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   const bool wrong = !rest || (!rest->empty() && rest->size() != 2);
@@ -277,7 +275,7 @@ int check_network_main(std::vector<std::string> args) {
     return wrong ? 1 : 0;
   }
   int exit_code = 0;
-  run_standalone([&](Env env) { return check(env, kubeconfig, *rest, &exit_code); });
+  run_standalone([&](Env env) { return check(env, selector, *rest, &exit_code); });
   return exit_code;
 }
 

@@ -212,7 +212,7 @@ Task<Finding> run_check(const Row* row, const Probe* probe) {
 }
 
 Task<Result<void>> check_rows(Env env, std::string data_dir) {
-  SKIFF_CO_TRY(const auto client, co_await connect_remote(env, "", data_dir + "/kubeconfig"));
+  SKIFF_CO_TRY(const auto client, co_await connect_server(env, data_dir));
   Probe probe{env, data_dir, client.get(), "", Value()};
   http::ClientRequest request;
   request.url = "/metrics";

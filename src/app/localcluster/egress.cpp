@@ -4,6 +4,8 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
+#include "skiff/base/text.hpp"
+#include "skiff/dns/host_record.hpp"
 #include "skiff/linux/resolv_conf.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -15,6 +17,7 @@ using asio::ip::udp;
 
 constexpr std::uint16_t kDnsPort = 53;
 constexpr std::size_t kMaxQueries = 1000;  // on their way at a time; more are lost, as in a flood
+constexpr std::size_t kMaxHandshakes = 4096;  // beyond this, clients must retransmit
 
 // Returns the host's resolvers, including loopback ones that clusters cannot reach directly.
 std::vector<asio::ip::address> resolvers() {
@@ -36,9 +39,7 @@ std::optional<tcp::endpoint> wanted_by(TcpSocket& socket) {
   if (::getsockopt(socket.native_handle(), SOL_IP, SO_ORIGINAL_DST, &in, &size) != 0) {
     return std::nullopt;
   }
-  const asio::ip::address_v4 address(ntohl(in.sin_addr.s_addr));
-  if (address.is_loopback()) return std::nullopt;  // this machine's own affairs
-  return tcp::endpoint(address, ntohs(in.sin_port));
+  return tcp::endpoint(asio::ip::address_v4(ntohl(in.sin_addr.s_addr)), ntohs(in.sin_port));
 }
 
 }  // namespace
@@ -48,10 +49,14 @@ EgressProxy::EgressProxy(Env env, const InitClient& inside)
       connections_(env.executor, tcp::v4(), inside.outbound()),
       tcp_queries_(env.executor, tcp::v4(), inside.dns_stream()),
       questions_(env.executor, udp::v4(), inside.dns_packets()),
+      gate_(env.executor, inside.syn_socket()),
+      admitted_(env.executor),
       tasks_(env.executor) {}
 EgressProxy::~EgressProxy() = default;
 
 void EgressProxy::start() {
+  tasks_.spawn("handshakes", watch_handshakes());
+  tasks_.spawn("expired handshakes", expire_handshakes());
   tasks_.spawn("connections out", accept(&connections_, false));
   tasks_.spawn("long DNS questions", accept(&tcp_queries_, true));
   tasks_.spawn("DNS questions", serve_dns());
@@ -61,6 +66,77 @@ Task<void> EgressProxy::stop() {
   stopping_ = true;
   tasks_.cancel();
   co_await tasks_.join();
+}
+
+void EgressProxy::allow_host_ports(const std::vector<std::string>& ports) {
+  host_ports_.clear();
+  for (const auto& port : ports) host_ports_.insert(parse_integer<std::uint16_t>(port).value_or(0));
+}
+
+Task<void> EgressProxy::watch_handshakes() {
+  for (;;) {
+    SynGate::Syn syn = co_await gate_.next();
+    if (stopping_) co_return;
+    if (handshakes_.size() >= kMaxHandshakes) continue;
+    const auto [it, fresh] = handshakes_.try_emplace({syn.from, syn.to});
+    if (fresh) {
+      tasks_.spawn("handshake", complete_handshake(std::move(syn)));
+    } else if (it->second.outside) {
+      gate_.admit(syn);
+    }
+  }
+}
+
+Task<void> EgressProxy::complete_handshake(SynGate::Syn syn) {
+  const Flow flow(syn.from, syn.to);
+  std::optional<TcpSocket> outside = co_await connect_outside(syn.to);
+  if (!outside) {
+    handshakes_.erase(flow);
+    gate_.refuse(syn);
+    co_return;
+  }
+  handshakes_[flow] = {std::move(outside), env_.clock->now()};
+  admitted_.notify_all();
+  gate_.admit(syn);
+}
+
+// Closes the outside connections of clients that gave up before the destination answered.
+Task<void> EgressProxy::expire_handshakes() {
+  constexpr Duration kLifetime = 10s;
+  for (;;) {
+    while (handshakes_.empty()) co_await admitted_.wait();
+    const TimePoint start = env_.clock->now();
+    co_await env_.clock->sleep_for(kLifetime);
+    std::erase_if(handshakes_, [&](const auto& entry) {
+      return entry.second.outside && entry.second.admitted <= start;
+    });
+  }
+}
+
+Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
+  const std::string address = to.address().to_string();
+  if (address == kHostAddress && !host_ports_.contains(to.port())) {
+    if (reported_.insert(to.port()).second) {
+      log::warn("up", "refused a connection to the host; allow it with skiff up --allow-host-ports",
+                {{"port", std::to_string(to.port())}});
+    }
+    co_return std::nullopt;
+  }
+  std::vector<tcp::endpoint> candidates;
+  if (address == kHostAddress || address == kHostLoopbackAddress) {
+    candidates.emplace_back(asio::ip::address_v4::loopback(), to.port());
+    candidates.emplace_back(asio::ip::address_v6::loopback(), to.port());
+  } else if (!to.address().is_loopback() && !to.address().is_unspecified()) {
+    candidates.push_back(to);
+  }
+  for (const tcp::endpoint& candidate : candidates) {
+    TcpSocket outside(env_.executor);
+    boost::system::error_code ec;
+    co_await outside.async_connect(candidate, asio::redirect_error(asio::use_awaitable, ec));
+    if (stopping_) break;
+    if (!ec) co_return std::move(outside);
+  }
+  co_return std::nullopt;
 }
 
 Task<void> EgressProxy::accept(tcp::acceptor* listener, bool questions) {
@@ -73,25 +149,36 @@ Task<void> EgressProxy::accept(tcp::acceptor* listener, bool questions) {
       co_await env_.clock->sleep_for(100ms);
       continue;
     }
-    auto to = wanted_by(socket);
     if (questions) {
-      const auto servers = resolvers();
-      to = servers.empty() ? std::nullopt : std::optional(tcp::endpoint(servers[0], kDnsPort));
+      tasks_.spawn("DNS connection", forward_tcp_query(std::move(socket)));
+      continue;
     }
-    if (to) tasks_.spawn("connection out", forward_outbound(std::move(socket), *to));
+    const Flow flow(socket.remote_endpoint(ec), wanted_by(socket).value_or(tcp::endpoint()));
+    auto it = handshakes_.find(flow);
+    // NAT changes the source port if a recent connection to another destination had the same one.
+    // Unused connections to one destination are interchangeable.
+    if (it == handshakes_.end() || !it->second.outside) {
+      it = std::ranges::find_if(handshakes_, [&](const auto& entry) {
+        return entry.second.outside && entry.first.second == flow.second;
+      });
+    }
+    if (it == handshakes_.end()) {
+      socket.set_option(asio::socket_base::linger(true, 0), ec);  // closes with a reset
+      continue;
+    }
+    relay(tasks_, std::move(socket), std::move(*it->second.outside));
+    handshakes_.erase(it);
   }
 }
 
-Task<void> EgressProxy::forward_outbound(TcpSocket inside, tcp::endpoint to) {
+Task<void> EgressProxy::forward_tcp_query(TcpSocket inside) {
+  const auto servers = resolvers();
+  if (servers.empty()) co_return;
   TcpSocket outside(env_.executor);
   boost::system::error_code ec;
+  const tcp::endpoint to(servers[0], kDnsPort);
   co_await outside.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
-  if (!ec && !stopping_) {
-    relay(tasks_, std::move(inside), std::move(outside));
-    co_return;
-  }
-  // The connection is already accepted, so report the failure with a TCP reset.
-  inside.set_option(asio::socket_base::linger(true, 0), ec);
+  if (!ec && !stopping_) relay(tasks_, std::move(inside), std::move(outside));
 }
 
 Task<void> EgressProxy::serve_dns() {
@@ -103,7 +190,12 @@ Task<void> EgressProxy::serve_dns() {
     const std::size_t n = co_await questions_.async_receive_from(
         asio::buffer(buffer), from, asio::redirect_error(asio::use_awaitable, ec));
     if (ec == asio::error::operation_aborted) co_return;
-    if (ec || tasks_.size() > kMaxQueries) continue;
+    if (ec) continue;
+    if (const auto answer = dns::answer_for_host(buffer.substr(0, n), kHostName, kHostAddress)) {
+      questions_.send_to(asio::buffer(*answer), from, 0, ec);
+      continue;
+    }
+    if (tasks_.size() > kMaxQueries) continue;
     tasks_.spawn("DNS question", forward_query(buffer.substr(0, n), from));
   }
 }

@@ -3,8 +3,11 @@
 #pragma once
 
 #include <boost/asio/ip/udp.hpp>
+#include <map>
+#include <set>
 
 #include "localcluster/init_client.hpp"
+#include "localcluster/syn_gate.hpp"
 
 namespace skiff::app {
 
@@ -14,10 +17,23 @@ class EgressProxy {
   ~EgressProxy();
   void start();
   Task<void> stop();  // before the destructor
+  // Sets the ports of the host's loopback interface that new connections to kHostName may reach.
+  void allow_host_ports(const std::vector<std::string>& ports);
 
  private:
+  using Flow = std::pair<asio::ip::tcp::endpoint, asio::ip::tcp::endpoint>;  // from, to
+  // An outside connection whose inside handshake has not completed yet.
+  struct Handshake {
+    std::optional<TcpSocket> outside;  // empty while connecting
+    TimePoint admitted{};
+  };
+
+  Task<void> watch_handshakes();
+  Task<void> complete_handshake(SynGate::Syn syn);
+  Task<void> expire_handshakes();
+  Task<std::optional<TcpSocket>> connect_outside(asio::ip::tcp::endpoint to);
   Task<void> accept(asio::ip::tcp::acceptor* listener, bool questions);
-  Task<void> forward_outbound(TcpSocket inside, asio::ip::tcp::endpoint to);
+  Task<void> forward_tcp_query(TcpSocket inside);
   Task<void> serve_dns();
   Task<void> forward_query(std::string query, asio::ip::udp::endpoint from);
 
@@ -26,6 +42,11 @@ class EgressProxy {
   asio::ip::tcp::acceptor connections_;
   asio::ip::tcp::acceptor tcp_queries_;
   asio::ip::udp::socket questions_;
+  SynGate gate_;
+  std::map<Flow, Handshake> handshakes_;
+  Signal admitted_;
+  std::set<std::uint16_t> host_ports_;
+  std::set<std::uint16_t> reported_;  // host ports whose refusal has been logged
   TaskGroup tasks_;
 };
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/ip/udp.hpp>
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <functional>
 #include <string>
@@ -26,12 +27,16 @@ class InitClient {
 
   // Connects to a machine's port from inside the cluster's network.
   Task<Result<TcpSocket>> connect(std::string address, std::uint16_t port);
+  Task<Result<asio::ip::udp::socket>> connect_udp(std::string address, std::uint16_t port);
   Result<void> start_machine(const std::vector<std::string>& words);
+  // Kills the machine. `ended` reports when it is gone.
+  Result<void> stop_machine(const std::string& name);
 
   // The egress listener. SO_ORIGINAL_DST gives each connection's destination.
   int outbound() const noexcept { return listeners_[0]; }
   int dns_stream() const noexcept { return listeners_[1]; }
   int dns_packets() const noexcept { return listeners_[2]; }
+  int syn_socket() const noexcept { return listeners_[3]; }
 
  private:
   Task<void> listen();
@@ -41,7 +46,8 @@ class InitClient {
   std::function<void(const std::string& name)> ended_;
   asio::posix::stream_descriptor control_;
   Channel<int> sockets_;
-  std::vector<int> listeners_ = {-1, -1, -1};
+  Channel<int> udp_sockets_;
+  std::vector<int> listeners_ = {-1, -1, -1, -1};
 };
 
 }  // namespace skiff::app

@@ -2,18 +2,27 @@
 
 #include <arpa/inet.h>
 #include <fcntl.h>
+#include <grp.h>
 #include <netinet/in.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <csignal>
 #include <cstdlib>
 #include <filesystem>
+#include <fstream>
+#include <set>
 
+#include "localcluster/namespace_init.hpp"
+#include "localcluster/user.hpp"
 #include "options/options.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/kubectl/kubeconfig_file.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -56,11 +65,57 @@ flock read_proc_file(short type) {
   return lock;
 }
 
+std::vector<std::string> searched_directories() {
+  std::vector<std::string> out = {clusters_directory()};
+  const std::optional<LocalUser> user = sudo_user();
+  if (user && variable("SKIFF_CLUSTERS").empty()) {
+    const std::string data = variable("XDG_DATA_HOME");
+    out.push_back((data.empty() ? user->home + "/.local/share" : data) + "/skiff/clusters");
+  }
+  return out;
+}
+
+constexpr std::pair<const char*, std::vector<std::string> LocalClusterSettings::*> kLists[] = {
+    {"labels", &LocalClusterSettings::labels},
+    {"publish", &LocalClusterSettings::publish},
+    {"allowHostPorts", &LocalClusterSettings::allow_host_ports},
+    {"mounts", &LocalClusterSettings::mounts},
+    {"serverFlags", &LocalClusterSettings::server_flags}};
+
 }  // namespace
 
+Result<PublishedPort> PublishedPort::parse(std::string_view text) {
+  std::string_view rest = text;
+  const auto ports = split(next_token(rest, '/'), ':');
+  PublishedPort out{parse_integer<std::uint16_t>(ports.front()).value_or(0),
+                    parse_integer<std::uint16_t>(ports.back()).value_or(0), iequals(rest, "udp")};
+  const bool protocol = rest.empty() || out.udp || iequals(rest, "tcp");
+  if (protocol && ports.size() <= 2 && out.host != 0 && out.cluster != 0) return out;
+  return bad_request("--publish " + std::string(text) +
+                     ": expected HOST-PORT:PORT or HOST-PORT:PORT/udp, such as 8080:80");
+}
+
+Result<NodeMount> NodeMount::parse(std::string_view text) {
+  const auto parts = split(text, ':');
+  NodeMount out{std::string(parts[0]), std::string(parts[parts.size() > 1 ? 1 : 0]),
+                parts.size() == 3 && parts[2] == "ro"};
+  const bool target = out.target.starts_with('/') && fs::path(out.target).lexically_normal() != "/";
+  if (target && !out.source.empty() && (parts.size() < 3 || out.read_only)) return out;
+  return bad_request("--mounts " + std::string(text) +
+                     ": expected SOURCE[:TARGET[:ro]], with an absolute TARGET other than /");
+}
+
+std::string node_name(std::int64_t number) { return "node-" + std::to_string(number); }
+
+std::int64_t node_number(std::string_view name) {
+  const std::int64_t number = parse_integer(name.substr(name.rfind('-') + 1)).value_or(0);
+  return name == node_name(number) ? number : 0;
+}
+
 std::string clusters_directory() {
-  const char* chosen = std::getenv("SKIFF_CLUSTERS");
-  return chosen != nullptr && *chosen != '\0' ? chosen : default_data_dir() + "/clusters";
+  const std::string chosen = variable("SKIFF_CLUSTERS");
+  std::error_code ec;
+  return fs::absolute(chosen.empty() ? default_data_dir() + "/clusters" : chosen, ec);
 }
 
 Result<LocalCluster> LocalCluster::named(const std::string& name) {
@@ -68,6 +123,10 @@ Result<LocalCluster> LocalCluster::named(const std::string& name) {
     return Error{Code::bad_request, "\"" + name +
                                         "\" is not a valid cluster name; use at most 40 characters "
                                         "from a-z, 0-9 and -, such as dev-2"};
+  }
+  for (const std::string& directory : searched_directories()) {
+    LocalCluster cluster(name, directory + "/" + name);
+    if (cluster.exists()) return cluster;
   }
   return LocalCluster(name, clusters_directory() + "/" + name);
 }
@@ -79,9 +138,11 @@ LocalCluster LocalCluster::at(const std::string& directory) {
 std::vector<LocalCluster> LocalCluster::all() {
   std::vector<LocalCluster> out;
   std::error_code ec;
-  for (const auto& entry : fs::directory_iterator(clusters_directory(), ec)) {
-    LocalCluster cluster = at(entry.path().string());
-    if (cluster.exists()) out.push_back(std::move(cluster));
+  for (const std::string& directory : searched_directories()) {
+    for (const auto& entry : fs::directory_iterator(directory, ec)) {
+      LocalCluster cluster = at(entry.path().string());
+      if (cluster.exists()) out.push_back(std::move(cluster));
+    }
   }
   std::sort(out.begin(), out.end(),
             [](const LocalCluster& a, const LocalCluster& b) { return a.name_ < b.name_; });
@@ -122,7 +183,12 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   s.nodes = v["nodes"].as_int(1);
   s.port = v["port"].as_int(6443);
   s.address = std::string(v["address"].as_string_or("127.0.0.1"));
-  for (const Value& flag : v["serverFlags"].items()) s.server_flags.push_back(flag.as_string());
+  s.registry_port = v["registryPort"].as_int(s.registry_port);
+  s.home = v["home"].as_string();
+  s.user = v["user"].as_int();
+  for (const auto& [key, list] : kLists) {
+    for (const Value& item : v[key].items()) (s.*list).push_back(item.as_string());
+  }
   const auto add = [&](const Value& c, const std::string& name) {
     s.contexts.push_back({c["kubeconfig"].as_string(), name, c["previousContext"].as_string(),
                           c["madeKubeconfig"].as_bool()});
@@ -133,8 +199,6 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
 }
 
 Result<void> LocalCluster::save(const LocalClusterSettings& s) const {
-  Value flags = Value::array();
-  for (const std::string& flag : s.server_flags) flags.push_back(flag);
   Value contexts = Value::array();
   for (const AddedContext& c : s.contexts) {
     contexts.push_back(Value::object({{"kubeconfig", c.kubeconfig},
@@ -142,11 +206,16 @@ Result<void> LocalCluster::save(const LocalClusterSettings& s) const {
                                       {"previousContext", c.previous_context},
                                       {"madeKubeconfig", c.created_kubeconfig}}));
   }
-  const Value v = Value::object({{"nodes", s.nodes},
-                                 {"port", s.port},
-                                 {"address", s.address},
-                                 {"serverFlags", std::move(flags)},
-                                 {"contexts", std::move(contexts)}});
+  Value v = Value::object({{"nodes", s.nodes},
+                           {"port", s.port},
+                           {"registryPort", s.registry_port},
+                           {"address", s.address},
+                           {"home", s.home},
+                           {"user", s.user},
+                           {"contexts", std::move(contexts)}});
+  for (const auto& [key, list] : kLists) {
+    for (const std::string& item : s.*list) v.member(key).push_back(item);
+  }
   return files::write_private(file(kSettings), api::to_yaml(v));
 }
 
@@ -168,6 +237,40 @@ Result<void> LocalCluster::hold() const {
   return Error{Code::conflict, "the cluster \"" + name_ + "\" is already running"};
 }
 
+bool LocalCluster::paused() const {
+  const pid_t pid = supervisor();
+  const std::vector<pid_t> tree = pid == 0 ? std::vector<pid_t>() : process_tree(pid);
+  if (tree.size() < 2) return false;
+  const auto fields = stat_fields(tree[1]);
+  return !fields.empty() && fields[0] == "T";
+}
+
+Result<void> LocalCluster::require_running() const {
+  const std::string cluster = "the cluster \"" + name_ + "\" is ";
+  if (supervisor() == 0) return unavailable(cluster + "stopped; run skiff start " + name_);
+  if (paused()) return unavailable(cluster + "paused; run skiff resume " + name_);
+  return {};
+}
+
+std::vector<ForwardedAddress> LocalCluster::forwarded_addresses() const {
+  std::vector<ForwardedAddress> out;
+  if (supervisor() == 0) return out;
+  std::ifstream in(file("ports"));
+  for (ForwardedAddress line; in >> line.name >> line.address;) out.push_back(line);
+  return out;
+}
+
+Result<void> LocalCluster::become_owner() const {
+  struct stat s {};
+  if (::geteuid() != 0 || ::stat(directory_.c_str(), &s) != 0 || s.st_uid == 0) return {};
+  if (::setgroups(0, nullptr) != 0 || ::setgid(s.st_gid) != 0 || ::setuid(s.st_uid) != 0) {
+    return errno_error(errno, "failed to switch to the owner of " + directory_);
+  }
+  ::prctl(PR_SET_DUMPABLE, 1);  // or the ID maps of child processes could not be written
+  if (const auto user = user_by_id(s.st_uid)) ::setenv("HOME", user->home.c_str(), 1);
+  return {};
+}
+
 std::vector<pid_t> process_tree(pid_t pid) {
   std::vector<std::string> names;
   sys::real_system().list_directory("/proc", names, true);
@@ -186,10 +289,39 @@ std::vector<pid_t> process_tree(pid_t pid) {
   return out;
 }
 
+Result<void> signal_inside(const LocalCluster& cluster, int number) {
+  const pid_t supervisor = cluster.supervisor();
+  if (supervisor == 0) return cluster.require_running();
+  std::set<pid_t> notified;
+  for (bool more = true; more;) {  // a process may have forked meanwhile
+    more = false;
+    const std::vector<pid_t> tree = process_tree(supervisor);
+    for (std::size_t i = 1; i < tree.size(); ++i) {
+      if (!notified.insert(tree[i]).second) continue;
+      more = true;
+      if (::kill(tree[i], number) != 0 && errno != ESRCH) {
+        return errno_error(errno, "failed to signal process " + std::to_string(tree[i]));
+      }
+    }
+  }
+  return {};
+}
+
+Result<void> remove_cluster(const LocalCluster& cluster) {
+  SKIFF_CHECK(remove_cluster_files(cluster.directory()));
+  const fs::path parent = fs::path(cluster.directory()).parent_path();
+  for (const fs::path& directory : {parent, parent.parent_path()}) {
+    ::rmdir(directory.c_str());  // only if it is empty
+  }
+  return {};
+}
+
 // Finds the node's process by its --node-name argument. Its parent is the node's init process.
 Result<void> power_off(const LocalCluster& cluster, const std::string& node) {
   const std::string wanted = std::string("--node-name") + '\0' + node + '\0';
-  for (const pid_t pid : process_tree(cluster.supervisor())) {
+  const pid_t supervisor = cluster.supervisor();
+  if (supervisor == 0) return cluster.require_running();
+  for (const pid_t pid : process_tree(supervisor)) {
     std::string words;
     const std::string path = "/proc/" + std::to_string(pid) + "/cmdline";
     if (sys::real_system().read_file(path.c_str(), words) < 0) continue;
@@ -201,28 +333,24 @@ Result<void> power_off(const LocalCluster& cluster, const std::string& node) {
   return Error{Code::not_found, node + " is not running in the cluster \"" + cluster.name() + "\""};
 }
 
-bool is_stopped(pid_t pid) {
-  const auto fields = stat_fields(pid);
-  return !fields.empty() && fields[0] == "T";
-}
-
-std::int64_t free_port(const std::string& address, std::int64_t port) {
-  constexpr std::int64_t kTries = 1000;
-  for (std::int64_t p = port; p <= std::min<std::int64_t>(port + kTries, 65535); ++p) {
-    sockaddr_in in{};
-    in.sin_family = AF_INET;
-    in.sin_port = htons(static_cast<std::uint16_t>(p));
-    ::inet_pton(AF_INET, address.c_str(), &in.sin_addr);
-    const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    // Match the supervisor's socket options, so that lingering connections do not block the port.
-    const int on = 1;
-    ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    const bool free =
-        ::bind(fd, reinterpret_cast<sockaddr*>(&in), sizeof in) == 0 && ::listen(fd, 1) == 0;
-    ::close(fd);
-    if (free) return p;
+Result<void> check_port(const std::string& address, std::int64_t port) {
+  sockaddr_in in{};
+  in.sin_family = AF_INET;
+  in.sin_port = htons(static_cast<std::uint16_t>(port));
+  ::inet_pton(AF_INET, address.c_str(), &in.sin_addr);
+  const UniqueFd fd(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  // Match the supervisor's socket options, so that lingering connections do not block the port.
+  const int on = 1;
+  ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+  if (::bind(fd.get(), reinterpret_cast<sockaddr*>(&in), sizeof in) == 0 &&
+      ::listen(fd.get(), 1) == 0) {
+    return {};
   }
-  return 0;
+  const int error = errno;
+  const std::string what = "failed to listen on " + address + ":" + std::to_string(port);
+  if (error == EADDRINUSE) return Error{Code::conflict, what + ": the port is in use"};
+  if (error == EACCES) return Error{Code::forbidden, what + ": only root can use this port"};
+  return errno_error(error, what);
 }
 
 }  // namespace skiff::app

@@ -5,7 +5,10 @@
 //                 lock           held by its supervisor process
 //                 log            output of the supervisor and the nodes
 //                 ports          forwarded host ports, written by the supervisor
+//                 registry/      images that were pushed to the cluster's registry
+//                 skiff          the executable that the nodes run
 //                 node-1/ ...    the data directory of each node; node-1 is the server
+//                 node-1/root/   the node's root file system (node_root.hpp)
 #pragma once
 
 #include <sys/types.h>
@@ -28,21 +31,58 @@ struct AddedContext {
   bool created_kubeconfig = false;  // the file did not exist before
 };
 
+// --publish HOST-PORT:PORT[/udp]
+struct PublishedPort {
+  std::uint16_t host = 0;
+  std::uint16_t cluster = 0;
+  bool udp = false;
+  static Result<PublishedPort> parse(std::string_view text);
+};
+
+// --mounts SOURCE[:TARGET[:ro]]
+struct NodeMount {
+  std::string source;
+  std::string target;  // absolute
+  bool read_only = false;
+  static Result<NodeMount> parse(std::string_view text);
+};
+
+// Lists hold the values of the flags of `skiff up`, with absolute paths.
 struct LocalClusterSettings {
   std::int64_t nodes = 1;
   std::int64_t port = 6443;  // of the API, on this machine and in the cluster
+  std::int64_t registry_port = 5005;
   std::string address = "127.0.0.1";
-  std::vector<std::string> server_flags;
-  std::vector<AddedContext> contexts;  // one per file, the latest last
+  std::string home;       // shared with the nodes; may be empty
+  std::int64_t user = 0;  // UID of who created the cluster, also through sudo
+  std::vector<std::string> labels;
+  std::vector<std::string> publish;
+  std::vector<std::string> allow_host_ports;
+  std::vector<std::string> mounts;
+  std::vector<std::string> server_flags;  // each "--NAME=VALUE"
+  std::vector<AddedContext> contexts;     // one per file, the latest last
 };
+
+// A line of the file `ports`.
+struct ForwardedAddress {
+  std::string name;     // "default/web:80", "ingress:443"; with "/udp" for UDP
+  std::string address;  // "127.0.0.1:8080"
+};
+
+// Every node of a local cluster has this label. Its value is the cluster's name.
+inline constexpr const char* kClusterLabel = "skiff.io/local-cluster";
+
+std::string node_name(std::int64_t number);       // "node-2"
+std::int64_t node_number(std::string_view name);  // 0 for any other name
 
 class LocalCluster {
  public:
-  // bad_request when `name` cannot be a host's name (RFC 1123 label).
+  // The existing cluster of that name, or else a new one in clusters_directory(). bad_request when
+  // `name` cannot be a host's name (RFC 1123 label).
   static Result<LocalCluster> named(const std::string& name);
   // Opens the cluster in an existing directory. Used by its supervisor.
   static LocalCluster at(const std::string& directory);
-  // Returns all existing local clusters, by name.
+  // Returns the caller's clusters and, under sudo, those of the invoking user, by name.
   static std::vector<LocalCluster> all();
   // The one that the current context of `kubeconfig` refers to, if there is exactly one.
   static std::optional<LocalCluster> current(const api::Value& kubeconfig);
@@ -66,6 +106,13 @@ class LocalCluster {
   pid_t supervisor() const;
   // Takes the supervisor's lock until the process exits. Fails with conflict if it is held.
   Result<void> hold() const;
+  bool paused() const;
+  // Fails with unavailable and a remedy if the cluster is stopped or paused.
+  Result<void> require_running() const;
+  std::vector<ForwardedAddress> forwarded_addresses() const;  // empty while it is stopped
+  // If root acts on another user's cluster, permanently switches this process to that user, so that
+  // the cluster keeps running, and its files remain accessible, without root.
+  Result<void> become_owner() const;
 
  private:
   LocalCluster(std::string name, std::string directory)
@@ -79,14 +126,18 @@ std::string clusters_directory();
 
 // Returns `pid` followed by its descendants, as host PIDs.
 std::vector<pid_t> process_tree(pid_t pid);
-// Whether the process is stopped (SIGSTOP).
-bool is_stopped(pid_t pid);
+
+// Sends a signal to every process of the cluster except its supervisor.
+Result<void> signal_inside(const LocalCluster& cluster, int number);
+
+// Removes the directory of a cluster that is not running.
+Result<void> remove_cluster(const LocalCluster& cluster);
 
 // Kills a node and all its pods, simulating a power loss. Fails with not_found if it is not
 // running.
 Result<void> power_off(const LocalCluster& cluster, const std::string& node);
 
-// The first TCP port of `address`, from `port` on, that nobody listens on; 0 when all are taken.
-std::int64_t free_port(const std::string& address, std::int64_t port);
+// Fails if no TCP listener can be opened on `port` of the IPv4 `address`. The message has a remedy.
+Result<void> check_port(const std::string& address, std::int64_t port);
 
 }  // namespace skiff::app

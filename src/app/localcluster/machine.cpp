@@ -2,25 +2,22 @@
 
 #include <fcntl.h>
 #include <spawn.h>
-#include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <csignal>
-#include <filesystem>
-#include <fstream>
 
 #include "localcluster/namespace_init.hpp"
+#include "localcluster/node_root.hpp"
 #include "skiff/base/clock.hpp"
-#include "skiff/linux/netlink.hpp"
+#include "skiff/linux/nftables.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::app {
 namespace {
 
-namespace fs = std::filesystem;
 using netlink::IpAddress;
 using netlink::Prefix;
 
@@ -33,30 +30,19 @@ Result<void> join_cgroups(const std::vector<std::string>& files) {
   return {};
 }
 
-// Points /etc/resolv.conf at the supervisor's DNS proxy. The file is often a symlink into /run,
-// which is empty by now.
-Result<void> write_resolv_conf(const fs::path& target) {
-  std::error_code ec;
-  const std::string text = "nameserver " + std::string(kBridgeAddress) + "\n";
-  const bool below_run = target.string().starts_with("/run/");
-  const fs::path file = below_run ? target : fs::path("/run/skiff-resolv.conf");
-  fs::create_directories(file.parent_path(), ec);
-  std::ofstream(file) << text;
-  if (below_run || !fs::exists(target, ec)) return {};
-  const int r = sys::real_system().mount(file.c_str(), target.c_str(), nullptr, MS_BIND, nullptr);
-  if (r < 0) return errno_error(-r, "failed to mount " + target.string());
-  return {};
-}
-
-Result<void> mount_own() {
-  sys::System& system = sys::real_system();
-  std::error_code ec;
-  const fs::path resolver = fs::weakly_canonical("/etc/resolv.conf", ec);
-  int r = system.mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, nullptr);
-  if (r < 0) return errno_error(-r, "failed to mount /proc");
-  r = system.mount("tmpfs", "/run", "tmpfs", MS_NOSUID | MS_NODEV, "mode=755");
-  if (r < 0) return errno_error(-r, "failed to mount /run");
-  return write_resolv_conf(resolver);
+// Only the node itself may use kHostLoopbackAddress, not the pods behind it.
+Result<void> block_host_loopback() {
+  constexpr std::uint32_t kDestination = 16;  // in an IPv4 header
+  nft::Rule rule;
+  rule.payload(nft::Base::network, kDestination, 4, nft::Reg{0})
+      .compare(nft::Compare::eq, nft::Reg{0}, IpAddress::parse(kHostLoopbackAddress)->view())
+      .verdict({nft::Verdict::Type::drop, ""});
+  nft::Batch batch(nft::Family::ipv4, "skiff-machine");
+  batch.add_table();
+  batch.add_chain("forward", nft::BaseChain{"filter", nft::Hook::forward, nft::kPriorityFilter});
+  batch.add_rule("forward", rule);
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  return nft::commit(*socket, std::move(batch));
 }
 
 Result<void> configure_network(const MachineStart& start) {
@@ -91,9 +77,11 @@ Result<void> write_output_to(const std::string& path) {
 
 Result<void> set_up(const MachineStart& start) {
   ::prctl(PR_SET_NAME, "skiff-machine");
-  SKIFF_CHECK(write_output_to(start.log));
+  const LocalCluster cluster = LocalCluster::at(start.directory);
+  SKIFF_CHECK(write_output_to(cluster.file("log")));
   SKIFF_CHECK(join_cgroups(start.cgroup_files));
-  SKIFF_CHECK(mount_own());
+  SKIFF_CHECK(enter_node_root(cluster, start.name));
+  SKIFF_CHECK(block_host_loopback());
   if (int r = sys::real_system().set_hostname(start.name); r < 0) {
     return errno_error(-r, "failed to set the host name");
   }

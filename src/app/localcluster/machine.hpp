@@ -10,7 +10,7 @@ namespace skiff::app {
 struct MachineStart {
   int number = 1;
   std::string name;
-  std::string log;
+  std::string directory;                  // of the cluster
   std::vector<std::string> cgroup_files;  // cgroup files to join, by writing "0" to each
   std::vector<std::string> command;       // argv of the node's skiff
   int attached = -1;                      // readable once eth0 is there

@@ -17,9 +17,11 @@
 
 #include <cerrno>
 #include <csignal>
+#include <filesystem>
 #include <fstream>
 
 #include "localcluster/machine.hpp"
+#include "localcluster/syn_gate.hpp"
 #include "skiff/linux/nftables.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -95,10 +97,9 @@ std::uint16_t port_of(int fd) {
   return ntohs(in.sin_port);
 }
 
-// Redirects TCP traffic that is not for the machines to the supervisor's listener.
+// Redirects the connections that SynGate admits to the supervisor's listener. Other packets for
+// the outside are dropped, because this namespace does not forward.
 Result<void> send_outbound_to(std::uint16_t port) {
-  const Prefix machines = *Prefix::parse(kBridgeNetwork);
-  constexpr std::uint32_t kDestination = 16;  // in an IPv4 header
   constexpr std::uint8_t kTcp = IPPROTO_TCP;
   netlink::Bytes target;
   nft::append_part(target, *IpAddress::parse(kBridgeAddress));
@@ -107,9 +108,8 @@ Result<void> send_outbound_to(std::uint16_t port) {
   using nft::Compare;
   using nft::Reg;
   nft::Rule rule;
-  rule.payload(nft::Base::network, kDestination, 4, Reg{0})
-      .bitwise(Reg{0}, Reg{0}, machines.mask(), netlink::Bytes(4, 0))
-      .compare(Compare::neq, Reg{0}, machines.address.view())
+  rule.meta(nft::Meta::iif, Reg{0})
+      .compare_u32(Compare::eq, Reg{0}, kLoopbackIndex)
       .meta(nft::Meta::l4proto, Reg{1})
       .compare(Compare::eq, Reg{1}, netlink::Bytes{kTcp})
       .load(Reg{2}, target)
@@ -129,6 +129,10 @@ Result<void> make_bridge() {
   // Exempt bridged node-to-node traffic from our rules, even if br_netfilter is loaded.
   const auto apart = netlink::write_sysctl("net/bridge/bridge-nf-call-iptables", "0");
   if (!apart && apart.error().code != Code::not_found) return apart;
+  // A new namespace inherits these from the host. SynGate depends on all of them being off.
+  for (const char* name : {"ip_forward", "conf/all/rp_filter", "conf/lo/rp_filter"}) {
+    SKIFF_CHECK(netlink::write_sysctl(std::string("net/ipv4/") + name, "0"));
+  }
   SKIFF_TRY(auto route, netlink::Route::open());
   constexpr netlink::MacAddress kMac = {0x0a, 0x58, 0x0a, 0x29, 0x00, 0xfe};
   constexpr std::uint32_t kMtu = 1500;
@@ -138,7 +142,11 @@ Result<void> make_bridge() {
   SKIFF_CHECK(route.add_address(bridge.index, own));
   netlink::LinkChange up;
   up.up = true;
-  return route.change_link(bridge.index, up);
+  SKIFF_CHECK(route.change_link(bridge.index, up));
+  netlink::RouteEntry to_services;
+  to_services.gateway = *IpAddress::parse(machine_address(1));
+  to_services.interface = bridge.index;
+  return route.add_route(to_services);
 }
 
 Result<void> mount_inside() {
@@ -187,7 +195,8 @@ class NamespaceInit {
     if (out < 0 || questions < 0 || packets < 0)
       return errno_error(errno, "failed to listen in the cluster's network namespace");
     SKIFF_CHECK(send_outbound_to(port_of(out)));
-    SKIFF_CHECK(send_init_message(control_, {{"ready"}, {out, questions, packets}}));
+    SKIFF_TRY(const UniqueFd gate, open_syn_socket(kBridge));
+    SKIFF_CHECK(send_init_message(control_, {{"ready"}, {out, questions, packets, gate.get()}}));
     for (const int fd : {out, questions, packets}) ::close(fd);
     return {};
   }
@@ -210,16 +219,22 @@ class NamespaceInit {
     const auto& words = message.words;
     if (words.empty()) return;
     if (words[0] == "socket") {
-      const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-      (void)send_init_message(control_, {{"socket"}, {fd}});
-      ::close(fd);
+      const int type = words.back() == "udp" ? SOCK_DGRAM : SOCK_STREAM;
+      const UniqueFd fd(::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+      (void)send_init_message(control_, {words, {fd.get()}});
+      return;
+    }
+    if (words[0] == "stop") {
+      for (const auto& [pid, name] : machines_) {
+        if (name == words.back()) ::kill(pid, SIGKILL);
+      }
       return;
     }
     if (words[0] != "machine" || words.size() < 6) return;
     MachineStart start;
     start.number = std::atoi(words[1].c_str());
     start.name = words[2];
-    start.log = words[3];
+    start.directory = words[3];
     std::size_t i = 4;
     for (; i < words.size() && !words[i].empty(); ++i) start.cgroup_files.push_back(words[i]);
     for (++i; i < words.size(); ++i) start.command.push_back(words[i]);
@@ -266,6 +281,8 @@ class NamespaceInit {
     cable.peer_netns = netns;
     const auto plug = [&]() -> Result<void> {
       SKIFF_TRY(auto route, netlink::Route::open());
+      // The kernel removes the link of an earlier machine with this number only after a delay.
+      if (const auto old = route.link(cable.name)) SKIFF_CHECK(route.delete_link(old->index));
       SKIFF_CHECK(route.add_veth(cable));
       SKIFF_TRY(const auto port, route.link(cable.name));
       SKIFF_TRY(const auto bridge, route.link(kBridge));
@@ -421,15 +438,26 @@ Result<InitProcess> start_init(const IdMappings& users) {
   return InitProcess{*pid, ends[0]};
 }
 
-int run_as_namespace_root(const IdMappings& users, int (*function)(const std::string& argument),
-                          const std::string& argument) {
-  if (!users.own) return function(argument);
-  const auto pid = fork_inside(users, 0, [&] { return function(argument); });
-  if (!pid) return function(argument);
+Result<int> run_as_namespace_root(const IdMappings& users, std::uint64_t namespaces,
+                                  const std::function<int()>& function) {
+  SKIFF_TRY(const pid_t pid, fork_inside(users, namespaces, function));
   int status = 0;
-  while (::waitpid(*pid, &status, 0) < 0 && errno == EINTR) {
+  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
   }
   return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
+}
+
+Result<void> remove_cluster_files(const std::string& directory) {
+  std::error_code ec;
+  const auto remove = [&] {
+    std::filesystem::remove_all(directory, ec);
+    return 0;
+  };
+  if (const IdMappings users = find_id_mappings(); users.own) {
+    (void)run_as_namespace_root(users, 0, remove);
+  }
+  remove();  // reports what is left
+  return ec ? errno_error(ec.value(), "failed to remove " + directory) : Result<void>();
 }
 
 }  // namespace skiff::app

@@ -15,6 +15,7 @@
 
 #include <sys/types.h>
 
+#include <functional>
 #include <span>
 #include <string>
 #include <vector>
@@ -28,14 +29,22 @@ inline constexpr const char* kBridgeNetwork = "10.41.0.0/24";
 inline constexpr const char* kBridgeAddress = "10.41.0.254";
 inline constexpr int kMaxMachines = 250;
 std::string machine_address(int number);
+// Pods reach the ports of the host's loopback interface that the user allows under this name.
+inline constexpr const char* kHostName = "host.skiff.internal";
+inline constexpr const char* kHostAddress = "10.41.1.1";
+// Nodes reach all of them under this name, to pull from registries such as localhost:5000.
+inline constexpr const char* kHostLoopbackName = "host.localhost";
+inline constexpr const char* kHostLoopbackAddress = "10.41.1.2";
 
 // A message between supervisor and namespace init: words, with optional file descriptors.
 //
-//   to init         socket                 request a TCP socket in the inner network
-//                   machine NUMBER NAME LOG GROUPS... "" ARGV...
+//   to init         socket tcp|udp         request a socket in the inner network
+//                   machine NUMBER NAME DIRECTORY GROUPS... "" ARGV...
 //                                          start a machine; GROUPS are cgroup files to write "0" to
-//   to supervisor   ready + descriptors    listeners for egress TCP, DNS over TCP, DNS over UDP
-//                   socket + descriptor
+//                   stop NAME              kill a machine and its pods
+//   to supervisor   ready + descriptors    listeners for egress TCP, DNS over TCP and DNS over UDP,
+//                                          and the packet socket of syn_gate.hpp
+//                   socket tcp|udp + descriptor
 //                   ended NAME             the machine's node failed
 //                   failed WHY             the namespace init could not start
 struct InitMessage {
@@ -62,9 +71,12 @@ struct InitProcess {
 // Forks the namespace init, which exits with its parent. The caller must be single-threaded.
 Result<InitProcess> start_init(const IdMappings& users);
 
-// Forks and runs `function` as root in the user namespace, to access files owned by mapped UIDs.
-// Returns its exit code.
-int run_as_namespace_root(const IdMappings& users, int (*function)(const std::string& argument),
-                          const std::string& argument);
+// Runs `function` in a child that is root in the user namespace, for example to access files owned
+// by mapped UIDs, and returns its exit code. `namespaces` are CLONE_NEW* flags for further ones.
+Result<int> run_as_namespace_root(const IdMappings& users, std::uint64_t namespaces,
+                                  const std::function<int()>& function);
+
+// Removes a directory that may contain files of pods' users, which exist only in the namespace.
+Result<void> remove_cluster_files(const std::string& directory);
 
 }  // namespace skiff::app

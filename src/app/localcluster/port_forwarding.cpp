@@ -1,16 +1,44 @@
 #include "localcluster/port_forwarding.hpp"
 
-#include "skiff/base/files.hpp"
+#include <set>
+
+#include "options/options.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/ingress/gateway_informers.hpp"
 
 namespace skiff::app {
 
 using asio::ip::tcp;
+using asio::ip::udp;
 
-struct PortForwarder::ForwardedPort {
-  explicit ForwardedPort(const Executor& executor) : acceptor(executor), tasks(executor) {}
+constexpr std::size_t kMaxDatagram = 65'535;
+constexpr std::size_t kMaxUdpFlows = 1024;  // per port; the least recently used one is closed
+
+// The datagrams of one client, which has its own socket in the cluster.
+struct PortForwarder::UdpFlow {
+  udp::socket inside;
+  TimePoint used;
+};
+
+// Its tasks share it, and end when its sockets are closed.
+struct PortForwarder::Listener {
+  explicit Listener(const Executor& executor) : acceptor(executor), datagrams(executor) {}
+  void close_flows() {
+    boost::system::error_code ignored;
+    for (auto& [client, flow] : std::exchange(flows, {})) flow->inside.close(ignored);
+  }
+  void close() {
+    boost::system::error_code ignored;
+    acceptor.close(ignored);
+    datagrams.close(ignored);
+    close_flows();
+  }
+
   tcp::acceptor acceptor;
-  TaskGroup tasks;
-  std::uint16_t inside = 0;
+  udp::socket datagrams;
+  std::map<udp::endpoint, std::shared_ptr<UdpFlow>> flows;
+  std::string address;  // "127.0.0.1:8080"
+  PortTarget target;
 };
 
 PortForwarder::PortForwarder(Env env, InitClient& inside, std::string address, std::string file)
@@ -23,114 +51,212 @@ PortForwarder::~PortForwarder() = default;
 
 Task<void> PortForwarder::stop() {
   stopping_ = true;
-  for (auto& [name, listener] : listeners_) listener->tasks.cancel();
+  for (auto& [port, listener] : listeners_) listener->close();
   tasks_.cancel();
   co_await tasks_.join();
-  for (auto& [name, listener] : listeners_) co_await listener->tasks.join();
 }
 
-Result<void> PortForwarder::open_api(std::uint16_t port) {
-  const auto opened = open("", port, port);
-  return opened ? Result<void>() : opened.error();
+Result<void> PortForwarder::start(const LocalClusterSettings& settings) {
+  PortPlan& fixed = plans_[""];
+  const ClusterPort api{static_cast<std::uint16_t>(settings.port), false};
+  fixed[api] = {PortTarget::Kind::api, "", machine_address(1), api.number};
+  std::set<std::string> api_addresses = {address_};
+  if (address_ != "0.0.0.0") api_addresses.insert("127.0.0.1");  // as in the kubeconfig
+  for (const std::string& address : api_addresses) {
+    SKIFF_TRY(ListenerPtr listener, open(address, api, fixed[api]));
+    listeners_.emplace(api, std::move(listener));
+  }
+  for (const std::string& text : settings.publish) {
+    SKIFF_TRY(const PublishedPort published, PublishedPort::parse(text));
+    const ClusterPort port{published.cluster, published.udp};
+    const PortTarget target{PortTarget::Kind::node, "node-1:" + std::to_string(port.number),
+                            machine_address(1), port.number};
+    add_target(fixed, port, target);
+    auto listener = open(address_, {published.host, port.udp}, target);
+    if (!listener) return annotate(listener.error(), "--publish " + text);
+    listeners_.emplace(port, std::move(*listener));
+  }
+  SKIFF_TRY(const ServerOptions options, parse_server_options(settings.server_flags));
+  ingress_ = !options.disabled("ingress");
+  SKIFF_TRY(const auto ports, parse_ingress_ports(options.ingress_ports));
+  for (const auto& [name, port] : {std::pair("http", ports.first), {"https", ports.second}}) {
+    const PortTarget target{PortTarget::Kind::ingress, std::string("ingress:") + name,
+                            machine_address(1), port};
+    if (ingress_) add_target(fixed, {port, false}, target);
+  }
+  reconcile();
+  return {};
 }
 
-Result<std::uint16_t> PortForwarder::open(const std::string& name, std::uint16_t wanted,
-                                          std::uint16_t inside) {
-  auto listener = std::make_unique<ForwardedPort>(env_.executor);
+Result<PortForwarder::ListenerPtr> PortForwarder::open(const std::string& address, ClusterPort port,
+                                                       const PortTarget& target) {
+  auto listener = std::make_shared<Listener>(env_.executor);
+  listener->address = address + ":" + std::to_string(port.number);
+  listener->target = target;
   boost::system::error_code ec;
-  const tcp::endpoint at(asio::ip::make_address(address_, ec), wanted);
-  if (!ec) listener->acceptor.open(at.protocol(), ec);
-  if (!ec) listener->acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
-  if (!ec) listener->acceptor.bind(at, ec);
-  if (!ec) listener->acceptor.listen(tcp::acceptor::max_listen_connections, ec);
-  if (ec) {
-    return errno_error(ec.value(),
-                       "failed to listen on " + address_ + ":" + std::to_string(wanted));
+  const asio::ip::address ip = asio::ip::make_address(address, ec);
+  if (port.udp) {
+    if (!ec) listener->datagrams.open(udp::v4(), ec);
+    if (!ec) listener->datagrams.bind({ip, port.number}, ec);
+    if (!ec) listener->datagrams.non_blocking(true, ec);
+  } else {
+    if (!ec) listener->acceptor.open(tcp::v4(), ec);
+    if (!ec) listener->acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
+    if (!ec) listener->acceptor.bind({ip, port.number}, ec);
+    if (!ec) listener->acceptor.listen(tcp::acceptor::max_listen_connections, ec);
   }
-  listener->inside = inside;
-  const std::uint16_t port = listener->acceptor.local_endpoint().port();
-  listener->tasks.spawn("port", serve(listener.get()));
-  listeners_[name] = std::move(listener);
-  return port;
+  if (ec) return errno_error(ec.value(), "failed to listen on " + listener->address);
+  tasks_.spawn("port", port.udp ? serve_udp(listener) : serve_tcp(listener));
+  return listener;
 }
 
-Task<void> PortForwarder::serve(ForwardedPort* listener) {
-  for (;;) {
-    boost::system::error_code ec;
-    TcpSocket socket =
-        co_await listener->acceptor.async_accept(asio::redirect_error(asio::use_awaitable, ec));
-    if (ec == asio::error::operation_aborted) co_return;
-    if (ec) {  // too many open files: some will close
-      co_await env_.clock->sleep_for(100ms);
-      continue;
-    }
-    if (!stopping_)
-      tasks_.spawn("connection", forward_inbound(std::move(socket), listener->inside));
+Result<PortForwarder::ListenerPtr> PortForwarder::open_any(ClusterPort port,
+                                                           const PortTarget& target) {
+  constexpr int kTries = 1000;
+  constexpr int kFirstUnprivileged = 1024;
+  constexpr int kOffset = 9000;  // not 8000: development servers commonly use 8080
+  auto listener = open(address_, port, target);
+  const int first = port.number + (port.number < kFirstUnprivileged ? kOffset : 1);
+  for (int n = first; !listener && n < first + kTries && n <= UINT16_MAX; ++n) {
+    listener = open(address_, {static_cast<std::uint16_t>(n), port.udp}, target);
+  }
+  return listener;
+}
+
+void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
+  if (informers_.empty()) {
+    add_informer(client, client::resources::kServices, "", ports_of_service);
+    if (ingress_) add_informer(client, ingress::gateway_kind("gateways"), "", ports_of_gateway);
+  }
+  // One watch per node leaves out the pods of simulated nodes, which can be very many.
+  while (watched_nodes_ < nodes) {
+    const std::string selector = "spec.nodeName=" + node_name(++watched_nodes_);
+    add_informer(client, client::resources::kPods, selector, ports_of_pod);
   }
 }
 
-Task<void> PortForwarder::forward_inbound(TcpSocket outside, std::uint16_t port) {
-  auto inside = co_await init_client_.connect(machine_address(1), port);
-  if (inside && !stopping_) relay(tasks_, std::move(outside), std::move(*inside));
+void PortForwarder::add_informer(client::Client& client, client::Ref ref,
+                                 std::string field_selector,
+                                 PortPlan (*ports_of)(const api::Value& object)) {
+  client::ListOptions options;
+  options.field_selector = std::move(field_selector);
+  auto informer = std::make_unique<client::Informer>(env_, client, std::move(ref), options);
+  informer->add_handler(
+      [this, ports_of](const client::ObjectPtr& previous, const client::ObjectPtr& current) {
+        PortPlan before;
+        if (previous) {
+          if (auto entry = plans_.extract(previous->uid())) before = std::move(entry.mapped());
+        }
+        const PortPlan now = current ? ports_of(current->root()) : PortPlan();
+        if (!now.empty()) plans_[current->uid()] = now;
+        if (now != before && !stopping_) reconcile();
+      });
+  informer->start(tasks_);
+  informers_.push_back(std::move(informer));
 }
 
-void PortForwarder::watch_services(client::Client& client) {
-  services_ = std::make_unique<client::Informer>(env_, client, client::resources::kServices);
-  services_->add_handler([this](const client::ObjectPtr& before, const client::ObjectPtr& now) {
-    const api::Object& any = now ? *now : *before;
-    inspect(any.ns() + "/" + any.name(), now.get());
+void PortForwarder::reconcile() {
+  PortPlan wanted;
+  for (const auto& [uid, plan] : plans_) {
+    for (const auto& [port, target] : plan) add_target(wanted, port, target);
+  }
+  std::erase_if(listeners_, [&](const auto& entry) {
+    if (!wanted.contains(entry.first)) entry.second->close();
+    return !wanted.contains(entry.first);
   });
-  services_->start(tasks_);
-}
-
-void PortForwarder::inspect(const std::string& service, const api::Object* object) {
-  std::map<std::string, std::uint16_t> wanted;  // listener -> node port
-  if (object != nullptr) {
-    for (const api::Value& port : (*object)["spec"]["ports"].items()) {
-      const auto number = static_cast<std::uint16_t>(port["nodePort"].as_int());
-      if (number == 0 || port["protocol"].as_string_or("TCP") != "TCP") continue;
-      wanted[service + ":" + std::to_string(port["port"].as_int())] = number;
+  for (auto& [port, listener] : listeners_) {
+    if (listener->target != wanted[port]) listener->close_flows();
+    listener->target = wanted[port];
+  }
+  for (const auto& [port, target] : wanted) {
+    if (listeners_.contains(port)) continue;
+    if (auto listener = open_any(port, target)) {
+      listeners_.emplace(port, std::move(*listener));
+    } else {
+      log::warn("up", "failed to forward a port", {{"error", listener.error()}});
     }
   }
-  bool changed = false;
-  const std::string prefix = service + ":";
-  for (auto it = listeners_.lower_bound(prefix);
-       it != listeners_.end() && it->first.starts_with(prefix);) {
-    const auto w = wanted.find(it->first);
-    if (w != wanted.end() && w->second == it->second->inside) {
-      wanted.erase(w);
-      ++it;
-      continue;
-    }
-    // Its accepting task ends a moment later, and owns the listener until then.
-    std::shared_ptr<ForwardedPort> gone = std::move(it->second);
-    boost::system::error_code ignored;
-    gone->acceptor.close(ignored);
-    auto bury = [](std::shared_ptr<ForwardedPort> listener) -> Task<void> {
-      co_await listener->tasks.join();
-    };
-    tasks_.spawn("closed port", bury(std::move(gone)));
-    it = listeners_.erase(it);
-    changed = true;
-  }
-  for (const auto& [name, port] : wanted) {
-    auto opened = open(name, port, port);
-    if (!opened) opened = open(name, 0, port);
-    if (!opened) log::warn("up", "failed to forward NodePort", {{"error", opened.error()}});
-    changed = true;
-  }
-  if (changed) write_file();
+  write_file();
 }
 
 void PortForwarder::write_file() const {
   std::string text;
-  for (const auto& [name, listener] : listeners_) {
-    if (name.empty()) continue;
-    text += name + " " + address_ + ":" +
-            std::to_string(listener->acceptor.local_endpoint().port()) + "\n";
+  for (const auto& [port, listener] : listeners_) {
+    if (listener->target.kind == PortTarget::Kind::api) continue;
+    text += listener->target.name + (port.udp ? "/udp " : " ") + listener->address + "\n";
   }
-  if (const auto done = files::write_private(file_, text); !done) {
-    log::warn("up", "failed to write the list of forwarded ports", {{"error", done.error()}});
+  files::AtomicFile file(file_);
+  Result<void> done = file.open();
+  if (done) done = file.write(text);
+  if (done) done = file.commit();
+  if (done) return;
+  log::warn("up", "failed to write the list of forwarded ports", {{"error", done.error()}});
+}
+
+Task<void> PortForwarder::serve_tcp(ListenerPtr listener) {
+  while (listener->acceptor.is_open()) {
+    boost::system::error_code ec;
+    TcpSocket socket =
+        co_await listener->acceptor.async_accept(asio::redirect_error(asio::use_awaitable, ec));
+    if (ec == asio::error::operation_aborted || stopping_) co_return;
+    if (ec) {  // too many open files: some will close
+      co_await env_.clock->sleep_for(100ms);
+      continue;
+    }
+    tasks_.spawn("connection", forward_inbound(std::move(socket), listener->target));
+  }
+}
+
+Task<void> PortForwarder::forward_inbound(TcpSocket outside, PortTarget target) {
+  auto inside = co_await init_client_.connect(target.address, target.port);
+  if (inside && !stopping_) {
+    relay(tasks_, std::move(outside), std::move(*inside));
+    co_return;
+  }
+  boost::system::error_code ignored;
+  outside.set_option(asio::socket_base::linger(true, 0), ignored);  // closes with a reset
+}
+
+Task<void> PortForwarder::serve_udp(ListenerPtr listener) {
+  std::string buffer(kMaxDatagram, '\0');
+  auto& flows = listener->flows;
+  while (listener->datagrams.is_open()) {
+    udp::endpoint client;
+    boost::system::error_code ec;
+    const std::size_t n = co_await listener->datagrams.async_receive_from(
+        asio::buffer(buffer), client, asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) continue;
+    if (!flows.contains(client)) {
+      const PortTarget target = listener->target;
+      auto inside = co_await init_client_.connect_udp(target.address, target.port);
+      if (!inside || !listener->datagrams.is_open() || target != listener->target) continue;
+      if (flows.size() >= kMaxUdpFlows) {
+        const auto oldest =
+            std::ranges::min_element(flows, {}, [](const auto& f) { return f.second->used; });
+        oldest->second->inside.close(ec);
+        flows.erase(oldest);
+      }
+      flows[client] = std::make_shared<UdpFlow>(UdpFlow{std::move(*inside), {}});
+      tasks_.spawn("datagrams", return_datagrams(listener, client, flows[client]));
+    }
+    UdpFlow& flow = *flows.at(client);
+    flow.used = env_.clock->now();
+    flow.inside.send(asio::buffer(buffer, n), 0, ec);  // dropped if the buffer is full
+  }
+}
+
+Task<void> PortForwarder::return_datagrams(ListenerPtr listener, udp::endpoint client,
+                                           std::shared_ptr<UdpFlow> flow) {
+  while (flow->inside.is_open()) {
+    boost::system::error_code ec;
+    // Peeking waits for a datagram without holding a buffer for each idle client.
+    char first = 0;
+    co_await flow->inside.async_receive(asio::buffer(&first, 1), udp::socket::message_peek,
+                                        asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) continue;  // closed, or an ICMP error for an earlier datagram
+    std::string datagram(flow->inside.available(ec), '\0');
+    flow->inside.receive(asio::buffer(datagram), 0, ec);
+    if (!ec) listener->datagrams.send_to(asio::buffer(datagram), client, 0, ec);
   }
 }
 

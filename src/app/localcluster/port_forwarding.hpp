@@ -1,5 +1,9 @@
-// Forwards host ports into a local cluster: the API's, and one for every TCP port that a Service of
-// type NodePort or LoadBalancer opens on the nodes.
+// Forwards host ports into a local cluster: the API server's, the Ingress ports, and the TCP and
+// UDP ports that Services, pods and Gateways open on the nodes.
+//
+// A port keeps its number on the host if possible. If it is in use, the next free one is chosen,
+// and if it needs root, the first free one from 9000 above it. The cluster's file `ports` lists the
+// result.
 #pragma once
 
 #include <map>
@@ -7,40 +11,54 @@
 #include <string>
 
 #include "localcluster/init_client.hpp"
+#include "localcluster/local_cluster.hpp"
+#include "localcluster/port_plan.hpp"
 #include "skiff/client/informer.hpp"
 
 namespace skiff::app {
 
 class PortForwarder {
  public:
-  // `file` is rewritten whenever something changes: one line a port, "SERVICE HOST:PORT".
   PortForwarder(Env env, InitClient& inside, std::string address, std::string file);
   ~PortForwarder();
 
-  // Fails when the port is taken.
-  Result<void> open_api(std::uint16_t port);
-  // From now on opens and closes ports as Services come and go. A port that is taken on this
-  // machine is replaced by one that is free. `client` outlives this.
-  void watch_services(client::Client& client);
+  // Opens the ports that are known from the settings. Fails if the API server's port or a published
+  // port is unavailable.
+  Result<void> start(const LocalClusterSettings& settings);
+  // From now on opens and closes ports as objects come and go. Call again when nodes were added.
+  // `client` outlives this.
+  void watch(client::Client& client, std::int64_t nodes);
   // Ends all connections; before the destructor.
   Task<void> stop();
 
  private:
-  struct ForwardedPort;
-  Result<std::uint16_t> open(const std::string& name, std::uint16_t wanted, std::uint16_t inside);
-  Task<void> serve(ForwardedPort* listener);
-  Task<void> forward_inbound(TcpSocket outside, std::uint16_t port);
-  void inspect(const std::string& service, const api::Object* object);
+  struct Listener;
+  struct UdpFlow;
+  using ListenerPtr = std::shared_ptr<Listener>;
+
+  Result<ListenerPtr> open(const std::string& address, ClusterPort port, const PortTarget& target);
+  Result<ListenerPtr> open_any(ClusterPort port, const PortTarget& target);
+  void add_informer(client::Client& client, client::Ref ref, std::string field_selector,
+                    PortPlan (*ports_of)(const api::Value& object));
+  void reconcile();
   void write_file() const;
+  Task<void> serve_tcp(ListenerPtr listener);
+  Task<void> forward_inbound(TcpSocket outside, PortTarget target);
+  Task<void> serve_udp(ListenerPtr listener);
+  Task<void> return_datagrams(ListenerPtr listener, asio::ip::udp::endpoint client,
+                              std::shared_ptr<UdpFlow> flow);
 
   Env env_;
   InitClient& init_client_;
   std::string address_;
   std::string file_;
   bool stopping_ = false;
-  std::unique_ptr<client::Informer> services_;
+  bool ingress_ = false;
+  std::int64_t watched_nodes_ = 0;
+  std::map<std::string, PortPlan> plans_;  // by object UID; "" for those from the settings
+  std::multimap<ClusterPort, ListenerPtr> listeners_;
+  std::vector<std::unique_ptr<client::Informer>> informers_;
   TaskGroup tasks_;
-  std::map<std::string, std::unique_ptr<ForwardedPort>> listeners_;  // by "namespace/service:port"
 };
 
 }  // namespace skiff::app

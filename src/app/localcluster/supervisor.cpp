@@ -14,7 +14,9 @@
 #include "cmd/connection.hpp"
 #include "localcluster/egress.hpp"
 #include "localcluster/local_cluster.hpp"
+#include "localcluster/node_config.hpp"
 #include "localcluster/port_forwarding.hpp"
+#include "localcluster/registry.hpp"
 #include "process/process.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/linux/cgroup.hpp"
@@ -56,6 +58,18 @@ Result<std::vector<std::string>> enter_files(sys::Cgroups* groups, const std::st
   return files;
 }
 
+// Nodes run the executable from the cluster's directory, where their image stores can link to it.
+Result<std::string> install_program(const LocalCluster& cluster, const std::string& program) {
+  const std::string path = cluster.file("skiff");
+  std::error_code ec;
+  if (fs::equivalent(program, path, ec)) return path;
+  fs::remove(path, ec);
+  fs::create_hard_link(program, path, ec);
+  if (ec) fs::copy_file(program, path, ec);
+  if (ec) return errno_error(ec.value(), "failed to copy " + program + " to " + path);
+  return path;
+}
+
 class Supervisor {
  public:
   Supervisor(asio::io_context& io, LocalCluster cluster, LocalClusterSettings settings,
@@ -80,6 +94,7 @@ class Supervisor {
     tasks_.cancel();
     co_await tasks_.join();
     if (ports_) co_await ports_->stop();
+    if (registry_) co_await registry_->stop();
     if (outbound_) co_await outbound_->stop();
   }
 
@@ -87,10 +102,12 @@ class Supervisor {
   Task<Result<void>> start() {
     SKIFF_CO_CHECK(co_await init_client_.start(tasks_));
     outbound_ = std::make_unique<EgressProxy>(env_, init_client_);
+    outbound_->allow_host_ports(settings_.allow_host_ports);
     outbound_->start();
     ports_ = std::make_unique<PortForwarder>(env_, init_client_, settings_.address,
                                              cluster_.file("ports"));
-    SKIFF_CO_CHECK(ports_->open_api(static_cast<std::uint16_t>(settings_.port)));
+    SKIFF_CO_CHECK(start_registry());
+    SKIFF_CO_CHECK(ports_->start(settings_));
     SKIFF_CO_CHECK(start_server());
     tasks_.spawn("nodes", add_nodes());
     tasks_.spawn("signals", wait_for_signals());
@@ -98,16 +115,24 @@ class Supervisor {
     co_return Result<void>();
   }
 
-  static std::string node_name(int number) { return "node-" + std::to_string(number); }
+  Result<void> start_registry() {
+    auto registry = std::make_unique<LocalRegistry>(
+        env_, cluster_.file("registry"), static_cast<uid_t>(settings_.user),
+        static_cast<std::uint16_t>(settings_.registry_port));
+    SKIFF_CHECK(registry->listen());
+    registry_ = std::move(registry);
+    return {};
+  }
 
   Result<void> start_machine(int number, const std::vector<std::string>& flags) {
     const std::string name = node_name(number);
     SKIFF_TRY(const auto groups, enter_files(groups_, name));
-    std::vector<std::string> words = {std::to_string(number), name, cluster_.file("log")};
+    SKIFF_TRY(const std::string config, write_node_config(cluster_, settings_, number));
+    std::vector<std::string> words = {std::to_string(number), name, cluster_.directory()};
     words.insert(words.end(), groups.begin(), groups.end());
     words.emplace_back("");
     words.insert(words.end(), {program_, number == 1 ? "server" : "agent", "--data-dir",
-                               cluster_.file(name), "--node-name", name});
+                               cluster_.file(name), "--node-name", name, "--config", config});
     words.insert(words.end(), flags.begin(), flags.end());
     SKIFF_CHECK(init_client_.start_machine(words));
     running_.insert(name);
@@ -115,9 +140,7 @@ class Supervisor {
   }
 
   Result<void> start_server() {
-    std::vector<std::string> flags = {"--https-port", std::to_string(settings_.port)};
-    flags.insert(flags.end(), settings_.server_flags.begin(), settings_.server_flags.end());
-    return start_machine(1, flags);
+    return start_machine(1, {"--https-port", std::to_string(settings_.port)});
   }
 
   // Every node that is wanted and does not run. Those that were there before need no token.
@@ -161,8 +184,11 @@ class Supervisor {
 
   Task<void> add_nodes() {
     co_await connect();
-    ports_->watch_services(*client_);
     for (;;) {
+      ports_->watch(*client_, settings_.nodes);
+      for (const std::string& name : running_) {
+        if (node_number(name) > settings_.nodes) (void)init_client_.stop_machine(name);
+      }
       const Result<void> started = co_await start_agents();
       if (!started) log::error("up", "failed to start node", {{"error", started.error()}});
       connected_ = true;
@@ -186,6 +212,7 @@ class Supervisor {
       const int number = co_await signals.async_wait(asio::use_awaitable);
       if (const auto fresh = cluster_.settings(); number == SIGHUP && fresh) {
         settings_.nodes = fresh->nodes;
+        outbound_->allow_host_ports(fresh->allow_host_ports);
         recheck_ = true;
       }
       if (number != SIGHUP) ending_ = true;
@@ -206,6 +233,7 @@ class Supervisor {
   std::unique_ptr<client::HttpClient> client_;
   std::unique_ptr<EgressProxy> outbound_;
   std::unique_ptr<PortForwarder> ports_;
+  std::unique_ptr<LocalRegistry> registry_;
   TaskGroup tasks_;
   Signal over_;
   std::set<std::string> running_;
@@ -214,8 +242,9 @@ class Supervisor {
   bool ending_ = false;
 };
 
-Result<int> keep(const LocalCluster& cluster, const std::string& program) {
+Result<int> keep(const LocalCluster& cluster, const std::string& executable) {
   SKIFF_CHECK(cluster.hold());
+  SKIFF_TRY(const std::string program, install_program(cluster, executable));
   SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
   SKIFF_TRY(const auto groups, make_groups(cluster));
   // Before anything here has a thread.

@@ -40,7 +40,19 @@ std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid) {
 std::optional<LocalUser> sudo_user() {
   const char* uid = std::getenv("SUDO_UID");
   if (uid == nullptr || ::geteuid() != 0 || std::atoi(uid) <= 0) return std::nullopt;
-  return find_user(read("/etc/passwd"), static_cast<uid_t>(std::atoi(uid)));
+  return user_by_id(static_cast<uid_t>(std::atoi(uid)));
+}
+
+std::optional<LocalUser> user_by_id(uid_t uid) { return find_user(read("/etc/passwd"), uid); }
+
+std::string variable(const char* name) {
+  const char* value = std::getenv(name);
+  return value != nullptr ? value : "";
+}
+
+std::string user_home() {
+  const std::optional<LocalUser> user = sudo_user();
+  return user ? user->home : variable("HOME");
 }
 
 std::string userns_blocker() {

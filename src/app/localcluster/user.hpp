@@ -19,6 +19,14 @@ struct LocalUser {
 // The user with this number in the text of /etc/passwd (passwd(5)).
 std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid);
 
+std::optional<LocalUser> user_by_id(uid_t uid);
+
+// The value of an environment variable; "" if it is not set.
+std::string variable(const char* name);
+
+// The home directory of the user who invoked sudo, else $HOME.
+std::string user_home();
+
 // Returns the user who invoked sudo, and who will run kubectl; nullopt without sudo.
 std::optional<LocalUser> sudo_user();
 

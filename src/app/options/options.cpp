@@ -11,6 +11,7 @@
 #include <sstream>
 
 #include "options/access_options.hpp"
+#include "options/flag_list.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"
@@ -492,6 +493,32 @@ Result<ServerOptions> parse_server_options(std::span<const std::string> args) {
   if (options.encrypt.empty()) options.encrypt = {"secrets"};
   if (options.pod_network.empty()) options.pod_network = "plain";
   return options;
+}
+
+Result<std::vector<kubectl::Flags::Setting>> list_server_flags(std::span<const std::string> args) {
+  ServerOptions options;
+  kubectl::Flags flags;
+  add_flags(flags, options);
+  add_node_flags(flags, options);
+  SKIFF_TRY(const auto rest, flags.parse(args));
+  if (!rest.empty()) return bad_request("unexpected argument \"" + rest.front() + "\"");
+  if (!options.config.empty()) {
+    SKIFF_TRY(const auto document, read_config(options.config));
+    SKIFF_CHECK(flags.load(document, options.config));
+  }
+  return flags.settings();
+}
+
+bool is_agent_flag(std::string_view name) {
+  ServerOptions options;
+  kubectl::Flags flags;
+  add_agent_flags(flags, options);
+  add_node_flags(flags, options);
+  return flags.has(name);
+}
+
+bool is_agent_component(std::string_view component) {
+  return std::ranges::find(kAgentComponents, component) != kAgentComponents.end();
 }
 
 std::string server_help() {

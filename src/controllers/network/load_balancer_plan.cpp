@@ -7,6 +7,8 @@ namespace skiff::controllers {
 namespace {
 
 constexpr const char* kExcluded = "node.kubernetes.io/exclude-from-external-load-balancers";
+// Set on the nodes of a local cluster: the host's address from which their ports are forwarded.
+constexpr const char* kForwardedFrom = "skiff.io/forwarded-from";
 
 bool accepts_traffic(const ObjectPtr& node) {
   return node && !node->labels().has(kExcluded) && !node->deleting() && api::is_ready(node->root());
@@ -48,13 +50,20 @@ bool is_older(const api::Object& a, const api::Object& b) {
 bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current) {
   const bool takes = accepts_traffic(current);
   if (takes != accepts_traffic(previous)) return true;
-  return takes && (*previous)["status"]["addresses"] != (*current)["status"]["addresses"];
+  return takes && ((*previous)["status"]["addresses"] != (*current)["status"]["addresses"] ||
+                   previous->labels()[kForwardedFrom] != current->labels()[kForwardedFrom]);
 }
 
 Value balancer_status(const Value& service, std::span<const ObjectPtr> nodes,
                       const std::set<std::string>& with_endpoints) {
   const bool local = service["spec"]["externalTrafficPolicy"].as_string() == "Local";
   Value ingress = Value::array();
+  for (const ObjectPtr& node : nodes) {
+    const std::string& host = node->labels()[kForwardedFrom].as_string();
+    if (host.empty() || !accepts_traffic(node)) continue;
+    ingress.push_back(Value::object({{"ip", host}, {"ipMode", "Proxy"}}));
+    return Value::object({{"ingress", std::move(ingress)}});
+  }
   for (const ObjectPtr& node : nodes) {
     if (ingress.size() == kMaxBalancers) break;
     if (!accepts_traffic(node)) continue;

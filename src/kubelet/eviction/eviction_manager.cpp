@@ -5,6 +5,7 @@
 #include "eviction/storage_limits.hpp"
 #include "pod/container_config.hpp"
 #include "pod/resources.hpp"
+#include "skiff/runtime/image_origin.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -217,7 +218,7 @@ Task<void> EvictionManager::collect_images(DiskUsage disk) {
   std::multimap<TimePoint, runtime::Image> unused;  // oldest use first
   for (const runtime::Image& image : *images) {
     // Keep imported images, which cannot be pulled again.
-    if (image.pinned || image.digests.empty()) continue;
+    if (image.pinned || !runtime::is_pulled(image)) continue;
     const auto [last, fresh] = used_.try_emplace(image.id, now);
     if (now - last->second >= kImageAge) unused.emplace(last->second, image);
   }

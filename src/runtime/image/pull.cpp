@@ -156,6 +156,14 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
   RegistrySettings settings =
       configured == options.registries.end() ? RegistrySettings{} : configured->second;
   if (mirror) settings.endpoint = mirror->url;
+  if (!local_node.loopback_host.empty() && loopback_registry(there.registry)) {
+    const bool tls = settings.skip_tls_verify || !settings.ca_file.empty();
+    const std::string own = (tls ? "https://" : "http://") + there.registry;
+    SKIFF_CO_TRY(const auto url, http::Url::parse(mirror ? mirror->url : own));
+    settings.endpoint =
+        fmt::format("{}://{}:{}{}", url.tls ? "https" : "http", local_node.loopback_host, url.port,
+                    url.target == "/" ? "" : url.target);
+  }
   auto& http = clients[there.registry];
   if (!http) {
     auto created = make_http(settings);

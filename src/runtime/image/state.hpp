@@ -11,6 +11,7 @@
 #include "image/disk.hpp"
 #include "image/documents.hpp"
 #include "image/index.hpp"
+#include "image/local_node.hpp"
 #include "image/registry.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/runtime/images.hpp"
@@ -61,7 +62,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<Result<Image>> admit(PendingImage arrival);
   // Removes layers (and documents) that no image has.
   Task<void> collect();
-  Image view(const ImageRecord& record) const;
+  Image view(const ImageRecord& record, bool is_shared = false) const;
+  Task<void> refresh_shared();
   Task<Result<Image>> builtin_image(std::string tag);
   const std::string* builtin_tag(const std::string& ref) const;
   PackedRule packed_rule() const;
@@ -84,6 +86,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   TaskGroup group;
   bool opened = false;
   ImageIndex index;
+  LocalNodeSettings local_node;
+  SharedImages shared;
   std::map<std::string, std::uint64_t> unpacked;  // layers in place that the index lacks still
   bool changing = false;
   Signal changed;

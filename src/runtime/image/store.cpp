@@ -13,6 +13,14 @@
 #include "skiff/base/log.hpp"
 
 namespace skiff::runtime {
+namespace {
+
+Error in_use_error(const std::string& ref) {
+  return {Code::conflict,
+          fmt::format("image \"{}\" is used by a container; remove the container first", ref)};
+}
+
+}  // namespace
 
 ImageStore::State::State(Env e, ImageOptions o)
     : env(e), options(std::move(o)), disk(options.root), group(e.executor), changed(e.executor) {}
@@ -38,16 +46,18 @@ std::vector<std::string> ImageStore::State::missing_layers(
   return missing;
 }
 
-Image ImageStore::State::view(const ImageRecord& record) const {
+Image ImageStore::State::view(const ImageRecord& record, bool is_shared) const {
+  const ImageDisk place = is_shared ? ImageDisk(local_node.shared_store) : disk;
+  const auto& sizes = is_shared ? shared.index.layers : index.layers;
   Image image;
   image.id = record.id;
   image.tags.assign(record.tags.begin(), record.tags.end());
   image.digests.assign(record.digests.begin(), record.digests.end());
   image.config = record.config;
   for (const auto& id : distinct_layers(record.layers)) {
-    image.layers.push_back(disk.layer_path(id));
-    const auto it = index.layers.find(id);
-    if (it != index.layers.end()) image.size += it->second;
+    image.layers.push_back(place.layer_path(id));
+    const auto it = sizes.find(id);
+    if (it != sizes.end()) image.size += it->second;
   }
   return image;
 }
@@ -260,6 +270,8 @@ Task<Result<void>> ImageStore::open() {
   };
   auto found = co_await state->env.blocking->run(std::move(read));
   if (!found) co_return found.error();
+  auto settings = [root = state->options.root] { return LocalNodeSettings::read(root); };
+  SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run(std::move(settings)));
   state->index = std::move(found->index);
   state->opened = true;
   if (!found->orphans.empty()) {
@@ -295,6 +307,9 @@ Task<Result<Image>> ImageStore::resolve(std::string ref) {
     auto image = co_await state->builtin_image(tag);
     co_return std::move(image);
   }
+  co_await state->refresh_shared();
+  const auto* shared = state->shared.index.find(ref, state->options.default_registry);
+  if (shared != nullptr) co_return state->view(*shared, true);
   const auto* record = state->index.find(ref, state->options.default_registry);
   if (record != nullptr) co_return state->view(*record);
   const auto parsed = ImageReference::parse(ref);
@@ -315,7 +330,11 @@ Task<Result<std::vector<Image>>> ImageStore::list() {
     }
     images.push_back(std::move(*image));
   }
+  co_await state->refresh_shared();
   for (const auto& [id, record] : state->index.images) images.push_back(state->view(record));
+  for (const auto& [id, record] : state->shared.index.images) {
+    if (!state->index.images.contains(id)) images.push_back(state->view(record, true));
+  }
   co_return images;
 }
 
@@ -363,8 +382,15 @@ Task<Result<void>> ImageStore::remove(std::string ref) {
     co_return Error{Code::conflict,
                     fmt::format("image \"{}\" is built in and cannot be removed", ref)};
   }
+  co_await state->refresh_shared();
   State::Edit edit = [state, ref](ImageIndex& i) -> Result<void> {
     const auto& registry = state->options.default_registry;
+    // `skiff image rm` asks the shared store's owner last, which cannot see our containers.
+    const auto* shared = state->shared.index.find(ref, registry);
+    if (shared != nullptr && (shared->tags.size() <= 1 || shared->tag_for(ref, registry).empty()) &&
+        state->in_use && state->in_use(shared->id)) {
+      return in_use_error(ref);
+    }
     const auto* found = i.find(ref, registry);
     if (found == nullptr) {
       return Error{Code::not_found, fmt::format("image \"{}\" is not present on this node", ref)};
@@ -375,11 +401,7 @@ Task<Result<void>> ImageStore::remove(std::string ref) {
       i.images.at(id).tags.erase(tag);
       return {};
     }
-    if (state->in_use && state->in_use(id)) {
-      return Error{
-          Code::conflict,
-          fmt::format("image \"{}\" is used by a container; remove the container first", ref)};
-    }
+    if (state->in_use && state->in_use(id)) return in_use_error(ref);
     i.images.erase(id);
     return {};
   };

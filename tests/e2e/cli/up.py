@@ -2,81 +2,17 @@
 """`skiff up` and related commands: concurrent and multi-node clusters, as root and rootless, with
 complete cleanup."""
 import json
-import os
 import pathlib
-import shutil
 import subprocess
-import tempfile
 
 import harness
 from harness import check, http_get, wait_for
+from local_clusters import THEIRS, LocalCluster
 
 harness.fetch_kubectl()
 harness.enter_namespace()
 
 WEB = str(harness.ROOT / "configs" / "examples" / "web.yaml")
-THEIRS = """
-apiVersion: v1
-kind: Config
-clusters: [{name: work, cluster: {server: "https://work:443"}}]
-users: [{name: me, user: {token: "0123"}}]
-contexts: [{name: work, context: {cluster: work, user: me}}]
-current-context: work
-"""
-
-
-class LocalCluster:
-    """A local user with a home directory, who runs commands."""
-
-    def __init__(self, uid=0):
-        self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-home-"))
-        self.uid = uid
-        self.skiff = self.home / "skiff"  # users may not read the checkout
-        shutil.copy(os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"), self.skiff)
-        self.kubectl_file = self.home / "kubectl"
-        shutil.copy(harness.tools_dir() / "kubectl", self.kubectl_file)
-        self.data = self.home / "data"
-        (self.home / ".kube").mkdir()
-        self.config = self.home / ".kube" / "config"
-        self.config.write_text(THEIRS)
-        for path in [self.home, *self.home.rglob("*")]:
-            os.chown(path, uid, uid)
-            path.chmod(0o700)
-
-    def run(self, *words, ok=True, seconds=90):
-        env = {"HOME": str(self.home), "XDG_DATA_HOME": str(self.data), "PATH": os.environ["PATH"]}
-        if self.uid == 0:  # whoever runs this may have clusters of their own
-            env["SKIFF_CLUSTERS"] = str(self.data / "skiff" / "clusters")
-        done = subprocess.run([str(w) for w in words], capture_output=True, text=True, env=env, timeout=seconds,
-                              cwd=self.home, user=self.uid, group=self.uid, extra_groups=[])
-        check(not ok or done.returncode == 0, f"{' '.join(map(str, words))}: {done.stdout}{done.stderr}")
-        return done
-
-    def up(self, *words, **kwargs):
-        return self.run(self.skiff, *words, **kwargs).stdout
-
-    def kubectl(self, *words, **kwargs):
-        return self.run(self.kubectl_file, *words, **kwargs).stdout
-
-    def ready_pods(self, context):
-        pods = json.loads(self.kubectl("--context", context, "get", "pods", "-o", "json"))["items"]
-        return [p["metadata"]["name"] for p in pods
-                if any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))]
-
-    def port_of(self, name):
-        line = next(line for line in self.up("ls").splitlines() if line.startswith(name + " "))
-        found = [word for word in line.replace(",", "").split() if word.endswith("=default/web:80")]
-        return int(found[0].split("=")[0].split(":")[1]) if found else None
-
-    def remove(self):
-        self.up("down", "--all", ok=False)
-        shutil.rmtree(self.home, ignore_errors=True)
-
-    def tail(self, lines=40):
-        text = "".join(p.read_text(errors="replace") for p in self.home.rglob("log") if p.is_file())
-        return "\n".join(text.splitlines()[-lines:])
-
-
 local_cluster = LocalCluster()
 
 
@@ -123,8 +59,13 @@ def paused_and_resumed():
 
 def unusable_arguments_are_refused():
     before = local_cluster.up("ls"), local_cluster.config.read_text()
-    for line in ("down other missing", "down other --all", "ls other", "up other extra", "up other --nodes 1", "up other --port 7000",
+    for line in ("down other missing", "down other --all", "ls other", "up other extra", "up other --nodes 0", "up other --port 7000",
                  "up other --address 127.0.0.2", "up other --sim-nodes 1", "up other -- --disable dns", "version extra",
+                 "up other --publish 8000:80", "up other --mounts /srv", "up other --labels node-3:a=b", "up new -- --data-dir /x",
+                 "up new -- --nonsense", "up new --manifests missing", "up new --mounts missing", "up new --address nowhere",
+                 "up new --publish 80:x", "up new --allow-host-ports x", "up new -f missing", "ls -o xml", "start other default",
+                 "status missing", "status other --context skiff", "status --context missing", "stop --context work",
+                 "image ls --context work", "image ls --name x", "check --context work", "support --cluster missing",
                  "kubectl version extra", "kubectl config view extra", "kubectl config get-contexts missing",
                  "kubectl get nodes -- missing", f"kubectl apply -f {WEB} extra", f"kubectl delete -f {WEB} pod/extra",
                  f"kubectl label -f {WEB} pod/extra a=b"):

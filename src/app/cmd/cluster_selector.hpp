@@ -1,0 +1,51 @@
+// How every command finds the cluster that it acts on. In order of precedence:
+//
+//  1. the one that is named: a local cluster, a data directory, or a kubeconfig and context;
+//  2. the local cluster of the current context;
+//  3. the server or agent in the default data directory;
+//  4. the current context or, if there is none, the only local cluster.
+//
+// If both 2 and 3 apply and $KUBECONFIG does not decide, the user must choose. Under sudo, the
+// invoking user's kubeconfig and local clusters are used. All functions block.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "localcluster/user_kubeconfig.hpp"
+#include "skiff/kubectl/flags.hpp"
+
+namespace skiff::app {
+
+struct ClusterTarget {
+  std::string kubeconfig;  // may not exist
+  std::string context;     // "": the file's current context
+  std::string data_dir;    // of a node on this machine; "" if none is known or readable
+  std::optional<LocalCluster> local;
+  std::optional<RootCluster> of_root;
+};
+
+struct ClusterSelector {
+  std::string cluster;
+  std::string context;
+  std::string kubeconfig;
+  std::string data_dir;
+
+  // Adds --cluster, --context, --kubeconfig and --data-dir. *this must outlive `flags`.
+  void add_flags(kubectl::Flags& flags);
+  // Takes a positional NAME, which means the same as --cluster.
+  Result<void> set_name(const std::string& name);
+
+  Result<ClusterTarget> select() const;
+  // For commands that need a server's files: fails if a remote cluster was named, and falls back to
+  // the default data directory, in which a server may be about to be set up.
+  Result<ClusterTarget> select_data_dir() const;
+  // For commands that manage local clusters: never selects anything else.
+  Result<LocalCluster> select_local() const;
+};
+
+// Under sudo, points $KUBECONFIG at the invoking user's kubeconfig if that selects a local cluster.
+// For the built-in kubectl, which has its own flags.
+void use_invoking_users_cluster();
+
+}  // namespace skiff::app

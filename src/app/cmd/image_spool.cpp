@@ -1,0 +1,62 @@
+#include "cmd/image_spool.hpp"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <filesystem>
+
+#include "localcluster/user.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/linux/program.hpp"
+
+namespace skiff::app {
+
+ImageSpool::~ImageSpool() {
+  if (!path_.empty()) ::unlink(path_.c_str());
+}
+
+Result<void> ImageSpool::create(std::string directory) {
+  std::error_code ec;
+  struct stat owner {};
+  if (!directory.empty()) std::filesystem::create_directories(directory, ec);
+  const bool give = ::geteuid() == 0 && ::stat(directory.c_str(), &owner) == 0;
+  if (directory.empty()) directory = variable("TMPDIR").empty() ? "/var/tmp" : variable("TMPDIR");
+  std::string path = std::filesystem::absolute(directory, ec) / "skiff-import-XXXXXX";
+  file_.reset(::mkostemp(path.data(), O_CLOEXEC));
+  if (!file_) return errno_error(errno, "failed to create a file in " + directory);
+  path_ = path;
+  // Under sudo, the reader may be a rootless cluster.
+  if (!give || ::fchown(file_.get(), owner.st_uid, owner.st_gid) == 0) return {};
+  return errno_error(errno, "failed to change the owner of " + path);
+}
+
+Result<std::string> ImageSpool::copy(int fd, const std::string& directory) {
+  SKIFF_CHECK(create(directory));
+  std::string buffer(1U << 20U, '\0');
+  for (;;) {
+    const ssize_t n = ::read(fd, buffer.data(), buffer.size());
+    if (n == 0) return path_;
+    if (n < 0) return errno_error(errno, "failed to read the archive");
+    SKIFF_CHECK(files::write_all(file_.get(), {buffer.data(), static_cast<std::size_t>(n)}, path_));
+  }
+}
+
+Result<std::string> ImageSpool::save_from_engine(const std::string& image,
+                                                 const std::string& directory) {
+  SKIFF_CHECK(create(directory));
+  constexpr int kNotInstalled = 127;
+  std::string causes;
+  for (const std::string engine : {"docker", "podman"}) {
+    // With --output, Docker would replace the file and its owner, and its snap could not write it.
+    sys::Program save;
+    save.words = {"/bin/sh", "-c", R"(exec "$0" save -- "$1" >"$2")", engine, image, path_};
+    save.limit = 1h;
+    SKIFF_TRY(const sys::ProgramResult result, sys::run_program(save));
+    if (result.status == 0) return path_;
+    causes += (causes.empty() ? "" : "; ") + engine +
+              (result.status == kNotInstalled ? " is not installed" : ": " + result.errors);
+  }
+  return Error{Code::not_found, "failed to load " + image + ": " + causes};
+}
+
+}  // namespace skiff::app

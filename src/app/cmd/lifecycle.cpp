@@ -1,0 +1,211 @@
+// skiff ls, pause, resume, stop, start, down: commands for existing local clusters.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <csignal>
+#include <cstdio>
+#include <set>
+
+#include "cmd/cluster_selector.hpp"
+#include "cmd/commands.hpp"
+#include "cmd/up_arguments.hpp"
+
+namespace skiff::app {
+namespace {
+
+using api::Value;
+
+Value describe_cluster(const LocalCluster& cluster) {
+  Value out = Value::object({{"name", cluster.name()}, {"directory", cluster.directory()}});
+  const auto s = cluster.settings();
+  out.set("status", !s                          ? "invalid"
+                    : cluster.supervisor() == 0 ? "stopped"
+                    : cluster.paused()          ? "paused"
+                                                : "running");
+  if (!s) return out;
+  out.set("nodes", s->nodes);
+  out.set("server", fmt::format("https://127.0.0.1:{}", s->port));
+  out.set("registry", fmt::format("localhost:{}", s->registry_port));
+  if (!s->contexts.empty()) out.set("context", s->contexts.back().name);
+  Value& ports = out.set("ports", Value::array());
+  for (const ForwardedAddress& port : cluster.forwarded_addresses()) {
+    ports.push_back(Value::object({{"name", port.name}, {"address", port.address}}));
+  }
+  return out;
+}
+
+Value describe_clusters() {
+  Value out = Value::array();
+  for (const LocalCluster& cluster : LocalCluster::all()) out.push_back(describe_cluster(cluster));
+  const auto config = user_kubeconfig();
+  for (const RootCluster& c : root_clusters(config ? *config : Value())) {
+    out.push_back(Value::object(
+        {{"name", c.name}, {"status", "unknown"}, {"server", c.server}, {"context", c.context}}));
+  }
+  return out;
+}
+
+void print_clusters(const Value& clusters) {
+  static constexpr const char* kRow = "{:<16} {:<8} {:<5} {:<24} {:<15} {:<20} {}\n";
+  fmt::print(kRow, "NAME", "STATUS", "NODES", "SERVER", "REGISTRY", "CONTEXT", "PORTS");
+  for (const Value& c : clusters.items()) {
+    std::string ports = c.has("directory") ? "" : "(belongs to root; see sudo skiff ls)";
+    for (const Value& port : c["ports"].items()) {
+      ports += (ports.empty() ? "" : ", ") + port["address"].as_string() + "=" +
+               port["name"].as_string();
+    }
+    fmt::print(kRow, c["name"].as_string(), c["status"].as_string(),
+               c.has("nodes") ? std::to_string(c["nodes"].as_int()) : "-",
+               c["server"].as_string_or("-"), c["registry"].as_string_or("-"),
+               c["context"].as_string_or("-"), ports.empty() ? "-" : ports);
+  }
+}
+
+Result<void> stop_cluster(const LocalCluster& cluster) {
+  // The supervisor may be blocked on a message to the paused namespace init.
+  if (cluster.paused()) SKIFF_CHECK(signal_inside(cluster, SIGCONT));
+  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) ::kill(supervisor, SIGTERM);
+  constexpr int kTries = 12'000;
+  constexpr useconds_t kPause = 5'000;
+  for (int i = 0; cluster.supervisor() != 0; ++i) {
+    if (i == kTries)
+      return Error{Code::timeout, "timed out waiting for the cluster's supervisor to exit"};
+    ::usleep(kPause);
+  }
+  return {};
+}
+
+Result<void> down(const LocalCluster& cluster) {
+  SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
+  SKIFF_CHECK(stop_cluster(cluster));
+  const auto own = cluster.read_kubeconfig();
+  SKIFF_CHECK(remove_cluster(cluster));
+  Result<void> result;
+  for (const AddedContext& added : settings.contexts) {
+    const Result<void> removed = own ? unmerge_kubeconfig(added, *own) : own.error();
+    if (!removed) result = annotate(removed.error(), "failed to remove context " + added.name);
+  }
+  return result;
+}
+
+int fail_lifecycle(const char* command, const Error& error) {
+  std::fprintf(stderr, "skiff %s: %s\n", command, error.message.c_str());
+  return 1;
+}
+
+// Parses the arguments and checks every name, so that a mistyped command changes nothing. Returns
+// no clusters after --help. Without `several`, the command takes one cluster.
+Result<std::vector<LocalCluster>> parse_clusters(const std::vector<std::string>& args,
+                                                 const char* usage, bool several) {
+  ClusterSelector selector;
+  bool all = false;
+  bool help = false;
+  kubectl::Flags flags;
+  if (several) flags.add("all", &all, "", "act on all local clusters", 'a');
+  flags.add("cluster", &selector.cluster, "NAME", "same as NAME");
+  flags.add("context", &selector.context, "NAME", "kubeconfig context of the cluster");
+  flags.add("kubeconfig", &selector.kubeconfig, "FILE",
+            "kubeconfig file (default: $KUBECONFIG, then ~/.kube/config)");
+  flags.add("help", &help, "", "show this help", 'h');
+  SKIFF_TRY(const auto names, flags.parse(args));
+  std::vector<LocalCluster> out;
+  if (help) {
+    std::printf("%s\n\nNAME defaults to the cluster of kubectl's current context.\n\nFlags:\n%s",
+                usage, flags.help().c_str());
+    return out;
+  }
+  if (all && (!names.empty() || flags.settings().size() > 1)) {
+    return bad_request("--all cannot be combined with cluster names or other flags");
+  }
+  if (all) return LocalCluster::all();
+  if (!several && names.size() > 1) return bad_request("unexpected argument \"" + names[1] + "\"");
+  std::vector<ClusterSelector> selectors(names.empty() ? 1 : 0, selector);
+  for (const std::string& name : std::set(names.begin(), names.end())) {
+    SKIFF_CHECK(selectors.emplace_back(selector).set_name(name));
+  }
+  for (const ClusterSelector& one : selectors) {
+    SKIFF_TRY(LocalCluster cluster, one.select_local());
+    out.push_back(std::move(cluster));
+  }
+  return out;
+}
+
+int for_each(const char* command, const char* usage, const std::vector<std::string>& args,
+             const char* done, Result<void> (*change)(const LocalCluster& cluster)) {
+  const auto clusters = parse_clusters(args, usage, true);
+  if (!clusters) return fail_lifecycle(command, clusters.error());
+  int code = 0;
+  for (const LocalCluster& cluster : *clusters) {
+    const Result<void> changed = change(cluster);
+    if (changed) std::printf("Cluster \"%s\" %s.\n", cluster.name().c_str(), done);
+    if (!changed) code = fail_lifecycle(command, changed.error());
+  }
+  return code;
+}
+
+}  // namespace
+
+int ls_main(std::vector<std::string> args) {
+  std::string output;
+  bool help = false;
+  kubectl::Flags flags;
+  flags.add("output", &output, "FORMAT", "output format: json or name (default: a table)", 'o');
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest) return fail_lifecycle("ls", rest.error());
+  if (help || !rest->empty() || (!output.empty() && output != "json" && output != "name")) {
+    std::fprintf(help ? stdout : stderr,
+                 "usage: skiff ls      list local clusters and their forwarded ports\n\nFlags:\n%s",
+                 flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  const Value clusters = describe_clusters();
+  if (output == "json") {
+    std::printf("%s\n", api::to_json(clusters, 2).c_str());
+  } else if (output == "name") {
+    for (const Value& c : clusters.items()) std::printf("%s\n", c["name"].as_string().c_str());
+  } else if (clusters.empty()) {
+    std::printf("No clusters. Create one with: skiff up\n");
+  } else {
+    print_clusters(clusters);
+  }
+  return 0;
+}
+
+int pause_main(std::vector<std::string> args) {
+  return for_each(
+      "pause", "usage: skiff pause [NAME...]      suspend a local cluster until skiff resume", args,
+      "is paused", [](const LocalCluster& c) { return signal_inside(c, SIGSTOP); });
+}
+
+int resume_main(std::vector<std::string> args) {
+  return for_each("resume", "usage: skiff resume [NAME...]      resume a paused local cluster",
+                  args, "resumed", [](const LocalCluster& c) { return signal_inside(c, SIGCONT); });
+}
+
+int stop_main(std::vector<std::string> args) {
+  return for_each(
+      "stop", "usage: skiff stop [NAME...]      end a local cluster's processes and keep its data",
+      args, "is stopped", stop_cluster);
+}
+
+int start_main(std::vector<std::string> args) {
+  const auto clusters =
+      parse_clusters(args, "usage: skiff start [NAME]      start a stopped local cluster", false);
+  if (!clusters) return fail_lifecycle("start", clusters.error());
+  if (clusters->empty()) return 0;
+  const auto settings = clusters->front().settings();
+  if (!settings) return fail_lifecycle("start", settings.error());
+  UpArguments requested;
+  requested.name = clusters->front().name();
+  if (!settings->contexts.empty()) requested.kubeconfig = settings->contexts.back().kubeconfig;
+  return bring_up("start", requested);
+}
+
+int down_main(std::vector<std::string> args) {
+  return for_each("down",
+                  "usage: skiff down [NAME...]      delete a local cluster and all its data", args,
+                  "deleted", down);
+}
+
+}  // namespace skiff::app

@@ -1,0 +1,34 @@
+// The flags and the cluster file of `skiff up`, and how they change a cluster's settings.
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "localcluster/local_cluster.hpp"
+
+namespace skiff::app {
+
+struct UpArguments {
+  std::string name = "default";
+  std::string kubeconfig;
+  std::string file;  // a cluster file describes everything: what it omits is reset
+  bool help = false;
+  std::set<std::string> given;  // names of the flags that were set
+  // The values of those flags, with absolute paths.
+  LocalClusterSettings values;
+  std::vector<std::string> images;  // image names, and absolute paths of archives
+};
+
+// Reads the command line and then the cluster file. Prints the help if `help` is set.
+Result<UpArguments> parse_up_arguments(std::vector<std::string> args);
+
+// Returns the settings that the cluster should have, with available ports if it is not running.
+// Fails with bad_request if a running cluster would have to be restarted.
+Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
+                                          const UpArguments& requested);
+
+// Creates, starts or updates the cluster. Returns the exit code of `command`. In up.cpp.
+int bring_up(const char* command, const UpArguments& requested);
+
+}  // namespace skiff::app

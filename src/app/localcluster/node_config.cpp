@@ -1,0 +1,104 @@
+#include "localcluster/node_config.hpp"
+
+#include <filesystem>
+#include <set>
+
+#include "localcluster/namespace_init.hpp"
+#include "localcluster/node_root.hpp"
+#include "options/flag_list.hpp"
+#include "options/options.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::app {
+namespace {
+
+using FlagSetting = kubectl::Flags::Setting;
+
+constexpr std::pair<const char*, const char*> kReservedFlags[] = {
+    {"data-dir", "set SKIFF_CLUSTERS to choose the directory"},
+    {"https-port", "use skiff up --port"},
+    {"bind-address", "use skiff up --address"},
+    {"node-name", "nodes are named node-1, node-2 and so on"},
+    {"node-ip", "node addresses are assigned automatically"},
+    {"server", "a local cluster has one server"},
+    {"cluster-reset", "a local cluster has one server"},
+    {"help", "see skiff server --help"}};
+
+// Applies `convert` to each host path in the flag's value.
+std::string convert_paths(const FlagSetting& flag, std::string (*convert)(const std::string&)) {
+  const bool is_path = flag.value_name.starts_with("FILE") || flag.value_name.starts_with("DIR");
+  // CNI plugins install themselves into each node's own directories.
+  if (!is_path || flag.name.starts_with("cni-")) return flag.value;
+  if (flag.value == "-" || flag.value == "none") return flag.value;
+  auto paths = split_nonempty<std::string>(flag.value, flag.value_name.ends_with("...") ? "," : "");
+  for (std::string& path : paths) path = convert(path);
+  return join(paths, ",");
+}
+
+std::string absolute_path(const std::string& path) {
+  std::error_code ec;
+  return std::filesystem::absolute(path, ec).lexically_normal();
+}
+
+}  // namespace
+
+Result<std::vector<std::string>> merge_server_flags(const std::vector<std::string>& stored,
+                                                    const std::vector<std::string>& args) {
+  std::map<std::string, std::string> merged;
+  for (const auto* list : {&stored, &args}) {
+    SKIFF_TRY(const auto flags, list_server_flags(*list));
+    for (const FlagSetting& flag : flags) merged[flag.name] = convert_paths(flag, absolute_path);
+  }
+  merged.erase("config");
+  for (const auto& [name, remedy] : kReservedFlags) {
+    if (!merged.contains(name)) continue;
+    return bad_request("--" + std::string(name) + " cannot be set for a local cluster; " + remedy);
+  }
+  std::vector<std::string> out;
+  for (const auto& [name, value] : merged) out.push_back("--" + name + "=" + value);
+  return out;
+}
+
+Result<void> check_server_flags(const std::vector<std::string>& flags) {
+  SKIFF_TRY(const ServerOptions options, parse_server_options(flags));
+  if (options.disabled("kubelet")) {
+    return bad_request("--disable kubelet cannot be set for a local cluster; use skiff server");
+  }
+  for (const std::string& directory : options.manifests) {
+    std::error_code ec;
+    if (std::filesystem::is_directory(directory, ec)) continue;
+    return bad_request("--manifests " + directory + ": expected a directory");
+  }
+  return {};
+}
+
+Result<std::string> write_node_config(const LocalCluster& cluster,
+                                      const LocalClusterSettings& settings, int number) {
+  SKIFF_TRY(const auto flags, list_server_flags(settings.server_flags));
+  api::Value config = api::Value::object();
+  for (const FlagSetting& flag : flags) {
+    // An agent's --token is its join token.
+    if (number != 1 && (!is_agent_flag(flag.name) || flag.name == "token")) continue;
+    std::string value = convert_paths(flag, path_on_node);
+    if (number != 1 && flag.name == "disable") {
+      auto components = split_nonempty<std::string>(value, ",");
+      std::erase_if(components, [](const std::string& c) { return !is_agent_component(c); });
+      value = join(components, ",");
+    }
+    config.set(flag.name, std::move(value));
+  }
+  auto labels = split_nonempty<std::string>(config["node-label"].as_string(), ",");
+  labels.push_back(std::string(kClusterLabel) + "=" + cluster.name());
+  labels.push_back("skiff.io/forwarded-from=" +
+                   (settings.address == "0.0.0.0" ? "127.0.0.1" : settings.address));
+  config.set("node-label", join(labels, ","));
+  const std::string directory = cluster.file(node_name(number));
+  SKIFF_CHECK(files::write_private(directory + "/config.json", api::to_json(config)));
+  api::Value images = api::Value::object({{"loopbackHost", kHostLoopbackName}});
+  if (number != 1) images.set("sharedStore", cluster.file("node-1/images"));
+  SKIFF_CHECK(files::write_private(directory + "/images/local-node.json", api::to_json(images)));
+  return directory + "/config.json";
+}
+
+}  // namespace skiff::app

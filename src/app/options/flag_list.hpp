@@ -1,0 +1,21 @@
+// The flags of `skiff server` as data, for commands that start servers and agents.
+#pragma once
+
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "skiff/kubectl/flags.hpp"
+
+namespace skiff::app {
+
+// The flags that `args` set, directly or through --config. Values are not validated beyond their
+// type; parse_server_options() does that.
+Result<std::vector<kubectl::Flags::Setting>> list_server_flags(std::span<const std::string> args);
+
+// Whether `skiff agent` has the flag `name`, and accepts `component` in --disable.
+bool is_agent_flag(std::string_view name);
+bool is_agent_component(std::string_view component);
+
+}  // namespace skiff::app

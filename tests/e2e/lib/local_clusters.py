@@ -1,0 +1,71 @@
+"""A user who runs `skiff up`."""
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import tempfile
+
+import harness
+from harness import check
+
+THEIRS = """
+apiVersion: v1
+kind: Config
+clusters: [{name: work, cluster: {server: "https://work:443"}}]
+users: [{name: me, user: {token: "0123"}}]
+contexts: [{name: work, context: {cluster: work, user: me}}]
+current-context: work
+"""
+
+
+class LocalCluster:
+    """A local user with a home directory, who runs commands."""
+
+    def __init__(self, uid=0):
+        self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-home-"))
+        self.uid = uid
+        self.env = {"HOME": str(self.home), "XDG_DATA_HOME": str(self.home / "data"), "PATH": os.environ["PATH"]}
+        if uid == 0:  # whoever runs this may have clusters of their own
+            self.env["SKIFF_CLUSTERS"] = str(self.home / "data/skiff/clusters")
+        self.skiff = self.home / "skiff"  # users may not read the checkout
+        shutil.copy(os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"), self.skiff)
+        self.kubectl_file = self.home / "kubectl"
+        shutil.copy(harness.tools_dir() / "kubectl", self.kubectl_file)
+        self.data = self.home / "data"
+        (self.home / ".kube").mkdir()
+        self.config = self.home / ".kube" / "config"
+        self.config.write_text(THEIRS)
+        for path in [self.home, *self.home.rglob("*")]:
+            os.chown(path, uid, uid)
+            path.chmod(0o700)
+
+    def run(self, *words, ok=True, seconds=90):
+        done = subprocess.run([str(w) for w in words], capture_output=True, text=True, env=self.env, timeout=seconds,
+                              cwd=self.home, user=self.uid, group=self.uid, extra_groups=[])
+        check(not ok or done.returncode == 0, f"{' '.join(map(str, words))}: {done.stdout}{done.stderr}")
+        return done
+
+    def up(self, *words, **kwargs):
+        return self.run(self.skiff, *words, **kwargs).stdout
+
+    def kubectl(self, *words, **kwargs):
+        return self.run(self.kubectl_file, *words, **kwargs).stdout
+
+    def ready_pods(self, context):
+        pods = json.loads(self.kubectl("--context", context, "get", "pods", "-o", "json"))["items"]
+        return [p["metadata"]["name"] for p in pods
+                if any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))]
+
+    def port_of(self, name):
+        line = next(line for line in self.up("ls").splitlines() if line.startswith(name + " "))
+        found = [word for word in line.replace(",", "").split() if word.endswith("=default/web:80")]
+        return int(found[0].split("=")[0].split(":")[1]) if found else None
+
+    def remove(self):
+        self.up("down", "--all", ok=False)
+        shutil.rmtree(self.home, ignore_errors=True)
+
+    def tail(self, lines=40):
+        text = "".join(p.read_text(errors="replace") for p in self.home.rglob("log") if p.is_file())
+        return "\n".join(text.splitlines()[-lines:])
