@@ -11,6 +11,7 @@
 #include "cluster/shared_tokens.hpp"
 #include "options/access_options.hpp"
 #include "options/config_files.hpp"
+#include "options/flag_list.hpp"
 #include "process/data_dir.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
@@ -507,33 +508,6 @@ std::string ServerOptions::cluster_dns() const {
   return join(addresses, ",");
 }
 
-Result<Duration> parse_span(std::string_view text) {
-  std::int64_t number = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  const std::string_view unit(end, static_cast<std::size_t>(text.data() + text.size() - end));
-  constexpr std::int64_t kMax = 1'000'000;
-  const bool good = error == std::errc() && number >= 0 && number <= kMax;
-  if (good && unit == "s") return Duration(std::chrono::seconds(number));
-  if (good && unit == "m") return Duration(std::chrono::minutes(number));
-  if (good && unit == "h" && number <= kMax / 24) return Duration(std::chrono::hours(number));
-  if (good && unit == "d" && number <= kMax / 576) return Duration(std::chrono::hours(24 * number));
-  if (good && unit.empty() && number == 0) return Duration::zero();
-  return bad_request("\"" + std::string(text) +
-                     "\" is not a valid duration; use a value such as 90s, 30m, 24h or 7d");
-}
-
-Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_view text) {
-  std::pair<std::uint16_t, std::uint16_t> ports;
-  const char* end = text.data() + text.size();
-  const auto first = std::from_chars(text.data(), end, ports.first);
-  const bool comma = first.ec == std::errc() && first.ptr != end && *first.ptr == ',';
-  const auto second = std::from_chars(comma ? first.ptr + 1 : end, end, ports.second);
-  const bool good = comma && second.ec == std::errc() && second.ptr == end;
-  if (good && ports.first > 0 && ports.second > 0 && ports.first != ports.second) return ports;
-  return Error{Code::bad_request,
-               "--ingress-ports " + std::string(text) + ": expected two ports, such as 80,443"};
-}
-
 std::string default_data_dir() {
   if (::geteuid() == 0) return "/var/lib/skiff";
   const char* data = std::getenv("XDG_DATA_HOME");
@@ -573,6 +547,15 @@ Result<ServerOptions> parse_server_options(std::span<const std::string> args,
   if (options.encrypt.empty()) options.encrypt = {"secrets"};
   if (options.pod_network.empty()) options.pod_network = "plain";
   return options;
+}
+
+void add_role_flags(kubectl::Flags& flags, ServerOptions& options, bool agent) {
+  (agent ? add_agent_flags : add_flags)(flags, options);
+  add_node_flags(flags, options);
+}
+
+bool is_agent_component(std::string_view component) {
+  return std::ranges::find(kAgentComponents, component) != kAgentComponents.end();
 }
 
 std::string server_help() {

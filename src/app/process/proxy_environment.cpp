@@ -1,6 +1,5 @@
 #include "process/proxy_environment.hpp"
 
-#include <cstdio>
 #include <cstdlib>
 #include <map>
 
@@ -52,12 +51,13 @@ Result<void> save_proxy_environment(const std::string& path) {
   return files::write_private(path, text);
 }
 
-std::vector<std::string> local_proxy_environment(const std::string& path,
-                                                 const std::string& node_cidr) {
+std::vector<std::string> local_proxy_environment(const std::string& path, const std::string& direct,
+                                                 const std::string& loopback_host,
+                                                 const std::string& host_root) {
   const Result<std::string> text = files::read(path);
   if (!text) return {};
   std::vector<std::string> variables;
-  std::string no_proxy = node_cidr;
+  std::string no_proxy = direct + "," + loopback_host;
   for (std::string_view line : split_nonempty(*text, "\n")) {
     const std::string name(next_token(line, '='));
     const std::string value(trim(line, "'"));
@@ -65,8 +65,12 @@ std::vector<std::string> local_proxy_environment(const std::string& path,
     if (name == "NO_PROXY") {
       no_proxy += "," + value;
     } else if (name.starts_with("HTTP") && proxy && http::bypasses_proxy(proxy->url, "")) {
-      std::fprintf(stderr, "warning: ignoring %s, because the cluster cannot reach %s\n",
-                   name.c_str(), proxy->url.authority().c_str());
+      const std::size_t at = value.rfind('@');
+      const std::string user = at == std::string::npos ? "http://" : value.substr(0, at + 1);
+      variables.push_back(name + "=" + user + loopback_host + ":" +
+                          std::to_string(proxy->url.port));
+    } else if (name.starts_with("SSL_CERT_") && value.starts_with('/')) {
+      variables.push_back(name + "=" + host_root + value);
     } else {
       variables.push_back(name + "=" + value);
     }

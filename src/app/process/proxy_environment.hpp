@@ -15,10 +15,11 @@ void exempt_cluster_from_proxy(const ServerOptions& options);
 // not inherit them. Keeps the file if no proxy variable is set. Both systemd and sh can read it.
 Result<void> save_proxy_environment(const std::string& path);
 
-// Returns the saved variables as "NAME=VALUE" for a local cluster, whose nodes in `node_cidr` reach
-// each other directly. Omits, with a warning, a proxy on the loopback interface, which they cannot
-// reach.
-std::vector<std::string> local_proxy_environment(const std::string& path,
-                                                 const std::string& node_cidr);
+// Returns the saved variables as "NAME=VALUE" for the nodes of a local cluster. They reach the
+// NO_PROXY entries in `direct` without a proxy, the host's loopback interface at `loopback_host`,
+// and the host's files below `host_root`.
+std::vector<std::string> local_proxy_environment(const std::string& path, const std::string& direct,
+                                                 const std::string& loopback_host,
+                                                 const std::string& host_root);
 
 }  // namespace skiff::app
