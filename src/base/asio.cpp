@@ -3,13 +3,16 @@
 #include <sys/epoll.h>
 
 #include "skiff/base/loop_latency.hpp"
+#include "skiff/base/watchdog.hpp"
 
 namespace skiff {
 namespace {
 
 int timed_epoll_wait(int set, epoll_event* events, int limit, int timeout) {
   LoopLatency::ended();
+  Watchdog::loop_waits();
   const int found = ::epoll_wait(set, events, limit, timeout);
+  Watchdog::loop_runs();
   LoopLatency::began();
   return found;
 }

@@ -21,7 +21,7 @@ LoopLatency::LoopLatency(metrics::Registry& registry)
                                 {0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3})),
       began_(now()),
       minute_(began_) {
-  SKIFF_ASSERT(measured == nullptr, "the event loop is already instrumented");
+  SKIFF_ENSURE(measured == nullptr, "the event loop is already instrumented");
   measured = this;
   metrics::Gauge& gauge =
       registry.gauge("skiff_loop_longest_turn_seconds",

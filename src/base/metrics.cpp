@@ -87,7 +87,7 @@ Registry::Child& Registry::child(std::string name, std::string help, Type type,
           ? it->second
           : families_.emplace(std::move(name), Family{type, std::move(help), label_names, {}})
                 .first->second;
-  SKIFF_ASSERT(family.type == type && family.label_names == label_names &&
+  SKIFF_ENSURE(family.type == type && family.label_names == label_names &&
                    values.size() == label_names.size(),
                "a metric was registered twice with different types or labels");
   return family.children[std::move(values)];

@@ -7,6 +7,8 @@
 #include <cstring>
 #include <stdexcept>
 
+#include "skiff/base/crash_report.hpp"
+
 namespace skiff {
 
 void throw_exception_from_error(const Error& error, const boost::source_location& at) {
@@ -95,7 +97,7 @@ void assertion_failed(const char* condition, const char* message, const char* fi
                       int line) noexcept {
   std::fprintf(stderr, "skiff: assertion failed: %s (%s) at %s:%d\n", message, condition, file,
                line);
-  std::abort();
+  abort_with_cause(message);
 }
 
 Error bad_request(std::string message) { return {Code::bad_request, std::move(message)}; }

@@ -4,9 +4,10 @@
 #include <boost/asio/associated_executor.hpp>
 #include <boost/asio/async_result.hpp>
 #include <boost/asio/bind_cancellation_slot.hpp>
+#include <boost/asio/deferred.hpp>
 #include <boost/asio/dispatch.hpp>
 #include <boost/asio/executor_work_guard.hpp>
-#include <boost/asio/experimental/awaitable_operators.hpp>
+#include <boost/asio/experimental/parallel_group.hpp>
 #include <boost/asio/multiple_exceptions.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/redirect_error.hpp>
@@ -15,6 +16,7 @@
 
 #include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
+#include "strand.hpp"
 
 namespace skiff {
 namespace {
@@ -34,7 +36,42 @@ std::exception_ptr first_of(std::exception_ptr error) {
   throw boost::system::system_error(asio::error::operation_aborted);
 }
 
+bool is_system_error(const std::exception_ptr& error) {
+  try {
+    std::rethrow_exception(first_of(error));
+  } catch (const boost::system::system_error&) {
+    return true;
+  } catch (...) {
+    return false;
+  }
+}
+
+// Ends a race when a branch returns or fails. Asio's || would wait for the other branch after a
+// failure, and then drop the exception.
+struct RaceCondition {
+  bool decided = false;
+  asio::cancellation_type_t operator()(const std::exception_ptr& error) {
+    decided = decided || !error || failure_message(error).has_value();
+    return decided ? asio::cancellation_type::all : asio::cancellation_type::none;
+  }
+};
+
 }  // namespace
+
+std::optional<std::string> failure_message(std::exception_ptr error) {
+  try {
+    std::rethrow_exception(std::move(error));
+  } catch (const asio::multiple_exceptions& e) {
+    return e.first_exception() ? failure_message(e.first_exception()) : e.what();
+  } catch (const boost::system::system_error& e) {
+    if (e.code() == asio::error::operation_aborted) return std::nullopt;
+    return e.what();
+  } catch (const std::exception& e) {
+    return e.what();
+  } catch (...) {
+    return "unknown exception";
+  }
+}
 
 Signal::Signal(Executor executor) : timer_(executor, asio::steady_timer::time_point::max()) {}
 
@@ -62,27 +99,26 @@ void TaskGroup::spawn(std::string name, Task<void> task) {
   auto entry = std::make_shared<Entry>();
   entry->name = std::move(name);
   const auto it = entries_.insert(entries_.end(), entry);
+  Strand* const strand = strand_of(executor_);
+  TaskContext* const context = strand != nullptr ? strand->acquire_context(&entry->name) : nullptr;
   // The handler keeps the entry alive: its signal must outlive the operation.
-  asio::co_spawn(
-      executor_, std::move(task),
-      asio::bind_cancellation_slot(entry->signal.slot(), [this, it, entry](std::exception_ptr e) {
-        finished(it, std::move(e));
-      }));
+  auto on_end = [this, it, entry, context](std::exception_ptr error) {
+    finished(it, std::move(error));
+    if (context != nullptr) context->strand->release_context(context);
+  };
+  asio::co_spawn(context != nullptr ? strand_executor(executor_, context) : executor_,
+                 std::move(task),
+                 asio::bind_cancellation_slot(entry->signal.slot(), std::move(on_end)));
 }
 
 void TaskGroup::finished(std::list<std::shared_ptr<Entry>>::iterator entry,
                          std::exception_ptr error) {
-  if (error) {
-    try {
-      std::rethrow_exception(first_of(error));
-    } catch (const boost::system::system_error& e) {
-      if (e.code() != asio::error::operation_aborted) {
-        log::error("base", "task failed", {{"task", (*entry)->name}, {"error", e.what()}});
-        SKIFF_ASSERT(false, "an exception escaped from a task");
-      }
-    } catch (const std::exception& e) {
-      log::error("base", "task failed", {{"task", (*entry)->name}, {"error", e.what()}});
-      SKIFF_ASSERT(false, "an exception escaped from a task");
+  if (const auto failure = error ? failure_message(std::move(error)) : std::nullopt) {
+    if (Strand* strand = strand_of(executor_)) {
+      strand->fail((*entry)->name, *failure);
+    } else {
+      log::error("base", "task failed", {{"task", (*entry)->name}, {"error", *failure}});
+      SKIFF_ASSERT(false, "an exception escaped from a task that is not supervised");
     }
   }
   (*entry)->ended = true;
@@ -116,14 +152,17 @@ Task<void> TaskGroup::join() {
 }
 
 Task<void> race(Task<void> one, Task<void> other) {
-  using namespace asio::experimental::awaitable_operators;  // NOLINT
-  std::exception_ptr error;
-  try {
-    co_await (std::move(one) || std::move(other));
-  } catch (...) {
-    error = first_of(std::current_exception());
-  }
-  if (error) std::rethrow_exception(error);
+  const Executor executor = co_await asio::this_coro::executor;
+  auto branches = asio::experimental::make_parallel_group(
+      asio::co_spawn(executor, std::move(one), asio::deferred),
+      asio::co_spawn(executor, std::move(other), asio::deferred));
+  const auto [order, one_error, other_error] =
+      co_await branches.async_wait(RaceCondition(), asio::deferred);
+  const std::exception_ptr first = order[0] == 0 ? one_error : other_error;
+  const std::exception_ptr second = order[0] == 0 ? other_error : one_error;
+  if (first && failure_message(first)) std::rethrow_exception(first_of(first));
+  // An I/O error in the cancelled branch is an effect of the cancellation.
+  if (second && (first || !is_system_error(second))) std::rethrow_exception(first_of(second));
 }
 
 BlockingPool::BlockingPool(std::size_t threads) {
@@ -163,25 +202,23 @@ Task<void> BlockingPool::on_pool(std::function<void()> work) {
       std::move(start), asio::use_awaitable, std::move(work));
 }
 
+void log_contained(const Env& env, std::string_view component, std::string_view subject,
+                   const std::string& error) {
+  log::error(component, "unexpected exception", {{"subject", subject}, {"error", error}});
+  if (env.metrics == nullptr) return;
+  env.metrics
+      ->counter("skiff_contained_failures_total",
+                "Number of exceptions that failed a single key, pod or request.", {"component"},
+                {std::string(component)})
+      .add();
+}
+
 Error contain_exception(const Env& env, std::string_view component, std::string_view subject) {
-  std::string what;
-  try {
-    std::rethrow_exception(first_of(std::current_exception()));
-  } catch (const boost::system::system_error& e) {
-    if (e.code() == asio::error::operation_aborted) throw;
-    what = e.what();
-  } catch (const std::exception& e) {
-    what = e.what();
-  }
-  log::error(component, "unexpected exception", {{"subject", subject}, {"error", what}});
-  if (env.metrics != nullptr) {
-    env.metrics
-        ->counter("skiff_contained_failures_total",
-                  "Number of exceptions that failed a single key, pod or request.", {"component"},
-                  {std::string(component)})
-        .add();
-  }
-  return {Code::internal, "internal error: " + what};
+  const std::optional<std::string> what = failure_message(std::current_exception());
+  if (!what) std::rethrow_exception(first_of(std::current_exception()));
+  log_contained(env, component, subject, *what);
+  if (const Activity* activity = Activity::current()) activity->report("InternalError", *what);
+  return {Code::internal, "internal error: " + *what};
 }
 
 Task<void> contain(Env env, std::string_view component, std::string subject, Task<void> task) {

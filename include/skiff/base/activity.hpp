@@ -1,0 +1,62 @@
+// Records which object a task is working on, for crash reports, Events and quarantine. It has no
+// effect outside the strands of a Supervisor (supervisor.hpp). Use on the event loop only.
+#pragma once
+
+#include <compare>
+#include <string>
+#include <string_view>
+
+namespace skiff {
+
+struct Strand;
+struct TaskContext;
+
+// One component's work on one object. Unknown parts are empty.
+struct Subject {
+  std::string component;
+  std::string operation;  // such as "reconcile"
+  std::string resource;   // "GROUP/VERSION/PLURAL", or "v1/PLURAL" in the core group
+  std::string ns;
+  std::string name;
+  std::string uid;
+  bool operator==(const Subject&) const = default;
+};
+
+// Marks a scope of a task, which may span a co_await.
+class Activity {
+ public:
+  // The arguments are those of Subject, and must outlive this.
+  Activity(std::string_view operation, std::string_view ns, std::string_view name,
+           std::string_view resource = {}, std::string_view uid = {});
+  ~Activity();
+  Activity(const Activity&) = delete;
+  Activity& operator=(const Activity&) = delete;
+
+  // The innermost activity of the running task, or null.
+  static Activity* current() noexcept;
+
+  // Supplies the resource and UID, unless they are known or the activity has another key.
+  void identify(std::string_view ns, std::string_view name, std::string_view resource,
+                std::string_view uid);
+  // Whether this work has crashed the process repeatedly, and must be skipped.
+  bool quarantined() const;
+  // Passes an incident to Supervisor::on_incident().
+  void report(std::string_view reason, std::string message) const;
+
+  // Async-signal-safe.
+  struct View {
+    std::string_view operation, resource, ns, name, uid;
+  };
+  const View& view() const noexcept { return view_; }
+
+ private:
+  Subject subject() const;
+  void call_hook() const;
+
+  View view_;
+  std::string resource_, uid_;  // storage for identify()
+  TaskContext* context_;
+  Activity* outer_ = nullptr;
+};
+
+}  // namespace skiff

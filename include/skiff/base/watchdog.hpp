@@ -1,0 +1,41 @@
+// A thread that ends the process, with a crash report, when the event loop stalls.
+//
+// A stall is measured within one iteration of the loop, as the CPU time of its thread plus the time
+// in which the watchdog finds that thread asleep. Time in which the process is stopped, frozen,
+// suspended or waiting for a CPU does not count. Waiting for a disk is logged, but does not end the
+// process, because a new one would have to wait as well.
+#pragma once
+
+#include <chrono>
+#include <functional>
+#include <memory>
+
+namespace skiff {
+
+class Watchdog {
+ public:
+  struct Options {
+    // The stall that aborts the process; zero for none. The loop is inspected six times in this
+    // period, and a stall of a sixth of it logs the stack.
+    std::chrono::nanoseconds timeout = std::chrono::seconds(30);
+    // If set, called on the watchdog's thread at least once per `keep_alive_period`.
+    std::function<void()> keep_alive;
+    std::chrono::nanoseconds keep_alive_period = std::chrono::seconds(5);
+  };
+
+  // Watches the event loop of the calling thread until destroyed. At most one instance per thread.
+  explicit Watchdog(Options options);
+  ~Watchdog();
+  Watchdog(const Watchdog&) = delete;
+  Watchdog& operator=(const Watchdog&) = delete;
+
+  // Hooks that asio.cpp calls around the event loop's poll.
+  static void loop_waits() noexcept;
+  static void loop_runs() noexcept;
+
+ private:
+  struct State;
+  std::unique_ptr<State> state_;
+};
+
+}  // namespace skiff

@@ -1,0 +1,181 @@
+// The executor of a component, and activities.
+#include "strand.hpp"
+
+#include <boost/asio/execution.hpp>
+#include <boost/asio/io_context.hpp>
+
+namespace skiff {
+namespace {
+
+namespace execution = asio::execution;
+
+thread_local TaskContext* running_context = nullptr;  // NOLINT: read by signal handlers
+thread_local TimePoint running_since;                 // NOLINT
+
+// The io_context's executor, with a context that is current while a handler runs. Asio's own strand
+// is not needed for mutual exclusion on one thread, and would add a lock and reorder handlers.
+class StrandExecutor {
+ public:
+  using Inner = asio::io_context::executor_type;
+
+  StrandExecutor(Inner inner, TaskContext* context, bool tracked = false) noexcept
+      : inner_(inner), context_(context), tracked_(tracked) {
+    if (tracked_) inner_.on_work_started();
+  }
+  StrandExecutor(const StrandExecutor& other) noexcept
+      : StrandExecutor(other.inner_, other.context_, other.tracked_) {}
+  StrandExecutor(StrandExecutor&& other) noexcept
+      : inner_(other.inner_),
+        context_(other.context_),
+        tracked_(std::exchange(other.tracked_, false)) {}
+  StrandExecutor& operator=(const StrandExecutor&) = delete;
+  ~StrandExecutor() {
+    if (tracked_) inner_.on_work_finished();
+  }
+
+  Inner loop() const noexcept { return inner_.context().get_executor(); }
+  Strand* strand() const noexcept { return context_->strand; }
+  bool operator==(const StrandExecutor&) const noexcept = default;
+
+  asio::io_context& query(execution::context_t) const noexcept { return inner_.context(); }
+  execution::blocking_t query(execution::blocking_t p) const noexcept {
+    return asio::query(inner_, p);
+  }
+  StrandExecutor require(execution::blocking_t::never_t p) const { return with(p); }
+  StrandExecutor require(execution::blocking_t::possibly_t p) const { return with(p); }
+  StrandExecutor require(execution::relationship_t::fork_t p) const { return with(p); }
+  StrandExecutor require(execution::relationship_t::continuation_t p) const { return with(p); }
+  StrandExecutor require(execution::outstanding_work_t::tracked_t) const {
+    return {inner_, context_, true};
+  }
+  StrandExecutor require(execution::outstanding_work_t::untracked_t) const {
+    return {inner_, context_, false};
+  }
+
+  template <class F>
+  void execute(F function) const {
+    inner_.execute([context = context_, function = std::move(function)]() mutable {
+      TaskContext* const previous = switch_context(context);
+      try {
+        function();
+      } catch (...) {
+        const auto error = failure_message(std::current_exception());
+        if (error) context->strand->fail("handler", *error);
+      }
+      switch_context(previous);
+    });
+  }
+
+ private:
+  template <class Property>
+  StrandExecutor with(Property property) const {
+    return {asio::require(inner_, property), context_, tracked_};
+  }
+
+  Inner inner_;
+  TaskContext* context_;
+  bool tracked_;
+};
+
+static_assert(sizeof(StrandExecutor) <= 3 * sizeof(void*), "any_io_executor would allocate");
+
+}  // namespace
+
+Strand* strand_of(const Executor& executor) noexcept {
+  const auto* own = executor.target<StrandExecutor>();
+  return own != nullptr ? own->strand() : nullptr;
+}
+
+Executor strand_executor(const Executor& loop, TaskContext* context) {
+  if (const auto* own = loop.target<StrandExecutor>()) return StrandExecutor(own->loop(), context);
+  const auto* inner = loop.target<StrandExecutor::Inner>();
+  SKIFF_ENSURE(inner != nullptr, "a strand needs the executor of an io_context");
+  return StrandExecutor(*inner, context);
+}
+
+TaskContext* current_context() noexcept { return running_context; }
+
+TaskContext* switch_context(TaskContext* next) noexcept {
+  Strand* const from = running_context != nullptr ? running_context->strand : nullptr;
+  if (from != (next != nullptr ? next->strand : nullptr)) {
+    const TimePoint at = std::chrono::steady_clock::now();
+    if (from != nullptr && from->busy_seconds != nullptr) {
+      from->busy_seconds->add(std::chrono::duration<double>(at - running_since).count());
+    }
+    running_since = at;
+  }
+  return std::exchange(running_context, next);
+}
+
+TaskContext* Strand::acquire_context(const std::string* task) {
+  if (free_contexts.empty()) free_contexts.push_back(&contexts.emplace_back());
+  TaskContext* const context = free_contexts.back();
+  free_contexts.pop_back();
+  *context = {this, task, nullptr};
+  return context;
+}
+
+void Strand::release_context(TaskContext* context) {
+  *context = {this, nullptr, nullptr};
+  free_contexts.push_back(context);
+}
+
+Activity::Activity(std::string_view operation, std::string_view ns, std::string_view name,
+                   std::string_view resource, std::string_view uid)
+    : view_{operation, resource, ns, name, uid}, context_(running_context) {
+  if (context_ == nullptr) return;
+  outer_ = context_->activity;
+  std::atomic_signal_fence(std::memory_order_release);
+  context_->activity = this;
+  if (!resource.empty()) call_hook();
+}
+
+Activity::~Activity() {
+  if (context_ == nullptr) return;
+  // The branches of a race() share a context, so activities can end in any order.
+  Activity** link = &context_->activity;
+  while (*link != nullptr && *link != this) link = &(*link)->outer_;
+  if (*link == this) *link = outer_;
+}
+
+Activity* Activity::current() noexcept {
+  return running_context != nullptr ? running_context->activity : nullptr;
+}
+
+void Activity::identify(std::string_view ns, std::string_view name, std::string_view resource,
+                        std::string_view uid) {
+  if (context_ == nullptr || !view_.resource.empty()) return;
+  if (name != view_.name || ns != view_.ns) return;
+  view_.resource = resource_.assign(resource);
+  view_.uid = uid_.assign(uid);
+  call_hook();
+}
+
+bool Activity::quarantined() const {
+  if (context_ == nullptr) return false;
+  const auto [first, last] = context_->strand->supervisor->quarantine.equal_range(view_.name);
+  return std::any_of(first, last, [&](const auto& entry) {
+    const Subject& s = entry.second.subject;
+    if (s.component != context_->strand->name || s.operation != view_.operation) return false;
+    if (s.ns != view_.ns) return false;
+    return view_.uid.empty() ? !entry.second.released : s.uid == view_.uid;
+  });
+}
+
+void Activity::report(std::string_view reason, std::string message) const {
+  if (context_ == nullptr) return;
+  const auto& handler = context_->strand->supervisor->on_incident;
+  if (handler) handler(subject(), reason, std::move(message));
+}
+
+Subject Activity::subject() const {
+  return {context_->strand->name, std::string(view_.operation), std::string(view_.resource),
+          std::string(view_.ns),  std::string(view_.name),      std::string(view_.uid)};
+}
+
+void Activity::call_hook() const {
+  const auto& hook = context_->strand->supervisor->on_activity;
+  if (hook && !quarantined()) hook(subject());
+}
+
+}  // namespace skiff
