@@ -5,6 +5,7 @@
 #include <unordered_map>
 
 #include "skiff/base/contain.hpp"
+#include "skiff/base/supervisor.hpp"
 #include "skiff/client/reflector.hpp"
 #include "wait.hpp"
 
@@ -38,6 +39,17 @@ struct Index {
   }
 };
 
+// A callback of another component, which may be destroyed before the informer.
+template <class Function>
+struct Callback {
+  ComponentInstance owner;
+  Function function;
+};
+
+std::string resource_path(const Ref& ref) {
+  return api::GroupVersion{ref.group, ref.version}.to_string() + "/" + ref.resource;
+}
+
 }  // namespace
 
 struct Informer::State final : WatchSink {
@@ -51,22 +63,40 @@ struct Informer::State final : WatchSink {
   Objects objects;
   Objects listing;  // a list under way
   std::vector<Index> indexes;
-  std::deque<Handler> handlers;  // a deque: a handler may add handlers while it runs
-  std::deque<std::function<void()>> progress;
+  std::string path = resource_path(ref);
+  std::deque<Callback<Handler>> handlers;  // a deque: a handler may add handlers while it runs
+  std::deque<Callback<std::function<void()>>> progress;
   std::int64_t seen = -1;  // nothing yet
   bool started = false;
   Changes first_sync;
 
-  void call(const Handler& handler, const ObjectPtr& previous, const ObjectPtr& current) const {
+  void call(const Callback<Handler>& handler, const ObjectPtr& previous, const ObjectPtr& current,
+            const Activity::View& object) const {
+    if (!handler.owner.alive()) return;
+    const ComponentScope scope(handler.owner);
+    const Activity activity("watch event", object.ns, object.name, path, object.uid);
+    // To skip a NetworkPolicy would allow the traffic that it denies.
+    if (activity.quarantined() && ref.resource != "networkpolicies") return;
     try {
-      handler(previous, current);
+      handler.function(previous, current);
     } catch (...) {
       report_exception(current ? *current : *previous);
     }
   }
 
+  static Activity::View view_of(const api::Object& object) {
+    return {.ns = object.ns(), .name = object.name(), .uid = object.uid()};
+  }
+
+  void replay(const Callback<Handler>& handler) const {
+    const Objects present = objects;  // a handler may make the cache change
+    for (const auto& [key, object] : present) call(handler, nullptr, object, view_of(*object));
+  }
+
   std::vector<std::string> index_keys(Index& index, const Entry* entry,
                                       const api::Object& object) const {
+    const Activity activity("indexing", entry->first.ns, entry->first.name, path, object.uid());
+    if (activity.quarantined()) return {};
     try {
       return index.function(object);
     } catch (...) {
@@ -82,11 +112,24 @@ struct Informer::State final : WatchSink {
   }
 
   void notify_handlers(const ObjectPtr& previous, const ObjectPtr& current) {
-    for (std::size_t i = 0; i < handlers.size(); ++i) call(handlers[i], previous, current);
+    const Activity::View object = view_of(current ? *current : *previous);
+    for (std::size_t i = 0; i < handlers.size(); ++i) call(handlers[i], previous, current, object);
   }
 
   void notify_progress() {
-    for (std::size_t i = 0; i < progress.size(); ++i) progress[i]();
+    const auto orphaned = [](const auto& callback) { return !callback.owner.alive(); };
+    std::erase_if(handlers, orphaned);
+    std::erase_if(progress, orphaned);
+    for (std::size_t i = 0; i < progress.size(); ++i) progress[i].function();
+  }
+
+  Task<void> run() {
+    struct Guard {
+      bool* started;
+      ~Guard() { *started = false; }
+    } const guard{&started};
+    Task<void> reflecting = reflect(env, client, ref, options, this);
+    co_await std::move(reflecting);
   }
 
   void put(const api::NamespacedName& key, ObjectPtr object) {
@@ -168,26 +211,27 @@ void Informer::add_index(std::string name, IndexFunction function) {
   for (const Index& index : state_->indexes) {
     if (index.name == name) return;  // components that share an informer share its indexes
   }
-  SKIFF_ENSURE(!state_->started, "an index was added to a running informer");
-  state_->indexes.push_back({std::move(name), std::move(function), {}});
+  Index& index = state_->indexes.emplace_back(Index{std::move(name), std::move(function), {}});
+  // The cache is not empty when a component is created again after a failure.
+  for (const Entry& entry : state_->objects) {
+    index.insert(&entry, state_->index_keys(index, &entry, *entry.second));
+  }
 }
 
 void Informer::add_handler(Handler handler) {
-  state_->handlers.push_back(std::move(handler));
-  if (!synced()) return;
-  const Handler added = state_->handlers.back();
-  const Objects present = state_->objects;  // a handler may make the cache change
-  for (const auto& [key, object] : present) state_->call(added, nullptr, object);
+  const Callback<Handler> added{ComponentInstance::current(), std::move(handler)};
+  state_->handlers.push_back(added);
+  // Constructors add handlers that use members which are not initialized yet.
+  if (synced()) added.owner.when_created([state = state_.get(), added] { state->replay(added); });
 }
 
 void Informer::on_progress(std::function<void()> callback) {
-  state_->progress.push_back(std::move(callback));
+  state_->progress.push_back({ComponentInstance::current(), std::move(callback)});
 }
 
 void Informer::start(TaskGroup& group) {
   if (std::exchange(state_->started, true)) return;
-  group.spawn("informer " + state_->ref.resource,
-              reflect(state_->env, state_->client, state_->ref, state_->options, state_.get()));
+  group.spawn("informer " + state_->ref.resource, state_->run());
 }
 
 bool Informer::synced() const noexcept { return state_->seen >= 0; }
@@ -202,7 +246,13 @@ const Ref& Informer::ref() const noexcept { return state_->ref; }
 
 ObjectPtr Informer::get(const api::NamespacedName& key) const {
   const auto it = state_->objects.find(key);
-  return it == state_->objects.end() ? nullptr : it->second;
+  if (it == state_->objects.end()) return nullptr;
+  // A work queue has only keys. The first cache in which a reconcile finds its key has its object.
+  Activity* activity = Activity::current();
+  if (activity != nullptr && activity->view().resource.empty()) {
+    activity->identify(key.ns, key.name, state_->path, it->second->uid());
+  }
+  return it->second;
 }
 
 const std::map<api::NamespacedName, ObjectPtr>& Informer::all() const noexcept {
@@ -250,6 +300,8 @@ Informer& InformerFactory::get(const Ref& ref, ListOptions options) {
 
 void InformerFactory::start(TaskGroup& group) {
   for (Informer* informer : std::exchange(not_started_, {})) informer->start(group);
+  // Also those that were cancelled with a failed component.
+  for (const auto& [key, informer] : informers_) informer->start(group);
 }
 
 Task<void> InformerFactory::wait_synced() {

@@ -3,7 +3,10 @@
 
 #include <set>
 
+#include "key_limiter.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/fnv.hpp"
+#include "skiff/base/supervisor.hpp"
 #include "skiff/client/reflector.hpp"
 
 namespace skiff::client {
@@ -13,6 +16,9 @@ namespace {
 // next progress of that cache after this time lets the key go. Upstream's expectations time out
 // likewise, after five minutes.
 constexpr Duration kMaxWait = 30s;
+constexpr Duration kImmediateRequeue = 100ms;
+constexpr Duration kLimitedRequeue = 1s;
+constexpr Duration kQuarantineRecheck = 5s;
 
 struct Loop {
   Loop(Env e, Reconciler& r, InformerFactory& f)
@@ -31,6 +37,7 @@ struct Loop {
   std::map<api::NamespacedName, Parked> parked;
   std::size_t wanted = 0;  // parked keys with `wanted` set
   std::set<const Informer*> listening;
+  KeyLimiter limiter;
 
   // Subscribes the loop to the progress of each cache that it waits for.
   void listen(const Outcome& outcome, const std::shared_ptr<Loop>& self) {
@@ -88,8 +95,23 @@ struct Loop {
     queue.add_rate_limited(key);
   }
 
-  void finish(const api::NamespacedName& key, Result<Outcome> result,
+  // Returns true if the requeue time of `key` must be ignored.
+  bool record(const api::NamespacedName& key, const Result<Outcome>& result,
+              const Activity& activity) {
+    KeyLimiter::Reconcile done;
+    done.wrote = !result || !result->empty();
+    if (result && done.wrote) done.content = result->content();
+    done.immediate_requeue =
+        !done.wrote && result->requeue_after && *result->requeue_after < kImmediateRequeue;
+    const KeyLimiter::Verdict verdict = limiter.record(key, done, env.clock->now());
+    if (verdict.cause != nullptr)
+      report_rate_limited(env, reconciler->name(), activity, verdict.cause);
+    return verdict.delay_requeue;
+  }
+
+  void finish(const api::NamespacedName& key, Result<Outcome> result, const Activity& activity,
               const std::shared_ptr<Loop>& self) {
+    const bool delay_requeue = record(key, result, activity);
     if (!result) return failed(key, result.error());
     if (result->retry) {
       failed(key, *result->retry);
@@ -98,6 +120,7 @@ struct Loop {
       queue.add_rate_limited(key);
     } else {
       queue.forget(key);
+      if (delay_requeue) result->requeue_after = kLimitedRequeue;
       if (result->requeue_after) queue.add_after(key, *result->requeue_after);
     }
     if (result->empty() || result->settled()) return;
@@ -106,24 +129,41 @@ struct Loop {
   }
 };
 
+Task<void> process_key(std::shared_ptr<Loop> loop, const api::NamespacedName* key) {
+  const Activity activity("reconcile", key->ns, key->name);
+  const Duration delay = activity.quarantined() ? kQuarantineRecheck
+                                                : loop->limiter.delay(*key, loop->env.clock->now());
+  if (delay > Duration::zero()) {
+    loop->queue.add_after(*key, delay);
+    co_return;
+  }
+  try {
+    Result<Outcome> result = co_await loop->reconciler->reconcile(*key);
+    loop->finish(*key, std::move(result), activity, loop);
+  } catch (...) {
+    const Error error = contain_exception(loop->env, loop->reconciler->name(), key->to_string());
+    loop->record(*key, error, activity);
+    loop->queue.add_rate_limited(*key);
+  }
+}
+
 Task<void> worker(std::shared_ptr<Loop> loop) {
   co_await loop->informers->wait_synced();
   // Neither a non-empty queue nor a reconciler has to suspend.
   constexpr std::size_t kKeysPerYield = 64;
+  constexpr Duration kTimeSlice = 2ms;
+  Duration busy{};
   for (std::size_t count = 1;; ++count) {
-    if (count % kKeysPerYield == 0) co_await yield();
-    std::optional<api::NamespacedName> key = co_await loop->queue.get();
-    if (!key) co_return;
-    if (!loop->must_wait(*key)) {
-      try {
-        Result<Outcome> result = co_await loop->reconciler->reconcile(*key);
-        loop->finish(*key, std::move(result), loop);
-      } catch (...) {
-        contain_exception(loop->env, loop->reconciler->name(), key->to_string());
-        loop->queue.add_rate_limited(*key);
-      }
+    if (count % kKeysPerYield == 0 || busy >= kTimeSlice) {
+      co_await yield();
+      busy = {};
     }
+    const std::optional<api::NamespacedName> key = co_await loop->queue.get();
+    if (!key) co_return;
+    const TimePoint began = loop->env.clock->now();
+    if (!loop->must_wait(*key)) co_await process_key(loop, &*key);
     loop->queue.done(*key);
+    busy += loop->env.clock->now() - began;
   }
 }
 
@@ -135,10 +175,12 @@ std::int64_t revision_of(const api::Object& object) {
 
 void Outcome::wrote(const Informer& cache, const api::Object& written) {
   writes_.push_back({&cache, revision_of(written), {}, {}});
+  content_ += content_hash(written.root());
 }
 
 void Outcome::removed(const Informer& cache, const api::Object& removed) {
   writes_.push_back({&cache, 0, removed.key(), removed.uid()});
+  content_ += fnv1a_64(removed.name());
 }
 
 bool Outcome::settled() const {
@@ -156,7 +198,7 @@ void Outcome::for_each_cache(const std::function<void(const Informer&)>& visit) 
 void run_reconciler(Env env, TaskGroup& group, Reconciler& reconciler, InformerFactory& informers,
                     LoopOptions options) {
   const auto loop = std::make_shared<Loop>(env, reconciler, informers);
-  informers.keep(loop);  // the handlers hold the queue
+  if (!ComponentInstance::current().keep(loop)) informers.keep(loop);  // handlers use its queue
   reconciler.watch(loop->queue);
   for (std::size_t i = 0; i < options.workers; ++i) {
     group.spawn(std::string(reconciler.name()), worker(loop));

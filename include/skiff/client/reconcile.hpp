@@ -53,6 +53,8 @@ class Outcome {
   // Whether every cache shows every write.
   bool settled() const;
   bool empty() const noexcept { return writes_.empty(); }
+  // Equal for two outcomes that wrote the same content, in any order.
+  std::uint64_t content() const noexcept { return content_; }
   // Calls `visit` for every cache waited for (perhaps repeatedly).
   void for_each_cache(const std::function<void(const Informer&)>& visit) const;
 
@@ -64,6 +66,7 @@ class Outcome {
     std::string uid;
   };
   std::vector<Written> writes_;
+  std::uint64_t content_ = 0;
 };
 
 class Reconciler {
@@ -82,6 +85,7 @@ struct LoopOptions {
 // Calls reconciler.watch() at once, then spawns the loop's tasks in `group`: they wait until every
 // informer of `informers` has synced and end when the group is cancelled. `reconciler` and
 // `informers` outlive the group. A failed reconcile is tried again with the queue's back-off.
+// A key that does not converge is rate-limited and reported (docs/reference/limits.md).
 void run_reconciler(Env env, TaskGroup& group, Reconciler& reconciler, InformerFactory& informers,
                     LoopOptions options = {});
 

@@ -1,0 +1,94 @@
+#include "key_limiter.hpp"
+
+#include <bit>
+
+#include "skiff/base/fnv.hpp"
+
+namespace skiff::client {
+namespace {
+
+constexpr Duration kRepeatCost = 1s;
+constexpr Duration kRepeatBurst = 50 * kRepeatCost;
+constexpr Duration kWriteCost = 50ms;
+constexpr Duration kReadCost = 5ms;
+constexpr Duration kTotalBurst = 10'000 * kWriteCost;
+constexpr Duration kMaxImmediateRequeues = 1s;
+constexpr Duration kReportPeriod = 1min;
+constexpr std::size_t kMaxContents = 16;
+constexpr std::size_t kMaxLimiterEntries = 256;
+
+bool changes_on_rewrite(std::string_view field, bool in_metadata) {
+  if (field.ends_with("Time") || field.ends_with("Timestamp")) return true;
+  return in_metadata && (field == "resourceVersion" || field == "generation" || field == "uid" ||
+                         field == "managedFields");
+}
+
+std::uint64_t hash_value(const api::Value& value, bool is_metadata, std::uint64_t hash) {
+  const std::uint64_t scalar =
+      value.size() + (value.as_bool() ? 1 : 0) + std::bit_cast<std::uint64_t>(value.as_double());
+  hash = fnv1a_64({reinterpret_cast<const char*>(&scalar), sizeof scalar}, hash);
+  hash = fnv1a_64(value.as_string(), hash);
+  for (const api::Value& item : value.items()) hash = hash_value(item, false, hash);
+  for (const api::Member& member : value.members()) {
+    const std::string_view name = member.name;
+    if (changes_on_rewrite(name, is_metadata)) continue;
+    hash = hash_value(member.value, name == "metadata", fnv1a_64(name, hash));
+  }
+  return hash;
+}
+
+}  // namespace
+
+std::uint64_t content_hash(const api::Value& object) {
+  return hash_value(object, false, kFnv64OffsetBasis);
+}
+
+KeyLimiter::Verdict KeyLimiter::record(const api::NamespacedName& key, const Reconcile& reconcile,
+                                       TimePoint now) {
+  if (entries_.size() >= kMaxLimiterEntries) evict(now);
+  Entry& e = entries_[key];
+  e.total_refilled = std::max(e.total_refilled, now) + (reconcile.wrote ? kWriteCost : kReadCost);
+  if (reconcile.content && std::ranges::count(e.contents, *reconcile.content) > 0) {
+    e.repeats_refilled = std::max(e.repeats_refilled, now) + kRepeatCost;
+  } else if (reconcile.content) {
+    e.repeats_refilled = now;
+    if (e.contents.size() == kMaxContents) e.contents.erase(e.contents.begin());
+    e.contents.push_back(*reconcile.content);
+  }
+  if (!reconcile.immediate_requeue) {
+    e.immediate_since.reset();
+  } else if (!e.immediate_since) {
+    e.immediate_since = now;
+  }
+
+  Verdict verdict;
+  verdict.delay_requeue = e.immediate_since && now - *e.immediate_since >= kMaxImmediateRequeues;
+  if (e.reported && now - *e.reported < kReportPeriod) return verdict;
+  if (e.repeats_refilled - now > kRepeatBurst) {
+    verdict.cause = "the same change is written repeatedly; another client may be reverting it";
+  } else if (e.total_refilled - now > kTotalBurst) {
+    verdict.cause = "it is reconciled continuously without converging";
+  } else if (verdict.delay_requeue) {
+    verdict.cause = "its requeue time does not advance";
+  }
+  if (verdict.cause != nullptr) e.reported = now;
+  return verdict;
+}
+
+Duration KeyLimiter::delay(const api::NamespacedName& key, TimePoint now) const {
+  const auto it = entries_.find(key);
+  if (it == entries_.end()) return {};
+  return std::max({Duration::zero(), it->second.total_refilled - now - kTotalBurst,
+                   it->second.repeats_refilled - now - kRepeatBurst});
+}
+
+// Forgets the keys whose buckets are nearly full.
+void KeyLimiter::evict(TimePoint now) {
+  std::erase_if(entries_, [now](const auto& entry) {
+    const Entry& e = entry.second;
+    return e.total_refilled < now + 5 * kWriteCost && e.repeats_refilled < now + kRepeatCost;
+  });
+  if (entries_.size() > kMaxLimiterEntries * 3 / 4) entries_.clear();
+}
+
+}  // namespace skiff::client
