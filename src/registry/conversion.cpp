@@ -263,4 +263,9 @@ store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& it
   return with_document(*stored, doc);
 }
 
+store::ItemPtr checked_item(const api::Resource& served, const store::ItemPtr& item) {
+  if (!item || !is_undecodable(*item)) return served_item(served, item);
+  return served_item(served, salvage_record(keys::stored(served), *item));
+}
+
 }  // namespace skiff::registry

@@ -14,5 +14,7 @@ void to_served(const api::Resource& served, api::Value& doc);
 
 // The item as `served` shows it; the same item when nothing differs.
 store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& item);
+// The same for an item that may have been corrupted in storage: all but that of a new write.
+store::ItemPtr checked_item(const api::Resource& served, const store::ItemPtr& item);
 
 }  // namespace skiff::registry

@@ -12,6 +12,9 @@ namespace skiff::registry {
 // values of kind, apiVersion, metadata, spec and status are skipped, not parsed.
 bool has_corrupt_top_level(std::string_view json);
 
+// Whether the value of `item` is not a JSON object. An intact value is read only the first time.
+bool is_undecodable(const store::Item& item);
+
 // A valid item to serve instead of `item`: the members before the first corrupt one, the name and
 // namespace of its key, and the annotation skiff.io/corrupt-record. The store is not changed.
 store::ItemPtr salvage_record(const api::Resource& resource, const store::Item& item);

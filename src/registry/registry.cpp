@@ -5,6 +5,7 @@
 #include "custom_versions.hpp"
 #include "errors.hpp"
 #include "read/read.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/allocations.hpp"
 #include "write/write.hpp"
@@ -97,18 +98,25 @@ Task<void> adopt_overdue_events(Core* core) {
   }
 }
 
+// The registry serves requests and is never rebuilt, so each of its tasks is restarted by itself.
+void spawn_restarting(Core* core, TaskGroup* group, const char* name, Task<void> (*task)(Core*)) {
+  group->spawn(name, retry_on_exception(core->env, "registry", name, std::bind_front(task, core)));
+}
+
+Task<void> expire_events(Core* core) { return core->expiry.run(&core->store); }
+
 Task<Result<void>> begin(Core* core, TaskGroup* group) {
   if (!core->options.shared) co_return co_await write_bootstrap(core);
-  group->spawn("registry: services", watch_services(core));
-  group->spawn("registry: allocations", repair_allocations(core));
-  group->spawn("registry: events", adopt_peer_events(core));
-  group->spawn("registry: overdue events", adopt_overdue_events(core));
+  spawn_restarting(core, group, "registry: services", watch_services);
+  spawn_restarting(core, group, "registry: allocations", repair_allocations);
+  spawn_restarting(core, group, "registry: events", adopt_peer_events);
+  spawn_restarting(core, group, "registry: overdue events", adopt_overdue_events);
   const Result<void> written = co_await write_bootstrap(core);
   if (!written && written.error().code != Code::unavailable) co_return written;
   if (written) {
     co_await adopt_allocations(core);
   } else {
-    group->spawn("registry: first objects", write_bootstrap_later(core));
+    spawn_restarting(core, group, "registry: first objects", write_bootstrap_later);
   }
   co_return Result<void>();
 }
@@ -126,10 +134,10 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
   adopt_services(*s.core);
   adopt_events(*s.core);
   SKIFF_CO_CHECK(co_await begin(s.core.get(), &group));
-  group.spawn("registry: service ranges", watch_ranges(s.core.get()));
-  group.spawn("registry: addresses", watch_addresses(s.core.get()));
-  group.spawn("event expiry", s.core->expiry.run(&s.store));
-  group.spawn("kubernetes service", ensure_kubernetes_service(s.core.get()));
+  spawn_restarting(s.core.get(), &group, "registry: service ranges", watch_ranges);
+  spawn_restarting(s.core.get(), &group, "registry: addresses", watch_addresses);
+  spawn_restarting(s.core.get(), &group, "event expiry", expire_events);
+  spawn_restarting(s.core.get(), &group, "kubernetes service", ensure_kubernetes_service);
   co_return Result<void>();
 }
 

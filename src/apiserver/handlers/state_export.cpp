@@ -54,6 +54,10 @@ Task<Result<void>> stream_state(registry::Registry* registry, Context* c,
     std::string text;
     for (const store::ItemPtr& item : page->items) {
       if (item->value.empty() || item->value.front() != '{') continue;
+      if (registry::object_of(item)->root().empty()) {
+        log::warn("apiserver", "skipping a corrupt record in the export", {{"key", item->key}});
+        continue;
+      }
       text += line_of(*item);
       ++keys;
     }

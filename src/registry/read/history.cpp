@@ -115,8 +115,8 @@ Task<Result<History>> read_history(Core* core, Target target, HistoryOptions opt
     }
   }
   for (Change& c : out.changes) {
-    c.item = served_item(*c.resource, c.item);
-    if (c.previous) c.previous = served_item(*c.resource, c.previous);
+    c.item = checked_item(*c.resource, c.item);
+    if (c.previous) c.previous = checked_item(*c.resource, c.previous);
   }
   co_return out;
 }

@@ -157,7 +157,7 @@ Result<ItemPtr> shown(const Target& target, const Result<ItemPtr>& item) {
     return errors::not_found(*target.resource, target.name);
   }
   if (target.subresource == "scale") return scale_of(*target.resource, *item);
-  return served_item(*target.resource, *item);
+  return checked_item(*target.resource, *item);
 }
 
 }  // namespace
@@ -246,9 +246,7 @@ Result<Listing> finish_list(const api::Resource& served, Reading& r, const Resul
     }
     out.continue_token = token.encode();
   }
-  if (keys::converts(served) || served.custom) {
-    for (ItemPtr& item : out.items) item = served_item(served, item);
-  }
+  for (ItemPtr& item : out.items) item = checked_item(served, item);
   return std::move(out);
 }
 

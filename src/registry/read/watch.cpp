@@ -48,7 +48,7 @@ class SelectingWatcher final : public Watcher {
   // The state the watch begins with, in portions.
   bool take_initial(std::vector<WatchEvent>& out) {
     while (next_initial_ < initial_.size() && out.size() < kInitialChunk) {
-      out.push_back({Type::added, served_item(*served_.get(), initial_[next_initial_++])});
+      out.push_back({Type::added, checked_item(*served_.get(), initial_[next_initial_++])});
     }
     if (next_initial_ == initial_.size()) {
       initial_.clear();

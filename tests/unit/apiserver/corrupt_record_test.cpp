@@ -57,13 +57,22 @@ TEST_CASE("corrupt custom resources can be listed and deleted") {
   }
 }
 
-TEST_CASE("corrupt built-in objects can be deleted") {
+TEST_CASE("corrupt built-in objects can be listed and deleted") {
   Cluster cluster;
   for (const std::string plural : {"configmaps", "pods", "services"}) {
-    store_raw_record(cluster, "/core/" + plural + "/default/a", R"({"a"b":1})");
-    const std::string path = "/api/v1/namespaces/default/" + plural + "/a";
-    CHECK(cluster.send("DELETE", path, "").status == 200);
-    CHECK(cluster.get(path).status == 404);
+    for (const char* record : {R"({"a"b":1})", R"({"metadata":{"name":a}})", R"({"kind)", "[]"}) {
+      INFO(plural + " " + record);
+      store_raw_record(cluster, "/core/" + plural + "/default/a", record);
+      const std::string path = "/api/v1/namespaces/default/" + plural;
+      const auto list = api::parse_json(cluster.get(path).body);
+      REQUIRE(list.has_value());
+      const api::Value& item = (*list)["items"].items().front();
+      CHECK(item["metadata"]["name"].as_string() == "a");
+      CHECK(item["metadata"]["annotations"].has("skiff.io/corrupt-record"));
+      CHECK(api::parse_json(cluster.get(path + "/a").body).has_value());
+      CHECK(cluster.send("DELETE", path + "/a", "").status == 200);
+      CHECK(cluster.get(path + "/a").status == 404);
+    }
   }
 }
 
