@@ -8,6 +8,7 @@
 #include "dra/resource_claim.hpp"
 #include "network/network.hpp"
 #include "node/runtime_class.hpp"
+#include "skiff/base/supervisor.hpp"
 #include "storage/ephemeral_volume.hpp"
 
 namespace skiff::controllers {
@@ -80,34 +81,61 @@ constexpr ControllerDescriptor kControllers[] = {
      make_attributes_class_protection},
 };
 
+// One controller as a supervised component.
+struct ControllerInstance {
+  ControllerInstance(const ControllerDescriptor& known, Context context, const Options& options)
+      : events(context.env, *context.client, std::string(known.name) + "-controller") {
+    context.events = &events;
+    controller = known.make(context, options);
+  }
+
+  void start(TaskGroup& group) {
+    events.start(group);
+    if (controller) controller->start(group);
+  }
+
+  client::EventRecorder events;
+  std::unique_ptr<Controller> controller;  // null if the options leave it nothing to do
+};
+
 }  // namespace
 
 struct Controllers::State {
-  State(Env env, const ClientOf& client_of, client::InformerFactory& informers,
-        const Options& options) {
-    for (const ControllerDescriptor& known : kControllers) {
-      if (options.disabled.contains(known.name)) continue;
-      client::Client& client = client_of(std::string(known.account));
-      // A recorder per controller: events name their source.
-      recorders.push_back(std::make_unique<client::EventRecorder>(
-          env, client, std::string(known.name) + "-controller"));
-      const Context context{env, &client, &informers, recorders.back().get()};
-      if (auto controller = known.make(context, options)) running.push_back(std::move(controller));
-    }
+  struct Entry {
+    const ControllerDescriptor* known;
+    Context context;
+    std::unique_ptr<ControllerInstance> instance;
+  };
+
+  void create(Entry& entry) const {
+    const ComponentScope scope(entry.context.env);
+    entry.instance = std::make_unique<ControllerInstance>(*entry.known, entry.context, options);
   }
 
-  std::vector<std::unique_ptr<client::EventRecorder>> recorders;
-  std::vector<std::unique_ptr<Controller>> running;
+  Options options;
+  std::vector<Entry> entries;
 };
 
 Controllers::Controllers(Env env, const ClientOf& client_of, client::InformerFactory& informers,
                          Options options)
-    : state_(std::make_unique<State>(env, client_of, informers, options)) {}
+    : state_(std::make_unique<State>(State{std::move(options), {}})) {
+  for (const ControllerDescriptor& known : kControllers) {
+    if (state_->options.disabled.contains(known.name)) continue;
+    const Context context{component_env(env, std::string(known.name) + "-controller"),
+                          &client_of(std::string(known.account)), &informers};
+    state_->create(state_->entries.emplace_back(State::Entry{&known, context, nullptr}));
+  }
+}
+
 Controllers::~Controllers() = default;
 
 void Controllers::start(TaskGroup& group) {
-  for (const auto& recorder : state_->recorders) recorder->start(group);
-  for (const auto& controller : state_->running) controller->start(group);
+  for (State::Entry& entry : state_->entries) {
+    supervise(entry.context.env, group, &entry.instance, [this, &entry] {
+      state_->create(entry);
+      return Result<void>();
+    });
+  }
 }
 
 std::vector<std::string_view> Controllers::names() {

@@ -10,6 +10,7 @@
 #include <boost/asio/write.hpp>
 
 #include "resolver.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::dns {
@@ -216,9 +217,13 @@ void Server::State::ingest(std::string_view packet, const Endpoint& from, int fd
 
 Task<void> Server::State::resolve_async(Message query, Endpoint to, int fd) {
   const std::size_t limit = datagram_limit(query);
-  const Message reply = co_await resolver.answer(std::move(query));
-  const std::string packet = encode(reply, limit);
-  (void)::sendto(fd, packet.data(), packet.size(), MSG_DONTWAIT, &to.any, to.size());
+  try {
+    const Message reply = co_await resolver.answer(std::move(query));
+    const std::string packet = encode(reply, limit);
+    (void)::sendto(fd, packet.data(), packet.size(), MSG_DONTWAIT, &to.any, to.size());
+  } catch (...) {
+    contain_exception(env, "dns", "query");
+  }
   --waiting;
 }
 
@@ -229,7 +234,13 @@ Task<void> Server::State::serve_datagrams(Descriptor* socket) {
   for (;;) {
     co_await socket->async_wait(Descriptor::wait_read, asio::use_awaitable);
     const std::size_t n = row->receive(fd);
-    for (std::size_t i = 0; i < n; ++i) ingest(row->packet(i), row->peers[i], fd, *replies);
+    for (std::size_t i = 0; i < n; ++i) {
+      try {
+        ingest(row->packet(i), row->peers[i], fd, *replies);
+      } catch (...) {
+        contain_exception(env, "dns", "query");
+      }
+    }
     replies->send(fd);
     if (requests != nullptr) requests->add(static_cast<double>(n));
   }
@@ -240,13 +251,16 @@ Task<void> Server::State::accept(Descriptor* listener) {
     co_await listener->async_wait(Descriptor::wait_read, asio::use_awaitable);
     const int fd =
         ::accept4(listener->native_handle(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
-    if (fd < 0) continue;
+    if (fd < 0) {
+      // Without a free descriptor, the connection stays in the backlog and the socket readable.
+      if (errno != EAGAIN && errno != ECONNABORTED) co_await env.clock->sleep_for(100ms);
+      continue;
+    }
     if (streams >= kMaxStreams) {
       ::close(fd);
       continue;
     }
-    ++streams;
-    tasks->spawn("DNS connection", serve_stream(fd));
+    tasks->spawn("DNS connection", contain(env, "dns", "connection", serve_stream(fd)));
   }
 }
 
@@ -281,6 +295,10 @@ Task<bool> write_framed(asio::ip::tcp::socket* socket, std::string packet) {
 }  // namespace
 
 Task<void> Server::State::serve_stream(int fd) {
+  struct Guard {
+    std::size_t* count;
+    ~Guard() { --*count; }
+  } const guard{&++streams};
   // The address family does not matter for reads and writes.
   asio::ip::tcp::socket socket(env.executor, asio::ip::tcp::v4(), fd);
   for (;;) {
@@ -300,7 +318,6 @@ Task<void> Server::State::serve_stream(int fd) {
     const auto written = co_await race_for(std::move(writing), env.clock->sleep_for(kIdle));
     if (!written || !*written) break;
   }
-  --streams;
 }
 
 Server::Server(Env env, client::InformerFactory& informers, Options options)

@@ -102,7 +102,7 @@ Transport::Transport(Socket socket, Side side, StreamEvents& events)
   const auto make = side == Side::client ? nghttp2_session_client_new : nghttp2_session_server_new;
   make(&session_, callbacks, this);
   nghttp2_session_callbacks_del(callbacks);
-  SKIFF_ASSERT(session_ != nullptr, "failed to create an nghttp2 session");
+  SKIFF_ENSURE(session_ != nullptr, "failed to create an nghttp2 session");
   const nghttp2_settings_entry settings[] = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 100}};
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, 1);
 }

@@ -20,7 +20,7 @@ int no_pass_phrase(char* /*buffer*/, int /*size*/, int /*writing*/, void* /*arg*
 
 void init_openssl() {
   static const int once = OPENSSL_init_ssl(OPENSSL_INIT_NO_LOAD_CONFIG, nullptr);
-  SKIFF_ASSERT(once == 1, "failed to initialize OpenSSL");
+  SKIFF_ENSURE(once == 1, "failed to initialize OpenSSL");
 }
 
 Result<std::vector<X509Ptr>> read_certificates(std::string_view pem) {

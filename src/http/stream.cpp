@@ -111,7 +111,7 @@ Stream::~Stream() { close(); }
 void Stream::set_tls(SslPtr ssl) {
   BIO* source = BIO_new_socket(native(), BIO_NOCLOSE);
   BIO* sink = BIO_new(sink_method());
-  SKIFF_ASSERT(source != nullptr && sink != nullptr, "failed to create an OpenSSL BIO");
+  SKIFF_ENSURE(source != nullptr && sink != nullptr, "failed to create an OpenSSL BIO");
   BIO_set_data(sink, &scratch_);
   BIO_set_init(sink, 1);
   SSL_set_bio(ssl.get(), source, sink);

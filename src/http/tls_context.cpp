@@ -165,7 +165,7 @@ std::string tls_error_text() {
 Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServerOptions& options) {
   init_openssl();
   SSL_CTX* context = SSL_CTX_new(TLS_server_method());
-  SKIFF_ASSERT(context != nullptr, "failed to create a TLS context");
+  SKIFF_ENSURE(context != nullptr, "failed to create a TLS context");
   std::shared_ptr<TlsContext> self(new TlsContext(context));
   set_common(context);
   SKIFF_CHECK(use_identity(context, options.identity, self->known_past_));
@@ -189,7 +189,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServer
 Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClientOptions& options) {
   init_openssl();
   SSL_CTX* context = SSL_CTX_new(TLS_client_method());
-  SKIFF_ASSERT(context != nullptr, "failed to create a TLS context");
+  SKIFF_ENSURE(context != nullptr, "failed to create a TLS context");
   std::shared_ptr<TlsContext> self(new TlsContext(context));
   set_common(context);
   if (!options.identity.empty()) {
@@ -214,7 +214,7 @@ bool speaks_http2(const ssl_st& ssl) noexcept {
 
 SslPtr TlsContext::server_session(WallTime now) const {
   SslPtr ssl(SSL_new(context_));
-  SKIFF_ASSERT(ssl != nullptr, "failed to create a TLS session");
+  SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
   SSL_set_accept_state(ssl.get());
   set_check_time(ssl.get(), check_time(now));
   return ssl;
@@ -222,7 +222,7 @@ SslPtr TlsContext::server_session(WallTime now) const {
 
 Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host) const {
   SslPtr ssl(SSL_new(context_));
-  SKIFF_ASSERT(ssl != nullptr, "failed to create a TLS session");
+  SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
   SSL_set_connect_state(ssl.get());
   const std::string& name = expected_name_.empty() ? host : expected_name_;
   const bool address = is_address(name);

@@ -117,7 +117,7 @@ bool accepts_gzip(const Headers& headers) noexcept {
 std::string gzip(const Buffers& body) {
   z_stream z{};
   constexpr int kGzipWindow = 15 + 16;  // largest window, gzip wrapping
-  SKIFF_ASSERT(deflateInit2(&z, kGzipLevel, Z_DEFLATED, kGzipWindow, 8, Z_DEFAULT_STRATEGY) == Z_OK,
+  SKIFF_ENSURE(deflateInit2(&z, kGzipLevel, Z_DEFLATED, kGzipWindow, 8, Z_DEFAULT_STRATEGY) == Z_OK,
                "failed to initialize zlib");
   std::string out(total_size(body) / 4 + 4096, '\0');
   std::size_t used = 0;

@@ -447,7 +447,7 @@ api::Value version_of(const api::Value& kind, const std::string& name, bool firs
 api::Value definition_of(const char* text) {
   // Anchors are scoped to one document, so the shared part is prepended to each.
   const auto kind = api::parse_yaml(std::string(kShared) + text);
-  SKIFF_ASSERT(kind.has_value(), "invalid built-in CRD");
+  SKIFF_ENSURE(kind.has_value(), "invalid built-in CRD");
   api::Value names = (*kind)["names"];
   names.set("listKind", names["kind"].as_string() + "List");
   names.set("categories", api::Value::array({"gateway-api"}));

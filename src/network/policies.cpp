@@ -298,7 +298,9 @@ PolicyController::PolicyController(Env env, client::InformerFactory& informers,
 PolicyController::~PolicyController() = default;
 
 void PolicyController::start(TaskGroup& group) {
-  state_->group = &group;
+  // After a restart, the table may lack a change, and informers of the previous group have stopped.
+  state_->rebuild = state_->dirty = true;
+  if (std::exchange(state_->group, &group) != nullptr) state_->factory.start(group);
   group.spawn("network policies", state_->run());
 }
 

@@ -5,6 +5,7 @@
 #include "scheduler_impl.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
+#include "skiff/base/activity.hpp"
 #include "skiff/base/contain.hpp"
 
 namespace skiff::scheduler {
@@ -235,11 +236,11 @@ void Scheduler::Impl::start(TaskGroup& group) {
 
 Task<void> Scheduler::Impl::run() {
   co_await informers_.wait_synced();
+  TimePoint turn_began = env_.clock->now();  // spans batches, which do not have to suspend
   for (;;) {
     co_await queue_.wait();
     const std::vector<PodInfoPtr> pods = queue_.pop(options_.max_batch);
     Batch batch;
-    TimePoint turn_began = env_.clock->now();
     for (const PodInfoPtr& pod : pods) {
       if (env_.clock->now() - turn_began > kMaxTimeSlice) {
         co_await yield();
@@ -247,6 +248,11 @@ Task<void> Scheduler::Impl::run() {
       }
       if (!queue_.holds(pod->uid)) continue;  // deleted or bound concurrently
       ProfileState* profile = profile_state_of(pod->scheduler_name);
+      const Activity activity("scheduling", pod->key.ns, pod->key.name, "v1/pods", pod->uid);
+      if (activity.quarantined()) {
+        queue_.failed(pod->uid, true);
+        continue;
+      }
       try {
         if (!uses_extenders(*pod)) {
           const TimePoint start = env_.clock->now();

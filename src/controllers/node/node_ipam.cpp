@@ -54,11 +54,12 @@ class NodeIpamController final : public LoopController {
         nodes_(informer(resources::kNodes)),
         pods_(informer(resources::kPods)) {
     pods_.add_index(kPodsByNode, node_of_pod);
-    pods_.add_index(kPodsByCidr, [this](const api::Object& pod) {
+    // A copy, because the index outlives this controller if it is restarted.
+    pods_.add_index(kPodsByCidr, [families = families_](const api::Object& pod) {
       std::vector<std::string> keys;
       for (const std::string& address : addresses_of(pod)) {
-        for (std::size_t i = 0; i < families_.size(); ++i) {
-          if (const auto number = families_[i].book.number_of(address)) {
+        for (std::size_t i = 0; i < families.size(); ++i) {
+          if (const auto number = families[i].book.number_of(address)) {
             keys.push_back(key_of(i, *number));
           }
         }

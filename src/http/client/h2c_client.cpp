@@ -168,7 +168,7 @@ Link::Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratc
   ::setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &kUnacknowledgedMs, sizeof kUnacknowledgedMs);
   nghttp2_session_callbacks* c = nullptr;
   nghttp2_option* o = nullptr;
-  SKIFF_ASSERT(nghttp2_session_callbacks_new(&c) == 0 && nghttp2_option_new(&o) == 0,
+  SKIFF_ENSURE(nghttp2_session_callbacks_new(&c) == 0 && nghttp2_option_new(&o) == 0,
                "nghttp2 is out of memory");
   nghttp2_session_callbacks_set_on_header_callback(c, Callbacks::header);
   nghttp2_session_callbacks_set_on_data_chunk_recv_callback(c, Callbacks::data);
@@ -177,7 +177,7 @@ Link::Link(const Env& env, const ClientOptions& options, int fd, Scratch& scratc
   nghttp2_session_callbacks_set_on_frame_not_send_callback(c, Callbacks::not_sent);
   nghttp2_session_callbacks_set_on_stream_close_callback(c, Callbacks::closed);
   nghttp2_option_set_no_auto_window_update(o, 1);
-  SKIFF_ASSERT(nghttp2_session_client_new2(&session_, c, this, o) == 0, "nghttp2 is out of memory");
+  SKIFF_ENSURE(nghttp2_session_client_new2(&session_, c, this, o) == 0, "nghttp2 is out of memory");
   nghttp2_option_del(o);
   nghttp2_session_callbacks_del(c);
   const nghttp2_settings_entry settings[] = {

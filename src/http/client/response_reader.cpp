@@ -206,7 +206,7 @@ Task<Result<std::string>> ResponseReader::read_all(std::size_t limit) {
 }
 
 std::unique_ptr<ByteStream> ResponseReader::upgraded() {
-  SKIFF_ASSERT(complete_ && stream_ && status() == 101,
+  SKIFF_ENSURE(complete_ && stream_ && status() == 101,
                "the connection can only be taken after an upgrade");
   return std::make_unique<ClientBytes>(pool_, std::move(stream_), std::move(input_));
 }

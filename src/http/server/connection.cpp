@@ -6,6 +6,7 @@
 
 #include "server/http1.hpp"
 #include "server/http2.hpp"
+#include "skiff/base/contain.hpp"
 #include "sockets.hpp"
 
 namespace skiff::http {
@@ -89,13 +90,18 @@ Task<void> Connection::run(Version plain) {
     }
   } const closer{this};
   Version version = plain;
-  if (!co_await open(&version)) co_return;
-  if (version == Version::http2) {
-    protocol_ = std::make_unique<Http2>(*this);
-  } else {
-    protocol_ = std::make_unique<Http1>(*this);
+  try {
+    const bool opened = co_await open(&version);
+    if (!opened) co_return;
+    if (version == Version::http2) {
+      protocol_ = std::make_unique<Http2>(*this);
+    } else {
+      protocol_ = std::make_unique<Http1>(*this);
+    }
+    co_await protocol_->serve();
+  } catch (...) {
+    contain_exception(core.env, "http", core.options.name);
   }
-  co_await protocol_->serve();
 }
 
 Task<bool> Connection::open(Version* version) {

@@ -76,13 +76,13 @@ Task<Result<void>> Http1::send(Outgoing out) {
 }
 
 void Http1::respond(Response response) {
-  SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
+  SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
   form_ = Form::whole;
   response_ = std::move(response);
 }
 
 Task<Result<void>> Http1::start(Response response) {
-  SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
+  SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
   form_ = Form::streamed;
   patient_ = response.patient;
   chunked_ = minor_version_ > 0 && !response.length;
@@ -120,7 +120,7 @@ Task<Result<void>> Http1::start(Response response) {
 }
 
 Task<Result<void>> Http1::write(Buffers part) {
-  SKIFF_ASSERT(form_ == Form::streamed, "write() needs start() before it");
+  SKIFF_ENSURE(form_ == Form::streamed, "write() needs start() before it");
   if (gone_) co_return disconnected_error();
   const std::size_t size = total_size(part);
   // An empty chunk would end the body.
@@ -176,7 +176,7 @@ void Http1::body_received() {
 }
 
 Task<Result<ByteStream*>> Http1::upgrade(Headers headers) {
-  SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
+  SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
   form_ = Form::upgraded;
   patient_ = true;  // an interactive client may pause reading
   keep_alive_ = false;

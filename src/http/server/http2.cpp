@@ -130,7 +130,7 @@ struct Http2::Callbacks {
   static const nghttp2_session_callbacks* all() {
     static const nghttp2_session_callbacks* const callbacks = [] {
       nghttp2_session_callbacks* c = nullptr;
-      SKIFF_ASSERT(nghttp2_session_callbacks_new(&c) == 0, "nghttp2 is out of memory");
+      SKIFF_ENSURE(nghttp2_session_callbacks_new(&c) == 0, "nghttp2 is out of memory");
       nghttp2_session_callbacks_set_on_begin_headers_callback(c, begin_headers);
       nghttp2_session_callbacks_set_on_header_callback(c, header);
       nghttp2_session_callbacks_set_on_data_chunk_recv_callback(c, data);
@@ -147,7 +147,7 @@ Http2::Http2(Connection& connection)
     : connection_(connection), progress_(connection.core.env.executor) {
   const Limits& limits = connection.core.options.limits;
   nghttp2_option* options = nullptr;
-  SKIFF_ASSERT(nghttp2_option_new(&options) == 0, "nghttp2 is out of memory");
+  SKIFF_ENSURE(nghttp2_option_new(&options) == 0, "nghttp2 is out of memory");
   nghttp2_option_set_no_closed_streams(options, 1);
   nghttp2_option_set_no_auto_window_update(options, 1);  // see Callbacks::data
   nghttp2_option_set_max_continuations(options, limits.header_bytes / kFrame + 1);
@@ -156,7 +156,7 @@ Http2::Http2(Connection& connection)
   const int created =
       nghttp2_session_server_new3(&session_, Callbacks::all(), this, options, &allocator);
   nghttp2_option_del(options);
-  SKIFF_ASSERT(created == 0, "nghttp2 is out of memory");
+  SKIFF_ENSURE(created == 0, "nghttp2 is out of memory");
   const nghttp2_settings_entry settings[] = {
       {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, static_cast<std::uint32_t>(limits.streams)},
       {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kWindow},

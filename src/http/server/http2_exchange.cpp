@@ -201,7 +201,7 @@ void Http2Exchange::finish() {
 // --- the answer ----------------------------------------------------------------------------------
 
 void Http2Exchange::respond(Response response) {
-  SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
+  SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
   form_ = Form::whole;
   response_ = std::move(response);
 }
@@ -237,7 +237,7 @@ void Http2Exchange::send_buffered(Response response) {
 }
 
 Task<Result<void>> Http2Exchange::start(Response response) {
-  SKIFF_ASSERT(form_ == Form::none, "a response was already sent");
+  SKIFF_ENSURE(form_ == Form::none, "a response was already sent");
   form_ = Form::streamed;
   patient_ = response.patient;
   if (closed_) co_return disconnected_error();
@@ -251,7 +251,7 @@ Task<Result<void>> Http2Exchange::start(Response response) {
 }
 
 Task<Result<void>> Http2Exchange::write(Buffers part) {
-  SKIFF_ASSERT(form_ == Form::streamed, "write() needs start() before it");
+  SKIFF_ENSURE(form_ == Form::streamed, "write() needs start() before it");
   if (closed_) co_return disconnected_error();
   if (head_only_ || total_size(part) == 0) co_return Result<void>{};
   body_ = Outgoing();

@@ -10,6 +10,7 @@
 #include <cerrno>
 
 #include "server/connection.hpp"
+#include "skiff/base/contain.hpp"
 #include "sockets.hpp"
 #include "write.hpp"
 
@@ -184,9 +185,13 @@ Result<void> Server::listen() {
   impl_->port = listener.port;
   impl_->acceptor =
       std::make_unique<asio::posix::stream_descriptor>(impl_->env.executor, listener.fd);
-  impl_->tasks.spawn("http accept", impl_->accept_all());
-  impl_->tasks.spawn("http deadlines", impl_->sweep());
-  impl_->tasks.spawn("http reaper", impl_->reap());
+  const auto spawn = [impl = impl_.get()](const char* name, Task<void> (Impl::*task)()) {
+    impl->tasks.spawn(name,
+                      retry_on_exception(impl->env, "http", name, std::bind_front(task, impl)));
+  };
+  spawn("http accept", &Impl::accept_all);
+  spawn("http deadlines", &Impl::sweep);
+  spawn("http reaper", &Impl::reap);
   return {};
 }
 

@@ -86,7 +86,7 @@ const std::string& dictionary() {
 }
 
 Inflater::Inflater() : stream_(std::make_unique<z_stream_s>()) {
-  SKIFF_ASSERT(inflateInit(stream_.get()) == Z_OK, "failed to initialize zlib");
+  SKIFF_ENSURE(inflateInit(stream_.get()) == Z_OK, "failed to initialize zlib");
 }
 
 Inflater::~Inflater() { inflateEnd(stream_.get()); }
@@ -219,7 +219,7 @@ Encoder::Encoder() : stream_(std::make_unique<z_stream_s>()) {
   // Headers are few and short here: the smallest window and little memory do.
   const int started =
       deflateInit2(stream_.get(), Z_BEST_SPEED, Z_DEFLATED, 11, 1, Z_DEFAULT_STRATEGY);
-  SKIFF_ASSERT(started == Z_OK, "failed to initialize zlib");
+  SKIFF_ENSURE(started == Z_OK, "failed to initialize zlib");
   deflateSetDictionary(stream_.get(), bytes_of(words), static_cast<uInt>(words.size()));
 }
 
@@ -241,7 +241,7 @@ std::string Encoder::compress(const Headers& headers) {
   z.next_out = reinterpret_cast<Bytef*>(out.data());
   z.avail_out = static_cast<uInt>(out.size());
   deflate(&z, Z_SYNC_FLUSH);
-  SKIFF_ASSERT(z.avail_in == 0 && z.avail_out > 0, "the compression buffer is too small");
+  SKIFF_ENSURE(z.avail_in == 0 && z.avail_out > 0, "the compression buffer is too small");
   out.resize(out.size() - z.avail_out);
   return out;
 }

@@ -14,7 +14,10 @@ Task<void> SyncTrigger::wait_requested() {
 Task<void> SyncTrigger::wait(TimePoint deadline) {
   constexpr Duration kInterval = 100ms;
   constexpr int kBurst = 100;
-  if (deadline <= last_start_) deadline = clock_->now() + 1s;
+  constexpr int kMaxStaleDeadlines = 10;
+  stale_deadlines_ = deadline <= last_start_ ? stale_deadlines_ + 1 : 0;
+  if (stale_deadlines_ > 0) deadline = clock_->now() + 1s;
+  if (stale_deadlines_ > kMaxStaleDeadlines) limit_cause_ = "its next sync time does not advance";
   if (requested_) {
     co_await yield();
   } else if (deadline == TimePoint::max()) {
@@ -23,9 +26,19 @@ Task<void> SyncTrigger::wait(TimePoint deadline) {
     co_await race(wait_requested(), clock_->sleep_until(deadline));
   }
   next_slot_ = std::max(next_slot_, clock_->now() - kBurst * kInterval) + kInterval;
-  if (next_slot_ > clock_->now()) co_await clock_->sleep_until(next_slot_);
+  if (next_slot_ > clock_->now()) {
+    limit_cause_ = "it is synced continuously";
+    co_await clock_->sleep_until(next_slot_);
+  }
   requested_ = false;
   last_start_ = clock_->now();
+}
+
+const char* SyncTrigger::take_limit_cause() {
+  const char* cause = std::exchange(limit_cause_, nullptr);
+  if (cause == nullptr || clock_->now() < next_report_) return nullptr;
+  next_report_ = clock_->now() + 1min;
+  return cause;
 }
 
 }  // namespace skiff::kubelet

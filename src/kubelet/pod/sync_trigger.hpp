@@ -17,6 +17,9 @@ class SyncTrigger {
   // per second, and a deadline that the previous iteration did not advance is delayed by a second.
   Task<void> wait(TimePoint deadline);
 
+  // The cause if wait() has been limiting the rate, once a minute at most. Otherwise null.
+  const char* take_limit_cause();
+
  private:
   Task<void> wait_requested();
 
@@ -25,6 +28,9 @@ class SyncTrigger {
   bool requested_ = false;
   TimePoint last_start_ = TimePoint::min();
   TimePoint next_slot_ = TimePoint::min();  // state of the rate limiter
+  int stale_deadlines_ = 0;                 // consecutive
+  const char* limit_cause_ = nullptr;
+  TimePoint next_report_ = TimePoint::min();
 };
 
 }  // namespace skiff::kubelet

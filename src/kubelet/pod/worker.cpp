@@ -5,6 +5,7 @@
 #include "pod/terminal_state.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/supervisor.hpp"
 
 namespace skiff::kubelet {
 
@@ -111,12 +112,18 @@ Task<void> PodWorker::run() {
 }
 
 Task<void> PodWorker::live() {
+  const api::NamespacedName key = pod_->key();
+  const std::string uid = pod_->uid();
   Task<void> loading = retry(&PodWorker::load_terminal_state);
   co_await std::move(loading);
   for (int failures = 0; !stopping();) {
-    TimePoint next;
+    TimePoint next = TimePoint::max();
     try {
-      next = co_await sync();
+      const Activity activity("sync", key.ns, key.name, "v1/pods", uid);
+      if (const char* cause = sync_trigger_.take_limit_cause()) {
+        report_rate_limited(env_, "kubelet", activity, cause);
+      }
+      if (!activity.quarantined()) next = co_await sync();
       failures = 0;
     } catch (...) {
       const Error error = contain_exception(env_, "kubelet", pod_->key().to_string());
@@ -125,6 +132,9 @@ Task<void> PodWorker::live() {
     }
     co_await sync_trigger_.wait(next);
   }
+  const Activity activity("termination", key.ns, key.name, "v1/pods", uid);
+  // After a forced deletion it cannot crash repeatedly: the next process finds only an orphan.
+  while (activity.quarantined() && !gone_) co_await sync_trigger_.wait(TimePoint::max());
   Task<void> terminating = retry(&PodWorker::terminate);
   co_await std::move(terminating);
 }

@@ -55,7 +55,7 @@ void Writer::attribute(std::uint16_t type, ByteView data) {
   nlattr a{};
   a.nla_len = static_cast<std::uint16_t>(sizeof a + data.size());
   a.nla_type = type;
-  SKIFF_ASSERT(sizeof a + data.size() <= 0xffff, "a netlink attribute is at most 64 KiB");
+  SKIFF_ENSURE(sizeof a + data.size() <= 0xffff, "a netlink attribute is at most 64 KiB");
   const auto head = bytes_of(a);
   out_.insert(out_.end(), head.begin(), head.end());
   raw(data);
@@ -84,7 +84,7 @@ std::size_t Writer::begin_nest(std::uint16_t type, bool flagged) {
 
 void Writer::end_nest(std::size_t mark) {
   const std::size_t length = out_.size() - mark;
-  SKIFF_ASSERT(length <= 0xffff, "a nested netlink attribute is at most 64 KiB");
+  SKIFF_ENSURE(length <= 0xffff, "a nested netlink attribute is at most 64 KiB");
   const auto l = static_cast<std::uint16_t>(length);
   std::memcpy(out_.data() + mark, &l, sizeof l);
 }
@@ -131,7 +131,7 @@ class KernelSocket final : public Socket {
     drain();
     SKIFF_CHECK(send(request));
     nlmsghdr first{};
-    SKIFF_ASSERT(request.size() >= sizeof first, "a netlink request has at least a header");
+    SKIFF_ENSURE(request.size() >= sizeof first, "a netlink request has at least a header");
     std::memcpy(&first, request.data(), sizeof first);
     Reply reply;
     bool ended = false;

@@ -8,6 +8,7 @@
 
 #include "cri/files.hpp"
 #include "cri/shim_client.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/runtime/executor.hpp"
 #include "skiff/runtime/runtime.hpp"
@@ -110,7 +111,7 @@ class RuntimeImpl final : public Runtime {
     Signal done;
   };
   template <class T>
-  static Task<void> fulfil(std::shared_ptr<Outcome<T>> outcome, Task<Result<T>> task);
+  static Task<void> fulfil(Env env, std::shared_ptr<Outcome<T>> outcome, Task<Result<T>> task);
 
   Task<Result<std::string>> do_run_sandbox(SandboxConfig config);
   Task<Result<void>> do_stop_sandbox(SandboxPtr sandbox);
@@ -174,15 +175,19 @@ class RuntimeImpl final : public Runtime {
 };
 
 template <class T>
-Task<void> RuntimeImpl::fulfil(std::shared_ptr<Outcome<T>> outcome, Task<Result<T>> task) {
-  outcome->result = co_await std::move(task);
+Task<void> RuntimeImpl::fulfil(Env env, std::shared_ptr<Outcome<T>> outcome, Task<Result<T>> task) {
+  try {
+    outcome->result = co_await std::move(task);
+  } catch (...) {
+    outcome->result = contain_exception(env, "runtime", "operation");
+  }
   outcome->done.notify_all();
 }
 
 template <class T>
 Task<Result<T>> RuntimeImpl::whole(std::string name, Task<Result<T>> task) {
   auto outcome = std::make_shared<Outcome<T>>(env_.executor);
-  tasks_.spawn(std::move(name), fulfil<T>(outcome, std::move(task)));
+  tasks_.spawn(std::move(name), fulfil<T>(env_, outcome, std::move(task)));
   while (!outcome->result) co_await outcome->done.wait();
   co_return std::move(*outcome->result);
 }

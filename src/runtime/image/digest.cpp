@@ -16,7 +16,7 @@ struct Sha256::Context {
 };
 
 Sha256::Sha256() : context_(std::make_unique<Context>()) {
-  SKIFF_ASSERT(EVP_DigestInit_ex(context_->md, EVP_sha256(), nullptr) == 1, "SHA-256 is missing");
+  SKIFF_ENSURE(EVP_DigestInit_ex(context_->md, EVP_sha256(), nullptr) == 1, "SHA-256 is missing");
 }
 Sha256::~Sha256() = default;
 

@@ -8,6 +8,7 @@
 #include <cerrno>
 
 #include "image/digest.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::runtime {
@@ -191,7 +192,8 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
       fetch->note(layer.digest, layer.size);
       continue;
     }
-    auto got = co_await fetch_layer(fetch, layer, diff_id);
+    auto fetching = contain(state.env, "runtime", layer.digest, fetch_layer(fetch, layer, diff_id));
+    auto got = co_await std::move(fetching);
     if (got) {
       state.unpacked[got->diff_id] = got->size;
     } else if (!fetch->error) {

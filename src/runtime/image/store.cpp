@@ -284,7 +284,7 @@ Task<void> ImageStore::stop() {
 
 void ImageStore::register_builtin(std::string ref, std::string executable, ImageConfig config) {
   const auto parsed = ImageReference::parse(ref);
-  SKIFF_ASSERT(parsed.has_value(), "a built-in image needs a valid name");
+  SKIFF_ENSURE(parsed.has_value(), "a built-in image needs a valid name");
   state_->builtins[parsed->to_string()] = {std::move(executable), std::move(config)};
 }
 
