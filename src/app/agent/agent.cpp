@@ -9,6 +9,7 @@
 #include "node/worker.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
+#include "process/supervision.hpp"
 #include "server/addresses.hpp"
 #include "skiff/base/files.hpp"
 #include "tunnel/client.hpp"
@@ -23,7 +24,9 @@ class Agent {
   Agent(asio::io_context& io, ServerOptions options)
       : options_(std::move(options)),
         blocking_(3),
-        env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+                     options_.data_dir, options_.node_name),
+        env_(supervision_.env()),
         parts_(env_.executor),
         changed_(env_.executor) {
     publish_process(metrics_);
@@ -48,6 +51,7 @@ class Agent {
       }
       log::info("app", "stopping; pods keep running");
     }
+    supervision_.stop_restarting();
     if (worker_) co_await worker_->kill_pods();
     asio::steady_timer timeout(env_.executor);
     exit_if_stuck(&timeout, [this] {
@@ -82,17 +86,20 @@ class Agent {
     SKIFF_CO_CHECK(apply_settings());
     client_ = std::make_unique<client::HttpClient>(env_, identity_.access(options_.server),
                                                    "skiff-agent");
+    supervision_.start(parts_, *client_, true);
     worker_ = std::make_unique<Worker>(env_, options_, ranges_, *client_);
     SKIFF_CO_CHECK(co_await worker_->make(worker_identity()));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
     SKIFF_CO_CHECK(write_kubeconfig());
-    parts_.spawn("certificates", rotate_certificates());
+    supervise(env_, "certificates", parts_,
+              [this](TaskGroup& group) { group.spawn("certificates", rotate_certificates()); });
     ServerList::Callbacks callbacks;
     callbacks.moved = [this] { move(); };
     callbacks.learned = [this] { open_tunnels(); };
     callbacks.time_set = [this] { changed_.notify_all(); };
-    parts_.spawn("servers",
-                 servers_->follow(identity_.ca_pem, client_.get(), std::move(callbacks)));
+    supervise(env_, "server-list", parts_, [this, callbacks](TaskGroup& group) {
+      group.spawn("servers", servers_->follow(identity_.ca_pem, client_.get(), callbacks));
+    });
     open_tunnels();
     parts_.spawn("slim down", trim_memory(&clock_));
     co_return Result<void>();
@@ -135,7 +142,8 @@ class Agent {
       if (tunnel) continue;
       o.server = server;
       tunnel = std::make_unique<TunnelClient>(env_, o, identity_.access(server).tls);
-      tunnel->start(parts_);
+      supervise(env_, "tunnel " + server, parts_,
+                [client = tunnel.get()](TaskGroup& group) { client->start(group); });
     }
   }
 
@@ -242,6 +250,7 @@ class Agent {
   SystemRandom random_;
   metrics::Registry metrics_;
   BlockingPool blocking_;
+  Supervision supervision_;
   Env env_;
   TaskGroup parts_;
   WorkerCidrs ranges_;

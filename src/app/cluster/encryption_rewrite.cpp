@@ -41,6 +41,7 @@ void Encryption::start(TaskGroup& group, store::Store& store, std::function<bool
   group_ = &group;
   store_ = &store;
   old_free_ = std::move(old_free);
+  rewriting_ = retiring_ = false;  // after a restart, the tasks have been cancelled
   trigger();
 }
 

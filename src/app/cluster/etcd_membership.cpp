@@ -7,6 +7,7 @@
 #include "cluster/raft_membership.hpp"
 #include "server/server.hpp"
 #include "server/store.hpp"
+#include "skiff/base/contain.hpp"
 
 namespace skiff::app {
 namespace {
@@ -74,7 +75,9 @@ Result<std::unique_ptr<store::Log>> EtcdMembership::open_log(
 }
 
 void EtcdMembership::start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {
-  tasks_.spawn("etcd: endpoints", reconcile_endpoints());
+  if (tasks_.size() > 0) return;  // a restart of the caller's group does not affect this one
+  tasks_.spawn("etcd: endpoints", retry_on_exception(env_, "membership", "endpoints",
+                                                     [this] { return reconcile_endpoints(); }));
 }
 
 Task<void> EtcdMembership::leave_election() {

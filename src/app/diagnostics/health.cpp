@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
 
@@ -14,7 +15,21 @@ const Value& condition(const Value& object, std::string_view type) {
   return api::find_condition(object["status"], type);
 }
 
+void add_reported_warnings(const Value& warnings, Health& out) {
+  for (const Value& warning : warnings.items()) {
+    Health::Warning shown{warning["what"].as_string(), warning["advice"].as_string()};
+    // A node writes its own text, which must not control the terminal.
+    for (std::string* text : {&shown.what, &shown.advice}) {
+      std::erase_if(*text, [](char c) { return c < ' ' || c == '\x7f'; });
+    }
+    out.warnings.push_back(std::move(shown));
+  }
+}
+
 void check_node(const Value& node, Health& out) {
+  const Value& quarantine = node["metadata"]["annotations"]["skiff.io/quarantine"];
+  if (const auto listed = api::parse_json(quarantine.as_string()))
+    add_reported_warnings(*listed, out);
   const std::string& name = node["metadata"]["name"].as_string();
   const Value& ready = condition(node, "Ready");
   if (ready["status"].as_string() != "True") {
@@ -74,6 +89,7 @@ void check_pod(const Value& pod, Health& out) {
 }
 
 void check_server(const Value& server, Health& out) {
+  add_reported_warnings(server["warnings"], out);
   for (const Value& failure : server["snapshotTroubles"].items()) {
     out.warnings.push_back(
         {failure.as_string(),

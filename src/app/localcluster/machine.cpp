@@ -136,14 +136,16 @@ int run_machine(const MachineStart& start) {
     return 1;
   }
   const RealClock clock;
-  constexpr Duration kLived = 5s;  // a process that exits sooner is not restarted
-  for (;;) {
+  constexpr Duration kLived = 5s;       // a process that exits sooner has failed to start
+  constexpr int kMaxEarlyCrashes = 20;  // it takes two to quarantine an object
+  for (int early_crashes = 0;;) {
     const TimePoint began = clock.now();
     const pid_t pid = start_command(start.command);
     if (pid < 0) return 1;
     const int status = wait_for_command(pid);
     if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return 0;
-    if (clock.now() - began < kLived) return 1;
+    early_crashes = clock.now() - began < kLived ? early_crashes + 1 : 0;
+    if (early_crashes > (WIFSIGNALED(status) ? kMaxEarlyCrashes : 0)) return 1;
     std::fprintf(stderr, "skiff: the node crashed and is restarting; its pods keep running\n");
   }
 }

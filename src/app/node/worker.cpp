@@ -13,6 +13,7 @@
 #include "process/process.hpp"
 #include "server/server.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/supervisor.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::app {
@@ -96,6 +97,11 @@ std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
   return out;
 }
 
+Task<void> restart_kubelet(kubelet::Kubelet* kubelet, TaskGroup* group) {
+  const Result<void> started = co_await kubelet->start(*group);
+  if (!started) throw std::runtime_error(started.error().message);
+}
+
 }  // namespace
 
 Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client)
@@ -103,7 +109,7 @@ Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client
       options_(options),
       ranges_(std::move(ranges)),
       client_(client),
-      informers_(env, client) {}
+      informers_(component_env(env, "node-informers"), client) {}
 Worker::~Worker() = default;
 
 Task<Result<void>> Worker::make(const Identity& identity) {
@@ -112,7 +118,10 @@ Task<Result<void>> Worker::make(const Identity& identity) {
   if (!options_.disabled("proxy")) make_proxy();
   if (!options_.disabled("ingress") && !options_.fork) make_ingress();
   if (!options_.disabled("kubelet")) {
-    make_dns();
+    if (const Result<void> open = make_dns(); !open) {
+      log::warn("app", "failed to start cluster DNS; pods on this node cannot resolve Services",
+                {{"error", open.error()}});
+    }
     SKIFF_CO_CHECK(co_await make_kubelet(identity));
   }
   co_return Result<void>();
@@ -137,20 +146,56 @@ bool Worker::uses_userspace_proxy() const {
 }
 
 Task<Result<void>> Worker::start(TaskGroup& group) {
-  informers_.start(group);
-  if (proxy_) proxy_->start(group);
-  if (dns_) dns_->start(group);
-  if (ingress_) ingress_->start(group);
-  if (pod_cidr_) pod_cidr_->start(group);
-  if (cni_) cni_->start(group);
-  if (routes_) routes_->start(group);
-  if (policies_) policies_->start(group);
-  if (kubelet_) SKIFF_CO_CHECK(co_await kubelet_->start(group));
+  supervise(env_, "node-informers", group, [this](TaskGroup& tasks) { informers_.start(tasks); });
+  supervise(component_env(env_, "proxy"), group, &proxy_, [this] {
+    make_proxy();
+    return Result<void>();
+  });
+  supervise(component_env(env_, "dns"), group, &dns_, [this] { return make_dns(); });
+  supervise(component_env(env_, "ingress"), group, &ingress_, [this] {
+    make_ingress();
+    return Result<void>();
+  });
+  // These keep their state, which the kubelet uses.
+  supervise(env_, "pod-network", group, [this](TaskGroup& tasks) {
+    if (pod_cidr_) pod_cidr_->start(tasks);
+    if (cni_) cni_->start(tasks);
+    if (routes_) routes_->start(tasks);
+  });
+  supervise(env_, "network-policy", group, [this](TaskGroup& tasks) {
+    if (policies_) policies_->start(tasks);
+  });
+  if (kubelet_) SKIFF_CO_CHECK(co_await start_kubelet(&group));
   if (images_open_) {
-    group.spawn("preload images",
-                preload_images(env_, images_.get(), options_.data_dir + "/preload"));
+    supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {
+      tasks.spawn("preload images",
+                  preload_images(env_, images_.get(), options_.data_dir + "/preload"));
+    });
   }
   co_return Result<void>();
+}
+
+// A new kubelet adopts the running pods, as after a restart of the process.
+Task<Result<void>> Worker::start_kubelet(TaskGroup* parent) {
+  Lifecycle lifecycle;
+  // The first start is awaited below, so that its error fails the process.
+  lifecycle.start = [this, first = true](TaskGroup& tasks) mutable {
+    if (!std::exchange(first, false)) tasks.spawn("start", restart_kubelet(kubelet_.get(), &tasks));
+  };
+  lifecycle.stop = [this] { return stop_kubelet(); };
+  lifecycle.destroy = [this] { kubelet_.reset(); };
+  lifecycle.create = [this] {
+    create_kubelet();
+    return Result<void>();
+  };
+  return kubelet_->start(supervise(component_env(env_, "kubelet"), *parent, std::move(lifecycle)));
+}
+
+void Worker::create_kubelet() {
+  const Env env = component_env(env_, "kubelet");
+  const ComponentScope scope(env);
+  kubelet_ = std::make_unique<kubelet::Kubelet>(env, client_, informers_, *runtime_, *images_,
+                                                pod_network(), kubelet_options_);
 }
 
 Task<void> Worker::kill_pods() {
@@ -177,6 +222,8 @@ Task<void> Worker::stop() {
 }
 
 void Worker::set_identity(const Identity& identity) {
+  kubelet_options_.tls = kubelet_tls(identity);
+  kubelet_options_.as_client = tls_identity(identity.node_api_user);
   if (!kubelet_) return;
   if (const auto ok =
           kubelet_->set_tls(kubelet_tls(identity), tls_identity(identity.node_api_user));
@@ -186,14 +233,18 @@ void Worker::set_identity(const Identity& identity) {
 }
 
 void Worker::make_proxy() {
+  const Env env = component_env(env_, "proxy");
+  const ComponentScope scope(env);
   proxy::Options o;
   o.userspace = uses_userspace_proxy();
   o.node_name = options_.node_name;
   o.cluster_cidr = ranges_.cluster;
-  proxy_ = std::make_unique<proxy::Proxy>(env_, informers_, std::move(o));
+  proxy_ = std::make_unique<proxy::Proxy>(env, informers_, std::move(o));
 }
 
 void Worker::make_ingress() {
+  const Env env = component_env(env_, "ingress");
+  const ComponentScope scope(env);
   const auto ports = parse_ingress_ports(options_.ingress_ports);
   ingress::Options o;
   o.address = options_.bind_address;
@@ -201,23 +252,25 @@ void Worker::make_ingress() {
   o.log_file = options_.ingress_log;
   if (o.log_file.empty()) o.log_file = options_.data_dir + "/logs/ingress.log";
   if (o.log_file == "none") o.log_file.clear();
-  ingress_ = std::make_unique<ingress::Ingress>(env_, client_, informers_, std::move(o));
+  ingress_ = std::make_unique<ingress::Ingress>(env, client_, informers_, std::move(o));
 }
 
-void Worker::make_dns() {
+Result<void> Worker::make_dns() {
+  const Env env = component_env(env_, "dns");
+  const ComponentScope scope(env);
   dns::Options o;
   o.addresses = addresses_in(options_.cluster_dns());
-  if (o.addresses.empty()) return;
+  if (o.addresses.empty()) return {};
   o.domain = options_.cluster_domain;
   o.cluster_cidr = ranges_.cluster;
   o.service_cidr = ranges_.service;
-  auto server = std::make_unique<dns::Server>(env_, informers_, std::move(o));
-  if (const auto open = server->listen(); !open) {
-    log::warn("app", "failed to start cluster DNS; pods on this node cannot resolve Services",
-              {{"error", open.error()}});
-    return;
+  auto server = std::make_unique<dns::Server>(env, informers_, std::move(o));
+  if (const Result<void> open = server->listen(); !open) {
+    ComponentInstance::current().abandon();
+    return open;
   }
   dns_ = std::move(server);
+  return {};
 }
 
 Task<Result<void>> Worker::make_network() {
@@ -253,7 +306,11 @@ Task<Result<void>> Worker::make_network() {
   rules.cluster_dns = addresses_in(options_.cluster_dns());
   rules.cluster_cidr = ranges_.cluster;
   rules.nftables = nftables_;
-  policies_ = std::make_unique<network::PolicyController>(env_, informers_, std::move(rules));
+  {
+    const Env env = component_env(env_, "network-policy");
+    const ComponentScope scope(env);
+    policies_ = std::make_unique<network::PolicyController>(env, informers_, std::move(rules));
+  }
   pod_cidr_ = std::make_unique<PodCidr>(
       env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
       [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });
@@ -309,7 +366,8 @@ Task<Result<void>> Worker::open_images() {
   image_options.root = options_.data_dir + "/images";
   image_options.default_registry = options_.default_registry;
   SKIFF_CO_CHECK(add_registries(options_.registries, image_options));
-  images_ = std::make_unique<runtime::ImageStore>(env_, std::move(image_options));
+  images_ = std::make_unique<runtime::ImageStore>(component_env(env_, "images"),
+                                                  std::move(image_options));
   runtime::ImageConfig demo = demo_image();
   images_->register_builtin(kDemoImage, own_executable(), std::move(demo));
   SKIFF_CO_CHECK(co_await images_->open());
@@ -323,7 +381,7 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   runtime_options.state_dir = runtime_state_dir(options_.data_dir);
   runtime_options.data_dir = options_.data_dir + "/runtime";
   runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
-  auto created = runtime::make_runtime(env_, std::move(runtime_options));
+  auto created = runtime::make_runtime(component_env(env_, "runtime"), std::move(runtime_options));
   if (!created) {
     log::warn(
         "app",
@@ -373,8 +431,8 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == default_data_dir());
   SKIFF_CO_CHECK(configure(options_, o));
   ends_pods_ = o.shutdown_grace > Duration::zero();
-  kubelet_ = std::make_unique<kubelet::Kubelet>(env_, client_, informers_, *runtime_, *images_,
-                                                pod_network(), std::move(o));
+  kubelet_options_ = std::move(o);
+  create_kubelet();
   co_return Result<void>();
 }
 

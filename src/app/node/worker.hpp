@@ -47,7 +47,7 @@ class Worker {
   Result<void> detect_nftables();
   bool uses_userspace_proxy() const;  // whether the userspace proxy is used
   void make_proxy();
-  void make_dns();
+  Result<void> make_dns();
   void make_ingress();
   Task<Result<void>> make_network();
   Task<void> make_cni_network();
@@ -56,6 +56,8 @@ class Worker {
   Task<Result<void>> open_network(netlink::Ranges ranges);
   Task<Result<void>> make_kubelet(const Identity& identity);
   Task<Result<void>> open_images();
+  void create_kubelet();
+  Task<Result<void>> start_kubelet(TaskGroup* parent);
 
   Env env_;
   const ServerOptions& options_;
@@ -75,6 +77,7 @@ class Worker {
   std::unique_ptr<network::RouteController> routes_;
   std::unique_ptr<network::PolicyController> policies_;
   std::unique_ptr<PodCidr> pod_cidr_;
+  kubelet::Options kubelet_options_;
   std::unique_ptr<kubelet::Kubelet> kubelet_;
 };
 

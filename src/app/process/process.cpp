@@ -13,6 +13,9 @@
 #include <fstream>
 #include <vector>
 
+#include "process/crash_history.hpp"
+#include "process/watchdog_options.hpp"
+#include "skiff/base/crash_report.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -62,6 +65,14 @@ Task<void> trim_memory(Clock* clock) {
   co_await clock->sleep_for(5s);
   ::malloc_trim(0);
   sys::drop_program_pages();
+}
+
+std::shared_ptr<void> watch_process(const std::string& data_dir) {
+  install_crash_handler(CrashHistory(data_dir).latest_report(), SKIFF_VERSION);
+  auto options = watchdog_options();
+  if (options) return std::make_shared<Watchdog>(std::move(*options));
+  std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
+  return nullptr;
 }
 
 int reexec() {

@@ -42,15 +42,22 @@ inline constexpr int kRestartExitCode = -1;
 // Executes this program with the arguments that it had. Returns 1 when that fails.
 int reexec();
 
+// Installs the crash handler and starts the watchdog for the calling thread's event loop. Reports
+// an invalid setting on stderr and returns null.
+std::shared_ptr<void> watch_process(const std::string& data_dir);
+
 // Runs `Part` as the process's main component and returns the exit code.
 template <class Part>
 int run_process(ServerOptions options) {
   if (!set_log_level(options.log_level)) return 1;
   raise_file_limit();
+  const std::string data_dir = options.data_dir;
   int exit_code = 0;
   {
     asio::io_context io(1);
     Part part(io, std::move(options));
+    const std::shared_ptr<void> watchdog = watch_process(data_dir);
+    if (!watchdog) return 1;
     run_to_completion(io, part.run(&exit_code));
   }
   return exit_code == kRestartExitCode ? reexec() : exit_code;

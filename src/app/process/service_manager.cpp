@@ -52,6 +52,7 @@ KillMode=process
 Delegate=yes
 Restart=always
 RestartSec=1
+WatchdogSec=120
 LimitNOFILE=1048576
 TasksMax=infinity
 

@@ -145,6 +145,9 @@ Task<ClusterApi::Response> ClusterApi::status(bool local) {
   api::Value failures = api::Value::array();
   for (std::string& failure : snapshots_.failures()) failures.push_back(std::move(failure));
   if (out && failures.size() > 0) out->set("snapshotTroubles", std::move(failures));
+  if (!out || !warnings_) co_return out;
+  const api::Value own = warnings_();  // in addition to the leader's
+  for (const api::Value& warning : own.items()) out->member("warnings").push_back(warning);
   co_return out;
 }
 

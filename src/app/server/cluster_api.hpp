@@ -35,6 +35,8 @@ class ClusterApi final : public http::Handler {
              ClusterMembership& membership);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
+  // Supplies "warnings" in the status: an array of {"what", "advice"}.
+  void set_warnings(std::function<api::Value()> warnings) { warnings_ = std::move(warnings); }
 
  private:
   using Response = Result<api::Value>;
@@ -52,6 +54,7 @@ class ClusterApi final : public http::Handler {
   Encryption& encryption_;
   const ServerSnapshots& snapshots_;
   ClusterMembership& membership_;
+  std::function<api::Value()> warnings_;
 };
 
 }  // namespace skiff::app

@@ -83,7 +83,7 @@ struct Cluster::State {
     registry::Options registry_options;
     registry = std::make_unique<registry::Registry>(env, *store, registry_options);
     const Result<void> started = co_await registry->start(api_tasks);
-    SKIFF_ASSERT(started.has_value(), "failed to start the in-memory API server");
+    SKIFF_ENSURE(started.has_value(), "failed to start the in-memory API server");
     client = std::make_unique<registry::DirectClient>(*registry, registry::master_user("skiff"));
   }
 

@@ -3,6 +3,7 @@
 #include <map>
 
 #include "server/aggregated_client.hpp"
+#include "skiff/base/supervisor.hpp"
 #include "skiff/controllers/helm.hpp"
 
 namespace skiff::app {
@@ -14,7 +15,7 @@ struct Leader::Components {
         manager(registry, registry::component_user("system:kube-controller-manager")),
         scheduler_client(registry, registry::component_user("system:kube-scheduler")),
         helm_client(registry, registry::master_user("system:helm-controller")),
-        informers(env, manager) {}
+        informers(component_env(env, "leader-informers"), manager) {}
 
   client::Client& controller_client(const std::string& account) {
     const auto [at, added] = accounts.try_emplace(account, nullptr);
@@ -176,24 +177,37 @@ void Leader::start_components() {
   };
   parts_->controllers = std::make_unique<controllers::Controllers>(
       env_, client_of, parts_->informers, controller_options());
-  if (runs_helm_) {
+  const Env helm_env = component_env(env_, "helm-controller");
+  const auto make_helm = [this, helm_env] {
+    const ComponentScope scope(helm_env);
     parts_->helm = std::make_unique<controllers::HelmCharts>(
-        env_, parts_->helm_client, parts_->informers, helm_settings(helm_job_image_));
-  }
-  if (!api_only_) {
+        helm_env, parts_->helm_client, parts_->informers, helm_settings(helm_job_image_));
+    return Result<void>();
+  };
+  const Env simulated_env = component_env(env_, "simulated-nodes");
+  const auto make_simulated = [this, simulated_env] {
+    const ComponentScope scope(simulated_env);
     parts_->simulated = std::make_unique<simulated::Nodes>(
-        env_, parts_->controller_client("simulated-node-controller"), parts_->informers,
+        simulated_env, parts_->controller_client("simulated-node-controller"), parts_->informers,
         simulated_);
-  }
-  if (run_scheduler_) {
-    parts_->scheduler = std::make_unique<scheduler::Scheduler>(env_, parts_->scheduler_client,
-                                                               parts_->informers, scheduler_);
-  }
-  parts_->informers.start(leading_);
+    return Result<void>();
+  };
+  const Env scheduler_env = component_env(env_, "scheduler");
+  const auto make_scheduler = [this, scheduler_env] {
+    const ComponentScope scope(scheduler_env);
+    parts_->scheduler = std::make_unique<scheduler::Scheduler>(
+        scheduler_env, parts_->scheduler_client, parts_->informers, scheduler_);
+    return Result<void>();
+  };
+  if (runs_helm_) make_helm();
+  if (!api_only_) make_simulated();
+  if (run_scheduler_) make_scheduler();
+  supervise(env_, "leader-informers", leading_,
+            [this](TaskGroup& group) { parts_->informers.start(group); });
   parts_->controllers->start(leading_);
-  if (parts_->helm) parts_->helm->start(leading_);
-  if (parts_->simulated) parts_->simulated->start(leading_);
-  if (parts_->scheduler) parts_->scheduler->start(leading_);
+  supervise(helm_env, leading_, &parts_->helm, make_helm);
+  supervise(simulated_env, leading_, &parts_->simulated, make_simulated);
+  supervise(scheduler_env, leading_, &parts_->scheduler, make_scheduler);
 }
 
 Task<void> Leader::follow() {

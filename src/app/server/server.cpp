@@ -13,6 +13,7 @@
 #include "options/token_file.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
+#include "process/supervision.hpp"
 #include "server/addresses.hpp"
 #include "server/aggregated_client.hpp"
 #include "server/cluster_api.hpp"
@@ -55,8 +56,11 @@ class Server {
   Server(asio::io_context& io, ServerOptions options)
       : options_(std::move(options)),
         blocking_(3),
-        env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
-        core_(env_.executor),
+        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+                     options_.data_dir, options_.node_name),
+        env_(supervision_.env()),
+        api_env_(component_env(env_, "apiserver")),
+        core_(api_env_.executor),
         parts_(env_.executor),
         ended_(env_.executor) {
     publish_process(metrics_);
@@ -81,6 +85,7 @@ class Server {
       log::info("app", "stopping; pods keep running");
       if (address_lost_) *exit_code = kRestartExitCode;
     }
+    supervision_.stop_restarting();
     if (worker_) co_await worker_->kill_pods();
     asio::steady_timer timeout(env_.executor);
     exit_if_stuck(&timeout, [this] { return std::string(stopping_) + ": " + running_tasks(); });
@@ -109,7 +114,7 @@ class Server {
     SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
-    membership_ = make_membership(env_, options_);
+    membership_ = make_membership(critical_component_env(env_, "store"), options_);
     SKIFF_CO_CHECK(co_await membership_->prepare());
     service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
     SKIFF_CO_TRY(identity_, load_or_create_identity(env_, options_, service_ip_));
@@ -161,7 +166,7 @@ class Server {
     o.tls = api_tls(identity_);
     o.format_rejection = apiserver::ApiServer::format_rejection;
     o.name = "apiserver";
-    https_ = std::make_unique<http::Server>(env_, mux_, std::move(o));
+    https_ = std::make_unique<http::Server>(api_env_, mux_, std::move(o));
     SKIFF_CHECK(https_->listen());
     listening_ = true;
     return {};
@@ -176,7 +181,8 @@ class Server {
     }
     SKIFF_CO_TRY(auto log, membership_->open_log(encryption_->encryptor()));
     const store::StoreOptions store_options;
-    SKIFF_CO_TRY(store_, co_await store::Store::open(env_, std::move(log), store_options));
+    const Env store_env = critical_component_env(env_, "store");
+    SKIFF_CO_TRY(store_, co_await store::Store::open(store_env, std::move(log), store_options));
     if (!listening_) SKIFF_CO_CHECK(listen());
     co_return Result<void>();
   }
@@ -215,10 +221,11 @@ class Server {
     }
     tokens_ = std::make_unique<apiserver::ServiceAccountTokens>(env_, std::move(token_options));
     SKIFF_CO_TRY(auto registry_settings, registry_options());
-    registry_ = std::make_unique<registry::Registry>(env_, *store_, std::move(registry_settings));
+    registry_ =
+        std::make_unique<registry::Registry>(api_env_, *store_, std::move(registry_settings));
     SKIFF_CO_CHECK(co_await registry_->start(core_));
 
-    tunnels_ = std::make_unique<TunnelServer>(env_, *registry_);
+    tunnels_ = std::make_unique<TunnelServer>(component_env(env_, "tunnel"), *registry_);
     http::ClientOptions node_client;
     node_client.tls = node_client_tls(identity_);
     apiserver::Options api_options;
@@ -226,7 +233,7 @@ class Server {
     api_options.way = [this](const std::string& node, const std::string& target) {
       return tunnels_->way(node, target);
     };
-    nodes_ = std::make_unique<http::Client>(env_, std::move(node_client));
+    nodes_ = std::make_unique<http::Client>(api_env_, std::move(node_client));
     api_options.nodes = nodes_.get();
     api_options.own_node = options_.node_name;
     if (options_.binds_one_address()) api_options.own_node_address = options_.bind_address;
@@ -241,18 +248,19 @@ class Server {
     api_options.front_proxy = tls_identity(identity_.front_proxy);
     api_options.front_proxy_ca_pem = identity_.front_proxy_ca_pem;
     SKIFF_CO_TRY(auto access, access_settings(*options_.access, options_.data_dir));
-    SKIFF_CO_TRY(access_, co_await apiserver::Access::make(env_, std::move(access)));
-    access_->start(core_);
+    SKIFF_CO_TRY(access_, co_await apiserver::Access::make(api_env_, std::move(access)));
     api_options.access = access_.get();
     api_options.checks.push_back(store_check());
+    api_options.checks.push_back({"components", [this] { return supervision_.check(); }});
     SKIFF_CO_TRY(snapshots_,
                  ServerSnapshots::make(env_, options_, identity_, *encryption_, *store_));
     api_options.backups = snapshots_.get();
-    api_ = std::make_unique<apiserver::ApiServer>(env_, *registry_, tokens_.get(),
+    api_ = std::make_unique<apiserver::ApiServer>(api_env_, *registry_, tokens_.get(),
                                                   std::move(api_options));
     membership_->know(*registry_);
     loopback_client_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_,
                                                     *encryption_, *snapshots_, *membership_);
+    loopback_client_->set_warnings([this] { return supervision_.warnings(); });
     for (const std::string_view path : ClusterApi::kBootstrapPaths) {
       mux_.mount(std::string(path), loopback_client_.get());
     }
@@ -261,7 +269,10 @@ class Server {
     }
     api_->mount(kTunnelPath, tunnels_.get());
     mux_.mount("/", api_.get());
-    api_->start(core_);
+    supervise(env_, "apiserver", core_, [this](TaskGroup& group) {
+      access_->start(group);
+      api_->start(group);
+    });
     api_->set_ready();
     co_return Result<void>();
   }
@@ -290,6 +301,9 @@ class Server {
   }
 
   Task<Result<void>> start_components() {
+    supervision_client_ = std::make_unique<registry::DirectClient>(
+        *registry_, registry::master_user("skiff:supervisor"));
+    supervision_.start(parts_, *supervision_client_, false);
     leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_, simulated_,
                                        identity_, membership_->election());
     leader_->start();
@@ -298,32 +312,48 @@ class Server {
     worker_ = std::make_unique<Worker>(env_, options_, ranges_, *node_client_);
     SKIFF_CO_CHECK(co_await worker_->make(identity_));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
-    membership_->start(core_, [this] { end(); });
-    encryption_->start(core_, *store_, [this] { return membership_->settled(); });
-    core_.spawn("certificates", rotate_identity(env_, options_, service_ip_, identity_.renew_at,
-                                                [this](const Identity& fresh) { adopt(fresh); }));
-    snapshots_->start(core_, *registry_);
-    // Servers of a cluster know each other by their addresses.
-    if (chose_address_ && !membership_->shared()) core_.spawn("own address", watch_address());
+    start_maintenance();
     if (options_.fork) {
       fork_client_ =
           std::make_unique<registry::DirectClient>(*registry_, registry::master_user("skiff:fork"));
-      parts_.spawn("pods of a fork", simulate_kubelets(env_, fork_client_.get()));
+      supervise(env_, "fork-kubelets", parts_, [this](TaskGroup& group) {
+        group.spawn("pods of a fork", simulate_kubelets(env_, fork_client_.get()));
+      });
     } else {
-      SKIFF_CO_CHECK(start_manifests());
+      SKIFF_CO_CHECK(make_manifests());
+      supervise(component_env(env_, "manifests"), parts_, &manifests_,
+                [this] { return make_manifests(); });
     }
     parts_.spawn("slim down", trim_memory(&clock_));
     co_return Result<void>();
   }
 
-  Result<void> start_manifests() {
+  void start_maintenance() {
+    supervise(env_, "membership", core_,
+              [this](TaskGroup& group) { membership_->start(group, [this] { end(); }); });
+    supervise(env_, "encryption", core_, [this](TaskGroup& group) {
+      encryption_->start(group, *store_, [this] { return membership_->settled(); });
+    });
+    supervise(env_, "certificates", core_, [this](TaskGroup& group) {
+      group.spawn("certificates", rotate_identity(env_, options_, service_ip_, identity_.renew_at,
+                                                  [this](const Identity& fresh) { adopt(fresh); }));
+    });
+    supervise(env_, "snapshots", core_,
+              [this](TaskGroup& group) { snapshots_->start(group, *registry_); });
+    // Servers of a cluster know each other by their addresses.
+    if (!chose_address_ || membership_->shared()) return;
+    supervise(env_, "node-address", core_,
+              [this](TaskGroup& group) { group.spawn("own address", watch_address()); });
+  }
+
+  Result<void> make_manifests() {
+    const Env env = component_env(env_, "manifests");
     ManifestController::Options o;
     o.directories = options_.manifests;
     o.directories.push_back(options_.data_dir + "/manifests");
     SKIFF_CHECK(make_data_dir(o.directories.back()));
     o.record = options_.data_dir + "/manifests.json";
-    manifests_ = std::make_unique<ManifestController>(env_, *registry_, std::move(o));
-    manifests_->start(parts_);
+    manifests_ = std::make_unique<ManifestController>(env, *registry_, std::move(o));
     return {};
   }
 
@@ -429,7 +459,9 @@ class Server {
   metrics::Registry metrics_;
   std::optional<LoopLatency> turns_;
   BlockingPool blocking_;
+  Supervision supervision_;
   Env env_;
+  Env api_env_;
   TaskGroup core_;   // registry, store and certificate maintenance
   TaskGroup parts_;  // everything that stands on the API
   Signal ended_;
@@ -456,6 +488,7 @@ class Server {
   std::unique_ptr<http::Server> https_;
   std::unique_ptr<AggregatedClient> node_client_;
   std::unique_ptr<registry::DirectClient> fork_client_;  // speaks for the nodes of a copy
+  std::unique_ptr<registry::DirectClient> supervision_client_;
   scheduler::Options scheduler_;
   simulated::Options simulated_;
   std::unique_ptr<Leader> leader_;

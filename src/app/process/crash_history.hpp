@@ -1,0 +1,33 @@
+// DATA_DIR/crashes: the reports of recent crashes, and how often each object was involved in one.
+// All functions block.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/base/activity.hpp"
+#include "skiff/base/clock.hpp"
+
+namespace skiff::app {
+
+class CrashHistory {
+ public:
+  explicit CrashHistory(const std::string& data_dir) : directory_(data_dir + "/crashes") {}
+
+  // Where the crash handler writes.
+  std::string latest_report() const { return directory_ + "/latest.txt"; }
+  // Removing this file lifts every quarantine at the next start.
+  std::string counts_file() const { return directory_ + "/quarantine.json"; }
+
+  // Counts the previous process's crash, if it left a report, and renames the report after `now`.
+  // Returns the report's path, or "". Call once at startup.
+  std::string archive_latest(WallTime now) const;
+  // What has crashed this build repeatedly.
+  std::vector<Subject> quarantined() const;
+  Result<void> forget(const Subject& subject) const;
+
+ private:
+  std::string directory_;
+};
+
+}  // namespace skiff::app

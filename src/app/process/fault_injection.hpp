@@ -1,0 +1,18 @@
+// Fault injection for end-to-end tests. It is off unless the process is started with
+// SKIFF_TEST_FAULTS, the path of a file with one fault per line:
+//
+//   throw:COMPONENT                  on SIGUSR1, a task of the component throws
+//   FAULT:COMPONENT:OPERATION:NAME   whenever the component works on an object of that name, it
+//                                    does FAULT: crash, overflow (the stack), spin or sleep
+//
+// The file is read at startup and on SIGUSR1.
+#pragma once
+
+#include "skiff/base/supervisor.hpp"
+
+namespace skiff::app {
+
+// Call before the components start.
+void start_fault_injection(Supervisor* supervisor, TaskGroup& group);
+
+}  // namespace skiff::app

@@ -1,0 +1,256 @@
+#!/usr/bin/env python3
+"""Injected faults in a server and an agent: exceptions, crashes and stalls. Pods keep running throughout.
+
+With arguments: only the named steps."""
+import json
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import time
+
+import harness
+from harness import check, wait_for
+from multinode import SKIFF, TestCluster
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+testbed = TestCluster(agents="b")
+a, b = (testbed.servers[n] for n in "ab")
+os.environ["SKIFF_TEST_FAULTS"] = str(faults := testbed.directory / "faults")
+CORE, APPS = "/api/v1/namespaces/default/", "/apis/apps/v1/namespaces/default/"
+# An exception in these aborts the process, or ends only the operation that threw it.
+UNSUPERVISED = {"main", "store", "runtime", "images", "tunnel"}
+SLOW = 90
+agent_flags = []
+containers = {}
+
+
+def get(path):
+    status, body, _ = a.get(path, timeout=30)
+    return json.loads(body) if status == 200 else None
+
+
+def create(path, name, **fields):
+    status, _, body = a.ask("POST", path, {"metadata": {"name": name}, **fields}, timeout=30)
+    check(status == 201, body)
+
+
+def pod_spec(node=None):
+    return {"containers": [{"name": "c", "image": "skiff/demo"}], "terminationGracePeriodSeconds": 1, **({"nodeName": node} if node else {})}
+
+
+def deploy(name, node=None):
+    create(APPS + "deployments", name, spec={"selector": {"matchLabels": {"app": name}},
+                                             "template": {"metadata": {"labels": {"app": name}}, "spec": pod_spec(node)}})
+
+
+def wait_available(name):
+    wait_for(f"{name} available", lambda: get(APPS + "deployments/" + name)["status"].get("availableReplicas"), SLOW)
+
+
+def log_of(node):
+    return (testbed.directory / f"{node.name}.log").read_text(errors="replace")
+
+
+def events(reason):
+    return get("/api/v1/events?fieldSelector=reason=" + reason)["items"]
+
+
+def status():
+    return testbed.command("status").stdout
+
+
+def inject(node, *lines):
+    """Returns once the node has read the faults."""
+    loaded = log_of(node).count("faults loaded")
+    faults.write_text("\n".join(lines))
+    node.process.send_signal(signal.SIGUSR1)
+    wait_for("the faults to be loaded", lambda: log_of(node).count("faults loaded") > loaded, SLOW, 0.01)
+
+
+def await_crash(node):
+    """Returns the report, and the names of the functions on its stack."""
+    check(node.process.wait(SLOW) < 0, "the process did not end with a signal")
+    report = (node.data / "crashes" / "latest.txt").read_text()
+    stack = re.search(r"^stack: (.*)$", report, re.M)[1].split()
+    return report, subprocess.run(["addr2line", "-Cfe", SKIFF + ".debug", *stack], capture_output=True, text=True, check=True).stdout
+
+
+def running_containers():
+    return {pid for node in (a, b) for shim in harness.shims_of(node.state) for pid in harness.children_of(shim)}
+
+
+def pods_kept_running():
+    check(containers["pids"] <= running_containers(), "a container was stopped")
+
+
+def start():
+    a.start(seconds=SLOW)
+    agent_flags.extend(["--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip()])
+    b.begin(*agent_flags)
+    wait_for("the agent", lambda: get("/api/v1/nodes/b"), SLOW)
+    for node in "ab":
+        deploy("on-" + node, node)
+    for node in "ab":
+        wait_available("on-" + node)
+    containers["pids"] = running_containers()
+
+
+def fail_and_recover(node, names):
+    restarts = log_of(node).count("component restarted")
+    inject(node, *("throw:" + name for name in names))
+    wait_for("restarts", lambda: log_of(node).count("component restarted") == restarts + len(names), SLOW)
+
+
+def exception_in_each_server_component():
+    names = set(re.findall(r'skiff_component_busy_seconds_total\{component="([^"]+)"\}', a.get("/metrics")[1])) - UNSUPERVISED
+    check({"apiserver", "scheduler", "kubelet", "proxy", "dns", "deployment-controller"} < names, str(names))
+    # In two halves, so that each component also runs while others are restarted.
+    for half in (sorted(names)[::2], sorted(names)[1::2]):
+        fail_and_recover(a, half)
+    failed = set(re.findall(r'skiff_component_failures_total\{component="([^"]+)"\} 1\n', a.get("/metrics")[1]))
+    check(failed == names, f"wrong failure counts: {failed ^ names}")
+    check(a.get("/readyz")[0] == 200, "not ready after the restarts")
+    wait_for("an Event", lambda: [e for e in events("ComponentFailed") if "injected exception" in e["message"]], SLOW)
+
+
+def exception_in_each_agent_component():
+    fail_and_recover(b, ["kubelet", "proxy", "dns", "ingress", "pod-network", "network-policy", "node-informers", "certificates",
+                         "server-list", f"tunnel https://{a.ip}:6443", "incident-reporter"])
+
+
+def restarted_components_work():
+    deploy("web")
+    wait_available("web")
+    create(CORE + "services", "web", spec={"selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": 8080}]})
+    address = get(CORE + "services/web")["spec"]["clusterIP"]
+    query = r"""import socket, sys
+s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+s.settimeout(2)
+s.sendto(b"\0\1\1\0\0\1\0\0\0\0\0\0\3web\7default\3svc\7cluster\5local\0\0\1\0\1", ("10.43.0.10", 53))
+assert socket.inet_aton(sys.argv[1]) in s.recv(512)"""
+    for node in (a, b):
+        def succeeds(*words):
+            return subprocess.run(["ip", "netns", "exec", node.space, *words], capture_output=True).returncode == 0
+        wait_for(f"the Service from {node.name}", lambda: succeeds("curl", "-sfm2", "--noproxy", "*", f"http://{address}/"), SLOW)
+        wait_for(f"DNS on {node.name}", lambda: succeeds(sys.executable, "-c", query, address), SLOW)
+        wait_for(f"logs from {node.name}", lambda: a.kubectl("logs", "deploy/on-" + node.name, ok=False).returncode == 0, SLOW)
+    a.kubectl("delete", "deploy", "web", "--wait=false")
+    wait_for("garbage collection", lambda: not get(CORE + "pods?labelSelector=app=web")["items"], SLOW)
+    pods_kept_running()
+
+
+def readyz_names_the_failed_component():
+    def named():
+        inject(a, "throw:scheduler")
+        return "[-]components failed: restarting scheduler" in a.get("/readyz")[1]
+    wait_for("/readyz", named, SLOW)
+    check(a.get("/livez")[0] == 200, "/livez fails")
+    create(CORE + "configmaps", "served")
+    wait_for("readiness", lambda: a.get("/readyz")[0] == 200, SLOW)
+
+
+def conflict_with_a_controller_is_limited():
+    path = CORE + "configmaps/kube-root-ca.crt"
+    connection = a.connect(30)
+
+    def revert():
+        a.ask("DELETE", path, connection=connection)
+        return "the same change is written repeatedly" in log_of(a)
+    wait_for("the rate limit", revert, SLOW, 0.01)
+    wait_for("an Event", lambda: events("RateLimited"), SLOW)
+    wait_for("the last reconcile", lambda: get(path), SLOW)
+
+
+def crash_twice(node, fault, trigger, *flags):
+    inject(node, fault)
+    trigger()
+    await_crash(node)
+    node.begin(*flags)
+    return await_crash(node)
+
+
+def crashing_objects_are_quarantined():
+    def trigger():
+        a.ask("POST", APPS + "deployments", {"metadata": {"name": "bad"}, "spec": {
+            "selector": {"matchLabels": {"app": "bad"}}, "template": {"metadata": {"labels": {"app": "bad"}}, "spec": pod_spec()}}})
+    report, stack = crash_twice(a, "crash:deployment-controller:reconcile:bad", trigger)
+    check("component: deployment-controller\n" in report and "resource: apps/v1/deployments\nnamespace: default\nname: bad\n" in report, report)
+    check("inject_fault" in stack and "DeploymentController::reconcile" in stack, stack)
+    build_id = re.search(r"^build-id: (\w+)$", report, re.M)[1]
+    check(build_id in subprocess.run(["readelf", "-n", SKIFF + ".debug"], capture_output=True, text=True).stdout, "wrong build ID")
+    a.start(seconds=SLOW)
+    check("skiff kubectl delete deployments.apps bad -n default" in status() and "restarted after a crash" in status(), status())
+    wait_for("an Event", lambda: [e for e in events("Quarantined") if e["involvedObject"]["kind"] == "Deployment"], SLOW)
+    deploy("good")
+    wait_available("good")
+    check(not get(APPS + "replicasets?labelSelector=app=bad")["items"], "the quarantined Deployment was reconciled")
+    a.kubectl("delete", "deploy", "bad")
+    wait_for("the release", lambda: "quarantined" not in status(), SLOW)
+    inject(a)
+    deploy("bad")
+    wait_available("bad")
+    pods_kept_running()
+
+
+def quarantine_in_the_scheduler():
+    _, stack = crash_twice(a, "overflow:scheduler:scheduling:deep",
+                           lambda: a.ask("POST", CORE + "pods", {"metadata": {"name": "deep"}, "spec": pod_spec()}))
+    check("inject_stack_overflow" in stack, stack)
+    a.start(seconds=SLOW)
+    deploy("later")
+    wait_available("later")
+    check("pods default/deep is quarantined" in status() and "nodeName" not in get(CORE + "pods/deep")["spec"], status())
+    a.kubectl("delete", "pod", "deep")
+
+
+def quarantine_on_an_agent():
+    crash_twice(b, "crash:kubelet:sync:odd", lambda: create(CORE + "pods", "odd", spec=pod_spec("b")), *agent_flags)
+    b.begin(*agent_flags)
+    wait_for("the warning", lambda: "pods default/odd is quarantined: it crashed kubelet on b" in status(), SLOW)
+    deploy("beside", "b")
+    wait_available("beside")
+    check("containerStatuses" not in get(CORE + "pods/odd")["status"], "the quarantined pod was synced")
+    a.kubectl("delete", "pod", "odd")
+    wait_for("the release", lambda: "quarantined" not in status(), SLOW)
+    pods_kept_running()
+
+
+def watchdog():
+    a.stop()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(str(testbed.directory / "notify"))
+        systemd.settimeout(SLOW)
+        os.environ.update(SKIFF_WATCHDOG_SECONDS="3", WATCHDOG_USEC="120000000", NOTIFY_SOCKET=systemd.getsockname())
+        for fault in ("spin", "sleep"):
+            faults.write_text("")
+            a.start(seconds=SLOW)
+            check(systemd.recv(100) == b"WATCHDOG=1", "no keep-alive")
+            inject(a, f"{fault}:serviceaccount-controller:reconcile:{fault}")
+            dumps = log_of(a).count("skiff stack dump")
+            a.ask("POST", "/api/v1/namespaces", {"metadata": {"name": fault}}, timeout=1)
+            if fault == "sleep":  # Time in which the process is stopped is no part of a stall.
+                wait_for("the stack", lambda: log_of(a).count("skiff stack dump") > dumps, SLOW, 0.01)
+                a.pause(True)
+                time.sleep(4)
+                a.pause(False)
+            report, stack = await_crash(a)
+            check("cause: watchdog: the event loop stalled\n" in report and f"name: {fault}\n" in report and "inject_fault" in stack, report + stack)
+            check(log_of(a).count("skiff stack dump") > dumps, "the stall was not logged before the restart")
+    faults.write_text("")
+    a.start(seconds=SLOW)
+    a.pause(True)
+    time.sleep(4)
+    a.pause(False)
+    create(CORE + "configmaps", "resumed")
+    pods_kept_running()
+    del os.environ["SKIFF_WATCHDOG_SECONDS"]
+
+
+steps = [exception_in_each_server_component, exception_in_each_agent_component, restarted_components_work,
+         readyz_names_the_failed_component, conflict_with_a_controller_is_limited, crashing_objects_are_quarantined,
+         quarantine_in_the_scheduler, quarantine_on_an_agent, watchdog]
+raise SystemExit(harness.run_steps("supervision", [start] + [s for s in steps if s.__name__ in sys.argv[1:] or len(sys.argv) == 1], testbed))
