@@ -56,7 +56,8 @@ bool is_undecodable(const store::Item& item) {
   // Several times faster than parse_json(), which confirms a rejection because it accepts more.
   rapidjson::MemoryStream text(item.value.data(), item.value.size());
   rapidjson::BaseReaderHandler<> ignore;
-  constexpr unsigned kFlags = rapidjson::kParseIterativeFlag | rapidjson::kParseValidateEncodingFlag;
+  constexpr unsigned kFlags =
+      rapidjson::kParseIterativeFlag | rapidjson::kParseValidateEncodingFlag;
   const bool valid = (!rapidjson::Reader().Parse<kFlags>(text, ignore).IsError() &&
                       text.Tell() == item.value.size()) ||
                      api::parse_json(item.value, kNoParseLimits).has_value();

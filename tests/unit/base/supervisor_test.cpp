@@ -39,8 +39,9 @@ TEST_CASE("a failed component is rebuilt with back-off while others run") {
   int sibling = 0;
   std::vector<std::string> calls;
   std::vector<ComponentInstance> instances;
-  supervise(s.supervisor.env(), "healthy", s.tasks.group,
-            [&](TaskGroup& group) { group.spawn("count", count_seconds(&s.loop.clock, &seconds)); });
+  supervise(s.supervisor.env(), "healthy", s.tasks.group, [&](TaskGroup& group) {
+    group.spawn("count", count_seconds(&s.loop.clock, &seconds));
+  });
   Lifecycle lifecycle;
   lifecycle.start = [&](TaskGroup& group) {
     CHECK(group.size() == 0);
