@@ -15,6 +15,7 @@
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
 #include "process/proxy_environment.hpp"
+#include "process/supervision.hpp"
 #include "server/addresses.hpp"
 #include "skiff/base/files.hpp"
 #include "tunnel/client.hpp"
@@ -29,7 +30,9 @@ class Agent {
   Agent(asio::io_context& io, ServerOptions options)
       : options_(std::move(options)),
         blocking_(3),
-        env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+                     options_.data_dir, options_.node_name),
+        env_(supervision_.env()),
         parts_(env_.executor),
         changed_(env_.executor) {
     publish_process(metrics_);
@@ -54,6 +57,7 @@ class Agent {
       }
       log::info("app", "stopping; pods keep running");
     }
+    supervision_.stop_restarting();
     if (worker_) co_await worker_->kill_pods();
     asio::steady_timer timeout(env_.executor);
     exit_if_stuck(&timeout, [this] {
@@ -93,6 +97,7 @@ class Agent {
     SKIFF_CO_CHECK(apply_settings());
     client_ = std::make_unique<client::HttpClient>(env_, identity_.access(options_.server),
                                                    "skiff-agent");
+    supervision_.start(parts_, *client_, true);
     SKIFF_CO_CHECK(open_offline_cache());
     // Every agent caches what the pod network needs, so that static pods start without a server.
     client::Client* pods_client = client_.get();
@@ -102,14 +107,18 @@ class Agent {
     SKIFF_CO_CHECK(co_await worker_->make(worker_identity()));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
     write_files();
-    parts_.spawn("disk reserve", restore_reserve(env_, options_.data_dir));
-    parts_.spawn("certificates", rotate_certificates());
+    supervise(env_, "disk-reserve", parts_, [this](TaskGroup& group) {
+      group.spawn("disk reserve", restore_reserve(env_, options_.data_dir));
+    });
+    supervise(env_, "certificates", parts_,
+              [this](TaskGroup& group) { group.spawn("certificates", rotate_certificates()); });
     ServerList::Callbacks callbacks;
     callbacks.moved = [this] { move(); };
     callbacks.learned = [this] { open_tunnels(); };
     callbacks.time_set = [this] { changed_.notify_all(); };
-    parts_.spawn("servers",
-                 servers_->follow(identity_.ca_pem, client_.get(), std::move(callbacks)));
+    supervise(env_, "server-list", parts_, [this, callbacks](TaskGroup& group) {
+      group.spawn("servers", servers_->follow(identity_.ca_pem, client_.get(), callbacks));
+    });
     open_tunnels();
     parts_.spawn("slim down", trim_memory(&clock_));
     co_return Result<void>();
@@ -129,7 +138,8 @@ class Agent {
     offline_store_->load();
     offline_client_ =
         std::make_unique<OfflineClient>(env_, *client_, *offline_store_, options_.node_name);
-    offline_client_->start(parts_);
+    supervise(env_, "offline-cache", parts_,
+              [this](TaskGroup& group) { offline_client_->start(group); });
     return {};
   }
 
@@ -193,7 +203,8 @@ class Agent {
       if (tunnel) continue;
       o.server = server;
       tunnel = std::make_unique<TunnelClient>(env_, o, identity_.access(server).tls);
-      tunnel->start(parts_);
+      supervise(env_, "tunnel " + server, parts_,
+                [client = tunnel.get()](TaskGroup& group) { client->start(group); });
     }
   }
 
@@ -317,6 +328,7 @@ class Agent {
   SystemRandom random_;
   metrics::Registry metrics_;
   BlockingPool blocking_;
+  Supervision supervision_;
   Env env_;
   TaskGroup parts_;
   WorkerCidrs ranges_;

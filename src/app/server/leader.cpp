@@ -4,6 +4,7 @@
 
 #include "server/aggregated_client.hpp"
 #include "server/builtins.hpp"
+#include "skiff/base/supervisor.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/controllers/helm.hpp"
 #include "skiff/http/proxy.hpp"
@@ -19,7 +20,7 @@ struct Leader::Components {
         scheduler_client(registry, registry::component_user("system:kube-scheduler")),
         helm_client(registry, registry::master_user("system:helm-controller")),
         builtins_client(registry, registry::master_user("system:builtin-addons")),
-        informers(env, manager) {}
+        informers(component_env(env, "leader-informers"), manager) {}
 
   client::Client& controller_client(const std::string& account) {
     const auto [at, added] = accounts.try_emplace(account, nullptr);
@@ -193,27 +194,42 @@ void Leader::start_components() {
   };
   parts_->controllers = std::make_unique<controllers::Controllers>(
       env_, client_of, parts_->informers, controller_options());
-  if (runs_helm_) {
+  const Env helm_env = component_env(env_, "helm-controller");
+  const auto make_helm = [this, helm_env] {
+    const ComponentScope scope(helm_env);
     parts_->helm = std::make_unique<controllers::HelmCharts>(
-        env_, parts_->helm_client, parts_->informers, helm_settings(options_));
-  }
-  if (!api_only_) {
+        helm_env, parts_->helm_client, parts_->informers, helm_settings(options_));
+    return Result<void>();
+  };
+  const Env simulated_env = component_env(env_, "simulated-nodes");
+  const auto make_simulated = [this, simulated_env] {
+    const ComponentScope scope(simulated_env);
     parts_->simulated = std::make_unique<simulated::Nodes>(
-        env_, parts_->controller_client("simulated-node-controller"), parts_->informers,
+        simulated_env, parts_->controller_client("simulated-node-controller"), parts_->informers,
         simulated_);
-  }
-  if (run_scheduler_) {
-    parts_->scheduler = std::make_unique<scheduler::Scheduler>(env_, parts_->scheduler_client,
-                                                               parts_->informers, scheduler_);
-  }
-  parts_->informers.start(leading_);
+    return Result<void>();
+  };
+  const Env scheduler_env = component_env(env_, "scheduler");
+  const auto make_scheduler = [this, scheduler_env] {
+    const ComponentScope scope(scheduler_env);
+    parts_->scheduler = std::make_unique<scheduler::Scheduler>(
+        scheduler_env, parts_->scheduler_client, parts_->informers, scheduler_);
+    return Result<void>();
+  };
+  if (runs_helm_) make_helm();
+  if (!api_only_) make_simulated();
+  if (run_scheduler_) make_scheduler();
+  supervise(env_, "leader-informers", leading_,
+            [this](TaskGroup& group) { parts_->informers.start(group); });
   parts_->controllers->start(leading_);
   if (!api_only_ && !fork_) {
-    leading_.spawn("built-in add-ons", sync_builtins(env_, &parts_->builtins_client, &options_));
+    supervise(env_, "builtin-addons", leading_, [this](TaskGroup& group) {
+      group.spawn("built-in add-ons", sync_builtins(env_, &parts_->builtins_client, &options_));
+    });
   }
-  if (parts_->helm) parts_->helm->start(leading_);
-  if (parts_->simulated) parts_->simulated->start(leading_);
-  if (parts_->scheduler) parts_->scheduler->start(leading_);
+  supervise(helm_env, leading_, &parts_->helm, make_helm);
+  supervise(simulated_env, leading_, &parts_->simulated, make_simulated);
+  supervise(scheduler_env, leading_, &parts_->scheduler, make_scheduler);
 }
 
 Task<void> Leader::follow() {
