@@ -131,6 +131,14 @@ Task<Result<void>> Worker::make(const Identity& identity) {
     }
     SKIFF_CO_CHECK(co_await make_kubelet(identity));
   }
+  // The rules of a component that an earlier run had enabled would become stale. A server without
+  // pods may share its host with another node, so it leaves them alone.
+  if (pod_network() == nullptr || !nftables_) co_return Result<void>();
+  for (const auto& [enabled, table] : {std::pair(proxy_ != nullptr, "skiff-proxy"),
+                                       std::pair(policies_ != nullptr, "skiff-policy")}) {
+    const Result<void> removed = enabled ? Result<void>() : remove_ip_tables(table);
+    if (!removed) log::warn("app", "failed to delete stale rules", {{"error", removed.error()}});
+  }
   co_return Result<void>();
 }
 
@@ -318,7 +326,7 @@ Task<Result<void>> Worker::make_network() {
   rules.cluster_dns = addresses_in(options_.cluster_dns());
   rules.cluster_cidr = ranges_.cluster;
   rules.nftables = nftables_;
-  {
+  if (!options_.disabled("network-policy")) {
     const Env env = component_env(env_, "network-policy");
     const ComponentScope scope(env);
     policies_ = std::make_unique<network::PolicyController>(env, informers_, std::move(rules));
