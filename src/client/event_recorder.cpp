@@ -16,6 +16,7 @@ constexpr Duration kSimilarWindow = 10min;
 constexpr std::size_t kMaxSimilar = 10;  // distinct messages before they are combined
 constexpr double kSpamBurst = 25;
 constexpr double kSpamRefillSeconds = 300;
+constexpr Duration kIdleObject = 1h;  // after which its Events have expired, and its limit is reset
 constexpr std::string_view kCombined = "(combined from similar events): ";
 
 // One Event object, written or about to be.
@@ -118,10 +119,19 @@ void EventRecorder::State::sweep() {
   const TimePoint now = env.clock->now();
   if (now - last_sweep < 1min) return;
   last_sweep = now;
+  for (auto it = records.begin(); it != records.end();) {
+    if (it->pending || now - it->last <= kSimilarWindow) {
+      ++it;
+      continue;
+    }
+    by_key.erase(it->key);
+    it = records.erase(it);
+  }
   std::erase_if(similar, [&](const auto& s) { return now - s.second.last > kSimilarWindow; });
   std::erase_if(buckets, [&](const auto& b) {
     const double idle = std::chrono::duration<double>(now - b.second.last).count();
-    return b.second.tokens + idle / kSpamRefillSeconds >= kSpamBurst;
+    return b.second.tokens + idle / kSpamRefillSeconds >= kSpamBurst ||
+           now - b.second.last > kIdleObject;
   });
   while (similar.size() > kMaxRecords) similar.erase(similar.begin());
   while (buckets.size() > kMaxRecords) buckets.erase(buckets.begin());
@@ -235,7 +245,14 @@ void EventRecorder::State::finished(std::list<Record>::iterator record,
 
 Task<void> EventRecorder::State::run() {
   for (;;) {
-    while (pending.empty()) co_await changed.wait(changed.count());
+    while (pending.empty()) {
+      sweep();
+      if (records.empty() && buckets.empty()) {
+        co_await changed.wait(changed.count());
+      } else {
+        co_await changed.wait_until(changed.count(), env.clock, env.clock->now() + kSimilarWindow);
+      }
+    }
     co_await env.clock->sleep_for(kGather);
     std::vector<std::list<Record>::iterator> taken;
     std::vector<Write> writes;

@@ -18,6 +18,8 @@ struct Loop {
   Loop(Env e, Reconciler& r, InformerFactory& f)
       : env(e), reconciler(&r), informers(&f), queue(e, std::string(r.name())) {}
 
+  static constexpr std::size_t kSweepAlways = 16;
+
   struct Parked {
     Outcome writes;
     TimePoint until;
@@ -30,6 +32,7 @@ struct Loop {
   WorkQueue queue;
   std::map<api::NamespacedName, Parked> parked;
   std::size_t wanted = 0;  // parked keys with `wanted` set
+  TimePoint next_sweep{};
   std::set<const Informer*> listening;
 
   // Subscribes the loop to the progress of each cache that it waits for.
@@ -43,11 +46,14 @@ struct Loop {
   }
 
   void progressed() {
-    if (wanted == 0) return;
+    // Other keys are checked only now and then: the key of a deleted object may never be wanted.
+    const bool sweep = parked.size() < kSweepAlways || env.clock->now() >= next_sweep;
+    if (sweep) next_sweep = env.clock->now() + kMaxWait;
+    if (wanted == 0 && !sweep) return;
     for (auto it = parked.begin(); it != parked.end();) {
       const auto here = it++;
-      if (!here->second.wanted || !released(*here)) continue;
-      queue.add(here->first);
+      if ((!here->second.wanted && !sweep) || !released(*here)) continue;
+      if (here->second.wanted) queue.add(here->first);
       unpark(here);
     }
   }

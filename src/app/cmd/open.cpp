@@ -138,7 +138,7 @@ Task<Result<void>> serve(Env env, OpenArguments requested) {
   options.address = requested.address;
   options.port = static_cast<std::uint16_t>(requested.port);
   options.cluster = &client;
-  options.response = [&responses](std::string name, Value request) {
+  options.handle_call = [&responses](std::string name, Value request) {
     return responses.handle_call(std::move(name), std::move(request));
   };
   dashboard::Dashboard page(env, std::move(options));

@@ -293,7 +293,7 @@ Task<Result<void>> up(Env env, UpArguments requested) {
   if (supervisor != 0) {
     ::kill(supervisor, SIGHUP);  // there may be nodes to add
   } else {
-    ::truncate(cluster.file("log").c_str(), 0);
+    std::ignore = ::truncate(cluster.file("log").c_str(), 0);
     std::error_code ec;
     fs::remove(cluster.file("ports"), ec);
     SKIFF_CO_TRY(const pid_t pid, start_supervisor(cluster));

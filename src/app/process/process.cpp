@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <filesystem>
@@ -62,6 +63,15 @@ Task<void> trim_memory(Clock* clock) {
   co_await clock->sleep_for(5s);
   ::malloc_trim(0);
   sys::drop_program_pages();
+  // By itself, malloc returns only the free end of a heap to the kernel. Trimming takes longer on a
+  // large heap, so the period grows with it.
+  constexpr int kPeriodPerTrimTime = 2000;
+  for (Duration period = 1min;;) {
+    co_await clock->sleep_for(period);
+    const TimePoint began = clock->now();
+    ::malloc_trim(0);
+    period = std::clamp<Duration>((clock->now() - began) * kPeriodPerTrimTime, 1min, 15min);
+  }
 }
 
 int reexec() {

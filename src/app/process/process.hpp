@@ -21,7 +21,8 @@ Result<void> make_data_dir(const std::string& path);
 // Call before opening sockets or locks. Returns false if another skiff is running on it.
 Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir);
 
-// Shortly after startup, releases the executable pages and memory that only startup needed.
+// Shortly after startup, releases the executable pages and memory that only startup needed. Then
+// returns free heap memory to the kernel about once a minute, until it is cancelled.
 Task<void> trim_memory(Clock* clock);
 
 // Whether the whole machine is being shut down, as far as systemd says. Blocking.
