@@ -51,7 +51,8 @@ void adopt_events(Core& core, Duration at_least = Duration::zero()) {
       const auto at = parse_time(scan::text(scan::find(item->value, path)));
       if (at && (!last || *at > *last)) last = *at;
     }
-    const Duration age = last ? Duration(now - *last) : Duration::zero();
+    // An Event from the future, after the clock was set back, counts as new.
+    const Duration age = last && *last < now ? Duration(now - *last) : Duration::zero();
     if (age < at_least) continue;
     core.expiry.note(
         *item, std::clamp(core.options.event_ttl - age, Duration::zero(), core.options.event_ttl));

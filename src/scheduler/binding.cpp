@@ -18,7 +18,9 @@ void Scheduler::Impl::settle(const Attempt& attempt, const Result<ObjectPtr>& re
   if (attempt.what == Attempt::Action::note) return;  // the informer delivers the update
   const std::string& uid = attempt.pod->uid;
   if (attempt.what == Attempt::Action::rejection) {
-    queue_.failed(uid, false, attempt.retry_on);
+    // If the write failed, the change that the pod waits for may never come.
+    const bool failed = !result && result.error().code != Code::not_found;
+    queue_.failed(uid, failed, attempt.retry_on);
     return;
   }
   if (attempt.what == Attempt::Action::preemption) {

@@ -72,8 +72,16 @@ Storage::Storage(client::InformerFactory& informers,
     changed(claim.ns(), claim.name());
   });
   volumes_.add_handler([changed](const ObjectPtr& previous, const ObjectPtr& current) {
-    if (!previous && current && (*current)["spec"]["claimRef"].is_null()) changed("", "");
+    if (!current) return;
+    const Value& claim = (*current)["spec"]["claimRef"];
+    // A PV can reach the cache after the PVC that is bound to it.
+    if (!previous || (*previous)["spec"]["claimRef"] != claim) {
+      changed(claim["namespace"].as_string(), claim["name"].as_string());
+    }
   });
+  for (client::Informer* settings : {&classes_, &nodes_, &drivers_}) {
+    settings->add_handler([changed](const ObjectPtr&, const ObjectPtr&) { changed("", ""); });
+  }
 }
 
 StorageDemand Storage::demand_of(const PodInfo& pod) const {

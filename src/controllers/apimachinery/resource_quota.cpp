@@ -58,22 +58,30 @@ class ResourceQuotaController final : public LoopController {
   void crd_changed(const ObjectPtr& previous, const ObjectPtr& current);
   std::optional<Ref> ref_of(const GroupResource& kind) const;
   Task<void> open_sources(std::set<GroupResource> kinds);
-  static Task<void> run(Informer* source, Signal* closed);
+  void close_source(const GroupResource& kind);
+  void close_unused_sources();
   QuotaTally count(const std::string& ns, const Value& spec) const;
 
-  // Caches of kinds that no other controller watches. A custom resource's is closed with its CRD.
+  // The cache of a kind that no other controller watches. It is closed with the last quota that
+  // names the kind, or with its CRD.
   struct OwnSource {
-    std::unique_ptr<Informer> informer;
-    std::unique_ptr<Signal> closed;
+    OwnSource(const Context& context, const Ref& ref)
+        : informer(context.env, *context.client, ref), changed(context.env.executor) {}
+    Task<void> wait_closed() {
+      while (!closed) co_await changed.wait();
+    }
+    Informer informer;
+    bool closed = false;
+    Signal changed;
   };
+  static Task<void> run(std::shared_ptr<OwnSource> source);
 
   Informer& quotas_;
   Informer& definitions_;
   TaskGroup* group_ = nullptr;
   WorkQueue* queue_ = nullptr;
   std::map<GroupResource, Informer*> sources_;
-  std::map<GroupResource, OwnSource> own_sources_;
-  std::vector<OwnSource> closed_sources_;  // their last tasks may still run
+  std::map<GroupResource, std::shared_ptr<OwnSource>> own_sources_;
   std::map<NamespacedName, QuotaTally> tallies_;
 };
 
@@ -102,9 +110,14 @@ void ResourceQuotaController::crd_changed(const ObjectPtr& previous, const Objec
   if (!custom) return;
   const GroupResource kind{custom->ref.group, custom->ref.resource};
   if (current && sources_.contains(kind)) return;
+  close_source(kind);
+}
+
+// Tallies that include `kind` are counted again.
+void ResourceQuotaController::close_source(const GroupResource& kind) {
   if (const auto own = own_sources_.find(kind); own != own_sources_.end()) {
-    own->second.closed->notify_all();
-    closed_sources_.push_back(std::move(own->second));
+    own->second->closed = true;
+    own->second->changed.notify_all();
     own_sources_.erase(own);
     sources_.erase(kind);
   }
@@ -113,6 +126,17 @@ void ResourceQuotaController::crd_changed(const ObjectPtr& previous, const Objec
     queue_->add(entry.first);
     return true;
   });
+}
+
+void ResourceQuotaController::close_unused_sources() {
+  std::set<GroupResource> unused;
+  for (const auto& [kind, source] : own_sources_) unused.insert(kind);
+  for (const auto& [key, quota] : quotas_.all()) {
+    if (unused.empty()) break;
+    const QuotaTally tally((*quota)["spec"]);
+    for (const GroupResource& kind : tally.kinds()) unused.erase(kind);
+  }
+  for (const GroupResource& kind : unused) close_source(kind);
 }
 
 std::optional<Ref> ResourceQuotaController::ref_of(const GroupResource& kind) const {
@@ -126,11 +150,11 @@ std::optional<Ref> ResourceQuotaController::ref_of(const GroupResource& kind) co
   return custom->ref;
 }
 
-Task<void> ResourceQuotaController::run(Informer* source, Signal* closed) {
+Task<void> ResourceQuotaController::run(std::shared_ptr<OwnSource> source) {
   TaskGroup following(co_await asio::this_coro::executor);
-  source->start(following);
+  source->informer.start(following);
   try {
-    co_await closed->wait();
+    co_await source->wait_closed();
   } catch (const boost::system::system_error&) {
     // Cancelled: stop the informers before returning.
   }
@@ -143,12 +167,10 @@ Task<void> ResourceQuotaController::run(Informer* source, Signal* closed) {
 Task<void> ResourceQuotaController::open_sources(std::set<GroupResource> kinds) {
   for (const GroupResource& kind : kinds) {
     if (const auto ref = ref_of(kind); ref && !sources_.contains(kind)) {
-      OwnSource& own = own_sources_[kind];
-      own.informer =
-          std::make_unique<Informer>(context_.env, *context_.client, *ref, client::ListOptions());
-      own.closed = std::make_unique<Signal>(context_.env.executor);
-      follow(*own.informer);
-      group_->spawn("quotas of " + kind.resource, run(own.informer.get(), own.closed.get()));
+      const auto own = std::make_shared<OwnSource>(context_, *ref);
+      own_sources_[kind] = own;
+      follow(own->informer);
+      group_->spawn("quotas of " + kind.resource, run(own));
     }
     const auto source = sources_.find(kind);
     if (source == sources_.end()) continue;
@@ -156,7 +178,8 @@ Task<void> ResourceQuotaController::open_sources(std::set<GroupResource> kinds) 
     if (own == own_sources_.end()) {
       co_await source->second->wait_synced();
     } else {
-      co_await race(source->second->wait_synced(), own->second.closed->wait());
+      const std::shared_ptr<OwnSource> held = own->second;
+      co_await race(held->informer.wait_synced(), held->wait_closed());
     }
   }
 }
@@ -188,6 +211,7 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   }
   if (!quota) {
     tallies_.erase(key);
+    close_unused_sources();
     co_return outcome;
   }
   QuotaTally& tally = at->second;

@@ -152,8 +152,14 @@ Task<Result<ObjectPtr>> Revisions::make(ObjectPtr owner, std::int64_t number,
   std::optional<Error> taken;
   for (int attempt = 0; attempt < kNameAttempts; ++attempt) {
     Value desired = new_revision(*owner, hash_label_, number, *collisions);
-    auto created = co_await context_.client->create(in, std::move(desired));
+    auto created = co_await context_.client->create(in, desired);
     if (created || created.error().code != Code::already_exists) co_return created;
+    // If the response to an earlier attempt was lost, the cache may not show that revision yet.
+    const Ref at = in.of(desired);
+    SKIFF_CO_TRY(const ObjectPtr existing, co_await context_.client->get(at));
+    if (controlled_by(existing->root(), owner->uid()) && (*existing)["data"] == desired["data"]) {
+      co_return existing;
+    }
     taken = created.error();
     ++*collisions;
   }

@@ -96,11 +96,13 @@ class GarbageCollector final : public LoopController {
     group_ = &group;
     client::LoopOptions options;
     options.workers = kWorkers;
+    // If the CRDs are cached already, this adds their sinks, which follow() starts.
+    const std::size_t built_in = sinks_.size();
     client::run_reconciler(context_.env, group, *this, *context_.informers, options);
-    for (const auto& sink : sinks_) {
-      const Ref& ref = resources_[sink->resource].ref;
+    for (std::size_t i = 0; i < built_in; ++i) {
+      const Ref& ref = resources_[i].ref;
       group.spawn("garbage collector " + ref.resource,
-                  client::reflect(context_.env, context_.client, ref, {}, sink.get()));
+                  client::reflect(context_.env, context_.client, ref, {}, sinks_[i].get()));
     }
   }
 
@@ -350,6 +352,8 @@ Task<Result<Owners>> GarbageCollector::classify(ObjectPtr object, bool namespace
     const auto owner = co_await context_.client->get(std::move(owner_at));
     if (!owner && owner.error().code != Code::not_found) co_return owner.error();
     if (!owner || (*owner)->uid() != uid) {
+      // A slow earlier lookup may have verified the owner after its deletion was seen.
+      graph_.unverify(uid);
       owners.dangling.push_back(uid);
       continue;
     }

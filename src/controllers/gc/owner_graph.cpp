@@ -52,6 +52,11 @@ void OwnerGraph::verified(const std::string& owner, std::uint16_t resource) {
   if (it != owners_.end()) it->second.verified = resource;
 }
 
+void OwnerGraph::unverify(const std::string& owner) {
+  const auto it = owners_.find(owner);
+  if (it != owners_.end()) it->second.verified.reset();
+}
+
 bool OwnerGraph::has_any(std::uint16_t resource) const {
   const auto it = counts_.find(resource);
   return it != counts_.end() && it->second > 0;
@@ -135,10 +140,14 @@ GcCandidates OwnerGraph::replace(std::uint16_t resource, const std::set<std::str
   for (const auto& [uid, node] : nodes_) {
     if (node.resource == resource && !present.contains(uid)) gone.insert(uid);
   }
-  for (const auto& [uid, owner] : owners_) {
-    if (owner.verified == resource && !present.contains(uid)) gone.insert(uid);
-  }
   GcCandidates out;
+  for (const auto& [uid, owner] : owners_) {
+    if (present.contains(uid)) continue;
+    if (owner.verified == resource) gone.insert(uid);
+    if (owner.verified) continue;
+    // A lookup in progress may still report an owner whose deletion this list has skipped.
+    for (const std::string& dependent : owner.dependents) out.push_back({dependent});
+  }
   for (const std::string& uid : gone) {
     const GcCandidates more = erase(uid);
     out.insert(out.end(), more.begin(), more.end());

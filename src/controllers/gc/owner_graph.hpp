@@ -62,6 +62,7 @@ class OwnerGraph {
   // Records that the API confirmed the owner's existence, so its dependents need no recheck until
   // it is erased.
   void verified(const std::string& owner, std::uint16_t resource);
+  void unverify(const std::string& owner);
 
   std::size_t size() const noexcept { return nodes_.size(); }
   bool has_any(std::uint16_t resource) const;

@@ -100,12 +100,19 @@ Task<Result<void>> GatewayController::install(Value definition) const {
   co_return Result<void>();
 }
 
+// Admission may refuse a CRD for good. Other errors are temporary.
+bool is_rejection(const Error& error) {
+  return error.code == Code::forbidden || error.code == Code::invalid ||
+         error.code == Code::bad_request;
+}
+
 Task<void> GatewayController::begin(TaskGroup* group) {
   constexpr Duration kPause = 200ms;
   for (const Value& definition : gateway_definitions()) {
     Result<void> done = co_await install(definition);
-    while (!done && done.error().code == Code::conflict) {
-      co_await context_.env.clock->sleep_for(kPause);
+    for (Duration pause = kPause; !done && !is_rejection(done.error());) {
+      co_await context_.env.clock->sleep_for(pause);
+      pause = std::min<Duration>(pause * 2, 1min);
       done = co_await install(definition);
     }
     if (!done) {

@@ -50,12 +50,20 @@ class AttachDetachController final : public LoopController {
                         (*previous)["spec"]["nodeName"] != (*current)["spec"]["nodeName"];
       if (!node.empty() && news && !claims_of(pod).empty()) queue.add({"", node});
     });
-    claims_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
-      if (!current) return;
-      for (const ObjectPtr& pod : pods_.by_index(kAttachPodsByClaim, current->key().to_string())) {
+    const auto add_users = [this, &queue](const NamespacedName& claim) {
+      for (const ObjectPtr& pod : pods_.by_index(kAttachPodsByClaim, claim.to_string())) {
         const std::string& node = (*pod)["spec"]["nodeName"].as_string();
         if (!node.empty()) queue.add({"", node});
       }
+    };
+    claims_.add_handler([add_users](const ObjectPtr&, const ObjectPtr& current) {
+      if (current) add_users(current->key());
+    });
+    // The PV may reach the cache after its claim and the claim's pods.
+    volumes_.add_handler([add_users](const ObjectPtr&, const ObjectPtr& current) {
+      if (!current) return;
+      const Value& claim = (*current)["spec"]["claimRef"];
+      add_users({claim["namespace"].as_string(), claim["name"].as_string()});
     });
     nodes_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
       const bool same =

@@ -151,6 +151,13 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   const api::Resource& resource = call.resource;
   const std::string& part = call.target.subresource;
   if (!call.core.has(Plugin::resource_quota)) return {};
+  const bool deletes_quota = request.object == nullptr && resource.is("", "resourcequotas");
+  if (deletes_quota && call.core.all("", "resourcequotas", call.target.ns).size() == 1) {
+    // Nothing would read these pages again, and their watches would keep old objects in memory.
+    std::erase_if(pages_, [&](const auto& entry) {
+      return keys::namespace_of(entry.first) == call.target.ns;
+    });
+  }
   const bool event = resource.is("", "events") || resource.is("events.k8s.io", "events");
   if (request.object == nullptr || !resource.namespaced || event) return {};
   if (!part.empty() && part != "resize") return {};
