@@ -197,18 +197,39 @@ class Kubelet::Impl {
     return {{"CSIPlugin", storage}, {"DRAPlugin", devices}};
   }
 
-  // Retries teardown of an orphaned pod's volumes, whose driver may not have registered yet.
-  Task<void> retry_teardown(std::string uid) {
+  Task<Result<void>> remove_sandbox(std::string id) {
+    if (network_ != nullptr) {
+      const Result<void> detached = co_await network_->detach(id);
+      if (!detached) co_return detached;
+    }
+    co_return co_await runtime_.remove_sandbox(id);
+  }
+
+  // Removes the sandboxes and volumes of a pod that has no worker. Retries until that succeeds; a
+  // volume's driver, for example, may not have registered yet.
+  Task<void> remove_leftovers(std::string uid) {
     for (;;) {
-      const Result<void> done = co_await volumes_.tear_down(uid);
+      Result<void> done;
+      const std::vector<runtime::SandboxStatus> sandboxes = runtime_.list_sandboxes();
+      for (const runtime::SandboxStatus& sandbox : sandboxes) {
+        const std::string id = sandbox.id;
+        if (done && sandbox.config.uid == uid) done = co_await remove_sandbox(id);
+      }
+      if (done) done = co_await volumes_.tear_down(uid);
+      if (done) done = co_await forget_terminal_state(uid);
       if (done) co_return;
-      log::warn("kubelet", "failed to clean up volumes of an orphaned pod",
+      log::warn("kubelet", "failed to clean up an orphaned pod",
                 {{"uid", uid}, {"error", done.error()}});
       co_await env_.clock->sleep_for(10s);
     }
   }
 
-  // The same for devices.
+  Task<Result<void>> forget_terminal_state(std::string uid) {
+    auto remove = [&root = options_.root_dir, &uid] { return remove_terminal_state(root, uid); };
+    co_return co_await env_.blocking->run(std::move(remove));
+  }
+
+  // Retries the release of an orphaned pod's devices.
   Task<void> release_devices(std::string uid) {
     for (;;) {
       const Result<void> done = co_await claims_.unprepare(uid);
@@ -281,13 +302,12 @@ class Kubelet::Impl {
     }
     for (const std::string& id : orphans) {
       log::info("kubelet", "removing orphaned pod sandbox", {{"sandbox", id}});
-      if (network_ != nullptr) co_await network_->detach(id);
-      const Result<void> removed = co_await runtime_.remove_sandbox(id);
+      const Result<void> removed = co_await remove_sandbox(id);
       if (!removed) log::warn("kubelet", "failed to remove sandbox", {{"error", removed.error()}});
     }
-    const std::vector<std::string> on_disk = co_await volumes_.pods_on_disk();
+    const std::set<std::string> on_disk = co_await pods_with_leftovers();
     for (const std::string& uid : on_disk) {
-      if (!known.contains(uid)) worker_tasks_.spawn("volumes of " + uid, retry_teardown(uid));
+      if (!known.contains(uid)) worker_tasks_.spawn("leftovers of " + uid, remove_leftovers(uid));
     }
     for (const std::string& uid : claims_.pods()) {
       if (!known.contains(uid)) worker_tasks_.spawn("devices of " + uid, release_devices(uid));
@@ -296,6 +316,15 @@ class Kubelet::Impl {
     for (const auto& [uid, pod] : known) uids.insert(uid);
     auto prune = [&root = options_.root_dir, &uids] { prune_terminal_states(root, uids); };
     co_await env_.blocking->run(std::move(prune));
+  }
+
+  Task<std::set<std::string>> pods_with_leftovers() {
+    const std::vector<std::string> with_volumes = co_await volumes_.pods_on_disk();
+    auto list = [&root = options_.root_dir] { return pods_with_terminal_state(root); };
+    std::set<std::string> uids = co_await env_.blocking->run(std::move(list));
+    uids.insert(with_volumes.begin(), with_volumes.end());
+    for (const runtime::SandboxStatus& s : runtime_.list_sandboxes()) uids.insert(s.config.uid);
+    co_return uids;
   }
 
   PodWorker& worker(const ObjectPtr& pod) {
@@ -308,7 +337,9 @@ class Kubelet::Impl {
     if (old && (!now || now->uid() != old->uid())) {
       const auto it = workers_.find(old->uid());
       if (it != workers_.end()) it->second->update(nullptr);
+      finished_.erase(old->uid());
     }
+    if (now && finished_.contains(now->uid())) return;
     if (!now || stopping_) return;
     PodWorker& w = worker(now);
     if (running_.insert(now->uid()).second) {
@@ -322,8 +353,13 @@ class Kubelet::Impl {
   Task<void> live(std::shared_ptr<PodWorker> worker) {
     const std::string uid = worker->pod()->uid();
     co_await worker->run();
-    running_.erase(uid);
+    // While the pod is cached, an outdated version of it must not start another worker, which would
+    // overwrite the last status.
+    const ObjectPtr cached = pods_.get(worker->pod()->key());
+    if (cached && cached->uid() == uid) finished_.insert(uid);
     workers_.erase(uid);
+    co_await remove_leftovers(uid);
+    running_.erase(uid);
   }
 
   Task<void> watch_runtime() {
@@ -387,6 +423,7 @@ class Kubelet::Impl {
   bool stopping_ = false;
   std::map<std::string, std::shared_ptr<PodWorker>> workers_;  // by pod uid
   std::set<std::string> running_;
+  std::set<std::string> finished_;  // pods that only their finalizers keep
   TaskGroup worker_tasks_;
 };
 

@@ -139,8 +139,9 @@ Task<Result<void>> PodWorker::prepare_devices() {
   co_return prepared;
 }
 
-// The sandbox has died, and all its containers with it.
-Task<void> PodWorker::retire_sandbox() {
+// Gives up a sandbox that has died or has no network. Until that succeeds its containers may still
+// run, and its address is still allocated.
+Task<Result<void>> PodWorker::retire_sandbox() {
   // A container that is interrupted here has not completed, even if it exits with 0.
   for (auto& [name, list] : instances_) {
     const auto status = instance(name, false);
@@ -150,12 +151,13 @@ Task<void> PodWorker::retire_sandbox() {
     }
   }
   co_await stop_all();
+  const std::string old = sandbox_id_;
   if (ctx_.network != nullptr) {
-    const std::string dead = sandbox_id_;
-    co_await ctx_.network->detach(dead);
+    const Result<void> detached = co_await ctx_.network->detach(old);
+    if (!detached) co_return detached;
   }
-  const std::string old = std::exchange(sandbox_id_, "");
-  co_await ctx_.runtime.stop_sandbox(old);
+  SKIFF_CO_CHECK(co_await ctx_.runtime.stop_sandbox(old));
+  sandbox_id_.clear();
   retired_.push_back(old);
   // The record of a completed container is what keeps it from running again.
   const auto unused = std::ranges::find_if(retired_, [this](const std::string& id) {
@@ -166,18 +168,26 @@ Task<void> PodWorker::retire_sandbox() {
   });
   if (retired_.size() > 2 && unused != retired_.end()) {
     const std::string oldest = *unused;
-    retired_.erase(unused);
-    co_await ctx_.runtime.remove_sandbox(oldest);
+    const Result<void> removed = co_await ctx_.runtime.remove_sandbox(oldest);
+    if (removed) std::erase(retired_, oldest);
   }
   ctx_.events.event(*pod_, "Normal", "SandboxChanged",
                     "Pod sandbox changed, it will be killed and re-created.");
   ++sandbox_attempt_;
   pod_ip_.clear();
   second_pod_ip_.clear();
+  co_return Result<void>();
 }
 
 Task<Result<void>> PodWorker::create_sandbox() {
-  if (!sandbox_id_.empty()) co_await retire_sandbox();
+  if (!sandbox_id_.empty()) {
+    const Result<void> retired = co_await retire_sandbox();
+    if (!retired) {
+      ctx_.events.event(*pod_, "Warning", "FailedKillPod",
+                        "Failed to stop pod sandbox: " + retired.error().message);
+      co_return retired;
+    }
+  }
   if (!volumes_ready_) {
     const Result<void> volumes =
         co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
@@ -220,10 +230,14 @@ Task<Result<void>> PodWorker::create_sandbox() {
     if (!safe) address = safe.error();
   }
   if (!address) {
-    const std::string failed = std::exchange(sandbox_id_, "");
-    ++sandbox_attempt_;
-    co_await ctx_.network->detach(failed);
-    co_await ctx_.runtime.remove_sandbox(failed);
+    // A sandbox that cannot be removed now is retired by the next attempt.
+    const std::string failed = sandbox_id_;
+    Result<void> removed = co_await ctx_.network->detach(failed);
+    if (removed) removed = co_await ctx_.runtime.remove_sandbox(failed);
+    if (removed) {
+      sandbox_id_.clear();
+      ++sandbox_attempt_;
+    }
     co_return refuse(annotate(address.error(), "failed to set up pod network"));
   }
   set_address(*address);

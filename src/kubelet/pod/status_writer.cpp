@@ -84,6 +84,8 @@ client::Write StatusWriter::patch(const api::Object& pod, Value status) {
 }
 
 Task<Result<void>> StatusWriter::finish(ObjectPtr pod, std::optional<Value> status) {
+  // An earlier status must not arrive, or be retried, after the last one.
+  while (writing_ != nullptr && writing_->contains(pod->uid())) co_await changed_.wait();
   pending_.erase(pod->uid());
   std::vector<client::Write> writes;
   if (status && !covers((*pod)["status"], *status))
@@ -95,10 +97,13 @@ Task<Result<void>> StatusWriter::finish(ObjectPtr pod, std::optional<Value> stat
   removal.delete_options.uid = pod->uid();
   writes.push_back(std::move(removal));
   const std::vector<Result<ObjectPtr>> results = co_await client_.batch(std::move(writes));
-  const Result<ObjectPtr>& removed = results.back();
-  if (!removed && removed.error().code != Code::not_found &&
-      removed.error().code != Code::conflict) {
-    co_return removed.error();
+  // If finalizers keep the pod, its status still matters. `invalid`: another pod has its name.
+  for (const Result<ObjectPtr>& result : results) {
+    if (result) continue;
+    const Code code = result.error().code;
+    if (code != Code::not_found && code != Code::conflict && code != Code::invalid) {
+      co_return result.error();
+    }
   }
   co_return Result<void>();
 }
@@ -118,7 +123,13 @@ Task<void> StatusWriter::run() {
     std::vector<client::Write> writes;
     writes.reserve(taken.size());
     for (const auto& [uid, p] : taken) writes.push_back(patch(*p.pod, p.status));
+    writing_ = &taken;
+    std::shared_ptr<void> in_progress(nullptr, [this](void*) {
+      writing_ = nullptr;
+      changed_.notify_all();
+    });
     const std::vector<Result<ObjectPtr>> results = co_await client_.batch(std::move(writes));
+    in_progress.reset();
     bool again = false;
     std::size_t i = 0;
     for (const auto& [uid, p] : taken) {

@@ -39,8 +39,9 @@ class StatusWriter {
 
   Env env_;
   client::Client& client_;
-  std::map<std::string, Pending> pending_;  // by uid
-  std::map<std::string, Written> last_;     // by uid
+  std::map<std::string, Pending> pending_;                   // by uid
+  std::map<std::string, Written> last_;                      // by uid
+  const std::map<std::string, Pending>* writing_ = nullptr;  // the batch in progress
   Signal changed_;
 };
 

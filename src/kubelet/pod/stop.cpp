@@ -85,6 +85,9 @@ Task<void> PodWorker::kill(std::vector<Kill> kills) {
       if (own.is_int()) grace = clamped_seconds(own.as_int());
     }
     co_await stop_container(k.name, k.id, grace, true);
+    // A container that could not be stopped is not replaced; the next sync tries again.
+    const auto status = ctx_.runtime.container_status(k.id);
+    if (status && status->state == runtime::ContainerState::running) continue;
     prober_.forget(k.name);
     for (Instance& i : instances_[k.name]) i.replaced = i.replaced || (k.replace && i.id == k.id);
   }
@@ -193,6 +196,7 @@ Task<bool> PodWorker::clean_up() {
       clean = false;
     }
   }
+  if (runs()) co_return false;  // its volumes are still in use
   const Result<void> volumes = co_await ctx_.volumes.tear_down(pod_->uid());
   if (!volumes) {
     log::warn("kubelet", "failed to remove volumes",

@@ -32,16 +32,25 @@ Result<TerminalState> read_terminal_state(const std::string& root, const std::st
   return state;
 }
 
-void remove_terminal_state(const std::string& root, const std::string& uid) {
+Result<void> remove_terminal_state(const std::string& root, const std::string& uid) {
   std::error_code ec;
   std::filesystem::remove(terminal_state_directory(root) + uid, ec);
+  if (ec) return errno_error(ec.value(), "failed to remove the terminal state");
+  return {};
 }
 
-void prune_terminal_states(const std::string& root, const std::set<std::string>& keep) {
+std::set<std::string> pods_with_terminal_state(const std::string& root) {
+  std::set<std::string> uids;
   std::error_code ec;
   for (const auto& entry :
        std::filesystem::directory_iterator(terminal_state_directory(root), ec)) {
-    const std::string uid = entry.path().filename();
+    uids.insert(entry.path().filename());
+  }
+  return uids;
+}
+
+void prune_terminal_states(const std::string& root, const std::set<std::string>& keep) {
+  for (const std::string& uid : pods_with_terminal_state(root)) {
     if (!keep.contains(uid)) remove_terminal_state(root, uid);
   }
 }

@@ -97,7 +97,7 @@ class PodWorker {
   Task<Result<runtime::SandboxConfig>> describe_sandbox();
   Task<Result<std::string>> runtime_handler();
   Task<Result<void>> create_sandbox();
-  Task<void> retire_sandbox();
+  Task<Result<void>> retire_sandbox();
   Task<StartAttempt> start_container(std::string name);
   Task<std::optional<PullError>> pull_image_volumes(std::string name);
   // Reports the error in the status and as an Event, and returns it.
