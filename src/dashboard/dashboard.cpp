@@ -117,8 +117,8 @@ struct Dashboard::Impl {
       co_return Value::object(
           {{"context", access.context}, {"server", access.server}, {"namespace", access.ns}});
     }
-    if (!options.reply) co_return Error{Code::not_found, "dashboard path not found"};
-    co_return co_await options.reply(name, std::move(query));
+    if (!options.handle_call) co_return Error{Code::not_found, "dashboard path not found"};
+    co_return co_await options.handle_call(name, std::move(query));
   }
 
   static Error no_session() {

@@ -26,9 +26,19 @@ sim_plant(stale-read 1 1)
 sim_plant(two-leaders 1 1)
 sim_plant(snapshot-hole 1 1)
 
-# Fault injection for controllers and the scheduler. It is not registered as a test yet; see
-# docs/internals/simulation.md.
+# The whole cluster. It is optimized because the linker keeps the first copy of each inline function,
+# and an unoptimized copy from here would slow down the code under test.
 file(GLOB control_sources CONFIGURE_DEPENDS control/*.cpp)
 add_executable(control ${control_sources})
+target_include_directories(control PRIVATE ${CMAKE_SOURCE_DIR}/src/app)
 target_link_libraries(control PRIVATE skiff_app)
-target_precompile_headers(control REUSE_FROM skiff_test_pch)
+target_compile_options(control PRIVATE ${SKIFF_COLD_OPTIONS})
+target_precompile_headers(control REUSE_FROM skiff_cold_pch)
+foreach(symbol mkdir rename symlink chmod remove _ZN5skiff12BlockingPoolC1Em)
+  target_link_options(control PRIVATE LINKER:--wrap=${symbol})
+endforeach()
+
+# Seed 50 spans more than a year.
+add_test(NAME sim.cluster COMMAND control --seed 21 --seeds 30)
+add_test(NAME sim.cluster_replay COMMAND control --seed 1 --seeds 2 --twice)
+set_tests_properties(sim.cluster sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)

@@ -27,7 +27,7 @@ struct DashboardOptions {
   client::HttpClient* cluster = nullptr;
   // Handles POST /page/NAME with a JSON body, for queries that the API does not offer. Returns
   // not_found for unknown names.
-  std::function<Task<Result<api::Value>>(std::string name, api::Value request)> answer;
+  std::function<Task<Result<api::Value>>(std::string name, api::Value request)> handle_call;
 };
 
 // Returns true if this binary was built with the dashboard's assets.

@@ -9,162 +9,151 @@ const Error kLost{Code::unavailable, "the connection broke"};
 
 }  // namespace
 
-// Events and changes as they come late, or not at all.
-class LateStream final : public client::WatchStream {
+class FaultyWatch final : public client::WatchStream {
  public:
-  LateStream(Faults& faults, std::unique_ptr<client::WatchStream> stream)
-      : faults_(faults), stream_(std::move(stream)) {}
+  FaultyWatch(ApiFaults& faults, std::unique_ptr<client::WatchStream> stream)
+      : faults_(faults), stream_(std::move(stream)) {
+    ++faults_.open_watches_;
+  }
+  ~FaultyWatch() override { --faults_.open_watches_; }
 
   Task<Result<std::vector<client::WatchEvent>>> next() override {
     auto events = co_await stream_->next();
-    if (faults_.chance(10)) {
-      const std::uint64_t late = faults_.random_.below(faults_.chance(10) ? 30'000 : 1'500);
-      co_await faults_.clock_->sleep_for(std::chrono::milliseconds(late));
+    if (faults_.partitioned()) co_return kLost;
+    if (!faults_.lossy_watches) co_return events;
+    Chance& chance = faults_.chance_;
+    if (chance.percent(10)) {
+      const Duration delay = chance.up_to(chance.percent(10) ? 30'000ms : 1'500ms);
+      co_await faults_.clock_.sleep_for(delay);
     }
-    if (faults_.chance(2)) co_return kLost;
-    if (faults_.chance(1)) co_return Error{Code::expired, "too old resource version"};
+    if (chance.percent(2)) co_return kLost;
+    if (chance.percent(1)) co_return Error{Code::expired, "too old resource version"};
     co_return events;
   }
 
  private:
-  Faults& faults_;
+  ApiFaults& faults_;
   std::unique_ptr<client::WatchStream> stream_;
 };
 
 class FaultyClient final : public client::Client {
  public:
-  FaultyClient(Faults& faults, client::Client& api, std::string who)
-      : faults_(faults), api_(api), who_(std::move(who)), process_(faults.process_) {}
+  using Fate = ApiFaults::Fate;
+
+  FaultyClient(ApiFaults& faults, std::unique_ptr<client::Client> api, std::string who)
+      : faults_(faults), api_(std::move(api)), who_(std::move(who)) {}
 
   Task<Result<api::ObjectPtr>> get(client::Ref ref) override {
-    co_await live();
-    if (faults_.chance(1)) co_return kLost;
-    co_return co_await api_.get(std::move(ref));
+    return read(api_->get(std::move(ref)));
   }
   Task<Result<client::List>> list(client::Ref ref, client::ListOptions options) override {
-    co_await live();
-    if (faults_.chance(1)) co_return kLost;
-    co_return co_await api_.list(std::move(ref), std::move(options));
+    return read(api_->list(std::move(ref), std::move(options)));
   }
   Task<Result<std::unique_ptr<client::WatchStream>>> watch(client::Ref ref,
                                                            client::ListOptions options) override {
-    co_await live();
-    auto stream = co_await api_.watch(std::move(ref), std::move(options));
+    auto request = read(api_->watch(std::move(ref), std::move(options)));
+    auto stream = co_await std::move(request);
     if (!stream) co_return stream.error();
     co_return std::unique_ptr<client::WatchStream>(
-        std::make_unique<LateStream>(faults_, std::move(*stream)));
+        std::make_unique<FaultyWatch>(faults_, std::move(*stream)));
   }
   Task<Result<api::ObjectPtr>> create(client::Ref ref, api::Value object,
                                       client::WriteOptions options) override {
-    client::Ref at = ref;
-    return write(std::move(at), api_.create(std::move(ref), std::move(object), std::move(options)));
+    return write(api_->create(std::move(ref), std::move(object), std::move(options)));
   }
   Task<Result<api::ObjectPtr>> update(client::Ref ref, api::Value object,
                                       client::WriteOptions options) override {
-    client::Ref at = ref;
-    return write(std::move(at), api_.update(std::move(ref), std::move(object), std::move(options)));
+    return write(api_->update(std::move(ref), std::move(object), std::move(options)));
   }
   Task<Result<api::ObjectPtr>> patch(client::Ref ref, api::PatchType type, api::Value patch,
                                      client::WriteOptions options) override {
-    client::Ref at = ref;
-    return write(std::move(at),
-                 api_.patch(std::move(ref), type, std::move(patch), std::move(options)));
+    return write(api_->patch(std::move(ref), type, std::move(patch), std::move(options)));
   }
   Task<Result<api::ObjectPtr>> remove(client::Ref ref, client::DeleteOptions options) override {
-    client::Ref at = ref;
-    return write(std::move(at), api_.remove(std::move(ref), std::move(options)));
+    return write(api_->remove(std::move(ref), std::move(options)));
   }
 
-  // Over a wire these are many requests: any number of them may have arrived.
+  // Over HTTP these are separate requests, and any number of them may have arrived.
   Task<std::vector<Result<api::ObjectPtr>>> batch(std::vector<client::Write> writes) override {
-    co_await live();
-    const std::size_t all = writes.size();
-    const bool counts = all > 0 && writes.front().ref.resource != "events";
-    const Faults::Fate fate = counts ? faults_.next_fate(who_) : Faults::Fate::good;
-    std::size_t whole = all;
-    if (fate != Faults::Fate::good) whole = faults_.random_.below(all + 1);
-    if (fate == Faults::Fate::never_sent || fate == Faults::Fate::last) writes.resize(whole);
-    if (counts) {
-      for (const client::Write& w : writes) faults_.note(who_, w.ref);
-    }
+    co_await commit_delay();
+    co_await transmit();
+    const std::size_t count = writes.size();
+    const Fate fate = faults_.next_write(who_);
+    std::size_t answered = fate == Fate::good ? count : faults_.chance_.below(count + 1);
+    if (faults_.partitioned()) answered = 0;
+    if (fate != Fate::response_lost) writes.resize(answered);
     std::vector<Result<api::ObjectPtr>> results;
-    if (!writes.empty()) results = co_await api_.batch(std::move(writes));
-    if (fate == Faults::Fate::last) faults_.die(who_);
-    co_await live();
-    results.resize(whole, kLost);
-    results.resize(all, kLost);
+    if (!writes.empty()) results = co_await api_->batch(std::move(writes));
+    if (fate == Fate::crash) faults_.crashed_ = true;
+    co_await transmit();
+    results.resize(answered, kLost);
+    results.resize(count, kLost);
     co_return results;
   }
 
  private:
-  // Who is dead hears nothing any more.
-  Task<void> live() {
-    if (process_ == faults_.process_ && !faults_.dead_) co_return;
-    Signal never(co_await asio::this_coro::executor);
-    for (;;) co_await never.wait();
+  // Writes take time, so that a controller's conflict with an outdated cache can end.
+  Task<void> commit_delay() { return faults_.clock_.sleep_for(1ms + faults_.chance_.up_to(30ms)); }
+
+  Task<void> transmit() {
+    if (faults_.loses(5)) {
+      const Duration delay = faults_.chance_.up_to(500ms);
+      co_await faults_.clock_.sleep_for(delay);
+    }
+    if (faults_.crashed_) co_await faults_.clock_.sleep_until(TimePoint::max());
   }
 
-  Task<Result<api::ObjectPtr>> write(client::Ref ref, Task<Result<api::ObjectPtr>> call) {
-    co_await live();
-    const bool counts = ref.resource != "events";
-    const Faults::Fate fate = counts ? faults_.next_fate(who_) : Faults::Fate::good;
-    if (fate == Faults::Fate::never_sent) co_return kLost;
-    auto result = co_await std::move(call);
-    if (counts && result) faults_.note(who_, ref);
-    if (fate == Faults::Fate::last) faults_.die(who_);
-    co_await live();
-    if (fate == Faults::Fate::never_answered) co_return kLost;
+  template <class T>
+  Task<Result<T>> read(Task<Result<T>> request) {
+    co_await transmit();
+    if (faults_.partitioned() || faults_.loses(1)) co_return kLost;
+    Result<T> result = co_await std::move(request);
+    co_await transmit();
     co_return result;
   }
 
-  Faults& faults_;
-  client::Client& api_;
+  Task<Result<api::ObjectPtr>> write(Task<Result<api::ObjectPtr>> request) {
+    co_await commit_delay();
+    co_await transmit();
+    const Fate fate = faults_.next_write(who_);
+    if (fate == Fate::request_lost) co_return kLost;
+    auto result = co_await std::move(request);
+    if (fate == Fate::crash) faults_.crashed_ = true;
+    co_await transmit();
+    if (fate == Fate::response_lost) co_return kLost;
+    co_return result;
+  }
+
+  ApiFaults& faults_;
+  std::unique_ptr<client::Client> api_;
   std::string who_;
-  std::uint64_t process_;
 };
 
-void Faults::set_on(bool on) {
-  on_ = on;
-  victim_.clear();
+client::Client& ApiFaults::connect(const std::string& who, std::unique_ptr<client::Client> api) {
+  std::unique_ptr<client::Client>& client = clients_[who];
+  if (!client) client = std::make_unique<FaultyClient>(*this, std::move(api), who);
+  return *client;
 }
 
-std::unique_ptr<client::Client> Faults::between(client::Client& api, const std::string& who) {
-  if (!who.empty()) writes_.try_emplace(who, 0);
-  return std::make_unique<FaultyClient>(*this, api, who);
+void ApiFaults::reset() {
+  clients_.clear();
+  crashed_ = false;
 }
 
-Faults::Fate Faults::next_fate(const std::string& who) {
-  if (!on_) return Fate::good;
-  // Each has its turn, also those that seldom write; those that have nothing to do lose it.
-  constexpr std::uint64_t kTimeout = 100;
-  if (victim_.empty() || ++waited_ > kTimeout) {
-    waited_ = 0;
-    const auto skip = static_cast<std::ptrdiff_t>(random_.below(writes_.size()));
-    victim_ = std::next(writes_.begin(), skip)->first;
-    life_ = 1 + random_.below(4);
-  }
-  if (who == victim_ && --life_ == 0) return Fate::last;
-  if (chance(2)) return Fate::never_sent;
-  return chance(2) ? Fate::never_answered : Fate::good;
+// Components are equally likely, so that those which seldom write are interrupted too.
+void ApiFaults::plan_crash() {
+  if (writes_.empty()) return;
+  const auto index = static_cast<std::ptrdiff_t>(chance_.below(writes_.size()));
+  const auto& [who, count] = *std::next(writes_.begin(), index);
+  victim_ = who;
+  crash_at_ = count + 1 + chance_.below(4);
 }
 
-void Faults::note(const std::string& who, const client::Ref& ref) {
-  ++writes_[who];
-  ++all_writes_;
-  last_write_ = who + ": " + ref.resource + " " + ref.ns + "/" + ref.name;
-  if (!ref.subresource.empty()) last_write_ += " " + ref.subresource;
-}
-
-void Faults::die(const std::string& who) {
-  if (dead_) return;
-  dead_ = true;
-  ++deaths_[who];
-}
-
-void Faults::revive() {
-  dead_ = false;
-  ++process_;
-  victim_.clear();
+ApiFaults::Fate ApiFaults::next_write(const std::string& who) {
+  if (partitioned()) return Fate::request_lost;
+  if (++writes_[who] == crash_at_ && who == victim_) return Fate::crash;
+  if (loses(2)) return Fate::request_lost;
+  return loses(2) ? Fate::response_lost : Fate::good;
 }
 
 }  // namespace skiff::sim

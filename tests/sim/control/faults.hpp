@@ -1,61 +1,52 @@
-// Fault injection between the API and the controllers and scheduler. Each writes through a client
-// that drops requests or responses and crashes the process right after a write. They read through a
-// client whose watches lag, break and expire.
+// Faults between one process and the API: requests and responses are delayed or lost, watches lag,
+// break and expire, the network is partitioned, and the process crashes right after a write.
 #pragma once
 
 #include <map>
 #include <memory>
 #include <string>
 
-#include "skiff/base/random.hpp"
 #include "skiff/client/client.hpp"
+#include "timeline.hpp"
 
 namespace skiff::sim {
 
-class Faults {
+class ApiFaults {
  public:
-  explicit Faults(std::uint64_t seed) : random_(seed) {}
+  ApiFaults(Clock& clock, std::uint64_t seed) : clock_(clock), chance_(seed) {}
 
-  // Where time is asked for: the cluster's, once there is one.
-  void set_clock(Clock* clock) { clock_ = clock; }
-  void set_on(bool on);
+  bool lossy_requests = false;
+  bool lossy_watches = false;
+  TimePoint partitioned_until{};
 
-  // For ClusterOptions::between.
-  std::unique_ptr<client::Client> between(client::Client& api, const std::string& who);
+  // Returns the client of the component `who`. It is valid until reset().
+  client::Client& connect(const std::string& who, std::unique_ptr<client::Client> api);
+  // Call when the process has stopped.
+  void reset();
 
-  // Whether the process has died. Its calls are never answered: it is to be replaced.
-  bool dead() const noexcept { return dead_; }
-  // The clients that are made from now on are those of a new process.
-  void revive();
-
-  // Writes that were carried out, Events aside, by who asked for them.
-  const std::map<std::string, std::uint64_t>& writes() const noexcept { return writes_; }
-  std::uint64_t all_writes() const noexcept { return all_writes_; }
-  const std::string& last_write() const noexcept { return last_write_; }
-  // How often the process died right after a write of whom.
-  const std::map<std::string, std::uint64_t>& deaths() const noexcept { return deaths_; }
+  // Picks a component, and crashes the process after one of that component's next few writes.
+  void plan_crash();
+  void cancel_crash() { victim_.clear(); }
+  // The requests of a crashed process are never answered.
+  bool crashed() const noexcept { return crashed_; }
+  std::int64_t open_watches() const noexcept { return open_watches_; }
 
  private:
   friend class FaultyClient;
-  friend class LateStream;
-  enum class Fate : std::uint8_t { good, never_sent, never_answered, last };
-  Fate next_fate(const std::string& who);
-  bool chance(std::uint64_t percent) { return on_ && random_.below(100) < percent; }
-  void note(const std::string& who, const client::Ref& ref);
-  void die(const std::string& who);
+  friend class FaultyWatch;
+  enum class Fate : std::uint8_t { good, request_lost, response_lost, crash };
+  Fate next_write(const std::string& who);
+  bool partitioned() const { return clock_.now() < partitioned_until; }
+  bool loses(std::uint64_t percent) { return lossy_requests && chance_.percent(percent); }
 
-  SeededRandom random_;
-  Clock* clock_ = nullptr;
-  bool on_ = false;
-  bool dead_ = false;
-  std::uint64_t process_ = 1;  // its number
-  std::string victim_;         // it dies after so many more writes of this one
-  std::uint64_t life_ = 0;
-  std::uint64_t waited_ = 0;  // writes of others meanwhile
-  std::map<std::string, std::uint64_t> writes_;
-  std::map<std::string, std::uint64_t> deaths_;
-  std::uint64_t all_writes_ = 0;
-  std::string last_write_;
+  Clock& clock_;
+  Chance chance_;
+  std::map<std::string, std::unique_ptr<client::Client>> clients_;
+  std::map<std::string, std::uint64_t> writes_;  // by component
+  std::string victim_;
+  std::uint64_t crash_at_ = 0;  // the victim's count of writes
+  bool crashed_ = false;
+  std::int64_t open_watches_ = 0;
 };
 
 }  // namespace skiff::sim

@@ -6,6 +6,8 @@
 #include <map>
 #include <set>
 
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/schema.hpp"
 
 namespace skiff::sim {
@@ -28,7 +30,7 @@ struct State {
   }
   template <class... Args>
   void report_error(const api::Object& about, fmt::format_string<Args...> format, Args&&... args) {
-    error_messages.push_back(about.kind() + " " + about.key().to_string() + ": " +
+    error_messages.push_back("converge: " + about.kind() + " " + about.key().to_string() + ": " +
                              fmt::format(format, std::forward<Args>(args)...));
   }
   void compare(const api::Object& about, const char* what, std::int64_t is, std::int64_t wanted) {
@@ -36,16 +38,14 @@ struct State {
   }
 };
 
-void load(app::Cluster& cluster, const client::Ref& ref, State& state) {
-  auto list = cluster.run(cluster.client().list(ref, {}));
-  if (!list) return;  // its CRD does not exist
-  for (ObjectPtr& object : list->items) {
+void load(SimCluster& cluster, const client::Ref& ref, State& state) {
+  for (ObjectPtr& object : cluster.list(ref)) {
     state.by_uid[object->uid()] = object;
     state.all[ref.resource].push_back(std::move(object));
   }
 }
 
-State load_all(app::Cluster& cluster) {
+State load_all(SimCluster& cluster) {
   State state;
   for (const api::Resource& r : api::resources()) {
     const bool stored_here = (r.storage_group.empty() || r.storage_group == r.group) &&
@@ -57,18 +57,9 @@ State load_all(app::Cluster& cluster) {
   return state;
 }
 
-bool over(const api::Object& pod) {
-  const std::string& phase = pod["status"]["phase"].as_string();
-  return phase == "Succeeded" || phase == "Failed";
-}
+bool is_terminal(const api::Object& pod) { return api::is_pod_terminal(pod.root()); }
 
-bool is_true(const api::Object& object, std::string_view type) {
-  return std::ranges::any_of(object["status"]["conditions"].items(), [type](const Value& c) {
-    return c["type"].as_string() == type && c["status"].as_string() == "True";
-  });
-}
-
-// Those of the kind `plural` that this object controls.
+// The objects of the resource `plural` whose controller is `by`.
 std::vector<ObjectPtr> controlled(State& state, const std::string& plural, const api::Object& by) {
   std::vector<ObjectPtr> out;
   for (const ObjectPtr& o : state.of(plural)) {
@@ -78,7 +69,7 @@ std::vector<ObjectPtr> controlled(State& state, const std::string& plural, const
   return out;
 }
 
-// A range of addresses stays as long as a Service has one of them.
+// A ServiceCIDR stays as long as a Service has one of its addresses.
 bool range_in_use(State& state, const api::Object& object) {
   if (object.kind() != "ServiceCIDR") return false;
   const std::string& range = object["spec"]["cidrs"][std::size_t{0}].as_string();
@@ -90,7 +81,7 @@ bool range_in_use(State& state, const api::Object& object) {
 void nothing_is_stuck(State& state) {
   for (const auto& [uid, object] : state.by_uid) {
     if (object->deleting() && !range_in_use(state, *object)) {
-      state.report_error(*object, "is being deleted for ever, finalizers {}",
+      state.report_error(*object, "stays Terminating, finalizers {}",
                          api::to_json(object->metadata()["finalizers"]));
     }
     for (const Value& owner : object->metadata()["ownerReferences"].items()) {
@@ -102,13 +93,22 @@ void nothing_is_stuck(State& state) {
   }
 }
 
-void replicas_are_right(State& state) {
+void replicas_are_right(State& state, const Monitor& monitor) {
   for (const char* plural : {"replicasets", "replicationcontrollers", "statefulsets"}) {
     for (const ObjectPtr& set : state.of(plural)) {
       const auto pods = controlled(state, "pods", *set);
-      const auto running = std::ranges::count_if(pods, [](const auto& p) { return !over(*p); });
+      const auto running =
+          std::ranges::count_if(pods, [](const auto& p) { return !is_terminal(*p); });
       state.compare(*set, "pods run", running, (*set)["spec"]["replicas"].as_int());
       state.compare(*set, "replicas in its status", (*set)["status"]["replicas"].as_int(), running);
+    }
+  }
+  std::set<std::string> revisions;
+  for (const ObjectPtr& revision : state.of("controllerrevisions")) {
+    const Value* owner = api::controller_of(revision->root());
+    if (owner == nullptr || monitor.was_orphaned((*owner)["name"].as_string())) continue;
+    if (!revisions.insert((*owner)["uid"].as_string() + api::to_json((*revision)["data"])).second) {
+      state.report_error(*revision, "another revision has the same template");
     }
   }
   for (const ObjectPtr& deployment : state.of("deployments")) {
@@ -119,13 +119,19 @@ void replicas_are_right(State& state) {
       has += (*set)["spec"]["replicas"].as_int();
       Value pod = (*set)["spec"]["template"];
       pod.member("metadata").member("labels").erase("pod-template-hash");
-      if (!templates.insert(api::to_json(pod)).second) {
+      // As upstream, a Deployment takes an orphan that it has not adopted yet for a hash collision.
+      if (!templates.insert(api::to_json(pod)).second &&
+          !monitor.was_orphaned(deployment->name())) {
         state.report_error(*deployment, "two ReplicaSets of one template");
       }
     }
     state.compare(*deployment, "replicas of its sets", has, wanted);
     state.compare(*deployment, "updated replicas",
                   (*deployment)["status"]["updatedReplicas"].as_int(), wanted);
+    state.compare(*deployment, "replicas in its status",
+                  (*deployment)["status"]["replicas"].as_int(), wanted);
+    state.compare(*deployment, "available replicas",
+                  (*deployment)["status"]["availableReplicas"].as_int(), wanted);
     state.compare(*deployment, "generation seen",
                   (*deployment)["status"]["observedGeneration"].as_int(), deployment->generation());
   }
@@ -144,7 +150,12 @@ void daemons_and_jobs_are_right(State& state) {
                   static_cast<std::int64_t>(state.of("nodes").size()));
   }
   for (const ObjectPtr& job : state.of("jobs")) {
-    if (!is_true(*job, "Complete")) state.report_error(*job, "is not complete");
+    const char* result = job->name().starts_with("failing") ? "Failed" : "Complete";
+    // A container that is stopped can exit with 0.
+    const bool ended = api::is_condition_true(job->root(), "Complete") ||
+                       api::is_condition_true(job->root(), result);
+    if (!ended) state.report_error(*job, "is not {}", result);
+    if (!api::is_condition_true(job->root(), "Complete")) continue;
     state.compare(*job, "succeeded", (*job)["status"]["succeeded"].as_int(),
                   (*job)["spec"]["completions"].as_int(1));
   }
@@ -165,7 +176,7 @@ void claims_are_right(State& state) {
   for (const ObjectPtr& pod : state.of("pods")) {
     const auto wanted = (*pod)["spec"]["resourceClaims"].size();
     const auto has = controlled(state, "resourceclaims", *pod).size();
-    if (!over(*pod)) {
+    if (!is_terminal(*pod)) {
       state.compare(*pod, "claims for devices", static_cast<std::int64_t>(has),
                     static_cast<std::int64_t>(wanted));
     }
@@ -174,7 +185,7 @@ void claims_are_right(State& state) {
   for (const ObjectPtr& claim : state.of("resourceclaims")) {
     for (const Value& d : (*claim)["status"]["allocation"]["devices"]["results"].items()) {
       if (!taken.insert(d["device"].as_string()).second) {
-        state.report_error(*claim, "its device {} is somebody else's too", d["device"].as_string());
+        state.report_error(*claim, "its device {} is allocated twice", d["device"].as_string());
       }
     }
   }
@@ -187,7 +198,7 @@ void services_lead_to_their_pods(State& state) {
     std::multiset<std::string> wanted;
     for (const ObjectPtr& pod : state.of("pods")) {
       const bool fits = pod->ns() == service->ns() && pod->labels()["app"] == selector["app"];
-      if (fits && !over(*pod) && is_true(*pod, "Ready")) {
+      if (fits && !is_terminal(*pod) && api::is_ready(pod->root())) {
         wanted.insert((*pod)["status"]["podIP"].as_string());
       }
     }
@@ -215,15 +226,19 @@ void services_lead_to_their_pods(State& state) {
 
 void counts_are_right(State& state) {
   for (const ObjectPtr& quota : state.of("resourcequotas")) {
-    const auto pods = std::ranges::count_if(
-        state.of("pods"), [&](const auto& p) { return p->ns() == quota->ns() && !over(*p); });
+    const auto pods = std::ranges::count_if(state.of("pods"), [&](const auto& p) {
+      return p->ns() == quota->ns() && !is_terminal(*p);
+    });
     state.compare(*quota, "pods counted",
                   std::atoll((*quota)["status"]["used"]["pods"].as_string().c_str()), pods);
   }
   for (const ObjectPtr& budget : state.of("poddisruptionbudgets")) {
-    const ObjectPtr web = state.find("deployments", budget->ns(), budget->name());
-    state.compare(*budget, "pods expected", (*budget)["status"]["expectedPods"].as_int(),
-                  web ? (*web)["spec"]["replicas"].as_int() : 0);
+    std::int64_t expected = 0;  // by the Deployment's ReplicaSets, which may be orphans
+    for (const ObjectPtr& set : state.of("replicasets")) {
+      if (set->labels()["app"].as_string() == "web")
+        expected += (*set)["spec"]["replicas"].as_int();
+    }
+    state.compare(*budget, "pods expected", (*budget)["status"]["expectedPods"].as_int(), expected);
   }
   for (const ObjectPtr& scaler : state.of("horizontalpodautoscalers")) {
     const ObjectPtr target = state.find("deployments", scaler->ns(), scaler->name());
@@ -239,21 +254,79 @@ void counts_are_right(State& state) {
       state.report_error(*ns, "no service account");
     }
     if (!state.find("configmaps", ns->name(), "kube-root-ca.crt")) {
-      state.report_error(*ns, "no certificate of the cluster");
+      state.report_error(*ns, "no kube-root-ca.crt");
     }
+  }
+}
+
+// Every pod has ended or is ready, and the nodes run exactly the containers that the API shows.
+void pods_match_nodes(SimCluster& cluster, State& state) {
+  std::map<std::string, std::int64_t> running;  // containers by pod UID
+  for (const auto& machine : cluster.machines) {
+    std::size_t ready = 0;
+    for (const runtime::SandboxStatus& sandbox : machine->containers.list_sandboxes()) {
+      ready += sandbox.state == runtime::SandboxState::ready ? 1 : 0;
+      if (state.by_uid.contains(sandbox.config.uid)) continue;
+      state.error_messages.push_back("leak: a sandbox of the deleted pod " + sandbox.config.name);
+    }
+    if (ready != machine->network.addresses()) {
+      state.error_messages.push_back(fmt::format("leak: {} pod addresses for {} sandboxes",
+                                                 machine->network.addresses(), ready));
+    }
+    for (const runtime::ContainerStatus& c : machine->containers.list_containers()) {
+      if (c.state != runtime::ContainerState::running) continue;
+      ++running[machine->containers.sandbox_status(c.sandbox_id)->config.uid];
+    }
+  }
+  for (const ObjectPtr& pod : state.of("pods")) {
+    const Value& spec = (*pod)["spec"];
+    if (!is_terminal(*pod) && !api::is_ready(pod->root())) state.report_error(*pod, "is not ready");
+    if (!spec["nodeName"].as_string().starts_with("node-")) continue;
+    const auto wanted = std::ssize(spec["containers"].items()) +
+                        std::ranges::count_if(spec["initContainers"].items(), api::is_sidecar);
+    state.compare(*pod, "containers run", running[pod->uid()], is_terminal(*pod) ? 0 : wanted);
+  }
+}
+
+// The CSI disk is attached and mounted where pods use it, and nowhere else.
+void disk_follows_pods(SimCluster& cluster, State& state) {
+  std::map<std::string, std::int64_t> users;  // by node
+  for (const ObjectPtr& pod : state.of("pods")) {
+    const Value& claim = (*pod)["spec"]["volumes"][std::size_t{0}]["persistentVolumeClaim"];
+    if (is_terminal(*pod) || claim["claimName"].as_string() != "disk") continue;
+    ++users[(*pod)["spec"]["nodeName"].as_string()];
+  }
+  const Disk& disk = cluster.disks["disk"];
+  for (const ObjectPtr& node : state.of("nodes")) {
+    const std::int64_t pods = users[node->name()];
+    const std::int64_t wanted = pods > 0 ? 1 : 0;
+    const bool here = disk.node == node->name();
+    const auto attachments = std::ranges::count_if(
+        state.of("volumeattachments"),
+        [&](const auto& a) { return (*a)["spec"]["nodeName"].as_string() == node->name(); });
+    state.compare(*node, "VolumeAttachments", attachments, wanted);
+    state.compare(*node, "volumesInUse", std::ssize((*node)["status"]["volumesInUse"].items()),
+                  wanted);
+    state.compare(*node, "volumesAttached",
+                  std::ssize((*node)["status"]["volumesAttached"].items()), wanted);
+    state.compare(*node, "staged disks", here && disk.staged ? 1 : 0, wanted);
+    state.compare(*node, "published disks", here ? std::ssize(disk.targets) : 0, pods);
+    state.compare(*node, "taints", std::ssize((*node)["spec"]["taints"].items()), 0);
   }
 }
 
 }  // namespace
 
-std::vector<std::string> evaluate(app::Cluster& cluster) {
+std::vector<std::string> check_convergence(SimCluster& cluster) {
   State state = load_all(cluster);
   nothing_is_stuck(state);
-  replicas_are_right(state);
+  replicas_are_right(state, cluster.monitor);
   daemons_and_jobs_are_right(state);
   claims_are_right(state);
   services_lead_to_their_pods(state);
   counts_are_right(state);
+  pods_match_nodes(cluster, state);
+  disk_follows_pods(cluster, state);
   return std::move(state.error_messages);
 }
 

@@ -5,11 +5,11 @@
 #include <string>
 #include <vector>
 
-#include "skiff/app/cluster.hpp"
+#include "cluster.hpp"
 
 namespace skiff::sim {
 
-// What does not hold, a line each.
-std::vector<std::string> evaluate(app::Cluster& cluster);
+// Returns one line for each violation.
+std::vector<std::string> check_convergence(SimCluster& cluster);
 
 }  // namespace skiff::sim

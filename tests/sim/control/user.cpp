@@ -2,30 +2,21 @@
 
 #include <fmt/format.h>
 
-#include <cstdio>
-
 namespace skiff::sim {
 namespace {
 
 using namespace client::resources;  // NOLINT
 
-// A pod template's spec; the words between are further fields of it.
-std::string pod(const std::string& more = "", const std::string& container = "") {
-  return "{terminationGracePeriodSeconds: 2, " + more +
-         "containers: [{name: c, image: i, resources: {requests: {cpu: 100m}}, " + container +
-         "}]}";
-}
-
-std::string workload(const std::string& kind, const std::string& name, const std::string& spec,
-                     const std::string& version, const std::string& pod_spec) {
-  return fmt::format(
-      "{{apiVersion: apps/v1, kind: {}, metadata: {{name: {}}}, spec: {{{} selector: "
-      "{{matchLabels: "
-      "{{app: {}}}}}, template: {{metadata: {{labels: {{app: {}}}, annotations: {{version: "
-      "v{}}}}}, "
-      "spec: {}}}}}}}",
-      kind, name, spec, name, name, version, pod_spec);
-}
+constexpr const char* kOnKubelet = "nodeSelector: {kubelet: real},";
+// A token with the shortest lifetime, which is renewed after eight minutes.
+constexpr const char* kTokenVolume =
+    "{name: token, projected: {sources: [{serviceAccountToken: {path: token, expirationSeconds: "
+    "600}}]}}";
+constexpr const char* kTokenMount = "volumeMounts: [{name: token, mountPath: /token}]";
+constexpr const char* kLateConfigMap =
+    "{apiVersion: v1, kind: ConfigMap, metadata: {name: late}, data: {a: b}}";
+constexpr const char* kLateSecret =
+    "{apiVersion: v1, kind: Secret, metadata: {name: late}, stringData: {a: b}}";
 
 constexpr const char* kDefinition = R"(
 apiVersion: apiextensions.k8s.io/v1
@@ -42,140 +33,202 @@ spec:
 constexpr const char* kClaimTemplate =
     "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}";
 
+// For the commands of containers, see host.hpp.
+std::string container(const std::string& fields = "", const std::string& name = "c",
+                      const std::string& image = "app:1") {
+  return fmt::format("{{name: {}, image: '{}', {}}},", name, image, fields);
+}
+
+// `fields` are further fields of the spec, each followed by a comma.
+std::string pod(const std::string& fields = "", const std::string& containers = container()) {
+  return "{terminationGracePeriodSeconds: 2, automountServiceAccountToken: false, " + fields +
+         "containers: [" + containers + "]}";
+}
+
+std::string pod_with_volume(const std::string& source) {
+  return pod(kOnKubelet + ("volumes: [{name: v, " + source + "}],"),
+             container("volumeMounts: [{name: v, mountPath: /v}]"));
+}
+
+// A healthy container, whose token must stay valid, and a broken one.
+std::string pod_with_neighbor(const std::string& broken, const std::string& fields = "") {
+  return pod(kOnKubelet + fields + "volumes: [" + kTokenVolume + "],",
+             container(kTokenMount) + broken);
+}
+
+std::string workload(const std::string& kind, const std::string& name, const std::string& fields,
+                     const std::string& version, const std::string& pod_spec) {
+  return fmt::format(
+      "{{apiVersion: apps/v1, kind: {0}, metadata: {{name: {1}}}, spec: {{{2} selector: "
+      "{{matchLabels: {{app: {1}}}}}, template: {{metadata: {{labels: {{app: {1}}}, annotations: "
+      "{{version: v{3}}}}}, spec: {4}}}}}}}",
+      kind, name, fields, version, pod_spec);
+}
+
+std::string bare_pod(const std::string& name, const std::string& spec) {
+  return "{apiVersion: v1, kind: Pod, metadata: {name: " + name + "}, spec: " + spec + "}";
+}
+
+const std::string kEphemeral =
+    std::string("ephemeral: {volumeClaimTemplate: {") + kClaimTemplate + "}}";
+
 }  // namespace
 
-const std::vector<User::Change>& User::changes() {
-  static const std::vector<Change> all{
-      &User::deployment,
-      &User::elastic,
-      &User::stateful_set,
-      &User::daemon_set,
-      &User::job,
-      &User::replication_controller,
-      &User::cron_job,
-      &User::service,
-      &User::external_service,
-      &User::balanced_service,
-      &User::budget,
-      &User::quota,
-      &User::devices,
-      &User::tainted_device,
-      &User::scratch_volumes,
-      &User::attached_volume,
-      &User::own_volume,
-      &User::widgets,
-      &User::definition,
-      &User::roles,
-      &User::service_cidr,
-      &User::policy,
-      &User::silent_node,
-      &User::short_lived_token,
-      &User::lost_node,
-      &User::owner_of_maps,
-      &User::whole_namespace,
+User::User(SimCluster& cluster, std::uint64_t seed) : cluster_(cluster), chance_(seed) {
+  const auto pick = [this](std::vector<Change> all, std::size_t count) {
+    while (all.size() > count) {
+      all.erase(all.begin() + static_cast<std::ptrdiff_t>(chance_.below(all.size())));
+    }
+    return all;
   };
-  return all;
+  healthy_ = pick(
+      {&User::web, &User::stateful_set, &User::daemon_set, &User::job, &User::cron_job,
+       &User::replication_controller, &User::autoscaler, &User::devices, &User::ephemeral_volumes,
+       &User::attached_volume, &User::deleted_claim, &User::whole_namespace},
+      3);
+  const std::vector<Change> others =
+      pick({&User::service, &User::external_service, &User::load_balancer, &User::disruption_budget,
+            &User::quota, &User::custom_resources, &User::roles, &User::service_cidr,
+            &User::bootstrap_token, &User::admission_policy, &User::silent_node,
+            &User::deleted_node, &User::owned_config_maps},
+           4);
+  healthy_.insert(healthy_.end(), others.begin(), others.end());
+  broken_ = pick({&User::crash_loop, &User::init_crash_loop, &User::missing_image,
+                  &User::missing_config_map, &User::missing_secret, &User::failing_probes,
+                  &User::failing_job, &User::run_once, &User::deleted_during_set_up},
+                 3);
+  broken_.push_back(&User::delete_a_pod);
+  pod_management_ = any({"Parallel", "OrderedReady"});
 }
 
 void User::begin() {
-  for (const Change change : changes()) (this->*change)();
+  apply(fmt::format("{{apiVersion: v1, kind: Namespace, metadata: {{name: {}}}}}", kNamespace));
+  cluster_.run_for(1s);
+  for (const Change change : healthy_) (this->*change)();
+  for (const Change change : broken_) (this->*change)();
 }
 
 void User::change() {
-  const std::vector<Change>& all = changes();
-  (this->*all[random_.below(all.size())])();
+  const std::vector<Change>& changes = chance_.percent(60) ? healthy_ : broken_;
+  (this->*changes[chance_.below(changes.size())])();
 }
 
 void User::apply(const std::string& yaml) {
-  last_ = yaml;
-  const Result<void> done = cluster_.apply(yaml);
-  // A name may be on its way out, a namespace too: then the user has bad luck.
-  if (done || done.error().code == Code::conflict || done.error().code == Code::forbidden) return;
-  const std::string& reason = done.error().message;
-  const bool expected =
-      done.error().code == Code::not_found || reason.find("unknown kind") != std::string::npos;
-  if (!expected) std::fprintf(stderr, "refused: %s\n%s\n", reason.c_str(), yaml.c_str());
+  cluster_.monitor.note("apply " + yaml);
+  const Result<client::Ref> ref = cluster_.apply(yaml);
+  if (ref) {
+    const bool own = ref->ns == kNamespace || ref->ns == "tmp" || ref->name.starts_with("sim-");
+    if (!own) applied_[ref->resource + "/" + ref->name] = *ref;
+    return;
+  }
+  // The object, its namespace or its CRD may be terminating.
+  const Code code = ref.error().code;
+  if (code != Code::invalid && code != Code::bad_request && code != Code::internal) return;
+  cluster_.monitor.violation("rejected: " + ref.error().message + ": " + yaml);
 }
 
-void User::remove(const client::Ref& ref, const char* policy) {
-  last_ = "delete " + ref.resource + " " + ref.name;
+void User::remove(const client::Ref& ref, const std::string& policy) {
+  cluster_.monitor.note("delete " + ref.resource + " " + ref.name + " " + policy);
   client::DeleteOptions options;
-  options.propagation_policy = policy;
+  if (policy == "Force") {
+    options.grace_period_seconds = 0;
+  } else {
+    options.propagation_policy = policy;
+  }
   (void)cluster_.run(cluster_.client().remove(ref, std::move(options)));
 }
 
 std::string User::any(std::initializer_list<const char*> words) {
-  return *std::next(words.begin(), static_cast<std::ptrdiff_t>(random_.below(words.size())));
+  return *std::next(words.begin(), static_cast<std::ptrdiff_t>(chance_.below(words.size())));
 }
 
-void User::deployment() {
-  if (random_.below(8) == 0) {
-    const std::string how = any({"Background", "Foreground"});
-    return remove(kDeployments.at("default", "web"), how.c_str());
-  }
-  apply(workload("Deployment", "web", "replicas: " + number(12) + ",", number(3), pod()));
+bool User::deletes(const client::Ref& resource, const std::string& name) {
+  if (!chance_.percent(20)) return false;
+  remove(resource.at(kNamespace, name), any_policy());
+  return true;
 }
 
-void User::elastic() {
+void User::deployment(const std::string& name, std::uint64_t max_replicas, const std::string& pod,
+                      const std::string& fields) {
+  if (deletes(kDeployments, name)) return;
+  const std::string replicas =
+      chance_.percent(15) ? "0" : std::to_string(1 + chance_.below(max_replicas));
+  apply(workload("Deployment", name, fields + "replicas: " + replicas + ",", number(2), pod));
+}
+
+void User::web() {
+  deployment("web", 6, pod("", container("readinessProbe: {exec: {command: ['true']}}")));
+}
+
+void User::autoscaler() {
   apply(workload("Deployment", "elastic", "", number(2), pod()));
   apply(fmt::format(
       "{{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {{name: elastic}}, "
       "spec: {{minReplicas: {}, maxReplicas: 6, scaleTargetRef: {{apiVersion: apps/v1, kind: "
       "Deployment, name: elastic}}, metrics: [{{type: Resource, resource: {{name: cpu, target: "
       "{{type: AverageValue, averageValue: 100m}}}}}}]}}}}",
-      1 + random_.below(4)));
+      1 + chance_.below(4)));
 }
 
 void User::stateful_set() {
-  if (random_.below(8) == 0) return remove(kStatefulSets.at("default", "db"));
-  const std::string spec = fmt::format(
-      "replicas: {}, serviceName: db, podManagementPolicy: Parallel, "
+  if (deletes(kStatefulSets, "db")) return;
+  const std::string fields = fmt::format(
+      "replicas: {}, serviceName: db, podManagementPolicy: {}, "
       "persistentVolumeClaimRetentionPolicy: {{whenDeleted: Delete, whenScaled: Delete}}, "
       "volumeClaimTemplates: [{{metadata: {{name: data}}, {}}}],",
-      random_.below(4), kClaimTemplate);
-  apply(workload("StatefulSet", "db", spec, number(2),
-                 pod("", "volumeMounts: [{name: data, mountPath: /data}]")));
+      chance_.below(4), pod_management_, kClaimTemplate);
+  apply(workload("StatefulSet", "db", fields, number(2),
+                 pod(kOnKubelet, container("volumeMounts: [{name: data, mountPath: /data}]"))));
 }
 
-void User::daemon_set() { apply(workload("DaemonSet", "agent", "", number(3), pod())); }
+// Its pods have the default token, which lives for an hour.
+void User::daemon_set() {
+  if (deletes(kDaemonSets, "agent")) return;
+  apply(workload("DaemonSet", "agent", "", number(3),
+                 "{terminationGracePeriodSeconds: 2, containers: [" + container() + "]}"));
+}
 
 void User::replication_controller() {
+  if (deletes(kReplicationControllers, "old")) return;
   apply(fmt::format(
       "{{apiVersion: v1, kind: ReplicationController, metadata: {{name: old}}, spec: {{replicas: "
       "{}, selector: {{app: old}}, template: {{metadata: {{labels: {{app: old}}}}, spec: {}}}}}}}",
-      random_.below(4), pod()));
+      chance_.below(4), pod()));
 }
 
 void User::job() {
-  const std::string name = "job-" + std::to_string(jobs_++);
-  if (jobs_ > 1 && random_.below(4) == 0) {
-    remove(kJobs.at("default", "job-" + std::to_string(random_.below(jobs_))));
+  if (jobs_ > 0 && chance_.percent(40)) {
+    const std::string name = "job-" + number(jobs_);
+    return remove(kJobs.at(kNamespace, name), any_policy());
   }
+  const std::string completions = std::to_string(1 + chance_.below(4));
+  const std::string mode = any({"Indexed", "NonIndexed"});
   apply(fmt::format(
-      "{{apiVersion: batch/v1, kind: Job, metadata: {{name: {}}}, spec: {{completions: {}, "
-      "parallelism: 3, backoffLimit: 100, completionMode: {}, template: {{spec: {{restartPolicy: "
-      "Never, containers: [{{name: c, image: i}}]}}}}}}}}",
-      name, 1 + random_.below(6), any({"Indexed", "NonIndexed"})));
+      "{{apiVersion: batch/v1, kind: Job, metadata: {{name: job-{}}}, spec: {{completions: {}, "
+      "parallelism: 2, backoffLimit: 100, completionMode: {}, template: {{spec: {}}}}}}}",
+      jobs_++, completions, mode,
+      pod("restartPolicy: " + any({"Never,", "OnFailure,"}), container("command: [work]"))));
 }
 
 void User::cron_job() {
   apply(fmt::format(
-      "{{apiVersion: batch/v1, kind: CronJob, metadata: {{name: tick}}, spec: {{schedule: '* * * * "
-      "*', suspend: {}, successfulJobsHistoryLimit: 1, jobTemplate: {{spec: {{template: {{spec: "
-      "{{restartPolicy: Never, containers: [{{name: c, image: i}}]}}}}}}}}}}}}",
-      any({"true", "false", "false"})));
+      "{{apiVersion: batch/v1, kind: CronJob, metadata: {{name: tick}}, spec: {{schedule: '*/3 * * "
+      "* *', suspend: {}, concurrencyPolicy: Replace, successfulJobsHistoryLimit: 1, jobTemplate: "
+      "{{spec: {{template: {{spec: {}}}}}}}}}}}",
+      any({"true", "false", "false"}),
+      pod("restartPolicy: Never,", container("command: [exit, '0', '1']"))));
 }
 
 void User::service() {
-  if (random_.below(6) == 0) return remove(kServices.at("default", "web"));
-  apply("{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {type: " +
-        any({"ClusterIP", "NodePort"}) + ", selector: {app: " + any({"web", "db", "agent"}) +
-        "}, ports: [{port: 80}]}}");
+  if (deletes(kServices, "web")) return;
+  const std::string type = any({"ClusterIP", "NodePort"});
+  apply("{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {type: " + type +
+        ", selector: {app: " + any({"web", "db", "agent", "probed"}) + "}, ports: [{port: 80}]}}");
 }
 
 // A Service with manually managed Endpoints, which are mirrored.
 void User::external_service() {
-  if (random_.below(4) == 0) return remove(kEndpoints.at("default", "mainframe"));
+  if (chance_.below(4) == 0) return remove(kEndpoints.at(kNamespace, "mainframe"));
   apply(
       "{apiVersion: v1, kind: Service, metadata: {name: mainframe}, spec: {ports: [{port: 80}]}}");
   apply(
@@ -184,40 +237,42 @@ void User::external_service() {
       number(200) + "}], ports: [{port: 80}]}]}");
 }
 
-void User::balanced_service() {
+void User::load_balancer() {
   apply("{apiVersion: v1, kind: Service, metadata: {name: front}, spec: {type: " +
         any({"LoadBalancer", "ClusterIP"}) + ", selector: {app: web}, ports: [{port: 8080}]}}");
 }
 
-void User::budget() {
+void User::disruption_budget() {
   apply(fmt::format(
       "{{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {{name: web}}, spec: "
       "{{maxUnavailable: {}, selector: {{matchLabels: {{app: web}}}}}}}}",
-      1 + random_.below(3)));
+      1 + chance_.below(3)));
 }
 
 void User::quota() {
   apply("{apiVersion: v1, kind: ResourceQuota, metadata: {name: all}, spec: {hard: {pods: '" +
-        std::to_string(80 + random_.below(40)) +
+        std::to_string(80 + chance_.below(40)) +
         "', services: '20', persistentvolumeclaims: '20', count/jobs.batch: '100'}}}");
 }
 
+// Only the nodes without a kubelet run these pods, because there is no DRA plugin.
 void User::devices() {
+  apply("{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: gpu}, spec: {}}");
   apply(
-      "{apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: gpu}, spec: {}}\n---\n"
       "{apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: one-gpu}, "
       "spec: {spec: {devices: {requests: [{name: gpu, exactly: {deviceClassName: gpu}}]}}}}");
-  apply(workload("Deployment", "gpu", "replicas: " + number(4) + ",", number(2),
-                 pod("resourceClaims: [{name: gpu, resourceClaimTemplateName: one-gpu}],",
-                     "resources: {claims: [{name: gpu}]}")));
+  device_slice(chance_.percent(50));
+  deployment("gpu", 3,
+             pod("nodeSelector: {topology.kubernetes.io/region: sim}, resourceClaims: [{name: gpu, "
+                 "resourceClaimTemplateName: one-gpu}],",
+                 container("resources: {claims: [{name: gpu}]}")));
 }
 
-// The driver finds one of its devices ill, or well again.
-void User::tainted_device() {
+void User::device_slice(bool tainted) {
   std::string list;
   for (int i = 0; i < 4; ++i) {
     list += "{name: gpu-" + std::to_string(i);
-    if (random_.below(4) == 0) list += ", taints: [{key: ill, effect: NoExecute}]";
+    if (tainted && chance_.percent(50)) list += ", taints: [{key: ill, effect: NoExecute}]";
     list += "},";
   }
   apply(
@@ -227,60 +282,40 @@ void User::tainted_device() {
       list + "]}}");
 }
 
-void User::scratch_volumes() {
-  apply(workload("Deployment", "scratch", "replicas: " + number(3) + ",", number(2),
-                 pod(std::string("volumes: [{name: tmp, ephemeral: {volumeClaimTemplate: {") +
-                     kClaimTemplate + "}}}],")));
-}
+void User::ephemeral_volumes() { deployment("scratch", 2, pod_with_volume(kEphemeral)); }
 
-// On a disk of a storage driver, which has to be attached.
 void User::attached_volume() {
-  apply(R"(
-apiVersion: storage.k8s.io/v1
-kind: CSIDriver
-metadata: {name: disks.test}
-spec: {attachRequired: true}
----
-apiVersion: v1
-kind: PersistentVolume
-metadata: {name: disk}
-spec:
-  capacity: {storage: 1Gi}
-  accessModes: [ReadWriteOnce]
-  storageClassName: disks
-  persistentVolumeReclaimPolicy: Retain
-  claimRef: {namespace: default, name: disk}
-  csi: {driver: disks.test, volumeHandle: disk}
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: disk}
-spec: {accessModes: [ReadWriteOnce], storageClassName: disks, volumeName: disk, resources: {requests: {storage: 1Gi}}}
-)");
-  apply(workload("Deployment", "disk", "strategy: {type: Recreate}, replicas: " + number(2) + ",",
-                 number(2),
-                 pod("volumes: [{name: d, persistentVolumeClaim: {claimName: disk}}],")));
+  if (!applied_.contains("persistentvolumes/disk")) {
+    apply(
+        "{apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: disks.test}, spec: {}}");
+    apply(
+        "{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {capacity: "
+        "{storage: 1Gi}, accessModes: [ReadWriteOnce], storageClassName: disks, csi: {driver: "
+        "disks.test, volumeHandle: disk}}}");
+    apply(
+        "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: disk}, spec: {accessModes: "
+        "[ReadWriteOnce], storageClassName: disks, resources: {requests: {storage: 1Gi}}}}");
+  }
+  deployment("disk", 1, pod_with_volume("persistentVolumeClaim: {claimName: disk}"),
+             "strategy: {type: Recreate},");
 }
 
-// Taken away from under the pod that uses it, and wanted again.
-void User::own_volume() {
-  if (random_.below(3) == 0) return remove(kPersistentVolumeClaims.at("default", "mine"));
+// A claim that is deleted while a pod uses it, and created again.
+void User::deleted_claim() {
+  if (chance_.percent(33)) return remove(kPersistentVolumeClaims.at(kNamespace, "mine"));
   apply(std::string("{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: mine}, ") +
         kClaimTemplate + "}");
   apply(workload("Deployment", "mine", "replicas: " + number(2) + ",", "1",
-                 pod("volumes: [{name: d, persistentVolumeClaim: {claimName: mine}}],")));
+                 pod_with_volume("persistentVolumeClaim: {claimName: mine}")));
 }
 
-void User::widgets() {
-  apply("{apiVersion: example.com/v1, kind: Widget, metadata: {name: w" + number(3) +
-        "}, size: " + number(9) + "}");
-}
-
-void User::definition() {
-  if (random_.below(3) == 0) {
-    return remove(kCustomResourceDefinitions.at("", "widgets.example.com"));
-  }
+void User::custom_resources() {
+  if (chance_.percent(25)) return remove(kCustomResourceDefinitions.at("", "widgets.example.com"));
   apply(kDefinition);
+  cluster_.run_for(100ms);
+  const std::string name = "w" + number(3);
+  apply("{apiVersion: example.com/v1, kind: Widget, metadata: {name: " + name +
+        "}, size: " + number(9) + "}");
 }
 
 void User::roles() {
@@ -291,7 +326,7 @@ void User::roles() {
 }
 
 void User::service_cidr() {
-  if (random_.below(2) == 0) {
+  if (chance_.below(2) == 0) {
     return remove(client::Ref{"networking.k8s.io", "v1", "servicecidrs", "", "more"});
   }
   apply(
@@ -299,16 +334,15 @@ void User::service_cidr() {
       "[10.97.0.0/24]}}");
 }
 
-void User::short_lived_token() {
+void User::bootstrap_token() {
   const std::string id = "abcde" + number(10);
   apply("{apiVersion: v1, kind: Secret, metadata: {name: bootstrap-token-" + id +
         ", namespace: kube-system}, type: bootstrap.kubernetes.io/token, stringData: {token-id: " +
         id + ", token-secret: 0123456789abcdef, expiration: '" +
-        format_time(cluster_.env().clock->wall() + std::chrono::seconds(random_.below(90))) +
-        "'}}");
+        format_time(cluster_.env.clock->wall() + std::chrono::seconds(chance_.below(90))) + "'}}");
 }
 
-void User::policy() {
+void User::admission_policy() {
   apply(
       "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: "
       "{name: names}, spec: {matchConstraints: {resourceRules: [{apiGroups: [''], apiVersions: "
@@ -318,37 +352,38 @@ void User::policy() {
 }
 
 void User::whole_namespace() {
-  if (random_.below(2) == 0) return remove(kNamespaces.at("", "tmp"));
+  if (chance_.percent(50)) return remove(kNamespaces.at("", "tmp"));
   apply("{apiVersion: v1, kind: Namespace, metadata: {name: tmp}}");
-  apply(R"(
-{apiVersion: v1, kind: Service, metadata: {name: s, namespace: tmp}, spec: {selector: {app: d}, ports: [{port: 80}]}}
----
-{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c, namespace: tmp}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
----
-{apiVersion: apps/v1, kind: Deployment, metadata: {name: d, namespace: tmp}, spec: {replicas: 3, selector: {matchLabels: {app: d}}, template: {metadata: {labels: {app: d}}, spec: {containers: [{name: c, image: i, volumeMounts: [{name: v, mountPath: /v}]}], volumes: [{name: v, persistentVolumeClaim: {claimName: c}}]}}}}
-)");
+  apply(
+      "{apiVersion: v1, kind: Service, metadata: {name: s, namespace: tmp}, spec: {selector: {app: "
+      "d}, ports: [{port: 80}]}}");
+  apply(std::string("{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c, namespace: "
+                    "tmp}, ") +
+        kClaimTemplate + "}");
+  apply(
+      "{apiVersion: apps/v1, kind: Deployment, metadata: {name: d, namespace: tmp}, spec: "
+      "{replicas: 2, selector: {matchLabels: {app: d}}, template: {metadata: {labels: {app: d}}, "
+      "spec: " +
+      pod_with_volume("persistentVolumeClaim: {claimName: c}") + "}}}");
 }
 
 void User::silent_node() {
-  apply("{apiVersion: v1, kind: Node, metadata: {name: sim-" + number(4) +
+  apply("{apiVersion: v1, kind: Node, metadata: {name: sim-" + number(2) +
         ", annotations: {skiff.io/simulated: '" + any({"silent", "true", "true"}) + "'}}}");
 }
 
-// One that goes for good, with all that was on it. Another of its name may come.
-void User::lost_node() {
-  if (random_.below(2) == 0) return remove(kNodes.at("", "extra"));
+// A node that is deleted with its pods running. Another may take its name.
+void User::deleted_node() {
+  if (chance_.below(2) == 0) return remove(kNodes.at("", "extra"));
   apply(
       "{apiVersion: v1, kind: Node, metadata: {name: extra, labels: {kubernetes.io/hostname: "
       "extra}, annotations: {skiff.io/simulated: 'true'}}}");
 }
 
-// What nobody but the garbage collector looks after.
-void User::owner_of_maps() {
-  const client::Ref at = kConfigMaps.at("default", "owner");
-  if (random_.below(2) == 0) {
-    const std::string how = any({"Background", "Foreground", "Orphan"});
-    return remove(at, how.c_str());
-  }
+// Dependents that only the garbage collector manages.
+void User::owned_config_maps() {
+  const client::Ref at = kConfigMaps.at(kNamespace, "owner");
+  if (chance_.percent(50)) return remove(at, any_policy());
   apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: owner}}");
   const auto owner = cluster_.run(cluster_.client().get(at));
   if (!owner) return;
@@ -360,14 +395,107 @@ void User::owner_of_maps() {
   }
 }
 
-void User::end() {
-  for (int i = 0; i < 4; ++i) {
-    apply("{apiVersion: v1, kind: Node, metadata: {name: sim-" + std::to_string(i) +
-          ", annotations: {skiff.io/simulated: 'true'}}}");
+void User::crash_loop() {
+  deployment("crash", 2, pod_with_neighbor(container("command: [crash]", "broken")));
+}
+
+void User::init_crash_loop() {
+  const std::string init = container("command: [exit, '0', '1']", "init");
+  const std::string sidecar = container("command: [crash], restartPolicy: Always", "sidecar");
+  deployment("init", 2, pod_with_neighbor("", "initContainers: [" + init + sidecar + "],"));
+}
+
+void User::missing_image() {
+  deployment("image", 2, pod_with_neighbor(container("", "broken", "late:1")));
+}
+
+void User::missing_config_map() {
+  if (chance_.percent(20)) return apply(kLateConfigMap);
+  if (chance_.percent(30)) return remove(kConfigMaps.at(kNamespace, "late"));
+  deployment("config", 2, pod_with_volume("configMap: {name: late}"));
+}
+
+void User::missing_secret() {
+  if (chance_.percent(20)) return apply(kLateSecret);
+  if (chance_.percent(30)) return remove(kSecrets.at(kNamespace, "late"));
+  deployment("secret", 2,
+             pod_with_neighbor(container("envFrom: [{secretRef: {name: late}}]", "broken")));
+}
+
+void User::failing_probes() {
+  const std::string check = "{exec: {command: [check]}}";
+  const std::string field = any({"livenessProbe: @", "readinessProbe: @", "startupProbe: @",
+                                 "lifecycle: {postStart: @}", "lifecycle: {preStop: @}"});
+  const std::size_t at = field.find('@');
+  const std::string broken =
+      container(field.substr(0, at) + check + field.substr(at + 1), "broken");
+  deployment("probed", 2, pod_with_neighbor(broken));
+}
+
+void User::failing_job() {
+  const std::string name = "failing-" + number(3);
+  if (deletes(kJobs, name) || cluster_.run(cluster_.client().get(kJobs.at(kNamespace, name))))
+    return;
+  const std::string spec = pod(kOnKubelet + ("restartPolicy: " + any({"Never,", "OnFailure,"})),
+                               container("command: [exit, '1', '3']"));
+  apply("{apiVersion: batch/v1, kind: Job, metadata: {name: " + name +
+        "}, spec: {backoffLimit: 2, template: {spec: " + spec + "}}}");
+}
+
+// Pods that end. Their containers must not run again, whatever happens meanwhile.
+void User::run_once() {
+  const auto exits = [this](const std::string& code, const std::string& name) {
+    return container("command: [exit, '" + code + "', '" + number(20) + "']", name);
+  };
+  const bool never = chance_.percent(70);
+  std::string fields = kOnKubelet;
+  fields += never ? "restartPolicy: Never," : "restartPolicy: OnFailure,";
+  fields += "initContainers: [" + exits(never ? any({"0", "1"}) : "0", "init") + "],";
+  if (chance_.percent(20)) fields += "activeDeadlineSeconds: 15,";
+  const std::string first = exits("0", "first");
+  const std::string containers = first + exits(never ? any({"0", "1"}) : "0", "second");
+  apply(bare_pod("once-" + std::to_string(pods_++), pod(fields, containers)));
+}
+
+void User::deleted_during_set_up() {
+  const std::string name = "brief-" + std::to_string(pods_++);
+  std::string source = any({"emptyDir: {}", "configMap: {name: late}", kEphemeral.c_str()});
+  if (applied_.contains("persistentvolumes/disk") && chance_.percent(70)) {
+    source = "persistentVolumeClaim: {claimName: disk}";
   }
-  remove(kCronJobs.at("default", "tick"));
-  // A claim that was taken away from under it goes with the last pod.
-  remove(kDeployments.at("default", "mine"));
+  apply(bare_pod(name, pod_with_volume(source)));
+  cluster_.run_for(chance_.up_to(chance_.percent(50) ? 300ms : 3'000ms));
+  remove(kPods.at(kNamespace, name), any({"Background", "Foreground", "Orphan", "Force"}));
+}
+
+void User::delete_a_pod() {
+  const std::vector<api::ObjectPtr> pods = cluster_.list(kPods);
+  if (pods.empty()) return;
+  const client::Ref ref = kPods.at(pods[chance_.below(pods.size())]->key());
+  remove(ref, any({"Background", "Foreground", "Orphan", "Force"}));
+}
+
+void User::repair() {
+  for (const char* name : {"sim-0", "sim-1"}) {
+    apply(
+        fmt::format("{{apiVersion: v1, kind: Node, metadata: {{name: {}, annotations: "
+                    "{{skiff.io/simulated: 'true'}}}}}}",
+                    name));
+  }
+  for (const auto& machine : cluster_.machines) {
+    machine->containers.repaired = true;
+    machine->images.register_builtin("late:1", machine->directory + "/program", {});
+  }
+  apply(kLateConfigMap);
+  apply(kLateSecret);
+  if (applied_.contains("resourceslices/gpus")) device_slice(false);
+  remove(kCronJobs.at(kNamespace, "tick"));
+  // Its claim may be terminating, and waits for its pods.
+  remove(kDeployments.at(kNamespace, "mine"));
+}
+
+void User::delete_all() {
+  for (const auto& [name, ref] : applied_) remove(ref, any({"Background", "Foreground"}));
 }
 
 }  // namespace skiff::sim

@@ -1,36 +1,40 @@
-// Simulated users, who apply, change and delete manifests and fail nodes regardless of what the
-// controllers are doing. Their final desired state tells the checker what must exist.
+// A user who applies, changes and deletes workloads, regardless of what the cluster is doing.
 #pragma once
 
-#include "skiff/app/cluster.hpp"
-#include "skiff/base/random.hpp"
+#include <map>
+
+#include "cluster.hpp"
 
 namespace skiff::sim {
 
 class User {
  public:
-  User(app::Cluster& cluster, std::uint64_t seed) : cluster_(cluster), random_(seed) {}
+  // Picks the kinds of change that this run uses: about as many broken workloads as healthy ones.
+  User(SimCluster& cluster, std::uint64_t seed);
 
-  // One of everything.
+  // Makes each of those changes once.
   void begin();
-  // Something else is wanted.
   void change();
-  // Nodes speak again, and nothing is left that changes by itself.
-  void end();
-
-  const std::string& last() const noexcept { return last_; }
+  // Removes every cause of failure, and everything that changes by itself.
+  void repair();
+  // Deletes everything that was applied.
+  void delete_all();
 
  private:
   using Change = void (User::*)();
-  static const std::vector<Change>& changes();
 
   void apply(const std::string& yaml);
-  void remove(const client::Ref& ref, const char* policy = "Background");
+  void remove(const client::Ref& ref, const std::string& policy = "Background");
   std::string any(std::initializer_list<const char*> words);
-  std::string number(std::uint64_t below) { return std::to_string(random_.below(below)); }
+  std::string any_policy() { return any({"Background", "Foreground", "Orphan"}); }
+  std::string number(std::uint64_t below) { return std::to_string(chance_.below(below)); }
+  // Sometimes deletes the object instead of letting the caller apply it.
+  bool deletes(const client::Ref& resource, const std::string& name);
+  void deployment(const std::string& name, std::uint64_t max_replicas, const std::string& pod,
+                  const std::string& fields = "");
 
-  void deployment();
-  void elastic();
+  void web();
+  void autoscaler();
   void stateful_set();
   void daemon_set();
   void replication_controller();
@@ -38,29 +42,43 @@ class User {
   void cron_job();
   void service();
   void external_service();
-  void balanced_service();
-  void budget();
+  void load_balancer();
+  void disruption_budget();
   void quota();
   void devices();
-  void tainted_device();
-  void scratch_volumes();
+  void device_slice(bool tainted);
+  void ephemeral_volumes();
   void attached_volume();
-  void own_volume();
-  void widgets();
-  void definition();
+  void deleted_claim();
+  void custom_resources();
   void roles();
   void service_cidr();
-  void short_lived_token();
-  void policy();
+  void bootstrap_token();
+  void admission_policy();
   void whole_namespace();
   void silent_node();
-  void lost_node();
-  void owner_of_maps();
+  void deleted_node();
+  void owned_config_maps();
 
-  app::Cluster& cluster_;
-  SeededRandom random_;
-  std::string last_;
+  void crash_loop();
+  void init_crash_loop();
+  void missing_image();
+  void missing_config_map();
+  void missing_secret();
+  void failing_probes();
+  void failing_job();
+  void run_once();
+  void deleted_during_set_up();
+  void delete_a_pod();
+
+  SimCluster& cluster_;
+  Chance chance_;
+  std::vector<Change> healthy_;
+  std::vector<Change> broken_;
+  std::map<std::string, client::Ref> applied_;  // outside the user's namespaces, by name
   std::uint64_t jobs_ = 0;
+  std::uint64_t pods_ = 0;
+  std::string pod_management_;
 };
 
 }  // namespace skiff::sim
