@@ -12,6 +12,7 @@
 #include "skiff/kubelet/kubelet.hpp"
 #include "skiff/linux/ranges.hpp"
 #include "skiff/network/cni.hpp"
+#include "skiff/network/host_firewall.hpp"
 #include "skiff/network/network.hpp"
 #include "skiff/network/policies.hpp"
 #include "skiff/network/routes.hpp"
@@ -28,8 +29,10 @@ struct WorkerCidrs {
 
 class Worker {
  public:
-  // `client` writes as this node. All references outlive this.
-  Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client);
+  // `client` writes as this node. `informer_client`, if given, replaces it for the informers that
+  // the components share: Services, EndpointSlices, Nodes and NetworkPolicies. All outlive this.
+  Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client,
+         client::Client* informer_client = nullptr);
   ~Worker();
 
   // Creates the enabled components that the host supports, and logs those it does not.
@@ -47,7 +50,7 @@ class Worker {
   Result<void> detect_nftables();
   bool uses_userspace_proxy() const;  // whether the userspace proxy is used
   void make_proxy();
-  void make_dns();
+  Result<void> make_dns();
   void make_ingress();
   Task<Result<void>> make_network();
   Task<void> make_cni_network();
@@ -56,6 +59,8 @@ class Worker {
   Task<Result<void>> open_network(netlink::Ranges ranges);
   Task<Result<void>> make_kubelet(const Identity& identity);
   Task<Result<void>> open_images();
+  void create_kubelet();
+  Task<Result<void>> start_kubelet(TaskGroup* parent);
 
   Env env_;
   const ServerOptions& options_;
@@ -64,7 +69,6 @@ class Worker {
   client::InformerFactory informers_;
   bool nftables_ = true;  // the host supports nftables
   bool images_open_ = false;
-  bool ends_pods_ = false;  // when the machine is shut down
   std::unique_ptr<proxy::Proxy> proxy_;
   std::unique_ptr<dns::Server> dns_;
   std::unique_ptr<ingress::Ingress> ingress_;
@@ -74,7 +78,9 @@ class Worker {
   std::unique_ptr<network::CniNetwork> cni_;  // replaces the built-in network, routes and policies
   std::unique_ptr<network::RouteController> routes_;
   std::unique_ptr<network::PolicyController> policies_;
+  std::unique_ptr<network::HostFirewall> firewall_;
   std::unique_ptr<PodCidr> pod_cidr_;
+  kubelet::Options kubelet_options_;
   std::unique_ptr<kubelet::Kubelet> kubelet_;
 };
 

@@ -6,13 +6,17 @@
 #include "cluster/certificates.hpp"
 #include "cluster/encryption.hpp"
 #include "cluster/membership.hpp"
+#include "cluster/shared_tokens.hpp"
 #include "node/worker.hpp"
 #include "options/access_options.hpp"
 #include "options/scheduler_options.hpp"
 #include "options/simulated_options.hpp"
 #include "options/token_file.hpp"
+#include "process/data_dir.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
+#include "process/proxy_environment.hpp"
+#include "process/supervision.hpp"
 #include "server/addresses.hpp"
 #include "server/aggregated_client.hpp"
 #include "server/cluster_api.hpp"
@@ -55,8 +59,11 @@ class Server {
   Server(asio::io_context& io, ServerOptions options)
       : options_(std::move(options)),
         blocking_(3),
-        env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
-        core_(env_.executor),
+        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+                     options_.data_dir, options_.node_name),
+        env_(supervision_.env()),
+        api_env_(component_env(env_, "apiserver")),
+        core_(api_env_.executor),
         parts_(env_.executor),
         ended_(env_.executor) {
     publish_process(metrics_);
@@ -81,6 +88,7 @@ class Server {
       log::info("app", "stopping; pods keep running");
       if (address_lost_) *exit_code = kRestartExitCode;
     }
+    supervision_.stop_restarting();
     if (worker_) co_await worker_->kill_pods();
     asio::steady_timer timeout(env_.executor);
     exit_if_stuck(&timeout, [this] { return std::string(stopping_) + ": " + running_tasks(); });
@@ -101,6 +109,7 @@ class Server {
     if (uses_ipv6(options_) && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
     SKIFF_CO_CHECK(check_cluster_range());
     choose_node_ip();
+    exempt_cluster_from_proxy(options_);
     SKIFF_CO_TRY(scheduler_, load_scheduler_options(options_.scheduler_config));
     SKIFF_CO_TRY(simulated_, load_simulated_options(options_));
     if (options_.datastore == "sqlite") {  // before anything is written to the data directory
@@ -109,17 +118,42 @@ class Server {
     SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
-    membership_ = make_membership(env_, options_);
+    free_space_if_full(options_.data_dir);
+    if (has_database()) SKIFF_CO_CHECK(check_state_is_present(options_));
+    membership_ = make_membership(critical_component_env(env_, "store"), options_);
     SKIFF_CO_CHECK(co_await membership_->prepare());
     service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
-    SKIFF_CO_TRY(identity_, load_or_create_identity(env_, options_, service_ip_));
+    SKIFF_CO_TRY(identity_, advised(load_or_create_identity(env_, options_, service_ip_)));
     SKIFF_CO_TRY(encryption_, Encryption::open(env_, options_));
     SKIFF_CO_CHECK(co_await open());
     if (options_.cluster_reset) co_return co_await membership_->remove_other_members(store_.get());
     co_await membership_->wait_for_state(store_.get());
     SKIFF_CO_CHECK(co_await start_api());
-    SKIFF_CO_CHECK(write_kubeconfigs());
+    SKIFF_CO_CHECK(write_startup_files());
     co_return co_await start_components();
+  }
+
+  bool has_database() const { return options_.datastore == "sqlite"; }
+
+  // Adds the recovery advice to an error that indicates corrupt files.
+  template <class T>
+  Result<T> advised(Result<T> result) const {
+    if (result || !has_database()) return result;
+    const Code code = result.error().code;
+    if (code != Code::invalid && code != Code::internal && code != Code::conflict) return result;
+    return with_recovery_advice(result.error(), options_);
+  }
+
+  // A full disk must not prevent the start, because only a running kubelet can free space.
+  Result<void> write_startup_files() {
+    NodeRecord record{options_.node_name, ""};
+    if (has_database()) record.datastore = membership_->shared() ? "raft" : "sqlite";
+    for (const Result<void>& written : {record.write(options_.data_dir), write_kubeconfigs()}) {
+      if (written) continue;
+      if (written.error().code != Code::unavailable) return written;
+      log::error("app", "failed to write a file; continuing", {{"error", written.error()}});
+    }
+    return {};
   }
 
   void choose_node_ip() {
@@ -161,7 +195,7 @@ class Server {
     o.tls = api_tls(identity_);
     o.format_rejection = apiserver::ApiServer::format_rejection;
     o.name = "apiserver";
-    https_ = std::make_unique<http::Server>(env_, mux_, std::move(o));
+    https_ = std::make_unique<http::Server>(api_env_, mux_, std::move(o));
     SKIFF_CHECK(https_->listen());
     listening_ = true;
     return {};
@@ -174,9 +208,11 @@ class Server {
       mux_.mount(std::string(raft::kRaftPath), peers);
       SKIFF_CO_CHECK(listen());
     }
-    SKIFF_CO_TRY(auto log, membership_->open_log(encryption_->encryptor()));
+    SKIFF_CO_TRY(auto log, advised(membership_->open_log(encryption_->encryptor())));
     const store::StoreOptions store_options;
-    SKIFF_CO_TRY(store_, co_await store::Store::open(env_, std::move(log), store_options));
+    const Env store_env = critical_component_env(env_, "store");
+    auto opened = co_await store::Store::open(store_env, std::move(log), store_options);
+    SKIFF_CO_TRY(store_, advised(std::move(opened)));
     if (!listening_) SKIFF_CO_CHECK(listen());
     co_return Result<void>();
   }
@@ -215,10 +251,11 @@ class Server {
     }
     tokens_ = std::make_unique<apiserver::ServiceAccountTokens>(env_, std::move(token_options));
     SKIFF_CO_TRY(auto registry_settings, registry_options());
-    registry_ = std::make_unique<registry::Registry>(env_, *store_, std::move(registry_settings));
+    registry_ =
+        std::make_unique<registry::Registry>(api_env_, *store_, std::move(registry_settings));
     SKIFF_CO_CHECK(co_await registry_->start(core_));
 
-    tunnels_ = std::make_unique<TunnelServer>(env_, *registry_);
+    tunnels_ = std::make_unique<TunnelServer>(component_env(env_, "tunnel"), *registry_);
     http::ClientOptions node_client;
     node_client.tls = node_client_tls(identity_);
     apiserver::Options api_options;
@@ -226,7 +263,7 @@ class Server {
     api_options.way = [this](const std::string& node, const std::string& target) {
       return tunnels_->way(node, target);
     };
-    nodes_ = std::make_unique<http::Client>(env_, std::move(node_client));
+    nodes_ = std::make_unique<http::Client>(api_env_, std::move(node_client));
     api_options.nodes = nodes_.get();
     api_options.own_node = options_.node_name;
     if (options_.binds_one_address()) api_options.own_node_address = options_.bind_address;
@@ -241,27 +278,37 @@ class Server {
     api_options.front_proxy = tls_identity(identity_.front_proxy);
     api_options.front_proxy_ca_pem = identity_.front_proxy_ca_pem;
     SKIFF_CO_TRY(auto access, access_settings(*options_.access, options_.data_dir));
-    SKIFF_CO_TRY(access_, co_await apiserver::Access::make(env_, std::move(access)));
-    access_->start(core_);
+    SKIFF_CO_TRY(access_, co_await apiserver::Access::make(api_env_, std::move(access)));
     api_options.access = access_.get();
     api_options.checks.push_back(store_check());
+    api_options.checks.push_back({"components", [this] { return supervision_.check(); }});
     SKIFF_CO_TRY(snapshots_,
                  ServerSnapshots::make(env_, options_, identity_, *encryption_, *store_));
     api_options.backups = snapshots_.get();
-    api_ = std::make_unique<apiserver::ApiServer>(env_, *registry_, tokens_.get(),
+    api_ = std::make_unique<apiserver::ApiServer>(api_env_, *registry_, tokens_.get(),
                                                   std::move(api_options));
     membership_->know(*registry_);
     loopback_client_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_,
                                                     *encryption_, *snapshots_, *membership_);
+    loopback_client_->set_warnings([this] { return supervision_.warnings(); });
     for (const std::string_view path : ClusterApi::kBootstrapPaths) {
       mux_.mount(std::string(path), loopback_client_.get());
     }
     for (const std::string_view path : ClusterApi::kAuthorizedPaths) {
       api_->mount(std::string(path), loopback_client_.get());
     }
+    shared_tokens_ = std::make_unique<SharedTokens>(env_, options_, *registry_, identity_.ca_pem,
+                                                    identity_.cluster_id);
+    mux_.mount(SharedTokens::kPath, shared_tokens_.get());
+    supervise(env_, "shared-tokens", core_, [this](TaskGroup& group) {
+      group.spawn("pre-shared tokens", shared_tokens_->reconcile());
+    });
     api_->mount(kTunnelPath, tunnels_.get());
     mux_.mount("/", api_.get());
-    api_->start(core_);
+    supervise(env_, "apiserver", core_, [this](TaskGroup& group) {
+      access_->start(group);
+      api_->start(group);
+    });
     api_->set_ready();
     co_return Result<void>();
   }
@@ -290,6 +337,9 @@ class Server {
   }
 
   Task<Result<void>> start_components() {
+    supervision_client_ = std::make_unique<registry::DirectClient>(
+        *registry_, registry::master_user("skiff:supervisor"));
+    supervision_.start(parts_, *supervision_client_, false);
     leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_, simulated_,
                                        identity_, membership_->election());
     leader_->start();
@@ -298,32 +348,52 @@ class Server {
     worker_ = std::make_unique<Worker>(env_, options_, ranges_, *node_client_);
     SKIFF_CO_CHECK(co_await worker_->make(identity_));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
-    membership_->start(core_, [this] { end(); });
-    encryption_->start(core_, *store_, [this] { return membership_->settled(); });
-    core_.spawn("certificates", rotate_identity(env_, options_, service_ip_, identity_.renew_at,
-                                                [this](const Identity& fresh) { adopt(fresh); }));
-    snapshots_->start(core_, *registry_);
-    // Servers of a cluster know each other by their addresses.
-    if (chose_address_ && !membership_->shared()) core_.spawn("own address", watch_address());
+    start_maintenance();
     if (options_.fork) {
       fork_client_ =
           std::make_unique<registry::DirectClient>(*registry_, registry::master_user("skiff:fork"));
-      parts_.spawn("pods of a fork", simulate_kubelets(env_, fork_client_.get()));
+      supervise(env_, "fork-kubelets", parts_, [this](TaskGroup& group) {
+        group.spawn("pods of a fork", simulate_kubelets(env_, fork_client_.get()));
+      });
     } else {
-      SKIFF_CO_CHECK(start_manifests());
+      SKIFF_CO_CHECK(make_manifests());
+      supervise(component_env(env_, "manifests"), parts_, &manifests_,
+                [this] { return make_manifests(); });
     }
     parts_.spawn("slim down", trim_memory(&clock_));
     co_return Result<void>();
   }
 
-  Result<void> start_manifests() {
+  void start_maintenance() {
+    supervise(env_, "membership", core_,
+              [this](TaskGroup& group) { membership_->start(group, [this] { end(); }); });
+    supervise(env_, "encryption", core_, [this](TaskGroup& group) {
+      encryption_->start(group, *store_, [this] { return membership_->settled(); });
+    });
+    supervise(env_, "certificates", core_, [this](TaskGroup& group) {
+      group.spawn("certificates", rotate_identity(env_, options_, service_ip_, identity_.renew_at,
+                                                  [this](const Identity& fresh) { adopt(fresh); }));
+    });
+    supervise(env_, "snapshots", core_,
+              [this](TaskGroup& group) { snapshots_->start(group, *registry_); });
+    if (has_database()) {
+      supervise(env_, "disk-reserve", parts_, [this](TaskGroup& group) {
+        group.spawn("disk reserve", restore_reserve(env_, options_.data_dir));
+      });
+    }
+    if (!chose_address_) return;
+    supervise(env_, "node-address", core_,
+              [this](TaskGroup& group) { group.spawn("own address", watch_address()); });
+  }
+
+  Result<void> make_manifests() {
+    const Env env = component_env(env_, "manifests");
     ManifestController::Options o;
     o.directories = options_.manifests;
     o.directories.push_back(options_.data_dir + "/manifests");
     SKIFF_CHECK(make_data_dir(o.directories.back()));
     o.record = options_.data_dir + "/manifests.json";
-    manifests_ = std::make_unique<ManifestController>(env_, *registry_, std::move(o));
-    manifests_->start(parts_);
+    manifests_ = std::make_unique<ManifestController>(env, *registry_, std::move(o));
     return {};
   }
 
@@ -351,7 +421,10 @@ class Server {
   // Certificates, endpoints, routes and statuses speak of the node's address. Pods notice nothing
   // of a new start, and it leaves none of them behind.
   Task<void> watch_address() {
-    co_await address_lost(&clock_, options_.node_ip, "skiff0", true);
+    // A single server falls back to the bridge's address, unless it has that already: the bridge
+    // may take long to appear. A server with peers keeps its address while it has no other.
+    const bool falls_back = !membership_->shared() && ranges_.node_addresses.empty();
+    co_await address_lost(&clock_, options_.node_ip, "skiff0", falls_back);
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
     end();
@@ -429,7 +502,9 @@ class Server {
   metrics::Registry metrics_;
   std::optional<LoopLatency> turns_;
   BlockingPool blocking_;
+  Supervision supervision_;
   Env env_;
+  Env api_env_;
   TaskGroup core_;   // registry, store and certificate maintenance
   TaskGroup parts_;  // everything that stands on the API
   Signal ended_;
@@ -452,10 +527,12 @@ class Server {
   std::unique_ptr<apiserver::Access> access_;
   std::unique_ptr<apiserver::ApiServer> api_;
   std::unique_ptr<ClusterApi> loopback_client_;
+  std::unique_ptr<SharedTokens> shared_tokens_;
   Mux mux_;
   std::unique_ptr<http::Server> https_;
   std::unique_ptr<AggregatedClient> node_client_;
   std::unique_ptr<registry::DirectClient> fork_client_;  // speaks for the nodes of a copy
+  std::unique_ptr<registry::DirectClient> supervision_client_;
   scheduler::Options scheduler_;
   simulated::Options simulated_;
   std::unique_ptr<Leader> leader_;

@@ -6,6 +6,7 @@
 
 #include "server/http1.hpp"
 #include "server/http2.hpp"
+#include "skiff/base/contain.hpp"
 #include "sockets.hpp"
 
 namespace skiff::http {
@@ -17,6 +18,7 @@ constexpr std::string_view kPlainOnTls =
 constexpr std::size_t kLingerBytes = 32 * 1024 * 1024;
 constexpr Duration kLinger = 2s;
 constexpr std::size_t kConnectionOverheadBytes = 8 * 1024;  // objects and coroutine frames
+constexpr std::size_t kConnectionBaseBytes = 64 * 1024;     // including an ordinary TLS handshake
 
 }  // namespace
 
@@ -27,7 +29,7 @@ Connection::Connection(ServerCore& server, int fd)
       stream(server.env.executor, fd, server.scratch) {
   if (core.open_connections != nullptr) core.open_connections->add(1);
   stream.before_wait([this] {
-    if (!memory.is_exempt()) stream_charge_.set(kConnectionOverheadBytes + stream.memory());
+    stream_charge_.set(kConnectionOverheadBytes + stream.memory(), kConnectionBaseBytes);
   });
 }
 
@@ -38,9 +40,9 @@ Connection::~Connection() {
 void Connection::begin(Version plain) { tasks.spawn("http connection", run(plain)); }
 
 Authentication Connection::authenticate(const Request& header) {
-  if (memory.is_exempt()) return Authentication::succeeded;
+  if (memory.is_authenticated()) return Authentication::succeeded;
   const Authentication result = core.handler.authenticate(header);
-  if (result == Authentication::succeeded) memory.exempt();
+  if (result == Authentication::succeeded) memory.mark_authenticated();
   return result;
 }
 
@@ -89,13 +91,18 @@ Task<void> Connection::run(Version plain) {
     }
   } const closer{this};
   Version version = plain;
-  if (!co_await open(&version)) co_return;
-  if (version == Version::http2) {
-    protocol_ = std::make_unique<Http2>(*this);
-  } else {
-    protocol_ = std::make_unique<Http1>(*this);
+  try {
+    const bool opened = co_await open(&version);
+    if (!opened) co_return;
+    if (version == Version::http2) {
+      protocol_ = std::make_unique<Http2>(*this);
+    } else {
+      protocol_ = std::make_unique<Http1>(*this);
+    }
+    co_await protocol_->serve();
+  } catch (...) {
+    contain_exception(core.env, "http", core.options.name);
   }
-  co_await protocol_->serve();
 }
 
 Task<bool> Connection::open(Version* version) {
@@ -113,7 +120,7 @@ Task<bool> Connection::open(Version* version) {
       co_return false;
     }
     tls->describe(*stream.tls(), core.env.clock->wall(), *described);
-    if (described->client_certificate) memory.exempt();
+    if (described->client_certificate) memory.mark_authenticated();
     *version = speaks_http2(*stream.tls()) ? Version::http2 : Version::http1;
   } else if (core.options.h2c) {
     arm(core.options.limits.idle);

@@ -49,7 +49,9 @@ def enter_namespace():
         subprocess.run(["ip", "netns", "exec", name, "ip", "link", "set", "lo", "up"], check=True)
         # kubectl remembers what kinds there are by the server's address, which every test's server has.
         with tempfile.TemporaryDirectory(prefix="skiff-e2e-kinds-") as kinds:
-            env = dict(os.environ, SKIFF_E2E_NETNS=name, KUBECACHEDIR=kinds)
+            # This machine's HTTP proxy is unreachable from the namespace.
+            env = {key: value for key, value in os.environ.items() if not key.lower().endswith("_proxy")}
+            env.update(SKIFF_E2E_NETNS=name, KUBECACHEDIR=kinds)
             done = subprocess.run(["ip", "netns", "exec", name, sys.executable] + sys.argv, env=env)
         code = done.returncode
     finally:
@@ -181,6 +183,8 @@ def remove_files(state, data):
 class Cluster:
     """A skiff server with a data directory of its own."""
 
+    before_exec = None  # called in the server's process
+
     def __init__(self, skiff=None, flags=()):
         self.skiff = str(skiff or os.environ.get("SKIFF", ROOT / "build" / "skiff"))
         self.data = pathlib.Path(tempfile.mkdtemp(prefix="skiff-e2e-"))
@@ -195,7 +199,7 @@ class Cluster:
         began = time.monotonic()
         self.process = subprocess.Popen(
             [self.skiff, "server", "--data-dir", str(self.data)] + self.flags,
-            stdout=self.log, stderr=self.log, start_new_session=True)
+            stdout=self.log, stderr=self.log, start_new_session=True, preexec_fn=self.before_exec)
 
         def ready():
             check(self.process.poll() is None, "the server ended: " + self.tail())
