@@ -82,7 +82,6 @@ Duration KeyLimiter::delay(const api::NamespacedName& key, TimePoint now) const 
                    it->second.repeats_refilled - now - kRepeatBurst});
 }
 
-// Forgets the keys whose buckets are nearly full.
 void KeyLimiter::evict(TimePoint now) {
   std::erase_if(entries_, [now](const auto& entry) {
     const Entry& e = entry.second;

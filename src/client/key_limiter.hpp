@@ -32,6 +32,9 @@ class KeyLimiter {
   Verdict record(const api::NamespacedName& key, const Reconcile& reconcile, TimePoint now);
   // How long `key` must wait before its next reconcile.
   Duration delay(const api::NamespacedName& key, TimePoint now) const;
+  // Forgets the keys whose buckets are nearly full.
+  void evict(TimePoint now);
+  bool empty() const noexcept { return entries_.empty(); }
 
  private:
   struct Entry {
@@ -40,7 +43,6 @@ class KeyLimiter {
     std::vector<std::uint64_t> contents;  // oldest first
     std::optional<TimePoint> immediate_since, reported;
   };
-  void evict(TimePoint now);
 
   std::map<api::NamespacedName, Entry> entries_;
 };

@@ -22,9 +22,7 @@ constexpr Duration kQuarantineRecheck = 5s;
 
 struct Loop {
   Loop(Env e, Reconciler& r, InformerFactory& f)
-      : env(e), reconciler(&r), informers(&f), queue(e, std::string(r.name())) {}
-
-  static constexpr std::size_t kSweepAlways = 16;
+      : env(e), reconciler(&r), informers(&f), queue(e, std::string(r.name())), recorded(e.executor) {}
 
   struct Parked {
     Outcome writes;
@@ -38,9 +36,9 @@ struct Loop {
   WorkQueue queue;
   std::map<api::NamespacedName, Parked> parked;
   std::size_t wanted = 0;  // parked keys with `wanted` set
-  TimePoint next_sweep{};
   std::set<const Informer*> listening;
   KeyLimiter limiter;
+  Signal recorded;  // the limiter has its first key
 
   // Subscribes the loop to the progress of each cache that it waits for.
   void listen(const Outcome& outcome, const std::shared_ptr<Loop>& self) {
@@ -53,14 +51,11 @@ struct Loop {
   }
 
   void progressed() {
-    // Other keys are checked only now and then: the key of a deleted object may never be wanted.
-    const bool sweep = parked.size() < kSweepAlways || env.clock->now() >= next_sweep;
-    if (sweep) next_sweep = env.clock->now() + kMaxWait;
-    if (wanted == 0 && !sweep) return;
+    if (wanted == 0) return;
     for (auto it = parked.begin(); it != parked.end();) {
       const auto here = it++;
-      if ((!here->second.wanted && !sweep) || !released(*here)) continue;
-      if (here->second.wanted) queue.add(here->first);
+      if (!here->second.wanted || !released(*here)) continue;
+      queue.add(here->first);
       unpark(here);
     }
   }
@@ -109,6 +104,7 @@ struct Loop {
     if (result && done.wrote) done.content = result->content();
     done.immediate_requeue =
         !done.wrote && result->requeue_after && *result->requeue_after < kImmediateRequeue;
+    if (limiter.empty()) recorded.notify_all();
     const KeyLimiter::Verdict verdict = limiter.record(key, done, env.clock->now());
     if (verdict.cause != nullptr)
       report_rate_limited(env, reconciler->name(), activity, verdict.cause);
@@ -173,6 +169,21 @@ Task<void> worker(std::shared_ptr<Loop> loop) {
   }
 }
 
+// The key of a deleted object may never be reconciled again, so nothing else would remove it.
+Task<void> forget_idle_keys(std::shared_ptr<Loop> loop) {
+  constexpr Duration kPeriod = 10min;
+  for (;;) {
+    while (loop->limiter.empty() && loop->parked.empty()) co_await loop->recorded.wait();
+    co_await loop->env.clock->sleep_for(kPeriod);
+    const TimePoint now = loop->env.clock->now();
+    loop->limiter.evict(now);
+    std::erase_if(loop->parked, [now](const auto& entry) {
+      return !entry.second.wanted && entry.second.until <= now;
+    });
+    loop->progressed();
+  }
+}
+
 }  // namespace
 
 std::int64_t revision_of(const api::Object& object) {
@@ -209,6 +220,7 @@ void run_reconciler(Env env, TaskGroup& group, Reconciler& reconciler, InformerF
   for (std::size_t i = 0; i < options.workers; ++i) {
     group.spawn(std::string(reconciler.name()), worker(loop));
   }
+  group.spawn(std::string(reconciler.name()) + " idle keys", forget_idle_keys(loop));
 }
 
 }  // namespace skiff::client

@@ -271,7 +271,7 @@ class Run {
 
   // `per_pod`: wake-ups per minute that each pod may add to those of an empty cluster.
   void check_wake_ups(std::int64_t per_pod) {
-    constexpr std::int64_t kSlack = 4;  // timers with a longer period than the measurement
+    constexpr std::int64_t kSlack = 6;  // timers with a longer period than the measurement
     std::int64_t pods = std::ssize(cluster_.list(client::resources::kPods));
     if (per_pod > 0) ++pods;  // for autoscalers and for additional nodes
     for (const auto& [name, count] : count_wake_ups()) {
