@@ -22,7 +22,11 @@ constexpr Duration kQuarantineRecheck = 5s;
 
 struct Loop {
   Loop(Env e, Reconciler& r, InformerFactory& f)
-      : env(e), reconciler(&r), informers(&f), queue(e, std::string(r.name())), recorded(e.executor) {}
+      : env(e),
+        reconciler(&r),
+        informers(&f),
+        queue(e, std::string(r.name())),
+        recorded(e.executor) {}
 
   struct Parked {
     Outcome writes;
