@@ -101,10 +101,18 @@ def check_functions(path, lines, out):
             start = None
 
 
+def missing_descriptions():
+    """Yields the types and fields for which `kubectl explain` would have no text."""
+    for path in sorted(ROOT.glob("src/api/schema/*.schema")):
+        for block in re.findall(r"^type .*\n(?: .*\n)*", path.read_text().replace("\\\n", ""), re.M):
+            for name in re.findall(r"^(?:type |  (?!inline |-- |#))(\S+).*\n(?! +-- )", block, re.M):
+                yield f"{path.relative_to(ROOT)}: {block.split()[1]}: {name} has no description"
+
+
 def main():
     reach = module_dependencies()
     schema = fields.Schema(ROOT / "src/api/schema")
-    breaches = definitions.twice_defined(ROOT)
+    breaches = definitions.twice_defined(ROOT) + list(missing_descriptions())
     count = 0
     for path in sources():
         count += 1

@@ -161,7 +161,12 @@ class Generator {
     out += text(".format", value("format")) + text(".default_json", value("default"));
     if (a.contains("min")) out += ", .minimum = " + a.at("min");
     if (a.contains("max")) out += ", .maximum = " + a.at("max");
-    return out + text(".description", f.description) + "}";
+    std::string description = f.description;
+    if (const std::string initial = value("default");
+        !initial.empty() && initial != "{}" && initial != "\"\"") {
+      description += " Default: " + initial + ".";
+    }
+    return out + text(".description", description) + "}";
   }
 
   static std::string verb_bits(const std::vector<std::string>& verbs, const std::string& where) {
