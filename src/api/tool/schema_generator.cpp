@@ -146,6 +146,7 @@ class Generator {
     if (a.contains("immutable")) out += ", .immutable = true";
     if (f.pointer) out += ", .has_pointer = true";
     if (f.always) out += ", .always = true";
+    if (a.contains("optional")) out += ", .optional = true";
     if (a.contains("atomic")) out += ", .atomic = true";
     if (f.number) out += ", .number = " + std::to_string(f.number);
     if (f.embedded_in[0])
