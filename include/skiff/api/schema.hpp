@@ -48,7 +48,7 @@ struct Field {
   bool immutable = false;    // may not change after creation
   bool has_pointer = false;  // Go pointer: null and absent differ from zero
   bool always = false;       // encoded even when empty (Go: no omitempty)
-  bool optional = false;  // not required in OpenAPI, although `always` is set
+  bool optional = false;     // not required in OpenAPI, although `always` is set
   bool atomic = false;       // map or struct replaced whole by server-side apply
   std::uint16_t number = 0;  // protobuf field number; 0: not in protobuf
   // Members of embedded Go structs are inlined in JSON but nested in protobuf. These are the field
