@@ -2,6 +2,7 @@
 #include <charconv>
 
 #include "skiff/grpc/grpc.hpp"
+#include "socket_path.hpp"
 #include "transport.hpp"
 
 namespace skiff::grpc {
@@ -127,14 +128,10 @@ class ClientCall final : public Stream, private StreamEvents {
 
 Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::string method,
                                                 std::string request, Duration timeout) {
-  constexpr std::size_t kMax = 107;  // sockaddr_un
-  if (path.size() > kMax) {
-    co_return Error{Code::bad_request, path + ": the socket path exceeds 107 bytes"};
-  }
+  SKIFF_CO_TRY(const SocketAddress address, socket_address(path));
   asio::local::stream_protocol::socket socket(env.executor);
   boost::system::error_code ec;
-  const asio::local::stream_protocol::endpoint there(path);
-  co_await socket.async_connect(there, asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket.async_connect(address.endpoint, asio::redirect_error(asio::use_awaitable, ec));
   if (ec) co_return error_of(kUnavailable, "connect to " + path + ": " + ec.message());
   auto call = std::make_unique<ClientCall>(std::move(socket), std::move(request));
   const CallHeaders headers;

@@ -5,6 +5,7 @@
 #include <deque>
 
 #include "skiff/grpc/grpc.hpp"
+#include "socket_path.hpp"
 #include "transport.hpp"
 
 namespace skiff::grpc {
@@ -162,7 +163,8 @@ Server::~Server() = default;
 Result<void> Server::listen(const std::string& path) {
   ::unlink(path.c_str());
   boost::system::error_code ec;
-  const asio::local::stream_protocol::endpoint here(path);
+  SKIFF_TRY(const SocketAddress address, socket_address(path));
+  const auto& here = address.endpoint;
   impl_->acceptor.open(here.protocol(), ec);
   if (!ec) impl_->acceptor.bind(here, ec);
   if (!ec) impl_->acceptor.listen(asio::socket_base::max_listen_connections, ec);

@@ -121,6 +121,20 @@ constexpr Field kFields[] = {
        SKIFF_TRY(o.shutdown_grace_critical, parse_duration(f, v.as_string()));
        return {};
      }},
+    {"podLogsDir",
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       if (!v.as_string().starts_with('/') || v.as_string().ends_with('/')) {
+         return bad(f, "expected an absolute path without a trailing slash");
+       }
+       o.log_dir = v.as_string();
+       return {};
+     }},
+    {"enableSystemLogHandler",
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       if (!v.is_bool()) return bad(f, "expected true or false");
+       if (!v.as_bool()) o.node_log_dir.clear();
+       return {};
+     }},
     {"staticPodPath",
      [](auto, const Value& v, Options& o) -> Result<void> {
        o.static_pods = v.as_string();

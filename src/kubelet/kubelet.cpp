@@ -2,6 +2,7 @@
 #include "skiff/kubelet/kubelet.hpp"
 
 #include "devices/device_plugins.hpp"
+#include "devices/pod_resources_api.hpp"
 #include "eviction/eviction_manager.hpp"
 #include "images/peer_mirror.hpp"
 #include "node.hpp"
@@ -11,6 +12,7 @@
 #include "pod/worker.hpp"
 #include "server/node_api.hpp"
 #include "skiff/api/version.hpp"
+#include "skiff/kubelet/pod_logs.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/local_volumes.hpp"
 
@@ -52,9 +54,10 @@ class Kubelet::Impl {
         csi_(env, client, objects_, drivers_, options_),
         devices_(env, options_),
         claims_(env, client, options_),
+        pod_resources_(env, devices_, claims_, [this] { return list(); }),
         plugins_(env, options_.root_dir + "/plugins_registry", plugin_handlers()),
         volumes_(env, client, objects_, options_.root_dir, options_.memory_dir),
-        local_volumes_(env, client, options_.node_name, options_.storage_dir),
+        local_volumes_(env, client, options_),
         events_(env, client, "kubelet", options_.node_name),
         puller_(env, client, images, objects_, events_, options_),
         statuses_(env, client),
@@ -84,7 +87,7 @@ class Kubelet::Impl {
                  &devices_,
                  &claims_},
         api_(
-            env, client, options_, runtime, images,
+            env, client, options_, runtime, images, volumes_,
             [this](const std::string& ns, const std::string& name) { return find(ns, name); },
             [this] { return list(); }),
         server_(env, api_, server_options()),
@@ -96,6 +99,7 @@ class Kubelet::Impl {
       });
     }
     volumes_.set_drivers(&csi_);
+    volumes_.set_storage_dir(options_.storage_dir);
     csi_.on_use([this] { return node_.report(); });
     devices_.on_change([this] {
       worker_tasks_.spawn("node's devices", node_.report());
@@ -116,6 +120,14 @@ class Kubelet::Impl {
     if (const Result<void> open = devices_.start(); !open) {
       log::warn("kubelet", "failed to open the device plugin registration socket",
                 {{"error", open.error()}});
+    }
+    if (const Result<void> open = pod_resources_.start(options_.root_dir); !open) {
+      log::warn("kubelet", "failed to open the pod-resources socket", {{"error", open.error()}});
+    }
+    // Driver manifests mount these with the hostPath type Directory.
+    for (const char* name : {"/pods", "/plugins"}) {
+      std::error_code ec;
+      std::filesystem::create_directories(options_.root_dir + name, ec);
     }
     objects_.on_change([this](const std::string& uid) {
       const auto it = workers_.find(uid);
@@ -139,6 +151,7 @@ class Kubelet::Impl {
   Task<void> stop() {
     stopping_ = true;  // ignore further informer events
     if (listening_) co_await server_.stop(1s);
+    co_await pod_resources_.stop();
     co_await devices_.stop();
     co_await claims_.stop();
     worker_tasks_.cancel();
@@ -147,6 +160,8 @@ class Kubelet::Impl {
   }
 
   Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity as_client) {
+    options_.tls = tls;  // for the expiry metrics
+    options_.as_client = as_client;
     SKIFF_CHECK(peers_->set_identity(std::move(as_client)));
     return server_.set_tls(std::move(tls));
   }
@@ -237,6 +252,8 @@ class Kubelet::Impl {
     local_volumes_.start(*group);
     co_await claims_.start();
     group->spawn("drivers of devices", claims_.run());
+    group->spawn("CSI volume limits", drivers_.run(group));
+    group->spawn("CSI unstaging", csi_.run());
     group->spawn("plugins", plugins_.run());
     group->spawn("runtime events", watch_runtime());
     pods_.start(*group);
@@ -294,7 +311,10 @@ class Kubelet::Impl {
     }
     std::set<std::string> uids;
     for (const auto& [uid, pod] : known) uids.insert(uid);
-    auto prune = [&root = options_.root_dir, &uids] { prune_terminal_states(root, uids); };
+    auto prune = [&root = options_.root_dir, &uids] {
+      prune_terminal_states(root, uids);
+      remove_pod_logs(root, [&](const std::string& uid) { return !uids.contains(uid); });
+    };
     co_await env_.blocking->run(std::move(prune));
   }
 
@@ -364,6 +384,7 @@ class Kubelet::Impl {
   CsiVolumes csi_;
   DeviceManager devices_;
   DraManager claims_;
+  PodResourcesApi pod_resources_;
   PluginWatcher plugins_;
   VolumeManager volumes_;
   LocalVolumes local_volumes_;

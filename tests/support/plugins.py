@@ -2,6 +2,7 @@
 gRPC library and the standard socket paths.
 
   plugins.py csi ROOT NAME DIRECTORY        volumes are subdirectories, or loop devices (block)
+  plugins.py resources ROOT                 prints the devices that the pod-resources API lists
   plugins.py device ROOT RESOURCE ID...
   plugins.py claims ROOT NAME CDI_FILE      each claim is a CDI device that sets a variable
 
@@ -114,13 +115,18 @@ class Storage:
         self.socket = str(home / "csi.sock")
         self.servers = [
             serve(self.socket, "csi.v1.Node", {
-                "NodeGetInfo": lambda r, c: pack((1, "node-" + name), (2, 7), (3, pack((1, {"topology.test/zone": "z1"})))),
-                "NodeGetCapabilities": lambda r, c: pack(*[(1, pack((1, pack((1, k))))) for k in (1, 3)]),
+                "NodeGetInfo": lambda r, c: pack((1, "node-" + name), (2, 3 if self.has("small") else 7), (3, pack((1, {"topology.test/zone": "z1"})))),
+                "NodeGetCapabilities": lambda r, c: pack(*[(1, pack((1, pack((1, k))))) for k in (1, 2, 3)]),
+                "NodeGetVolumeStats": lambda r, c: pack((1, pack((1, 600), (2, 1000), (3, 400), (4, 1)))),
                 "NodeStageVolume": self.stage, "NodeUnstageVolume": self.unstage, "NodePublishVolume": self.publish,
                 "NodeUnpublishVolume": self.unpublish, "NodeExpandVolume": self.expand}),
             serve(pathlib.Path(root) / "plugins_registry" / f"{name}-reg.sock", "pluginregistration.Registration", {
                 "GetInfo": lambda r, c: pack((1, "CSIPlugin"), (2, name), (3, self.socket), (4, ["1.0.0"])),
                 "NotifyRegistrationStatus": lambda r, c: say("registered", ok=bool(r.get(1)), error=text(r, 2)) or b""})]
+
+    def has(self, fault):
+        """The test switches a fault on by creating a file."""
+        return (self.directory / f"{fault}.fault").exists()
 
     def volume(self, handle, context):
         path = self.directory / handle
@@ -138,8 +144,10 @@ class Storage:
             subprocess.run(["mount", "--bind", path, staging], check=True)
         return b""
 
-    def unstage(self, r, _):
+    def unstage(self, r, context):
         say("unstage", handle=text(r, 1))
+        if self.has("unstage"):
+            context.abort(grpc.StatusCode.INTERNAL, "the device is busy")
         subprocess.run(["umount", text(r, 2)], capture_output=True)
         return b""
 
@@ -163,9 +171,11 @@ class Storage:
         subprocess.run(["umount", text(r, 2)], capture_output=True)
         return b""
 
-    def expand(self, r, _):
+    def expand(self, r, context):
         size = unpack(r[3][0])[1][0]
         say("expand", handle=text(r, 1), bytes=size)
+        if self.has("expand"):
+            context.abort(grpc.StatusCode.INTERNAL, "the file system is damaged")
         return pack((1, size))
 
 
@@ -267,7 +277,17 @@ class ClaimDriver:
         return self.each(r, "unprepare", lambda uid, name: self.prepared.pop(uid, None) and b"" or b"")
 
 
+def list_pod_resources(root):
+    call = grpc.insecure_channel(f"unix://{root}/pod-resources/kubelet.sock").unary_unary("/v1.PodResourcesLister/List")
+    for pod in map(unpack, unpack(call(b"", timeout=10)).get(1, [])):
+        for container in map(unpack, pod.get(3, [])):
+            for device in map(unpack, container.get(2, [])):
+                print(text(pod, 1), text(container, 1), text(device, 1), text(device, 2))
+
+
 if __name__ == "__main__":
+    if sys.argv[1] == "resources":
+        sys.exit(list_pod_resources(sys.argv[2]))
     kind, where, called, *rest = sys.argv[1:]
     if kind == "csi":
         plugin = Storage(where, called, rest[0])

@@ -54,9 +54,12 @@ struct Options {
   // An alias of `root_dir` for CSI drivers, whose manifests expect /var/lib/kubelet; "" for none.
   std::string root_alias;
   std::string storage_dir;  // DATA_DIR/storage: volumes of the class local-path
-  std::string memory_dir;   // on a tmpfs: volumes that may hold secrets; "": in root_dir
-  std::string static_pods;  // static pod manifest directory; "": none
-  std::string log_dir;      // containers' logs: NAMESPACE_NAME_UID/CONTAINER/ATTEMPT.log
+  // How long the data of a deleted local-path volume is kept for `skiff undo`; zero: not at all.
+  Duration deleted_volume_retention{};
+  std::string memory_dir;    // on a tmpfs: volumes that may hold secrets; "": in root_dir
+  std::string static_pods;   // static pod manifest directory; "": none
+  std::string log_dir;       // containers' logs: NAMESPACE_NAME_UID/CONTAINER/ATTEMPT.log
+  std::string node_log_dir;  // served at /logs/; "": disabled
   // One or two comma-separated cluster DNS addresses; "" gives pods the host's DNS settings.
   std::string cluster_dns;
   std::string cluster_domain = "cluster.local";

@@ -70,15 +70,28 @@ struct DeviceRule {
 };
 
 struct CgroupStats {
-  std::uint64_t cpu_nanoseconds = 0;
-  std::uint64_t memory_usage = 0;
-  std::uint64_t memory_working_set = 0;
+  std::uint64_t cpu_nanoseconds = 0;     // since the cgroup was created
+  std::uint64_t memory_usage = 0;        // bytes, page cache included
+  std::uint64_t memory_working_set = 0;  // without inactive page cache
   std::uint64_t memory_rss = 0;
   std::uint64_t memory_limit = 0;  // 0: none
   std::uint64_t page_faults = 0;
   std::uint64_t major_page_faults = 0;
   std::uint64_t processes = 0;
   std::uint64_t oom_kills = 0;
+  std::uint64_t memory_cache = 0;
+  std::uint64_t memory_swap = 0;
+  // CFS bandwidth control. All are zero without a CPU limit.
+  std::uint64_t cpu_periods = 0;
+  std::uint64_t cpu_throttled_periods = 0;
+  std::uint64_t cpu_throttled_nanoseconds = 0;
+  struct Io {
+    std::uint64_t reads = 0;
+    std::uint64_t writes = 0;
+    std::uint64_t read_bytes = 0;
+    std::uint64_t written_bytes = 0;
+  };
+  std::map<std::string, Io> io;  // by block device, "MAJOR:MINOR"
 };
 
 // How a process joins a cgroup. v1: it writes "0" to each file itself, before it has threads

@@ -28,6 +28,7 @@
 
 #include "skiff/base/env.hpp"
 #include "skiff/base/result.hpp"
+#include "skiff/linux/cgroup.hpp"
 #include "skiff/runtime/images.hpp"
 
 namespace skiff::runtime {
@@ -195,16 +196,8 @@ struct ContainerStatus {
   std::vector<std::int64_t> groups;  // supplemental
 };
 
-struct Usage {
-  WallTime at;
-  std::uint64_t cpu_nanoseconds = 0;     // since it started
-  std::uint64_t memory_usage = 0;        // bytes, page cache included
-  std::uint64_t memory_working_set = 0;  // without inactive page cache
-  std::uint64_t memory_rss = 0;
-  std::uint64_t memory_limit = 0;  // 0: none
-  std::uint64_t page_faults = 0;
-  std::uint64_t major_page_faults = 0;
-  std::uint64_t processes = 0;
+struct Usage : sys::CgroupStats {
+  WallTime at;  // when it was measured
 };
 
 struct ContainerUsage {

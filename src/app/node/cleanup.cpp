@@ -9,6 +9,7 @@
 #include <sstream>
 
 #include "options/options.hpp"
+#include "skiff/kubelet/pod_logs.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/linux/nftables.hpp"
@@ -118,7 +119,7 @@ void remove_cgroups(const std::string& state) {
 void remove_alias(const std::string& data_dir) {
   std::error_code ec;
   const fs::path alias = "/var/lib/kubelet";
-  if (fs::is_symlink(alias, ec) && fs::read_symlink(alias, ec) == data_dir + "/kubelet") {
+  if (fs::is_symlink(alias, ec) && fs::equivalent(alias, data_dir + "/kubelet", ec)) {
     fs::remove(alias, ec);
   }
 }
@@ -141,6 +142,7 @@ Task<Result<void>> clean_up_node(Env env, std::string data_dir) {
   }
   remove_cgroups(state);
   remove_alias(data_dir);
+  kubelet::remove_pod_logs(data_dir + "/kubelet", [](const std::string&) { return true; });
   std::error_code ec;
   fs::remove_all(state, ec);
   co_return outcome;

@@ -46,9 +46,23 @@ std::string kubelet_alias(const std::string& root, bool only_one) {
   constexpr const char* kKnown = "/var/lib/kubelet";
   std::error_code ec;
   if (only_one && !std::filesystem::exists(std::filesystem::symlink_status(kKnown, ec))) {
-    std::filesystem::create_directory_symlink(root, kKnown, ec);
+    // Relative, so that it also resolves in a pod that mounts the host's root at /host.
+    const auto target = std::filesystem::relative(root, "/var/lib", ec);
+    std::filesystem::create_directory_symlink(target, kKnown, ec);
   }
   return std::filesystem::equivalent(root, kKnown, ec) ? kKnown : "";
+}
+
+// Log collectors expect /var/log/pods, which is not writable on every host.
+std::string pod_log_dir(const std::string& data_dir) {
+  constexpr const char* kStandard = "/var/log/pods";
+  std::error_code ec;
+  std::filesystem::create_directories(kStandard, ec);
+  if (::access(kStandard, W_OK) == 0) return kStandard;
+  std::string fallback = data_dir + "/logs/pods";
+  log::warn("app", "/var/log/pods is not writable; log collectors need a custom path",
+            {{"path", fallback}});
+  return fallback;
 }
 
 // Applies the KubeletConfiguration file, then the flags.
@@ -64,6 +78,7 @@ Result<void> configure(const ServerOptions& options, kubelet::Options& o) {
       log::warn("app", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
     }
   }
+  if (o.log_dir.empty()) o.log_dir = pod_log_dir(options.data_dir);
   if (!options.credential_providers.empty()) {
     auto read = kubelet::read_credential_providers(options.credential_providers,
                                                    options.credential_provider_dir);
@@ -353,7 +368,8 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.root_dir = options_.data_dir + "/kubelet";
   o.storage_dir = options_.data_dir + "/storage";
   o.memory_dir = runtime_state_dir(options_.data_dir) + "/volumes";
-  o.log_dir = options_.data_dir + "/logs";
+  o.node_log_dir = "/var/log";
+  o.deleted_volume_retention = options_.deleted_volume_age;
   o.cluster_dns = options_.cluster_dns();
   o.policies = policies_.get();
   o.static_pods = options_.data_dir + "/static-pods";

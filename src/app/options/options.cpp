@@ -191,6 +191,9 @@ void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels to set on this node");
   f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
         "taints to set when this node first registers");
+  f.add("deleted-volume-retention", &o.deleted_volume_retention, "DURATION",
+        "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
+        "it at once (default: --history on a server, 24h on an agent)");
   f.group("Images and registries");
   f.add("image-credential-provider-config", &o.credential_providers, "FILE",
         "CredentialProviderConfig file that lists image credential provider plugins");
@@ -329,7 +332,13 @@ Result<void> check_addresses(ServerOptions& o) {
   return {};
 }
 
-Result<void> check_node(const ServerOptions& o, std::span<const std::string_view> components) {
+Result<void> check_node(ServerOptions& o, std::span<const std::string_view> components) {
+  o.deleted_volume_age = o.history_age > Duration::zero() ? o.history_age : 24h;
+  if (!o.deleted_volume_retention.empty()) {
+    const auto age = parse_span(o.deleted_volume_retention);
+    if (!age) return annotate(age.error(), "--deleted-volume-retention");
+    o.deleted_volume_age = *age;
+  }
   for (const std::string& label : o.node_labels) {
     if (label.find('=') == std::string::npos)
       return bad_request("--node-label " + label + ": expected KEY=VALUE");

@@ -52,7 +52,9 @@ struct ServerOptions {
   std::string datastore_user;
   std::string datastore_password;  // a file
   std::string durability = "full";
-  std::string history;  // default: 24h, over an etcd 1h
+  std::string history;                   // default: 24h, over an etcd 1h
+  std::string deleted_volume_retention;  // default: `history` on a server, else 24h
+  Duration deleted_volume_age{};         // the same as a duration
   std::string history_bytes = "256Mi";
   Duration history_age{};                      // `history` as a duration; 0: age does not matter
   std::size_t history_size = 0;                // `history_bytes` as a number; 0: no bound

@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "skiff/api/helpers/scheduling.hpp"
+#include "skiff/api/local_path.hpp"
 #include "skiff/api/simulated_node.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/api/volume_match.hpp"
 
 namespace skiff::controllers {
@@ -93,6 +95,12 @@ Result<Value> local_volume(const api::Object& claim, const api::Object& storage_
   Value metadata = Value::object({{"name", name}});
   metadata.set("labels", Value::object({{kLocalNode, node.name()}}));
   metadata.set("annotations", Value::object({{kProvisionedBy, kLocalPath}}));
+  if (const Value* source = claim.annotations().find(api::local_path::kRestoreFrom)) {
+    metadata.member("annotations").set(api::local_path::kRestoreFrom, *source);
+  }
+  for (const auto owner : api::metav1::ObjectMeta(claim.metadata()).owner_references()) {
+    if (owner.kind() == "Pod") metadata.member("annotations").set(api::local_path::kEphemeral, "");
+  }
   if (!simulated) metadata.set("finalizers", Value::array({kLocalFinalizer}));
   Value spec = Value::object();
   spec.set("capacity",

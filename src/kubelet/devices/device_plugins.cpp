@@ -93,6 +93,25 @@ std::map<std::string, DeviceManager::Count> DeviceManager::counts() const {
   return out;
 }
 
+DeviceManager::DeviceIds DeviceManager::assigned(const std::string& uid,
+                                                 const std::string& container) const {
+  DeviceIds out;
+  for (const DeviceAllocation& grant : grants_) {
+    if (grant.uid == uid && grant.container == container) out[grant.resource] = grant.ids;
+  }
+  return out;
+}
+
+DeviceManager::DeviceIds DeviceManager::allocatable() const {
+  DeviceIds out;
+  for (const auto& [name, resource] : resources_) {
+    for (const auto& [id, healthy] : resource.devices) {
+      if (healthy) out[name].push_back(id);
+    }
+  }
+  return out;
+}
+
 Task<Result<std::string>> DeviceManager::on_register(std::string request) {
   SKIFF_CO_TRY(const Fields fields, Fields::read(request));
   const std::string name = fields.text(3);

@@ -44,6 +44,10 @@ class DeviceManager {
   void release(const std::string& uid);
   // Returns the container's allocatedResourcesStatus (device health).
   Value health(const std::string& uid, const std::string& container) const;
+  // Device IDs by resource: those of one container, and all healthy ones.
+  using DeviceIds = std::map<std::string, std::vector<std::string>>;
+  DeviceIds assigned(const std::string& uid, const std::string& container) const;
+  DeviceIds allocatable() const;
 
  private:
   struct Resource {

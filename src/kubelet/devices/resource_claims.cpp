@@ -279,6 +279,19 @@ std::optional<std::vector<std::pair<std::string, const DraManager::Device*>>> Dr
   return out;
 }
 
+std::map<std::string, std::vector<DraManager::AssignedDevice>> DraManager::assigned(
+    const api::Object& pod, const Value& container) const {
+  std::map<std::string, std::vector<AssignedDevice>> out;
+  for (const auto& [claim, request] : requests_of(pod, container)) {
+    const auto devices = given(pod, claim, request);
+    if (!devices) continue;
+    for (const auto& [driver, device] : *devices) {
+      out[claim].push_back({driver, device->name, device->cdi});
+    }
+  }
+  return out;
+}
+
 Task<Result<DeviceEdits>> DraManager::edits(ObjectPtr pod, std::string container) {
   DeviceEdits out;
   const auto requests = requests_of(*pod, *find_container(pod->root(), container));

@@ -51,6 +51,14 @@ class DraManager {
   // Called with the uid of a pod for which that has changed.
   void on_health(std::function<void(const std::string&)> callback);
   std::set<std::string> pods() const;
+  struct AssignedDevice {
+    std::string driver;
+    std::string name;  // "pool/device"
+    std::vector<std::string> cdi;
+  };
+  // Returns the container's prepared devices by claim name.
+  std::map<std::string, std::vector<AssignedDevice>> assigned(const api::Object& pod,
+                                                              const Value& container) const;
 
  private:
   struct Device {

@@ -5,6 +5,9 @@
 #include "eviction/storage_limits.hpp"
 #include "pod/container_config.hpp"
 #include "pod/resources.hpp"
+#include "stats/operations.hpp"
+#include "volumes/layout.hpp"
+#include "volumes/released_volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -20,7 +23,7 @@ std::uint64_t used_percent(const DiskUsage& disk) {
 }
 
 std::string empty_dirs_of(const Options& options, const api::Object& pod) {
-  return options.root_dir + "/pods/" + pod.uid() + "/volumes/emptyDir/";
+  return volume_directory(options.root_dir, pod.uid(), "emptyDir");
 }
 std::string logs_of(const Options& options, const api::Object& pod) {
   return options.log_dir + "/" + log_directory_name(pod.root()) + "/";
@@ -65,6 +68,17 @@ Task<void> EvictionManager::synchronize() {
   const auto full = [&] {
     return used_percent(signals.disk) > static_cast<std::uint64_t>(options_.image_gc_high);
   };
+  // Deleted volumes are kept only for undo, so they are given up before anything else.
+  const auto low_on_disk = [&] {
+    const auto on_disk = [](const ThresholdBreach& b) { return b.condition == "DiskPressure"; };
+    return full() || std::ranges::any_of(thresholds_met(thresholds_, signals), on_disk) ||
+           std::ranges::any_of(thresholds_met(soft_, signals), on_disk);
+  };
+  while (low_on_disk()) {
+    auto purge = [&dir = options_.storage_dir] { return purge_oldest_released_volume(dir); };
+    if (!co_await env_.blocking->run(std::move(purge))) break;
+    signals = co_await read();
+  }
   if (full()) {
     co_await images_.drop_packed();
     signals = co_await read();
@@ -195,6 +209,7 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) 
   }
   for (const auto& worker : workers) {
     if (worker->pod()->uid() != pod.uid) continue;
+    count_eviction(env_, shortage.signal);
     worker->evict(message, grace);
     const TimePoint end = env_.clock->now() + grace + kTimeout;
     while (worker->runs() && env_.clock->now() < end) co_await env_.clock->sleep_for(1s);

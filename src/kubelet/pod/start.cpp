@@ -5,8 +5,11 @@
 #include "pod/container_config.hpp"
 #include "pod/dns.hpp"
 #include "pod/hostname.hpp"
+#include "pod/log_files.hpp"
 #include "pod/worker.hpp"
 #include "skiff/api/quantity.hpp"
+#include "stats/operations.hpp"
+#include "volumes/csi_volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -111,6 +114,10 @@ Task<Result<std::string>> PodWorker::runtime_handler() {
 }
 
 Task<Result<runtime::SandboxConfig>> PodWorker::describe_sandbox() {
+  auto create_logs = [&options = ctx_.options, name = log_directory_name(pod_->root())] {
+    return create_pod_logs(options, name);
+  };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(create_logs)));
   auto read = [] { return sys::read_resolv_conf(); };
   const sys::ResolvConf host_dns = co_await env_.blocking->run(std::move(read));
   auto config = sandbox_config(pod_->root(), ctx_.options, sandbox_attempt_);
@@ -179,9 +186,15 @@ Task<void> PodWorker::retire_sandbox() {
 Task<Result<void>> PodWorker::create_sandbox() {
   if (!sandbox_id_.empty()) co_await retire_sandbox();
   if (!volumes_ready_) {
+    const TimePoint began = env_.clock->now();
     const Result<void> volumes =
         co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
+    record_volume_mount(env_, began, volumes.has_value());
     if (!volumes) {
+      if (exceeds_attach_limit(volumes.error())) {
+        fail("VolumeAttachmentLimitExceeded", volumes.error().message);
+        sync_trigger_.request();
+      }
       // Attaching a volume, and a driver that starts together with the pod, take a moment.
       const bool early = volumes.error().code == Code::unavailable && sandbox_failures_ < 3;
       if (!early) ctx_.events.event(*pod_, "Warning", "FailedMount", volumes.error().message);
@@ -202,7 +215,9 @@ Task<Result<void>> PodWorker::create_sandbox() {
   }
   auto config = co_await describe_sandbox();
   if (!config) co_return refuse(config.error());
-  Result<std::string> id = co_await ctx_.runtime.run_sandbox(std::move(*config));
+  count_started_pod(env_, pod_->root());
+  Task<Result<std::string>> running = ctx_.runtime.run_sandbox(std::move(*config));
+  Result<std::string> id = co_await measure_runtime(env_, "run_podsandbox", std::move(running));
   if (!id) co_return refuse(id.error());
   sandbox_id_ = *id;
   if (is_host_network(pod_->root())) co_return Result<void>();
@@ -405,13 +420,22 @@ Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
     if (const auto status = instance(target, false)) config->process_target = status->id;
   }
   config->log_path = name + "/" + std::to_string(attempt) + ".log";
+  Task<Result<void>> running = create_and_start(pod, std::move(*config));
+  co_return co_await std::move(running);
+}
 
+Task<Result<void>> PodWorker::create_and_start(ObjectPtr pod, runtime::ContainerConfig config) {
+  const std::string name = config.name;
+  const int attempt = static_cast<int>(config.attempt);
+  const Value& container = *find_container(pod->root(), name);
+  const auto refuse = [&](const char* reason, const Error& error) {
+    return start_failed(name, reason, error);
+  };
   VolumeManager::Lock lock = co_await ctx_.volumes.lock(pod->uid());
-  const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config->mounts);
+  const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config.mounts);
   if (!prepared) co_return refuse("CreateContainerError", prepared.error());
-  runtime::ContainerConfig final_config = std::move(*config);
-  const std::string sandbox = sandbox_id_;
-  Result<std::string> id = co_await ctx_.runtime.create_container(sandbox, std::move(final_config));
+  auto creating = ctx_.runtime.create_container(sandbox_id_, std::move(config));
+  Result<std::string> id = co_await measure_runtime(env_, "create_container", std::move(creating));
   if (!id) {
     // Where a subPath leads shows only now, and is a fault of the pod's.
     const bool sub_path = id.error().message.find("subPath") != std::string::npos;
@@ -422,11 +446,15 @@ Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
   const std::string container_id = *id;
   instances_[name].push_back({container_id, attempt});
   in_effect_[name] = container["resources"];
-  const Result<void> started = co_await ctx_.runtime.start_container(container_id);
+  auto starting = ctx_.runtime.start_container(container_id);
+  const Result<void> started =
+      co_await measure_runtime(env_, "start_container", std::move(starting));
   lock.reset();
+  count_started_container(env_, pod->root(), name);
+  co_await link_log(name);
+  co_await prune_instances(name);
   if (!started) co_return refuse("RunContainerError", started.error());
   ctx_.events.event(*pod_, "Normal", "Started", "Container started", path);
-  co_await prune_instances(name);
   if (container["lifecycle"].has("postStart")) co_await run_post_start(pod, name, container_id);
   co_return Result<void>();
 }
@@ -476,6 +504,18 @@ Task<Result<std::vector<runtime::Mount>>> PodWorker::extra_mounts(std::string na
   co_return mounts;
 }
 
+Task<void> PodWorker::link_log(std::string name) {
+  const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
+  const auto container = instance(name, false);
+  if (!sandbox || !container || container->log_path.empty()) co_return;
+  auto link = [&] { return link_container_log(ctx_.options, sandbox->config, *container); };
+  const Result<void> linked = co_await env_.blocking->run(std::move(link));
+  if (!linked) {
+    log::warn("kubelet", "failed to link a container log for log collectors",
+              {{"pod", pod_->key().to_string()}, {"error", linked.error()}});
+  }
+}
+
 // The newest instance and the one before stay: for `kubectl logs --previous` and lastState.
 Task<void> PodWorker::prune_instances(std::string name) {
   auto& list = instances_[name];
@@ -483,7 +523,18 @@ Task<void> PodWorker::prune_instances(std::string name) {
     const std::string id = list.front().id;
     messages_.erase(id);
     list.erase(list.begin());
+    const auto status = ctx_.runtime.container_status(id);
     co_await ctx_.runtime.remove_container(id);
+    if (!status) continue;
+    // A crash loop would otherwise leave two files for each restart.
+    const std::string message_file = ctx_.volumes.pod_directory(pod_->uid()) + "/containers/" +
+                                     name + "/" + std::to_string(status->config.attempt);
+    auto remove = [&] {
+      remove_container_log(ctx_.options, *status);
+      std::error_code ec;
+      fs::remove(message_file, ec);
+    };
+    co_await env_.blocking->run(std::move(remove));
   }
 }
 

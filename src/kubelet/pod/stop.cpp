@@ -7,6 +7,8 @@
 #include "pod/worker.hpp"
 #include "server/logs.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/kubelet/pod_logs.hpp"
+#include "stats/operations.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -186,7 +188,8 @@ Task<bool> PodWorker::clean_up() {
       const Result<void> detached = co_await ctx_.network->detach(id);
       clean = clean && detached;
     }
-    const Result<void> stopped = co_await ctx_.runtime.stop_sandbox(id);
+    const Result<void> stopped =
+        co_await measure_runtime(env_, "stop_podsandbox", ctx_.runtime.stop_sandbox(id));
     if (!stopped) {
       log::warn("kubelet", "failed to stop sandbox",
                 {{"pod", pod_->key().to_string()}, {"error", stopped.error()}});
@@ -224,8 +227,7 @@ Task<void> PodWorker::terminate() {
   if (!sandbox_id_.empty()) retired_.push_back(sandbox_id_);
   for (const std::string& id : retired_) co_await ctx_.runtime.remove_sandbox(id);
   auto remove_files = [&options = ctx_.options, pod = pod_] {
-    std::error_code ec;
-    fs::remove_all(options.log_dir + "/" + log_directory_name(pod->root()), ec);
+    remove_pod_logs(options.root_dir, [&](const std::string& uid) { return uid == pod->uid(); });
     remove_terminal_state(options.root_dir, pod->uid());
   };
   co_await env_.blocking->run(std::move(remove_files));
@@ -259,6 +261,7 @@ Task<void> PodWorker::read_termination_messages() {
       if (text.empty() && from_log) text = log_tail(log, 80, 2048);
       return text;
     };
+    if (container != nullptr) count_terminated_container(env_, pod_->root(), *status);
     const std::string id = status->id;
     std::string text = co_await env_.blocking->run(std::move(read));
     // The file is deleted with the pod's directory, so keep the message already reported.

@@ -5,6 +5,7 @@
 #include "pod/terminal_state.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/contain.hpp"
+#include "stats/operations.hpp"
 
 namespace skiff::kubelet {
 
@@ -111,12 +112,16 @@ Task<void> PodWorker::run() {
 }
 
 Task<void> PodWorker::live() {
+  if (sandbox_id_.empty()) first_seen_ = env_.clock->now();
   Task<void> loading = retry(&PodWorker::load_terminal_state);
   co_await std::move(loading);
   for (int failures = 0; !stopping();) {
     TimePoint next;
     try {
+      const TimePoint began = env_.clock->now();
+      const bool creates = sandbox_id_.empty();
       next = co_await sync();
+      record_pod_sync(env_, began, creates);
       failures = 0;
     } catch (...) {
       const Error error = contain_exception(env_, "kubelet", pod_->key().to_string());
@@ -364,7 +369,12 @@ Value PodWorker::status(bool ended) const {
 }
 
 void PodWorker::publish() {
-  if (!gone_) ctx_.statuses.set(pod_, status(false));
+  if (gone_) return;
+  Value current = status(false);
+  if (first_seen_ && current["phase"].as_string() == "Running") {
+    record_pod_start(env_, *std::exchange(first_seen_, std::nullopt));
+  }
+  ctx_.statuses.set(pod_, std::move(current));
 }
 
 }  // namespace skiff::kubelet

@@ -45,6 +45,7 @@ class PodWorker {
   std::optional<runtime::ContainerStatus> instance(const std::string& container,
                                                    bool previous) const;
   ObjectPtr pod() const { return pod_; }
+  const Prober& prober() const noexcept { return prober_; }
 
  private:
   struct Instance {
@@ -103,6 +104,8 @@ class PodWorker {
   // Reports the error in the status and as an Event, and returns it.
   Error start_failed(const std::string& name, const char* reason, const Error& error);
   Task<Result<void>> launch(std::string name, runtime::Image image);
+  Task<Result<void>> create_and_start(ObjectPtr pod, runtime::ContainerConfig config);
+  Task<void> link_log(std::string name);
   Task<Result<std::vector<runtime::Mount>>> extra_mounts(std::string name, int attempt);
   Task<void> run_post_start(ObjectPtr pod, std::string name, std::string id);
   // exec, httpGet, tcpSocket or sleep of a lifecycle hook; `limit` zero: as long as it takes.
@@ -155,6 +158,7 @@ class PodWorker {
   bool volumes_ready_ = false;
   bool cleaned_ = false;  // nothing but records is left of a pod that ended
   bool sandbox_adopted_ = false;
+  std::optional<TimePoint> first_seen_;  // until the pod is running, for its start duration
   std::string sandbox_id_;
   std::uint32_t sandbox_attempt_ = 0;
   std::vector<std::string> retired_;    // dead sandboxes, kept for their container statuses

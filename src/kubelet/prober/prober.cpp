@@ -110,6 +110,7 @@ Task<void> Prober::run(WatchedPtr w, Kind kind) {
   while (!w->over) {
     const Result<void> verdict = co_await probe_once(w, &probe);
     if (w->over) break;
+    if (verdict || early >= period) ++counts_[{w->container, shown, verdict.has_value()}];
     if (verdict) {
       early = period;
       bad = 0;

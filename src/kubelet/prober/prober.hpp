@@ -24,6 +24,9 @@ class Prober {
   void forget(const std::string& container);
   // Verdicts on a running container.
   Health health(const std::string& container) const;
+  // The number of probes so far, by container, probe type ("Liveness") and success.
+  using Counts = std::map<std::tuple<std::string, std::string, bool>, std::uint64_t>;
+  const Counts& counts() const noexcept { return counts_; }
 
  private:
   enum class Kind : std::uint8_t { startup, liveness, readiness };
@@ -53,6 +56,7 @@ class Prober {
   client::EventRecorder& events_;
   std::function<void()> changed_;
   std::map<std::string, WatchedPtr> watched_;
+  Counts counts_;
 };
 
 }  // namespace skiff::kubelet

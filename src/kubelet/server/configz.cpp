@@ -77,6 +77,8 @@ Value configz(const Options& o) {
   if (!o.reserved.empty()) config.set("systemReserved", strings(o.reserved));
   config.set("shutdownGracePeriod", go_duration(o.shutdown_grace));
   config.set("shutdownGracePeriodCriticalPods", go_duration(o.shutdown_grace_critical));
+  config.set("podLogsDir", o.log_dir);
+  config.set("enableSystemLogHandler", !o.node_log_dir.empty());
   if (!o.static_pods.empty()) config.set("staticPodPath", o.static_pods);
   if (!o.node_taints.empty()) config.set("registerWithTaints", taints(o.node_taints));
   return Value::object({{"kubeletconfig", std::move(config)}});

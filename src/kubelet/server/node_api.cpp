@@ -2,9 +2,12 @@
 
 #include "images/image_api.hpp"
 #include "server/configz.hpp"
+#include "server/node_logs.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/query_flag.hpp"
+#include "stats/exposition.hpp"
+#include "volumes/released_volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -52,7 +55,8 @@ Result<LogOptions> parse_log_options(const http::Query& query, WallTime now) {
 }
 
 NodeApi::NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
-                 runtime::ImageStore& images, FindWorker find, ListPods list)
+                 runtime::ImageStore& images, VolumeManager& volumes, FindWorker find,
+                 ListPods list)
     : env_(env),
       options_(options),
       access_(env, client, options),
@@ -60,12 +64,12 @@ NodeApi::NodeApi(Env env, client::Client& client, const Options& options, runtim
       images_(images),
       find_(std::move(find)),
       list_(std::move(list)),
-      stats_(env, options, runtime, images),
+      stats_(env, options, runtime, images, volumes, list_),
       streams_(env, runtime, find_) {}
 
 Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
   const std::string_view id = request.headers.get("Audit-ID");  // the API server's
-  log::debug("kubelet", "asked", {{"request", id}, {"path", request.path}});
+  log::debug("kubelet", "request", {{"request", id}, {"path", request.path}});
   if (const Result<void> allowed = co_await access_.check(&request); !allowed) {
     exchange.respond(error_response(allowed.error()));
     co_return;
@@ -92,11 +96,16 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     exchange.respond(http::Response::text(405, "method not allowed\n"));
   } else if (request.path.rfind("/containerLogs/", 0) == 0) {
     co_await container_log(std::move(request), exchange);
-  } else if (request.path == "/pods" || request.path.starts_with("/runningpods")) {
+  } else if (request.path == "/logs" || request.path.starts_with("/logs/")) {
+    co_await serve_node_log(env_, options_.node_log_dir, &request, &exchange);
+  } else if (request.path == "/released-volumes") {
+    exchange.respond(co_await released_volumes());
+  } else if (request.path == "/pods" || request.path == "/pods/" ||
+             request.path.starts_with("/runningpods")) {
     Value items = Value::array();
     for (const ObjectPtr& pod : list_()) {
       const bool runs = (*pod)["status"]["phase"].as_string() == "Running";
-      if (runs || request.path == "/pods") items.push_back(pod->root());
+      if (runs || request.path.starts_with("/pods")) items.push_back(pod->root());
     }
     Value list = Value::object({{"kind", "PodList"}, {"apiVersion", "v1"}});
     list.set("metadata", Value::object());
@@ -107,23 +116,62 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
   } else if (request.path == "/stats/summary") {
     exchange.respond(
         json(co_await stats_.summary(http::is_on(request.query, "only_cpu_and_memory"))));
-  } else if (request.path == "/metrics/resource" || request.path == "/metrics/cadvisor") {
-    http::Buffers body;
-    std::string text;
-    if (request.path.ends_with("cadvisor")) {
-      text = co_await stats_.cadvisor_metrics();
-    } else {
-      text = co_await stats_.resource_metrics();
-    }
-    body.emplace_back(std::move(text));
-    exchange.respond(http::Response::make(200, "text/plain; version=0.0.4", std::move(body)));
-  } else if (request.path == "/metrics") {
-    http::Buffers body;
-    body.emplace_back(env_.metrics->render());
-    exchange.respond(http::Response::make(200, "text/plain; version=0.0.4", std::move(body)));
+  } else if (request.path.starts_with("/metrics")) {
+    exchange.respond(co_await metrics(request.path));
   } else {
     exchange.respond(http::Response::text(404, "404 page not found\n"));
   }
+}
+
+Task<http::Response> NodeApi::metrics(std::string path) {
+  std::string text;
+  if (path == "/metrics") {
+    text = co_await stats_.kubelet_metrics();
+    text += env_.metrics->render();
+  } else if (path == "/metrics/cadvisor") {
+    text = co_await stats_.cadvisor_metrics();
+  } else if (path == "/metrics/resource") {
+    text = co_await stats_.resource_metrics();
+  } else if (path == "/metrics/probes") {
+    text = probe_metrics();
+  } else if (path == "/metrics/slis") {
+    Exposition out;  // the kubelet's only health check is that it responds
+    out.add({"kubernetes_healthcheck", "1 if the health check passes, else 0."},
+            {{"name", "ping"}, {"type", "healthz"}}, 1);
+    text = out.text();
+  } else {
+    co_return http::Response::text(404, "404 page not found\n");
+  }
+  http::Buffers body;
+  body.emplace_back(std::move(text));
+  co_return http::Response::make(200, "text/plain; version=0.0.4", std::move(body));
+}
+
+std::string NodeApi::probe_metrics() const {
+  Exposition out;
+  for (const ObjectPtr& pod : list_()) {
+    const PodWorker* worker = find_(pod->ns(), pod->name());
+    if (worker == nullptr) continue;
+    for (const auto& [key, count] : worker->prober().counts()) {
+      const auto& [container, type, succeeded] = key;
+      const Exposition::Labels labels{
+          {"namespace", pod->ns()}, {"pod", pod->name()},
+          {"pod_uid", pod->uid()},  {"container", container},
+          {"probe_type", type},     {"result", succeeded ? "successful" : "failed"}};
+      out.add({"prober_probe_total", "Number of probes by result."}, labels,
+              static_cast<double>(count));
+    }
+  }
+  return out.text();
+}
+
+// Tells `skiff undo` which deleted volumes it can restore, as "NAMESPACE_VOLUME".
+Task<http::Response> NodeApi::released_volumes() {
+  auto list = [&dir = options_.storage_dir] { return list_released_volumes(dir); };
+  const std::vector<ReleasedVolume> volumes = co_await env_.blocking->run(std::move(list));
+  Value names = Value::array();
+  for (const ReleasedVolume& volume : volumes) names.push_back(volume.name);
+  co_return json(std::move(names));
 }
 
 Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchange) {

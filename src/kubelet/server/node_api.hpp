@@ -19,7 +19,7 @@ class NodeApi final : public http::Handler {
   using FindWorker = std::function<PodWorker*(const std::string& ns, const std::string& name)>;
   using ListPods = std::function<std::vector<ObjectPtr>()>;
   NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
-          runtime::ImageStore& images, FindWorker find, ListPods list);
+          runtime::ImageStore& images, VolumeManager& volumes, FindWorker find, ListPods list);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
   http::Authentication authenticate(const http::Request& header) override {
@@ -28,6 +28,9 @@ class NodeApi final : public http::Handler {
 
  private:
   Task<void> container_log(http::Request request, http::Exchange& exchange);
+  Task<http::Response> metrics(std::string path);
+  std::string probe_metrics() const;
+  Task<http::Response> released_volumes();
 
   Env env_;
   const Options& options_;

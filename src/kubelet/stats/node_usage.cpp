@@ -4,8 +4,11 @@
 #include <unistd.h>
 
 #include <charconv>
+#include <filesystem>
 #include <fstream>
 #include <sstream>
+
+#include "skiff/base/text.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -72,11 +75,34 @@ NodeUsage read_node_usage() {
   return u;
 }
 
+// "  eth0: 8 numbers for receiving, then 8 for transmitting" (proc_net(5))
+std::vector<InterfaceUsage> read_network_usage(int pid) {
+  std::vector<InterfaceUsage> out;
+  const std::string text = whole_file(("/proc/" + std::to_string(pid) + "/net/dev").c_str());
+  for (std::string_view line : split_nonempty(text, "\n")) {
+    const std::string_view name = trim(next_token(line, ':'));
+    const std::vector<std::string_view> columns = split_nonempty(line, " ");
+    if (columns.size() < 16 || name == "lo" || name.starts_with("veth")) continue;
+    const auto from = [&](std::size_t i) {
+      return InterfaceUsage::Direction{number_at(columns[i]), number_at(columns[i + 1]),
+                                       number_at(columns[i + 2]), number_at(columns[i + 3])};
+    };
+    out.push_back({std::string(name), from(0), from(8)});
+  }
+  return out;
+}
+
+std::string block_device_name(const std::string& number) {
+  std::error_code ec;
+  const auto target = std::filesystem::read_symlink("/sys/dev/block/" + number, ec);
+  return ec ? number : "/dev/" + target.filename().string();
+}
+
 DiskUsage read_disk_usage(const std::string& path) {
   struct statvfs fs {};
   if (::statvfs(path.c_str(), &fs) != 0) return {};
   return {std::uint64_t{fs.f_blocks} * fs.f_frsize, std::uint64_t{fs.f_bavail} * fs.f_frsize,
-          fs.f_files, fs.f_ffree};
+          fs.f_files, fs.f_ffree, std::uint64_t{fs.f_blocks - fs.f_bfree} * fs.f_frsize};
 }
 
 }  // namespace skiff::kubelet

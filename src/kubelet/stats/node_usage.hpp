@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace skiff::kubelet {
 
@@ -25,11 +26,30 @@ NodeUsage read_node_usage();
 NodeUsage parse_node_usage(std::string_view stat, std::string_view meminfo,
                            std::string_view loadavg, std::uint64_t ticks);
 
+struct InterfaceUsage {
+  struct Direction {
+    std::uint64_t bytes = 0;
+    std::uint64_t packets = 0;
+    std::uint64_t errors = 0;
+    std::uint64_t dropped = 0;
+  };
+  std::string name;
+  Direction received;
+  Direction sent;
+};
+// Reads the interfaces in the network namespace of process `pid`, except loopback and the host's
+// ends of pod interfaces. Returns none if the process has exited. Blocking.
+std::vector<InterfaceUsage> read_network_usage(int pid);
+
+// Returns "/dev/vda" for "254:0", or the argument if the device is unknown. Blocking.
+std::string block_device_name(const std::string& number);
+
 struct DiskUsage {
   std::uint64_t capacity = 0;   // bytes
   std::uint64_t available = 0;  // bytes available to non-root users
   std::uint64_t inodes = 0;
   std::uint64_t inodes_free = 0;
+  std::uint64_t used = 0;  // bytes
 };
 // Of the file system that `path` is on; zeros when there is none. Blocking.
 DiskUsage read_disk_usage(const std::string& path);

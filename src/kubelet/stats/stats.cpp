@@ -1,7 +1,5 @@
 #include "stats/stats.hpp"
 
-#include <fmt/format.h>
-
 namespace skiff::kubelet {
 namespace {
 
@@ -19,6 +17,7 @@ Value disk_stats(const DiskUsage& disk, std::uint64_t used, const std::string& a
   out.set("usedBytes", number(used));
   out.set("inodesFree", number(disk.inodes_free));
   out.set("inodes", number(disk.inodes));
+  out.set("inodesUsed", number(disk.inodes - std::min(disk.inodes, disk.inodes_free)));
   return out;
 }
 
@@ -28,34 +27,38 @@ Value reference_to(const SandboxStatus& sandbox) {
                         {"uid", sandbox.config.uid}});
 }
 
-double seconds(std::uint64_t nanoseconds) { return static_cast<double>(nanoseconds) / 1e9; }
-
-std::int64_t milliseconds(WallTime t) {
-  return std::chrono::duration_cast<std::chrono::milliseconds>(t.time_since_epoch()).count();
+Value interface_stats(const InterfaceUsage& usage) {
+  Value out = Value::object({{"name", usage.name}});
+  out.set("rxBytes", number(usage.received.bytes));
+  out.set("rxErrors", number(usage.received.errors));
+  out.set("txBytes", number(usage.sent.bytes));
+  out.set("txErrors", number(usage.sent.errors));
+  return out;
 }
 
-// One metric with all its series.
-class Family {
- public:
-  Family(const char* name, const char* type, const char* help)
-      : name_(name),
-        text_(fmt::format("# HELP {} [STABLE] {}\n# TYPE {} {}\n", name, help, name, type)) {}
-  void add(const std::string& labels, double value, WallTime at) {
-    text_ += fmt::format("{}{} {} {}\n", name_, labels, value, milliseconds(at));
+Value network_stats(const std::vector<InterfaceUsage>& interfaces, const std::string& at) {
+  Value out = Value::object();
+  Value all = Value::array();
+  for (const InterfaceUsage& one : interfaces) {
+    all.push_back(interface_stats(one));
+    if (one.name == "eth0") out = interface_stats(one);
   }
-  void add(double value) { text_ += fmt::format("{} {}\n", name_, value); }
-  const std::string& text() const noexcept { return text_; }
-
- private:
-  std::string name_;
-  std::string text_;
-};
+  out.set("time", at);
+  out.set("interfaces", std::move(all));
+  return out;
+}
 
 }  // namespace
 
 StatsProvider::StatsProvider(Env env, const Options& options, runtime::Runtime& runtime,
-                             runtime::ImageStore& images)
-    : env_(env), options_(options), runtime_(runtime), images_(images), began_(env.clock->wall()) {}
+                             runtime::ImageStore& images, VolumeManager& volumes, ListPods pods)
+    : env_(env),
+      options_(options),
+      runtime_(runtime),
+      images_(images),
+      volumes_(volumes),
+      pods_(std::move(pods)),
+      began_(env.clock->wall()) {}
 
 std::uint64_t StatsProvider::rate_of(const std::string& key, WallTime at,
                                      std::uint64_t cpu_nanoseconds) {
@@ -148,6 +151,9 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
     node.set("fs", disk_stats(seen.disk, used, now));
     node.member("runtime").set("imageFs", disk_stats(seen.disk, images_.used_bytes(), now));
   }
+  std::map<std::string, int> pids = network_processes();
+  std::map<std::string, ObjectPtr> objects;
+  for (const ObjectPtr& pod : pods_()) objects[pod->uid()] = pod;
   Value pods = Value::array();
   for (const SandboxStatus& sandbox : runtime_.list_sandboxes()) {
     if (sandbox.state != runtime::SandboxState::ready) continue;
@@ -170,6 +176,12 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
     }
     if (!only_cpu_and_memory) {
       pod.set("ephemeral-storage", disk_stats(seen.disk, written, format_time(at)));
+      const auto interfaces = co_await network_usage(pids[id]);
+      if (!interfaces.empty()) pod.set("network", network_stats(interfaces, format_time(at)));
+      if (const auto found = objects.find(sandbox.config.uid); found != objects.end()) {
+        Value volumes = co_await volume_stats(found->second);
+        pod.set("volume", std::move(volumes));
+      }
     }
     pods.push_back(std::move(pod));
   }
@@ -178,113 +190,27 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   co_return out;
 }
 
-Task<std::string> StatsProvider::resource_metrics() {
-  Family container_cpu("container_cpu_usage_seconds_total", "counter",
-                       "Cumulative cpu time consumed by the container in core-seconds");
-  Family container_memory("container_memory_working_set_bytes", "gauge",
-                          "Current working set of the container in bytes");
-  Family container_start("container_start_time_seconds", "gauge",
-                         "Start time of the container since unix epoch in seconds");
-  Family pod_cpu("pod_cpu_usage_seconds_total", "counter",
-                 "Cumulative cpu time consumed by the pod in core-seconds");
-  Family pod_memory("pod_memory_working_set_bytes", "gauge",
-                    "Current working set of the pod in bytes");
-  Family node_cpu("node_cpu_usage_seconds_total", "counter",
-                  "Cumulative cpu time consumed by the node in core-seconds");
-  Family node_memory("node_memory_working_set_bytes", "gauge",
-                     "Current working set of the node in bytes");
-  Family failure("resource_scrape_error", "gauge",
-                 "1 if there was an error while getting container metrics, 0 otherwise");
-  const auto containers = co_await runtime_.container_stats("");
-  std::map<std::string, std::string> pods;  // labels by sandbox
-  for (const SandboxStatus& sandbox : runtime_.list_sandboxes()) {
-    if (sandbox.state != runtime::SandboxState::ready) continue;
-    const std::string labels =
-        fmt::format("namespace=\"{}\",pod=\"{}\"", sandbox.config.name_space, sandbox.config.name);
-    pods[sandbox.id] = labels;
-    const std::string id = sandbox.id;
-    const auto usage = co_await runtime_.sandbox_stats(id);
-    if (!usage) continue;
-    pod_cpu.add("{" + labels + "}", seconds(usage->cpu_nanoseconds), usage->at);
-    pod_memory.add("{" + labels + "}", static_cast<double>(usage->memory_working_set), usage->at);
+std::map<std::string, int> StatsProvider::network_processes() const {
+  std::map<std::string, int> out;
+  for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
+    if (c.state == runtime::ContainerState::running) out[c.sandbox_id] = c.pid;
   }
-  for (const ContainerUsage& c : containers ? *containers : std::vector<ContainerUsage>()) {
-    const std::string labels = fmt::format("{{container=\"{}\",{}}}", c.name, pods[c.sandbox_id]);
-    container_cpu.add(labels, seconds(c.usage.cpu_nanoseconds), c.usage.at);
-    container_memory.add(labels, static_cast<double>(c.usage.memory_working_set), c.usage.at);
-    const auto status = runtime_.container_status(c.container_id);
-    if (status && status->started_at) {
-      container_start.add(labels, static_cast<double>(milliseconds(*status->started_at)) / 1000,
-                          c.usage.at);
-    }
-  }
-  const NodeUsage node = co_await env_.blocking->run(read_node_usage);
-  const WallTime now = env_.clock->wall();
-  node_cpu.add("", seconds(node.cpu_nanoseconds), now);
-  node_memory.add("", static_cast<double>(node.memory_total - node.memory_available), now);
-  failure.add(containers ? 0 : 1);
-  std::string out;
-  for (const Family* f : {&container_cpu, &container_memory, &container_start, &node_cpu,
-                          &node_memory, &pod_cpu, &pod_memory, &failure}) {
-    out += f->text();
-  }
-  co_return out;
+  return out;
 }
 
-Task<std::string> StatsProvider::cadvisor_metrics() {
-  Family cpu("container_cpu_usage_seconds_total", "counter",
-             "Cumulative cpu time consumed in seconds.");
-  Family usage("container_memory_usage_bytes", "gauge", "Current memory usage in bytes.");
-  Family working("container_memory_working_set_bytes", "gauge", "Current working set in bytes.");
-  Family rss("container_memory_rss", "gauge", "Size of RSS in bytes.");
-  Family limit("container_spec_memory_limit_bytes", "gauge", "Memory limit for the container.");
-  Family processes("container_processes", "gauge", "Number of processes running in the container.");
-  Family files("container_fs_usage_bytes", "gauge",
-               "Bytes that the container has written to its disk.");
-  Family start("container_start_time_seconds", "gauge", "Start time since unix epoch in seconds.");
-  const auto add = [&](const std::string& labels, const runtime::Usage& u) {
-    cpu.add("{cpu=\"total\"," + labels.substr(1), seconds(u.cpu_nanoseconds), u.at);
-    usage.add(labels, static_cast<double>(u.memory_usage), u.at);
-    working.add(labels, static_cast<double>(u.memory_working_set), u.at);
-    rss.add(labels, static_cast<double>(u.memory_rss), u.at);
-    limit.add(labels, static_cast<double>(u.memory_limit), u.at);
-    processes.add(labels, static_cast<double>(u.processes), u.at);
-  };
-  const auto label = [](const char* container, const std::string& id, const std::string& image,
-                        const runtime::SandboxConfig& pod) {
-    return fmt::format(
-        "{{container=\"{}\",id=\"{}\",image=\"{}\",name=\"{}\",namespace=\"{}\",pod=\"{}\"}}",
-        container, "/" + pod.uid + "/" + id, image, id, pod.name_space, pod.name);
-  };
-  const auto containers = co_await runtime_.container_stats("");
-  std::map<std::string, runtime::SandboxConfig> pods;
-  for (const SandboxStatus& sandbox : runtime_.list_sandboxes()) {
-    if (sandbox.state != runtime::SandboxState::ready) continue;
-    pods[sandbox.id] = sandbox.config;
-    const std::string id = sandbox.id;
-    // The pod as a whole has no container's name, as cAdvisor has it.
-    if (const auto u = co_await runtime_.sandbox_stats(id)) {
-      add(label("", "", "", sandbox.config), *u);
-    }
-  }
-  for (const ContainerUsage& c : containers ? *containers : std::vector<ContainerUsage>()) {
-    const auto status = runtime_.container_status(c.container_id);
-    if (!status || !pods.contains(c.sandbox_id)) continue;
-    const std::string labels =
-        label(c.name.c_str(), c.container_id, status->config.image, pods[c.sandbox_id]);
-    add(labels, c.usage);
-    files.add(labels, static_cast<double>(c.writable_layer_bytes), c.usage.at);
-    if (status->started_at) {
-      start.add(labels, static_cast<double>(milliseconds(*status->started_at)) / 1000, c.usage.at);
-    }
-  }
-  const NodeUsage node = co_await env_.blocking->run(read_node_usage);
-  Family memory("machine_memory_bytes", "gauge", "Amount of memory installed on the machine.");
-  memory.add(static_cast<double>(node.memory_total));
-  std::string out;
-  for (const Family* f :
-       {&cpu, &usage, &working, &rss, &limit, &processes, &files, &start, &memory}) {
-    out += f->text();
+Task<std::vector<InterfaceUsage>> StatsProvider::network_usage(int pid) {
+  auto read = [pid] { return read_network_usage(pid); };
+  co_return co_await env_.blocking->run(std::move(read));
+}
+
+Task<Value> StatsProvider::volume_stats(ObjectPtr pod) {
+  const std::vector<VolumeManager::ClaimUsage> claims = co_await volumes_.usage(pod);
+  Value out = Value::array();
+  for (const VolumeManager::ClaimUsage& claim : claims) {
+    Value one = disk_stats(claim.disk, claim.disk.used, format_time(env_.clock->wall()));
+    one.set("name", claim.volume);
+    one.set("pvcRef", Value::object({{"name", claim.claim}, {"namespace", pod->ns()}}));
+    out.push_back(std::move(one));
   }
   co_return out;
 }

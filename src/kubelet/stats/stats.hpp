@@ -1,4 +1,4 @@
-// The Summary API (k8s.io/kubelet/pkg/apis/stats/v1alpha1) and /metrics/resource, used by
+// The Summary API (k8s.io/kubelet/pkg/apis/stats/v1alpha1) and the metrics endpoints, used by
 // monitoring, `kubectl top` and autoscalers.
 #pragma once
 
@@ -10,14 +10,16 @@
 #include "pod/pod.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 #include "stats/node_usage.hpp"
+#include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
 
 class StatsProvider {
  public:
+  using ListPods = std::function<std::vector<ObjectPtr>()>;
   // All references outlive this.
   StatsProvider(Env env, const Options& options, runtime::Runtime& runtime,
-                runtime::ImageStore& images);
+                runtime::ImageStore& images, VolumeManager& volumes, ListPods pods);
 
   // `only_cpu_and_memory`: without file systems, which take longer to measure.
   Task<Value> summary(bool only_cpu_and_memory);
@@ -25,6 +27,8 @@ class StatsProvider {
   Task<std::string> resource_metrics();
   // /metrics/cadvisor: the series that dashboards and the Prometheus operator's rules read.
   Task<std::string> cadvisor_metrics();
+  // The kubelet's gauges: running pods, volume usage, certificate expiry.
+  Task<std::string> kubelet_metrics();
 
  private:
   struct Sample {
@@ -37,11 +41,17 @@ class StatsProvider {
   Value usage_of(const std::string& key, const runtime::Usage& usage);
   Value node_stats(const NodeUsage& usage, WallTime at);
   Value container_stats(const runtime::ContainerUsage& usage);
+  Task<Value> volume_stats(ObjectPtr pod);
+  // Returns a process in the network namespace of each sandbox that has a running container.
+  std::map<std::string, int> network_processes() const;
+  Task<std::vector<InterfaceUsage>> network_usage(int pid);
 
   Env env_;
   const Options& options_;
   runtime::Runtime& runtime_;
   runtime::ImageStore& images_;
+  VolumeManager& volumes_;
+  ListPods pods_;
   WallTime began_;
   std::map<std::string, Sample> samples_;  // by container, sandbox, "": the node
 };

@@ -49,7 +49,8 @@ std::optional<CsiCheckpoint> read_record(const fs::path& directory, const std::s
   r.staging = (*document)["stagingPath"].as_string();
   r.block = (*document)["volumeMode"].as_string() == "Block";
   r.ephemeral = (*document)["volumeLifecycleMode"].as_string() == "Ephemeral";
-  if (r.driver.empty() || r.handle.empty() || r.target.empty()) return std::nullopt;
+  if (r.driver.empty() || r.handle.empty() || (r.target.empty() && r.staging.empty()))
+    return std::nullopt;
   return r;
 }
 
@@ -72,7 +73,7 @@ Result<void> chown_entry(const std::string& path, std::int64_t group) {
 Result<void> write_csi_record(const std::string& root, const CsiCheckpoint& r) {
   const std::string directory = directory_of(root, r);
   SKIFF_CHECK(make(directory));
-  SKIFF_CHECK(make(fs::path(r.target).parent_path()));
+  if (!r.target.empty()) SKIFF_CHECK(make(fs::path(r.target).parent_path()));
   if (!r.staging.empty()) SKIFF_CHECK(make(r.staging));
   Value out = Value::object({{"driverName", r.driver},
                              {"volumeHandle", r.handle},
@@ -124,7 +125,8 @@ Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint&
   }
   if (record.block) ::rmdir(fs::path(record.target).parent_path().c_str());
   SKIFF_CHECK(check_nothing_mounted(directory));
-  fs::remove_all(directory, ec);
+  // A checkpoint without a target belongs to no pod, so nothing else removes its parent.
+  fs::remove_all(record.target.empty() ? root + "/pods/" + record.uid : directory, ec);
   return ec ? Result<void>(errno_error(ec.value(), "remove " + directory)) : Result<void>();
 }
 

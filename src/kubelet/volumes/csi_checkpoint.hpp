@@ -15,8 +15,8 @@ struct CsiCheckpoint {
   std::string driver;
   std::string handle;
   std::string attachment;  // name of its VolumeAttachment, "" where it needs none
-  std::string target;
-  std::string staging;  // "": the driver does not stage
+  std::string target;      // "": unpublished, but still staged
+  std::string staging;     // "": the driver does not stage
   bool block = false;
   bool ephemeral = false;
 

@@ -1,5 +1,6 @@
 #include "volumes/csi_driver.hpp"
 
+#include "skiff/base/text.hpp"
 #include "skiff/grpc/grpc.hpp"
 
 namespace skiff::kubelet {
@@ -27,6 +28,16 @@ AccessMode access_mode(const std::string& mode, bool tells_writers_apart) {
 }
 
 }  // namespace
+
+bool is_final_csi_error(const Error& error) {
+  constexpr std::string_view kPrefix = "rpc error: code = ";
+  std::string_view text = error.message;
+  if (!text.starts_with(kPrefix)) return false;
+  text.remove_prefix(kPrefix.size());
+  constexpr std::string_view kTransient[] = {"Canceled", "DeadlineExceeded", "Unavailable",
+                                             "ResourceExhausted", "Aborted"};
+  return std::ranges::count(kTransient, next_token(text, ' ')) == 0;
+}
 
 Task<Result<std::string>> CsiDriver::call(std::string method, std::string request) {
   return grpc::call(env_, socket_, std::move(method), std::move(request), kCsiTimeout);
@@ -59,6 +70,34 @@ Task<Result<CsiNodeInfo>> CsiDriver::introduce() {
     SKIFF_CO_TRY(const Fields rpc, Fields::read(text));
     abilities_.insert(static_cast<CsiCapability>(rpc.number(1)));
   }
+  co_return co_await node_info();
+}
+
+Task<Result<DiskUsage>> CsiDriver::volume_stats(std::string handle, std::string staging,
+                                                std::string target) {
+  constexpr std::uint64_t kBytes = 1, kInodes = 2;  // VolumeUsage.Unit
+  constexpr Duration kStatsTimeout = 3s;            // a scrape is waiting
+  std::string request = Message().text(1, handle).text(2, target).text(3, staging).take();
+  auto calling = grpc::call(env_, socket_, "/csi.v1.Node/NodeGetVolumeStats", std::move(request),
+                            kStatsTimeout);
+  SKIFF_CO_TRY(const std::string response, co_await std::move(calling));
+  SKIFF_CO_TRY(const Fields fields, Fields::read(response));
+  DiskUsage out;
+  for (const std::string_view item : fields.items(1)) {
+    SKIFF_CO_TRY(const Fields usage, Fields::read(item));
+    if (usage.number(4) == kBytes) {
+      out.available = usage.number(1);
+      out.capacity = usage.number(2);
+      out.used = usage.number(3);
+    } else if (usage.number(4) == kInodes) {
+      out.inodes_free = usage.number(1);
+      out.inodes = usage.number(2);
+    }
+  }
+  co_return out;
+}
+
+Task<Result<CsiNodeInfo>> CsiDriver::node_info() {
   auto node_info_call = call("/csi.v1.Node/NodeGetInfo", "");
   SKIFF_CO_TRY(const std::string response, co_await std::move(node_info_call));
   SKIFF_CO_TRY(const Fields info, Fields::read(response));

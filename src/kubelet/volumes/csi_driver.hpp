@@ -9,6 +9,7 @@
 #include "skiff/api/value.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/grpc/message.hpp"
+#include "stats/node_usage.hpp"
 
 namespace skiff::kubelet {
 
@@ -46,6 +47,9 @@ struct CsiNodeInfo {
   Strings topology;
 };
 
+// Returns true if the driver has rejected a call, so that the operation is not in progress.
+bool is_final_csi_error(const Error& error);
+
 class CsiDriver {
  public:
   CsiDriver(Env env, std::string name, std::string socket)
@@ -57,6 +61,9 @@ class CsiDriver {
 
   // Queries the driver's capabilities and node information. Call first.
   Task<Result<CsiNodeInfo>> introduce();
+  Task<Result<CsiNodeInfo>> node_info();
+  // Requires CsiCapability::stats.
+  Task<Result<DiskUsage>> volume_stats(std::string handle, std::string staging, std::string target);
 
   Task<Result<void>> stage(CsiVolume volume, std::string staging, Strings secrets);
   Task<Result<void>> unstage(std::string handle, std::string staging);

@@ -1,6 +1,8 @@
 // Registers this node's CSI drivers and publishes them in CSINode and in the Node's topology labels
 // and annotation.
+#include "skiff/api/views/storage.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/seconds.hpp"
 #include "volumes/csi_volumes.hpp"
 
 namespace skiff::kubelet {
@@ -12,7 +14,63 @@ const client::Ref kCsiNodes{"storage.k8s.io", "v1", "csinodes"};
 constexpr const char* kNodeIds = "csi.volume.kubernetes.io/nodeid";
 constexpr int kAttempts = 5;  // others write the same objects
 
+Value csi_node_entry(const std::string& name, const CsiNodeInfo& info) {
+  Value entry = Value::object({{"name", name}, {"nodeID", info.node_id}});
+  Value keys = Value::array();
+  for (const auto& [key, value] : info.topology) keys.push_back(key);
+  entry.set("topologyKeys", std::move(keys));
+  if (info.max_volumes > 0) {
+    entry.set("allocatable", Value::object({{"count", info.max_volumes}}));
+  }
+  return entry;
+}
+
 }  // namespace
+
+Task<void> CsiDrivers::update_allocatable(std::string name) {
+  const auto driver = find(name);
+  if (!driver) co_return;
+  const Result<CsiNodeInfo> info = co_await (*driver)->node_info();
+  Result<void> done = info ? Result<void>() : info.error();
+  if (info && drivers_.contains(name)) {
+    Value entry = csi_node_entry(name, *info);
+    done = co_await report(name, std::move(entry));
+  }
+  if (!done) {
+    log::warn("kubelet", "failed to update the volume limit of a CSI driver",
+              {{"driver", name}, {"error", done.error()}});
+  }
+}
+
+// KEP-4876. The CSIDriver objects are watched only once a driver has registered.
+Task<void> CsiDrivers::run(TaskGroup* group) {
+  while (drivers_.empty()) co_await changed_.wait();
+  objects_.add_handler([this](const ObjectPtr&, const ObjectPtr&) { changed_.notify_all(); });
+  objects_.start(*group);
+  std::map<std::string, TimePoint> updated;
+  for (;;) {
+    TimePoint next = TimePoint::max();
+    std::string due;
+    std::erase_if(updated, [this](const auto& entry) { return !drivers_.contains(entry.first); });
+    for (const auto& [name, driver] : drivers_) {
+      const ObjectPtr object = objects_.get("", name);
+      if (!object) continue;
+      const std::int64_t period =
+          api::storagev1::CSIDriver(object->root()).spec().node_allocatable_update_period_seconds();
+      const TimePoint at =
+          updated.try_emplace(name, env_.clock->now()).first->second + clamped_seconds(period);
+      if (period > 0 && at < next) std::tie(next, due) = std::tie(at, name);
+    }
+    if (due.empty()) {
+      co_await changed_.wait();
+    } else if (next > env_.clock->now()) {
+      co_await race(changed_.wait(), env_.clock->sleep_until(next));
+    } else {
+      co_await update_allocatable(due);
+      updated[due] = env_.clock->now();
+    }
+  }
+}
 
 Result<std::shared_ptr<CsiDriver>> CsiDrivers::find(const std::string& name) const {
   const auto it = drivers_.find(name);
@@ -25,15 +83,10 @@ Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {
   const auto driver = std::make_shared<CsiDriver>(env_, name, socket);
   SKIFF_CO_TRY(const CsiNodeInfo info, co_await driver->introduce());
   SKIFF_CO_CHECK(co_await label_node(&name, &info));
-  Value entry = Value::object({{"name", name}, {"nodeID", info.node_id}});
-  Value keys = Value::array();
-  for (const auto& [key, value] : info.topology) keys.push_back(key);
-  entry.set("topologyKeys", std::move(keys));
-  if (info.max_volumes > 0) {
-    entry.set("allocatable", Value::object({{"count", info.max_volumes}}));
-  }
+  Value entry = csi_node_entry(name, info);
   SKIFF_CO_CHECK(co_await report(name, std::move(entry)));
   drivers_[name] = driver;
+  changed_.notify_all();
   log::info("kubelet", "CSI driver registered", {{"driver", name}, {"socket", socket}});
   co_return Result<void>();
 }

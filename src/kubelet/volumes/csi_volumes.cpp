@@ -8,6 +8,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 #include "volumes/csi_checkpoint.hpp"
+#include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -19,6 +20,9 @@ using client::resources::kSecrets;
 const client::Ref kCsiDrivers{"storage.k8s.io", "v1", "csidrivers"};
 const client::Ref kAttachments{"storage.k8s.io", "v1", "volumeattachments"};
 constexpr Duration kRepublish = 1min;
+constexpr Duration kInfeasibleRetry = 5min;
+constexpr std::int64_t kResourceExhausted = 8;  // a gRPC status code
+constexpr std::string_view kAttachLimit = "the node has reached its volume attachment limit";
 
 Strings strings_in(const Value& map) {
   Strings out;
@@ -28,6 +32,10 @@ Strings strings_in(const Value& map) {
 
 }  // namespace
 
+bool exceeds_attach_limit(const Error& error) {
+  return error.code == Code::too_many_requests && error.message.ends_with(kAttachLimit);
+}
+
 struct CsiVolumes::Mount {
   ObjectPtr pod;
   CsiCheckpoint record;
@@ -36,6 +44,7 @@ struct CsiVolumes::Mount {
   bool attach = true;     // it has to be attached before it can be mounted
   bool pod_info = false;  // the driver wants to know whose it is
   bool republish = false;
+  bool limit_can_change = false;  // the driver sets nodeAllocatableUpdatePeriodSeconds
   std::string group_policy = "ReadWriteOnceWithFSType";
   Value token_requests;
   bool tokens_are_secrets = false;  // else they go into the volume's context
@@ -44,6 +53,11 @@ struct CsiVolumes::Mount {
   Value publish_secret;
   Value expand_secret;
   TimePoint next = TimePoint::max();
+  // The latest failed expansion, which is retried with a back-off.
+  Value failed_size;
+  Error expand_error;
+  int expand_failures = 0;
+  TimePoint expand_after{};
 
   std::string key() const { return record.key(); }
   std::string place() const { return record.uid + "/" + record.name; }
@@ -56,7 +70,8 @@ CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectCache& objects, Cs
       objects_(objects),
       drivers_(drivers),
       options_(options),
-      free_(env.executor) {
+      free_(env.executor),
+      deferred_(env.executor) {
   for (const CsiCheckpoint& r : read_all_csi_records(options_.root_dir)) {
     if (!r.attachment.empty()) in_use_.emplace(r.uid, r.key());
   }
@@ -178,6 +193,7 @@ Task<Result<void>> CsiVolumes::read_csi_driver(MountPtr mount) {
   mount->attach = !mount->record.ephemeral && spec["attachRequired"].as_bool(true);
   mount->pod_info = spec["podInfoOnMount"].as_bool();
   mount->republish = spec["requiresRepublish"].as_bool();
+  mount->limit_can_change = spec["nodeAllocatableUpdatePeriodSeconds"].as_int() > 0;
   mount->group_policy = spec["fsGroupPolicy"].as_string_or("ReadWriteOnceWithFSType");
   mount->token_requests = spec["tokenRequests"];
   mount->tokens_are_secrets = spec["serviceAccountTokenInSecrets"].as_bool();
@@ -197,6 +213,11 @@ Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
   const auto attachment = co_await client_.get(ref);
   if (!attachment && attachment.error().code != Code::not_found) co_return attachment.error();
   if (!attachment || (*attachment)->deleting() || !(**attachment)["status"]["attached"].as_bool()) {
+    if (attachment && mount->limit_can_change &&
+        (**attachment)["status"]["attachError"]["errorCode"].as_int() == kResourceExhausted) {
+      co_await drivers_.update_allocatable(r.driver);
+      co_return Error{Code::too_many_requests, std::string(kAttachLimit)};
+    }
     const std::string reason =
         attachment ? (**attachment)["status"]["attachError"]["message"].as_string() : "";
     co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet" +
@@ -270,6 +291,33 @@ Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
   co_return mount->record.target;
 }
 
+// Writes the checkpoint first, so that a restarted kubelet can undo what follows.
+Task<Result<void>> CsiVolumes::stage(MountPtr mount, std::shared_ptr<CsiDriver> driver) {
+  const CsiCheckpoint record = mount->record;
+  const std::string& root = options_.root_dir;
+  Strings secret;
+  if (!record.staging.empty()) {
+    SKIFF_CO_TRY(secret, co_await secrets(mount->stage_secret, mount->pod->ns()));
+  }
+  auto write = [&]() -> Result<bool> {
+    const auto earlier = read_csi_records(root, record.uid);
+    SKIFF_CHECK(write_csi_record(root, record));
+    return std::ranges::count(earlier, record.name, &CsiCheckpoint::name) == 0;
+  };
+  SKIFF_CO_TRY(const bool first, co_await env_.blocking->run(std::move(write)));
+  if (record.staging.empty()) co_return Result<void>();
+  Task<Result<void>> staging = driver->stage(mount->volume, record.staging, std::move(secret));
+  const Result<void> staged = co_await std::move(staging);
+  if (!staged && first && is_final_csi_error(staged.error())) {
+    // Nothing was staged, so there is nothing to undo.
+    auto remove = [&] {
+      return remove_csi_checkpoint(root, record, !csi_volume_used_by_others(root, record));
+    };
+    SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(remove)));
+  }
+  co_return staged;
+}
+
 Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> driver) {
   const ObjectPtr pod = mount->pod;
   const std::int64_t group = (*pod)["spec"]["securityContext"]["fsGroup"].as_int(-1);
@@ -285,16 +333,9 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
     context["csi.storage.k8s.io/ephemeral"] = mount->record.ephemeral ? "true" : "false";
   }
   if (!mount->token_requests.empty()) SKIFF_CO_CHECK(co_await add_tokens(mount));
-  auto write = [root = options_.root_dir, record = mount->record] {
-    return write_csi_record(root, record);
-  };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));
+  SKIFF_CO_CHECK(co_await stage(mount, driver));
   const CsiVolume volume = mount->volume;
   const std::string staging = mount->record.staging;
-  if (!staging.empty()) {
-    SKIFF_CO_TRY(Strings secret, co_await secrets(mount->stage_secret, pod->ns()));
-    SKIFF_CO_CHECK(co_await driver->stage(volume, staging, std::move(secret)));
-  }
   SKIFF_CO_TRY(Strings secret, co_await secrets(mount->publish_secret, pod->ns()));
   secret.insert(mount->tokens.begin(), mount->tokens.end());
   const std::string target = mount->record.target;
@@ -320,26 +361,110 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ObjectPtr claim, Ob
   const auto has = api::Quantity::parse((*claim)["status"]["capacity"]["storage"].as_string());
   if (!size || !has || !(*has < *size)) co_return Result<void>();
   SKIFF_CO_TRY(const auto driver, drivers_.find(mount->record.driver));
-  if (driver->has_capability(CsiCapability::expand)) {
-    SKIFF_CO_TRY(Strings secret, co_await secrets(mount->expand_secret, claim->ns()));
-    const CsiVolume what = mount->volume;
-    const auto grown = co_await driver->expand(what, mount->record.staging, mount->record.target,
-                                               size->value(), std::move(secret));
-    if (!grown) co_return annotate(grown.error(), "NodeExpandVolume failed");
+  if (!driver->has_capability(CsiCapability::expand)) {
+    Task<Result<void>> reporting = report_expansion(claim, "", "", wanted);
+    co_return co_await std::move(reporting);
   }
+  if (mount->failed_size != wanted) {
+    mount->expand_failures = 0;
+    Task<Result<void>> reporting = report_expansion(claim, "NodeResizeInProgress", "", Value());
+    SKIFF_CO_CHECK(co_await std::move(reporting));
+  } else if (env_.clock->now() < mount->expand_after) {
+    co_return mount->expand_error;
+  }
+  SKIFF_CO_TRY(Strings secret, co_await secrets(mount->expand_secret, claim->ns()));
+  auto expanding = driver->expand(mount->volume, mount->record.staging, mount->record.target,
+                                  size->value(), std::move(secret));
+  const Result<std::int64_t> grown = co_await std::move(expanding);
+  std::string state;
+  std::string message;
+  if (!grown) {
+    const Code code = grown.error().code;  // InvalidArgument, OutOfRange, NotFound
+    const bool infeasible =
+        code == Code::bad_request || code == Code::invalid || code == Code::not_found;
+    mount->failed_size = wanted;
+    mount->expand_error = annotate(grown.error(), "NodeExpandVolume failed");
+    mount->expand_after =
+        env_.clock->now() +
+        (infeasible ? kInfeasibleRetry : set_up_retry_delay(mount->expand_failures++));
+    state = infeasible ? "NodeResizeInfeasible" : "NodeResizeInProgress";
+    if (is_final_csi_error(grown.error())) message = mount->expand_error.message;
+  }
+  Task<Result<void>> reporting = report_expansion(claim, state, message, wanted);
+  SKIFF_CO_CHECK(co_await std::move(reporting));
+  co_return grown ? Result<void>() : mount->expand_error;
+}
+
+Task<Result<void>> CsiVolumes::report_expansion(ObjectPtr claim, std::string state,
+                                                std::string error, Value capacity) {
   Value conditions = Value::array();
   for (const Value& c : (*claim)["status"]["conditions"].items()) {
     const std::string& type = c["type"].as_string();
-    if (type != "FileSystemResizePending" && type != "Resizing") conditions.push_back(c);
+    const bool pending = type == "FileSystemResizePending" || type == "Resizing";
+    if (type == "NodeResizeError" && !error.empty() && c["message"].as_string() == error) {
+      co_return Result<void>();
+    }
+    if (type != "NodeResizeError" && !(pending && state.empty())) conditions.push_back(c);
+  }
+  if (!error.empty()) {
+    Value failed = Value::object({{"type", "NodeResizeError"}, {"status", "True"}});
+    failed.set("message", error);
+    failed.set("lastTransitionTime", format_time(env_.clock->wall()));
+    conditions.push_back(std::move(failed));
   }
   Value patch = Value::object();
   Value& status = patch.member("status");
-  status.set("capacity", Value::object({{"storage", wanted}}));
   status.set("conditions", std::move(conditions));
   status.set("allocatedResourceStatuses", Value());
+  if (state.empty()) {
+    status.member("capacity").set("storage", std::move(capacity));
+  } else {
+    status.set("allocatedResourceStatuses", Value::object({{"storage", state}}));
+  }
   const client::Ref ref = kPersistentVolumeClaims.at(claim->key()).sub("status");
-  const auto notified = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
-  co_return notified ? Result<void>() : notified.error();
+  const auto written = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
+  co_return written ? Result<void>() : written.error();
+}
+
+Task<std::optional<DiskUsage>> CsiVolumes::usage(std::string uid, std::string target) {
+  MountPtr mount;
+  for (auto it = mounted_.lower_bound(uid + "/");
+       it != mounted_.end() && it->second->record.uid == uid; ++it) {
+    if (it->second->record.target == target) mount = it->second;
+  }
+  if (!mount) co_return std::nullopt;
+  const auto driver = drivers_.find(mount->record.driver);
+  if (!driver || !(*driver)->has_capability(CsiCapability::stats)) co_return DiskUsage();
+  auto reading = (*driver)->volume_stats(mount->record.handle, mount->record.staging, target);
+  const Result<DiskUsage> stats = co_await std::move(reading);
+  co_return stats ? *stats : DiskUsage();
+}
+
+// Passes the staged volume from the pod to a checkpoint of its own. After a restart, that is torn
+// down like the volumes of any other pod that no longer exists.
+Task<Result<void>> CsiVolumes::defer_unstage(CsiCheckpoint record) {
+  record.uid = "unstage-" + pki::sha256_hex(record.key()).substr(0, 32);
+  record.target.clear();
+  auto write = [&] { return write_csi_record(options_.root_dir, record); };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));
+  if (!record.attachment.empty()) in_use_.emplace(record.uid, record.key());
+  unstaging_.insert(record.uid);
+  deferred_.notify_all();
+  co_return Result<void>();
+}
+
+Task<void> CsiVolumes::run() {
+  for (int failures = 0;; ++failures) {
+    for (; unstaging_.empty(); failures = 0) co_await deferred_.wait();
+    co_await env_.clock->sleep_for(set_up_retry_delay(failures));
+    const std::set<std::string> owners = std::exchange(unstaging_, {});
+    for (const std::string& owner : owners) {
+      const Result<void> done = co_await unpublish_all(owner);
+      if (done) continue;
+      log::warn("kubelet", "failed to unstage a CSI volume", {{"error", done.error()}});
+      unstaging_.insert(owner);
+    }
+  }
 }
 
 Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
@@ -377,13 +502,17 @@ Task<Result<void>> CsiVolumes::unpublish(MountPtr mount) {
 Task<Result<void>> CsiVolumes::undo(MountPtr mount) {
   const CsiCheckpoint record = mount->record;
   SKIFF_CO_TRY(const auto driver, drivers_.find(record.driver));
-  SKIFF_CO_CHECK(co_await driver->unpublish(record.handle, record.target));
+  const bool published = !record.target.empty();
+  if (published) SKIFF_CO_CHECK(co_await driver->unpublish(record.handle, record.target));
   auto scan = [root = options_.root_dir, record] {
     return csi_volume_used_by_others(root, record);
   };
-  const bool others = co_await env_.blocking->run(std::move(scan));
+  bool others = co_await env_.blocking->run(std::move(scan));
   if (!record.staging.empty() && !others) {
-    SKIFF_CO_CHECK(co_await driver->unstage(record.handle, record.staging));
+    const Result<void> unstaged = co_await driver->unstage(record.handle, record.staging);
+    if (!unstaged && !published) co_return unstaged;
+    if (!unstaged) SKIFF_CO_CHECK(co_await defer_unstage(record));
+    others = !unstaged;
   }
   auto remove = [root = options_.root_dir, record, others] {
     return remove_csi_checkpoint(root, record, !others);

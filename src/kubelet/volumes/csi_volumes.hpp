@@ -17,6 +17,7 @@
 #include "object_cache.hpp"
 #include "pod/pod.hpp"
 #include "skiff/kubelet/kubelet.hpp"
+#include "volumes/csi_checkpoint.hpp"
 #include "volumes/csi_driver.hpp"
 
 namespace skiff::kubelet {
@@ -25,8 +26,16 @@ namespace skiff::kubelet {
 class CsiDrivers {
  public:
   CsiDrivers(Env env, client::Client& client, const Options& options)
-      : env_(env), client_(client), options_(options) {}
+      : env_(env),
+        client_(client),
+        options_(options),
+        objects_(env, client, {"storage.k8s.io", "v1", "csidrivers"}, {}),
+        changed_(env.executor) {}
 
+  // Periodically updates the volume limits of drivers that ask for it. Runs until cancelled, and
+  // spawns further tasks in `group`.
+  Task<void> run(TaskGroup* group);
+  Task<void> update_allocatable(std::string name);
   Task<Result<void>> add(std::string name, std::string socket);
   Task<Result<void>> remove(std::string name);
   // Fails with unavailable if the driver is not registered.
@@ -41,7 +50,13 @@ class CsiDrivers {
   client::Client& client_;
   const Options& options_;
   std::map<std::string, std::shared_ptr<CsiDriver>> drivers_;
+  client::Informer objects_;
+  Signal changed_;
 };
+
+// Returns true if a volume cannot be attached because the node has reached the driver's limit. The
+// pod must fail, so that its controller creates one that can go to another node.
+bool exceeds_attach_limit(const Error& error);
 
 class CsiVolumes {
  public:
@@ -54,8 +69,14 @@ class CsiVolumes {
                                           ObjectPtr volume);
   // Publishes a CSI ephemeral inline volume.
   Task<Result<std::string>> publish_inline(ObjectPtr pod, std::string name);
-  // Unpublishes all of the pod's volumes. Succeeds if there are none.
+  // Unpublishes all of the pod's volumes. Succeeds if there are none. A failure to unstage does not
+  // hold the pod: the volume stays in use, and run() retries.
   Task<Result<void>> unpublish_all(std::string uid);
+  // Runs until cancelled.
+  Task<void> run();
+  // Asks the driver for the usage of the pod's volume at `target`. Returns nullopt if that is not a
+  // CSI volume, and zeros if the driver does not report it.
+  Task<std::optional<DiskUsage>> usage(std::string uid, std::string target);
 
   // When a driver wants to be called again for one of the pod's volumes (requiresRepublish);
   // TimePoint::max() for never.
@@ -80,9 +101,15 @@ class CsiVolumes {
   // of the volume `key`, or of all volumes if that is empty.
   Task<void> release_unmounted(std::string uid, std::string key);
   Task<Result<void>> mount(MountPtr mount, std::shared_ptr<CsiDriver> driver);
+  Task<Result<void>> stage(MountPtr mount, std::shared_ptr<CsiDriver> driver);
+  Task<Result<void>> defer_unstage(CsiCheckpoint record);
   Task<Result<void>> unpublish(MountPtr mount);
   Task<Result<void>> undo(MountPtr mount);
   Task<Result<void>> expand_volume(MountPtr mount, ObjectPtr claim, ObjectPtr volume);
+  // Sets status.allocatedResourceStatuses, and the NodeResizeError condition if there is an
+  // `error`. Without a `state`, reports that the claim now has the size `capacity`.
+  Task<Result<void>> report_expansion(ObjectPtr claim, std::string state, std::string error,
+                                      Value capacity);
   Task<Result<void>> add_tokens(MountPtr mount);
   Task<Result<Strings>> secrets(Value reference, std::string ns);
   Task<void> acquire_lock(std::string volume);
@@ -99,6 +126,8 @@ class CsiVolumes {
   std::set<std::pair<std::string, std::string>> in_use_;
   std::set<std::string> busy_;  // volumes with a call in progress, at most one each
   Signal free_;
+  std::set<std::string> unstaging_;  // owners of checkpoints that defer_unstage() wrote
+  Signal deferred_;
   std::function<Task<void>()> report_;
 };
 

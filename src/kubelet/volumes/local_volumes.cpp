@@ -1,9 +1,10 @@
 #include "volumes/local_volumes.hpp"
 
 #include <algorithm>
-#include <filesystem>
 
+#include "skiff/api/local_path.hpp"
 #include "skiff/base/log.hpp"
+#include "volumes/released_volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -12,7 +13,7 @@ using api::ObjectPtr;
 using api::Value;
 using client::resources::kPersistentVolumes;
 
-constexpr const char* kFinalizer = "skiff.io/local-path";
+constexpr const char* kFinalizer = api::local_path::kProvisioner;
 
 client::ListOptions on_node(const std::string& node) {
   client::ListOptions options;
@@ -28,38 +29,66 @@ bool waits(const api::Object& volume) {
 
 }  // namespace
 
-LocalVolumes::LocalVolumes(Env env, client::Client& client, const std::string& node,
-                           std::string directory)
+LocalVolumes::LocalVolumes(Env env, client::Client& client, const Options& options)
     : env_(env),
       client_(client),
       informers_(env, client),
-      volumes_(informers_.get(kPersistentVolumes, on_node(node))),
-      directory_(std::move(directory)) {}
+      volumes_(informers_.get(kPersistentVolumes, on_node(options.node_name))),
+      options_(options),
+      released_(env.executor) {}
 
 void LocalVolumes::start(TaskGroup& group) {
   client::run_reconciler(env_, group, *this, informers_);
   informers_.start(group);
+  group.spawn("released volumes", expire());
+}
+
+Task<void> LocalVolumes::expire() {
+  const auto retention =
+      std::chrono::duration_cast<std::chrono::seconds>(options_.deleted_volume_retention);
+  for (;;) {
+    const std::uint64_t seen = releases_;
+    auto purge = [&dir = options_.storage_dir, before = env_.clock->wall() - retention] {
+      purge_released_volumes(dir, before);
+      return list_released_volumes(dir);
+    };
+    const std::vector<ReleasedVolume> left = co_await env_.blocking->run(std::move(purge));
+    if (left.empty()) {
+      while (releases_ == seen) co_await released_.wait();
+      continue;
+    }
+    // The minimum delay applies when the oldest volume cannot be removed.
+    const WallTime next =
+        std::max<WallTime>(left.front().released_at + retention, env_.clock->wall() + 10s);
+    co_await env_.clock->sleep_until_wall(next);
+  }
 }
 
 void LocalVolumes::watch(client::WorkQueue& queue) {
-  volumes_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
-    if (current && waits(*current)) queue.add(current->key());
+  volumes_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    if (!current) return;
+    const bool restores = !previous && current->annotations().has(api::local_path::kRestoreFrom);
+    if (restores || waits(*current)) queue.add(current->key());
   });
 }
 
 Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
   client::Outcome outcome;
   const ObjectPtr volume = volumes_.get(key);
-  if (!volume || !waits(*volume)) co_return outcome;
-  // Derive the path from the name, which has no slash. Never trust the path in the PV.
-  const std::string path = directory_ + "/" + key.name;
-  auto remove = [path]() -> Result<void> {
-    std::error_code ec;
-    std::filesystem::remove_all(path, ec);
-    if (ec) return errno_error(ec.value(), "remove " + path);
-    return {};
-  };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(remove)));
+  if (!volume) co_return outcome;
+  const std::string& directory = options_.storage_dir;
+  if (!volume->deleting()) {
+    // Takes the data before it expires, even if no pod uses it yet. A pod reports a failure.
+    auto restore = [&] { return restore_volume(directory, *volume).has_value(); };
+    co_await env_.blocking->run(std::move(restore));
+  }
+  if (!waits(*volume)) co_return outcome;
+  const bool retain = options_.deleted_volume_retention > Duration::zero() &&
+                      !volume->annotations().has(api::local_path::kEphemeral);
+  auto release = [&] { return release_volume(directory, *volume, retain); };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(release)));
+  ++releases_;
+  released_.notify_all();
   Value next = volume->root();
   auto& finalizers = next.member("metadata").member("finalizers").mutable_items();
   std::erase_if(finalizers, [](const Value& f) { return f.as_string() == kFinalizer; });
@@ -69,7 +98,7 @@ Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
   if (!written && written.error().code != Code::not_found) co_return written.error();
   if (written && !last) outcome.wrote(volumes_, **written);
   if (written && last) outcome.removed(volumes_, *volume);
-  log::info("kubelet", "removed local volume directory", {{"volume", key.name}});
+  log::info("kubelet", "released local volume", {{"volume", key.name}, {"retained", retain}});
   co_return outcome;
 }
 

@@ -1,16 +1,17 @@
-// Removes this node's local-path directories when their PersistentVolume is deleted. They are
-// created on first use by a pod (persistent_volumes.cpp).
+// Releases this node's local-path directories when their PersistentVolume is deleted, and expires
+// the retained data. The directories are created on first use by a pod (persistent_volumes.cpp).
 #pragma once
 
 #include <string>
 
 #include "skiff/client/reconcile.hpp"
+#include "skiff/kubelet/kubelet.hpp"
 
 namespace skiff::kubelet {
 
 class LocalVolumes final : public client::Reconciler {
  public:
-  LocalVolumes(Env env, client::Client& client, const std::string& node, std::string directory);
+  LocalVolumes(Env env, client::Client& client, const Options& options);
 
   // *this outlives the group.
   void start(TaskGroup& group);
@@ -20,11 +21,15 @@ class LocalVolumes final : public client::Reconciler {
   Task<Result<client::Outcome>> reconcile(api::NamespacedName key) override;
 
  private:
+  Task<void> expire();
+
   Env env_;
   client::Client& client_;
   client::InformerFactory informers_;
   client::Informer& volumes_;
-  std::string directory_;
+  const Options& options_;
+  std::uint64_t releases_ = 0;
+  Signal released_;
 };
 
 }  // namespace skiff::kubelet

@@ -1,14 +1,19 @@
 // Resolves a pod's PersistentVolumeClaim (PVC) to the volume's path on this node.
+#include <sys/mount.h>
 #include <sys/stat.h>
 
 #include <filesystem>
 
 #include <fstream>
+#include "skiff/api/local_path.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/program.hpp"
 #include "volumes/csi_checkpoint.hpp"
 #include "volumes/csi_volumes.hpp"
+#include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
+#include "volumes/released_volumes.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
@@ -18,7 +23,6 @@ using client::resources::kPersistentVolumeClaims;
 using client::resources::kPersistentVolumes;
 
 constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
-constexpr const char* kLocalPath = "skiff.io/local-path";
 
 // Returns the name of the PersistentVolume's source field.
 std::string_view type_of_source(const Value& spec) {
@@ -73,6 +77,14 @@ Result<std::string> open_local(const Value& pod, const Value& spec, const std::s
   if (std::filesystem::is_block_file(path, ec)) {
     SKIFF_CHECK(mount_disk(path, spec, spare));
     path = spare;
+  } else if (!is_mounted(spare)) {
+    // For backup tools, which look for volumes in the pod's directory. Containers do not depend on
+    // this mount, because a restarted kubelet may be in another mount namespace.
+    SKIFF_CHECK(prepare(spare, true));
+    if (::mount(path.c_str(), spare.c_str(), nullptr, MS_BIND, nullptr) != 0) {
+      log::warn("kubelet", "failed to mount a local volume in the pod's directory",
+                {{"error", errno_error(errno, spare)}});
+    }
   }
   // Skip running pods: databases, for example, depend on their file permissions.
   if (pod["status"]["phase"].as_string() == "Running") return path;
@@ -86,6 +98,33 @@ Result<std::string> open_local(const Value& pod, const Value& spec, const std::s
 std::string VolumeManager::claim_name(const api::Object& pod, const Value& volume) {
   if (volume["ephemeral"].is_object()) return pod.name() + "-" + volume["name"].as_string();
   return volume["persistentVolumeClaim"]["claimName"].as_string();
+}
+
+// The scheduler checks ReadWriteOncePod too, but a pod can name its node.
+Result<void> VolumeManager::reserve_claim(const api::Object& pod, const api::Object& claim) {
+  const auto modes = api::corev1::PersistentVolumeClaim(claim.root()).spec().access_modes();
+  if (std::ranges::count(modes.json().items(), Value("ReadWriteOncePod")) == 0) return {};
+  if (exclusive_.try_emplace(claim.uid(), pod.uid()).first->second == pod.uid()) return {};
+  return Error{Code::conflict,
+               "volume uses the ReadWriteOncePod access mode and is already in use by another pod"};
+}
+
+Task<std::vector<VolumeManager::ClaimUsage>> VolumeManager::usage(ObjectPtr pod) {
+  std::vector<ClaimUsage> out;
+  for (const api::corev1::Volume volume : api::corev1::Pod(pod->root()).spec().volumes()) {
+    const std::string claim = claim_name(*pod, volume.json());
+    const std::string path = claim.empty() ? "" : path_of(pod->root(), volume.json());
+    // statvfs blocks without a limit if an NFS server is down.
+    if (path.empty() || path.starts_with(volume_directory(root_, pod->uid(), "nfs"))) continue;
+    std::optional<DiskUsage> disk;
+    if (drivers_ != nullptr) disk = co_await drivers_->usage(pod->uid(), path);
+    if (!disk) {
+      auto read = [&path] { return read_disk_usage(path); };
+      disk = co_await env_.blocking->run(std::move(read));
+    }
+    if (disk->capacity > 0) out.push_back({volume.name(), claim, *disk});
+  }
+  co_return out;
 }
 
 Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume_name,
@@ -106,6 +145,7 @@ Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume
   if (spec["claimRef"]["uid"].as_string() != bound->uid()) {
     co_return invalid("volume " + name + " is bound to another PVC");
   }
+  SKIFF_CO_CHECK(reserve_claim(*pod, *bound));
   if (spec["csi"].is_object()) {
     if (drivers_ == nullptr) co_return invalid("CSI is not available on this node");
     SKIFF_CO_TRY(std::string where,
@@ -121,13 +161,19 @@ Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume
   const std::string path = spec[local ? "local" : "hostPath"]["path"].as_string();
   const std::string& kind = spec["hostPath"]["type"].as_string();
   const bool block = spec["volumeMode"].as_string() == "Block";
-  const bool make = !block && (volume->annotations()[kProvisionedBy].as_string() == kLocalPath ||
-                               kind == "DirectoryOrCreate" || (!local && kind.empty()));
-  auto work = [path, make] { return prepare(path, make); };
+  const bool provisioned =
+      volume->annotations()[kProvisionedBy].as_string() == api::local_path::kProvisioner;
+  const bool make =
+      !block && (provisioned || kind == "DirectoryOrCreate" || (!local && kind.empty()));
+  auto work = [&]() -> Result<void> {
+    if (provisioned && path == storage_ + "/" + name)
+      SKIFF_CHECK(restore_volume(storage_, *volume));
+    return prepare(path, make);
+  };
   SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(work)));
   std::string where = path;
   if (local && !block) {  // a directory of the host's keeps its owner, as upstream has it
-    const std::string spare = pod_directory(pod->uid()) + "/volumes/local/" + volume_name;
+    const std::string spare = volume_directory(root_, pod->uid(), "local") + name;
     auto open = [&root = pod->root(), &spec, &spare] { return open_local(root, spec, spare); };
     if (!local_thread_) local_thread_ = std::make_unique<BlockingPool>(1);
     SKIFF_CO_TRY(where, co_await local_thread_->run(std::move(open)));

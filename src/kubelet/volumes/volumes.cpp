@@ -10,15 +10,13 @@
 #include <filesystem>
 #include <set>
 
-#include "pod/resources.hpp"
 #include "pod/token.hpp"
-#include "skiff/api/pod_resources.hpp"
-#include "skiff/api/quantity.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/overlay.hpp"
 #include "skiff/linux/system.hpp"
 #include "volumes/csi_volumes.hpp"
+#include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
 #include "volumes/nfs_volume.hpp"
 
@@ -34,104 +32,12 @@ constexpr std::size_t kMaxEnvFile = 1 << 20;
 constexpr std::size_t kMaxProjectedBytes = 64U << 20U;
 constexpr std::size_t kFileOverhead = 1024;
 
-std::int64_t fs_group_of(const Value& pod) {
-  return pod["spec"]["securityContext"]["fsGroup"].as_int(-1);
-}
-
 // Returns the name of the volume's source field.
 std::string type_of(const Value& volume) {
   for (const auto& [name, value] : volume.members()) {
     if (name != "name" && value.is_object()) return std::string(name);
   }
   return "";
-}
-
-Result<void> make_directory(const std::string& path, int mode, std::int64_t group) {
-  std::error_code ec;
-  fs::create_directories(path, ec);
-  if (ec) return errno_error(ec.value(), "mkdir " + path);
-  if (group >= 0) {
-    mode |= S_ISGID | 0070;
-    if (::chown(path.c_str(), static_cast<uid_t>(-1), static_cast<gid_t>(group)) != 0) {
-      return errno_error(errno, "chown " + path);
-    }
-  }
-  if (::chmod(path.c_str(), static_cast<mode_t>(mode)) != 0)
-    return errno_error(errno, "chmod " + path);
-  return {};
-}
-
-// The size is the pod's memory limit, or sizeLimit if that is smaller.
-std::string tmpfs_options(const Value& pod, const Value& source) {
-  std::int64_t size = pod_resources(pod).memory_limit_bytes;
-  const auto limit = api::Quantity::parse(source["sizeLimit"].as_string_or("0"));
-  if (limit && limit->value() > 0 && (size <= 0 || limit->value() < size)) size = limit->value();
-  return size > 0 ? "mode=0777,size=" + std::to_string(size) : "mode=0777";
-}
-
-// `medium` is "HugePages-2Mi", or "HugePages" for a pod that asks for pages of one size.
-Result<std::string> hugetlbfs_options(const Value& pod, std::string_view medium) {
-  constexpr std::string_view kResource = "hugepages-";
-  next_token(medium, '-');
-  std::vector<std::string> fitting;
-  for (const auto& [name, amount] : api::pod_requests(pod)) {
-    if (!name.starts_with(kResource)) continue;
-    const std::string size = name.substr(kResource.size());
-    const auto page = api::Quantity::parse(size);
-    if (!page || (!medium.empty() && medium != size)) continue;
-    fitting.push_back("mode=0777,pagesize=" + std::to_string(page->value()) +
-                      ",size=" + std::to_string(amount.value()));
-  }
-  if (fitting.size() == 1) return fitting.front();
-  return invalid(
-      "the pod must request huge pages of the medium's size, such as hugepages-2Mi: 100Mi");
-}
-
-Result<void> make_empty_dir(const std::string& path, const Value& pod, const Value& source) {
-  const std::string& medium = source["medium"].as_string();
-  const int mode = medium == "Memory" ? 01777 : 0777;
-  SKIFF_CHECK(make_directory(path, mode, fs_group_of(pod)));
-  if (medium.empty() || is_mounted(path)) return {};
-  const bool huge = medium.starts_with("HugePages");
-  if (!huge && medium != "Memory") return invalid("unknown storage medium \"" + medium + '"');
-  SKIFF_TRY(const std::string options,
-            huge ? hugetlbfs_options(pod, medium) : tmpfs_options(pod, source));
-  const std::string type = huge ? "hugetlbfs" : "tmpfs";
-  if (::mount(type.c_str(), path.c_str(), type.c_str(), MS_NOSUID | MS_NODEV, options.c_str()) !=
-      0) {
-    return errno_error(errno, "mount " + type + " on " + path);
-  }
-  return make_directory(path, mode, fs_group_of(pod));
-}
-
-Result<void> check_host_path(const std::string& path, const std::string& type) {
-  struct stat st {};
-  const bool exists = ::stat(path.c_str(), &st) == 0;
-  if (type.empty()) return {};
-  if (type == "DirectoryOrCreate" && !exists) return make_directory(path, 0755, -1);
-  if (type == "FileOrCreate" && !exists) {
-    const int fd = ::open(path.c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0644);
-    if (fd < 0) return errno_error(errno, "create " + path);
-    ::close(fd);
-    return {};
-  }
-  const struct {
-    const char* type;
-    const char* what;
-    mode_t format;
-  } kinds[] = {{"Directory", "directory", S_IFDIR},
-               {"DirectoryOrCreate", "directory", S_IFDIR},
-               {"File", "file", S_IFREG},
-               {"FileOrCreate", "file", S_IFREG},
-               {"Socket", "socket file", S_IFSOCK},
-               {"CharDevice", "character device", S_IFCHR},
-               {"BlockDevice", "block device", S_IFBLK}};
-  for (const auto& kind : kinds) {
-    if (type == kind.type && (!exists || (st.st_mode & S_IFMT) != kind.format)) {
-      return invalid("hostPath type check failed: " + path + " is not a " + kind.what);
-    }
-  }
-  return {};
 }
 
 // The files of a pod are removed only after everything mounted below is gone.
@@ -200,6 +106,8 @@ bool is_from_api(const std::string& type) {
   return type == "configMap" || type == "secret" || type == "downwardAPI" || type == "projected";
 }
 
+bool is_in_memory(const std::string& type) { return is_from_api(type) && type != "configMap"; }
+
 // If the spec sets a user or group, only they can read the token.
 VolumeFile token_file(const Value& pod, const std::string& token, int mode) {
   const Value& context = pod["spec"]["securityContext"];
@@ -260,23 +168,32 @@ std::string VolumeManager::path_of(const Value& pod, const Value& volume) const 
     }
     if (claimed) return "";
   }
-  const bool in_memory = type == "secret" || type == "projected" || type == "downwardAPI";
-  return (in_memory ? memory_ : root_) + "/pods/" + pod["metadata"]["uid"].as_string() +
-         "/volumes/" + type + "/" + volume["name"].as_string();
+  return volume_directory(is_in_memory(type) ? memory_ : root_, pod["metadata"]["uid"].as_string(),
+                          type) +
+         volume["name"].as_string();
 }
 
 Task<Result<void>> VolumeManager::set_up(ObjectPtr pod, EnvironmentSources sources) {
   Result<void> result;
   Budget bytes(kMaxProjectedBytes);
+  std::size_t ready = 0;
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
     if (bytes.exceeded()) break;
+    if (is_unused_storage(pod->root(), volume)) continue;
     Result<void> done = co_await set_up_one(pod, &volume, &sources, &bytes);
+    ready += done ? 1U : 0U;
     if (!done && result) {
       result = annotate(done.error(), "MountVolume.SetUp failed for volume \"" +
                                           volume["name"].as_string() + "\" ");
     }
   }
+  set_up_[pod->uid()] = ready;
   co_return result;
+}
+
+std::size_t VolumeManager::count_set_up(const std::string& uid) const {
+  const auto it = set_up_.find(uid);
+  return it == set_up_.end() ? 0 : it->second;
 }
 
 Task<VolumeManager::Lock> VolumeManager::lock(std::string uid) {
@@ -345,8 +262,10 @@ Task<Result<void>> VolumeManager::set_up_one(ObjectPtr pod, const Value* volume,
     SKIFF_CO_CHECK(co_await add_source(pod, type, &source, mode, sources, &content));
   }
   const Lock held = co_await lock(pod->uid());
-  auto write = [path, files = std::move(content.files), group] {
-    return write_atomically(path, files, group);
+  auto write = [path, files = std::move(content.files), group,
+                visible = volume_directory(root_, pod->uid(), type)]() -> Result<void> {
+    SKIFF_CHECK(write_atomically(path, files, group));
+    return link_volume(path, visible);
   };
   co_return co_await env_.blocking->run(std::move(write));
 }
@@ -465,7 +384,7 @@ Error VolumeManager::not_ours(std::string_view type) {
 // An unresponsive NFS server blocks only the pods that use it.
 Task<Result<void>> VolumeManager::set_up_nfs(ObjectPtr pod, std::string volume, Value source,
                                              Value options) {
-  const std::string path = pod_directory(pod->uid()) + "/volumes/nfs/" + volume;
+  const std::string path = volume_directory(root_, pod->uid(), "nfs") + volume;
   if (!nfs_thread_) nfs_thread_ = std::make_unique<BlockingPool>(1);
   auto mount = [share = nfs_share(source, options), path] { return mount_nfs(share, path); };
   SKIFF_CO_CHECK(co_await nfs_thread_->run(std::move(mount)));
@@ -515,6 +434,8 @@ void VolumeManager::forget(const std::string& uid) {
   tokens_.erase(uid);
   images_.erase(uid);
   claims_.erase(uid);
+  set_up_.erase(uid);
+  std::erase_if(exclusive_, [&](const auto& entry) { return entry.second == uid; });
   objects_.release(uid);
 }
 

@@ -18,6 +18,7 @@
 #include "pod/environment.hpp"
 #include "pod/pod.hpp"
 #include "skiff/runtime/runtime.hpp"
+#include "stats/node_usage.hpp"
 
 namespace skiff::kubelet {
 
@@ -43,6 +44,8 @@ class VolumeManager {
   // Sets the CSI volume manager, which must outlive this object. Without it, CSI volumes are
   // unavailable.
   void set_drivers(CsiVolumes* drivers) { drivers_ = drivers; }
+  // Sets the directory of local-path volumes, which enables restoring deleted ones.
+  void set_storage_dir(std::string directory) { storage_ = std::move(directory); }
 
   // Makes or refreshes every volume of the pod; idempotent. A volume that fails does not keep the
   // others from being refreshed. Returns the first error, worded for a FailedMount event.
@@ -72,6 +75,15 @@ class VolumeManager {
   Result<std::vector<runtime::Device>> devices(const Value& pod, const Value& container) const;
   // Returns true if the pod still has CSI volumes to unpublish.
   bool holds(const std::string& uid) const;
+  // Returns how many of the pod's volumes the latest set_up() succeeded for.
+  std::size_t count_set_up(const std::string& uid) const;
+  struct ClaimUsage {
+    std::string volume;  // its name in the pod
+    std::string claim;
+    DiskUsage disk;
+  };
+  // Measures the file systems of the pod's PVCs. Omits those that cannot be measured.
+  Task<std::vector<ClaimUsage>> usage(ObjectPtr pod);
   std::string pod_directory(const std::string& uid) const { return root_ + "/pods/" + uid; }
 
   // When the soonest token of the pod wants to be renewed; TimePoint::max() without tokens.
@@ -93,6 +105,7 @@ class VolumeManager {
   std::string path_of(const Value& pod, const Value& volume) const;
   // Finds the volume that the claim is bound to, and makes it ready (persistent_volumes.cpp).
   Task<Result<void>> set_up_claim(ObjectPtr pod, std::string volume, std::string claim);
+  Result<void> reserve_claim(const api::Object& pod, const api::Object& claim);
   static std::string claim_name(const api::Object& pod, const Value& volume);
   struct Content;  // the files of one volume, charged to the budget of the pod
   static Error not_ours(std::string_view type);
@@ -112,8 +125,11 @@ class VolumeManager {
   ObjectCache& objects_;
   std::string root_;
   std::string memory_;
+  std::string storage_;
   CsiVolumes* drivers_ = nullptr;
-  std::set<std::string> locked_;  // pod UIDs
+  std::map<std::string, std::string> exclusive_;  // UID of a ReadWriteOncePod claim -> pod UID
+  std::map<std::string, std::size_t> set_up_;     // by pod UID
+  std::set<std::string> locked_;                  // pod UIDs
   Signal unlocked_;
   std::map<std::string, std::map<std::string, Token>> tokens_;  // by pod UID, then by request
   // pod uid -> image volume -> directory

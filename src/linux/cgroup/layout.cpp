@@ -13,9 +13,9 @@ namespace skiff::sys {
 namespace {
 
 // Freezer is there for kill(): nothing forks away from a frozen group.
-constexpr std::string_view v1_wanted[] = {"cpu",     "cpuacct", "memory", "pids",
-                                          "devices", "freezer", "hugetlb"};
-constexpr std::string_view v2_wanted[] = {"cpu", "memory", "pids"};
+constexpr std::string_view v1_wanted[] = {"cpu",     "cpuacct", "memory",  "pids",
+                                          "devices", "freezer", "hugetlb", "blkio"};
+constexpr std::string_view v2_wanted[] = {"cpu", "io", "memory", "pids"};
 
 template <class List>
 bool contains(const List& list, std::string_view word) {

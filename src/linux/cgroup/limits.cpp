@@ -7,6 +7,7 @@
 #include <cerrno>
 
 #include "cgroup/impl.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::sys {
 namespace {
@@ -23,6 +24,32 @@ std::uint64_t to_u64(std::string_view text) {
   std::uint64_t value = 0;
   std::from_chars(text.data(), text.data() + text.size(), value);
   return value;
+}
+
+// Reads lines such as "8:0 rbytes=1 wbytes=2 rios=3 wios=4" (io.stat, cgroup v2).
+void parse_io_stat(std::string_view text, CgroupStats& stats) {
+  for (std::string_view line : split_nonempty(text, "\n")) {
+    CgroupStats::Io& io = stats.io[std::string(next_token(line, ' '))];
+    for (std::string_view field : split_nonempty(line, " ")) {
+      const std::string_view name = next_token(field, '=');
+      if (name == "rbytes") io.read_bytes = to_u64(field);
+      if (name == "wbytes") io.written_bytes = to_u64(field);
+      if (name == "rios") io.reads = to_u64(field);
+      if (name == "wios") io.writes = to_u64(field);
+    }
+  }
+}
+
+// Reads lines such as "8:0 Read 4096" (blkio.throttle.*, cgroup v1).
+void parse_blkio(std::string_view text, bool bytes, CgroupStats& stats) {
+  for (std::string_view line : split_nonempty(text, "\n")) {
+    const std::string device(next_token(line, ' '));
+    const std::string_view operation = next_token(line, ' ');
+    if (operation != "Read" && operation != "Write") continue;
+    CgroupStats::Io& io = stats.io[device];
+    if (operation == "Read") (bytes ? io.read_bytes : io.reads) = to_u64(line);
+    if (operation == "Write") (bytes ? io.written_bytes : io.writes) = to_u64(line);
+  }
 }
 
 // The number after `key ` at the start of a line.
@@ -216,6 +243,8 @@ void CgroupsImpl::memory_stats(const std::string& dir, bool unified, CgroupStats
   stats.memory_rss = keyed(detail, unified ? "anon" : "total_rss");
   stats.page_faults = keyed(detail, unified ? "pgfault" : "total_pgfault");
   stats.major_page_faults = keyed(detail, unified ? "pgmajfault" : "total_pgmajfault");
+  stats.memory_cache = keyed(detail, unified ? "file" : "total_cache");
+  stats.memory_swap = unified ? to_u64(text("/memory.swap.current")) : keyed(detail, "total_swap");
   // v1 has a number for "none": the largest multiple of the page size.
   constexpr std::uint64_t no_limit = 1ULL << 62U;
   stats.memory_limit = limit.starts_with("max") ? 0 : to_u64(limit);
@@ -231,6 +260,18 @@ Result<CgroupStats> CgroupsImpl::stats(const std::string& group) const {
   } else if (auto cpu = path_of("cpu", group); cpu && is_unified("cpu")) {
     SKIFF_TRY(std::string text, read(*cpu + "/cpu.stat"));
     stats.cpu_nanoseconds = keyed(text, "usage_usec") * 1000;
+  }
+  if (auto dir = path_of("cpu", group)) {
+    const std::string text = read_or_empty(*dir + "/cpu.stat");
+    stats.cpu_periods = keyed(text, "nr_periods");
+    stats.cpu_throttled_periods = keyed(text, "nr_throttled");
+    stats.cpu_throttled_nanoseconds =
+        is_unified("cpu") ? keyed(text, "throttled_usec") * 1000 : keyed(text, "throttled_time");
+  }
+  if (auto dir = path_of("io", group)) parse_io_stat(read_or_empty(*dir + "/io.stat"), stats);
+  if (auto dir = path_of("blkio", group)) {
+    parse_blkio(read_or_empty(*dir + "/blkio.throttle.io_service_bytes_recursive"), true, stats);
+    parse_blkio(read_or_empty(*dir + "/blkio.throttle.io_serviced_recursive"), false, stats);
   }
   if (auto dir = path_of("memory", group)) memory_stats(*dir, is_unified("memory"), stats);
   if (auto dir = path_of("pids", group)) {

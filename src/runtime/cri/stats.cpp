@@ -4,20 +4,6 @@
 namespace skiff::runtime {
 namespace {
 
-Usage to_usage(const sys::CgroupStats& s, WallTime at) {
-  Usage u;
-  u.at = at;
-  u.cpu_nanoseconds = s.cpu_nanoseconds;
-  u.memory_usage = s.memory_usage;
-  u.memory_working_set = s.memory_working_set;
-  u.memory_rss = s.memory_rss;
-  u.memory_limit = s.memory_limit;
-  u.page_faults = s.page_faults;
-  u.major_page_faults = s.major_page_faults;
-  u.processes = s.processes;
-  return u;
-}
-
 struct StatsTarget {
   std::string group;
   std::string layer;
@@ -46,7 +32,7 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
     for (auto& w : wanted) {
       auto stats = cgroups->stats(w.group);
       if (!stats) continue;  // the container has exited
-      w.usage.usage = to_usage(*stats, at);
+      w.usage.usage = Usage{std::move(*stats), at};
       w.usage.writable_layer_bytes = disk_usage(w.layer);
       out.push_back(std::move(w.usage));
     }
@@ -61,7 +47,7 @@ Task<Result<Usage>> RuntimeImpl::sandbox_stats(std::string id) {
   auto work = [group = pod_cgroup((*sandbox)->status.config), at = env_.clock->wall(),
                cgroups = cgroups_.get()]() -> Result<Usage> {
     SKIFF_TRY(auto stats, cgroups->stats(group));
-    return to_usage(stats, at);
+    return Usage{std::move(stats), at};
   };
   co_return co_await env_.blocking->run(work);
 }

@@ -174,6 +174,12 @@ def remove_files(state, data):
     for mount in reversed(mounts):
         if mount.startswith(state) or mount.startswith(str(data)):
             subprocess.run(["umount", "-l", mount], capture_output=True)
+    for record in pathlib.Path(data).glob("kubelet/pod-logs/*"):
+        logs = record.readlink()
+        for link in logs.parent.parent.glob("containers/*"):
+            if os.path.realpath(link).startswith(f"{logs}/"):
+                link.unlink(missing_ok=True)
+        shutil.rmtree(logs, ignore_errors=True)
     shutil.rmtree(state, ignore_errors=True)
     shutil.rmtree(data, ignore_errors=True)
 
@@ -242,6 +248,15 @@ class Cluster:
     def image(self, *args, ok=True):
         return self.skiff_command("image", *args, "--data-dir", str(self.data), ok=ok)
 
+    def import_busybox(self):
+        """Imports local/busybox:1 as soon as the node accepts it."""
+        archive = self.data / "busybox.tar"
+        docker_archive(archive, "local/busybox:1", ["sh"])
+        wait_for("the import", lambda: self.image("import", str(archive), ok=False).returncode == 0)
+
+    def apply(self, *documents):
+        self.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": documents}))
+
     def shims(self):
         return shims_of(self.state)
 
@@ -286,6 +301,13 @@ def busybox_rootfs():
         info.size, info.mode = len(page), 0o644
         tar.addfile(info, io.BytesIO(page))
     return out.getvalue()
+
+
+def busybox_pod(name, script="sleep 1000", container=None, namespace="default", **spec):
+    """A pod that runs `script`, with further fields of its container and its spec."""
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": {
+        "terminationGracePeriodSeconds": 0, **spec,
+        "containers": [{"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", script], **(container or {})}]}}
 
 
 def layer_of(**files):

@@ -139,6 +139,79 @@ def a_volume_grows():
     wait_for("its size", lambda: cluster.json("get", "pvc", "data")["status"]["capacity"]["storage"] == "2Gi", 20)
 
 
+def fault(name):
+    return cluster.data / "disks" / f"{name}.fault"
+
+
+def user_of(name, claim, **spec):
+    return pod(name, [{"name": "d", "persistentVolumeClaim": {"claimName": claim}}],
+               {"volumeMounts": [{"name": "d", "mountPath": "/d"}]}, **spec)
+
+
+def node_name():
+    return cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
+
+
+def a_failed_expansion_is_reported_on_the_claim():
+    def status():
+        return cluster.json("get", "pvc", "data")["status"]
+    fault("expand").touch()
+    cluster.kubectl("patch", "pv", "data", "-p", '{"spec": {"capacity": {"storage": "3Gi"}}}')
+    cluster.kubectl("annotate", "pvc", "data", "seen=2", "--overwrite")
+    wait_for("the condition", lambda: any(c["type"] == "NodeResizeError" and "damaged" in c["message"] for c in status().get("conditions", [])))
+    check(status()["allocatedResourceStatuses"] == {"storage": "NodeResizeInProgress"}, str(status()))
+    fault("expand").unlink()
+    wait_for("the retry", lambda: status()["capacity"]["storage"] == "3Gi", 60)
+    check(not status().get("conditions") and not status().get("allocatedResourceStatuses"), str(status()))
+    metrics = cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node_name()}/proxy/metrics").stdout
+    check('kubelet_volume_stats_used_bytes{namespace="default",persistentvolumeclaim="data"} 400' in metrics, "no volume statistics")
+
+
+def a_failed_unstage_does_not_hold_the_pod():
+    apply(*volume("busy", "vol-3"), user_of("four", "busy"))
+    ready("four")
+    fault("unstage").touch()
+    cluster.kubectl("delete", "pod", "four", "--timeout=30s")
+    cluster.kill()
+    fault("unstage").unlink()
+    check(mounts(), "the volume is not staged")
+    cluster.start()
+    wait_for("the retry after a restart", lambda: not mounts(), 60)
+    wait_for("the removal of its checkpoint", lambda: not list(ROOT.glob("pods/unstage-*")))
+
+
+def unused_and_exclusive_claims():
+    exclusive, claim = volume("exclusive", "vol-4", accessModes=["ReadWriteOncePod"])
+    claim["spec"]["accessModes"] = ["ReadWriteOncePod"]
+    apply(exclusive, claim, *volume("unused", "vol-5"), user_of("first", "exclusive"),
+          pod("idle", [{"name": "d", "persistentVolumeClaim": {"claimName": "unused"}}]))
+    ready("first")
+    ready("idle")
+    check(not plugins["driver"].calls("stage", handle="vol-5"), "a claim that no container uses was mounted")
+    apply(user_of("second", "exclusive", nodeName=node_name()))
+    wait_for("a refusal", lambda: "already in use by another pod" in cluster.kubectl("get", "events").stdout)
+    cluster.kubectl("delete", "pod", "first", "idle")
+    ready("second")
+    cluster.kubectl("delete", "pod", "second")
+
+
+def a_pod_over_the_attach_limit_fails():
+    cluster.kubectl("delete", "csidriver", DRIVER)
+    apply({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
+           "spec": {"nodeAllocatableUpdatePeriodSeconds": 10}}, user_of("five", "data"))
+    fault("small").touch()
+    attachment = wait_for("an attachment", lambda: cluster.json("get", "volumeattachments")["items"])[0]["metadata"]["name"]
+    cluster.kubectl("patch", "volumeattachment", attachment, "--subresource=status", "--type=merge", "-p",
+                    '{"status": {"attached": false, "attachError": {"message": "no slot", "errorCode": 8}}}')
+    wait_for("the failure", lambda: cluster.json("get", "pod", "five")["status"].get("reason") == "VolumeAttachmentLimitExceeded")
+
+    def limit():
+        return cluster.json("get", "csinodes")["items"][0]["spec"]["drivers"][0]["allocatable"]["count"]
+    check(limit() == 3, "the limit was not read again")
+    fault("small").unlink()
+    wait_for("the periodic update", lambda: limit() == 7, pause=0.5)
+
+
 def blocks_and_inline_volumes():
     apply({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
            "spec": {"attachRequired": False, "podInfoOnMount": True, "volumeLifecycleModes": ["Persistent", "Ephemeral"]}},
@@ -179,6 +252,7 @@ def a_driver_returns_an_error():
     why = "rpc error: code = NotFound desc = volume missing: 100% gone"
     wait_for("its words as an event", lambda: why in cluster.kubectl("get", "events", "-o", "jsonpath={.items[*].message}").stdout, 30)
     cluster.kubectl("delete", "pod", "three", "--timeout=60s")
+    check(not plugins["driver"].calls("unstage", handle="missing"), "a volume that was never staged was unstaged")
 
 
 def devices_are_given_to_containers():
@@ -193,6 +267,8 @@ def devices_are_given_to_containers():
     ready("worker")
     seen = cluster.kubectl("exec", "worker", "--", "sh", "-c", "echo $TEST_DEVICES; test -c /dev/test-device && echo there").stdout
     check(seen.split() == ["g0,g1", "there"], seen)
+    listed = subprocess.run([PYTHON, str(harness.ROOT / "tests/support/plugins.py"), "resources", ROOT], capture_output=True, text=True)
+    check(listed.stdout == "worker box example.test/gpu g0\nworker box example.test/gpu g1\n", listed.stdout + listed.stderr)
     check(cluster.json("get", "pod", "later")["status"]["phase"] == "Pending", "there was no device left")
     cluster.kubectl("delete", "pod", "worker")
     ready("later")
@@ -200,9 +276,11 @@ def devices_are_given_to_containers():
     wait_for("one that is ill", lambda: amounts() == ("2", "1"), 20)
 
 
-STEPS = [a_driver_registers, a_claim_is_attached_staged_and_mounted, a_volume_grows, blocks_and_inline_volumes,
+STEPS = [a_driver_registers, a_claim_is_attached_staged_and_mounted, a_volume_grows,
+         a_failed_expansion_is_reported_on_the_claim, blocks_and_inline_volumes,
          a_privileged_container_gets_its_block_volume,
          volumes_survive_and_are_released, unfinished_attachments_are_removed, a_driver_returns_an_error,
+         a_failed_unstage_does_not_hold_the_pod, unused_and_exclusive_claims, a_pod_over_the_attach_limit_fails,
          devices_are_given_to_containers]
 try:
     code = harness.run_steps("plugins", STEPS, cluster)

@@ -463,7 +463,7 @@ def volumes_of_servers():
     asked = (cluster.data / "bin" / "mount.nfs.log").read_text().splitlines()
     check([line.rpartition(" -o ")[2] for line in asked] == ["ro", "hard,nfsvers=4.1"], f"{asked}")
     cluster.kubectl("delete", "pod", "shares", "claims")
-    check(not [line for line in open("/proc/mounts") if "/volumes/nfs/" in line], "a share is still mounted")
+    check(not [line for line in open("/proc/mounts") if "/volumes/kubernetes.io~nfs/" in line], "a share is still mounted")
     check((cluster.data / "bin" / "export" / "word").exists(), "the share's files were removed")
 
     refused = {"denied": (share("/other"), "access denied by server while mounting files.test:/other"),

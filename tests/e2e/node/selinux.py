@@ -77,7 +77,7 @@ def a_pod_has_its_label_and_its_files():
 
 
 def other_levels_are_kept_out():
-    volume = {"hostPath": {"path": str(next(cluster.data.glob("kubelet/pods/*/volumes/emptyDir/v")))}}
+    volume = {"hostPath": {"path": str(next(cluster.data.glob("kubelet/pods/*/volumes/kubernetes.io~empty-dir/v")))}}
     create("same", {"level": "s0:c1,c2"}, volume)
     create("other", {"type": "other_t"}, volume)
     seen = said("other", "cat /proc/1/attr/current /v/word")

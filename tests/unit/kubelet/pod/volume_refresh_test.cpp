@@ -27,7 +27,8 @@ struct NodeWithVolumes : Node {
     start();
   }
   std::string read(const std::string& name) const {
-    const auto text = files::read(options.memory_dir + "/pods/u1/volumes/projected/v/" + name);
+    const auto text =
+        files::read(options.memory_dir + "/pods/u1/volumes/kubernetes.io~projected/v/" + name);
     return text ? *text : text.error().message;
   }
   Duration token_age() const { return loop.clock.wall() - parse_time(read("token")).value(); }

@@ -233,7 +233,8 @@ TEST_CASE("a volume whose ConfigMap is missing holds the pod up until it comes")
               .has_value());
   node.loop.run(1min);
   CHECK(node.runtime.running() == 1);
-  const fs::path file = node.directory.path + "/kubelet/pods/u1/volumes/configMap/v/k";
+  const fs::path file =
+      node.directory.path + "/kubelet/pods/u1/volumes/kubernetes.io~configmap/v/k";
   CHECK(fs::exists(file));
 }
 
@@ -246,7 +247,8 @@ TEST_CASE("labels reach the files of the downward API") {
   labelled.member("metadata").set("labels", yaml("{a: b}"));
   REQUIRE(node.api.update_now(kPod, labelled).has_value());
   node.loop.run(1s);
-  std::ifstream in(node.directory.path + "/memory/pods/u1/volumes/downwardAPI/v/labels");
+  std::ifstream in(node.directory.path +
+                   "/memory/pods/u1/volumes/kubernetes.io~downward-api/v/labels");
   std::string text;
   std::getline(in, text);
   CHECK(text == "a=\"b\"");

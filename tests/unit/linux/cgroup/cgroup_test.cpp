@@ -50,7 +50,8 @@ TEST_CASE("where controllers live") {
        "8:memory:/session/1\n7:cpu,cpuacct:/\n6:pids:/\n5:devices:/\n1:name=systemd:/\n0::/\n",
        "hugetlb\n",
        "/sys/fs/cgroup/cpu,cpuacct[cpu,cpuacct]\n/sys/fs/cgroup/memory[memory]/session/1\n"
-       "/sys/fs/cgroup/pids[pids]\n/sys/fs/cgroup/devices[devices]\n"},
+       "/sys/fs/cgroup/pids[pids]\n/sys/fs/cgroup/devices[devices]\n"
+       "/sys/fs/cgroup/blkio[blkio]\n"},
       // Hybrid under systemd: its own hierarchies count, or it would kill shims with the service.
       {v1_mounts,
        "8:memory:/\n7:cpu,cpuacct:/\n1:name=systemd:/system.slice/skiff.service\n"
@@ -58,10 +59,11 @@ TEST_CASE("where controllers live") {
        "memory",
        "/sys/fs/cgroup/cpu,cpuacct[cpu,cpuacct]\n/sys/fs/cgroup/memory[memory]\n"
        "/sys/fs/cgroup/pids[pids]\n/sys/fs/cgroup/devices[devices]\n"
+       "/sys/fs/cgroup/blkio[blkio]\n"
        "/sys/fs/cgroup/systemd[]/system.slice/skiff.service\n"
        "/sys/fs/cgroup/unified[]/system.slice/skiff.service v2\n"},
       {v2_mount, "0::/system.slice/skiff.service\n", "cpuset cpu io memory hugetlb pids\n",
-       "/sys/fs/cgroup[cpu,memory,pids]/system.slice/skiff.service v2\n"},
+       "/sys/fs/cgroup[cpu,io,memory,pids]/system.slice/skiff.service v2\n"},
       // In a container without a cgroup namespace: the mount shows a part of the hierarchy.
       {"31 25 0:27 /docker/abc /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n", "0::/docker/abc\n",
        "cpu memory pids", "/sys/fs/cgroup[cpu,memory,pids] v2\n"},

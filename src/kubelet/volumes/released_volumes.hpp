@@ -1,0 +1,35 @@
+// Retains the data of deleted local-path volumes, so that `skiff undo` can restore it:
+//
+//   STORAGE/VOLUME                        a volume in use
+//   STORAGE/.released/NAMESPACE_VOLUME    a deleted volume; its ctime is the time of deletion
+//   STORAGE/.purging/                     data that is being removed and cannot be restored
+//
+// Every change of state is one rename, so a volume is never restored partially. All functions
+// block. `storage` is Options::storage_dir.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/api/object.hpp"
+#include "skiff/base/clock.hpp"
+
+namespace skiff::kubelet {
+
+struct ReleasedVolume {
+  std::string name;  // NAMESPACE_VOLUME
+  WallTime released_at;
+};
+
+// Moves the data of a deleted PersistentVolume aside, or with `retain` false, removes it.
+Result<void> release_volume(const std::string& storage, const api::Object& volume, bool retain);
+// Gives a PersistentVolume the data that its annotation names. Succeeds if it has no such
+// annotation or already has a directory. Fails with not_found if the data is not retained.
+Result<void> restore_volume(const std::string& storage, const api::Object& volume);
+// Oldest first.
+std::vector<ReleasedVolume> list_released_volumes(const std::string& storage);
+void purge_released_volumes(const std::string& storage, WallTime released_before);
+// Returns false if there is none.
+bool purge_oldest_released_volume(const std::string& storage);
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,129 @@
+#!/usr/bin/env python3
+"""What log collectors, backup tools and monitoring expect of a node: upstream's paths and metrics."""
+import json
+import os
+import pathlib
+import re
+import subprocess
+
+import harness
+from harness import Cluster, busybox_pod, check, wait_for
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+cluster = Cluster()
+LINKS = pathlib.Path("/var/log/containers")
+uids = {}
+
+
+def node_get(path, ok=True):
+    node = cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
+    return cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy{path}", ok=ok)
+
+
+def value_of(text, name, *labels):
+    """Returns the sum of the series with these labels, or None if there are none."""
+    values = [float(m[2]) for m in re.finditer(rf"^{name}(\{{.*\}})? (\S+)", text, re.M) if all(x in (m[1] or "") for x in labels)]
+    return sum(values) if values else None
+
+
+def log_dir(pod):
+    return pathlib.Path(f"/var/log/pods/default_{pod}_{uids[pod]}")
+
+
+def links_to(pod):
+    return [link for link in LINKS.glob(f"{pod}_default_*") if uids[pod] in os.path.realpath(link)]
+
+
+def start():
+    cluster.start()
+    cluster.import_busybox()
+    volumes = [{"name": "scratch", "emptyDir": {}}, {"name": "secret", "secret": {"secretName": "s"}},
+               {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    script = "echo hello; for d in scratch data; do echo $d > /$d/file; done; httpd -h /www; while true; do :; done"
+    cluster.apply(
+        {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}, "stringData": {"key": "value"}},
+        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
+         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}},
+        busybox_pod("app", script, volumes=volumes, container={
+            "resources": {"limits": {"cpu": "50m"}}, "readinessProbe": {"httpGet": {"port": 80}, "timeoutSeconds": 5},
+            "volumeMounts": [{"name": v["name"], "mountPath": "/" + v["name"]} for v in volumes]}),
+        busybox_pod("crash", "echo run; exit 1"))
+    cluster.kubectl("wait", "--for=condition=Ready", "pod/app", "--timeout=90s")
+    uids.update({pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in cluster.json("get", "pods")["items"]})
+
+
+def a_collector_reads_logs_through_var_log():
+    container = cluster.json("get", "pod", "app")["status"]["containerStatuses"][0]["containerID"].split("://")[1]
+    cluster.apply(busybox_pod("collector", f"cat /var/log/containers/app_default_box-{container}.log", restartPolicy="Never",
+                              volumes=[{"name": "logs", "hostPath": {"path": "/var/log"}}],
+                              container={"volumeMounts": [{"name": "logs", "mountPath": "/var/log", "readOnly": True}]}))
+    wait_for("the collector's output", lambda: " stdout F hello" in cluster.kubectl("logs", "collector", ok=False).stdout)
+    check("hello" in node_get(f"/logs/pods/{log_dir('app').name}/box/0.log").stdout, "the file is not served")
+    check('<a href="pods/">' in node_get("/logs/").stdout, "there is no directory listing")
+    (cluster.data / "canary").write_text("canary")
+    (log_dir("app") / "escape").symlink_to(cluster.data / "canary")
+    check(node_get(f"/logs/pods/{log_dir('app').name}/escape", ok=False).returncode != 0, "a symlink leads out of /var/log")
+
+
+def volumes_have_upstream_names():
+    root = cluster.data / "kubelet"
+    volumes = root / "pods" / uids["app"] / "volumes"
+    volume = cluster.json("get", "pvc", "data")["spec"]["volumeName"]
+    for path, text in [("kubernetes.io~empty-dir/scratch/file", "scratch\n"), ("kubernetes.io~secret/secret/key", "value"),
+                       (f"kubernetes.io~local-volume/{volume}/file", "data\n")]:
+        check(harness.text_of(volumes / path) == text, path + " is missing")
+    check((root / "plugins").is_dir() and (root / "pod-resources" / "kubelet.sock").is_socket(), str(list(root.iterdir())))
+
+
+def metrics_have_upstream_names():
+    app = 'pod="app"'
+    expected = {
+        "/metrics/cadvisor": [("container_cpu_cfs_throttled_periods_total", app), ("container_network_receive_bytes_total", app, "eth0"),
+                              ("container_spec_cpu_quota", app), ("container_memory_working_set_bytes", app), ("machine_cpu_cores",)],
+        "/metrics": [("kubelet_running_pods",), ("kubelet_volume_stats_available_bytes", 'persistentvolumeclaim="data"'),
+                     ("kubelet_runtime_operations_total", "start_container"), ("kubelet_pod_start_duration_seconds_count",),
+                     ("kubelet_terminated_containers_total", 'exit_code="1"'), ("kubelet_certificate_manager_server_ttl_seconds",),
+                     ("apiserver_request_total", 'resource="pods"', 'scope="namespace"', 'verb="LIST"'),
+                     ("apiserver_request_sli_duration_seconds_bucket", 'le="30"')],
+        "/metrics/probes": [("prober_probe_total", app, 'probe_type="Readiness"', 'result="successful"')],
+        "/metrics/resource": [("pod_cpu_usage_seconds_total", app)],
+        "/metrics/slis": [("kubernetes_healthcheck",)],
+    }
+    for path, series in expected.items():
+        text = node_get(path).stdout
+        for one in series:
+            check((value_of(text, *one) or 0) > 0, f"{path} has no positive {one}")
+        # Exit code 3 reports style only, such as cAdvisor's names without a unit.
+        parsed = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True)
+        check(parsed.returncode in (0, 3), f"{path}: {parsed.stderr}")
+    check('kubernetes_healthcheck{name="store",type="readyz"} 1' in cluster.kubectl("get", "--raw", "/metrics/slis").stdout, "no SLIs")
+    pod = next(p for p in json.loads(node_get("/stats/summary").stdout)["pods"] if p["podRef"]["name"] == "app")
+    check(pod["network"]["rxBytes"] > 0 and pod["volume"][0]["pvcRef"]["name"] == "data", str(pod))
+
+
+def a_crash_loop_keeps_two_logs():
+    wait_for("the third run", (log_dir("crash") / "box" / "2.log").exists, 60)
+    wait_for("the removal of the first log", lambda: not (log_dir("crash") / "box" / "0.log").exists() and len(links_to("crash")) == 2)
+
+
+def logs_are_removed_with_their_pods():
+    volume = cluster.json("get", "pvc", "data")["spec"]["volumeName"]
+    cluster.kubectl("delete", "pod", "app")
+    wait_for("the removal of the logs", lambda: not log_dir("app").exists() and not links_to("app"))
+    wait_for("the removal of the pod's directory", lambda: not (cluster.data / "kubelet" / "pods" / uids["app"]).exists())
+    check((cluster.data / "storage" / volume / "file").exists(), "the volume's data was removed with the pod")
+    # A pod that is deleted while its kubelet is down.
+    cluster.stop()
+    cluster.flags = ["--disable", "kubelet"]
+    cluster.start()
+    cluster.kubectl("delete", "pod", "crash", "--force")
+    cluster.stop()
+    cluster.flags = []
+    cluster.start()
+    wait_for("the removal of the orphaned logs", lambda: not log_dir("crash").exists() and not links_to("crash"))
+
+
+raise SystemExit(harness.run_steps("node_layout", [
+    start, a_collector_reads_logs_through_var_log, volumes_have_upstream_names, metrics_have_upstream_names,
+    a_crash_loop_keeps_two_logs, logs_are_removed_with_their_pods], cluster))
