@@ -3,6 +3,11 @@
 namespace skiff::apiserver {
 namespace {
 
+// Series are never removed, and CRDs can add any number of resources.
+constexpr std::size_t kMaxSeries = 1000;
+const std::vector<std::string> kRequestLabels = {"verb",     "group",       "version",
+                                                 "resource", "subresource", "scope"};
+
 // Uses upstream's verb labels, so that existing dashboards and alerts work.
 std::string measured_verb(const std::string& verb) {
   if (verb == "create") return "POST";
@@ -18,30 +23,64 @@ RequestMetrics::RequestMetrics(Env env) : env_(env) {
   if (!env_.metrics) return;
   long_running_ =
       &env_.metrics->gauge("apiserver_longrunning_requests", "Open watches and log streams.");
+  certificate_expiry_ = &env_.metrics->histogram(
+      "apiserver_client_certificate_expiration_seconds",
+      "Remaining lifetime in seconds of the client certificates that requests use.",
+      {0, 1800, 3600, 7200, 21600, 43200, 86400, 172800, 345600, 604800, 2592000, 7776000, 15552000,
+       31104000});
 }
 
-// Looked for in the registry by its labels only once.
+RequestMetrics::Series& RequestMetrics::series_of(const Context& c, bool with_resource) {
+  const RequestInfo& info = c.info;
+  const std::string_view scope = !info.name.empty() ? "resource"
+                                 : info.ns.empty()  ? "cluster"
+                                                    : "namespace";
+  // Clients can invent methods, so unknown ones share a label.
+  std::array<std::string_view, 6> labels{"other"};
+  if (c.request.method != http::Method::other) labels[0] = info.verb;
+  if (with_resource) {
+    labels = {labels[0], info.group, info.version, info.resource, info.subresource, scope};
+  }
+  key_.clear();
+  for (const std::string_view label : labels) key_.append(label) += '/';
+  if (const auto known = series_.find(key_); known != series_.end()) return known->second;
+  if (with_resource && series_.size() >= kMaxSeries) return series_of(c, false);
+  Series& series = series_[key_];
+  series.labels.assign(labels.begin(), labels.end());
+  series.labels[0] = measured_verb(series.labels[0]);
+  series.durations = &env_.metrics->histogram(
+      "apiserver_request_duration_seconds", "Request latency in seconds, excluding watches.",
+      {0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10},
+      kRequestLabels, series.labels);
+  series.sli_durations = &env_.metrics->histogram(
+      "apiserver_request_sli_duration_seconds",
+      "Request latency in seconds, with the buckets of the Kubernetes latency objectives.",
+      {0.005, 0.05, 0.1, 0.5, 1, 5, 30}, kRequestLabels, series.labels);
+  return series;
+}
+
 void RequestMetrics::record(const Context& c, int status, TimePoint begin) {
   if (!env_.metrics) return;
-  const Duration took = env_.clock->now() - begin;
-  // Clients can invent methods, so unknown ones share a label to bound cardinality.
-  static const std::string kOther = "other";
-  const std::string& verb = c.request.method == http::Method::other ? kOther : c.info.verb;
-  Series& m = by_verb_[verb];
-  if (m.durations == nullptr) {
-    m.durations = &env_.metrics->histogram(
-        "apiserver_request_duration_seconds", "Request latency in seconds, excluding watches.",
-        {0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10}, {"verb"},
-        {measured_verb(verb)});
-  }
-  m.durations->observe(std::chrono::duration<double>(took).count());
-  metrics::Counter*& counter = m.requests[status];
+  const double seconds = std::chrono::duration<double>(env_.clock->now() - begin).count();
+  // Only names that the server has become labels.
+  const bool known = c.resource && (c.info.subresource.empty() || status < 400 || status == 409);
+  Series& series = series_of(c, known);
+  series.durations->observe(seconds);
+  series.sli_durations->observe(seconds);
+  metrics::Counter*& counter = series.requests[status];
   if (counter == nullptr) {
-    counter =
-        &env_.metrics->counter("apiserver_request_total", "Requests by verb and status code.",
-                               {"verb", "code"}, {measured_verb(verb), std::to_string(status)});
+    std::vector<std::string> names = kRequestLabels;
+    metrics::LabelValues values = series.labels;
+    names.emplace_back("code");
+    values.push_back(std::to_string(status));
+    counter = &env_.metrics->counter("apiserver_request_total", "Number of requests.",
+                                     std::move(names), std::move(values));
   }
   counter->add();
+  if (c.request.connection && c.request.connection->client_certificate) {
+    const auto left = c.request.connection->client_certificate->not_after - env_.clock->wall();
+    certificate_expiry_->observe(std::chrono::duration<double>(left).count());
+  }
 }
 
 }  // namespace skiff::apiserver

@@ -37,11 +37,16 @@ class RequestMetrics {
  private:
   struct Series {
     metrics::Histogram* durations = nullptr;
+    metrics::Histogram* sli_durations = nullptr;
+    metrics::LabelValues labels;
     std::map<int, metrics::Counter*> requests;  // by status
   };
+  Series& series_of(const Context& c, bool with_resource);
 
   Env env_;
-  std::map<std::string, Series> by_verb_;
+  std::map<std::string, Series> series_;  // by label values
+  std::string key_;                       // reused, to avoid an allocation for each request
+  metrics::Histogram* certificate_expiry_ = nullptr;
   metrics::Gauge* long_running_ = nullptr;
 };
 

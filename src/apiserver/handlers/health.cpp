@@ -1,8 +1,11 @@
 #include "handlers/health.hpp"
 
+#include <fmt/format.h>
+
 namespace skiff::apiserver {
 
-http::Response HealthHandler::serve(const Context& c, std::string_view kind) const {
+std::vector<std::pair<std::string, Result<void>>> HealthHandler::run_checks(
+    std::string_view kind) const {
   const bool live = kind == "livez";
   std::vector<std::pair<std::string, Result<void>>> results;
   results.emplace_back("ping", Result<void>());
@@ -16,11 +19,30 @@ http::Response HealthHandler::serve(const Context& c, std::string_view kind) con
   for (const HealthCheck& check : checks_) {
     if (!live || check.live) results.emplace_back(check.name, check.check());
   }
-  // One check alone: /readyz/store.
+  return results;
+}
+
+std::string HealthHandler::slis() const {
+  std::string out =
+      "# HELP kubernetes_healthcheck 1 if the health check passes, else 0.\n"
+      "# TYPE kubernetes_healthcheck gauge\n";
+  for (const char* kind : {"healthz", "livez", "readyz"}) {
+    for (const auto& [name, result] : run_checks(kind)) {
+      out += fmt::format("kubernetes_healthcheck{{name=\"{}\",type=\"{}\"}} {}\n", name, kind,
+                         result ? 1 : 0);
+    }
+  }
+  return out;
+}
+
+http::Response HealthHandler::serve(const Context& c, std::string_view kind) const {
+  auto results = run_checks(kind);
+  // One check alone: /readyz/store. Existing probes know that one by upstream's name.
   std::string_view path = c.request.path;
   path.remove_prefix(1);
   if (const auto slash = path.find('/'); slash != std::string_view::npos) {
-    const std::string_view wanted = path.substr(slash + 1);
+    std::string_view wanted = path.substr(slash + 1);
+    if (wanted == "etcd" || wanted == "etcd-readiness") wanted = "store";
     std::erase_if(results, [&](const auto& r) { return !wanted.empty() && r.first != wanted; });
     if (results.empty()) return http::Response::text(404, "404 page not found\n");
   }

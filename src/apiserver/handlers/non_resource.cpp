@@ -117,9 +117,9 @@ Result<http::Response> NonResourceHandler::respond(Context& c, std::vector<Value
   }
   if (path == "/version" || path == "/version/") return version(c);
   if (path == "/") return json_text_response(api::to_json(root_paths(catalog_), 2));
-  if (path == "/metrics" && env_.metrics) {
+  if ((path == "/metrics" && env_.metrics) || path == "/metrics/slis") {
     http::Buffers body;
-    body.emplace_back(env_.metrics->render());
+    body.emplace_back(path == "/metrics" ? env_.metrics->render() : health_.slis());
     return http::Response::make(200, "text/plain; version=0.0.4; charset=utf-8", std::move(body));
   }
   if (tokens_ && path == "/.well-known/openid-configuration") {
