@@ -7,6 +7,7 @@
 
 #include "diff.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/local_path.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -41,7 +42,9 @@ bool is_controllers(std::string_view annotation) {
          annotation.starts_with("deprecated.daemonset.") ||
          annotation.starts_with("endpoints.kubernetes.io/") ||
          annotation.starts_with("pv.kubernetes.io/") ||
-         annotation.starts_with("volume.kubernetes.io/");
+         annotation.starts_with("volume.kubernetes.io/") ||
+         annotation.starts_with("volume.beta.kubernetes.io/storage-provisioner") ||
+         annotation == api::local_path::kRestoreFrom;
 }
 
 // Replaces the controller-managed annotations of `doc` with those of `now`.
@@ -89,6 +92,7 @@ Value comparable(const Resource& r, const Value& doc) {
     for (const std::string_view f : kServiceGiven) out.member("spec").erase(f);
   }
   if (is(r, "", "pods")) out.member("spec").erase("nodeName");
+  if (is(r, "", "persistentvolumeclaims")) out.member("spec").erase("volumeName");
   return out;
 }
 
@@ -161,6 +165,14 @@ bool is_finished(const Dated& d) {
                                               api::is_condition_true(d.object, "Failed"));
 }
 
+// A controller would recreate its PVC, but with an empty volume.
+bool had_data(const Dated& d) {
+  const auto of_pod = [](const Value& owner) { return owner["kind"].as_string() == "Pod"; };
+  return is(*d.resource, "", "persistentvolumeclaims") &&
+         !d.object["spec"]["volumeName"].as_string().empty() &&
+         std::ranges::none_of(d.object["metadata"]["ownerReferences"].items(), of_pod);
+}
+
 // StatefulSet PVCs (TEMPLATE-SET-ORDINAL) have no owner by default, so that data outlives the set.
 // Undoing its creation or scaling must not delete them.
 class StatefulClaims {
@@ -204,10 +216,11 @@ std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was,
     const bool exists = there != current.end();
     const Dated* here = exists ? there->second : nullptr;
     if (exists) current.erase(there);
-    if (left_alone(d) || (!exists && is_finished(d))) continue;
+    if ((left_alone(d) && (exists || !had_data(d))) || (!exists && is_finished(d))) continue;
     if (!exists) {
       RestoreStep s = step_for(RestoreStep::Type::create, d);
       s.document = recreated(*d.resource, d.object);
+      s.before = d.object;
       creates.push_back(std::move(s));
     } else if (!equal_ignoring_volatile(*d.resource, d.object, here->object)) {
       RestoreStep s = step_for(RestoreStep::Type::update, d);

@@ -16,7 +16,7 @@ struct RestoreStep {
   std::string name;
   std::string ns;
   api::Value document;  // the object to write; for remove, the live object
-  api::Value before;    // for update, the live object
+  api::Value before;    // for update, the live object; for create, the deleted one
   // For remove: the UID precondition.
   std::string uid;
   std::string revision;

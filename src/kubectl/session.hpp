@@ -203,6 +203,8 @@ struct Change {
   api::Value object;
   api::Value previous;  // null when there was none, or it is no longer kept
 };
+// Returns true for changes by system components, which derive from user changes.
+bool by_component(const Change& change);
 struct History {
   std::vector<Change> changes;  // oldest first
   std::int64_t revision = 0;

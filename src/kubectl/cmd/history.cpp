@@ -23,7 +23,10 @@ constexpr const char* kUndoUsage =
     "usage: skiff undo TYPE NAME | TYPE/NAME [--to-revision N]   revert an object's last change, "
     "or roll back to revision N\n"
     "       skiff undo -n NAMESPACE --to-revision N              roll back all objects in a "
-    "namespace\n\n"
+    "namespace\n"
+    "       skiff undo namespace NAME                            restore a deleted namespace with "
+    "its "
+    "objects and volumes\n\n"
     "An undo is a new write and can itself be undone. skiff history shows the revisions.\n\n"
     "Flags:\n";
 
@@ -45,10 +48,13 @@ int own_main(const std::string& verb, std::vector<std::string> args) {
     f.add("output", &request.output, "FORMAT", "output format: diff (default), yaml or json", 'o');
     f.add("limit", &request.limit, "N",
           "number of most recent changes to show; 0 for all (default 20)");
-    f.add("all", &request.show_all, "", "include changes to status and system metadata");
+    f.add("all", &request.show_all, "",
+          "include changes to status and system metadata, and changes by controllers and nodes");
   } else {
     f.add("to-revision", &request.to_revision, "N",
           "revision to roll back to (default: the one before the last change)");
+    f.add("allow-empty-volumes", &request.force, "",
+          "recreate PersistentVolumeClaims even if their data cannot be restored");
     f.add("dry-run", &request.all, "",
           "print the changes and validate them on the server without applying them");
   }
@@ -108,10 +114,16 @@ void print_diffs(const History& h, const Request& r) {
   std::size_t hidden = 0;
   std::int64_t printed = 0;
   std::vector<std::string> blocks;
+  // In a whole namespace, what controllers do in response would crowd out what people did.
+  const bool people_only =
+      !r.show_all && r.words.empty() && !std::ranges::all_of(h.changes, by_component);
   for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
     if (r.limit > 0 && printed == r.limit) break;
-    std::string text = changes_text(*c, r.show_all);
-    if (text.empty()) {
+    const bool deletes = c->verb == "modified" && c->object["metadata"].has("deletionTimestamp") &&
+                         !c->previous.is_null() &&
+                         !c->previous["metadata"].has("deletionTimestamp");
+    std::string text = deletes ? " " : changes_text(*c, r.show_all);
+    if (text.empty() || (people_only && by_component(*c))) {
       ++hidden;
       continue;
     }
@@ -119,16 +131,17 @@ void print_diffs(const History& h, const Request& r) {
     ++printed;
     std::string head = "revision " + std::to_string(c->revision) + "  " + short_time(c->time);
     head += "  " + (c->author.empty() ? std::string("(unknown author)") : c->author) + "  ";
-    head +=
-        (c->verb == "kept" ? std::string("last changed before the retained history:") : c->verb) +
-        " ";
+    head += c->verb == "kept" ? "last changed before the retained history: "
+            : deletes         ? "requested the deletion of "
+                              : c->verb + " ";
     blocks.push_back(head + name_of(*c, r.all_namespaces) + "\n" + text);
   }
   for (auto block = blocks.rbegin(); block != blocks.rend(); ++block) {
     std::fputs(block->c_str(), stdout);
   }
   if (hidden > 0) {
-    std::printf("(%zu status-only changes hidden; --all shows them)\n", hidden);
+    std::printf("(%zu status-only changes%s hidden; --all shows them)\n", hidden,
+                people_only ? " and changes by controllers" : "");
   }
 }
 
@@ -159,10 +172,17 @@ Error nothing_found(const Session& s, const Named& named, std::int64_t compacted
   const std::string where = named.resource->namespaced ? " in namespace " + s.ns : "";
   return {Code::not_found, display_name(*named.resource, named.name) + " does not exist" + where +
                                ", and has no history from " + kept +
-                               "(older revisions are compacted)"};
+                               " (older revisions are compacted)"};
 }
 
 }  // namespace
+
+bool by_component(const Change& c) {
+  static constexpr std::string_view kComponents[] = {
+      "system:kube-", "system:node:", "system:apiserver", "system:serviceaccount:kube-system:"};
+  return std::any_of(std::begin(kComponents), std::end(kComponents),
+                     [&](std::string_view name) { return c.author.starts_with(name); });
+}
 
 int history_main(std::vector<std::string> args) { return own_main("history", std::move(args)); }
 int undo_main(std::vector<std::string> args) { return own_main("undo", std::move(args)); }
@@ -232,8 +252,17 @@ Task<Result<int>> run_history(Session* s) {
     SKIFF_CO_TRY(named, parse_one(r.words, true));
   }
   // Changes are filtered on the client, so request more than the limit.
-  const std::int64_t requested = documents ? r.limit : r.limit * 10;
-  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, requested));
+  const std::int64_t requested = documents ? r.limit : r.limit * (r.words.empty() ? 100 : 10);
+  SKIFF_CO_TRY(History h, co_await fetch_history(s, named, requested));
+  if (r.words.empty()) {
+    // The Namespace object is cluster-scoped, so the user may lack permission for its history.
+    const Named itself{api::find_resource("", "v1", "namespaces"), s->ns};
+    const Result<History> own = co_await fetch_history(s, itself, requested);
+    for (const Change& c : own ? own->changes : std::vector<Change>()) {
+      if (c.verb != "kept") h.changes.push_back(c);
+    }
+    std::ranges::stable_sort(h.changes, {}, &Change::revision);
+  }
   if (h.changes.empty()) co_return nothing_found(*s, named, h.compacted);
   if (documents) {
     print_documents(h, r);

@@ -3,7 +3,9 @@
 
 #include "diff.hpp"
 #include "restore.hpp"
+#include "restore_volumes.hpp"
 #include "session.hpp"
+#include "skiff/api/local_path.hpp"
 #include "skiff/kubectl/history.hpp"
 
 namespace skiff::kubectl {
@@ -41,14 +43,6 @@ std::string exactly(std::int64_t revision) {
   return "?resourceVersion=" + std::to_string(revision) + "&resourceVersionMatch=Exact";
 }
 
-// Returns true for changes by system components, which derive from user changes.
-bool by_component(const Change& c) {
-  static constexpr std::string_view kComponents[] = {
-      "system:kube-", "system:node:", "system:apiserver", "system:serviceaccount:kube-system:"};
-  return std::any_of(std::begin(kComponents), std::end(kComponents),
-                     [&](std::string_view name) { return c.author.starts_with(name); });
-}
-
 // The change to be undone: the last that was a user's and more than noise, else the last that was
 // more than noise.
 const Change* change_to_undo(const History& h) {
@@ -57,7 +51,11 @@ const Change* change_to_undo(const History& h) {
     if (c->verb == "kept") continue;
     const bool noise = c->verb == "modified" && !c->previous.is_null() &&
                        equal_ignoring_volatile(*c->resource, c->previous, c->object);
-    if (noise) continue;
+    // A deletion that waits for finalizers is a modification, followed by a controller's deletion.
+    const bool deletes = c->object["metadata"].has("deletionTimestamp") && !c->previous.is_null() &&
+                         !c->previous["metadata"].has("deletionTimestamp");
+    if (deletes) return &*c;
+    if (noise || c->previous["metadata"].has("deletionTimestamp")) continue;
     if (!by_component(*c)) return &*c;
     if (fallback == nullptr) fallback = &*c;
   }
@@ -66,6 +64,7 @@ const Change* change_to_undo(const History& h) {
 
 Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref,
                             client::WriteOptions options) {
+  SKIFF_CO_CHECK(co_await rebind_volume(s, step));
   client::Ref place = ref;
   place.name.clear();
   Value document = step->document;
@@ -86,6 +85,13 @@ Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref
     const bool same = there && !there->is_null() &&
                       equal_ignoring_volatile(*step->resource, step->document, *there);
     if (same) co_return Result<void>();
+    // A new namespace gets this one from a controller, without the user's changes to it.
+    const bool automatic = step->resource->is("", "serviceaccounts") && step->name == "default";
+    if (automatic && there && !there->is_null()) {
+      Value merged = restored(*step->resource, step->document, *there);
+      done = co_await s->client.update(ref, std::move(merged), options);
+      if (done) co_return Result<void>();
+    }
   }
   co_return done.error();
 }
@@ -143,8 +149,12 @@ void emit(const Session& s, const RestoreStep& step, UndoReport* report) {
   const char* verb = step.type == RestoreStep::Type::create   ? "recreated"
                      : step.type == RestoreStep::Type::update ? "restored"
                                                               : "deleted";
+  const bool with_data =
+      step.type == RestoreStep::Type::create && step.resource->is("", "persistentvolumeclaims") &&
+      (step.document["spec"].has("volumeName") ||
+       step.document["metadata"]["annotations"].has(api::local_path::kRestoreFrom));
   report->text += display_name(*step.resource, step.name) + " " + verb +
-                  (s.request.all ? " (dry run)\n" : "\n");
+                  (with_data ? " with its data" : "") + (s.request.all ? " (dry run)\n" : "\n");
   ++report->changes;
   if (step.type != RestoreStep::Type::update) return;
   const bool secret = step.resource->is("", "secrets");
@@ -152,6 +162,25 @@ void emit(const Session& s, const RestoreStep& step, UndoReport* report) {
   const Value after = strip_volatile(step.document);
   const auto found = differences(before, after);
   report->text += diff_text(found, secret);
+}
+
+// Finds the data of the PVCs that `steps` recreate. Fails before anything is written if some of it
+// is lost, unless the user has accepted that.
+Task<Result<void>> plan_volumes(Session* s, std::span<RestoreStep> steps, UndoReport* report) {
+  std::string losses;
+  for (RestoreStep& step : steps) {
+    SKIFF_CO_TRY(const std::string reason, co_await plan_volume(s, &step));
+    if (reason.empty()) continue;
+    losses += "the data of " + display_name(*step.resource, step.name) +
+              " cannot be restored: " + reason + "\n";
+  }
+  if (!losses.empty() && !s->request.force && !s->request.all) {
+    co_return Error{Code::conflict, losses +
+                                        "Nothing was changed. To continue with empty volumes, run "
+                                        "skiff undo with --allow-empty-volumes"};
+  }
+  if (!losses.empty()) report->text += "warning: " + losses;
+  co_return Result<void>();
 }
 
 Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
@@ -212,20 +241,42 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
   step.name = named.name;
   step.ns = s->ns;
   step.document = now.is_null() ? recreated(r, was) : restored(r, was, now);
-  step.before = now;
+  step.before = now.is_null() ? was : now;
+  const std::span<RestoreStep> steps(&step, 1);
+  SKIFF_CO_CHECK(co_await plan_volumes(s, steps, report));
   SKIFF_CO_CHECK(co_await perform(s, &step));
   emit(*s, step, report);
   co_return Result<void>();
 }
 
 // Reads all objects that a namespace undo covers, at `revision` (0: latest).
-Task<Result<std::vector<Dated>>> read_namespace(Session* s, std::int64_t revision) {
+Task<Result<std::vector<Dated>>> read_namespace(Session* s, std::int64_t revision,
+                                                UndoReport* report) {
+  SKIFF_CO_CHECK(co_await discover_kinds(s));
+  // An aggregated API server has no history, so only CRDs count.
+  auto reading = read(s, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions");
+  const Result<Value> crds = co_await std::move(reading);
+  if (!crds && crds.error().code != Code::forbidden) co_return crds.error();
+  if (!crds && revision > 0) {
+    report->text += "warning: custom resources are not restored: " + crds.error().message + "\n";
+  }
+  std::vector<const api::Resource*> kinds;
+  for (const api::Resource& r : api::resources()) kinds.push_back(&r);
+  for (const api::Resource& r : discovered_kinds()) {
+    const auto defines = [name = std::string(r.plural) + "." +
+                                 std::string(r.group)](const Value& crd) {
+      return crd["metadata"]["name"].as_string() == name;
+    };
+    if (crds && std::ranges::any_of((*crds)["items"].items(), defines)) kinds.push_back(&r);
+  }
+  std::set<std::pair<std::string_view, std::string_view>> seen;  // one version of each resource
   std::vector<Dated> out;
-  for (const api::Resource& r : api::resources()) {
+  for (const api::Resource* kind : kinds) {
+    const api::Resource& r = *kind;
     const bool counts = r.namespaced && !r.is_volatile && r.allows(api::kList) &&
                         r.allows(api::kCreate) && r.group == r.storage_group &&
                         r.version == r.storage_version;
-    if (!counts) continue;
+    if (!counts || !seen.emplace(r.group, r.plural).second) continue;
     std::string path = client::path_of(s->ref_of(r));
     if (revision > 0) path += exactly(revision);
     SKIFF_CO_TRY(Value list, co_await read(s, std::move(path)));
@@ -266,28 +317,43 @@ Task<Result<bool>> restore_namespace(Session* s, std::int64_t revision, UndoRepo
   co_return true;
 }
 
+// Returns the last revision before the deletion of the session's namespace began, or 0 if the
+// namespace exists or its deletion is not in the history.
+Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
+  const Named named{api::find_resource("", "v1", "namespaces"), s->ns};
+  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, 0));
+  if (h.changes.empty() || h.changes.back().verb != "deleted") co_return 0;
+  const Change* deletion = change_to_undo(h);
+  co_return deletion != nullptr ? deletion->revision - 1 : 0;
+}
+
 Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
-  const std::int64_t to = s->request.to_revision;
+  std::int64_t to = s->request.to_revision;
+  if (to == 0) {
+    SKIFF_CO_TRY(to, co_await revision_before_deletion(s));
+  }
   if (to <= 0) {
     co_return Error{Code::bad_request,
                     "undo of a namespace needs --to-revision N; skiff history -n " + s->ns +
                         " shows the revisions"};
   }
-  const auto was = co_await read_namespace(s, to);
+  const auto was = co_await read_namespace(s, to, report);
   if (!was && was.error().code == Code::expired) {
     const std::int64_t oldest = co_await oldest_retained(s);
     co_return Error{Code::bad_request, compacted_error(to, oldest)};
   }
   if (!was) co_return was.error();
+  SKIFF_CO_TRY(const std::vector<Dated> now, co_await read_namespace(s, 0, report));
+  std::vector<RestoreStep> steps = plan_restore(*was, now);
+  const std::span<RestoreStep> all(steps);
+  SKIFF_CO_CHECK(co_await plan_volumes(s, all, report));
   SKIFF_CO_TRY(const bool created, co_await restore_namespace(s, to, report));
-  SKIFF_CO_TRY(const std::vector<Dated> now, co_await read_namespace(s, 0));
-  const std::vector<RestoreStep> steps = plan_restore(*was, now);
   if (steps.empty() && !created) {
     report->text += "namespace " + s->ns + " unchanged\n";
     co_return Result<void>();
   }
   for (const RestoreStep& step : steps) {
-    // Nothing can be tried in a namespace that is only thought of.
+    // A dry run has not created the namespace, so the server would reject its objects.
     const bool untried = created && s->request.all;
     Result<void> done;
     if (!untried) done = co_await perform(s, &step);
@@ -315,7 +381,15 @@ Task<Result<UndoReport>> undo_requested(Session* s) {
   } else {
     SKIFF_CO_CHECK(co_await find_names(s, s->request.words));  // discovers custom resources
     SKIFF_CO_TRY(const Named named, parse_one(s->request.words, false));
-    SKIFF_CO_CHECK(co_await undo_one(s, named, &report));
+    std::int64_t deleted = 0;
+    if (named.resource->is("", "namespaces")) {
+      s->ns = named.name;
+      SKIFF_CO_TRY(deleted, co_await revision_before_deletion(s));
+    }
+    // A deleted namespace comes back with its contents, which later revisions already lack.
+    if (deleted > 0) s->request.to_revision = std::min(s->request.to_revision, deleted);
+    if (deleted > 0) SKIFF_CO_CHECK(co_await undo_namespace(s, &report));
+    if (deleted == 0) SKIFF_CO_CHECK(co_await undo_one(s, named, &report));
   }
   co_return report;
 }

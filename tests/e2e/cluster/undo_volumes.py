@@ -1,0 +1,114 @@
+#!/usr/bin/env python3
+"""`skiff undo` restores deleted namespaces and PVCs with their data, or says beforehand that it cannot."""
+import json
+
+import harness
+from harness import Cluster, busybox_pod, check, wait_for
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+cluster = Cluster()
+RELEASED = cluster.data / "storage" / ".released"
+CLAIM_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+MOUNT = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
+
+
+def skiff(*words, ok=True):
+    return cluster.skiff_command(*words, "--data-dir", str(cluster.data), ok=ok)
+
+
+def claim(name, namespace, **metadata):
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": CLAIM_SPEC,
+            "metadata": {"name": name, "namespace": namespace, **metadata}}
+
+
+def user_of(name, namespace):
+    return busybox_pod(name, container=MOUNT, namespace=namespace,
+                       volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": name}}])
+
+
+def shell(namespace, pod, script):
+    wait_for(f"pod {pod}", lambda: cluster.kubectl("-n", namespace, "exec", pod, "--", "true", ok=False).returncode == 0, 60, 0.3)
+    return cluster.kubectl("-n", namespace, "exec", pod, "--", "sh", "-c", script).stdout.strip()
+
+
+def volume_of(name):
+    return cluster.json("-n", "app", "get", "pvc", name)["spec"]["volumeName"]
+
+
+def an_application_has_data():
+    cluster.start()
+    cluster.import_busybox()
+    cluster.apply({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+                   "metadata": {"name": "widgets.test.example"}, "spec": {
+                       "group": "test.example", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
+                       "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}]}})
+    cluster.kubectl("wait", "--for=condition=Established", "crd/widgets.test.example")
+    cluster.kubectl("create", "namespace", "app")
+    wait_for("the ServiceAccount", lambda: cluster.kubectl("-n", "app", "get", "sa", "default", ok=False).returncode == 0)
+    cluster.apply(claim("files", "app"), user_of("files", "app"), claim("kept", "app"), user_of("kept", "app"),
+                  {"apiVersion": "test.example/v1", "kind": "Widget", "metadata": {"name": "w", "namespace": "app"}},
+                  {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db", "namespace": "app"}, "spec": {
+                      "selector": {"matchLabels": {"app": "db"}},
+                      "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": CLAIM_SPEC}],
+                      "template": {"metadata": {"labels": {"app": "db"}}, "spec": busybox_pod("db", container=MOUNT)["spec"]}}})
+    for pod in ("files", "kept", "db-0"):
+        shell("app", pod, f"echo {pod} > /data/row")
+    cluster.kubectl("patch", "pv", volume_of("kept"), "-p", json.dumps({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}))
+
+
+def a_namespace_comes_back_with_its_data():
+    for _ in range(2):  # the second time, the volumes are restored ones
+        cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
+        history = skiff("history", "-n", "app").stdout
+        check("requested the deletion of namespace/app" in history and "system:serviceaccount" not in history, history)
+        check(skiff("undo", "namespace", "app", "--dry-run").stdout.count("with its data") == 3, "the dry run does not mention the data")
+        check(cluster.kubectl("get", "namespace", "app", ok=False).returncode != 0, "the dry run created the namespace")
+        skiff("undo", "namespace", "app")
+        for pod in ("files", "kept", "db-0"):
+            check(shell("app", pod, "cat /data/row") == pod, f"{pod} has lost its data")
+        cluster.kubectl("-n", "app", "get", "widget", "w")
+
+
+def another_namespace_cannot_take_the_data():
+    volume = volume_of("files")
+    cluster.kubectl("-n", "app", "delete", "pod/files", "pvc/files")
+    wait_for("the retained data", (RELEASED / f"app_{volume}").exists)
+    cluster.apply(claim("thief", "default", annotations={"skiff.io/restore-from-volume": volume}), user_of("thief", "default"))
+    wait_for("a refusal", lambda: "does not retain its data" in cluster.kubectl("get", "events").stdout)
+    cluster.kubectl("delete", "pod/thief", "pvc/thief")
+    skiff("undo", "pvc", "files", "-n", "app")
+    cluster.apply(user_of("files", "app"))
+    check(shell("app", "files", "cat /data/row") == "files", "the claim has lost its data")
+
+
+def lost_data_is_reported_before_anything_is_done():
+    cluster.stop()
+    cluster.flags = ["--deleted-volume-retention", "0"]
+    cluster.start()
+    cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
+    refused = skiff("undo", "namespace", "app", ok=False)
+    check(refused.returncode == 1 and "persistentvolumeclaim/data-db-0 cannot be restored" in refused.stderr, refused.stderr)
+    check(cluster.kubectl("get", "namespace", "app", ok=False).returncode != 0, "the refused undo changed something")
+    check("cannot be restored" in skiff("undo", "namespace", "app", "--dry-run").stdout, "the dry run does not warn")
+    skiff("undo", "namespace", "app", "--allow-empty-volumes")
+    check(shell("app", "db-0", "ls /data; echo new > /data/row") == "", "the volume is not empty")
+
+
+def disk_pressure_removes_retained_data():
+    cluster.stop()
+    cluster.flags = []
+    cluster.start()
+    cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
+    wait_for("retained data", lambda: list(RELEASED.glob("app_*/row")))
+    cluster.stop()
+    config = cluster.data / "kubelet.yaml"
+    config.write_text("kind: KubeletConfiguration\nevictionHard: {nodefs.available: 99.9%}\n")
+    cluster.flags = ["--kubelet-config", str(config)]
+    cluster.start()
+    wait_for("its removal", lambda: not list(RELEASED.iterdir()))
+
+
+raise SystemExit(harness.run_steps("undo_volumes", [
+    an_application_has_data, a_namespace_comes_back_with_its_data, another_namespace_cannot_take_the_data,
+    lost_data_is_reported_before_anything_is_done, disk_pressure_removes_retained_data], cluster))
