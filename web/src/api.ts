@@ -12,6 +12,20 @@ export class ApiError extends Error {
 const STORED = "skiff.token";
 let token = sessionStorage.getItem(STORED) ?? "";
 
+// A link opened in a new tab starts without a token, so it asks the other tabs. Only pages of this origin can use the channel.
+const tabs = new BroadcastChannel("skiff.session");
+tabs.onmessage = ({ data }) => {
+  if (data === "token?" && token) tabs.postMessage({ token });
+};
+
+function tokenOfOtherTab(): Promise<string> {
+  return new Promise((resolve) => {
+    tabs.addEventListener("message", ({ data }) => data.token && resolve(data.token));
+    tabs.postMessage("token?");
+    setTimeout(() => resolve(""), 3000);
+  });
+}
+
 // Exchanges the login link's key for a session token, or reuses this tab's token.
 export async function begin(): Promise<Cluster> {
   const key = new URLSearchParams(location.hash.slice(1)).get("key");
@@ -19,9 +33,10 @@ export async function begin(): Promise<Cluster> {
     history.replaceState(null, "", location.pathname);
     const session = await callDashboard<{ token: string }>("session", { key });
     token = session.token;
-    sessionStorage.setItem(STORED, token);
   }
+  token ||= await tokenOfOtherTab();
   if (!token) throw new ApiError(401, "");
+  sessionStorage.setItem(STORED, token);
   return callDashboard<Cluster>("cluster", {});
 }
 
@@ -63,7 +78,7 @@ export async function getJson<T>(path: string, accept?: string, signal?: AbortSi
   return (await request(path, { accept, signal })).json() as Promise<T>;
 }
 
-// Calls an endpoint that `skiff open` implements itself: session, cluster, why or undo.
+// Calls an endpoint that `skiff open` implements itself: session, cluster, diagnosis, why or undo.
 export async function callDashboard<T>(name: string, params: object): Promise<T> {
   const response = await request("/page/" + name, { method: "POST", body: JSON.stringify(params) });
   return response.json() as Promise<T>;

@@ -19,6 +19,7 @@ export interface Pod {
 export interface Node {
   uid: string;
   name: string;
+  machine: string; // equal for nodes that run on the same kernel
   ready: boolean;
   cordoned: boolean;
   cpu: number; // allocatable, in cores
@@ -77,6 +78,7 @@ function nodeOf(doc: Doc): Node {
   return {
     uid: doc.metadata.uid,
     name: doc.metadata.name,
+    machine: doc.status?.nodeInfo?.bootID || doc.metadata.uid,
     ready: conditions.some((c) => c.type === "Ready" && c.status === "True"),
     cordoned: !!doc.spec?.unschedulable,
     cpu: quantity(free.cpu),
@@ -91,7 +93,7 @@ export const nodeSource = objects("/api/v1/nodes", nodeOf);
 // Derives placeholder nodes from pods, for users who cannot list nodes.
 export function nodesOf(pods: Pod[]): Node[] {
   const names = [...new Set(pods.map((p) => p.node).filter(Boolean))].sort();
-  return names.map((name) => ({ uid: name, name, ready: true, cordoned: false, cpu: Infinity, memory: Infinity, pods: Infinity }));
+  return names.map((name) => ({ uid: name, name, machine: name, ready: true, cordoned: false, cpu: Infinity, memory: Infinity, pods: Infinity }));
 }
 
 export interface Usage {

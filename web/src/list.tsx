@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { findKind, type Kind, pathOf } from "./kinds";
 import { useLive } from "./live";
+import { usePodUsage } from "./poll";
 import { go, isNarrow, linkTo, linkToObject, viewRevision, namespace, now, route } from "./state";
 import { type Column, matches, type Order, type Row, sorted, table, toneOf, widths } from "./table";
 import { age, countOf, pluralTitle } from "./text";
@@ -129,6 +130,10 @@ export function Rows({ columns, rows, withNamespace, order, onOrder, open, empty
 }
 
 const MAX_LOG_PODS = 30;
+const USAGE_COLUMNS: Column[] = [
+  { name: "CPU (m)", type: "integer", priority: 0, description: "CPU usage in millicores" },
+  { name: "Memory (Mi)", type: "integer", priority: 0, description: "Working set in mebibytes" },
+];
 
 export function List(): JSX.Element {
   const [, group = "core", plural = "pods"] = route.value.parts;
@@ -145,17 +150,25 @@ function KindList({ kind }: { kind: Kind }): JSX.Element {
   const path = pathOf(kind, namespace.value);
   const source = table(path, (c) => (columns.value = c));
   const live = useLive(source, viewRevision.value, path);
-  const shown = columns.value.map((c, i) => ({ c, i })).filter(({ c }) => wide.value || c.priority === 0);
+  const usage = usePodUsage(namespace.value, kind.plural === "pods" && !kind.group);
+  const allColumns = useMemo(() => (usage.size ? [...columns.value, ...USAGE_COLUMNS] : columns.value), [columns.value, usage.size > 0]);
+  const shown = allColumns.map((c, i) => ({ c, i })).filter(({ c }) => wide.value || c.priority === 0);
   const words = search.value.toLowerCase().split(/\s+/).filter(Boolean);
-  const all = live.items.value;
+  const all = useMemo(() => {
+    if (!usage.size) return live.items.value;
+    return live.items.value.map((row) => {
+      const used = usage.get(`${row.meta.namespace}/${row.meta.name}`);
+      return { ...row, cells: [...row.cells, used ? Math.round(used.cpu * 1000) : null, used ? Math.round(used.memory / 2 ** 20) : null] };
+    });
+  }, [live.items.value, usage]);
   const rows = useMemo(
-    () => sorted(all.filter((row) => matches(row, words)), order.value, columns.value),
-    [all, search.value, order.value, columns.value],
+    () => sorted(all.filter((row) => matches(row, words)), order.value, allColumns),
+    [all, search.value, order.value, allColumns],
   );
   // Drop hidden columns only after searching and sorting, which use the original cell indexes.
   const visible = useMemo(
     () => rows.map((row) => ({ ...row, cells: shown.map(({ i }) => row.cells[i] ?? null) })),
-    [rows, wide.value, columns.value],
+    [rows, wide.value, allColumns],
   );
   const place = (at: number) => (at < 0 ? -1 : shown[at]!.i);
   const logs = kind.plural === "pods" && !viewRevision.value && rows.length > 0 && rows.length <= MAX_LOG_PODS;

@@ -2,6 +2,7 @@
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
+import { parseAnsi, type Styled } from "./ansi";
 import { getJson, stream } from "./api";
 import { type Doc, lines } from "./live";
 import { Empty, Page } from "./components";
@@ -13,11 +14,13 @@ interface Line {
   time: string;
   source: number; // index into `sources`
   text: string;
+  parts: Styled[];
 }
 
 const MAX_LINES = 5000; // lines kept
 const TAIL = 300; // initial lines per container
 const MAX_SOURCES = 40;
+const ANSI_COLORS = ["dim", "bad-ink", "good-ink", "wait-ink", "hue1", "hue5", "hue6", "ink"];
 
 export interface LogsProps {
   namespace: string;
@@ -31,7 +34,21 @@ interface Source {
   container: string;
 }
 
-async function sourcesOf({ namespace, names, selector }: LogsProps): Promise<Source[]> {
+interface ContainerStatus {
+  name: string;
+  restartCount: number;
+  state?: { waiting?: object };
+  lastState?: { terminated?: object };
+}
+
+// The containers that have a log, including init containers. If there are none, all, so that the server says why.
+function containersOf(pod: Doc, previous: boolean): { name: string }[] {
+  const statuses: ContainerStatus[] = [...(pod.status?.initContainerStatuses ?? []), ...(pod.status?.containerStatuses ?? [])];
+  const started = statuses.filter((s) => (previous ? s.restartCount > 0 : !s.state?.waiting || s.lastState?.terminated));
+  return started.length ? started : pod.spec.containers;
+}
+
+async function sourcesOf({ namespace, names, selector }: LogsProps, previous: boolean): Promise<Source[]> {
   const pods = `/api/v1/namespaces/${namespace}/pods`;
   const found = names
     ? await Promise.all(
@@ -44,7 +61,7 @@ async function sourcesOf({ namespace, names, selector }: LogsProps): Promise<Sou
   return found
     .filter((pod) => names || !pod.metadata.deletionTimestamp)
     .flatMap((pod) =>
-      (pod.spec.containers as { name: string }[]).map((c) => ({
+      containersOf(pod, previous).map((c) => ({
         namespace: pod.metadata.namespace!,
         pod: pod.metadata.name,
         container: c.name,
@@ -59,6 +76,7 @@ export function Logs(props: LogsProps): JSX.Element {
   const search = useSignal("");
   const error = useSignal("");
   const times = useSignal(false);
+  const previous = useSignal(false);
   const box = useRef<HTMLDivElement>(null);
   const atEnd = useRef(true);
 
@@ -67,6 +85,8 @@ export function Logs(props: LogsProps): JSX.Element {
     const arrived: Line[] = [];
     let id = 0;
     let over = false;
+    shown.value = [];
+    error.value = "";
     // Sort by timestamp, because the streams arrive independently.
     const flush = () => {
       if (!arrived.length) return;
@@ -76,13 +96,16 @@ export function Logs(props: LogsProps): JSX.Element {
     };
     const timer = setInterval(flush, 120);
     const begin = async () => {
-      sources.value = await sourcesOf(props);
+      const found = await sourcesOf(props, previous.value);
       if (over) return;
+      sources.value = found;
       sources.value.forEach((s, source) => {
         const query = new URLSearchParams({ container: s.container, follow: "true", timestamps: "true", tailLines: String(TAIL) });
+        if (previous.value) query.set("previous", "true");
         const take = (line: string) => {
           const space = line.indexOf(" ");
-          arrived.push({ id: id++, time: line.slice(0, space), source, text: line.slice(space + 1) });
+          const parts = parseAnsi(line.slice(space + 1));
+          arrived.push({ id: id++, time: line.slice(0, space), source, parts, text: parts.map((p) => p.text).join("") });
         };
         const path = `/api/v1/namespaces/${s.namespace}/pods/${s.pod}/log?${query}`;
         const refused = (status: number, text: string) => {
@@ -97,7 +120,7 @@ export function Logs(props: LogsProps): JSX.Element {
       clearInterval(timer);
       ends.forEach((end) => end());
     };
-  }, []);
+  }, [previous.value]);
 
   useLayoutEffect(() => {
     if (atEnd.current && box.current) box.current.scrollTop = box.current.scrollHeight;
@@ -121,6 +144,13 @@ export function Logs(props: LogsProps): JSX.Element {
           <input type="checkbox" checked={times.value} onChange={() => (times.value = !times.value)} />
           Timestamps
         </label>
+        <label class="switch" title="Show the log of the container's previous run">
+          <input type="checkbox" checked={previous.value} onChange={() => (previous.value = !previous.value)} />
+          Previous
+        </label>
+        <button onClick={() => download(found)} disabled={!found.length}>
+          Download
+        </button>
         <span class="dim">
           {countOf(found.length, "line")}
           {many && ` from ${countOf(names.length, "pod")}`}
@@ -139,7 +169,11 @@ export function Logs(props: LogsProps): JSX.Element {
                   {severalIn && " " + s.container}
                 </b>
               )}
-              <span>{l.text}</span>
+              <span>
+                {l.parts.map((p) => (
+                  <span style={{ color: p.color < 0 ? "" : `var(--${ANSI_COLORS[p.color]})`, fontWeight: p.bold ? "bold" : "" }}>{p.text}</span>
+                ))}
+              </span>
             </div>
           );
         })}
@@ -147,6 +181,14 @@ export function Logs(props: LogsProps): JSX.Element {
       </div>
     </div>
   );
+}
+
+function download(shown: Line[]): void {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(new Blob(shown.map((l) => `${l.time} ${l.text}\n`), { type: "text/plain" }));
+  link.download = "logs.txt";
+  link.click();
+  URL.revokeObjectURL(link.href);
 }
 
 function errorMessage(text: string): string {

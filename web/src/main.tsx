@@ -15,6 +15,7 @@ import { Overview } from "./overview";
 import { Palette, paletteOpen } from "./palette";
 import { lazy, Page } from "./components";
 import { pollHistory, Timeline } from "./history";
+import { monitorServer, unresponsive } from "./poll";
 import { cluster, go, notice, route } from "./state";
 import { Traffic } from "./traffic";
 import "./style.css";
@@ -70,6 +71,11 @@ function Frame(): JSX.Element {
     <>
       <Nav />
       <main>
+        {unresponsive.value && (
+          <p class="error-message" role="alert">
+            The API server is not responding, so this page may be out of date. Run <code>skiff status</code>.
+          </p>
+        )}
         <View key={view} />
       </main>
       <Timeline />
@@ -90,6 +96,7 @@ function App(): JSX.Element {
       document.title = `${cluster.value.context || "cluster"} · skiff`;
       await discoverKinds();
       void pollHistory();
+      monitorServer();
       state.value = "in";
       if (!location.hash) go("/overview");
     };

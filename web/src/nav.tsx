@@ -6,7 +6,7 @@ import { findKind, isCustom, kinds } from "./kinds";
 import { objects, useLive } from "./live";
 import { paletteOpen } from "./palette";
 import { hasHistory } from "./history";
-import { cluster, confined, linkTo, linkToList, namespace, route, theme } from "./state";
+import { cluster, confined, linkTo, linkToList, namespace, route, theme, viewRevision } from "./state";
 import { pluralTitle } from "./text";
 
 const GROUPS: [string, string[]][] = [
@@ -30,7 +30,7 @@ function Item({ href, children }: { href: string; children: string }): JSX.Eleme
 function Namespaces(): JSX.Element {
   const live = useLive(
     objects("/api/v1/namespaces", (doc) => ({ uid: doc.metadata.uid, name: doc.metadata.name })),
-    0,
+    viewRevision.value,
     "namespaces",
   );
   const names = live.items.value.map((n) => n.name).sort();

@@ -1,10 +1,11 @@
 // Overview: cluster map, warnings and recent changes.
-import { type Signal, useSignal } from "@preact/signals";
+import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef } from "preact/hooks";
-import { getJson } from "./api";
+import { callDashboard, getJson } from "./api";
 import { type Node, nodesOf, nodeSource, type Pod, podSource, type Usage, usageOf } from "./cluster-model";
 import { useLive } from "./live";
+import { unresponsive, usePolled } from "./poll";
 import { Empty, Page, Panel, State } from "./components";
 import { type Palette, ClusterMap } from "./cluster-map";
 import { type Change, changeLine, recent } from "./history";
@@ -29,27 +30,15 @@ function paletteNow(): Palette {
   };
 }
 
-// Polls node usage from the Metrics API, if it is available.
-function useUsage(): Signal<Map<string, Usage>> {
-  const usage = useSignal(new Map<string, Usage>());
+// Polls node usage from the Metrics API. Without it, the map shows resource requests only.
+function useUsage(): Map<string, Usage> {
   const historical = isHistorical.value;
-  useEffect(() => {
-    usage.value = new Map();
-    if (historical) return;
-    const read = async () => {
-      if (document.hidden) return;
-      try {
-        usage.value = usageOf(await getJson("/apis/metrics.k8s.io/v1beta1/nodes"));
-      } catch {
-        // Without metrics, the map shows resource requests only.
-      }
-    };
-    void read();
-    const timer = setInterval(read, 10_000);
-    return () => clearInterval(timer);
-  }, [historical]);
-  return usage;
+  const read = async () => (historical ? NO_USAGE : usageOf(await getJson("/apis/metrics.k8s.io/v1beta1/nodes")));
+  const usage = usePolled(read, 10_000, String(historical)).value;
+  return usage instanceof Map ? usage : NO_USAGE;
 }
+
+const NO_USAGE = new Map<string, Usage>();
 
 interface ClusterMapProps {
   nodes: Node[];
@@ -127,9 +116,11 @@ function Total(props: { name: string; value: string; of: string; part?: number; 
 function Totals({ nodes, pods, usage, hidden }: ClusterMapProps & { hidden: boolean }): JSX.Element {
   const sum = <T,>(all: T[], of: (x: T) => number) => all.reduce((n, x) => n + of(x), 0);
   const active = pods.filter((p) => p.tone !== "idle");
-  const cpu = sum(nodes, (n) => n.cpu);
-  const memory = sum(nodes, (n) => n.memory);
-  const used = [...usage.values()];
+  // The nodes of a local cluster share one machine, and each reports all of it.
+  const machines = [...new Map(nodes.map((n) => [n.machine, n])).values()];
+  const cpu = sum(machines, (n) => n.cpu);
+  const memory = sum(machines, (n) => n.memory);
+  const used = machines.flatMap((n) => usage.get(n.name) ?? []);
   const measured = used.length > 0;
   const usedCpu = measured ? sum(used, (u) => u.cpu) : sum(active, (p) => (p.node ? p.cpu : 0));
   const usedMemory = measured ? sum(used, (u) => u.memory) : sum(active, (p) => (p.node ? p.memory : 0));
@@ -138,12 +129,12 @@ function Totals({ nodes, pods, usage, hidden }: ClusterMapProps & { hidden: bool
   const good = active.filter((p) => p.tone === "good").length;
   const metrics = linkTo("metrics");
   const podTotal = (
-    <Total name="Pods" value={String(good)} of={good === active.length ? "all running" : `of ${active.length} running`} href={linkTo("list", "core", "pods")} />
+    <Total name="Pods" value={String(good)} of={!active.length ? "none active" : good === active.length ? "all running" : `of ${active.length} running`} href={linkTo("list", "core", "pods")} />
   );
   if (hidden) return <div class="totals">{podTotal}</div>;
   return (
     <div class="totals">
-      <Total name="Nodes" value={String(ready)} of={ready === nodes.length ? "all ready" : `of ${nodes.length} ready`} href={linkTo("list", "core", "nodes")} />
+      <Total name="Nodes" value={String(ready)} of={!nodes.length ? "none registered" : ready === nodes.length ? "all ready" : `of ${nodes.length} ready`} href={linkTo("list", "core", "nodes")} />
       {podTotal}
       <Total name="CPU" value={cores(usedCpu)} of={`of ${cores(cpu)} cores ${word}`} part={usedCpu / (cpu || 1)} href={metrics} />
       <Total name="Memory" value={bytes(usedMemory)} of={`of ${bytes(memory)} ${word}`} part={usedMemory / (memory || 1)} href={metrics} />
@@ -153,32 +144,51 @@ function Totals({ nodes, pods, usage, hidden }: ClusterMapProps & { hidden: bool
 
 const MAX_ITEMS = 8;
 
-// Groups unhealthy pods by workload and reason.
-function Warnings({ pods }: { pods: Pod[] }): JSX.Element {
-  const groups = new Map<string, Pod[]>();
-  for (const pod of pods) {
-    if (pod.tone !== "bad" && !(pod.tone === "wait" && pod.message)) continue;
-    const key = `${pod.namespace}/${pod.workload}/${pod.reason}`;
-    groups.set(key, [...(groups.get(key) ?? []), pod]);
+interface Diagnosis {
+  problems: { group: string; plural: string; namespace: string; name: string; reason: string; what: string; advice: string }[];
+  unreadable: string[];
+}
+
+const MAX_PROBLEMS = 20;
+const TAB_FOR: Record<string, string> = { CrashLoopBackOff: "logs", Error: "logs", OOMKilled: "", Unschedulable: "why" };
+
+// The same diagnosis that `skiff status` prints.
+function Warnings({ nodes }: { nodes: Node[] }): JSX.Element {
+  const query = { namespace: namespace.value, revision: viewRevision.value };
+  const result = usePolled(() => callDashboard<Diagnosis>("diagnosis", query), 2000, JSON.stringify(query)).value;
+  if (unresponsive.value || !result || result instanceof Error) {
+    const cause = unresponsive.value ? "the API server is not responding" : result instanceof Error ? result.message : "";
+    return (
+      <Panel title="Needs attention">
+        <Empty>{cause ? `Unknown: ${cause}.` : "Checking…"}</Empty>
+      </Panel>
+    );
   }
-  const all = [...groups.values()].sort((a, b) => (a[0]!.tone < b[0]!.tone ? -1 : 1));
+  const { problems, unreadable } = result;
+  const down = nodes.filter((n) => !n.ready);
   return (
-    <Panel title="Needs attention" side={all.length > MAX_ITEMS ? `${MAX_ITEMS} of ${all.length}` : ""}>
-      {all.slice(0, MAX_ITEMS).map((group) => {
-        const pod = group[0]!;
-        const tab = pod.node ? "events" : "why";
-        return (
-          <a class="line" key={pod.uid} href={linkToObject(PODS, pod.namespace, pod.name, tab)}>
-            <State tone={pod.tone}>{pod.reason}</State>
-            <b>
-              {pod.workload}
-              {group.length > 1 && <i> × {group.length}</i>}
-            </b>
-            <span class="dim">{pod.message || pod.namespace}</span>
-          </a>
-        );
-      })}
-      {!all.length && <Empty>No pod errors detected.</Empty>}
+    <Panel title="Needs attention" side={problems.length > MAX_PROBLEMS ? `${MAX_PROBLEMS} of ${problems.length}` : ""}>
+      {down.slice(0, MAX_PROBLEMS).map((n) => (
+        <a class="line" key={n.uid} href={linkToObject(NODES, "", n.name)}>
+          <State tone="bad">NotReady</State>
+          <span>node {n.name} is not ready</span>
+        </a>
+      ))}
+      {problems.slice(0, MAX_PROBLEMS).map((p) => (
+        <a class="line problem" key={p.plural + p.namespace + p.name} href={linkToObject(p, p.namespace, p.name, TAB_FOR[p.reason] ?? "events")}>
+          <State tone="bad">{p.reason}</State>
+          <span>
+            {p.what}
+            <code class="dim">{p.advice}</code>
+          </span>
+        </a>
+      ))}
+      {unreadable.map((message) => (
+        <div class="line dim" key={message}>
+          {message}
+        </div>
+      ))}
+      {!problems.length && !down.length && !unreadable.length && <Empty>No problems detected.</Empty>}
     </Panel>
   );
 }
@@ -207,20 +217,21 @@ export function Overview(): JSX.Element {
   const usage = useUsage();
   const hidden = nodes.error.value !== ""; // the user may lack permission to list nodes
   const known = useMemo(() => (hidden ? nodesOf(pods.items.value) : nodes.items.value), [hidden, pods.items.value, nodes.items.value]);
-  const all = { nodes: known, pods: pods.items.value, usage: usage.value };
+  const all = { nodes: known, pods: pods.items.value, usage };
   const scoped = useMemo(
     () => (namespace.value ? all.pods.filter((p) => p.namespace === namespace.value) : all.pods),
     [all.pods, namespace.value],
   );
   const error = pods.error.value;
+  const current = !error && pods.ready.value && nodes.ready.value && !unresponsive.value;
   return (
-    <Page title="Overview" note={isHistorical.value ? "earlier revision" : "live"}>
+    <Page title="Overview" note={isHistorical.value ? "earlier revision" : current ? "live" : "unknown"}>
       <div class="scroll">
-        <Totals nodes={all.nodes} pods={scoped} usage={all.usage} hidden={hidden} />
+        {current && <Totals nodes={all.nodes} pods={scoped} usage={all.usage} hidden={hidden} />}
         {error && <Empty>{error}</Empty>}
-        {!error && nodes.ready.value && pods.ready.value && <ClusterMapView {...all} />}
+        {current && <ClusterMapView {...all} />}
         <div class="columns">
-          <Warnings pods={scoped} />
+          <Warnings nodes={known} />
           <LastChanges />
         </div>
       </div>

@@ -80,7 +80,8 @@ function Containers({ doc }: { doc: Doc }): JSX.Element | null {
   const spec = doc.kind === "Pod" ? doc.spec : doc.spec?.template?.spec;
   const containers: Container[] = [...(spec?.initContainers ?? []), ...(spec?.containers ?? [])];
   if (!containers.length) return null;
-  type Status = { name: string; restartCount: number; state?: Record<string, { reason?: string }> };
+  type States = Record<string, { reason?: string; exitCode?: number; message?: string }>;
+  type Status = { name: string; restartCount: number; state?: States; lastState?: States };
   const statuses: Status[] = [...(doc.status?.initContainerStatuses ?? []), ...(doc.status?.containerStatuses ?? [])];
   const formatResources = (r?: Record<string, string>) => Object.entries(r ?? {}).map(([k, v]) => `${k} ${v}`).join(", ");
   return (
@@ -89,10 +90,17 @@ function Containers({ doc }: { doc: Doc }): JSX.Element | null {
         const status = statuses.find((s) => s.name === c.name);
         const state = Object.entries(status?.state ?? {})[0];
         const word = state ? (state[1]?.reason ?? state[0]) : "";
+        const exit = status?.state?.terminated ?? status?.lastState?.terminated;
         return (
           <div class="line" key={c.name}>
             <b>{c.name}</b>
             {word && <State tone={toneOf("Status", word) || "good"}>{word}</State>}
+            {exit && (
+              <span title={exit.message}>
+                {status?.state?.terminated ? "exit code" : "last exit code"} {exit.exitCode}
+                {exit.reason === "OOMKilled" && " (OOMKilled)"}
+              </span>
+            )}
             <span class="dim grow mono">{c.image}</span>
             <span class="dim">
               {formatResources(c.resources?.requests)}
@@ -128,6 +136,62 @@ function Pods(shown: ObjectProps): JSX.Element | null {
           empty=""
         />
       </div>
+    </Panel>
+  );
+}
+
+const SERVICES = { group: "", plural: "services" };
+
+interface Route {
+  name: string;
+  href?: string;
+  service?: string;
+}
+
+// How an Ingress or Service is reached. A link needs an address that the cluster has published.
+function routesOf(doc: Doc): Route[] {
+  const published = doc.status?.loadBalancer?.ingress?.[0];
+  const address: string = published?.hostname ?? (published?.ip?.includes(":") ? `[${published.ip}]` : published?.ip) ?? "";
+  if (doc.kind === "Ingress") {
+    type Rule = { host?: string; http?: { paths: { path?: string; backend: { service?: { name: string } } }[] } };
+    const port = published?.ports?.[0]?.port;
+    return ((doc.spec?.rules ?? []) as Rule[]).flatMap((rule) =>
+      (rule.http?.paths ?? []).map(({ path = "/", backend }) => {
+        const host = rule.host ?? address;
+        const href = address && !host.includes("*") ? `http://${host}${port && port !== 80 ? ":" + port : ""}${path}` : undefined;
+        return { name: (rule.host ?? "*") + path, href, service: backend.service?.name };
+      }),
+    );
+  }
+  if (doc.kind !== "Service") return [];
+  return ((doc.spec?.ports ?? []) as { port: number; protocol: string }[])
+    .filter((p) => p.protocol === "TCP")
+    .map(({ port }) =>
+      address
+        ? { name: `${address}:${port}`, href: `${port === 443 ? "https" : "http"}://${address}:${port}/` }
+        : { name: `skiff kubectl port-forward -n ${doc.metadata.namespace} service/${doc.metadata.name} :${port}` },
+    );
+}
+
+function Routes({ doc }: { doc: Doc }): JSX.Element | null {
+  const routes = routesOf(doc);
+  if (!routes.length) return null;
+  return (
+    <Panel title={doc.kind === "Ingress" ? "Rules" : "Access"}>
+      {routes.map(({ name, href, service }) => (
+        <div class="line" key={name}>
+          <span class="grow mono">
+            {href ? (
+              <a href={href} target="_blank" rel="noopener noreferrer">
+                {name}
+              </a>
+            ) : (
+              name
+            )}
+          </span>
+          {service && <a href={linkToObject(SERVICES, doc.metadata.namespace, service)}>Service {service}</a>}
+        </div>
+      ))}
     </Panel>
   );
 }
@@ -206,6 +270,7 @@ export function Summary(shown: ObjectProps): JSX.Element {
         <div class="stack">
           <Conditions doc={doc} />
           <Containers doc={doc} />
+          <Routes doc={doc} />
           <Data doc={doc} />
         </div>
       </div>

@@ -11,6 +11,7 @@
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "cmd/why.hpp"
+#include "diagnostics/workloads.hpp"
 #include "localcluster/local_cluster.hpp"
 #include "skiff/dashboard/dashboard.hpp"
 #include "skiff/kubectl/flags.hpp"
@@ -65,6 +66,7 @@ class DashboardBackend {
 
   Task<Result<Value>> handle_call(std::string name, Value request) {
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
+    if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
     if (name == "undo") co_return co_await undo(std::move(request));
     co_return Error{Code::not_found, "dashboard path not found"};
   }
@@ -76,6 +78,28 @@ class DashboardBackend {
     SKIFF_CO_TRY(const scheduler::Explanation e,
                  co_await explain_pod(env_, client_, std::move(options), pod));
     co_return document_of(e, pod);
+  }
+
+  Task<Result<Value>> diagnosis(Value request) {
+    const std::string ns = request["namespace"].as_string();
+    SKIFF_CO_TRY(const Workloads workloads,
+                 co_await read_workloads(env_, client_, ns, request["revision"].as_int()));
+    Value problems = Value::array();
+    for (const WorkloadProblem& p : diagnose(workloads)) {
+      problems.push_back(Value::object({{"group", p.group},
+                                        {"plural", p.resource},
+                                        {"namespace", p.ns},
+                                        {"name", p.name},
+                                        {"reason", p.reason},
+                                        {"what", p.what},
+                                        {"advice", p.advice}}));
+    }
+    Value unreadable = Value::array();
+    for (const std::string& message : workloads.unreadable) unreadable.push_back(message);
+    Value out = Value::object();
+    out.set("problems", std::move(problems));
+    out.set("unreadable", std::move(unreadable));
+    co_return out;
   }
 
   Task<Result<Value>> undo(Value request) {

@@ -118,11 +118,16 @@ Task<void> print_manifests(client::HttpClient* client) {
 }
 
 // Prints node, pod and server health, with a remedy for each problem.
-Task<void> print_health(client::HttpClient* client, const api::Value* server) {
+Task<void> print_health(Env env, client::HttpClient* client, const api::Value* server) {
   const auto nodes = co_await send_request(client, http::Method::get, "/api/v1/nodes");
-  const auto pods = co_await send_request(client, http::Method::get, "/api/v1/pods");
-  if (!nodes || !pods) co_return;  // the server table already reports lost quorum
-  const Health health = cluster_health(*server, *nodes, *pods);
+  const std::string all_namespaces;
+  const auto workloads = co_await read_workloads(env, client, all_namespaces, 0);
+  if (!nodes || !workloads) {
+    const Error& error = nodes ? workloads.error() : nodes.error();
+    std::printf("The health of nodes and pods is unknown: %s\n\n", error.message.c_str());
+    co_return;
+  }
+  const Health health = cluster_health(*server, *nodes, *workloads);
   std::printf("%s; %s. %s\n", health.nodes.c_str(), health.pods.c_str(),
               health.warnings.empty() ? "Nothing needs attention." : "Warnings:");
   for (const Health::Warning& w : health.warnings) {
@@ -138,7 +143,7 @@ Task<Result<void>> show_status(Env env, StatusArguments requested) {
   if (requested.output == "json") {
     std::printf("%s\n", api::to_json(status).c_str());
   } else {
-    co_await print_health(client.get(), &status);
+    co_await print_health(env, client.get(), &status);
     print_table(status);
     co_await print_manifests(client.get());
   }

@@ -34,45 +34,6 @@ void check_node(const Value& node, Health& out) {
   }
 }
 
-// Why a container of the pod does not run, if one does not.
-const Value& waiting(const Value& pod) {
-  static const Value none;
-  for (const char* list : {"initContainerStatuses", "containerStatuses"}) {
-    for (const Value& c : pod["status"][list].items()) {
-      const Value& cause = c["state"]["waiting"];
-      const std::string& reason = cause["reason"].as_string();
-      if (!reason.empty() && reason != "ContainerCreating" && reason != "PodInitializing")
-        return cause;
-    }
-  }
-  return none;
-}
-
-void check_pod(const Value& pod, Health& out) {
-  const std::string& ns = pod["metadata"]["namespace"].as_string();
-  const std::string& name = pod["metadata"]["name"].as_string();
-  const std::string where = "-n " + ns + " " + name;
-  const std::string who = "pod " + ns + "/" + name;
-  const Value& cause = waiting(pod);
-  const std::string& reason = cause["reason"].as_string();
-  if (reason == "CrashLoopBackOff") {
-    out.warnings.push_back({who + " is in CrashLoopBackOff", "skiff kubectl logs -p " + where});
-  } else if (reason == "ErrImagePull" || reason == "ImagePullBackOff" ||
-             reason == "ErrImageNeverPull" || reason == "InvalidImageName") {
-    out.warnings.push_back({who + " failed to pull its image: " + cause["message"].as_string(),
-                            "skiff image import FILE, or correct the image name"});
-  } else if (!reason.empty()) {
-    out.warnings.push_back(
-        {who + " failed to start: " + reason + ": " + cause["message"].as_string(),
-         "skiff kubectl describe pod " + where});
-  }
-  const Value& scheduled = condition(pod, "PodScheduled");
-  if (scheduled["reason"].as_string() == "Unschedulable") {
-    out.warnings.push_back(
-        {who + " is unschedulable: " + scheduled["message"].as_string(), "skiff why " + where});
-  }
-}
-
 void check_server(const Value& server, Health& out) {
   for (const Value& failure : server["snapshotTroubles"].items()) {
     out.warnings.push_back(
@@ -95,7 +56,8 @@ std::string counted(std::size_t n, const char* what) {
 
 }  // namespace
 
-Health cluster_health(const Value& server, const Value& nodes, const Value& pods) {
+Health cluster_health(const Value& server, const Value& nodes, const Workloads& workloads) {
+  const Value& pods = workloads.pods;
   Health out;
   check_server(server, out);
   std::size_t ready = 0;
@@ -107,7 +69,12 @@ Health cluster_health(const Value& server, const Value& nodes, const Value& pods
   std::map<std::string, std::size_t> phases;
   for (const Value& pod : pods["items"].items()) {
     ++phases[lower(pod["status"]["phase"].as_string())];
-    check_pod(pod, out);
+  }
+  for (WorkloadProblem& problem : diagnose(workloads)) {
+    out.warnings.push_back({std::move(problem.what), std::move(problem.advice)});
+  }
+  for (const std::string& message : workloads.unreadable) {
+    out.warnings.push_back({message, "use credentials that can list them"});
   }
   out.pods = counted(pods["items"].size(), "pod");
   const char* separator = ": ";

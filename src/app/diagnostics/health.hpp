@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "diagnostics/workloads.hpp"
 
 namespace skiff::app {
 
@@ -17,9 +17,10 @@ struct Health {
   };
   std::vector<Warning> warnings;  // at most kMaxWarnings; the rest is counted in the last
 };
-inline constexpr std::size_t kMaxWarnings = 10;
+inline constexpr std::size_t kMaxWarnings = 20;
 
-// From what the server says about itself (/skiff/v1/status) and the lists of nodes and pods. Pure.
-Health cluster_health(const api::Value& server, const api::Value& nodes, const api::Value& pods);
+// From what the server says about itself (/skiff/v1/status) and the lists of objects. Pure.
+Health cluster_health(const api::Value& server, const api::Value& nodes,
+                      const Workloads& workloads);
 
 }  // namespace skiff::app

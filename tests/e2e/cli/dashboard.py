@@ -67,6 +67,17 @@ kind: Pod
 metadata: {name: giant, namespace: shop}
 spec: {containers: [{name: giant, image: skiff/demo, resources: {requests: {cpu: "500"}}}]}
 ---
+apiVersion: v1
+kind: Namespace
+metadata: {name: broken}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: crash, namespace: broken}
+spec:
+  initContainers: [{name: setup, image: local/busybox:1, command: [sh, -c, 'echo -e "\\e[31mno database\\e[0m"; exit 3']}]
+  containers: [{name: app, image: skiff/demo}]
+---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: boats.harbor.example}
@@ -184,6 +195,8 @@ def main():
     try:
         unit_tests()
         cluster.start()
+        os.environ["SKIFF_SERVER_PID"] = str(cluster.process.pid)
+        cluster.import_busybox()
         cluster.kubectl("apply", "-f", "-", stdin=APPS)
         wait_for("the custom resource", lambda: cluster.kubectl("apply", "-f", "-", stdin=BOAT, ok=False).returncode == 0)
         cluster.kubectl("-n", "shop", "rollout", "status", "deployment/web", "--timeout=60s")

@@ -161,6 +161,11 @@ const flows = {
 
   async "a command in a pod"() {
     await open("list/core/pods?q=app%3Dweb");
+    // The earlier flows replace pods, and a command cannot run in one that is starting or terminating.
+    await page.waitForFunction(() => {
+      const rows = [...document.querySelectorAll(".rows .row")];
+      return rows.length === 2 && rows.every((r) => r.textContent.includes("1/1Running"));
+    });
     await row("web-").click();
     await page.getByRole("link", { name: "Terminal" }).click();
     await page.getByLabel("Command").fill("/skiff version");
@@ -182,6 +187,41 @@ const flows = {
     await page.locator(".palette li", { hasText: "settings" }).waitFor();
     await page.keyboard.press("Enter");
     await page.locator("h1", { hasText: "settings" }).waitFor();
+  },
+
+  async "a crash can be debugged from the overview, also in a new tab"() {
+    await open("overview");
+    await page.getByLabel("Namespace").selectOption("");
+    await see("init container setup exited with code 3");
+    const other = await browser.newPage();
+    await other.goto(origin + "/" + (await page.locator(".problem", { hasText: "crash" }).getAttribute("href")));
+    const line = other.locator(".logs .text span span", { hasText: "no database" }).first();
+    assert.match(await line.getAttribute("style"), /bad-ink/);
+    await other.close();
+    await open("object/core/pods/broken/crash");
+    await see("exit code 3");
+    await open("object/core/pods/broken/crash/logs");
+    await page.getByLabel("Previous").check();
+    await see("no database");
+    await open("list/core/pods");
+    await see("Memory (Mi)");
+    await open("object/core/services/shop/web");
+    await see("port-forward -n shop service/web");
+  },
+
+  async "a server that does not respond is not shown as healthy"() {
+    const server = Number(process.env.SKIFF_SERVER_PID);
+    await open("overview");
+    await see("all ready");
+    process.kill(server, "SIGSTOP");
+    try {
+      await see("Unknown: the API server is not responding");
+      assert.doesNotMatch(await main.innerText(), /all ready|live/);
+    } finally {
+      process.kill(server, "SIGCONT");
+    }
+    await see("all ready");
+    await page.getByLabel("Namespace").selectOption("shop");
   },
 
   async "dark and light"() {

@@ -9,7 +9,7 @@ using namespace skiff::app;
 namespace {
 
 Health of(const char* nodes, const char* pods) {
-  return cluster_health(api::Value(), *api::parse_yaml(nodes), *api::parse_yaml(pods));
+  return cluster_health(api::Value(), *api::parse_yaml(nodes), {.pods = *api::parse_yaml(pods)});
 }
 
 }  // namespace
@@ -43,7 +43,7 @@ items:
   REQUIRE(h.warnings.size() == 5);
   CHECK(h.warnings[0].what == "node a is not ready: silent");
   CHECK(h.warnings[1].advice == "skiff kubectl uncordon b");
-  CHECK(h.warnings[2].advice == "skiff kubectl logs -p -n x p");
+  CHECK(h.warnings[2].advice == "skiff kubectl logs -n x p");
   CHECK(h.warnings[3].what == "pod x/q failed to pull its image: none");
   CHECK(h.warnings[4].what == "pod x/r is unschedulable: full");
   CHECK(h.warnings[4].advice == "skiff why -n x r");
@@ -53,7 +53,7 @@ TEST_CASE("a server that is too busy to answer is told of") {
   const api::Value none;
   const auto turn = [&](int ms) {
     const api::Value server = api::Value::object({{"servedBy", "a"}, {"longestTurnMs", ms}});
-    return cluster_health(server, none, none).warnings;
+    return cluster_health(server, none, {}).warnings;
   };
   CHECK(turn(40).empty());
   REQUIRE(turn(900).size() == 1);
@@ -69,5 +69,5 @@ TEST_CASE("a screen holds them all") {
   }
   const Health h = of("items: []", pods.c_str());
   CHECK(h.warnings.size() == kMaxWarnings);
-  CHECK(h.warnings.back().what == "and 41 more");
+  CHECK(h.warnings.back().what == "and 31 more");
 }
