@@ -49,6 +49,9 @@ target_link_libraries(skiff PRIVATE ${hot_libraries} skiff_app)
 target_include_directories(skiff PRIVATE src/app)
 target_precompile_headers(skiff REUSE_FROM skiff_base)
 if(SKIFF_STATIC)
+  target_sources(skiff PRIVATE cmake/no_host_libraries.c)
+  set_source_files_properties(cmake/no_host_libraries.c PROPERTIES SKIP_PRECOMPILE_HEADERS ON)
+  target_link_options(skiff PRIVATE -Wl,--wrap=dlopen,--wrap=__libc_dlopen_mode)
   # skiff.debug keeps the symbols, for decoding crash reports.
   add_custom_command(TARGET skiff POST_BUILD
     COMMAND ${CMAKE_OBJCOPY} --only-keep-debug $<TARGET_FILE:skiff> $<TARGET_FILE:skiff>.debug

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""Packages build/skiff as a Debian package and a tarball, with a bill of materials (SPDX 2.3).
+"""Writes the files of a release for one architecture: the binary, its debug symbols, a Debian package,
+a tarball, a container image, a bill of materials (SPDX 2.3) and the install script. SHA256SUMS
+covers all files in DIRECTORY, including those for other architectures.
 
 usage: make.py BINARY DIRECTORY [PACKAGES]
 
@@ -61,20 +63,22 @@ def epoch():
 
 
 def archive(files, when):
-    """Returns a tar archive of files (path -> (bytes, mode)) and their parent directories."""
+    """Returns a tar archive of files (path -> (bytes, mode)) and their parent directories. In place
+    of the bytes, None makes a directory and a string makes a symlink."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.GNU_FORMAT) as tar:
         directories = {str(parent) for path in files for parent in pathlib.PurePosixPath(path).parents}
         for path in sorted(directories | set(files)):
             info = tarfile.TarInfo(path if path == "." else "./" + path)
             info.mtime, info.uname, info.gname = when, "root", "root"
-            if path in files:
-                data, info.mode = files[path]
-                info.size = len(data)
-                tar.addfile(info, io.BytesIO(data))
+            data, info.mode = files.get(path, (None, 0o755))
+            if data is None:
+                info.type = tarfile.DIRTYPE
+            elif isinstance(data, str):
+                info.type, info.linkname = tarfile.SYMTYPE, data
             else:
-                info.type, info.mode = tarfile.DIRTYPE, 0o755
-                tar.addfile(info)
+                info.size = len(data)
+            tar.addfile(info, io.BytesIO(data) if info.size else None)
     return out.getvalue()
 
 
@@ -124,6 +128,37 @@ def bill_of_materials(version, binary, when, listed):
         "packages": [own] + parts, "relationships": links}, indent=1).encode() + b"\n"
 
 
+def container_image(version, architecture, binary, when):
+    """Returns an OCI image layout that `docker load` and `podman load` both read."""
+    certificates = pathlib.Path("/etc/ssl/certs/ca-certificates.crt").read_bytes()
+    layer = archive({
+        "bin/skiff": (binary, 0o755), "bin/kubectl": ("skiff", 0o777),
+        "etc/passwd": (b"root:x:0:0:root:/root:/bin/skiff\n", 0o644), "etc/group": (b"root:x:0:\n", 0o644),
+        "etc/ssl/certs/ca-certificates.crt": (certificates, 0o644),
+        **{directory: (None, 0o755) for directory in ("root", "run", "var/lib/skiff", "var/log")}, "tmp": (None, 0o1777)}, when)
+    files = {"oci-layout": (b'{"imageLayoutVersion": "1.0.0"}', 0o644)}
+
+    def blob(media_type, data):
+        digest = hashlib.sha256(data).hexdigest()
+        files[f"blobs/sha256/{digest}"] = (data, 0o644)
+        return {"mediaType": "application/vnd.oci.image." + media_type, "digest": "sha256:" + digest, "size": len(data)}
+    # The data directory is a volume, because overlayfs cannot keep its upper directories on another overlayfs.
+    config = blob("config.v1+json", json.dumps({
+        "architecture": architecture, "os": "linux", "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(when)),
+        "config": {"Entrypoint": ["/bin/skiff"], "Cmd": ["server"], "Env": ["PATH=/bin"], "ExposedPorts": {"6443/tcp": {}},
+                   "Volumes": {"/var/lib/skiff": {}, "/var/log": {}}, "Labels": {"org.opencontainers.image.version": version}},
+        "rootfs": {"type": "layers", "diff_ids": ["sha256:" + hashlib.sha256(layer).hexdigest()]}}).encode())
+    layers = [blob("layer.v1.tar+gzip", compressed(layer))]
+    manifest = blob("manifest.v1+json", json.dumps({
+        "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "config": config, "layers": layers}).encode())
+    name = f"localhost/skiff:{version}"
+    manifest["annotations"] = {"io.containerd.image.name": name, "org.opencontainers.image.ref.name": name}
+    files["index.json"] = (json.dumps({"schemaVersion": 2, "manifests": [manifest]}).encode(), 0o644)
+    config_path, layer_path = ("blobs/" + part["digest"].replace(":", "/") for part in (config, layers[0]))
+    files["manifest.json"] = (json.dumps([{"Config": config_path, "RepoTags": [name], "Layers": [layer_path]}]).encode(), 0o644)
+    return archive(files, when)
+
+
 def main():
     if len(sys.argv) not in (3, 4):
         sys.exit(__doc__)
@@ -166,10 +201,19 @@ def main():
             ("data.tar.gz", compressed(archive(installed, when)))], when),
         f"skiff-{version}-linux-{architecture}.tar.gz": compressed(archive(loose, when)),
         f"skiff-{version}-linux-{architecture}.spdx.json": materials,
+        f"skiff-{version}-linux-{architecture}.oci.tar": container_image(version, architecture, binary, when),
+        f"skiff-linux-{architecture}": binary,
+        f"skiff-linux-{architecture}.debug.gz": compressed(pathlib.Path(sys.argv[1] + ".debug").read_bytes()),
+        "install.sh": (ROOT / "packaging" / "install.sh").read_bytes(),
+        "skiff.apparmor": (ROOT / "configs" / "apparmor" / "skiff").read_bytes(),
     }
     for name, data in made.items():
         (target / name).write_bytes(data)
-        print(f"{hashlib.sha256(data).hexdigest()}  {target / name}")
+    (target / f"skiff-linux-{architecture}").chmod(0o755)
+    sums = "".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
+                   for path in sorted(target.iterdir()) if path.name != "SHA256SUMS")
+    (target / "SHA256SUMS").write_text(sums)
+    print(sums, end="")
 
 
 main()

@@ -22,6 +22,7 @@ def for_arm64(home):
     binary = bytearray(pathlib.Path(SKIFF).read_bytes())
     binary[18:20] = (183).to_bytes(2, "little")
     pathlib.Path(home, "skiff-arm64").write_bytes(binary)
+    shutil.copy(SKIFF + ".debug", f"{home}/skiff-arm64.debug")
     pathlib.Path(home, "listed").write_text("libssl-dev 9.9-arm\n")
     subprocess.run([sys.executable, str(ROOT / "packaging" / "make.py"), f"{home}/skiff-arm64", f"{home}/arm", f"{home}/listed"],
                    capture_output=True, check=True)

@@ -1,0 +1,73 @@
+#!/usr/bin/env python3
+"""The release binary has the exploit mitigations that docs/security.md claims, and loads no library of the host."""
+import json
+import os
+import pathlib
+import re
+import subprocess
+import tempfile
+
+import harness
+from harness import Cluster, check
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+cluster = Cluster()
+FLAGS = {"-fPIE", "-fstack-protector-strong", "-fstack-clash-protection", "-D_FORTIFY_SOURCE=2", "-D_GLIBCXX_ASSERTIONS"}
+
+
+def output(*words):
+    return subprocess.run(words, capture_output=True, text=True, check=True).stdout
+
+
+def the_binary_is_a_static_pie():
+    elf = output("readelf", "--wide", "--file-header", "--program-headers", "--dynamic", cluster.skiff)
+    check(re.search(r"Type:\s+DYN", elf), "it is not position-independent")
+    check("INTERP" not in elf and "NEEDED" not in elf, "it depends on shared libraries")
+    check("GNU_RELRO" in elf and "NOW" in elf, "relocations stay writable")
+    check(re.search(r"GNU_STACK.* RW ", elf) and " RWE " not in elf, "a segment is writable and executable")
+
+
+def all_code_is_compiled_with_checks():
+    commands = json.loads((pathlib.Path(cluster.skiff).parent / "compile_commands.json").read_text())
+    check(len(commands) > 100, "the compilation database is incomplete")
+    for command in commands:
+        check(FLAGS <= set(command["command"].split()), f"{command['file']} lacks a hardening flag")
+    symbols = output("nm", cluster.skiff + ".debug")
+    check("__glibcxx_assert_fail" in symbols and "__memcpy_chk" in symbols, "the checks are not linked")
+
+
+def no_host_library_is_loaded():
+    """The host's configuration names NSS, OpenSSL and iconv modules, which record that they were loaded."""
+    with tempfile.TemporaryDirectory(prefix="skiff-e2e-libraries-") as directory:
+        home = pathlib.Path(directory)
+        home.chmod(0o777)
+        loaded, library = home / "loaded", home / "libnss_canary.so.2"
+        source = f'#include <fcntl.h>\n__attribute__((constructor)) static void f(void) {{ creat("{loaded}", 0666); }}\n'
+        subprocess.run(["gcc", "-shared", "-fPIC", "-x", "c", "-", "-o", library], input=source, text=True, check=True)
+        (home / "nsswitch.conf").write_text("".join(f"{name}: canary files\n" for name in ("passwd", "group", "hosts", "services")))
+        (home / "openssl.cnf").write_text(f"openssl_conf=a\n[a]\nproviders=b\n[b]\nc=c\n[c]\nmodule={library}\nactivate=1\n")
+        (home / "skiff").write_bytes(pathlib.Path(cluster.skiff).read_bytes())
+        (home / "skiff").chmod(0o755)
+        env = {"PATH": os.environ["PATH"], "HOME": directory, "LD_LIBRARY_PATH": directory, "OPENSSL_CONF": str(home / "openssl.cnf")}
+
+        def run(*words):
+            """Runs a command as a user that /etc/passwd lacks."""
+            script = 'mount --bind "$HOME/nsswitch.conf" /etc/nsswitch.conf && exec setpriv --reuid 23456 --regid 23456 --clear-groups "$@"'
+            return subprocess.run(["unshare", "--mount", "sh", "-c", script, "sh", *words], env=env, cwd=home, capture_output=True, text=True)
+        run("getent", "passwd", "23456")
+        check(loaded.exists(), "an ordinary program does not load the module, so this test proves nothing")
+        loaded.unlink()
+        try:
+            up = run("./skiff", "up")
+            check(up.returncode == 0, f"skiff up: exit code {up.returncode}: {up.stderr}")
+            lookup = run("./skiff", "agent", "--server", "https://absent.invalid:6443", "--token", "invalid")
+            check(lookup.returncode == 1, f"skiff agent: exit code {lookup.returncode}: {lookup.stderr}")
+        finally:
+            run("./skiff", "down", "default")
+        check(not loaded.exists(), "skiff has loaded a library of the host")
+    symbols = output("nm", cluster.skiff + ".debug")
+    check(not re.search(r" (__libc_dlopen_mode|dlopen)$", symbols, re.M), "the binary contains a loader for shared libraries")
+
+
+raise SystemExit(harness.run_steps("hardening", [the_binary_is_a_static_pie, all_code_is_compiled_with_checks, no_host_library_is_loaded], cluster))
