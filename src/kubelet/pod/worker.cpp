@@ -6,6 +6,7 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/supervisor.hpp"
+#include "stats/operations.hpp"
 
 namespace skiff::kubelet {
 
@@ -114,6 +115,7 @@ Task<void> PodWorker::run() {
 Task<void> PodWorker::live() {
   const api::NamespacedName key = pod_->key();
   const std::string uid = pod_->uid();
+  if (sandbox_id_.empty()) first_seen_ = env_.clock->now();
   Task<void> loading = retry(&PodWorker::load_terminal_state);
   co_await std::move(loading);
   for (int failures = 0; !stopping();) {
@@ -123,7 +125,10 @@ Task<void> PodWorker::live() {
       if (const char* cause = sync_trigger_.take_limit_cause()) {
         report_rate_limited(env_, "kubelet", activity, cause);
       }
+      const TimePoint began = env_.clock->now();
+      const bool creates = sandbox_id_.empty();
       if (!activity.quarantined()) next = co_await sync();
+      record_pod_sync(env_, began, creates);
       failures = 0;
     } catch (...) {
       const Error error = contain_exception(env_, "kubelet", pod_->key().to_string());
@@ -384,7 +389,12 @@ Value PodWorker::status(bool ended) const {
 }
 
 void PodWorker::publish() {
-  if (!gone_ && !suspend_grace_) ctx_.statuses.set(pod_, status(false));
+  if (gone_ || suspend_grace_) return;
+  Value current = status(false);
+  if (first_seen_ && current["phase"].as_string() == "Running") {
+    record_pod_start(env_, *std::exchange(first_seen_, std::nullopt));
+  }
+  ctx_.statuses.set(pod_, std::move(current));
 }
 
 }  // namespace skiff::kubelet
