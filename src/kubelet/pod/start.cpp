@@ -194,6 +194,25 @@ Task<Result<void>> PodWorker::retire_sandbox() {
   co_return Result<void>();
 }
 
+Task<Result<void>> PodWorker::mount_volumes() {
+  const TimePoint began = env_.clock->now();
+  const Result<void> volumes =
+      co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
+  record_volume_mount(env_, began, volumes.has_value());
+  if (!volumes) {
+    if (exceeds_attach_limit(volumes.error())) {
+      fail("VolumeAttachmentLimitExceeded", volumes.error().message);
+      sync_trigger_.request();
+    }
+    // Attaching a volume, and a driver that starts together with the pod, take a moment.
+    const bool early = volumes.error().code == Code::unavailable && sandbox_failures_ < 3;
+    if (!early) ctx_.events.event(*pod_, "Warning", "FailedMount", volumes.error().message);
+    co_return volumes.error();
+  }
+  start_volume_refresh();
+  co_return Result<void>();
+}
+
 Task<Result<void>> PodWorker::create_sandbox() {
   if (!sandbox_id_.empty()) {
     const Result<void> retired = co_await retire_sandbox();
@@ -203,23 +222,7 @@ Task<Result<void>> PodWorker::create_sandbox() {
       co_return retired;
     }
   }
-  if (!volumes_ready_) {
-    const TimePoint began = env_.clock->now();
-    const Result<void> volumes =
-        co_await ctx_.volumes.set_up(pod_, ctx_.sources(pod_ip_, second_pod_ip_));
-    record_volume_mount(env_, began, volumes.has_value());
-    if (!volumes) {
-      if (exceeds_attach_limit(volumes.error())) {
-        fail("VolumeAttachmentLimitExceeded", volumes.error().message);
-        sync_trigger_.request();
-      }
-      // Attaching a volume, and a driver that starts together with the pod, take a moment.
-      const bool early = volumes.error().code == Code::unavailable && sandbox_failures_ < 3;
-      if (!early) ctx_.events.event(*pod_, "Warning", "FailedMount", volumes.error().message);
-      co_return volumes.error();
-    }
-    start_volume_refresh();
-  }
+  if (!volumes_ready_) SKIFF_CO_CHECK(co_await mount_volumes());
   SKIFF_CO_CHECK(co_await prepare_devices());
   const auto refuse = [&](const Error& error) {
     ctx_.events.event(*pod_, "Warning", "FailedCreatePodSandBox",

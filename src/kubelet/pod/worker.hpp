@@ -101,6 +101,7 @@ class PodWorker {
   void set_address(const network::PodAddress& address);
   Task<Result<runtime::SandboxConfig>> describe_sandbox();
   Task<Result<std::string>> runtime_handler();
+  Task<Result<void>> mount_volumes();
   Task<Result<void>> create_sandbox();
   Task<Result<void>> retire_sandbox();
   Task<StartAttempt> start_container(std::string name);
