@@ -180,11 +180,16 @@ class Zone::Lookup {
     return name;
   }
 
+  // More records than this do not fit into the 64 KiB of a message.
+  bool full() const {
+    constexpr std::size_t kMaxRecords = 4096;
+    return reply_.answer.size() >= kMaxRecords || reply_.additional.size() >= kMaxRecords;
+  }
+
   void add(std::uint16_t type, std::string data) {
     exists_ = true;
     if (question_.type != type && question_.type != type::any && type != type::cname) return;
-    const auto same = [&](const Record& r) { return r.type == type && r.data == data; };
-    if (std::any_of(reply_.answer.begin(), reply_.answer.end(), same)) return;
+    if (full() || !added_.emplace(type, data).second) return;
     reply_.answer.push_back({question_.name, type, kInternet, kTtl, std::move(data)});
   }
 
@@ -204,7 +209,8 @@ class Zone::Lookup {
     append_u16(data, weight);
     append_u16(data, static_cast<std::uint16_t>(port));
     add(type::srv, data + target);
-    if (question_.type == type::srv) reply_.additional.push_back(address_record(target, ip));
+    if (question_.type == type::srv && !full())
+      reply_.additional.push_back(address_record(target, ip));
   }
 
   void apex() {
@@ -283,6 +289,8 @@ class Zone::Lookup {
     }
     for (const ObjectPtr& slice : slices_of(service)) {
       for (const Value& port : (*slice)["ports"].items()) {
+        if (full() || (exists_ && question_.type != type::srv && question_.type != type::any))
+          return;
         if (!wanted(port)) continue;
         for_each_endpoint(*slice, [&](const IpAddress& ip, const std::string& host) {
           Name target = own;
@@ -306,6 +314,7 @@ class Zone::Lookup {
   const Question& question_;
   Message& reply_;
   bool exists_ = false;
+  std::set<std::pair<std::uint16_t, std::string>> added_;  // type and data of the answers
 };
 
 Zone::Zone(client::InformerFactory& informers, Name domain, const Options& options)

@@ -141,26 +141,35 @@ std::optional<Endpoint> endpoint_of(const Value& item, const ServicePort& servic
 
 }  // namespace
 
-std::vector<Endpoint> endpoints_of(const ServicePort& port, const std::vector<const Value*>& slices,
+SlicePorts index_ports(const std::vector<const Value*>& slices) {
+  SlicePorts ports;
+  for (const Value* slice : slices) {
+    if ((*slice)["metadata"]["labels"].has("service.kubernetes.io/headless")) continue;
+    for (const Value& p : (*slice)["ports"].items()) {
+      ports.emplace(p["name"].as_string(), SlicePort{slice, &p});
+    }
+  }
+  return ports;
+}
+
+std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& slices,
                                    const NodeTopology& place) {
   std::map<Target, Endpoint> found;
   const std::string_view type = port.cluster_ip.v6 ? "IPv6" : "IPv4";
-  for (const Value* slice : slices) {
-    if ((*slice)["addressType"].as_string() != type) continue;
-    if ((*slice)["metadata"]["labels"].has("service.kubernetes.io/headless")) continue;
-    for (const auto& p : (*slice)["ports"].items()) {
-      const auto number = p["port"].as_int();
-      if (p["name"].as_string() != port.port_name || !in_range(number) ||
-          parse_protocol(p["protocol"].as_string()) != port.protocol) {
-        continue;
-      }
-      for (const auto& item : (*slice)["endpoints"].items()) {
-        auto e = endpoint_of(item, port, static_cast<std::uint16_t>(number), place);
-        if (!e) continue;
-        // While an endpoint moves between slices it is in both: the ready one is right.
-        const auto [it, fresh] = found.try_emplace(e->target, *e);
-        if (!fresh && e->ready && !it->second.ready) it->second = std::move(*e);
-      }
+  for (auto [named, end] = slices.equal_range(port.port_name); named != end; ++named) {
+    const Value& slice = *named->second.slice;
+    const Value& p = *named->second.port;
+    const auto number = p["port"].as_int();
+    if (slice["addressType"].as_string() != type || !in_range(number) ||
+        parse_protocol(p["protocol"].as_string()) != port.protocol) {
+      continue;
+    }
+    for (const auto& item : slice["endpoints"].items()) {
+      auto e = endpoint_of(item, port, static_cast<std::uint16_t>(number), place);
+      if (!e) continue;
+      // While an endpoint moves between slices it is in both: the ready one is right.
+      const auto [it, fresh] = found.try_emplace(e->target, *e);
+      if (!fresh && e->ready && !it->second.ready) it->second = std::move(*e);
     }
   }
   std::vector<Endpoint> endpoints;

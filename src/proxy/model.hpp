@@ -4,6 +4,7 @@
 
 #include <compare>
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -70,9 +71,16 @@ struct NodeTopology {
   std::string node, zone;
 };
 
+// The ports of a Service's EndpointSlices by name. The slices must outlive it.
+struct SlicePort {
+  const api::Value* slice;
+  const api::Value* port;
+};
+using SlicePorts = std::multimap<std::string_view, SlicePort>;
+SlicePorts index_ports(const std::vector<const api::Value*>& slices);
+
 // The endpoints of one service port in these slices, without duplicates, in order of address.
-std::vector<Endpoint> endpoints_of(const ServicePort& port,
-                                   const std::vector<const api::Value*>& slices,
+std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& slices,
                                    const NodeTopology& place);
 
 // Where traffic goes under the policies of a service port.

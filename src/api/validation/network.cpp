@@ -1,4 +1,5 @@
 // Validates the kinds of networking.k8s.io.
+#include "skiff/api/ingress_support.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -65,14 +66,20 @@ void check_ingress(const Subject& s) {
     s.errors.invalid("spec", spec, "either `defaultBackend` or `rules` must be specified");
   if (spec["defaultBackend"].is_object())
     validate_backend(s.errors, "spec.defaultBackend", spec["defaultBackend"]);
-  std::size_t i = 0;
+  std::size_t i = 0, paths = 0;
   for (const Value& rule : spec["rules"].items()) {
     Path here = at("spec.rules", i++);
+    paths += rule["http"]["paths"].size();
     validate_host(s.errors, child(here, "host"), rule["host"]);
     std::size_t j = 0;
     for (const Value& p : rule["http"]["paths"].items())
       validate_ingress_path(s.errors, at(child(here, "http.paths"), j++), p);
   }
+  // Each path's route has a copy of it, on every node.
+  constexpr std::size_t kMaxRewriteBytes = 4U << 20U;
+  if (paths * s.doc["metadata"]["annotations"][kRewriteTarget].as_string().size() >
+      kMaxRewriteBytes)
+    s.errors.too_long(key("metadata.annotations", kRewriteTarget), kMaxRewriteBytes / paths);
   i = 0;
   for (const Value& tls : spec["tls"].items()) {
     Path here = at("spec.tls", i++);

@@ -47,7 +47,7 @@ const PartRule* rule_of(const Type& type) {
 // against each item of another list. Upstream has no limit for them, because there they cannot
 // delay the API server.
 constexpr std::size_t kMaxCostlyItems = 1000;
-bool has_costly_items(const Type& type, const Field& f) {
+bool has_costly_items(const Type& type, std::string_view field) {
   static constexpr std::pair<std::string_view, std::string_view> kLists[] = {
       {".PodSpec", "containers"},
       {".PodSpec", "initContainers"},
@@ -59,6 +59,9 @@ bool has_costly_items(const Type& type, const Field& f) {
       {".PodSpec", "imagePullSecrets"},
       {"Affinity", "requiredDuringSchedulingIgnoredDuringExecution"},
       {"Affinity", "preferredDuringSchedulingIgnoredDuringExecution"},
+      {".LabelSelector", "matchExpressions"},
+      {".NodeSelector", "nodeSelectorTerms"},
+      {".NodeSelectorTerm", "matchExpressions"},
       {".NodeSpec", "taints"},
       {".Scheduling", "tolerations"},
       {".LimitRangeSpec", "limits"},
@@ -67,7 +70,7 @@ bool has_costly_items(const Type& type, const Field& f) {
       {".AggregationRule", "clusterRoleSelectors"},
   };
   return std::ranges::any_of(kLists, [&](const auto& list) {
-    return f.name == list.second && type.name.ends_with(list.first);
+    return field == list.second && type.name.ends_with(list.first);
   });
 }
 
@@ -76,18 +79,17 @@ class Walk {
   explicit Walk(FieldErrors& errors) : errors_(errors) {}
 
   void object(const Type& type, const Value& v, const Value* old, const PathFrame* up) {
-    if (up && type.name == kLabelSelector) return validate_label_selector(errors_, up->text(), v);
+    if (up && type.name == kLabelSelector) {
+      limit_items(type, "matchExpressions", v.find("matchExpressions"), old, up);
+      return validate_label_selector(errors_, up->text(), v);
+    }
     if (type.name == kObjectMeta) return;  // validated separately
     if (const PartRule* rule = rule_of(type)) rule->check(errors_, up->text(), v);
     for (const Field& f : type.fields) {
       const Value* now = v.find(f.name);
       if (!now && !f.required && !old) continue;
-      const Value* before = old ? old->find(f.name) : nullptr;
-      if (now && now->size() > std::max(kMaxCostlyItems, before ? before->size() : 0) &&
-          has_costly_items(type, f)) {
-        errors_.too_many(PathFrame{up, f.name, 0, false}.text(), now->size(), kMaxCostlyItems);
-      }
-      field(f, now, before, old != nullptr, up);
+      limit_items(type, f.name, now, old, up);
+      field(f, now, old ? old->find(f.name) : nullptr, old != nullptr, up);
     }
   }
 
@@ -115,6 +117,14 @@ class Walk {
   }
 
  private:
+  // `old`: the previous version of the object that has the field.
+  void limit_items(const Type& type, std::string_view name, const Value* list, const Value* old,
+                   const PathFrame* up) {
+    if (!list || list->size() <= kMaxCostlyItems || !has_costly_items(type, name)) return;
+    if (old && list->size() <= (*old)[name].size()) return;
+    errors_.too_many(PathFrame{up, name, 0, false}.text(), list->size(), kMaxCostlyItems);
+  }
+
   static bool missing(const Field& f, const Value* v) {
     if (!v || v->is_null()) return true;
     bool empty_text = (f.kind == Kind::string || f.kind == Kind::bytes) && v->as_string().empty();

@@ -1,5 +1,8 @@
 #include "network/endpoint_plan.hpp"
 
+#include "burst.hpp"
+#include "skiff/base/budget.hpp"
+
 namespace skiff::controllers {
 namespace {
 
@@ -82,7 +85,7 @@ class EndpointPlanner {
         spare_.push_back(std::move(draft));
       } else {
         ++families_[desired.address_type];
-        if (draft.changed) {
+        if (draft.changed && has_room(desired.ports)) {
           out_.update.push_back(updated(draft, frame_, std::move(draft.endpoints), desired.ports));
         }
       }
@@ -162,9 +165,17 @@ class EndpointPlanner {
     }
   }
 
+  // Each slice has a copy of the labels and the ports. What does not fit follows in the next plan,
+  // which the written slices trigger.
+  bool has_room(const Value& ports) {
+    if (copies_.exceeded()) return false;
+    copies_.spend(frame_.footprint() + ports.footprint());
+    return true;
+  }
+
   void add(const std::string& address_type, const Value& ports, std::vector<Value> endpoints) {
     ++families_[address_type];
-    added_.push_back({address_type, ports, std::move(endpoints)});
+    if (has_room(ports)) added_.push_back({address_type, ports, std::move(endpoints)});
   }
 
   // A slice to delete and one to create, of one family, are one update.
@@ -193,6 +204,7 @@ class EndpointPlanner {
   std::vector<Added> added_;
   std::vector<Draft> spare_;  // slices that are no longer needed
   SliceChanges out_;
+  Budget copies_{kBurstBytes};
 };
 
 }  // namespace

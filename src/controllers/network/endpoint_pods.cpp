@@ -125,21 +125,53 @@ Value resolve_ports(const Value& service, const Value& pod) {
   return out;
 }
 
+namespace {
+
+// The distinct results of resolve_ports() for a Service's pods. Without named target ports there is
+// only one, so the cost is not the product of ports and pods.
+class PortLists {
+ public:
+  explicit PortLists(const Value& service)
+      : service_(service),
+        by_pod_(std::ranges::any_of(service["spec"]["ports"].items(),
+                                    [](const Value& p) { return p["targetPort"].is_string(); })) {}
+
+  // The list's canonical JSON and the list. Equal lists have the same address.
+  using List = std::pair<const std::string, Value>;
+  const List* of(const Value& pod) {
+    if (!by_pod_ && !lists_.empty()) return &*lists_.begin();
+    Value ports = resolve_ports(service_, pod);
+    std::string key;
+    append_canonical_json(key, ports);
+    return &*lists_.try_emplace(std::move(key), std::move(ports)).first;
+  }
+
+ private:
+  const Value& service_;
+  bool by_pod_;
+  std::map<std::string, Value> lists_;
+};
+
+}  // namespace
+
 std::vector<EndpointGroup> service_groups(const Value& service, std::span<const ObjectPtr> pods,
                                           const ZoneOf& zone_of) {
   std::map<std::string, EndpointGroup> groups;
+  PortLists lists(service);
   for (const Value& family : service["spec"]["ipFamilies"].items()) {
+    std::map<const PortLists::List*, EndpointGroup*> by_list;
     for (const ObjectPtr& pod : pods) {
       if (!belongs_in_endpoints(pod->root(), true)) continue;
       const std::string ip = pod_ip(pod->root(), family.as_string());
       if (ip.empty()) continue;
-      Value ports = resolve_ports(service, pod->root());
-      std::string key = family.as_string() + " ";
-      append_canonical_json(key, ports);
-      EndpointGroup& group = groups[key];
-      group.address_type = family.as_string();
-      group.ports = std::move(ports);
-      group.endpoints.push_back(endpoint_of(service, *pod, ip, zone_of));
+      const PortLists::List* list = lists.of(pod->root());
+      EndpointGroup*& group = by_list[list];
+      if (group == nullptr) {
+        group = &groups[family.as_string() + " " + list->first];
+        group->address_type = family.as_string();
+        group->ports = list->second;
+      }
+      group->endpoints.push_back(endpoint_of(service, *pod, ip, zone_of));
     }
   }
   std::vector<EndpointGroup> out;
@@ -161,21 +193,25 @@ Value mirrored_ports(const Value& subset) {
 
 void mirror(const Value& subset, const char* field, bool ready,
             std::map<std::string, EndpointGroup>& groups) {
+  std::map<std::string, EndpointGroup*> by_family;
   for (const Value& address : subset[field].items()) {
     const std::string family = family_of(address["ip"].as_string());
-    Value ports = mirrored_ports(subset);
-    std::string key = family + " ";
-    append_canonical_json(key, ports);
-    EndpointGroup& group = groups[key];
-    group.address_type = family;
-    group.ports = std::move(ports);
+    EndpointGroup*& group = by_family[family];
+    if (group == nullptr) {
+      Value ports = mirrored_ports(subset);
+      std::string key = family + " ";
+      append_canonical_json(key, ports);
+      group = &groups[key];
+      group->address_type = family;
+      group->ports = std::move(ports);
+    }
     Value endpoint = Value::object();
     endpoint.member("addresses").push_back(address["ip"]);
     endpoint.set("conditions", Value::object({{"ready", ready}}));
     for (const char* copied : {"hostname", "nodeName", "targetRef"}) {
       if (address.has(copied)) endpoint.set(copied, address[copied]);
     }
-    group.endpoints.push_back(std::move(endpoint));
+    group->endpoints.push_back(std::move(endpoint));
   }
 }
 
@@ -216,8 +252,10 @@ Value address_of(const Value& service, const api::Object& pod, const std::string
 Value endpoint_subsets(const Value& service, std::span<const ObjectPtr> pods, bool* truncated) {
   const bool anyway = service["spec"]["publishNotReadyAddresses"].as_bool();
   const std::string& family = service["spec"]["ipFamilies"][std::size_t{0}].as_string();
-  std::map<std::string, Address> addresses;                              // by IP and pod
-  std::map<std::string, std::pair<Value, std::set<std::string>>> ports;  // endpoints by port
+  std::map<std::string, Address> addresses;  // by IP and pod
+  PortLists lists(service);
+  using Ids = std::set<std::string>;
+  std::map<const PortLists::List*, Ids> ids_by_list;
   *truncated = false;
   for (const ObjectPtr& pod : pods) {
     if (!belongs_in_endpoints(pod->root(), anyway)) continue;
@@ -229,19 +267,29 @@ Value endpoint_subsets(const Value& service, std::span<const ObjectPtr> pods, bo
     }
     const std::string id = ip + " " + pod->uid();
     addresses[id] = {address_of(service, *pod, ip), anyway || api::is_ready(pod->root())};
-    Value resolved = resolve_ports(service, pod->root());
+    ids_by_list[lists.of(pod->root())].insert(id);
+  }
+  std::map<std::string, std::pair<Value, std::vector<const Ids*>>> ports;  // endpoints by port
+  for (const auto& [list, ids] : ids_by_list) {
+    Value resolved = list->second;
     if (service["spec"]["ports"].empty()) resolved.push_back(Value());  // headless without ports
     for (Value& port : resolved.mutable_items()) {
       if (port["name"].as_string().empty()) port.erase("name");
       std::string key;
       append_canonical_json(key, port);
       auto& entry = ports[key];
-      entry.first = port;
-      entry.second.insert(id);
+      entry.first = std::move(port);
+      entry.second.push_back(&ids);
     }
   }
-  std::map<std::set<std::string>, std::vector<Value>> grouped;
-  for (auto& [key, entry] : ports) grouped[entry.second].push_back(std::move(entry.first));
+  std::map<std::vector<const Ids*>, std::vector<Value>> by_lists;
+  for (auto& [key, entry] : ports) by_lists[entry.second].push_back(std::move(entry.first));
+  std::map<Ids, std::vector<Value>> grouped;  // the order does not depend on addresses in memory
+  for (auto& [parts, served] : by_lists) {
+    Ids all;
+    for (const Ids* ids : parts) all.insert(ids->begin(), ids->end());
+    grouped[std::move(all)] = std::move(served);
+  }
   Value subsets = Value::array();
   for (auto& [ids, served] : grouped) {
     Value subset = Value::object();

@@ -69,13 +69,16 @@ void ServicePods::pod_changed(const ObjectPtr& previous, const ObjectPtr& curren
 void ServicePods::enqueue_services_of(const api::Object& pod) {
   // Cap the delay, because traffic may reach a dead pod until it ends.
   constexpr Duration kMax = 1s;
+  std::map<const api::Object*, bool> matches;  // a Service is found by each of its labels
   for (const std::string& label : label_keys(pod.ns(), pod.labels())) {
     const Duration wait = std::min(kMax, batch_period(pods_->count_by_index(kByLabel, label)));
     for (const ObjectPtr& service : services_->by_index(kByLabel, label)) {
-      const auto selector = selectors_.find(service->key());
-      if (selector != selectors_.end() && selector->second.matches(pod.labels())) {
-        queue_->add_after(service->key(), wait);
+      const auto [known, first] = matches.try_emplace(service.get());
+      if (first) {
+        const auto selector = selectors_.find(service->key());
+        known->second = selector != selectors_.end() && selector->second.matches(pod.labels());
       }
+      if (known->second) queue_->add_after(service->key(), wait);
     }
   }
 }

@@ -82,7 +82,7 @@ void Table::remove_port(const std::string& id) {
   ruleset_.set(id, {});
 }
 
-void Table::update_port(Port& port, const std::vector<const api::Value*>& slices) {
+void Table::update_port(Port& port, const SlicePorts& slices) {
   const NodeTopology place{options_.node_name, options_.zone};
   const auto endpoints = endpoints_of(port.spec, slices, place);
   const Backends backends = choose(endpoints, place);
@@ -186,6 +186,7 @@ void Table::update(const api::NamespacedName& key, const api::Value* service,
       if (!std::ranges::binary_search(ids, id)) remove_port(id);
     }
   }
+  const SlicePorts slice_ports = index_ports(slices);
   for (auto& spec : wanted) {
     auto [it, fresh] = ports_.try_emplace(spec.id());
     if (fresh) {
@@ -193,7 +194,7 @@ void Table::update(const api::NamespacedName& key, const api::Value* service,
       it->second.local.id = next_pool_++;
     }
     it->second.spec = std::move(spec);
-    update_port(it->second, slices);
+    update_port(it->second, slice_ports);
   }
   update_health(key, ids);
   if (ids.empty()) {

@@ -63,7 +63,7 @@ class Table {
     Pool pool;
   };
   void update_health(const api::NamespacedName& key, const std::vector<std::string>& ids);
-  void update_port(Port& port, const std::vector<const api::Value*>& slices);
+  void update_port(Port& port, const SlicePorts& slices);
   void remove_port(const std::string& id);
   void record_udp(const Port& port, const std::set<Target>& before);
   void record_udp(const PodPort& port, bool live);

@@ -7,6 +7,7 @@
 #include "read/selection.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/base/memory.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/encode.hpp"
@@ -18,6 +19,13 @@ constexpr std::int64_t kTokenSeconds = 300;
 
 // With a selector, one response page may need many store pages.
 constexpr std::size_t kScanChunk = 2000;
+
+// A page may have fewer objects than its limit. Ending it at this size bounds what informers,
+// controllers and the response encoder hold at once.
+std::size_t max_page_bytes() {
+  constexpr std::size_t kMaxPageBytes = 32U << 20U;
+  return std::min(kMaxPageBytes, MemoryMonitor::limit() / 32);
+}
 
 constexpr std::string_view kStaleContinue =
     "The provided continue parameter is too old to display a consistent list result. You can start "
@@ -135,14 +143,21 @@ Result<bool> gather(const Core& core, const Selection& selection, store::Range r
 // The same from the log's history.
 Task<Result<bool>> gather_history(const Core* core, const Selection* selection, store::Range range,
                                   std::size_t limit, Revision at, Listing* out) {
-  const std::size_t chunk = limit == 0 ? kScanChunk : selection->everything() ? limit : kScanChunk;
+  constexpr std::size_t kMinChunk = 4, kBytesPerObject = 4U << 20U;
+  const std::size_t wanted = limit != 0 && selection->everything() ? limit : kScanChunk;
   out->revision = at;
+  std::size_t bytes = 0;
   while (true) {
+    // Unlike current objects, these do not share the store's memory.
+    if (bytes > max_page_bytes() && MemoryMonitor::is_low()) co_return low_memory_error();
+    const std::size_t chunk =
+        std::min(wanted, kMinChunk + MemoryMonitor::available() / kBytesPerObject);
     SKIFF_CO_TRY(store::Page page, co_await core->store.range_at(range, chunk, at));
     for (std::size_t i = 0; i < page.items.size(); ++i) {
       if (!selection->matches(*page.items[i])) continue;
       out->items.push_back(page.items[i]);
-      if (limit != 0 && out->items.size() == limit) {
+      bytes += page.items[i]->value.size();
+      if (limit != 0 && (out->items.size() == limit || bytes > max_page_bytes())) {
         co_return page.more || i + 1 < page.items.size();
       }
     }
@@ -228,6 +243,21 @@ Result<Reading> begin_list(const Core& core, const Target& target, const ListOpt
                  0};
 }
 
+// Returns true if it removed objects.
+bool shorten_page(Reading& r) {
+  if (r.limit == 0) return false;
+  std::vector<ItemPtr>& items = r.out.items;
+  const std::size_t max_bytes = max_page_bytes();
+  std::size_t kept = 0;
+  for (std::size_t bytes = 0; kept < items.size() && bytes <= max_bytes; ++kept) {
+    bytes += items[kept]->value.size();
+  }
+  const std::size_t removed = items.size() - kept;
+  if (r.left > 0 || r.point.at == 0) r.left += removed;  // otherwise the store has not counted
+  items.resize(kept);
+  return removed > 0;
+}
+
 Result<Listing> finish_list(const api::Resource& served, Reading& r, const Result<bool>& more) {
   if (!more) {
     if (more.error().code != Code::expired) return more.error();
@@ -235,7 +265,8 @@ Result<Listing> finish_list(const api::Resource& served, Reading& r, const Resul
     return too_old();
   }
   Listing& out = r.out;
-  if (*more && !out.items.empty()) {
+  const bool shortened = shorten_page(r);
+  if ((*more || shortened) && !out.items.empty()) {
     ContinueToken token{out.revision, out.items.back()->key.substr(r.prefix.size()), -1,
                         r.point.begun};
     if (r.selection.everything()) {

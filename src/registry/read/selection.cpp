@@ -93,6 +93,8 @@ const api::CompiledCrd::Selectable* find_custom(const api::Resource& served,
 bool holds(const api::LabelSelector::Requirement& r, std::string_view raw) {
   using Operator = api::LabelSelector::Operator;
   const auto listed = [&] {
+    constexpr std::size_t kLinear = 8;  // the parser has sorted them
+    if (r.values.size() > kLinear) return std::ranges::binary_search(r.values, scan::text(raw));
     return std::any_of(r.values.begin(), r.values.end(),
                        [&](const std::string& v) { return scan::equals(raw, v); });
   };
@@ -117,6 +119,13 @@ bool holds(const api::LabelSelector::Requirement& r, std::string_view raw) {
   return false;
 }
 
+// Each requirement is tested against each object, and each event of a watch.
+Result<void> check_requirements(std::size_t count) {
+  constexpr std::size_t kMaxRequirements = 256;
+  if (count <= kMaxRequirements) return {};
+  return bad_request("a selector may have at most 256 requirements");
+}
+
 }  // namespace
 
 Result<Selection> Selection::make(const api::Resource& served, std::string_view labels,
@@ -127,9 +136,11 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
     if (!parsed) return bad_request(parsed.error().message);
     s.labels_ = std::move(*parsed);
   }
+  SKIFF_CHECK(check_requirements(s.labels_.requirements().size()));
   if (fields.empty()) return s;
   const auto parsed = api::FieldSelector::parse(fields);
   if (!parsed) return bad_request(parsed.error().message);
+  SKIFF_CHECK(check_requirements(parsed->requirements().size()));
   for (const auto& r : parsed->requirements()) {
     FieldTest test;
     test.label = r.field;

@@ -526,7 +526,11 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions whi
   } else {
     SKIFF_CO_TRY(listing, read_list(*core, target, which));
   }
+  // A deletion copies its object several times, so a large collection is deleted in batches.
+  constexpr std::size_t kBatchBytes = 4U << 20U;
   std::vector<Write> writes;
+  std::size_t bytes = 0;
+  std::optional<Error> failure;
   for (const ItemPtr& item : listing.items) {
     Write w;
     w.type = Write::Type::remove;
@@ -535,12 +539,17 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions whi
     w.target.name = std::string(keys::name_of(item->key));
     w.delete_options = options;
     writes.push_back(std::move(w));
+    bytes += item->value.size();
+    if (bytes < kBatchBytes && &item != &listing.items.back()) continue;
+    bytes = 0;
+    auto deleting = write_many(core, std::exchange(writes, {}), context);
+    const auto results = co_await std::move(deleting);
+    for (const Result<Written>& r : results) {
+      // A concurrent deletion counts as success.
+      if (!failure && !r && r.error().code != Code::not_found) failure = r.error();
+    }
   }
-  const auto results = co_await write_many(core, std::move(writes), context);
-  for (const Result<Written>& r : results) {
-    // A concurrent deletion counts as success.
-    if (!r && r.error().code != Code::not_found) co_return r.error();
-  }
+  if (failure) co_return *failure;
   co_return listing;
 }
 

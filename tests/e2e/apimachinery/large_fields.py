@@ -10,7 +10,7 @@ MAX_STALL_SECONDS = 1.0  # of the loop's CPU time; work that is quadratic in the
 SAMPLE_STRIDE = 40
 # Fields that once held the loop. These must be accepted, so that they reach the controllers and the node.
 KNOWN = ["Pod.spec.tolerations", "Pod.spec.dnsConfig.options", "Pod.spec.containers.0.env", "ClusterRole.aggregationRule.clusterRoleSelectors",
-         "StatefulSet.spec.volumeClaimTemplates", "Deployment.spec.replicas",
+         "Ingress.spec.tls", "Service.spec.ports", "StatefulSet.spec.volumeClaimTemplates", "Deployment.spec.replicas",
          "Secret.stringData", "Widget.spec.keyed"]
 
 harness.fetch_kubectl()

@@ -159,15 +159,31 @@ def large_lists():
         check_serving()
 
 
-def stored_objects():
-    count = next((i for i in range(400) if create(f"fill-{i}", data=LARGE) != 201), None)
+def fill(collection):
+    """Returns how many objects fit."""
+    count = next((i for i in range(400) if send("POST", collection, json.dumps({"metadata": {"name": f"fill-{i}"}, "data": LARGE})) != 201), None)
     check(count and count > 40, f"objects stored: {count}")
+    return count
+
+
+def stored_objects():
+    fill(CORE + "configmaps")
     check("low on memory" in expect(429, "POST", CORE + "configmaps", {"metadata": {"name": "a"}, "data": LARGE})["message"], "the reason")
     check(send("GET", CORE + "configmaps") == 200, "a JSON list is not served")
     restart()
-    for item in expect(200, "GET", CORE + "configmaps", headers={"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"})["items"]:
-        expect(200, "DELETE", CORE + "configmaps/" + item["metadata"]["name"])
+    check(send("DELETE", CORE + "configmaps") == 200, "the collection was not deleted")
     wait_for("a create", lambda: create("afterwards", data=LARGE) == 201, 90)
+
+
+def full_namespace():
+    namespace = "/api/v1/namespaces/full"
+    expect(201, "POST", "/api/v1/namespaces", {"metadata": {"name": "full"}})
+    count = fill(namespace + "/configmaps")
+    metadata_only = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}
+    page = expect(200, "GET", namespace + "/configmaps?limit=500", headers=metadata_only)
+    check(len(page["items"]) < 20 and len(page["items"]) + page["metadata"]["remainingItemCount"] == count + 1, page["metadata"])  # kube-root-ca.crt
+    expect(200, "DELETE", namespace)
+    wait_for("the namespace is gone", lambda: send("GET", namespace) == 404, 180)
 
 
 def replica_counts():
@@ -194,7 +210,8 @@ def restart():
 
 def main():
     names = [argument for argument in sys.argv[1:] if argument != "--rlimit"]
-    steps = [unfinished_bodies, large_documents, deep_indentation, large_default, slow_watchers, large_lists, replica_counts, stored_objects]
+    steps = [unfinished_bodies, large_documents, deep_indentation, large_default, slow_watchers, large_lists, replica_counts, stored_objects,
+             full_namespace]
     with contextlib.nullcontext() if "--rlimit" in sys.argv else memory_cgroup() as procs:
         cluster.before_exec = lambda: procs.write_text("0") if procs else resource.setrlimit(resource.RLIMIT_DATA, (LIMIT, LIMIT))
         return harness.run_steps("memory_limit", [start] + [s for s in steps if s.__name__ in names or not names], cluster)

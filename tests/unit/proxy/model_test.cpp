@@ -111,7 +111,7 @@ addressType: IPv6
 ports: [{name: http, port: 8080}]
 endpoints: [{addresses: ['fd00::2']}]
 )");
-  const auto endpoints = endpoints_of(port, {&a, &b, &six}, {"n1", ""});
+  const auto endpoints = endpoints_of(port, index_ports({&a, &b, &six}), {"n1", ""});
   REQUIRE(endpoints.size() == 2);
   CHECK(endpoints[0].target.address.to_string() == "10.42.0.2");
   CHECK(endpoints[0].ready);  // the ready one of two
