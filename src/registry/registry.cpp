@@ -5,6 +5,7 @@
 #include "custom_versions.hpp"
 #include "errors.hpp"
 #include "read/read.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/allocations.hpp"
 #include "write/write.hpp"
@@ -51,7 +52,8 @@ void adopt_events(Core& core, Duration at_least = Duration::zero()) {
       const auto at = parse_time(scan::text(scan::find(item->value, path)));
       if (at && (!last || *at > *last)) last = *at;
     }
-    const Duration age = last ? Duration(now - *last) : Duration::zero();
+    // An Event from the future, after the clock was set back, counts as new.
+    const Duration age = last && *last < now ? Duration(now - *last) : Duration::zero();
     if (age < at_least) continue;
     core.expiry.note(
         *item, std::clamp(core.options.event_ttl - age, Duration::zero(), core.options.event_ttl));
@@ -70,7 +72,7 @@ Task<void> write_bootstrap_later(Core* core) {
     log::warn("registry", "failed to create bootstrap objects", {{"error", written.error()}});
     co_await core->env.clock->sleep_for(kRetry);
   }
-  co_await adopt_allocations(core);
+  if (core->options.shared) co_await adopt_allocations(core);
 }
 
 // A new leader takes over the expiry of Events that other servers wrote.
@@ -97,18 +99,27 @@ Task<void> adopt_overdue_events(Core* core) {
   }
 }
 
+// The registry serves requests and is never rebuilt, so each of its tasks is restarted by itself.
+void spawn_restarting(Core* core, TaskGroup* group, const char* name, Task<void> (*task)(Core*)) {
+  group->spawn(name, retry_on_exception(core->env, "registry", name, std::bind_front(task, core)));
+}
+
+Task<void> expire_events(Core* core) { return core->expiry.run(&core->store); }
+
 Task<Result<void>> begin(Core* core, TaskGroup* group) {
-  if (!core->options.shared) co_return co_await write_bootstrap(core);
-  group->spawn("registry: services", watch_services(core));
-  group->spawn("registry: allocations", repair_allocations(core));
-  group->spawn("registry: events", adopt_peer_events(core));
-  group->spawn("registry: overdue events", adopt_overdue_events(core));
+  if (core->options.shared) {
+    spawn_restarting(core, group, "registry: services", watch_services);
+    spawn_restarting(core, group, "registry: allocations", repair_allocations);
+    spawn_restarting(core, group, "registry: events", adopt_peer_events);
+    spawn_restarting(core, group, "registry: overdue events", adopt_overdue_events);
+  }
+  // Without quorum or on a full disk, the server starts and writes these objects later.
   const Result<void> written = co_await write_bootstrap(core);
   if (!written && written.error().code != Code::unavailable) co_return written;
-  if (written) {
+  if (!written) {
+    spawn_restarting(core, group, "registry: first objects", write_bootstrap_later);
+  } else if (core->options.shared) {
     co_await adopt_allocations(core);
-  } else {
-    group->spawn("registry: first objects", write_bootstrap_later(core));
   }
   co_return Result<void>();
 }
@@ -126,10 +137,10 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
   adopt_services(*s.core);
   adopt_events(*s.core);
   SKIFF_CO_CHECK(co_await begin(s.core.get(), &group));
-  group.spawn("registry: service ranges", watch_ranges(s.core.get()));
-  group.spawn("registry: addresses", watch_addresses(s.core.get()));
-  group.spawn("event expiry", s.core->expiry.run(&s.store));
-  group.spawn("kubernetes service", ensure_kubernetes_service(s.core.get()));
+  spawn_restarting(s.core.get(), &group, "registry: service ranges", watch_ranges);
+  spawn_restarting(s.core.get(), &group, "registry: addresses", watch_addresses);
+  spawn_restarting(s.core.get(), &group, "event expiry", expire_events);
+  spawn_restarting(s.core.get(), &group, "kubernetes service", ensure_kubernetes_service);
   co_return Result<void>();
 }
 

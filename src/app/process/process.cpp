@@ -7,12 +7,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <filesystem>
 #include <fstream>
 #include <vector>
 
+#include "process/crash_history.hpp"
+#include "process/watchdog_options.hpp"
+#include "skiff/base/crash_report.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -62,6 +66,23 @@ Task<void> trim_memory(Clock* clock) {
   co_await clock->sleep_for(5s);
   ::malloc_trim(0);
   sys::drop_program_pages();
+  // By itself, malloc returns only the free end of a heap to the kernel. Trimming takes longer on a
+  // large heap, so the period grows with it.
+  constexpr int kPeriodPerTrimTime = 2000;
+  for (Duration period = 1min;;) {
+    co_await clock->sleep_for(period);
+    const TimePoint began = clock->now();
+    ::malloc_trim(0);
+    period = std::clamp<Duration>((clock->now() - began) * kPeriodPerTrimTime, 1min, 15min);
+  }
+}
+
+std::shared_ptr<void> watch_process(const std::string& data_dir) {
+  install_crash_handler(CrashHistory(data_dir).latest_report(), SKIFF_VERSION);
+  auto options = watchdog_options();
+  if (options) return std::make_shared<Watchdog>(std::move(*options));
+  std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
+  return nullptr;
 }
 
 int reexec() {

@@ -3,7 +3,12 @@
 #include <map>
 
 #include "server/aggregated_client.hpp"
+#include "server/builtins.hpp"
+#include "skiff/base/supervisor.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/controllers/helm.hpp"
+#include "skiff/http/proxy.hpp"
+#include "skiff/proxy/proxy.hpp"
 
 namespace skiff::app {
 
@@ -14,7 +19,8 @@ struct Leader::Components {
         manager(registry, registry::component_user("system:kube-controller-manager")),
         scheduler_client(registry, registry::component_user("system:kube-scheduler")),
         helm_client(registry, registry::master_user("system:helm-controller")),
-        informers(env, manager) {}
+        builtins_client(registry, registry::master_user("system:builtin-addons")),
+        informers(component_env(env, "leader-informers"), manager) {}
 
   client::Client& controller_client(const std::string& account) {
     const auto [at, added] = accounts.try_emplace(account, nullptr);
@@ -31,6 +37,7 @@ struct Leader::Components {
   std::map<std::string, std::unique_ptr<AggregatedClient>> accounts;
   registry::DirectClient scheduler_client;
   registry::DirectClient helm_client;  // a chart may hold anything, roles too
+  registry::DirectClient builtins_client;
   client::InformerFactory informers;
   std::unique_ptr<controllers::Controllers> controllers;
   std::unique_ptr<scheduler::Scheduler> scheduler;
@@ -40,14 +47,23 @@ struct Leader::Components {
 
 namespace {
 
-controllers::HelmSettings helm_settings(const std::string& image) {
+controllers::HelmSettings helm_settings(const ServerOptions& options) {
   controllers::HelmSettings out;
-  out.job_image = image;
+  out.job_image = options.helm_job_image;
+  out.api_port = options.https_port;
+  out.static_dir = options.data_dir + "/static";
+  std::string no_proxy = http::proxy_exceptions();
   for (const char* name : {"all_proxy", "ALL_PROXY", "http_proxy", "HTTP_PROXY", "https_proxy",
                            "HTTPS_PROXY", "no_proxy", "NO_PROXY"}) {
     const char* value = std::getenv(name);
-    if (value != nullptr && *value != '\0') out.environment.emplace_back(name, value);
+    if (value == nullptr || *value == '\0') continue;
+    if (iequals(name, "no_proxy")) {
+      no_proxy += std::string(",") + value;
+    } else {
+      out.environment.emplace_back(name, value);
+    }
   }
+  if (!out.environment.empty()) out.environment.emplace_back("NO_PROXY", no_proxy);
   return out;
 }
 
@@ -59,14 +75,15 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
     : env_(env),
       registry_(registry),
       api_(api),
+      options_(options),
       autoscaler_api_(api, "system:serviceaccount:kube-system:horizontal-pod-autoscaler",
                       {"system:serviceaccounts", "system:serviceaccounts:kube-system"}),
       autoscaler_period_(options.autoscaler_interval),
       cluster_cidr_(options.cluster_cidr),
       cluster_dns_(options.cluster_dns()),
       node_ports_in_use_{"TCP/" + std::to_string(options.https_port),
-                         "TCP/" + std::to_string(options.kubelet_port)},
-      helm_job_image_(options.helm_job_image),
+                         "TCP/" + std::to_string(options.kubelet_port),
+                         "TCP/" + std::to_string(proxy::kHealthPort)},
       run_controllers_(!options.disabled("controllers")),
       runs_helm_(!options.disabled("helm")),
       run_scheduler_(!options.disabled("scheduler")),
@@ -157,6 +174,7 @@ controllers::Options Leader::controller_options() const {
     own.insert("serviceaccount");  // pods require their ServiceAccount
     o.disabled = all_except(own);
   }
+  if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
   if (!serves_ingresses_) o.disabled.insert({"ingress", "gateway"});
   const auto pair = pki::load_key_pair(pki_directory_, "ca");
   auto authority = pair ? pki::CertificateAuthority::load(*pair) : pair.error();
@@ -176,24 +194,42 @@ void Leader::start_components() {
   };
   parts_->controllers = std::make_unique<controllers::Controllers>(
       env_, client_of, parts_->informers, controller_options());
-  if (runs_helm_) {
+  const Env helm_env = component_env(env_, "helm-controller");
+  const auto make_helm = [this, helm_env] {
+    const ComponentScope scope(helm_env);
     parts_->helm = std::make_unique<controllers::HelmCharts>(
-        env_, parts_->helm_client, parts_->informers, helm_settings(helm_job_image_));
-  }
-  if (!api_only_) {
+        helm_env, parts_->helm_client, parts_->informers, helm_settings(options_));
+    return Result<void>();
+  };
+  const Env simulated_env = component_env(env_, "simulated-nodes");
+  const auto make_simulated = [this, simulated_env] {
+    const ComponentScope scope(simulated_env);
     parts_->simulated = std::make_unique<simulated::Nodes>(
-        env_, parts_->controller_client("simulated-node-controller"), parts_->informers,
+        simulated_env, parts_->controller_client("simulated-node-controller"), parts_->informers,
         simulated_);
-  }
-  if (run_scheduler_) {
-    parts_->scheduler = std::make_unique<scheduler::Scheduler>(env_, parts_->scheduler_client,
-                                                               parts_->informers, scheduler_);
-  }
-  parts_->informers.start(leading_);
+    return Result<void>();
+  };
+  const Env scheduler_env = component_env(env_, "scheduler");
+  const auto make_scheduler = [this, scheduler_env] {
+    const ComponentScope scope(scheduler_env);
+    parts_->scheduler = std::make_unique<scheduler::Scheduler>(
+        scheduler_env, parts_->scheduler_client, parts_->informers, scheduler_);
+    return Result<void>();
+  };
+  if (runs_helm_) make_helm();
+  if (!api_only_) make_simulated();
+  if (run_scheduler_) make_scheduler();
+  supervise(env_, "leader-informers", leading_,
+            [this](TaskGroup& group) { parts_->informers.start(group); });
   parts_->controllers->start(leading_);
-  if (parts_->helm) parts_->helm->start(leading_);
-  if (parts_->simulated) parts_->simulated->start(leading_);
-  if (parts_->scheduler) parts_->scheduler->start(leading_);
+  if (!api_only_ && !fork_) {
+    supervise(env_, "builtin-addons", leading_, [this](TaskGroup& group) {
+      group.spawn("built-in add-ons", sync_builtins(env_, &parts_->builtins_client, &options_));
+    });
+  }
+  supervise(helm_env, leading_, &parts_->helm, make_helm);
+  supervise(simulated_env, leading_, &parts_->simulated, make_simulated);
+  supervise(scheduler_env, leading_, &parts_->scheduler, make_scheduler);
 }
 
 Task<void> Leader::follow() {

@@ -5,6 +5,7 @@
 #include "eviction/storage_limits.hpp"
 #include "pod/container_config.hpp"
 #include "pod/resources.hpp"
+#include "skiff/runtime/image_origin.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -144,7 +145,7 @@ Task<void> EvictionManager::record_conditions(const std::vector<ThresholdBreach>
   for (const auto& [condition, when] : under_pressure_) conditions.insert(condition);
   if (conditions == pressures_) co_return;
   pressures_ = std::move(conditions);
-  co_await node_.report();
+  co_await node_.try_report();
 }
 
 // Measures a pod's disk usage outside its containers' writable layers.
@@ -165,6 +166,7 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) 
   for (const auto& worker : workers) {
     const Value& pod = worker->pod()->root();
     if (!worker->runs() || pod["spec"]["priority"].as_int() >= kCritical) continue;
+    if (is_static_uid(worker->pod()->uid())) continue;  // nothing would replace it
     Candidate c;
     c.uid = worker->pod()->uid();
     c.priority = pod["spec"]["priority"].as_int();
@@ -217,7 +219,7 @@ Task<void> EvictionManager::collect_images(DiskUsage disk) {
   std::multimap<TimePoint, runtime::Image> unused;  // oldest use first
   for (const runtime::Image& image : *images) {
     // Keep imported images, which cannot be pulled again.
-    if (image.pinned || image.digests.empty()) continue;
+    if (image.pinned || !runtime::is_pulled(image)) continue;
     const auto [last, fresh] = used_.try_emplace(image.id, now);
     if (now - last->second >= kImageAge) unused.emplace(last->second, image);
   }

@@ -60,6 +60,7 @@ bool StatusWriter::is_known(const api::Object& pod, const Value& status) const {
 
 void StatusWriter::set(ObjectPtr pod, Value status) {
   const std::string& uid = pod->uid();
+  if (static_callback_ && is_static_uid(uid)) return static_callback_(*pod, std::move(status));
   if (is_known(*pod, status)) {
     pending_.erase(uid);
     return;
@@ -84,6 +85,9 @@ client::Write StatusWriter::patch(const api::Object& pod, Value status) {
 }
 
 Task<Result<void>> StatusWriter::finish(ObjectPtr pod, std::optional<Value> status) {
+  if (is_static_uid(pod->uid())) co_return Result<void>();
+  // An earlier status must not arrive, or be retried, after the last one.
+  while (writing_ != nullptr && writing_->contains(pod->uid())) co_await changed_.wait();
   pending_.erase(pod->uid());
   std::vector<client::Write> writes;
   if (status && !covers((*pod)["status"], *status))
@@ -95,10 +99,13 @@ Task<Result<void>> StatusWriter::finish(ObjectPtr pod, std::optional<Value> stat
   removal.delete_options.uid = pod->uid();
   writes.push_back(std::move(removal));
   const std::vector<Result<ObjectPtr>> results = co_await client_.batch(std::move(writes));
-  const Result<ObjectPtr>& removed = results.back();
-  if (!removed && removed.error().code != Code::not_found &&
-      removed.error().code != Code::conflict) {
-    co_return removed.error();
+  // If finalizers keep the pod, its status still matters. `invalid`: another pod has its name.
+  for (const Result<ObjectPtr>& result : results) {
+    if (result) continue;
+    const Code code = result.error().code;
+    if (code != Code::not_found && code != Code::conflict && code != Code::invalid) {
+      co_return result.error();
+    }
   }
   co_return Result<void>();
 }
@@ -109,7 +116,7 @@ void StatusWriter::forget(const std::string& uid) {
 }
 
 Task<void> StatusWriter::run() {
-  for (;;) {
+  for (std::string last_failure;;) {
     while (pending_.empty()) co_await changed_.wait();
     co_await yield();  // workers that are ready in this turn join the batch
     const std::map<std::string, Pending> taken = std::exchange(pending_, {});
@@ -118,7 +125,13 @@ Task<void> StatusWriter::run() {
     std::vector<client::Write> writes;
     writes.reserve(taken.size());
     for (const auto& [uid, p] : taken) writes.push_back(patch(*p.pod, p.status));
+    writing_ = &taken;
+    std::shared_ptr<void> in_progress(nullptr, [this](void*) {
+      writing_ = nullptr;
+      changed_.notify_all();
+    });
     const std::vector<Result<ObjectPtr>> results = co_await client_.batch(std::move(writes));
+    in_progress.reset();
     bool again = false;
     std::size_t i = 0;
     for (const auto& [uid, p] : taken) {
@@ -130,12 +143,17 @@ Task<void> StatusWriter::run() {
         last->second.revision = client::revision_of(**result);
         last->second.kept = covers((**result)["status"], p.status);
       } else if (result.error().code != Code::not_found && result.error().code != Code::conflict) {
-        log::warn("kubelet", "failed to update pod status",
-                  {{"pod", p.pod->key().to_string()}, {"error", result.error()}});
+        // An outage may last for weeks, so a repeated error is logged once.
+        if (last_failure != result.error().message) {
+          log::warn("kubelet", "failed to update pod status; retrying",
+                    {{"pod", p.pod->key().to_string()}, {"error", result.error()}});
+        }
+        last_failure = result.error().message;
         pending_.try_emplace(uid, p);
         again = true;
       }
     }
+    if (!again) last_failure.clear();
     if (again) co_await env_.clock->sleep_for(1s);
   }
 }

@@ -46,6 +46,7 @@ std::string reported_message(const Value& pod, const std::string& container_id) 
 Duration PodWorker::grace_period() const {
   const Value& deleting = pod_->metadata()["deletionGracePeriodSeconds"];
   if (gone_) return Duration(0);
+  if (suspend_grace_) return *suspend_grace_;
   if (disrupted_) return disrupted_grace_;
   if (deleting.is_int()) return clamped_seconds(deleting.as_int());
   return clamped_seconds((*pod_)["spec"]["terminationGracePeriodSeconds"].as_int(30));
@@ -85,6 +86,9 @@ Task<void> PodWorker::kill(std::vector<Kill> kills) {
       if (own.is_int()) grace = clamped_seconds(own.as_int());
     }
     co_await stop_container(k.name, k.id, grace, true);
+    // A container that could not be stopped is not replaced; the next sync tries again.
+    const auto status = ctx_.runtime.container_status(k.id);
+    if (status && status->state == runtime::ContainerState::running) continue;
     prober_.forget(k.name);
     for (Instance& i : instances_[k.name]) i.replaced = i.replaced || (k.replace && i.id == k.id);
   }
@@ -193,6 +197,7 @@ Task<bool> PodWorker::clean_up() {
       clean = false;
     }
   }
+  if (runs()) co_return false;  // its volumes are still in use
   const Result<void> volumes = co_await ctx_.volumes.tear_down(pod_->uid());
   if (!volumes) {
     log::warn("kubelet", "failed to remove volumes",
