@@ -2,8 +2,8 @@
 // it. Everything runs on the event loop; idle connections hold no buffers.
 //
 // A connection is anonymous until it presents a verified client certificate or the handler
-// authenticates one of its requests. Anonymous connections share a MemoryBudget; authenticated ones
-// are subject to the per-request limits only.
+// authenticates one of its requests. Anonymous connections share their server's MemoryBudget, and
+// authenticated ones a budget for the whole process (docs/reference/limits.md).
 //
 //   class Hello : public http::Handler {
 //     Task<void> handle(http::Request request, http::Exchange& exchange) override {
@@ -81,10 +81,11 @@ class Handler {
   virtual Authentication authenticate(const Request& /*header*/) { return Authentication::unknown; }
 };
 
-// Limits the estimated memory of anonymous connections: TLS and HTTP/2 state, requests and unsent
-// responses. Over the limit, the connections that have held the most memory for the longest time
-// without progress are closed, and requests get 429 until that memory has been released. Servers on
-// the same loop may share one.
+// Limits the estimated memory of anonymous connections: `bytes` for requests and unsent responses,
+// and a share of the process's memory for the TLS and HTTP/2 state that every connection has. Over
+// the limit, the connections that have held the most memory for the longest time without progress
+// are closed, and requests get 429 until that memory has been released. Servers on the same loop
+// may share one.
 class MemoryBudget;
 std::shared_ptr<MemoryBudget> make_memory_budget(std::size_t bytes);
 

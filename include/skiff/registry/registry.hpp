@@ -2,11 +2,11 @@
 // and the store.
 //
 // A write is drafted (resolved, patched, decoded, defaulted), admitted, finished (validated,
-// encoded) and committed with compare-and-swap. Unless dynamic admission applies, everything before
-// the commit runs in memory in one event loop iteration. Writes to one object are serialized, so
-// each replaces the version it was computed from. A failed compare-and-swap restarts from the
-// draft. Reads return the stored bytes, without parsing unless the served version differs from the
-// storage version.
+// encoded) and committed with compare-and-swap. Unless dynamic admission applies or the write is
+// large (base/offload.hpp), everything before the commit runs in one event loop iteration. Writes
+// to one object are serialized, so each replaces the version it was computed from. A failed
+// compare-and-swap restarts from the draft. Reads return the stored bytes, without parsing unless
+// the served version differs from the storage version.
 //
 // Semantics follow "API Concepts" and "API Conventions" in the Kubernetes documentation, and error
 // messages match upstream. Everything runs on env.executor.
