@@ -187,11 +187,12 @@ Task<Result<int>> run_delete(Session* s) {
         targets.emplace_back(n.resource, s->ref_of(*n.resource, n.name));
         continue;
       }
-      if (!s->request.all && s->request.selector.empty()) {
+      if (!s->request.all && s->request.selector.empty() && s->request.field_selector.empty()) {
         co_return Error{Code::bad_request, "resource(s) were provided, but no name was specified"};
       }
       client::ListOptions options;
       options.label_selector = s->request.selector;
+      options.field_selector = s->request.field_selector;
       SKIFF_CO_TRY(const auto list, co_await s->client.list(s->ref_of(*n.resource), options));
       for (const ObjectPtr& object : list.items) {
         client::Ref ref = s->ref_of(*n.resource, object->name());
