@@ -136,6 +136,7 @@ TEST_CASE("pulled from a registry, stacked by overlayfs") {
   ImageOptions options;
   options.root = (dir.path / "images").string();
   options.architecture = "amd64";
+  options.confine_unpacking = false;
   ImageStore store(world.env, options);
   REQUIRE(world.run(store.open()).has_value());
   const std::string ref = fmt::format("localhost:{}/team/app:1", kPort);

@@ -4,6 +4,8 @@
 //   index.json      images with their names and layers, replaced atomically by rename(2). Only
 //                   this makes an image visible, so an interrupted import or pull leaves only
 //                   garbage that open() removes
+//   index.json.copy replaces a damaged index.json
+//   checksums/ID    the size and checksums of a layer, by which damage is detected
 //   blobs/sha256/   unmodified manifests and configurations (not layers)
 //   layers/DIFFID/  unpacked layers, usable as overlayfs lowerdirs
 //   ingest/         downloads in progress (resumed by digest) and layers being unpacked
@@ -144,6 +146,8 @@ struct ImageOptions {
   Keyring keyring;           // the node's own credentials
   std::string architecture;  // GOARCH; "" is this machine's
   UnpackLimits limits;
+  // Unpack in a confined child process. It requires a main() that calls unpack_main() (shim.hpp).
+  bool confine_unpacking = true;
   std::size_t parallel_layers = 3;
   unsigned packed_free_percent = 50;  // free disk space required to keep layers for peers
 };
@@ -171,6 +175,12 @@ struct PullProgress {
   std::uint64_t done = 0, total = 0;
 };
 
+// How layers that are already present are checked for damage.
+enum class LayerCheck : std::uint8_t {
+  metadata,  // names, types, owners, modes, sizes and modification times
+  content,   // also reads every file
+};
+
 class ImageStore {
  public:
   ImageStore(Env env, ImageOptions options);
@@ -195,8 +205,9 @@ class ImageStore {
   Task<Result<std::vector<Image>>> list();
 
   // Fetches `ref` from its registry, even when a local image has that name. Pulls of the same
-  // reference with the same credentials that overlap are one pull.
-  Task<Result<Image>> pull(std::string ref, Keyring keyring = {});
+  // reference with the same credentials that overlap are one pull. Fetches damaged layers again.
+  Task<Result<Image>> pull(std::string ref, Keyring keyring = {},
+                           LayerCheck check = LayerCheck::metadata);
   std::vector<PullProgress> pulls() const;
 
   void set_peers(PeerImageMirror peers);
@@ -208,7 +219,8 @@ class ImageStore {
 
   // Imports a docker-archive (docker save) or OCI-layout archive: tar, plain or compressed (gzip,
   // zstd, xz, bzip2). `path` "-" is standard input. `name`, when given, overrides the name of the
-  // archive's only image. The returned images list only the tags from this import.
+  // archive's only image. The returned images list only the tags from this import. Checks the
+  // content of layers that are already present, and replaces damaged ones.
   Task<Result<std::vector<Image>>> import_archive(std::string path, std::string name = "");
   // The same from a descriptor, which stays open.
   Task<Result<std::vector<Image>>> import_archive(int fd, std::string name = "");

@@ -14,4 +14,8 @@ namespace skiff::runtime {
 // first thing in main(), before anything else allocates: what is touched here stays resident.
 int shim_main(int argc, char** argv);
 
+// The entry point of `skiff unpack-layer`, which the image store starts for each layer. `argv[0]`
+// is "unpack-layer". Does not return once it has confined itself.
+int unpack_main(int argc, char** argv);
+
 }  // namespace skiff::runtime

@@ -227,7 +227,7 @@ Task<Result<api::Value>> run_offline(Env env, std::string data_dir, std::string 
   if (verb == "import") {
     images = co_await store.import_archive(words[0], name);
   } else if (verb == "pull") {
-    auto pulling = store.pull(words[0], {});
+    auto pulling = store.pull(words[0], {}, runtime::LayerCheck::content);
     auto showing = show_pull(env, &store);
     auto ended = co_await race_for(std::move(pulling), std::move(showing));
     Result<runtime::Image>& image = *ended;

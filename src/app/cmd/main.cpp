@@ -169,6 +169,9 @@ int main(int argc, char** argv) {
   // These two are built into the C library.
   __nss_configure_lookup("passwd", "files");
   __nss_configure_lookup("hosts", "files dns");
+  if (argc > 1 && std::strcmp(argv[1], "unpack-layer") == 0) {
+    return skiff::runtime::unpack_main(argc - 1, argv + 1);
+  }
   if (argc > 1 && std::strcmp(argv[1], "ingress-proxy") == 0) return skiff::ingress::proxy_main();
   std::vector<std::string> args(argv + 1, argv + argc);
   const std::string called = argc > 0 ? argv[0] : "skiff";

@@ -1,5 +1,8 @@
 #include "node/image_preload.hpp"
 
+#include <unistd.h>
+
+#include <algorithm>
 #include <filesystem>
 #include <fstream>
 #include <set>
@@ -16,8 +19,10 @@ struct Archives {
 
 std::string record_of(const std::string& directory) { return directory + "/.imported"; }
 
-Archives scan_archives(const std::string& directory) {
+Archives scan_archives(const std::string& directory, bool store_is_empty) {
   Archives out;
+  // The store may have lost the images that the record lists.
+  if (store_is_empty) ::unlink(record_of(directory).c_str());
   std::ifstream record(record_of(directory));
   for (std::string line; std::getline(record, line);) out.done.insert(line);
   std::error_code ec;
@@ -36,7 +41,10 @@ Archives scan_archives(const std::string& directory) {
 }  // namespace
 
 Task<void> preload_images(Env env, runtime::ImageStore* images, std::string directory) {
-  auto read = [directory] { return scan_archives(directory); };
+  const auto present = co_await images->list();
+  const auto is_named = [](const runtime::Image& i) { return !i.pinned && !i.tags.empty(); };
+  const bool empty = present && std::ranges::none_of(*present, is_named);
+  auto read = [directory, empty] { return scan_archives(directory, empty); };
   const Archives archives = co_await env.blocking->run(std::move(read));
   for (const auto& [identity, path] : archives.left) {
     const std::string archive = path;

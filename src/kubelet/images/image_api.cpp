@@ -101,7 +101,7 @@ Task<http::Response> handle_images(runtime::ImageStore* images, http::Request re
     const std::string name(request.query.get("name"));
     result = co_await images->import_archive(path, name);
   } else if (request.path == "/images/pull") {
-    Result<runtime::Image> image = co_await images->pull(ref, {});
+    Result<runtime::Image> image = co_await images->pull(ref, {}, runtime::LayerCheck::content);
     if (image) {
       result->push_back(std::move(*image));
     } else {

@@ -40,19 +40,6 @@ Result<void> copy_file(const std::string& from, const std::string& to, const str
   return {};
 }
 
-// Copies extended attributes, such as file capabilities, except those of overlayfs.
-void copy_attributes(const std::string& from, const std::string& to) {
-  char names[4096];
-  ssize_t size = ::llistxattr(from.c_str(), names, sizeof names);
-  for (ssize_t at = 0; at < size; at += static_cast<ssize_t>(std::strlen(names + at)) + 1) {
-    std::string_view name = names + at;
-    if (is_overlay_attribute(name)) continue;
-    char value[4096];
-    ssize_t n = ::lgetxattr(from.c_str(), name.data(), value, sizeof value);
-    if (n >= 0) ::lsetxattr(to.c_str(), name.data(), value, static_cast<std::size_t>(n), 0);
-  }
-}
-
 Result<void> copy_entry(const std::string& from, const std::string& to);
 
 Result<void> copy_directory(const std::string& from, const std::string& to) {
@@ -93,7 +80,9 @@ Result<void> copy_entry(const std::string& from, const std::string& to) {
   }
   if (::lchown(to.c_str(), st.st_uid, st.st_gid) != 0) return failed(to);
   if (!S_ISLNK(st.st_mode) && ::chmod(to.c_str(), st.st_mode & 07777U) != 0) return failed(to);
-  copy_attributes(from, to);
+  for (const auto& [name, value] : image_xattrs(from)) {
+    ::lsetxattr(to.c_str(), name.c_str(), value.data(), value.size(), 0);
+  }
   const timespec times[2] = {st.st_atim, st.st_mtim};
   if (::utimensat(AT_FDCWD, to.c_str(), times, AT_SYMLINK_NOFOLLOW) != 0) return failed(to);
   return {};

@@ -47,21 +47,11 @@ std::string entry_symlink(archive_entry* entry) {
   return utf8 == nullptr ? "" : utf8;
 }
 
-Utf8Locale::Utf8Locale()
-    : locale_(::newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr)), before_(nullptr) {
-  if (locale_ != nullptr) before_ = ::uselocale(locale_);
-}
-
-Utf8Locale::~Utf8Locale() {
-  if (locale_ == nullptr) return;
-  ::uselocale(before_);
-  ::freelocale(locale_);
-}
-
 namespace {
 
 constexpr std::size_t kDocumentBytes = 64U << 20U;  // all of one archive's documents together
 constexpr std::uint64_t kArchiveEntries = 100'000;
+constexpr std::size_t kArchiveImages = 1000;
 
 // A pass over the archive's entries.
 class Pass {
@@ -113,7 +103,6 @@ std::string beside(const std::string& name, const std::string& target) {
 
 Result<ImageArchive> ImageArchive::open(int fd, const UnpackLimits& limits,
                                         std::string architecture) {
-  const Utf8Locale locale;
   ImageArchive archive(fd, limits);
   SKIFF_CHECK(archive.scan());
   SKIFF_CHECK(archive.interpret(architecture));
@@ -132,12 +121,15 @@ Result<void> ImageArchive::scan() {
     }
     const auto name = clean_path(entry_name(entry));
     if (!name || name->empty()) continue;
+    if (total > kDocumentBytes) {
+      return Error{Code::too_large, "the archive has too many documents to be an image"};
+    }
     if (const char* target = entry_hard_link(entry); target != nullptr) {
-      if (auto clean = clean_path(target)) links_[*name] = *clean;
+      if (auto clean = clean_path(target)) total += name->size() + (links_[*name] = *clean).size();
       continue;
     }
     if (archive_entry_filetype(entry) == AE_IFLNK) {
-      links_[*name] = beside(*name, entry_symlink(entry));
+      total += name->size() + (links_[*name] = beside(*name, entry_symlink(entry))).size();
       continue;
     }
     const auto size = archive_entry_size(entry);
@@ -155,10 +147,7 @@ Result<void> ImageArchive::scan() {
         break;
     }
     if (have < text.size() || !looks_like_json(text)) continue;
-    total += text.size();
-    if (total > kDocumentBytes) {
-      return Error{Code::too_large, "the archive has too many documents to be an image"};
-    }
+    total += name->size() + text.size();
     documents_[*name] = std::move(text);
   }
 }
@@ -182,6 +171,16 @@ Result<std::string> ImageArchive::document(const std::string& name) const {
         fmt::format("the archive is incomplete: it has no {} (or that is not JSON)", name)};
   }
   return it->second;
+}
+
+// Many images can refer to the same large document (CVE-2023-25153).
+Result<void> ImageArchive::add_image(ArchivedImage image) {
+  image_bytes_ += image.config.size() + image.manifest.size();
+  if (images_.size() == kArchiveImages || image_bytes_ > kDocumentBytes) {
+    return Error{Code::too_large, "the archive lists too many images; split it"};
+  }
+  images_.push_back(std::move(image));
+  return {};
 }
 
 Result<void> ImageArchive::interpret(const std::string& architecture) {
@@ -208,7 +207,7 @@ Result<void> ImageArchive::interpret_saved(const std::string& saved) {
       image.layers.push_back(real_name(clean));
     }
     image.tags = entry.tags;
-    images_.push_back(std::move(image));
+    SKIFF_CHECK(add_image(std::move(image)));
   }
   return {};
 }
@@ -228,7 +227,7 @@ Result<void> ImageArchive::interpret_layout(const std::string& index,
     if (other && top.manifests.size() > 1) continue;
     SKIFF_TRY(auto image, read_image(d, architecture));
     image.tags = std::move(tags);
-    images_.push_back(std::move(image));
+    SKIFF_CHECK(add_image(std::move(image)));
   }
   if (images_.empty()) {
     return Error{Code::invalid, fmt::format("the archive has no image for linux/{}", architecture)};
@@ -241,7 +240,7 @@ void ImageArchive::add_layout_digests(const std::string& architecture) {
   const auto index = document("index.json");
   if (!index) return;
   const auto top = parse_manifest(*index);
-  if (!top) return;
+  if (!top || top->manifests.size() > kArchiveImages) return;
   for (const auto& d : top->manifests) {
     const auto listed = read_image(d, architecture);
     for (auto& image : images_) {
@@ -290,7 +289,6 @@ Result<ArchivedImage> ImageArchive::read_image(const Descriptor& descriptor,
 Result<void> ImageArchive::read_layers(
     const std::vector<std::string>& names,
     const std::function<Result<void>(const std::string&, const ByteSource&)>& layer) {
-  const Utf8Locale locale;
   std::set<std::string> wanted(names.begin(), names.end());
   Pass pass(fd_);
   SKIFF_CHECK(pass.open());

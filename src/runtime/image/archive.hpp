@@ -1,7 +1,6 @@
 // libarchive helpers shared by layer unpacking and image import. All functions block.
 #pragma once
 
-#include <clocale>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -27,23 +26,11 @@ using ArchiveReader = std::unique_ptr<archive, ArchiveDeleter>;
 // gzip, zstd, xz, bzip2; not those libarchive would start other programs for.
 void add_filters(archive* a);
 Error archive_error(archive* a, std::string_view what);
-// As stored, whatever the encoding.
+// As stored, whatever the encoding. This relies on the "C" locale: under a UTF-8 locale, libarchive
+// would normalize names to NFC.
 std::string entry_name(archive_entry* entry);
 const char* entry_hard_link(archive_entry* entry);  // null when it is none
 std::string entry_symlink(archive_entry* entry);
-
-// libarchive turns names through the thread's locale; under "C" it would refuse what is not ASCII.
-class Utf8Locale {
- public:
-  Utf8Locale();
-  ~Utf8Locale();
-  Utf8Locale(const Utf8Locale&) = delete;
-  Utf8Locale& operator=(const Utf8Locale&) = delete;
-
- private:
-  locale_t locale_;
-  locale_t before_;
-};
 
 // One image of an archive: its documents, and where in the archive its layers are.
 struct ArchivedImage {
@@ -71,6 +58,7 @@ class ImageArchive {
  private:
   ImageArchive(int fd, const UnpackLimits& limits) : fd_(fd), limits_(limits) {}
   Result<void> scan();
+  Result<void> add_image(ArchivedImage image);
   Result<void> interpret(const std::string& architecture);
   Result<void> interpret_saved(const std::string& document);
   Result<void> interpret_layout(const std::string& document, const std::string& architecture);
@@ -85,6 +73,7 @@ class ImageArchive {
   std::map<std::string, std::string> documents_;  // small entries that look like JSON
   std::map<std::string, std::string> links_;      // symbolic and hard links among entries
   std::vector<ArchivedImage> images_;
+  std::size_t image_bytes_ = 0;  // of the documents in `images_`
 };
 
 }  // namespace skiff::runtime

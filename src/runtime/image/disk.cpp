@@ -8,8 +8,9 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
+#include <xxhash.h>
 
-#include <atomic>
+#include <algorithm>
 #include <cerrno>
 #include <filesystem>
 #include <set>
@@ -19,6 +20,7 @@
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/base/unique_fd.hpp"
 
 namespace skiff::runtime {
@@ -49,25 +51,66 @@ std::vector<std::string> names_in(const std::string& directory) {
   return names;
 }
 
-Result<std::string> make_staging_directory(const std::string& root) {
-  static std::atomic<std::uint64_t> counter{0};
-  std::string directory =
-      fmt::format("{}/ingest/unpack-{}-{}", root, ::getpid(), counter.fetch_add(1));
-  if (::mkdir(directory.c_str(), 0755) != 0)
-    return errno_error(errno, "failed to create " + directory);
-  return directory;
+// Running containers may use a replaced layer, so it is kept until the next boot.
+std::string replaced_prefix() {
+  const auto boot = read_file("/proc/sys/kernel/random/boot_id");
+  return fmt::format("replaced-{}-", boot ? trim(*boot) : "");
 }
 
-// Another image may have brought the same layer meanwhile. It may be mounted already, so it is
-// kept even if it is empty, in which case rename(2) would replace it.
-Result<void> commit_layer(const std::string& staging, const std::string& target) {
-  const bool exists = ::access(target.c_str(), F_OK) == 0;
-  if (!exists && ::rename(staging.c_str(), target.c_str()) == 0) return {};
-  const int number = exists ? EEXIST : errno;
-  remove_tree(staging);
-  if (number != EEXIST && number != ENOTEMPTY)
-    return errno_error(number, "failed to store a layer");
-  return {};
+// The sum of the entries' hashes, so that their order does not matter.
+std::string layer_checksum(const std::string& layer, LayerCheck check) {
+  std::uint64_t sum = 0;
+  std::vector<char> buffer(128U << 10U);
+  for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
+    std::uint64_t hash = 0;
+    const auto add = [&hash](std::string_view bytes) {
+      hash = XXH3_64bits_withSeed(bytes.data(), bytes.size(), hash);
+    };
+    const std::string file = layer + path;
+    add(fmt::format("{} {} {} {} {}", path, st.st_mode, st.st_uid, st.st_gid, st.st_rdev));
+    if (S_ISREG(st.st_mode)) {
+      add(fmt::format("{} {} {}", st.st_size, st.st_mtim.tv_sec, st.st_mtim.tv_nsec));
+    }
+    if (S_ISLNK(st.st_mode)) add(links_in(AT_FDCWD, "")(file).value_or(""));
+    if (check == LayerCheck::content) {
+      for (const auto& [name, value] : image_xattrs(file)) add(name + '=' + value);
+      add(S_ISDIR(st.st_mode) && has_layer_flag(file, kOpaqueFlag) ? "opaque" : "");
+      const UniqueFd fd(S_ISREG(st.st_mode) ? ::open(file.c_str(), O_RDONLY | O_CLOEXEC) : -1);
+      for (ssize_t n = 0; fd && (n = ::read(fd.get(), buffer.data(), buffer.size())) > 0;) {
+        add({buffer.data(), static_cast<std::size_t>(n)});
+      }
+    }
+    sum += hash;
+  });
+  return fmt::format("{:016x}", sum);
+}
+
+// The file checksums/ID: three words.
+struct LayerRecord {
+  std::uint64_t size = 0;
+  std::string metadata, content;  // layer_checksum()
+};
+
+LayerRecord read_layer_record(const std::string& path) {
+  const auto text = read_file(path);
+  const auto words = split_nonempty<std::string>(text ? *text : "", " \n");
+  if (words.size() != 3) return {};
+  return {parse_integer<std::uint64_t>(words[0]).value_or(0), words[1], words[2]};
+}
+
+bool is_digest_name(const std::string& name) { return !sha256_of_digest("sha256:" + name).empty(); }
+
+// Code::conflict if a newer version wrote it.
+Result<ImageIndex> read_index_file(const std::string& path) {
+  SKIFF_TRY(const std::string json, read_file(path));
+  SKIFF_TRY(ImageIndex index, ImageIndex::parse(json));
+  const auto listed = [&](const std::string& id) { return index.layers.contains(id); };
+  for (const auto& [id, image] : index.images) {
+    if (sha256_of_digest(id).empty() || !std::ranges::all_of(image.layers, listed)) {
+      return Error{Code::invalid, "the entry of an image is inconsistent"};
+    }
+  }
+  return index;
 }
 
 }  // namespace
@@ -89,67 +132,160 @@ void remove_tree(const std::string& path) noexcept {
     log::warn("runtime", "failed to remove path", {{"path", path}, {"error", error.message()}});
 }
 
-Result<std::string> ImageDisk::open() const {
-  for (const char* name : {"", "/blobs/sha256", "/layers", "/ingest", "/builtin", "/packed"}) {
+Result<ImageIndex> ImageDisk::open() const {
+  for (const char* name :
+       {"", "/blobs/sha256", "/layers", "/checksums", "/ingest", "/builtin", "/packed"}) {
     std::error_code error;
     fs::create_directories(root_ + name, error);
     if (error)
       return errno_error(error.value(),
                          "failed to create the image store's directory " + root_ + name);
   }
-  // Layers contain untrusted setuid programs, which other local users must not access.
-  if (::chmod(root_.c_str(), 0711) != 0) return errno_error(errno, "chmod " + root_);
-  if (::chmod((root_ + "/layers").c_str(), 0711) != 0) return errno_error(errno, "chmod layers");
-  auto text = read_file(root_ + "/index.json");
-  if (!text && text.error().code == Code::not_found) return std::string();
-  return text;
+  // Layers contain untrusted setuid programs at paths that their author knows (CVE-2021-41103).
+  if (::chmod(root_.c_str(), 0700) != 0) return errno_error(errno, "chmod " + root_);
+  SKIFF_TRY(ImageIndex index, read_index());
+  std::erase_if(index.layers, [this](const auto& layer) {
+    return ::access(layer_path(layer.first).c_str(), F_OK) != 0 && errno == ENOENT;
+  });
+  std::erase_if(index.images, [&](const auto& image) {
+    const auto present = [&](const std::string& id) { return index.layers.contains(id); };
+    if (std::ranges::all_of(image.second.layers, present)) return false;
+    const auto& tags = image.second.tags;
+    log::warn("runtime", "a layer of an image is missing; pull or import the image again",
+              {{"image", tags.empty() ? image.first : *tags.begin()}});
+    return true;
+  });
+  return index;
+}
+
+Result<ImageIndex> ImageDisk::read_index() const {
+  const std::string path = root_ + "/index.json";
+  auto current = read_index_file(path);
+  if (current) return current;
+  const Error error = current.error();
+  if (error.code == Code::conflict || error.code == Code::forbidden) return annotate(error, path);
+  const auto copy = read_index_file(path + ".copy");
+  ImageIndex index = copy ? *copy : ImageIndex();
+  adopt_unlisted(index);  // the copy may lack the last change
+  if (error.code == Code::not_found && index.layers.empty()) return index;
+  log::warn("runtime",
+            copy ? "the image index is damaged; restored it from its copy"
+                 : "the image index is damaged; recovered the images without their names; pull or "
+                   "import them again, or name them with skiff image tag",
+            {{"path", path}, {"error", error}, {"images", index.images.size()}});
+  if (const auto written = write_index(index.encode()); !written) {
+    log::warn("runtime", "failed to write the image index", {{"error", written.error()}});
+  }
+  return index;
+}
+
+void ImageDisk::adopt_unlisted(ImageIndex& index) const {
+  for (const auto& id : names_in(root_ + "/layers")) {
+    if (is_digest_name(id)) index.layers.try_emplace(id, read_layer_record(record_path(id)).size);
+  }
+  const auto present = [&](const std::string& id) { return index.layers.contains(id); };
+  for (const auto& hex : names_in(root_ + "/blobs/sha256")) {
+    const auto text = read_file(blob_path(hex));
+    if (!text || sha256_hex(*text) != hex || index.images.contains("sha256:" + hex)) continue;
+    const auto config = parse_config(*text);
+    if (!config || config->diff_ids.empty() || !std::ranges::all_of(config->diff_ids, present)) {
+      continue;
+    }
+    auto layers = generate_layers(config->diff_ids);
+    if (!layers) continue;
+    for (const auto& id : *layers) index.layers.try_emplace(id, 0);
+    ImageRecord record;
+    record.id = "sha256:" + hex;
+    record.layers = std::move(*layers);
+    record.config = config->config;
+    index.add(std::move(record));
+  }
 }
 
 Result<void> ImageDisk::write_index(const std::string& json) const {
-  return files::write_private(root_ + "/index.json", json);
+  SKIFF_CHECK(files::write_private(root_ + "/index.json", json));
+  if (const auto copied = files::write_private(root_ + "/index.json.copy", json); !copied) {
+    log::warn("runtime", "failed to copy the image index", {{"error", copied.error()}});
+  }
+  return {};
 }
 
 Result<void> ImageDisk::write_blob(const std::string& hex, std::string_view content) const {
-  std::error_code error;
-  if (fs::exists(blob_path(hex), error)) return {};
+  if (const auto old = read_file(blob_path(hex)); old && *old == content) return {};
   return files::write_private(blob_path(hex), content);
+}
+
+bool ImageDisk::is_intact(const std::string& id, LayerCheck check) const {
+  const LayerRecord record = read_layer_record(record_path(id));
+  return ::access(layer_path(id).c_str(), F_OK) == 0 &&
+         layer_checksum(layer_path(id), check) ==
+             (check == LayerCheck::content ? record.content : record.metadata);
+}
+
+Result<NewLayer> ImageDisk::create_layer(const std::string& id, const Fill& fill) const {
+  std::string jail = root_ + "/ingest/unpack-XXXXXX";
+  if (::mkdtemp(jail.data()) == nullptr) return errno_error(errno, "failed to create " + jail);
+  const auto create = [&]() -> Result<NewLayer> {
+    const std::string staging = jail + kJailedLayer;
+    if (::mkdir(staging.c_str(), 0755) != 0 || ::chmod(staging.c_str(), 0755) != 0) {
+      return errno_error(errno, "failed to create " + staging);
+    }
+    SKIFF_TRY(const std::uint64_t size, fill(jail));
+    const NewLayer layer{id, size};
+    SKIFF_CHECK(commit_layer(staging, layer));
+    return layer;
+  };
+  auto layer = create();
+  remove_tree(jail);
+  return layer;
+}
+
+// Another image may have brought the same layer meanwhile. It may be mounted already, so it is only
+// replaced if it differs.
+Result<void> ImageDisk::commit_layer(const std::string& staging, const NewLayer& layer) const {
+  const std::string target = layer_path(layer.diff_id);
+  const std::string content = layer_checksum(staging, LayerCheck::content);
+  const std::string record =
+      fmt::format("{} {} {}\n", layer.size, layer_checksum(staging, LayerCheck::metadata), content);
+  // Written beside the staging directory, since two threads may store the same layer.
+  const std::string new_record = staging + ".record";
+  const UniqueFd file(::open(new_record.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+  if (!file) return errno_error(errno, "failed to create " + new_record);
+  SKIFF_CHECK(files::write_all(file.get(), record, new_record));
+  const auto move = [](const std::string& from, const std::string& to) -> Result<void> {
+    if (::rename(from.c_str(), to.c_str()) == 0 || errno == EEXIST || errno == ENOTEMPTY) return {};
+    return errno_error(errno, "failed to store " + to);
+  };
+  SKIFF_CHECK(move(new_record, record_path(layer.diff_id)));
+  if (::access(target.c_str(), F_OK) == 0) {
+    if (layer_checksum(target, LayerCheck::content) == content) return {};
+    log::warn("runtime", "replacing a damaged image layer; restart the containers that use it",
+              {{"layer", layer.diff_id}});
+    const std::string replaced = root_ + "/ingest/" + replaced_prefix() + layer.diff_id;
+    remove_tree(replaced);
+    SKIFF_CHECK(move(target, replaced));
+  }
+  return move(staging, target);
 }
 
 Result<NewLayer> ImageDisk::unpack(const ByteSource& source, const std::string& diff_id,
                                    const std::string& packed, const UnpackLimits& limits) const {
-  SKIFF_TRY(const std::string directory, make_staging_directory(root_));
-  auto layer = unpack_layer(source, directory, limits);
-  if (layer && !packed.empty() && layer->packed != packed) {
-    layer = Error{Code::invalid,
-                  fmt::format("layer sha256:{} is corrupt: its bytes have the digest sha256:{}",
-                              packed, layer->packed)};
-  }
-  if (layer && layer->diff_id != diff_id) {
-    layer =
-        Error{Code::invalid, fmt::format("a layer is corrupt: unpacked it has the digest "
-                                         "sha256:{}, and the image's configuration says sha256:{}",
-                                         layer->diff_id, diff_id)};
-  }
-  if (!layer) {
-    remove_tree(directory);
-    return layer.error();
-  }
-  SKIFF_CHECK(commit_layer(directory, layer_path(diff_id)));
-  return NewLayer{diff_id, layer->size};
-}
-
-Result<bool> ImageDisk::make_directory_layer(const std::vector<std::string>& diff_ids,
-                                             const std::string& id) const {
-  std::vector<std::string> layers;
-  for (const auto& diff_id : distinct_layers(diff_ids)) layers.push_back(layer_path(diff_id));
-  const DirectoryList directories = inherited_directories(layers);
-  if (directories.empty()) return false;
-  SKIFF_TRY(const std::string staging, make_staging_directory(root_));
-  SKIFF_TRY(auto out, Extractor::open(staging));
-  for (const auto& [name, meta] : directories) SKIFF_CHECK(out.add_directory(name, meta));
-  SKIFF_CHECK(out.finish());
-  SKIFF_CHECK(commit_layer(staging, layer_path(id)));
-  return true;
+  return create_layer(diff_id, [&](const std::string& jail) -> Result<std::uint64_t> {
+    SKIFF_TRY(const UnpackedLayer layer, confined_
+                                             ? unpack_layer_confined(source, jail, limits)
+                                             : unpack_layer(source, jail + kJailedLayer, limits));
+    if (!packed.empty() && layer.packed != packed) {
+      return invalid(fmt::format("layer sha256:{} is corrupt: its bytes have the digest sha256:{}",
+                                 packed, layer.packed));
+    }
+    if (layer.diff_id != diff_id) {
+      return invalid(
+          fmt::format("a layer is corrupt: unpacked it has the digest sha256:{}, and "
+                      "the image's configuration says sha256:{}",
+                      layer.diff_id, diff_id));
+    }
+    return layer.size;
+  });
 }
 
 Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::string& diff_id,
@@ -157,16 +293,49 @@ Result<NewLayer> ImageDisk::unpack_file(const std::string& path, const std::stri
                                         const UnpackLimits& limits) const {
   const UniqueFd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!fd) return errno_error(errno, "failed to read " + path);
-  std::vector<char> buffer(256U << 10U);
-  const ByteSource source = [&]() -> Result<std::span<const char>> {
-    for (;;) {
-      const ssize_t n = ::read(fd.get(), buffer.data(), buffer.size());
-      if (n < 0 && errno == EINTR) continue;
-      if (n < 0) return errno_error(errno, "failed to read " + path);
-      return std::span<const char>(buffer.data(), static_cast<std::size_t>(n));
-    }
+  return unpack(read_from(fd.get()), diff_id, packed, limits);
+}
+
+std::vector<std::string> generated_layer_ids(const std::vector<std::string>& diff_ids) {
+  std::vector<std::string> ids;
+  std::string chain;
+  for (const auto& id : diff_ids) {
+    chain = sha256_hex(chain + " " + id);
+    ids.push_back(sha256_hex("hard links of " + chain));
+  }
+  ids.push_back(sha256_hex("inherited directories of " + chain));
+  return ids;
+}
+
+Result<std::vector<std::string>> ImageDisk::generate_layers(
+    const std::vector<std::string>& diff_ids) const {
+  const std::vector<std::string> generated = generated_layer_ids(diff_ids);
+  std::vector<std::string> ids, paths;
+  const auto append = [&](const std::string& id) {
+    ids.push_back(id);
+    paths.push_back(layer_path(id));
   };
-  return unpack(source, diff_id, packed, limits);
+  // `add` is called with an Extractor and each entry.
+  const auto generate = [&](const std::string& id, const auto& entries, auto add) -> Result<void> {
+    if (entries.empty()) return {};
+    SKIFF_CHECK(create_layer(id, [&](const std::string& jail) -> Result<std::uint64_t> {
+      SKIFF_TRY(Extractor out, Extractor::open(jail + kJailedLayer));
+      for (const auto& [path, value] : entries) {
+        if (!path.empty()) SKIFF_CHECK((out.*add)(path, value));
+      }
+      SKIFF_CHECK(out.finish());
+      return std::uint64_t{0};
+    }));
+    append(id);
+    return {};
+  };
+  for (std::size_t i = 0; i < diff_ids.size(); ++i) {
+    SKIFF_TRY(const LinkList links, lower_links(paths, layer_path(diff_ids[i])));
+    append(diff_ids[i]);
+    SKIFF_CHECK(generate(generated[i], links, &Extractor::link_outside));
+  }
+  SKIFF_CHECK(generate(generated.back(), inherited_directories(paths), &Extractor::add_directory));
+  return ids;
 }
 
 Result<void> ImageDisk::sync() const {
@@ -192,7 +361,7 @@ void ImageDisk::keep_packed(const std::string& path, const LayerName& layer,
 Result<int> ImageDisk::open_packed(const LayerName& layer) const {
   const Error none{Code::not_found, "no such layer"};
   for (const auto* name : {&layer.diff_id, &layer.packed}) {
-    if (sha256_of_digest("sha256:" + *name).empty()) return none;
+    if (!is_digest_name(*name)) return none;
   }
   const int fd = ::open(packed_path(layer).c_str(), O_RDONLY | O_CLOEXEC);
   if (fd < 0) return none;
@@ -207,6 +376,7 @@ void ImageDisk::drop_packed(const std::string& prefix) const {
 
 void ImageDisk::remove_layer(const std::string& diff_id) const {
   drop_packed(diff_id + ".");
+  ::unlink(record_path(diff_id).c_str());
   // Out of sight first: a removal cut short must not leave half a layer in its place.
   const std::string doomed = fmt::format("{}/ingest/removed-{}", root_, diff_id);
   if (::rename(layer_path(diff_id).c_str(), doomed.c_str()) == 0) remove_tree(doomed);
@@ -219,12 +389,18 @@ std::vector<std::string> ImageDisk::orphans(const std::vector<std::string>& laye
   const std::set<std::string> kept_blobs(blobs.begin(), blobs.end());
   std::vector<std::string> orphans;
   for (const auto& name : names_in(root_ + "/layers")) {
-    if (!kept_layers.contains(name)) orphans.push_back(layer_path(name));
+    if (kept_layers.contains(name)) continue;
+    log::info("runtime", "removing a layer that the image index does not list", {{"layer", name}});
+    orphans.push_back(layer_path(name));
+  }
+  for (const auto& name : names_in(root_ + "/checksums")) {
+    if (!kept_layers.contains(name)) orphans.push_back(record_path(name));
   }
   for (const auto& name : names_in(root_ + "/blobs/sha256")) {
     if (!kept_blobs.contains(name)) orphans.push_back(blob_path(name));
   }
   for (const auto& name : names_in(root_ + "/ingest")) {
+    if (name.starts_with(replaced_prefix())) continue;
     const std::string path = root_ + "/ingest/" + name;
     struct stat s {};
     const bool old = ::stat(path.c_str(), &s) != 0 || s.st_mtime < oldest;

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "image/archive.hpp"
+#include "image/index.hpp"
 #include "image/layer.hpp"
 #include "skiff/base/result.hpp"
 
@@ -28,7 +29,8 @@ struct PackedRule {
 class ImageDisk {
  public:
   ImageDisk() = default;
-  explicit ImageDisk(std::string root) : root_(std::move(root)) {}
+  // `confined`: see ImageOptions::confine_unpacking.
+  ImageDisk(std::string root, bool confined) : root_(std::move(root)), confined_(confined) {}
 
   std::string layer_path(const std::string& diff_id) const { return root_ + "/layers/" + diff_id; }
   std::string blob_path(const std::string& hex) const { return root_ + "/blobs/sha256/" + hex; }
@@ -38,23 +40,26 @@ class ImageDisk {
   }
   std::string builtin_path(const std::string& hex) const { return root_ + "/builtin/" + hex; }
 
-  // Makes the directories and reads index.json; "" when there is none yet.
-  Result<std::string> open() const;
-  // Replaces index.json durably.
+  // Makes the directories and reads index.json. If that is missing or damaged, restores it from
+  // its copy and from the layers and configurations on disk. Drops the images whose layers are
+  // missing, so that they are pulled again. Logs each repair.
+  Result<ImageIndex> open() const;
+  // Replaces index.json and its copy durably.
   Result<void> write_index(const std::string& json) const;
   Result<void> write_blob(const std::string& hex, std::string_view content) const;
 
   // Unpacks into layers/, by way of ingest/. invalid when it turns out not to be `diff_id` or
-  // (when not "") not to have the packed digest.
+  // (when not "") not to have the packed digest. Replaces a damaged copy of the layer.
   Result<NewLayer> unpack(const ByteSource& source, const std::string& diff_id,
                           const std::string& packed, const UnpackLimits& limits) const;
   // The same from a file.
   Result<NewLayer> unpack_file(const std::string& path, const std::string& diff_id,
                                const std::string& packed, const UnpackLimits& limits) const;
-  // Stores the inherited_directories() of the layers `diff_ids` as the layer `id`. Returns false,
-  // and stores nothing, if there are none.
-  Result<bool> make_directory_layer(const std::vector<std::string>& diff_ids,
-                                    const std::string& id) const;
+  // Creates the generated layers (layer_stack.hpp) that an image with these unpacked layers needs.
+  // Returns the IDs of all its layers, lowest first.
+  Result<std::vector<std::string>> generate_layers(const std::vector<std::string>& diff_ids) const;
+  // Whether the layer still matches the checksum that was recorded when it was unpacked.
+  bool is_intact(const std::string& id, LayerCheck check) const;
   // Everything written so far survives a power loss.
   Result<void> sync() const;
 
@@ -79,8 +84,22 @@ class ImageDisk {
   Result<int> spool(int fd) const;
 
  private:
+  std::string record_path(const std::string& id) const { return root_ + "/checksums/" + id; }
+  // Creates the layer `id` from what `fill` puts into JAIL + kJailedLayer. It is given JAIL, and
+  // returns the bytes of file content.
+  using Fill = std::function<Result<std::uint64_t>(const std::string& jail)>;
+  Result<NewLayer> create_layer(const std::string& id, const Fill& fill) const;
+  Result<void> commit_layer(const std::string& staging, const NewLayer& layer) const;
+  Result<ImageIndex> read_index() const;
+  void adopt_unlisted(ImageIndex& index) const;
+
   std::string root_;
+  bool confined_ = true;
 };
+
+// The IDs that the generated layers of an image with these layers would have: one for the hard
+// links of each layer, and last the one for inherited directories.
+std::vector<std::string> generated_layer_ids(const std::vector<std::string>& diff_ids);
 
 void remove_tree(const std::string& path) noexcept;
 

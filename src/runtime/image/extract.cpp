@@ -1,8 +1,8 @@
 #include "image/extract.hpp"
 
+#include <dirent.h>
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <linux/openat2.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
@@ -10,54 +10,87 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <filesystem>
+#include <climits>
+#include <memory>
 
 #include "image/layer_stack.hpp"
-#include "skiff/linux/system.hpp"
+#include "image/path_walk.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::runtime {
 namespace {
 
 Error failed(std::string_view what, std::string_view path) {
-  return errno_error(errno, fmt::format("failed to unpack {}: {}", path, what));
+  const int number = errno;
+  return errno_error(number, fmt::format("failed to unpack {}: {}", path, what));
 }
 
-int open_beneath(int root, const char* path) {
-  const int fd = sys::real_system().open_at(root, path, O_RDONLY | O_DIRECTORY, 0,
-                                            RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
-  if (fd < 0) errno = -fd;
-  return fd;
+UniqueFd open_subdirectory(int parent, const std::string& name) {
+  return UniqueFd(::openat(parent, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
 }
 
-// Without privilege owners can not be set, and in a user namespace not all of them: the files are
-// the user's own then.
-void own(int fd, const FileMeta& meta) {
-  if (::fchown(fd, meta.uid, meta.gid) != 0) errno = 0;
+// The mode is 0 if there is no such entry.
+struct stat entry_status(int directory, const std::string& name) {
+  struct stat st {};
+  if (::fstatat(directory, name.c_str(), &st, AT_SYMLINK_NOFOLLOW) != 0) st.st_mode = 0;
+  return st;
 }
 
-// File capabilities and users' own; overlayfs's and the security modules' would let a layer speak
-// for the machine.
+bool remove_entry(int parent, const std::string& name) {
+  if (::unlinkat(parent, name.c_str(), 0) == 0) return true;
+  if (errno != EISDIR) return false;
+  const std::unique_ptr<DIR, int (*)(DIR*)> directory(
+      ::fdopendir(open_subdirectory(parent, name).release()), ::closedir);
+  if (!directory) return false;
+  while (const dirent* entry = ::readdir(directory.get())) {
+    const std::string child = entry->d_name;
+    if (child != "." && child != ".." && !remove_entry(::dirfd(directory.get()), child)) {
+      return false;
+    }
+  }
+  return ::unlinkat(parent, name.c_str(), AT_REMOVEDIR) == 0;
+}
+
+// The attributes of overlayfs and of security modules would let a layer speak for the machine.
 bool allowed_xattr(std::string_view name) {
-  return name == "security.capability" ||
+  return name == "security.capability" || name.starts_with("system.posix_acl_") ||
          (name.starts_with("user.") && !is_overlay_attribute(name));
 }
 
-void set_xattrs(int fd, const FileMeta& meta) {
-  for (const auto& [name, value] : meta.xattrs) {
-    if (!allowed_xattr(name)) continue;
-    // File systems without xattrs, and users without privilege: the file works without.
-    if (::fsetxattr(fd, name.c_str(), value.data(), value.size(), 0) != 0) errno = 0;
+// Owners and attributes that need more privilege or another file system are left out: the file
+// works without them. Never follows a symlink (CVE-2021-32760).
+Result<void> set_meta(int directory, const std::string& name, mode_t type, const FileMeta& meta) {
+  // The owner comes first, because changing it clears set-user-ID and capabilities.
+  (void)!::fchownat(directory, name.c_str(), meta.uid, meta.gid, AT_SYMLINK_NOFOLLOW);
+  if (!meta.xattrs.empty() && (S_ISREG(type) || S_ISDIR(type))) {
+    const UniqueFd fd(::openat(directory, name.c_str(), O_RDONLY | O_NOFOLLOW | O_CLOEXEC));
+    for (const auto& [key, value] : meta.xattrs) {
+      if (allowed_xattr(key)) ::fsetxattr(fd.get(), key.c_str(), value.data(), value.size(), 0);
+    }
   }
+  // A directory must stay writable until finish() if this process cannot override permissions.
+  const mode_t mode = (meta.mode & 07777U) | (S_ISDIR(type) && ::geteuid() != 0 ? S_IRWXU : 0U);
+  if (!S_ISLNK(type) && ::fchmodat(directory, name.c_str(), mode, 0) != 0) {
+    return failed("setting the mode", name);
+  }
+  const timespec times[2] = {meta.modified, meta.modified};
+  if (::utimensat(directory, name.c_str(), times, AT_SYMLINK_NOFOLLOW) != 0) {
+    return failed("setting times", name);
+  }
+  return {};
 }
 
-Result<void> set_meta(int fd, const FileMeta& meta, std::string_view path) {
-  own(fd, meta);
-  // After the owner: changing that takes set-user-ID away.
-  if (::fchmod(fd, meta.mode & 07777U) != 0) return failed("chmod", path);
-  set_xattrs(fd, meta);
-  const timespec times[2] = {meta.modified, meta.modified};
-  if (::futimens(fd, times) != 0) return failed("setting times", path);
-  return {};
+// A directory that replaces a whiteout must still hide the lower layers.
+Result<UniqueFd> make_subdirectory(int parent, const std::string& name) {
+  const bool whiteout = is_whiteout(entry_status(parent, name));
+  if (whiteout) ::unlinkat(parent, name.c_str(), 0);
+  if (::mkdirat(parent, name.c_str(), 0700) != 0) return failed("creating the directory", name);
+  UniqueFd fd = open_subdirectory(parent, name);
+  if (!fd || (whiteout && !set_layer_flag(fd.get(), kOpaqueFlag))) {
+    return failed("creating the directory", name);
+  }
+  return fd;
 }
 
 }  // namespace
@@ -87,230 +120,182 @@ Result<std::string> clean_path(std::string_view path, std::size_t max_bytes) {
   return clean;
 }
 
+std::span<const dev_t> harmless_devices() {
+  static const dev_t devices[] = {makedev(1, 3), makedev(1, 5), makedev(1, 7),
+                                  makedev(1, 8), makedev(1, 9), makedev(5, 0)};
+  return devices;
+}
+
 Result<Extractor> Extractor::open(const std::string& directory) {
-  const int root = ::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (root < 0) return errno_error(errno, "failed to open " + directory);
-  return Extractor(root);
+  UniqueFd root(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!root) return errno_error(errno, "failed to open " + directory);
+  return Extractor(std::move(root));
 }
 
-Extractor::Extractor(Extractor&& other) noexcept
-    : root_(std::exchange(other.root_, -1)),
-      parent_path_(std::move(other.parent_path_)),
-      parent_(std::exchange(other.parent_, -1)),
-      directories_(std::move(other.directories_)) {}
-
-Extractor::~Extractor() {
-  forget_parent();
-  if (root_ >= 0) ::close(root_);
+Result<std::string> Extractor::resolve(const std::string& path) const {
+  constexpr int kMaxSteps = PATH_MAX / 2;
+  auto resolved = resolve_path(path, links_in(root_.get(), "."), kMaxSteps);
+  if (resolved && resolved->size() >= PATH_MAX) resolved = Error{Code::invalid, "path too long"};
+  if (!resolved) return annotate(resolved.error(), "failed to unpack " + path);
+  return resolved;
 }
 
-void Extractor::forget_parent() noexcept {
-  if (parent_ >= 0) ::close(parent_);
-  parent_ = -1;
-  parent_path_.clear();
-}
-
-// Kernels before 5.6 have no openat2: links in parents are refused there.
-Result<int> Extractor::walk(const std::string& path) {
-  int at = ::fcntl(root_, F_DUPFD_CLOEXEC, 0);
-  std::string_view rest = path;
-  while (at >= 0 && !rest.empty()) {
-    const auto slash = rest.find('/');
-    const std::string part(rest.substr(0, slash));
-    rest.remove_prefix(slash == std::string_view::npos ? rest.size() : slash + 1);
-    const int next = ::openat(at, part.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    const int number = errno;
-    ::close(at);
-    errno = number;
-    at = next;
+Result<UniqueFd> Extractor::open_directory(const std::string& path, bool create) const {
+  UniqueFd at = open_subdirectory(root_.get(), ".");
+  for (const auto& name : split_nonempty<std::string>(path, "/")) {
+    UniqueFd next = open_subdirectory(at.get(), name);
+    if (!next && !create) return failed("opening the directory", path);
+    if (!next) {
+      SKIFF_TRY(next, make_subdirectory(at.get(), name));
+      ::fchmod(next.get(), 0755);
+      // On a file system without extended attributes the directory keeps this default mode.
+      set_layer_flag(next.get(), kImplicitFlag);
+    }
+    at = std::move(next);
   }
-  if (at < 0) return failed("opening the directory", path);
   return at;
 }
 
-Result<int> Extractor::open_directory(const std::string& path, bool create) {
-  if (path.empty()) return ::fcntl(root_, F_DUPFD_CLOEXEC, 0);
-  int fd = open_beneath(root_, path.c_str());
-  if (fd < 0 && errno == ENOSYS) {
-    auto walked = walk(path);
-    if (walked) return walked;
-    fd = -1;
-    if (walked.error().code == Code::not_found) errno = ENOENT;
+Result<Extractor::Entry> Extractor::place(const std::string& path) {
+  auto [parent, name] = split_path(path);
+  if (parent_path_ != parent) {
+    parent_path_.reset();
+    SKIFF_TRY(resolved_parent_, resolve(parent));
+    SKIFF_TRY(parent_, open_directory(resolved_parent_, true));
+    parent_path_ = std::move(parent);
   }
-  if (fd >= 0) return fd;
-  if (errno != ENOENT || !create) return failed("opening the directory", path);
-  const auto slash = path.rfind('/');
-  const std::string above = slash == std::string::npos ? "" : path.substr(0, slash);
-  SKIFF_TRY(const int parent, open_directory(above, true));
-  const std::string name = path.substr(slash == std::string::npos ? 0 : slash + 1);
-  const int created = ::mkdirat(parent, name.c_str(), 0755);
-  const int number = errno;
-  ::close(parent);
-  errno = number;
-  // A link that leads nowhere is there and can not be opened either: it must not loop.
-  if (created != 0) return failed("creating the directory", path);
-  SKIFF_TRY(fd, open_directory(path, false));
-  ::fchmod(fd, 0755);  // regardless of the umask
-  // On a file system without extended attributes the directory keeps this default mode.
-  set_layer_flag(fd, kImplicitFlag);
-  return fd;
+  return Entry{parent_.get(), std::move(name)};
 }
 
-Result<Extractor::ParentEntry> Extractor::place(const std::string& path) {
-  const auto slash = path.rfind('/');
-  const std::string above = slash == std::string::npos ? "" : path.substr(0, slash);
-  if (parent_ < 0 || above != parent_path_) {
-    forget_parent();
-    SKIFF_TRY(parent_, open_directory(above, true));
-    parent_path_ = above;
+Result<Extractor::Entry> Extractor::replace(const std::string& path) {
+  SKIFF_TRY(Entry at, place(path));
+  if (remove_entry(at.directory, at.name)) {
+    parent_path_.reset();
+  } else if (errno != ENOENT) {
+    return failed("replacing it", path);
   }
-  return ParentEntry{parent_, path.substr(slash == std::string::npos ? 0 : slash + 1)};
-}
-
-Result<void> Extractor::clear(const ParentEntry& place, bool* whiteout) {
-  struct stat s {};
-  if (::fstatat(place.directory, place.name.c_str(), &s, AT_SYMLINK_NOFOLLOW) != 0) {
-    if (errno == ENOENT) return {};
-    return failed("looking", place.name);
-  }
-  if (whiteout != nullptr) *whiteout = is_whiteout(s);
-  if (S_ISDIR(s.st_mode)) {
-    std::error_code error;
-    std::filesystem::remove_all(fmt::format("/proc/self/fd/{}/{}", place.directory, place.name),
-                                error);
-    if (error) return errno_error(error.value(), "unpacking: replacing " + place.name);
-    return {};
-  }
-  if (::unlinkat(place.directory, place.name.c_str(), 0) != 0) {
-    return failed("replacing", place.name);
-  }
-  return {};
+  return at;
 }
 
 Result<void> Extractor::add_directory(const std::string& path, const FileMeta& meta) {
-  if (path.empty()) {
-    directories_.emplace_back(path, meta);
-    return {};
+  SKIFF_TRY(const Entry at, place(path));
+  const struct stat old = entry_status(at.directory, at.name);
+  if (S_ISDIR(old.st_mode)) {
+    clear_layer_flag(open_subdirectory(at.directory, at.name).get(), kImplicitFlag);
+  } else {
+    // The parent stays open, since place() finds it in its cache.
+    if (old.st_mode != 0 && !is_whiteout(old)) SKIFF_CHECK(replace(path));
+    SKIFF_CHECK(make_subdirectory(at.directory, at.name));
   }
-  SKIFF_TRY(const auto at, place(path));
-  struct stat s {};
-  const bool there = ::fstatat(at.directory, at.name.c_str(), &s, AT_SYMLINK_NOFOLLOW) == 0;
-  bool whiteout = false;
-  if (!there || !S_ISDIR(s.st_mode)) {
-    SKIFF_CHECK(clear(at, &whiteout));
-    if (::mkdirat(at.directory, at.name.c_str(), 0700) != 0) {
-      return failed("creating the directory", path);
-    }
-  }
-  directories_.emplace_back(path, meta);
-  // A directory that replaces a whiteout must still hide the lower layers.
-  if (whiteout) return make_opaque(path);
-  return {};
+  directories_.push_back({resolved_parent_ + "/" + at.name, meta.mode & 07777U, meta.modified});
+  return set_meta(at.directory, at.name, S_IFDIR, meta);
 }
 
-Result<int> Extractor::begin_file(const std::string& path) {
-  if (path.empty()) return Error{Code::invalid, "the image's root is a file"};
-  SKIFF_TRY(const auto at, place(path));
-  SKIFF_CHECK(clear(at));
-  const int fd = ::openat(at.directory, at.name.c_str(),
-                          O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
-  if (fd < 0) return failed("creating", path);
-  return fd;
-}
-
-Result<void> Extractor::end_file(int fd, const FileMeta& meta) {
-  auto result = set_meta(fd, meta, "a file");
-  if (::close(fd) != 0 && result) return errno_error(errno, "unpacking: closing a file");
-  return result;
+Result<void> Extractor::add_file(const std::string& path, const FileMeta& meta,
+                                 const std::function<Result<void>(int)>& write) {
+  SKIFF_TRY(const Entry at, replace(path));
+  UniqueFd fd(::openat(at.directory, at.name.c_str(),
+                       O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600));
+  if (!fd) return failed("creating it", path);
+  SKIFF_CHECK(write(fd.get()));
+  if (::close(fd.release()) != 0) return failed("closing it", path);
+  return set_meta(at.directory, at.name, S_IFREG, meta);
 }
 
 Result<void> Extractor::add_symlink(const std::string& path, const std::string& target,
                                     const FileMeta& meta) {
-  if (path.empty()) return Error{Code::invalid, "the image's root is a link"};
-  SKIFF_TRY(const auto at, place(path));
-  SKIFF_CHECK(clear(at));
+  SKIFF_TRY(const Entry at, replace(path));
   if (::symlinkat(target.c_str(), at.directory, at.name.c_str()) != 0) {
     return failed("creating the link", path);
   }
-  if (::fchownat(at.directory, at.name.c_str(), meta.uid, meta.gid, AT_SYMLINK_NOFOLLOW) != 0) {
-    errno = 0;  // as in own()
-  }
-  const timespec times[2] = {meta.modified, meta.modified};
-  ::utimensat(at.directory, at.name.c_str(), times, AT_SYMLINK_NOFOLLOW);
-  forget_parent();  // its path may lead elsewhere now
-  return {};
+  parent_path_.reset();
+  return set_meta(at.directory, at.name, S_IFLNK, meta);
 }
 
-Result<void> Extractor::add_hard_link(const std::string& path, const std::string& target) {
-  if (path.empty() || target.empty()) return Error{Code::invalid, "unsafe hard link in the image"};
+Result<void> Extractor::add_hard_link(const std::string& path, const std::string& target,
+                                      const FileMeta& meta) {
+  if (target.empty()) return Error{Code::invalid, "unsafe hard link in the image"};
   if (path == target) return {};
-  const auto slash = target.rfind('/');
-  const std::string above = slash == std::string::npos ? "" : target.substr(0, slash);
-  const std::string name = target.substr(slash == std::string::npos ? 0 : slash + 1);
-  SKIFF_TRY(const int from, open_directory(above, false));
-  const auto link = [&]() -> Result<void> {
-    SKIFF_TRY(const auto at, place(path));
-    SKIFF_CHECK(clear(at));
-    if (::linkat(from, name.c_str(), at.directory, at.name.c_str(), 0) != 0) {
+  const auto [parent, name] = split_path(target);
+  SKIFF_TRY(const std::string resolved, resolve(parent));
+  const auto from = open_directory(resolved, false);
+  const struct stat st = entry_status(from ? from->get() : -1, name);
+  if (st.st_mode == 0 && trim(resolved, "/") == parent) return add_lower_link(path, target);
+  if (st.st_mode == 0 || is_whiteout(st)) {
+    return errno_error(ENOENT, fmt::format("failed to unpack {}: linking to {}", path, target));
+  }
+  SKIFF_TRY(const Entry at, replace(path));
+  if (::linkat(from->get(), name.c_str(), at.directory, at.name.c_str(), 0) != 0) {
+    return failed("linking to " + target, path);
+  }
+  if (S_ISLNK(st.st_mode)) parent_path_.reset();
+  return set_meta(at.directory, at.name, st.st_mode, meta);
+}
+
+Result<void> Extractor::add_lower_link(const std::string& path, const std::string& target) {
+  return add_file(path, {}, [&](int fd) -> Result<void> {
+    if (!set_layer_flag(fd, kLowerLinkFlag) || !set_layer_flag(root_.get(), kLowerLinkFlag)) {
       return failed("linking to " + target, path);
     }
-    return {};
-  };
-  auto result = link();
-  ::close(from);
-  return result;
+    return files::write_all(fd, target, path);
+  });
+}
+
+Result<void> Extractor::link_outside(const std::string& path, const std::string& source) {
+  SKIFF_TRY(const Entry at, replace(path));
+  if (::linkat(AT_FDCWD, source.c_str(), at.directory, at.name.c_str(), 0) != 0) {
+    return failed("creating the hard link", path);
+  }
+  return {};
 }
 
 Result<void> Extractor::add_fifo(const std::string& path, const FileMeta& meta) {
-  if (path.empty()) return Error{Code::invalid, "the image's root is a pipe"};
-  SKIFF_TRY(const auto at, place(path));
-  SKIFF_CHECK(clear(at));
-  if (::mkfifoat(at.directory, at.name.c_str(), meta.mode & 07777U) != 0) {
+  SKIFF_TRY(const Entry at, replace(path));
+  if (::mknodat(at.directory, at.name.c_str(), S_IFIFO, 0) != 0) {
     return failed("creating the pipe", path);
   }
-  if (::fchownat(at.directory, at.name.c_str(), meta.uid, meta.gid, AT_SYMLINK_NOFOLLOW) != 0) {
-    errno = 0;
+  return set_meta(at.directory, at.name, S_IFIFO, meta);
+}
+
+Result<void> Extractor::add_device(const std::string& path, dev_t device, const FileMeta& meta) {
+  SKIFF_TRY(const Entry at, replace(path));
+  if (std::ranges::count(harmless_devices(), device) == 0) return {};
+  if (::mknodat(at.directory, at.name.c_str(), S_IFCHR, device) == 0) {
+    return set_meta(at.directory, at.name, S_IFCHR, meta);
   }
-  return {};
+  if (errno == EPERM) return {};
+  return failed("creating the device", path);
 }
 
 Result<void> Extractor::add_whiteout(const std::string& path) {
-  if (path.empty()) return Error{Code::invalid, "the image removes its root"};
-  SKIFF_TRY(const auto at, place(path));
-  struct stat s {};
-  if (::fstatat(at.directory, at.name.c_str(), &s, AT_SYMLINK_NOFOLLOW) == 0) {
-    // The layer both whites out and adds this name: keep the new entry and hide the lower layers.
-    if (S_ISDIR(s.st_mode)) return make_opaque(path);
-    return {};
-  }
-  if (::mknodat(at.directory, at.name.c_str(), S_IFCHR, makedev(0, 0)) != 0) {
+  SKIFF_TRY(const Entry at, place(path));
+  // If the layer also adds this name, the new entry stays and hides the lower layers.
+  const mode_t added = entry_status(at.directory, at.name).st_mode;
+  if (S_ISDIR(added)) return make_opaque(path);
+  if (added == 0 && ::mknodat(at.directory, at.name.c_str(), S_IFCHR, 0) != 0) {
     return failed("creating the whiteout", path);
   }
   return {};
 }
 
 Result<void> Extractor::make_opaque(const std::string& directory) {
-  SKIFF_TRY(const int fd, open_directory(directory, true));
-  const bool done = set_layer_flag(fd, kOpaqueFlag);
-  const int number = errno;
-  ::close(fd);
-  errno = number;
-  if (!done) return failed("marking the directory opaque", directory);
+  SKIFF_TRY(const std::string resolved, resolve(directory));
+  SKIFF_TRY(const UniqueFd fd, open_directory(resolved, true));
+  if (!set_layer_flag(fd.get(), kOpaqueFlag)) return failed("marking it opaque", directory);
   return {};
 }
 
 Result<void> Extractor::finish() {
-  forget_parent();
-  std::stable_sort(directories_.begin(), directories_.end(),
-                   [](const auto& a, const auto& b) { return a.first.size() > b.first.size(); });
-  for (const auto& [path, meta] : directories_) {
-    // Replaced later by something that is no directory: nothing to do.
-    const auto fd = open_directory(path, false);
-    if (!fd) continue;
-    clear_layer_flag(*fd, kImplicitFlag);
-    auto result = set_meta(*fd, meta, path);
-    ::close(*fd);
-    if (!result) return result.error();
+  std::ranges::stable_sort(directories_, std::greater<>(),
+                           [](const Directory& d) { return d.path.size(); });
+  for (const Directory& directory : directories_) {
+    const auto fd = open_directory(directory.path, false);
+    if (!fd) continue;  // a later entry replaced it
+    const timespec times[2] = {directory.modified, directory.modified};
+    if (::futimens(fd->get(), times) != 0 ||
+        (::geteuid() != 0 && ::fchmod(fd->get(), directory.mode) != 0)) {
+      return failed("setting the mode and times", directory.path);
+    }
   }
   directories_.clear();
   return {};

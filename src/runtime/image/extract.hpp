@@ -5,12 +5,16 @@
 
 #include <cstdint>
 #include <ctime>
+#include <functional>
+#include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "skiff/base/result.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::runtime {
 
@@ -25,49 +29,66 @@ struct FileMeta {
 // climbs out or holds a NUL byte.
 Result<std::string> clean_path(std::string_view path, std::size_t max_bytes = 4096);
 
+// The character devices that an image may contain: null, zero, full, random, urandom and tty, which
+// every container may open anyway. Programs that use chroot(2) need copies of them.
+std::span<const dev_t> harmless_devices();
+
 class Extractor {
  public:
   // Opens an existing directory.
   static Result<Extractor> open(const std::string& directory);
-  Extractor(Extractor&& other) noexcept;
-  Extractor& operator=(Extractor&&) = delete;
-  ~Extractor();
 
-  // Paths must come from clean_path(). Missing parents are created, and symlinks in them are
-  // resolved within the directory. An existing entry is replaced, except that directories merge.
+  // Paths must come from clean_path() and must not be the root. Missing parents are created, and
+  // symlinks in them are resolved within the directory. An existing entry is replaced, except that
+  // directories merge.
   Result<void> add_directory(const std::string& path, const FileMeta& meta);
-  // An open file to write to; end_file() gives it its owner and mode and closes it.
-  Result<int> begin_file(const std::string& path);
-  Result<void> end_file(int fd, const FileMeta& meta);
+  // `write` receives the new file's descriptor.
+  Result<void> add_file(const std::string& path, const FileMeta& meta,
+                        const std::function<Result<void>(int)>& write);
   Result<void> add_symlink(const std::string& path, const std::string& target,
                            const FileMeta& meta);
-  // `target` is a clean path of something extracted before.
-  Result<void> add_hard_link(const std::string& path, const std::string& target);
+  // `target` is a clean path, and `meta` applies to it too. If it was not extracted before, `path`
+  // becomes a placeholder for a link to a lower layer; see kLowerLinkFlag.
+  Result<void> add_hard_link(const std::string& path, const std::string& target,
+                             const FileMeta& meta);
+  // Links to `source`, a trusted path outside the directory.
+  Result<void> link_outside(const std::string& path, const std::string& source);
   Result<void> add_fifo(const std::string& path, const FileMeta& meta);
+  // Skips the device unless it is harmless and this process may create it.
+  Result<void> add_device(const std::string& path, dev_t device, const FileMeta& meta);
   // Hides what lower layers have at `path`.
   Result<void> add_whiteout(const std::string& path);
   // Hides everything lower layers have in the directory.
   Result<void> make_opaque(const std::string& directory);
-  // Directories get their owners, modes and times last: what they hold would have changed them.
+  // Sets the times of directories, which adding their entries would have changed.
   Result<void> finish();
 
  private:
-  struct ParentEntry {
-    int directory;  // borrowed
+  struct Entry {
+    int directory;  // borrowed until the next place()
     std::string name;
   };
-  explicit Extractor(int root) noexcept : root_(root) {}
-  Result<int> open_directory(const std::string& path, bool create);
-  Result<int> walk(const std::string& path);
-  Result<ParentEntry> place(const std::string& path);
-  // Takes away what is at the place; `whiteout` reports that it was one.
-  Result<void> clear(const ParentEntry& place, bool* whiteout = nullptr);
-  void forget_parent() noexcept;
+  struct Directory {
+    std::string path;  // without symlinks
+    mode_t mode;
+    timespec modified;
+  };
+  explicit Extractor(UniqueFd root) noexcept : root_(std::move(root)) {}
+  Result<std::string> resolve(const std::string& path) const;
+  // `path` comes from resolve().
+  Result<UniqueFd> open_directory(const std::string& path, bool create) const;
+  // Opens the parent directory of `path`.
+  Result<Entry> place(const std::string& path);
+  // The same, and removes what is at `path`.
+  Result<Entry> replace(const std::string& path);
+  Result<void> add_lower_link(const std::string& path, const std::string& target);
 
-  int root_;
-  std::string parent_path_;
-  int parent_ = -1;
-  std::vector<std::pair<std::string, FileMeta>> directories_;
+  UniqueFd root_;
+  // The last result of place(). The path is reset when it may lead elsewhere.
+  std::optional<std::string> parent_path_;
+  std::string resolved_parent_;
+  UniqueFd parent_;
+  std::vector<Directory> directories_;
 };
 
 }  // namespace skiff::runtime

@@ -195,7 +195,7 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
     auto fetching = contain(state.env, "runtime", layer.digest, fetch_layer(fetch, layer, diff_id));
     auto got = co_await std::move(fetching);
     if (got) {
-      state.unpacked[got->diff_id] = got->size;
+      state.note_unpacked(*got);
     } else if (!fetch->error) {
       fetch->error = annotate(got.error(), "layer " + layer.digest);
     }

@@ -105,7 +105,7 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   }
   std::vector<PendingImage> arrivals;
   std::vector<std::string> all_layers;
-  std::map<std::string, std::string> wanted;  // entry name to diff id
+  std::vector<std::string> entry_names;  // of `all_layers`
   for (const auto& image : found) {
     auto tags = tags_of(image, name);
     if (!tags) co_return tags.error();
@@ -117,19 +117,23 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
                       image.layers.size(), ids.size())};
     }
     all_layers.insert(all_layers.end(), ids.begin(), ids.end());
-    for (std::size_t i = 0; i < ids.size(); ++i) {
-      if (!missing_layers({ids[i]}).empty()) wanted.emplace(image.layers[i], ids[i]);
-    }
+    entry_names.insert(entry_names.end(), image.layers.begin(), image.layers.end());
     arrivals.push_back(
         {image.config, image.manifest, image.parsed, *tags, {}, digest_names(image, *tags)});
   }
   const Lease lease(self, all_layers);
+  Task<void> verifying = verify_layers(all_layers, LayerCheck::content);
+  co_await std::move(verifying);
+  std::map<std::string, std::string> wanted;  // entry name to diff id
+  for (std::size_t i = 0; i < all_layers.size(); ++i) {
+    if (!missing_layers({all_layers[i]}).empty()) wanted.emplace(entry_names[i], all_layers[i]);
+  }
   auto unpack = [archive = *open, target = disk, wanted, limits = options.limits] {
     return unpack_missing(*archive->archive, target, wanted, limits);
   };
   auto layers = co_await env.blocking->run(std::move(unpack));
   if (!layers) co_return layers.error();
-  for (const auto& l : *layers) unpacked[l.diff_id] = l.size;
+  for (const auto& l : *layers) note_unpacked(l);
   std::vector<Image> images;
   for (auto& arrival : arrivals) {
     const std::vector<std::string> taken = arrival.tags;

@@ -110,8 +110,11 @@ std::string ImageRecord::tag_for(std::string_view text, const std::string& defau
 Result<ImageIndex> ImageIndex::parse(std::string_view json) {
   SKIFF_TRY(const auto doc, api::parse_json(json, {256U << 20U, 32}));
   ImageIndex index;
-  if (doc["version"].as_int() != 1) {
-    return Error{Code::invalid, "unsupported image index version"};
+  if (doc["version"].as_int() > 1) {
+    return Error{Code::conflict, "a newer version of skiff wrote the image index"};
+  }
+  if (doc["version"].as_int() != 1 || !doc["layers"].is_object() || !doc["images"].is_array()) {
+    return Error{Code::invalid, "the image index is incomplete"};
   }
   for (const auto& m : doc["layers"].members()) {
     index.layers[m.name] = static_cast<std::uint64_t>(m.value.as_int());
@@ -204,6 +207,8 @@ void ImageIndex::add(ImageRecord record) {
   const std::string id = record.id;
   auto [it, fresh] = images.try_emplace(id, record);
   if (!fresh) {
+    it->second.layers = record.layers;
+    it->second.config = record.config;
     it->second.digests.merge(record.digests);
     it->second.imported_digests.merge(record.imported_digests);
   }

@@ -33,6 +33,7 @@ struct ImageIndex {
   // Further names of built-in images, which are not in `images`: full tag -> the built-in's tag.
   std::map<std::string, std::string> builtin_names;
 
+  // Code::conflict if a newer version wrote it.
   static Result<ImageIndex> parse(std::string_view json);
   std::string encode() const;
 

@@ -6,18 +6,19 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <clocale>
 #include <limits>
 #include <memory>
 
 #include "image/archive.hpp"
 #include "image/digest.hpp"
 #include "image/extract.hpp"
+#include "image/path_walk.hpp"
 
 namespace skiff::runtime {
 namespace {
 
 constexpr std::uint64_t kRatioFrom = 64ULL << 20U;
+constexpr std::size_t kTarBlock = 512;
 constexpr std::string_view kWhiteout = ".wh.";
 constexpr std::string_view kOpaque = ".wh..wh..opq";
 constexpr std::string_view kAufs = ".wh..wh.";  // aufs's own bookkeeping: not content
@@ -156,6 +157,10 @@ class LayerWriter {
       archive_set_error(a, EIO, "%s", bytes.error().message.c_str());
       return ARCHIVE_FATAL;
     }
+    // Some tools, such as umoci, do not pad the last file to a whole block.
+    static constexpr char kPadding[kTarBlock] = {};
+    if (bytes->empty()) *bytes = {kPadding, (kTarBlock - me->offset_ % kTarBlock) % kTarBlock};
+    me->offset_ += bytes->size();
     *out = bytes->data();
     return static_cast<la_ssize_t>(bytes->size());
   }
@@ -183,10 +188,9 @@ class LayerWriter {
 
   Result<void> take(archive_entry* entry) {
     SKIFF_TRY(const auto path, clean_path(entry_name(entry), limits_.path_bytes));
-    const auto slash = path.rfind('/');
-    const std::string_view name =
-        std::string_view(path).substr(slash == std::string::npos ? 0 : slash + 1);
-    const std::string above = slash == std::string::npos ? "" : path.substr(0, slash);
+    // As in other runtimes, the root always belongs to root and has mode 0755.
+    if (path.empty()) return {};
+    const auto [above, name] = split_path(path);
     if (name == kOpaque) return out_.make_opaque(above);
     if (name.starts_with(kAufs)) return {};
     if (name.starts_with(kWhiteout)) {
@@ -194,14 +198,13 @@ class LayerWriter {
       if (hidden.empty() || hidden == "." || hidden == "..") {
         return Error{Code::invalid, fmt::format("unsafe path in the image: \"{}\"", path)};
       }
-      return out_.add_whiteout(above.empty() ? std::string(hidden)
-                                             : above + "/" + std::string(hidden));
-    }
-    if (const char* target = entry_hard_link(entry); target != nullptr) {
-      SKIFF_TRY(const auto clean, clean_path(target, limits_.path_bytes));
-      return out_.add_hard_link(path, clean);
+      return out_.add_whiteout(above.empty() ? hidden : above + "/" + hidden);
     }
     const FileMeta meta = meta_of(entry);
+    if (const char* target = entry_hard_link(entry); target != nullptr) {
+      SKIFF_TRY(const auto clean, clean_path(target, limits_.path_bytes));
+      return out_.add_hard_link(path, clean, meta);
+    }
     switch (archive_entry_filetype(entry)) {
       case AE_IFDIR:
         return out_.add_directory(path, meta);
@@ -211,8 +214,10 @@ class LayerWriter {
         return out_.add_symlink(path, entry_symlink(entry), meta);
       case AE_IFIFO:
         return out_.add_fifo(path, meta);
+      case AE_IFCHR:
+        return out_.add_device(path, archive_entry_rdev(entry), meta);
       default:
-        return {};  // device nodes and sockets
+        return {};  // block devices and sockets
     }
   }
 
@@ -223,10 +228,7 @@ class LayerWriter {
       return too_big(fmt::format("holds more than {} bytes", limits_.layer_bytes));
     }
     size_ += declared;
-    SKIFF_TRY(const int fd, out_.begin_file(path));
-    auto result = copy(fd, declared);
-    auto ended = out_.end_file(fd, meta);
-    return result ? ended : result;
+    return out_.add_file(path, meta, [&](int fd) { return copy(fd, declared); });
   }
 
   Result<void> copy(int fd, std::uint64_t declared) {
@@ -259,14 +261,24 @@ class LayerWriter {
   const UnpackLimits& limits_;
   ArchiveReader tar_;
   std::uint64_t size_ = 0;
+  std::uint64_t offset_ = 0;  // in the tar stream
   std::optional<Error> error_;
 };
 
 }  // namespace
 
+ByteSource read_from(int fd) {
+  return [fd, buffer = std::vector<char>(256U << 10U)]() mutable -> Result<std::span<const char>> {
+    for (;;) {
+      const ssize_t n = ::read(fd, buffer.data(), buffer.size());
+      if (n >= 0) return std::span<const char>(buffer.data(), static_cast<std::size_t>(n));
+      if (errno != EINTR) return errno_error(errno, "failed to read the layer");
+    }
+  };
+}
+
 Result<UnpackedLayer> unpack_layer(const ByteSource& source, const std::string& directory,
                                    const UnpackLimits& limits) {
-  const Utf8Locale locale;
   SKIFF_TRY(auto out, Extractor::open(directory));
   Unpacker unpacker(source, limits);
   SKIFF_CHECK(unpacker.open());

@@ -5,7 +5,10 @@
 
 #include <algorithm>
 #include <array>
+#include <climits>
+#include <filesystem>
 #include <set>
+#include <tuple>
 
 #include "skiff/base/text.hpp"
 #include "skiff/linux/system.hpp"
@@ -15,34 +18,59 @@ namespace {
 
 // The first requires privilege in the initial user namespace; see sys::overlay_needs_userxattr.
 constexpr std::array kOverlayPrefixes = {"trusted.overlay.", "user.overlay."};
-// Both limit the work that a hostile image can cause.
-constexpr int kMaxLookupSteps = 256;
-constexpr int kMaxInheritanceDepth = 64;
+constexpr int kMaxInheritanceDepth = 64;  // limits the work that a hostile image can cause
 
 FileMeta directory_meta(const std::string& path) {
   struct stat st {};
   if (::lstat(path.c_str(), &st) != 0) return {};
-  return {st.st_mode & 07777U, st.st_uid, st.st_gid, st.st_mtim, {}};
+  return {st.st_mode & 07777U, st.st_uid, st.st_gid, st.st_mtim, image_xattrs(path)};
 }
 
-void collect_inherited(const MergedEntry& directory, int depth, DirectoryList& out) {
-  const auto& sources = directory.sources;
-  if (sources.size() < 2 || depth > kMaxInheritanceDepth) return;
-  std::size_t declared = sources.size() - 1;
-  while (declared > 0 && has_layer_flag(sources[declared], kImplicitFlag)) --declared;
-  const FileMeta wanted = directory_meta(sources[declared]);
-  const FileMeta top = directory_meta(sources.back());
+// Returns the host path of the directory that gives the directory `path` of layer `index` its
+// metadata. Like containerd, this looks for it in one lower layer at a time, follows that layer's
+// links, and does not consider whether a layer in between hides it.
+std::string declaring_directory(const std::vector<std::string>& layers, std::size_t index,
+                                std::string path) {
+  std::string found = layers[index] + path;
+  while (index > 0 && has_layer_flag(found, kImplicitFlag)) {
+    const std::string& layer = layers[--index];
+    const auto resolved = resolve_path(path, links_in(AT_FDCWD, layer));
+    struct stat st {};
+    if (!resolved) break;
+    if (::lstat((layer + *resolved).c_str(), &st) != 0 && errno == ENOENT) continue;
+    if (!S_ISDIR(st.st_mode)) break;
+    path = *resolved;
+    found = layer + path;
+  }
+  return found;
+}
+
+void collect_inherited(const std::vector<std::string>& layers, const MergedEntry& directory,
+                       int depth, DirectoryList& out) {
+  if (directory.type != S_IFDIR || depth > kMaxInheritanceDepth) return;
+  const std::string& source = directory.sources.back();
+  std::size_t index = layers.size() - 1;
+  while (layers[index] + directory.path != source) --index;
+  const FileMeta wanted = directory_meta(declaring_directory(layers, index, directory.path));
+  const FileMeta top = directory_meta(source);
+  bool correct = std::tie(top.mode, top.uid, top.gid, top.xattrs) ==
+                 std::tie(wanted.mode, wanted.uid, wanted.gid, wanted.xattrs);
   out.emplace_back(trim(directory.path, "/"), wanted);
   const std::size_t size = out.size();
 
   std::set<std::string> children;
-  for (std::size_t i = 1; i < sources.size(); ++i) {
-    std::vector<std::string> names;
-    sys::real_system().list_directory(sources[i].c_str(), names, true);
-    children.insert(names.begin(), names.end());
+  for (const std::string& path : directory.sources) {
+    std::error_code error, ignored;
+    for (std::filesystem::directory_iterator it(path, error), end; !error && it != end;
+         it.increment(error)) {
+      if (it->is_symlink(ignored)) continue;
+      if (it->is_directory(ignored)) children.insert(it->path().filename());
+      if (directory.sources.size() == 1 && it->is_character_file(ignored)) correct = false;
+    }
   }
-  for (const auto& name : children) collect_inherited(directory.child(name), depth + 1, out);
-  const bool correct = top.mode == wanted.mode && top.uid == wanted.uid && top.gid == wanted.gid;
+  for (const auto& name : children) {
+    collect_inherited(layers, directory.child(name), depth + 1, out);
+  }
   if (correct && out.size() == size) out.pop_back();
 }
 
@@ -57,9 +85,9 @@ std::vector<std::string> distinct_layers(const std::vector<std::string>& layers)
   return out;
 }
 
-bool set_layer_flag(int directory, std::string_view flag) {
+bool set_layer_flag(int fd, std::string_view flag) {
   const auto set = [&](std::string prefix) {
-    return ::fsetxattr(directory, prefix.append(flag).c_str(), "y", 1, 0) == 0;
+    return ::fsetxattr(fd, prefix.append(flag).c_str(), "y", 1, 0) == 0;
   };
   return set(kOverlayPrefixes[0]) || (errno == EPERM && set(kOverlayPrefixes[1]));
 }
@@ -103,35 +131,71 @@ MergedEntry MergedEntry::child(const std::string& name) const {
   return out;
 }
 
-Result<MergedEntry> resolve_in_layers(const std::vector<std::string>& layers, std::string path) {
-  if (path.find('\0') != std::string::npos) return Error{Code::invalid, "the path has a NUL byte"};
-  std::vector<MergedEntry> stack = {MergedEntry::root(layers)};
-  std::string_view rest = path;
-  for (int steps = 0; !rest.empty(); ++steps) {
-    if (steps == kMaxLookupSteps) {
-      return Error{Code::invalid, "too many path components or symbolic links"};
+const MergedEntry& MergedView::entry(const std::string& path) {
+  if (const auto it = entries_.find(path); it != entries_.end()) return it->second;
+  const auto [parent, name] = split_path(path);
+  return entries_.emplace(path, entry(parent).child(name)).first->second;
+}
+
+std::optional<std::string> MergedView::read_link(const std::string& path) {
+  const MergedEntry& found = entry(path);
+  if (found.type != S_IFLNK) return std::nullopt;
+  return links_in(AT_FDCWD, "")(found.sources.front());
+}
+
+Result<MergedEntry> MergedView::resolve(std::string path) {
+  const auto links = [this](const std::string& at) { return read_link(at); };
+  SKIFF_TRY(const std::string resolved, resolve_path(std::move(path), links));
+  return entry(resolved);
+}
+
+Result<LinkList> lower_links(const std::vector<std::string>& lower, const std::string& layer) {
+  LinkList links;
+  if (!has_layer_flag(layer, kLowerLinkFlag)) return links;
+  for_each_entry(layer, [&](const std::string& path, const struct stat& st) {
+    if (!S_ISREG(st.st_mode) || !has_layer_flag(layer + path, kLowerLinkFlag)) return;
+    std::string& target = links.emplace_back(path.substr(1), "").second;
+    sys::real_system().read_file((layer + path).c_str(), target, PATH_MAX);
+  });
+  MergedView view(distinct_layers(lower));
+  for (auto& [path, target] : links) {
+    SKIFF_TRY(const std::string clean, clean_path(target));
+    const auto [parent, name] = split_path(clean);
+    SKIFF_TRY(const MergedEntry directory, view.resolve(parent));
+    const MergedEntry file = directory.child(name);
+    if (file.type == 0 || file.type == S_IFDIR) {
+      return Error{Code::invalid, "corrupt image: " + path + " is a hard link to " + target +
+                                      ", which is not a file of the image"};
     }
-    const std::string name(next_token(rest, '/'));
-    if (name == ".." && stack.size() > 1) stack.pop_back();
-    if (name.empty() || name == "." || name == "..") continue;
-    MergedEntry entry = stack.back().child(name);
-    if (entry.type != S_IFLNK) {
-      stack.push_back(std::move(entry));
-      continue;
-    }
-    std::string target;
-    const int status = sys::real_system().read_link(AT_FDCWD, entry.sources[0].c_str(), target);
-    if (status < 0) return errno_error(-status, "failed to read the link " + entry.path);
-    if (target.starts_with('/')) stack.resize(1);
-    path = target.append("/").append(rest);
-    rest = path;
+    target = file.sources.front();
   }
-  return std::move(stack.back());
+  return links;
 }
 
 DirectoryList inherited_directories(const std::vector<std::string>& layers) {
   DirectoryList out;
-  collect_inherited(MergedEntry::root(layers), 0, out);
+  if (layers.empty()) return out;
+  collect_inherited(layers, MergedEntry::root(distinct_layers(layers)), 0, out);
+  return out;
+}
+
+std::vector<std::pair<std::string, std::string>> image_xattrs(const std::string& path) {
+  std::vector<std::pair<std::string, std::string>> out;
+  const auto read = [](const auto& call) {
+    std::string bytes(static_cast<std::size_t>(std::max<ssize_t>(call(nullptr, 0), 0)), '\0');
+    if (!bytes.empty() && call(bytes.data(), bytes.size()) < 0) bytes.clear();
+    return bytes;
+  };
+  const std::string names =
+      read([&](char* to, std::size_t size) { return ::llistxattr(path.c_str(), to, size); });
+  for (const std::string_view part : split(names, '\0')) {
+    const std::string name(part);
+    if (name.empty() || is_overlay_attribute(name) || name == "security.selinux") continue;
+    out.emplace_back(name, read([&](char* to, std::size_t size) {
+                       return ::lgetxattr(path.c_str(), name.c_str(), to, size);
+                     }));
+  }
+  std::ranges::sort(out);
   return out;
 }
 

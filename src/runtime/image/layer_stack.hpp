@@ -4,12 +4,14 @@
 
 #include <sys/stat.h>
 
+#include <map>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "image/extract.hpp"
+#include "image/path_walk.hpp"
 
 namespace skiff::runtime {
 
@@ -17,12 +19,15 @@ namespace skiff::runtime {
 // repetitions, and the topmost occurrence shadows every entry of the lower ones.
 std::vector<std::string> distinct_layers(const std::vector<std::string>& layers);
 
-// Directory flags, stored as attributes in overlayfs's namespace. Images cannot set attributes
+// Flags, stored as attributes in overlayfs's namespace. Images cannot set attributes
 // there and containers cannot see them.
 inline constexpr std::string_view kOpaqueFlag = "opaque";
 // The layer has entries below the directory, but no entry for the directory itself.
 inline constexpr std::string_view kImplicitFlag = "skiff-implicit";
-bool set_layer_flag(int directory, std::string_view flag);  // sets errno on failure
+// On a regular file: it stands for a hard link to a lower layer's file, whose path it contains.
+// On a layer's root: the layer has such files.
+inline constexpr std::string_view kLowerLinkFlag = "skiff-link";
+bool set_layer_flag(int fd, std::string_view flag);  // sets errno on failure
 void clear_layer_flag(int directory, std::string_view flag);
 bool has_layer_flag(const std::string& directory, std::string_view flag);
 bool is_overlay_attribute(std::string_view name);
@@ -39,13 +44,43 @@ struct MergedEntry {
   MergedEntry child(const std::string& name) const;
 };
 
-// Follows symbolic links within the image. Code::invalid for a loop.
-Result<MergedEntry> resolve_in_layers(const std::vector<std::string>& layers, std::string path);
+// Looks up paths in the merged view, and caches the results.
+class MergedView {
+ public:
+  explicit MergedView(const std::vector<std::string>& layers) {
+    entries_.emplace("", MergedEntry::root(layers));
+  }
+  // `path` is absolute and normalized. Does not follow symbolic links.
+  const MergedEntry& entry(const std::string& path);
+  std::optional<std::string> read_link(const std::string& path);  // a LinkReader
+  // Follows symbolic links within the image. Fails like resolve_path().
+  Result<MergedEntry> resolve(std::string path);
 
-// An implicit directory must keep the owner and mode that a lower layer gave it. Layers are shared
-// between images, so that takes an extra top layer for each affected image. Returns that layer's
-// directories by relative path, parents first; empty if the image needs none.
+ private:
+  std::map<std::string, MergedEntry> entries_;
+};
+
+inline Result<MergedEntry> resolve_in_layers(const std::vector<std::string>& layers,
+                                             std::string path) {
+  return MergedView(layers).resolve(std::move(path));
+}
+
+// Layers are shared between images and unpacked independently. What depends on the layers below is
+// therefore put into generated layers; the next two functions return their content.
+
+// The hard links from `layer` to files of `lower`, as relative path and host path of the file.
+// Code::invalid if a file does not exist.
+using LinkList = std::vector<std::pair<std::string, std::string>>;
+Result<LinkList> lower_links(const std::vector<std::string>& lower, const std::string& layer);
+
+// The directories of an extra top layer by relative path, parents first; empty if none is needed.
+// It gives implicit directories the owner, mode and attributes that a lower layer gave them. It
+// also turns directories with whiteouts into merged ones, because overlayfs lists the whiteouts of
+// others. `layers` may have repetitions.
 using DirectoryList = std::vector<std::pair<std::string, FileMeta>>;
 DirectoryList inherited_directories(const std::vector<std::string>& layers);
+
+// The extended attributes of an entry, except those of overlayfs and SELinux, sorted by name.
+std::vector<std::pair<std::string, std::string>> image_xattrs(const std::string& path);
 
 }  // namespace skiff::runtime

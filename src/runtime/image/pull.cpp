@@ -73,6 +73,8 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
                                 parsed->layers.size(), config_document->diff_ids.size())};
   }
   const Lease lease(self, config_document->diff_ids);
+  Task<void> verifying = verify_layers(config_document->diff_ids, pull->check);
+  co_await std::move(verifying);
   const auto work = std::make_shared<Fetch>(env.executor);
   work->state = self;
   work->pull = pull;
@@ -202,14 +204,15 @@ Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
   pull->result = std::move(result);
 }
 
-Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring) {
+Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring, LayerCheck check) {
   const auto state = state_;
   if (const auto* builtin = state->builtin_tag(ref); builtin != nullptr) {
     const std::string tag = *builtin;
     auto image = co_await state->builtin_image(tag);
     co_return std::move(image);
   }
-  const std::string key = ref + "\n" + keyring.fingerprint();
+  const std::string key =
+      fmt::format("{} {} {}", ref, keyring.fingerprint(), static_cast<int>(check));
   const auto running = state->pulls.find(key);
   std::shared_ptr<State::Pull> pull;
   if (running != state->pulls.end()) {
@@ -217,6 +220,7 @@ Task<Result<Image>> ImageStore::pull(std::string ref, Keyring keyring) {
   } else {
     pull = std::make_shared<State::Pull>(state->env.executor);
     pull->progress.ref = ref;
+    pull->check = check;
     state->pulls.emplace(key, pull);
     // May end before spawn() returns, and then is off the list again.
     state->group.spawn("image pull", state->run_pull(key, std::move(keyring)));

@@ -41,6 +41,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
     std::optional<Result<Image>> result;
     Signal done;
     PullProgress progress;
+    LayerCheck check = LayerCheck::metadata;
   };
   // Protects an incoming image's layers from removal.
   class Lease {
@@ -67,7 +68,10 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<Result<Image>> builtin_image(std::string tag);
   const std::string* builtin_tag(const std::string& ref) const;
   PackedRule packed_rule() const;
+  // The layers that have to be unpacked: absent ones, and those that verify_layers() found damaged.
   std::vector<std::string> missing_layers(const std::vector<std::string>& diff_ids) const;
+  Task<void> verify_layers(std::vector<std::string> diff_ids, LayerCheck check);
+  void note_unpacked(const NewLayer& layer);
 
   Task<Result<std::vector<Image>>> import_fd(int fd, std::string name);
   Result<std::unique_ptr<http::Client>> make_http(const RegistrySettings& settings) const;
@@ -89,6 +93,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   LocalNodeSettings local_node;
   SharedImages shared;
   std::map<std::string, std::uint64_t> unpacked;  // layers in place that the index lacks still
+  std::set<std::string> damaged;                  // layers
   bool changing = false;
   Signal changed;
   std::map<std::string, Builtin> builtins;                       // by full tag

@@ -23,7 +23,11 @@ Error in_use_error(const std::string& ref) {
 }  // namespace
 
 ImageStore::State::State(Env e, ImageOptions o)
-    : env(e), options(std::move(o)), disk(options.root), group(e.executor), changed(e.executor) {}
+    : env(e),
+      options(std::move(o)),
+      disk(options.root, options.confine_unpacking),
+      group(e.executor),
+      changed(e.executor) {}
 
 ImageStore::State::Lease::Lease(std::shared_ptr<State> state, std::vector<std::string> layers)
     : state_(std::move(state)), layers_(std::move(layers)) {
@@ -41,13 +45,32 @@ std::vector<std::string> ImageStore::State::missing_layers(
     const std::vector<std::string>& diff_ids) const {
   std::vector<std::string> missing;
   for (const auto& id : diff_ids) {
-    if (!index.layers.contains(id) && !unpacked.contains(id)) missing.push_back(id);
+    const bool present = index.layers.contains(id) || unpacked.contains(id);
+    if (!present || damaged.contains(id)) missing.push_back(id);
   }
   return missing;
 }
 
+Task<void> ImageStore::State::verify_layers(std::vector<std::string> diff_ids, LayerCheck check) {
+  const auto self = shared_from_this();
+  std::set<std::string> ids(diff_ids.begin(), diff_ids.end());
+  for (const auto& id : missing_layers(diff_ids)) ids.erase(id);
+  auto verify = [target = disk, ids, check] {
+    std::set<std::string> failed = ids;
+    std::erase_if(failed, [&](const std::string& id) { return target.is_intact(id, check); });
+    return failed;
+  };
+  std::set<std::string> found = co_await env.blocking->run(std::move(verify));
+  damaged.merge(found);
+}
+
+void ImageStore::State::note_unpacked(const NewLayer& layer) {
+  unpacked[layer.diff_id] = layer.size;
+  damaged.erase(layer.diff_id);
+}
+
 Image ImageStore::State::view(const ImageRecord& record, bool is_shared) const {
-  const ImageDisk place = is_shared ? ImageDisk(local_node.shared_store) : disk;
+  const ImageDisk place = is_shared ? ImageDisk(local_node.shared_store, true) : disk;
   const auto& sizes = is_shared ? shared.index.layers : index.layers;
   Image image;
   image.id = record.id;
@@ -93,18 +116,16 @@ Task<Result<Image>> ImageStore::State::admit(PendingImage arrival) {
   record.tags.insert(arrival.tags.begin(), arrival.tags.end());
   record.digests.insert(arrival.digests.begin(), arrival.digests.end());
   record.imported_digests = std::move(arrival.imported_digests);
-  record.layers = arrival.parsed.diff_ids;
   record.config = arrival.parsed.config;
   if (!arrival.manifest.empty()) record.manifest = sha256_hex(arrival.manifest);
-  const std::string top = sha256_hex("inherited directories of " + record.id);
-  const Lease lease(self, std::vector<std::string>(1, top));
-  auto inherit = [target = disk, layers = record.layers, top] {
-    return target.make_directory_layer(layers, top);
+  const std::vector<std::string> generated = generated_layer_ids(arrival.parsed.diff_ids);
+  const Lease lease(self, generated);
+  auto generate = [target = disk, ids = arrival.parsed.diff_ids] {
+    return target.generate_layers(ids);
   };
-  SKIFF_CO_TRY(const bool has_top, co_await env.blocking->run(std::move(inherit)));
-  if (has_top) {
-    record.layers.push_back(top);
-    unpacked[top] = 0;
+  SKIFF_CO_TRY(record.layers, co_await env.blocking->run(std::move(generate)));
+  for (const auto& layer : record.layers) {
+    if (std::ranges::count(generated, layer) != 0) unpacked[layer] = 0;
   }
   auto write = [target = disk, config = std::move(arrival.config), hex,
                 manifest = std::move(arrival.manifest)]() -> Result<void> {
@@ -148,6 +169,7 @@ Task<void> ImageStore::State::collect() {
   if (!done) co_return;
   // A layer may have been referenced again while the index was being written.
   std::erase_if(dropped, [this](const auto& id) { return leases.contains(id); });
+  for (const auto& id : dropped) damaged.erase(id);
   for (auto it = unpacked.begin(); it != unpacked.end();) {
     const bool kept = leases.contains(it->first);
     if (!kept) dropped.push_back(it->first);
@@ -248,15 +270,8 @@ Task<Result<void>> ImageStore::open() {
   const auto day_ago =
       std::chrono::time_point_cast<std::chrono::seconds>(state->env.clock->wall() - 24h);
   auto read = [disk = state->disk, day_ago]() -> Result<Found> {
-    SKIFF_TRY(const auto json, disk.open());
     Found found;
-    if (!json.empty()) {
-      auto index = ImageIndex::parse(json);
-      if (!index)
-        return annotate(index.error(),
-                        "the image index is corrupt; remove the images directory to start over");
-      found.index = std::move(*index);
-    }
+    SKIFF_TRY(found.index, disk.open());
     std::vector<std::string> layers, blobs;
     for (const auto& [id, size] : found.index.layers) layers.push_back(id);
     for (const auto& [id, record] : found.index.images) {

@@ -67,7 +67,7 @@ TEST_CASE("a layer is unpacked with its digests, plain or packed") {
   const std::vector<Entry> entries{{"bin", 'd', "", 0755},
                                    {"bin/tool", 'f', "#!", 04755},
                                    {"bin/link", 'l', "/bin/tool"},
-                                   {"bin/twin", 'h', "bin/tool"},
+                                   {"bin/twin", 'h', "bin/tool", 04755},
                                    {"données/é", 'f', "é"},
                                    {"fifo", 'p', ""},
                                    {"null", 'c', ""}};

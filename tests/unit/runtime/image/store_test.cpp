@@ -64,6 +64,7 @@ struct Store {
     o.default_registry = std::move(registry);
     o.architecture = "amd64";
     o.packed_free_percent = 0;
+    o.confine_unpacking = false;
     return o;
   }
   ImageStore* operator->() { return &store; }
