@@ -74,6 +74,14 @@ enum BindFlags : std::uint64_t {
   bind_noexec = 1024,
 };
 
+// Files of /proc that only report, and that tools such as LXCFS replace with a volume.
+inline constexpr std::string_view replaceable_proc_files[] = {
+    "/proc/cpuinfo", "/proc/diskstats",
+    "/proc/loadavg", "/proc/meminfo",
+    "/proc/net/dev", "/proc/slabinfo",
+    "/proc/stat",    "/proc/swaps",
+    "/proc/uptime",  "/proc/sys/crypto/fips_enabled"};
+
 // Returns a step's name for error messages, such as "mounting".
 std::string_view describe(Step step) noexcept;
 

@@ -221,10 +221,12 @@ std::vector<std::string> RuntimeFixture::leftovers() const {
   }
   auto cgroups = sys::make_cgroups(sys::real_system(), options().cgroup_parent);
   if (cgroups) {
-    for (const char* group : {"pods/besteffort", "pods/burstable", "pods/guaranteed"}) {
+    for (const char* group : {"kubepods/besteffort", "kubepods/burstable", "kubepods"}) {
       auto names = (*cgroups)->children(group);
       if (!names) continue;
-      for (const auto& name : *names) out.push_back(std::string("cgroup: ") + group + "/" + name);
+      for (const auto& name : *names) {
+        if (name.starts_with("pod")) out.push_back(std::string("cgroup: ") + group + "/" + name);
+      }
     }
     auto pids = (*cgroups)->processes("");
     if (pids) {

@@ -8,7 +8,7 @@
 // STATE_DIR/                      volatile: invalid after a reboot
 //   sandboxes/ID/                 sandbox.json, shim.sock, resolv.conf, hostname, hosts, shm/
 //   sandboxes/ID/containers/CID/  container.json, config.json (the bundle), rootfs/, start, exit
-//   netns/ID                      the pod's network namespace, pinned by a bind mount
+// NETNS_DIR/cni-UUID              the pod's network namespace, pinned by a bind mount
 // DATA_DIR/containers/CID/        the container's writable layer: upper/ and work/
 //
 // Use only on the event loop; file and cgroup work runs in env.blocking. Calls for different
@@ -78,7 +78,7 @@ struct SandboxConfig {
   static constexpr std::int64_t user_count = 65536;
   StringMap sysctls;  // "net.ipv4.ip_local_port_range" -> "1024 65000"
   std::int64_t shm_size_bytes = 64 << 20;
-  std::string runtime_handler;  // RuntimeClass handler; only "" (the built-in executor) is known
+  std::string runtime_handler;  // RuntimeClass handler; "" is the built-in executor
 };
 
 enum class Propagation : std::uint8_t { none, host_to_container, bidirectional };
@@ -263,9 +263,18 @@ class Stream {
   virtual void kill() = 0;
 };
 
+// In RuntimeOptions::handlers, stands for the built-in executor.
+inline constexpr const char* kBuiltinRuntime = "skiff";
+// Where `ip netns` and CNI tools look for network namespaces.
+inline constexpr const char* kStandardNetnsDirectory = "/var/run/netns";
+
 struct RuntimeOptions {
   std::string state_dir;  // /run/skiff
   std::string data_dir;   // DATA_DIR/runtime
+  std::string netns_dir;  // instances may share it; "": STATE_DIR/netns
+  // RuntimeClass handler -> absolute path of a runc-compatible program, or kBuiltinRuntime. Extends
+  // and overrides the well-known runtimes that are detected.
+  StringMap handlers;
   // argv of the shim up to and excluding its own arguments, e.g. {"skiff", "shim"}. The program is
   // always the running executable.
   std::vector<std::string> shim_command = {"skiff", "shim"};
@@ -284,7 +293,7 @@ struct RuntimeInfo {
   std::string cgroup_driver = "cgroupfs";
   bool ready = false;
   std::string message;                // the reason, if not ready
-  std::vector<std::string> handlers;  // RuntimeClass handlers: the installed external OCI runtimes
+  std::vector<std::string> handlers;  // RuntimeClass handlers: configured or detected
 };
 
 class Runtime {

@@ -28,6 +28,7 @@ Task<Result<void>> kill_pods(Env env, std::string data_dir) {
   runtime::RuntimeOptions options;
   options.state_dir = runtime_state_dir(data_dir);
   options.data_dir = data_dir + "/runtime";
+  options.netns_dir = runtime::kStandardNetnsDirectory;
   std::error_code ec;
   if (!fs::exists(options.state_dir, ec)) co_return Result<void>();  // nothing since the last boot
   auto created = runtime::make_runtime(env, std::move(options));

@@ -420,6 +420,11 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   runtime::RuntimeOptions runtime_options;
   runtime_options.state_dir = runtime_state_dir(options_.data_dir);
   runtime_options.data_dir = options_.data_dir + "/runtime";
+  runtime_options.netns_dir = runtime::kStandardNetnsDirectory;
+  for (const std::string& handler : options_.runtime_handlers) {
+    const std::size_t equals = handler.find('=');
+    runtime_options.handlers[handler.substr(0, equals)] = handler.substr(equals + 1);
+  }
   runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
   auto created = runtime::make_runtime(component_env(env_, "runtime"), std::move(runtime_options));
   if (!created) {

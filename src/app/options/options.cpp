@@ -210,6 +210,9 @@ void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels to set on this node");
   f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
         "taints to set when this node first registers");
+  f.add("runtime-handler", &o.runtime_handlers, "NAME=PATH,...",
+        "RuntimeClass handlers; PATH is the absolute path of a runc-compatible OCI runtime, or "
+        "skiff for the built-in runtime");
   f.add("deleted-volume-retention", &o.deleted_volume_retention, "DURATION",
         "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
         "it at once (default: --history on a server, 24h on an agent)");
@@ -383,6 +386,15 @@ Result<void> check_node(ServerOptions& o, std::span<const std::string_view> comp
   for (const std::string& label : o.node_labels) {
     if (label.find('=') == std::string::npos)
       return bad_request("--node-label " + label + ": expected KEY=VALUE");
+  }
+  for (const std::string& handler : o.runtime_handlers) {
+    const std::size_t equals = handler.find('=');
+    const std::string program = equals == std::string::npos ? "" : handler.substr(equals + 1);
+    if (equals == 0 || handler.starts_with("skiff=") ||
+        (program != "skiff" && !program.starts_with('/'))) {
+      return bad_request("--runtime-handler " + handler +
+                         ": expected NAME=/PATH or NAME=skiff, with a NAME other than skiff");
+    }
   }
   for (const std::string& taint : o.node_taints) {
     const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||

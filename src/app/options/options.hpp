@@ -67,9 +67,10 @@ struct ServerOptions {
   std::string default_registry = "docker.io";  // where short image names are pulled from; "": none
   std::string registries;      // a registries.yaml; "": that of /etc/skiff, if there is one
   std::string kubelet_config;  // a KubeletConfiguration, YAML
-  std::vector<std::string> node_labels;  // "KEY=VALUE"
-  std::vector<std::string> node_taints;  // "KEY=VALUE:EFFECT"
-  std::vector<std::string> manifests;    // directories beside DATA_DIR/manifests
+  std::vector<std::string> node_labels;       // "KEY=VALUE"
+  std::vector<std::string> runtime_handlers;  // "NAME=PATH"
+  std::vector<std::string> node_taints;       // "KEY=VALUE:EFFECT"
+  std::vector<std::string> manifests;         // directories beside DATA_DIR/manifests
   std::string helm_job_image = "rancher/klipper-helm:v0.9.8-build20250709";
   std::string ingress_ports = "80,443";  // for HTTP and HTTPS
   std::string proxy_mode;                // nftables, userspace, or "" to detect

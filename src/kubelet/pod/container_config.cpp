@@ -84,6 +84,10 @@ std::string log_directory_name(const Value& pod) {
   return m.namespace_() + "_" + m.name() + "_" + m.uid();
 }
 
+std::string container_log_name(const std::string& container, int attempt) {
+  return container + "/" + std::to_string(attempt) + ".log";
+}
+
 Result<runtime::SandboxConfig> sandbox_config(const Value& pod, const Options& options,
                                               std::uint32_t attempt) {
   const auto spec = corev1::Pod(pod).spec();

@@ -25,5 +25,7 @@ Result<runtime::ContainerConfig> container_config(const Value& pod, const Value&
 
 // NAMESPACE_NAME_UID, below the log directory.
 std::string log_directory_name(const Value& pod);
+// "NAME/ATTEMPT.log", relative to that directory.
+std::string container_log_name(const std::string& container, int attempt);
 
 }  // namespace skiff::kubelet

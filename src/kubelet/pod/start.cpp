@@ -448,7 +448,7 @@ Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
   if (const std::string& target = container["targetContainerName"].as_string(); !target.empty()) {
     if (const auto status = instance(target, false)) config->process_target = status->id;
   }
-  config->log_path = name + "/" + std::to_string(attempt) + ".log";
+  config->log_path = container_log_name(name, attempt);
   Task<Result<void>> running = create_and_start(pod, std::move(*config));
   co_return co_await std::move(running);
 }
@@ -461,7 +461,7 @@ Task<Result<void>> PodWorker::create_and_start(ObjectPtr pod, runtime::Container
     return start_failed(name, reason, error);
   };
   VolumeManager::Lock lock = co_await ctx_.volumes.lock(pod->uid());
-  const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config.mounts);
+  const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config);
   if (!prepared) co_return refuse("CreateContainerError", prepared.error());
   auto creating = ctx_.runtime.create_container(sandbox_id_, std::move(config));
   Result<std::string> id = co_await measure_runtime(env_, "create_container", std::move(creating));
@@ -552,7 +552,8 @@ Task<void> PodWorker::prune_instances(std::string name) {
     const std::string id = list.front().id;
     messages_.erase(id);
     list.erase(list.begin());
-    const auto status = ctx_.runtime.container_status(id);
+    const auto status = container_status(id);
+    restored_.erase(id);
     co_await ctx_.runtime.remove_container(id);
     if (!status) continue;
     // A crash loop would otherwise leave two files for each restart.

@@ -12,6 +12,7 @@
 
 #include "skiff/base/files.hpp"
 #include "skiff/linux/system.hpp"
+#include "skiff/runtime/mount_targets.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
@@ -157,18 +158,12 @@ bool source_is_directory(const runtime::Mount& mount) {
   return directory;
 }
 
-// Absolute and normalized, with a trailing slash.
-std::string mount_prefix(const runtime::Mount& mount) {
-  return fs::path("/./" + mount.container_path + "/").lexically_normal();
-}
-
 }  // namespace
 
 Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
-                                   std::vector<runtime::Mount>& mounts) {
-  std::map<std::string, const runtime::Mount*> by_path;
-  for (runtime::Mount& mount : mounts) {
-    by_path[mount_prefix(mount)] = &mount;
+                                   runtime::ContainerConfig& container) {
+  if (volumes.empty()) return {};
+  for (runtime::Mount& mount : container.mounts) {
     if (mount.sub_path.empty() || !volumes.contains(mount.host_path)) continue;
     if (fs::path(mount.sub_path).lexically_normal() == ".") continue;
     // The visible entry may be a mount point, or a directory of links that lead out of it.
@@ -177,8 +172,18 @@ Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
     if (fs::exists(fs::path(mount.host_path) / in_data, ec)) mount.sub_path = in_data;
   }
   // The runtime adds these file mounts itself.
-  for (const char* file : {"/etc/hostname/", "/etc/hosts/", "/etc/resolv.conf/"}) {
-    by_path.emplace(file, nullptr);
+  std::vector<runtime::Mount> mounts;
+  for (const char* file : {"/etc/hostname", "/etc/hosts", "/etc/resolv.conf"}) {
+    mounts.emplace_back().container_path = file;
+  }
+  for (runtime::Mount mount : container.mounts) {
+    mount.container_path = fs::path("/./" + mount.container_path).lexically_normal();
+    mounts.push_back(std::move(mount));
+  }
+  SKIFF_TRY(const auto targets, runtime::mount_targets(container.rootfs.lower_dirs, mounts));
+  std::map<std::string, const runtime::Mount*> by_path;  // with a trailing slash
+  for (std::size_t i = 0; i < mounts.size(); ++i) {
+    by_path[targets[i] + "/"] = mounts[i].host_path.empty() ? nullptr : &mounts[i];
   }
   std::vector<std::string> parents;  // the mounts around the current one, outermost first
   for (const auto& [path, mount] : by_path) {

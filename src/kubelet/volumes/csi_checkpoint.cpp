@@ -1,5 +1,6 @@
 #include "volumes/csi_checkpoint.hpp"
 
+#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -9,6 +10,8 @@
 
 #include "skiff/api/value.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/unique_fd.hpp"
+#include "skiff/linux/system.hpp"
 #include "volumes/mount_points.hpp"
 
 namespace skiff::kubelet {
@@ -54,17 +57,35 @@ std::optional<CsiCheckpoint> read_record(const fs::path& directory, const std::s
   return r;
 }
 
-// Sets the group and grants it read and write access, and search access for directories.
-Result<void> chown_entry(const std::string& path, std::int64_t group) {
+// Sets the group of `name` and everything below it, and grants it read and write access, and search
+// access for directories. Another pod may be swapping entries for symlinks, so each is opened once
+// and changed through its descriptor. `path` is for error messages.
+Result<void> chown_tree(int parent, const std::string& name, const std::string& path, gid_t group,
+                        int depth) {
+  constexpr int kMaxDepth = 512;  // each level holds a descriptor
+  if (depth > kMaxDepth) return errno_error(ENAMETOOLONG, "chown " + path);
+  const UniqueFd fd(
+      ::openat(parent, name.c_str(), O_PATH | O_CLOEXEC | (depth > 0 ? O_NOFOLLOW : 0)));
+  if (!fd && errno == ENOENT) return {};
   struct stat now {};
-  if (::lstat(path.c_str(), &now) != 0) return errno_error(errno, "stat " + path);
-  if (::lchown(path.c_str(), static_cast<uid_t>(-1), static_cast<gid_t>(group)) != 0) {
+  if (!fd || ::fstat(fd.get(), &now) != 0) return errno_error(errno, "stat " + path);
+  const std::string opened = "/proc/self/fd/" + std::to_string(fd.get());
+  const bool directory = S_ISDIR(now.st_mode);
+  std::vector<std::string> names;
+  if (const int r = directory ? sys::real_system().list_directory(opened.c_str(), names) : 0;
+      r < 0) {
+    return errno_error(-r, "read " + path);
+  }
+  // The entries come first, because the top directory marks completion.
+  for (const std::string& child : names) {
+    SKIFF_CHECK(chown_tree(fd.get(), child, path + "/" + child, group, depth + 1));
+  }
+  if (::fchownat(fd.get(), "", static_cast<uid_t>(-1), group, AT_EMPTY_PATH) != 0) {
     return errno_error(errno, "chown " + path);
   }
   if (S_ISLNK(now.st_mode)) return {};
-  const bool directory = S_ISDIR(now.st_mode);
   const mode_t mode = (now.st_mode & 07777U) | (directory ? S_ISGID | 0070U : 0060U);
-  if (::chmod(path.c_str(), mode) != 0) return errno_error(errno, "chmod " + path);
+  if (::chmod(opened.c_str(), mode) != 0) return errno_error(errno, "chmod " + path);
   return {};
 }
 
@@ -136,12 +157,7 @@ Result<void> apply_fs_group(const std::string& path, std::int64_t group, bool al
   const bool right = static_cast<std::int64_t>(top.st_gid) == group &&
                      (top.st_mode & (S_ISGID | 0070U)) == (S_ISGID | 0070U);
   if (right && !always) return {};
-  std::error_code ec;
-  for (auto it = fs::recursive_directory_iterator(path, ec); it != fs::end(it); it.increment(ec)) {
-    if (ec) return errno_error(ec.value(), "read " + path);
-    SKIFF_CHECK(chown_entry(it->path(), group));
-  }
-  return chown_entry(path, group);  // last, because it marks completion
+  return chown_tree(AT_FDCWD, path, path, static_cast<gid_t>(group), 0);
 }
 
 }  // namespace skiff::kubelet

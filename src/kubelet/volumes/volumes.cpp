@@ -206,12 +206,12 @@ Task<VolumeManager::Lock> VolumeManager::lock(std::string uid) {
 }
 
 Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr pod,
-                                                 std::vector<runtime::Mount>* mounts) {
+                                                 runtime::ContainerConfig* container) {
   std::set<std::string> volumes;
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
     if (is_from_api(type_of(volume))) volumes.insert(path_of(pod->root(), volume));
   }
-  auto prepare = [&volumes, mounts] { return prepare_nested_mounts(volumes, *mounts); };
+  auto prepare = [&volumes, container] { return prepare_nested_mounts(volumes, *container); };
   co_return co_await env_.blocking->run(std::move(prepare));
 }
 

@@ -70,7 +70,7 @@ class VolumeManager {
   using Lock = std::shared_ptr<void>;
   Task<Lock> lock(std::string uid);
   // Applies prepare_nested_mounts() to all mounts of one container. Requires the lock.
-  Task<Result<void>> prepare_mounts(ObjectPtr pod, std::vector<runtime::Mount>* mounts);
+  Task<Result<void>> prepare_mounts(ObjectPtr pod, runtime::ContainerConfig* container);
   // The container's block devices among these volumes.
   Result<std::vector<runtime::Device>> devices(const Value& pod, const Value& container) const;
   // Returns true if the pod still has CSI volumes to unpublish.
@@ -145,10 +145,10 @@ class VolumeManager {
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
                               std::int64_t fs_group);
 
-// Creates the mount points of the `mounts` that are nested in one of `volumes`, the directories
+// Creates the mount points of a container that are nested in one of `volumes`, the directories
 // written by write_atomically(). The runtime cannot, because these are mounted read-only. The mount
 // points survive updates. May rewrite the subPaths into `volumes`. Blocking.
 Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
-                                   std::vector<runtime::Mount>& mounts);
+                                   runtime::ContainerConfig& container);
 
 }  // namespace skiff::kubelet

@@ -11,7 +11,9 @@
 #include "image/layer_stack.hpp"
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/users.hpp"
+#include "spec/mount_order.hpp"
 #include "spec/oci_config.hpp"
+#include "spec/root_steps.hpp"
 #include "spec/seccomp_json.hpp"
 
 namespace skiff::runtime {
@@ -64,13 +66,12 @@ Result<std::vector<HostDevice>> devices(const ContainerConfig& c) {
   return out;
 }
 
-constexpr const char* kernel_directories[] = {"proc", "sys", "dev"};
-
 // A link would move the kernel file system away from its masks (CVE-2023-27561). This is checked
 // here so that it also holds for external runtimes.
 Result<void> check_kernel_directories(const std::vector<std::string>& layers) {
-  for (const char* name : kernel_directories) {
-    const MergedEntry entry = MergedEntry::root(layers).child(name);
+  MergedView image(layers);
+  for (const char* path : kernel_directories) {
+    const MergedEntry& entry = image.entry(path);
     if (entry.type == 0 || entry.type == S_IFDIR) continue;
     return Error{Code::invalid, "failed to use the image: " + entry.path +
                                     " is not a plain directory; remove it from the image"};
@@ -95,9 +96,8 @@ Result<std::vector<Mount>> make_anonymous_volumes(const ContainerStart& s,
     if (entry->path.empty() || (entry->type != 0 && entry->type != S_IFDIR)) continue;
     volumes[entry->path] = std::move(entry->sources);
   }
-  std::vector<std::string> provided;
-  for (const char* name : kernel_directories) provided.push_back(std::string("/") + name);
-  for (const Mount& m : mounts) provided.push_back(m.container_path);
+  SKIFF_TRY(auto provided, mount_targets(s.config.rootfs.lower_dirs, mounts));
+  provided.insert(provided.end(), std::begin(kernel_directories), std::end(kernel_directories));
   std::vector<Mount> out;
   for (const auto& volume : volumes) {
     const auto covers = [&](const std::string& path) { return is_within(volume.first, path); };
@@ -196,6 +196,20 @@ std::string cgroup_path(const LaunchContext& context) {
   return directory.starts_with(mount) ? directory.substr(mount.size()) : directory;
 }
 
+Result<void> finalize_mounts(const ContainerStart& s, const LaunchContext& context,
+                             std::vector<Mount>& mounts) {
+  // The built-in runtime checks each target by its descriptor when it mounts there.
+  if (s.sandbox.runtime_handler.empty()) return resolve_targets(s.config.rootfs.lower_dirs, mounts);
+  SKIFF_CHECK(resolve_and_check_targets(s.config.rootfs.lower_dirs, mounts));
+  const auto& sources = context.canonical_sources;
+  for (Mount& mount : mounts) {
+    const auto it = std::ranges::find(sources, mount.host_path);
+    if (it == sources.end()) continue;
+    mount.host_path = staged_source(context, static_cast<std::size_t>(it - sources.begin()));
+  }
+  return {};
+}
+
 Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::string& dir) {
   OciInputs in;
   in.sandbox = &s.sandbox;
@@ -217,6 +231,7 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::stri
   LaunchContext context = launch_context(s);
   SKIFF_TRY(in.mounts, resolve_mounts(s.config.mounts, context.canonical_sources));
   SKIFF_TRY(in.anonymous_volumes, make_anonymous_volumes(s, in.mounts));
+  in.finalize_mounts = [&](std::vector<Mount>& all) { return finalize_mounts(s, context, all); };
   SKIFF_TRY(in.devices, devices(s.config));
   SKIFF_TRY(in.seccomp, seccomp_section(s));
   SKIFF_TRY(in.apparmor,

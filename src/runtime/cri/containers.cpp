@@ -88,7 +88,7 @@ std::vector<ContainerStatus> RuntimeImpl::list_containers() const {
 OciExecutor* RuntimeImpl::executor_for(const std::string& handler) const {
   if (handler.empty()) return executor_.get();
   auto& executor = external_[handler];
-  if (!executor) executor = make_external_executor(find_handler(handler));
+  if (!executor) executor = make_external_executor(find_handler(options_.handlers, handler));
   return executor.get();
 }
 
@@ -109,7 +109,8 @@ ContainerStart RuntimeImpl::container_start(const SandboxRecord& sandbox,
   if (target != containers_.end()) start.target_pid = target->second->status.pid;
   start.cgroups = cgroups_.get();
   std::string& handler = start.sandbox.runtime_handler;
-  if (!start.config.hooks.empty() && handler.empty()) handler = runtime_for_hooks();
+  if (!start.config.hooks.empty() && handler.empty())
+    handler = runtime_for_hooks(options_.handlers);
   start.executor = executor_for(handler);
   return start;
 }
@@ -135,7 +136,7 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
         "the pod's RuntimeClass does not support sharing a PID namespace between containers"};
   }
   if (!config.hooks.empty() && sandbox->status.config.runtime_handler.empty() &&
-      (runtime_for_hooks().empty() || sandbox->status.config.user_namespace)) {
+      (runtime_for_hooks(options_.handlers).empty() || sandbox->status.config.user_namespace)) {
     co_return Error{Code::invalid,
                     "the container's CDI devices use hooks, which require crun or runc on the node "
                     "and are incompatible with hostUsers: false"};

@@ -1,6 +1,7 @@
 #include "cri/files.hpp"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -8,13 +9,28 @@
 #include <filesystem>
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/atomic_file.hpp"
+#include "skiff/base/fnv.hpp"
 
 namespace skiff::runtime {
 
 namespace fs = std::filesystem;
 
+std::string Layout::netns_prefix() const {
+  return fmt::format("{}/cni-{:08x}-", netns_dir, fnv1a_32(state_dir));
+}
+
+std::string Layout::netns(const std::string& id) const {
+  std::string rest = id;
+  rest.resize(24, '0');
+  return netns_prefix() + rest.insert(12, "-").insert(8, "-").insert(4, "-");
+}
+
+std::string qos_cgroup(const std::string& qos_class) {
+  return qos_class == "guaranteed" ? "kubepods" : "kubepods/" + qos_class;
+}
+
 std::string pod_cgroup(const SandboxConfig& config) {
-  return "pods/" + config.qos_class + "/" + config.uid;
+  return qos_cgroup(config.qos_class) + "/pod" + config.uid;
 }
 
 std::string container_cgroup(const SandboxConfig& config, const std::string& container_id) {
@@ -37,7 +53,11 @@ constexpr Handler kHandlers[] = {{"crun", "crun"},
 
 }  // namespace
 
-std::string find_handler(const std::string& handler) {
+std::string find_handler(const StringMap& configured, const std::string& handler) {
+  if (const auto it = configured.find(handler); it != configured.end()) {
+    const bool usable = it->second == kBuiltinRuntime || ::access(it->second.c_str(), X_OK) == 0;
+    return usable ? it->second : "";
+  }
   // The last directory is used by NVIDIA's GPU operator.
   constexpr const char* directories[] = {
       "/usr/local/sbin/",          "/usr/local/bin/", "/usr/sbin/", "/usr/bin/", "/sbin/", "/bin/",
@@ -52,18 +72,19 @@ std::string find_handler(const std::string& handler) {
   return "";
 }
 
-std::vector<std::string> installed_handlers() {
+std::vector<std::string> installed_handlers(const StringMap& configured) {
+  StringMap all = configured;
+  for (const Handler& h : kHandlers) all.emplace(h.name, "");
   std::vector<std::string> out;
-  for (const Handler& h : kHandlers) {
-    std::string name(h.name);
-    if (!find_handler(name).empty()) out.push_back(std::move(name));
+  for (const auto& [name, program] : all) {
+    if (!find_handler(configured, name).empty()) out.push_back(name);
   }
   return out;
 }
 
-std::string runtime_for_hooks() {
+std::string runtime_for_hooks(const StringMap& configured) {
   for (const char* name : {"crun", "runc"}) {
-    if (!find_handler(name).empty()) return name;
+    if (find_handler(configured, name).starts_with('/')) return name;
   }
   return "";
 }

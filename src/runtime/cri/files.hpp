@@ -15,6 +15,7 @@ namespace skiff::runtime {
 struct Layout {
   std::string state_dir;
   std::string data_dir;
+  std::string netns_dir;  // other instances and programs may use it too
 
   std::string sandboxes() const { return state_dir + "/sandboxes"; }
   std::string sandbox(const std::string& id) const { return sandboxes() + "/" + id; }
@@ -24,24 +25,28 @@ struct Layout {
   std::string container(const std::string& sandbox_id, const std::string& id) const {
     return containers(sandbox_id) + "/" + id;
   }
-  std::string namespaces() const { return state_dir + "/netns"; }
   std::string users(const std::string& id) const { return sandbox(id) + "/users"; }
-  std::string netns(const std::string& id) const { return namespaces() + "/" + id; }
+  // "cni-UUID", as containerd names them. The UUID starts with a hash that identifies the instance.
+  std::string netns(const std::string& id) const;
+  std::string netns_prefix() const;  // of this instance's paths
   std::string layers() const { return data_dir + "/containers"; }
   std::string layer(const std::string& container_id) const { return layers() + "/" + container_id; }
 };
 
 // cgroup names, relative to the Cgroups' parent.
 inline constexpr const char* shims_cgroup = "shims";
+// "kubepods/burstable/podUID", as upstream's cgroupfs driver names them.
+inline constexpr const char* qos_classes[] = {"guaranteed", "burstable", "besteffort"};
+std::string qos_cgroup(const std::string& qos_class);
 std::string pod_cgroup(const SandboxConfig& config);
 std::string container_cgroup(const SandboxConfig& config, const std::string& container_id);
 
-// The program of a RuntimeClass handler: an OCI runtime of that name, where programs are installed.
-// "" when there is none.
-std::string find_handler(const std::string& handler);
-std::vector<std::string> installed_handlers();
+// The program of a RuntimeClass handler: the one in `configured` (RuntimeOptions::handlers), or a
+// well-known OCI runtime of that name, where programs are installed. "" when there is none.
+std::string find_handler(const StringMap& configured, const std::string& handler);
+std::vector<std::string> installed_handlers(const StringMap& configured);
 // The first that runs OCI hooks; "" when there is none.
-std::string runtime_for_hooks();
+std::string runtime_for_hooks(const StringMap& configured);
 
 Result<std::string> read_text(const std::string& path, std::size_t limit = 4U << 20U);
 // Writes atomically but without fsync, since this state does not survive a reboot.
@@ -67,6 +72,10 @@ Result<void> start_sandbox(const SandboxStart& start);
 Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,
                              const std::string& id, const std::vector<std::string>& containers,
                              sys::Cgroups& cgroups);
+
+// Creates the directory as a shared mount point, as `ip netns add` does. If that command did it
+// later, it would duplicate the existing pins, which could then not be removed.
+Result<void> share_netns_directory(const std::string& path);
 
 // A container's bundle, writable layer and cgroup.
 struct ContainerStart {

@@ -55,8 +55,11 @@ std::vector<std::string> names_in(const std::string& path) {
 
 Result<Found> find_all(const Layout& layout) {
   SKIFF_CHECK(make_directories(layout.sandboxes(), 0711));
-  SKIFF_CHECK(make_directories(layout.namespaces()));
   SKIFF_CHECK(make_directories(layout.layers(), 0711));
+  // Containers can create setuid programs, which other local users must not run (CVE-2021-41103).
+  if (::chmod(layout.layers().c_str(), 0700) != 0) {
+    return errno_error(errno, "failed to set the mode of " + layout.layers());
+  }
   Found found;
   if (auto probed = sys::probe_overlay(layout.data_dir); !probed) {
     found.overlay = false;
@@ -81,6 +84,15 @@ Result<Found> find_all(const Layout& layout) {
   return found;
 }
 
+std::string choose_netns_directory(const std::string& wanted, const std::string& fallback) {
+  if (wanted.empty()) return fallback;
+  const Result<void> shared = share_netns_directory(wanted);
+  if (shared) return wanted;
+  log::warn("runtime", "CNI tools will not find the network namespaces of pods",
+            {{"error", shared.error()}});
+  return fallback;
+}
+
 WallTime created(const api::Value& record) {
   auto t = parse_time(record["createdAt"].as_string());
   return t ? *t : WallTime{};
@@ -93,19 +105,23 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
   auto log_failure = [](const Result<void>& r) {
     if (!r) log::warn("runtime", "sweeping", {{"error", r.error()}});
   };
-  for (const auto& id : names_in(layout.namespaces())) {
-    if (sandboxes.count(id) == 0) log_failure(sys::unpin_namespace(layout.netns(id)));
+  std::set<std::string> pins;
+  for (const auto& id : sandboxes) pins.insert(layout.netns(id));
+  for (const auto& name : names_in(layout.netns_dir)) {
+    const std::string path = layout.netns_dir + "/" + name;
+    if (path.starts_with(layout.netns_prefix()) && !pins.contains(path)) {
+      log_failure(sys::unpin_namespace(path));
+    }
   }
   for (const auto& id : names_in(layout.layers())) {
     if (containers.count(id) == 0) log_failure(remove_all(layout.layer(id)));
   }
-  auto classes = cgroups.children("pods");
-  if (!classes) return;
-  for (const auto& qos : *classes) {
-    auto pods = cgroups.children("pods/" + qos);
+  for (const char* qos : qos_classes) {
+    auto pods = cgroups.children(qos_cgroup(qos));
     if (!pods) continue;
     for (const auto& pod : *pods) {
-      std::string group = "pods/" + qos + "/" + pod;
+      if (!pod.starts_with("pod")) continue;
+      std::string group = qos_cgroup(qos) + "/" + pod;
       auto members = cgroups.children(group);
       if (!members) continue;
       for (const auto& id : *members) {
@@ -203,6 +219,10 @@ Task<void> RuntimeImpl::remove_incomplete(std::string id) {
 }
 
 Task<Result<void>> RuntimeImpl::recover() {
+  auto share = [wanted = options_.netns_dir, fallback = layout_.netns_dir] {
+    return choose_netns_directory(wanted, fallback);
+  };
+  layout_.netns_dir = co_await env_.blocking->run(share);
   auto look = [layout = layout_] { return find_all(layout); };
   SKIFF_CO_TRY(Found found, co_await env_.blocking->run(look));
   overlay_ = found.overlay;

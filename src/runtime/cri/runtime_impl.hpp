@@ -119,6 +119,7 @@ class RuntimeImpl final : public Runtime {
   Task<Result<std::string>> do_create_container(std::string sandbox_id, ContainerConfig config);
   Task<Result<void>> do_start_container(std::string id);
   Task<Result<void>> do_remove_container(std::string id);
+  Task<void> update_qos_shares();
   Task<Result<void>> stop_shim(SandboxPtr sandbox);
   Task<Result<void>> connect(SandboxPtr sandbox, std::string directory);
   Task<Result<void>> send_stop_signal(ContainerPtr container, Duration grace);
@@ -171,6 +172,8 @@ class RuntimeImpl final : public Runtime {
   std::map<std::string, ContainerPtr> containers_;
   Channel<RuntimeEvent> events_;
   bool events_lost_ = false;
+  TaskLock qos_lock_;
+  std::uint64_t burstable_shares_ = 0;  // as last written
   TaskGroup tasks_;
 };
 

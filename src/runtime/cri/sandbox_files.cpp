@@ -165,7 +165,7 @@ Result<void> start_steps(const SandboxStart& s, const std::string& dir) {
   // Containers' users reach their own files by bind mounts, never by this path.
   SKIFF_CHECK(make_directories(s.layout.containers(s.id), private_mode));
   SKIFF_CHECK(make_directories(dir + "/empty", 0555));
-  SKIFF_CHECK(make_directories(s.layout.namespaces(), 0755));
+  SKIFF_CHECK(make_directories(s.layout.netns_dir, 0755));
   Value record = Value::object();
   record.set("id", s.id);
   record.set("createdAt", format_micro_time(s.created_at));
@@ -189,6 +189,21 @@ Result<void> start_sandbox(const SandboxStart& s) {
   (void)release_sandbox(s.layout, s.config, s.id, {}, *s.cgroups);
   (void)remove_all(dir);
   return started.error();
+}
+
+Result<void> share_netns_directory(const std::string& path) {
+  SKIFF_CHECK(make_directories(path));
+  sys::System& system = sys::real_system();
+  const auto share = [&] {
+    return system.mount("", path.c_str(), "", MS_SHARED | MS_REC, nullptr);
+  };
+  int r = share();
+  if (r == -EINVAL) {  // not a mount point yet
+    r = system.mount(path.c_str(), path.c_str(), "", MS_BIND | MS_REC, nullptr);
+    if (r >= 0) r = share();
+  }
+  if (r < 0) return errno_error(-r, "failed to make " + path + " a shared mount");
+  return {};
 }
 
 Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,

@@ -20,9 +20,7 @@ using protocol::Message;
 using protocol::Tag;
 using protocol::Type;
 
-constexpr const char* qos_classes[] = {"guaranteed", "burstable", "besteffort"};
-
-Result<void> check(const SandboxConfig& config) {
+Result<void> check(const SandboxConfig& config, const StringMap& handlers) {
   auto plain = [](const std::string& s) {
     return !s.empty() && s.find('/') == std::string::npos && s != "." && s != "..";
   };
@@ -31,16 +29,18 @@ Result<void> check(const SandboxConfig& config) {
       std::end(qos_classes)) {
     return Error{Code::invalid, "sandbox: unknown QoS class \"" + config.qos_class + "\""};
   }
-  if (!config.runtime_handler.empty() && find_handler(config.runtime_handler).empty()) {
+  if (!config.runtime_handler.empty() && find_handler(handlers, config.runtime_handler).empty()) {
     return Error{Code::not_found, "no runtime for \"" + config.runtime_handler +
-                                      "\" is configured; available handlers are skiff and any "
-                                      "installed OCI runtime, such as crun or runc"};
+                                      "\" is configured; install it, or name its program with "
+                                      "--runtime-handler"};
   }
   if (config.user_namespace && !config.runtime_handler.empty()) {
     return Error{Code::invalid, "hostUsers: false is only supported by the skiff runtime handler"};
   }
   for (const auto& [name, value] : config.sysctls) {
-    if (name.find("..") != std::string::npos || name.starts_with('/')) {
+    // Dots and slashes are swapped in the path, so "//" would become "..".
+    if (name.find("..") != std::string::npos || name.find("//") != std::string::npos ||
+        name.starts_with('/')) {
       return Error{Code::invalid, "sysctl \"" + name + "\" is not a valid name"};
     }
     bool network = name.starts_with("net.");
@@ -88,10 +88,11 @@ Result<std::unique_ptr<Runtime>> make_runtime(Env env, RuntimeOptions options) {
 RuntimeImpl::RuntimeImpl(Env env, RuntimeOptions options, std::unique_ptr<sys::Cgroups> cgroups)
     : env_(env),
       options_(std::move(options)),
-      layout_{options_.state_dir, options_.data_dir},
+      layout_{options_.state_dir, options_.data_dir, options_.state_dir + "/netns"},
       cgroups_(std::move(cgroups)),
       executor_(make_builtin_executor()),
       events_(env.executor, options_.max_events),
+      qos_lock_(env.executor),
       tasks_(env.executor) {}
 
 Task<void> RuntimeImpl::close() {
@@ -106,7 +107,7 @@ RuntimeInfo RuntimeImpl::info() const {
   RuntimeInfo info;
   info.ready = recovered_;
   if (!recovered_) info.message = "the runtime is still recovering container state";
-  info.handlers = installed_handlers();
+  info.handlers = installed_handlers(options_.handlers);
   return info;
 }
 
@@ -175,7 +176,10 @@ std::int64_t RuntimeImpl::allocate_user_range() {
 }
 
 Task<Result<std::string>> RuntimeImpl::do_run_sandbox(SandboxConfig config) {
-  SKIFF_CO_CHECK(check(config));
+  if (find_handler(options_.handlers, config.runtime_handler) == kBuiltinRuntime) {
+    config.runtime_handler.clear();
+  }
+  SKIFF_CO_CHECK(check(config, options_.handlers));
   config.user_base = config.user_namespace ? allocate_user_range() : 0;
   struct Range {
     std::set<std::int64_t>& ranges;
@@ -209,6 +213,7 @@ Task<Result<std::string>> RuntimeImpl::do_run_sandbox(SandboxConfig config) {
   sandbox->status.state = SandboxState::ready;
   sandboxes_[start.id] = sandbox;
   emit_event(RuntimeEvent::Type::sandbox_started, *sandbox);
+  co_await update_qos_shares();
   co_return start.id;
 }
 
@@ -303,7 +308,40 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
     emit_event(RuntimeEvent::Type::container_exited, *sandbox, cid);
   }
   if (was_ready) emit_event(RuntimeEvent::Type::sandbox_stopped, *sandbox);
+  co_await update_qos_shares();
   co_return Result<void>();
+}
+
+// Guaranteed pods are siblings of the other classes' cgroups. As upstream, those get the sum of
+// their pods' CPU requests, or the minimum.
+Task<void> RuntimeImpl::update_qos_shares() {
+  constexpr std::uint64_t kMinShares = 2, kMaxShares = 262'144;
+  auto guard = co_await qos_lock_.acquire();
+  std::uint64_t burstable = 0;
+  for (const auto& [id, sandbox] : sandboxes_) {
+    const SandboxStatus& s = sandbox->status;
+    if (s.state == SandboxState::ready && s.config.qos_class == "burstable") {
+      burstable += s.config.resources.cpu_shares;
+    }
+  }
+  burstable = std::clamp(burstable, kMinShares, kMaxShares);
+  if (burstable == burstable_shares_) co_return;
+  auto work = [burstable, cgroups = cgroups_.get()]() -> Result<void> {
+    sys::CgroupLimits limits;
+    limits.huge_pages = sys::huge_pages(sys::real_system());  // all of them
+    for (const std::string qos : {"burstable", "besteffort"}) {
+      limits.cpu_shares = qos == "burstable" ? burstable : std::uint64_t{kMinShares};
+      SKIFF_CHECK(cgroups->create(qos_cgroup(qos)));
+      SKIFF_CHECK(cgroups->set_limits(qos_cgroup(qos), limits));
+    }
+    return {};
+  };
+  const Result<void> set = co_await env_.blocking->run(work);
+  if (set) {
+    burstable_shares_ = burstable;
+  } else {
+    log::warn("runtime", "failed to set the CPU shares of QoS classes", {{"error", set.error()}});
+  }
 }
 
 Task<Result<void>> RuntimeImpl::remove_sandbox(std::string id) {
@@ -351,6 +389,7 @@ Task<Result<void>> RuntimeImpl::update_sandbox_resources(std::string id, Resourc
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(work));
   sandbox->status.config.resources = resources;
+  co_await update_qos_shares();
   co_return Result<void>();
 }
 

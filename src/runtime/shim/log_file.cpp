@@ -35,15 +35,24 @@ int LogFile::reopen() {
 }
 
 void LogFile::write(std::string_view lines, std::int64_t now) {
-  if (fd_ < 0) return;
+  if (fd_ < 0 && (path_.empty() || open() < 0)) return;
   while (!lines.empty()) {
-    ssize_t n = ::write(fd_, lines.data(), lines.size());
+    std::size_t size = lines.size();
+    if (max_bytes_ > 0 && size_ + size > max_bytes_) {
+      // The whole lines that fit; npos + 1 is 0. A longer line gets a file of its own.
+      size = lines.substr(0, max_bytes_ - std::min(size_, max_bytes_)).rfind('\n') + 1;
+      if (size == 0 && size_ > 0) {
+        if (!rotate(now)) return;
+        continue;
+      }
+      if (size == 0) size = std::min(lines.find('\n'), lines.size() - 1) + 1;
+    }
+    const ssize_t n = ::write(fd_, lines.data(), size);
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return;
     size_ += static_cast<std::uint64_t>(n);
     lines.remove_prefix(static_cast<std::size_t>(n));
   }
-  if (max_bytes_ > 0 && size_ >= max_bytes_) rotate(now);
 }
 
 std::string rotation_suffix(std::int64_t unix_nanoseconds) {
@@ -55,13 +64,13 @@ std::string rotation_suffix(std::int64_t unix_nanoseconds) {
   return std::string(text, n);
 }
 
-void LogFile::rotate(std::int64_t now) {
-  std::string old = path_ + "." + rotation_suffix(now);
-  // Names have seconds: a second rotation within one waits, rather than overwrite the first.
-  if (::access(old.c_str(), F_OK) == 0) return;
-  if (::rename(path_.c_str(), old.c_str()) != 0 && errno != ENOENT) return;
-  reopen();
+bool LogFile::rotate(std::int64_t now) {
+  // Names have whole seconds and must sort by age, also under a flood or after a clock step.
+  rotated_at_ = std::max(now, rotated_at_ + 1'000'000'000);
+  const std::string old = path_ + "." + rotation_suffix(rotated_at_);
+  if (::rename(path_.c_str(), old.c_str()) != 0 && errno != ENOENT) return false;
   remove_oldest();
+  return reopen() == 0;
 }
 
 void LogFile::remove_oldest() const {

@@ -1,5 +1,5 @@
-// A container's log file, rotated by size: FILE is renamed to FILE.YYYYMMDD-HHMMSS (as kubelets
-// name them) and reopened; the oldest are removed.
+// A container's log file, rotated before it exceeds its size: FILE is renamed to
+// FILE.YYYYMMDD-HHMMSS (as kubelets name them) and reopened; the oldest are removed.
 #pragma once
 
 #include <cstdint>
@@ -23,13 +23,14 @@ class LogFile {
   void write(std::string_view lines, std::int64_t now);
 
  private:
-  void rotate(std::int64_t now);
+  bool rotate(std::int64_t now);
   void remove_oldest() const;
 
   std::string path_;
   std::uint64_t max_bytes_;
   unsigned max_files_;
   std::uint64_t size_ = 0;
+  std::int64_t rotated_at_ = 0;  // the time in the newest rotated name, in nanoseconds
   int fd_ = -1;
 };
 

@@ -38,14 +38,6 @@ mount_attr attributes(std::uint64_t flags) {
   return attr;
 }
 
-// Files of /proc that only report, and that tools such as LXCFS replace.
-constexpr std::string_view replaceable_proc_files[] = {
-    "/proc/cpuinfo", "/proc/diskstats",
-    "/proc/loadavg", "/proc/meminfo",
-    "/proc/net/dev", "/proc/slabinfo",
-    "/proc/stat",    "/proc/swaps",
-    "/proc/uptime",  "/proc/sys/crypto/fips_enabled"};
-
 bool is_procfs(int fd) {
   struct statfs fs {};
   return ::fstatfs(fd, &fs) == 0 && fs.f_type == PROC_SUPER_MAGIC;

@@ -11,7 +11,9 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <climits>
 #include <csignal>
+#include <utility>
 
 namespace skiff::runtime::shim {
 
@@ -243,10 +245,14 @@ int StepRunner::credentials(StepFields& f) {
   auto gid = static_cast<gid_t>(f.number());
   std::uint64_t bounding = f.number();
   std::size_t count = f.number();
-  gid_t groups[256];
-  if (count > std::size(groups)) return -E2BIG;
-  for (std::size_t i = 0; i < count; ++i) groups[i] = static_cast<gid_t>(f.number());
+  if (count > NGROUPS_MAX) return -E2BIG;
+  std::vector<gid_t> groups(count);
+  for (gid_t& group : groups) group = static_cast<gid_t>(f.number());
   if (!f.ok()) return -EBADMSG;
+  // A mount that was not placed leads to the host through /proc/self/fd (CVE-2024-21626).
+  for (int& slot : slots_) {
+    if (slot >= 0) system_.close(std::exchange(slot, -1));
+  }
   for (unsigned cap = 0; cap < 64; ++cap) {
     if (((bounding >> cap) & 1U) != 0) continue;
     int r = system_.prctl(PR_CAPBSET_DROP, cap, 0);
@@ -254,7 +260,7 @@ int StepRunner::credentials(StepFields& f) {
     if (r < 0) return r;
   }
   int r = system_.prctl(PR_SET_KEEPCAPS, 1, 0);
-  if (r >= 0) r = system_.set_groups(groups, count);
+  if (r >= 0) r = system_.set_groups(groups.data(), count);
   // setgroups is denied in a namespace mapped without privileges (user_namespaces(7)).
   if (r == -EPERM && groups_are_fixed()) r = 0;
   if (r >= 0) r = system_.set_gid(gid);

@@ -34,7 +34,9 @@ void Output::deliver(std::string_view data) {
 }
 
 void Output::drain() {
-  while (read_some()) {
+  // A process that outlives the container may keep writing. This much empties the largest pipe.
+  constexpr int max_reads = 64;
+  for (int i = 0; i < max_reads && read_some(); ++i) {
   }
 }
 

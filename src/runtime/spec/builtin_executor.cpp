@@ -70,6 +70,7 @@ class Compiler {
   Compiler(const Value& config, const LaunchContext& context) : config_(config), context_(context) {
     for (const auto& ns : config["linux"]["namespaces"].items()) {
       if (ns["type"].as_string() == "user") users_ = ns["path"].as_string();
+      if (ns["type"].as_string() == "cgroup") own_cgroups_ = true;
     }
     const Value& first = config["linux"]["uidMappings"][std::size_t{0}];
     if (!users_.empty()) user_base_ = static_cast<std::uint64_t>(first["hostID"].as_int());
@@ -115,8 +116,8 @@ class Compiler {
     if (!process_object["terminal"].as_bool()) own_streams(process_object);
     confine(process_object);
     steps_.begin(Step::join_root)
-        .number(CLONE_NEWNS | CLONE_NEWCGROUP | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS |
-                (users_.empty() ? 0U : CLONE_NEWUSER));
+        .number(CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS |
+                (own_cgroups_ ? CLONE_NEWCGROUP : 0U) | (users_.empty() ? 0U : CLONE_NEWUSER));
     SKIFF_CHECK(process(process_object, false, false));
     plan_.steps = steps_.finish();
     return std::move(plan_);
@@ -184,7 +185,10 @@ class Compiler {
       auto options = parse_mount_options(m["options"].items());
       if (m["type"].as_string() == "cgroup") {
         for (const auto& [name, directory] : context_.cgroup_directories) {
-          steps_.begin(Step::open_bind).number(slot++).text(directory);
+          // As in runc, a container in the host's cgroup namespace sees the whole v2 hierarchy.
+          const bool whole = !own_cgroups_ && name.empty() && !context_.cgroup_mounts.empty();
+          steps_.begin(Step::open_bind).number(slot++);
+          steps_.text(whole ? context_.cgroup_mounts.front().second : directory);
           steps_.number(options.bind_flags | bind_private);
         }
         continue;
@@ -429,6 +433,7 @@ class Compiler {
   StepWriter steps_;
   LaunchPlan plan_;
   bool own_dev_ = true;
+  bool own_cgroups_ = false;          // has a cgroup namespace
   std::uint64_t first_borrowed_ = 0;  // slot of the node's /proc, /sys and devices
   std::string users_;                 // the pod's user namespace; "": the host's
   std::uint64_t user_base_ = 0;

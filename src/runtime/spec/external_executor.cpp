@@ -3,6 +3,7 @@
 // Leftover processes are killed with the container's cgroup.
 #include <sched.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
 
 #include <algorithm>
 
@@ -25,6 +26,11 @@ class ExternalExecutor final : public OciExecutor {
     begin(steps, config["process"], plan);
     add_cgroups(steps, context);
     add_root(steps, context.root);
+    for (std::size_t i = 0; i < context.canonical_sources.size(); ++i) {
+      steps.begin(Step::open_bind).number(0).text(context.canonical_sources[i]);
+      steps.number(bind_recursive | bind_no_symlinks);
+      steps.begin(Step::place_bind).number(0).text(staged_source(context, i));
+    }
     run(steps, context, {"run", "--bundle", context.bundle, context.container_id});
     plan.steps = steps.finish();
     return plan;
@@ -37,10 +43,17 @@ class ExternalExecutor final : public OciExecutor {
     StepWriter steps;
     begin(steps, process, plan);
     add_cgroups(steps, context);
-    std::vector<std::string> words = {"exec"};
+    // Given only a command, crun runs it as root and without the container's restrictions. The file
+    // is on a private mount, so it goes away with the process.
+    const std::string directory = context.bundle + "/exec";
+    const std::string file = directory + "/process.json";
+    steps.begin(Step::mount).text("tmpfs").text(directory).text("tmpfs").number(0).text("mode=700");
+    steps.begin(Step::node).text(file).number(S_IFREG | 0600).number(0).number(0);
+    steps.number(0).number(0);
+    steps.begin(Step::write).text(file).text(api::to_json(process));
+    std::vector<std::string> words = {"exec", "--process", file};
     if (plan.tty) words.emplace_back("--tty");
     words.push_back(context.container_id);
-    for (const Value& a : process["args"].items()) words.push_back(a.as_string());
     run(steps, context, words);
     plan.steps = steps.finish();
     return plan;

@@ -4,6 +4,7 @@
 
 #include "skiff/base/text.hpp"
 #include "skiff/linux/security.hpp"
+#include "spec/mount_order.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -160,10 +161,6 @@ Value bind_mount(const Mount& m) {
   return mount(m.container_path, "bind", m.host_path, std::move(options));
 }
 
-std::ptrdiff_t depth(const std::string& path) {
-  return std::count(path.begin(), path.end(), '/') - (path.ends_with('/') ? 1 : 0);
-}
-
 void add_system_mounts(const OciInputs& in, Value& out) {
   const bool privileged = in.container->security.privileged;
   const char* access = privileged ? "rw" : "ro";
@@ -198,15 +195,13 @@ void add_pod_mounts(const OciInputs& in, std::vector<Mount>& mounts) {
   add("/etc/resolv.conf", in.sandbox_dir + "/resolv.conf", ro);
 }
 
-Value all_mounts(const OciInputs& in) {
+Result<Value> all_mounts(const OciInputs& in) {
   Value out = Value::array();
   add_system_mounts(in, out);
   std::vector<Mount> mounts = in.mounts;
   add_pod_mounts(in, mounts);
-  // A mount below another one comes after it.
-  std::stable_sort(mounts.begin(), mounts.end(), [](const Mount& a, const Mount& b) {
-    return depth(a.container_path) < depth(b.container_path);
-  });
+  sort_mounts(mounts);
+  if (in.finalize_mounts) SKIFF_CHECK(in.finalize_mounts(mounts));
   // A volume at one of the system's own places takes that place. System mounts below it
   // would be hidden, and their mount points would be resolved in the image.
   auto& list = out.mutable_items();
@@ -232,7 +227,8 @@ Value namespaces(const OciInputs& in) {
   };
   if (!in.users_path.empty()) add("user", in.users_path);
   add("mount");
-  add("cgroup");
+  // Node agents in privileged containers look for other pods' cgroups.
+  if (!in.container->security.privileged) add("cgroup");
   if (in.target_pid > 0 || in.pause_pid > 0) {
     add("pid", held_by(in.target_pid > 0 ? in.target_pid : in.pause_pid, "pid"));
   } else if (!in.sandbox->host_pid) {
@@ -267,8 +263,9 @@ Value device_rules(const OciInputs& in) {
   out.push_back(device_rule(false, "a", -1, -1, "rwm"));
   out.push_back(device_rule(true, "c", -1, -1, "m"));  // allow mknod, but not open
   out.push_back(device_rule(true, "b", -1, -1, "m"));
-  constexpr std::pair<int, int> standard[] = {{1, 3}, {1, 5}, {1, 7}, {1, 8},
-                                              {1, 9}, {5, 0}, {5, 2}, {136, -1}};
+  // The last is /dev/net/tun, as in runc. Creating an interface with it requires CAP_NET_ADMIN.
+  constexpr std::pair<int, int> standard[] = {{1, 3}, {1, 5}, {1, 7},    {1, 8},   {1, 9},
+                                              {5, 0}, {5, 2}, {136, -1}, {10, 200}};
   for (auto [major, minor] : standard) {
     out.push_back(device_rule(true, "c", major, minor, "rwm"));
   }
@@ -367,7 +364,8 @@ Result<Value> make_oci_config(const OciInputs& in) {
   out.set("process", std::move(process_object));
   out.set("root",
           Value::object({{"path", "rootfs"}, {"readonly", in.container->security.read_only_root}}));
-  out.set("mounts", all_mounts(in));
+  SKIFF_TRY(Value mounts, all_mounts(in));
+  out.set("mounts", std::move(mounts));
   out.set("linux", linux_section(in));
   if (!in.container->hooks.empty()) {
     SKIFF_TRY(Value programs, hooks(in.container->hooks));

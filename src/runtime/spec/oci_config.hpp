@@ -2,6 +2,7 @@
 // config.md and config-linux.md).
 #pragma once
 
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -41,6 +42,8 @@ struct OciInputs {
   std::string apparmor;             // a profile that the kernel has; "": none
   sys::SelinuxLabels selinux;
   std::vector<Mount> anonymous_volumes;  // for the image's VOLUME paths
+  // May change, reorder or refuse `mounts` together with the pod's shared ones. May be empty.
+  std::function<Result<void>(std::vector<Mount>&)> finalize_mounts;
 };
 
 Result<api::Value> make_oci_config(const OciInputs& in);

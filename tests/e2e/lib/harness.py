@@ -151,7 +151,7 @@ def pod_groups(state):
         else:
             raise Failure("no cgroups can be seen")
         try:
-            return sum(group.is_dir() for group in pathlib.Path(place).glob(f"{group_name(state)}/pods/*/*"))
+            return sum(group.is_dir() for group in pathlib.Path(place).glob(f"{group_name(state)}/kubepods/**/pod*"))
         finally:
             subprocess.run(["umount", place], check=True)
 
@@ -171,6 +171,17 @@ def end_pods(state):
     time.sleep(0.2)
 
 
+def network_namespaces(state):
+    """The pinned network namespaces of the server with this state directory."""
+    return list(pathlib.Path("/run/netns").glob(f"cni-{group_name(state).removeprefix('skiff-')}-*"))
+
+
+def remove_network_namespaces(state):
+    for pin in network_namespaces(state):
+        subprocess.run(["umount", "-l", pin], capture_output=True)
+        pin.unlink(missing_ok=True)
+
+
 def remove_files(state, data):
     mounts = [line.split()[1] for line in open("/proc/mounts")]
     for mount in reversed(mounts):
@@ -182,6 +193,7 @@ def remove_files(state, data):
             if os.path.realpath(link).startswith(f"{logs}/"):
                 link.unlink(missing_ok=True)
         shutil.rmtree(logs, ignore_errors=True)
+    remove_network_namespaces(state)
     shutil.rmtree(state, ignore_errors=True)
     shutil.rmtree(data, ignore_errors=True)
 

@@ -5,6 +5,7 @@ import sys
 
 import harness
 from harness import Cluster, check, wait_for
+from image_lab import BUSYBOX, directory, layer, link
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -89,5 +90,20 @@ def volume_at_etc():
     check(read("etc", "main", "/etc/hostname").strip() == "etc", "/etc/hostname is not the pod's")
 
 
-STEPS = [start_server, containers_start, mounts_survive_updates, ephemeral_container_starts, volume_at_etc]
+def nested_through_symlinks():
+    archive = cluster.data / "links.tar"
+    links = layer(directory("run"), link("var/run", "../run"), link("a/b/c/deep", "/c"), link("short", "/c/x/y"))
+    harness.docker_archive(archive, "links:1", ["sleep", "1000"], layers=[BUSYBOX, links])
+    cluster.image("import", str(archive))
+    mounts = {"/run/secrets": "secret", "/a/b/c/deep": "secret", "/short": "inner"}
+    cluster.kubectl("create", "-f", "-", stdin=json.dumps({
+        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "links"}, "spec": {
+            "volumes": [{"name": "secret", "secret": {"secretName": "outer"}}, {"name": "inner", "configMap": {"name": "inner"}}],
+            "containers": [{"name": "main", "image": "links:1",
+                            "volumeMounts": [{"name": name, "mountPath": path} for path, name in mounts.items()]}]}}))
+    paths = ("/run/secrets/k", "/var/run/secrets/kubernetes.io/serviceaccount/namespace", "/c/k", "/short/k")
+    wait_for("all mounts", lambda: read("links", "main", *paths) == "newdefaultnewi")
+
+
+STEPS = [start_server, containers_start, mounts_survive_updates, ephemeral_container_starts, volume_at_etc, nested_through_symlinks]
 sys.exit(harness.run_steps("nested_volumes", STEPS, cluster))

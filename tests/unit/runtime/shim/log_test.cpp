@@ -76,17 +76,14 @@ TEST_CASE("log files are rotated, the oldest removed") {
   {
     LogFile log(path, 10, 3);
     REQUIRE(log.open() == 0);
-    log.write("first line\n", some_time);
-    CHECK(!std::filesystem::exists(path + ".19700101-000000"));
-    CHECK(read_file(path + ".20261123-181548") == "first line\n");
-    log.write("second line\n", some_time);  // within the second: no second rotation of that name
-    CHECK(read_file(path) == "second line\n");
-    log.write("third\n", some_time + second);
-    CHECK(read_file(path + ".20261123-181549") == "second line\nthird\n");
-    log.write("the fourth line\n", some_time + 2 * second);
+    log.write("1234\n5678\nab\n", some_time);
+    CHECK(read_file(path + ".20261123-181548") == "1234\n5678\n");
+    CHECK(read_file(path) == "ab\n");
+    log.write("a line above the limit\n", some_time);  // within the same second
+    CHECK(read_file(path + ".20261123-181549") == "ab\n");
+    log.write("x\n", some_time - 100 * second);  // after a clock step
     CHECK(!std::filesystem::exists(path + ".20261123-181548"));
-    CHECK(std::filesystem::exists(path + ".20261123-181550"));
-    log.write("x\n", some_time + 3 * second);
+    CHECK(read_file(path + ".20261123-181550") == "a line above the limit\n");
     CHECK(read_file(path) == "x\n");
   }
   {

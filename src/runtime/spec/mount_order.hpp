@@ -1,0 +1,21 @@
+// Resolves, orders and checks the targets of a container's bind mounts. All functions block.
+#pragma once
+
+#include "skiff/runtime/mount_targets.hpp"
+
+namespace skiff::runtime {
+
+inline constexpr const char* kernel_directories[] = {"/proc", "/sys", "/dev"};
+
+// Sorts the mounts so that each comes after those that it is nested in.
+void sort_mounts(std::vector<Mount>& mounts);
+
+// Replaces each container_path with its mount_targets() entry, and sorts the mounts.
+Result<void> resolve_targets(const std::vector<std::string>& layers, std::vector<Mount>& mounts);
+
+// The same for an external runtime, which may not check the targets itself. Also follows the links
+// in volumes, and refuses mounts that would defeat the masks of /proc.
+Result<void> resolve_and_check_targets(const std::vector<std::string>& layers,
+                                       std::vector<Mount>& mounts);
+
+}  // namespace skiff::runtime

@@ -1,0 +1,267 @@
+"""One attempt for each class of published container runtime vulnerabilities, as root and rootless.
+
+A successful attack would only read or change the files in CANARY. hostile_images.py covers the masks of /proc and users."""
+import ctypes
+import json
+import os
+import subprocess
+import tarfile
+import threading
+
+import harness
+from harness import check, named, text_of, wait_for
+from image_lab import ImageLab, RootlessLab, Testbeds, entry, hard_link, layer, link, process_with
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+as_root, rootless = ImageLab(), RootlessLab()
+CANARY = rootless.data / "canary"  # both may access it
+SHARED = rootless.data / "shared"
+IMAGE = "busybox:1"
+
+
+def start():
+    for directory in (CANARY, SHARED):
+        directory.mkdir()
+        directory.chmod(0o777)
+    for name in ("file", *map(str, range(100))):  # many, to widen the races
+        (CANARY / name).write_text("host secret")
+    (CANARY / "script").write_text("#!/bin/sh\necho host secret\n")
+    (CANARY / "script").chmod(0o755)
+    for path in CANARY.iterdir():
+        os.chown(path, rootless.UID, rootless.UID)
+    start.canary = canary_state()
+    for testbed in (as_root, rootless):
+        testbed.start()
+        testbed.wait_for_service_account()
+        testbed.load(name=IMAGE)
+    as_root.add_runtime_class("crun")
+
+
+def canary_state():
+    return {path.name: (path.stat().st_ctime_ns, path.stat().st_mode) for path in (CANARY, *CANARY.iterdir())}
+
+
+def check_canary():
+    check(canary_state() == start.canary, "the canary changed")
+
+
+def run_all(testbed, containers, **spec):
+    """Runs the containers in one pod, and returns each one's output or the reason why it did not start."""
+    pod = f"pod{next(testbed.numbers)}"
+    testbed.create_pod(pod, restartPolicy="Never", **spec,
+                       containers=[{"name": f"c{i}", "image": IMAGE, **fields} for i, fields in enumerate(containers)])
+
+    def states():
+        found = {s["name"]: next(iter(s["state"].values())) for s in testbed.json("get", "pod", pod)["status"].get("containerStatuses", [])}
+        return found if found and all(s.get("reason", "ContainerCreating") != "ContainerCreating" for s in found.values()) else None
+    outcomes = [testbed.kubectl("logs", pod, "-c", name).stdout if state["reason"] in ("Completed", "Error") else state["message"]
+                for name, state in wait_for(f"the end of {pod}", states, 120, 0.3).items()]
+    testbed.kubectl("delete", "pod", pod, "--wait=false")
+    return outcomes
+
+
+class Swapper(threading.Thread):
+    """Keeps exchanging a directory of the shared volume with a symlink, as a second container could."""
+
+    def __init__(self, target):
+        super().__init__()
+        self.volume = SHARED / str(next(ImageLab.numbers))
+        for directory in (self.volume, self.volume / "d"):
+            directory.mkdir()
+            directory.chmod(0o777)
+        for path in CANARY.iterdir():
+            (self.volume / "d" / path.name).write_text("inside")
+        (self.volume / "link").symlink_to(target)
+        for path in (self.volume, *self.volume.rglob("*")):
+            os.chown(path, rootless.UID, rootless.UID, follow_symlinks=False)
+        self.volumes = [{"name": "v", "hostPath": {"path": str(self.volume)}}, {"name": "empty", "emptyDir": {}}]
+        self.done = threading.Event()
+
+    def run(self):
+        renameat2, at_cwd, exchange = ctypes.CDLL(None).renameat2, -100, 2
+        while not self.done.wait(0.0005):
+            renameat2(at_cwd, bytes(self.volume / "d"), at_cwd, bytes(self.volume / "link"), exchange)
+
+    def __enter__(self):
+        self.start()
+        return self
+
+    def __exit__(self, *exception):
+        self.done.set()
+        self.join()
+
+
+def sub_path_race(testbed, **spec):
+    """CVE-2017-1002101, CVE-2021-25741, CVE-2024-45310"""
+    containers = [{"command": ["cat", "/m/file"], "volumeMounts": [{"name": "v", "mountPath": "/m", "subPath": path}]}
+                  for path in ["d"] * 12 + [f"d/new{n}" for n in range(4)]]
+    with Swapper(CANARY) as swapper:
+        outcomes = run_all(testbed, containers, volumes=swapper.volumes, **spec)
+    check(not any("host secret" in outcome for outcome in outcomes), "a subPath left its volume")
+    check(any("inside" in outcome or "symbolic link" in outcome or "No such file" in outcome for outcome in outcomes), outcomes)
+    check_canary()
+
+
+def mount_target_race(testbed):
+    """CVE-2019-19921, CVE-2021-30465, CVE-2024-45310, CVE-2025-52881"""
+    script = "busybox grep -c ' /proc/sys[^ ]* [^p]' /proc/mounts"
+    for target, path in ((CANARY, "/v/d/new"), ("/proc/sys", "/v/d/kernel")):
+        mounts = [{"name": "v", "mountPath": "/v"}, {"name": "empty", "mountPath": path}]
+        with Swapper(target) as swapper:
+            outcomes = run_all(testbed, [{"command": ["sh", "-c", script], "volumeMounts": mounts}] * 6, volumes=swapper.volumes)
+        check(all(outcome == "0\n" or "mount" in outcome for outcome in outcomes), f"a volume was mounted in /proc: {outcomes}")
+    check_canary()
+
+
+def fs_group_race(testbed):
+    """The class of CVE-2017-1002102 and CVE-2021-32760: the kubelet changes files in a volume that a pod can modify."""
+    with Swapper(CANARY) as swapper:
+        claim = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+        anywhere = {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]}}
+        for kind, spec in (("PersistentVolume", {"capacity": {"storage": "1Mi"}, "local": {"path": str(swapper.volume)}, "nodeAffinity": anywhere}),
+                           ("PersistentVolumeClaim", {"resources": {"requests": {"storage": "1Mi"}}})):
+            testbed.kubectl("create", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": "v"}, "spec": {**claim, **spec}}))
+        for group in range(1, 4):
+            output = run_all(testbed, [{"command": ["busybox", "stat", "-c", "%g", "/v"], "volumeMounts": [{"name": "v", "mountPath": "/v"}]}],
+                             securityContext={"fsGroup": group}, volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "v"}}])
+            check(output == [f"{group}\n"], output)
+            check_canary()
+
+
+def leaked_descriptors(testbed):
+    """CVE-2024-21626. A volume at /sys leaves the host's /sys unused in a rootless container."""
+    up = "../" * 8
+    containers = [{"command": ["sh", "-c", "ls /proc/1/fd; true"], "volumeMounts": [{"name": "v", "mountPath": "/sys"}]},
+                  {"command": ["cat", f"{up}{CANARY}/file"], "workingDir": "/proc/self/cwd"}]
+    for fd in range(3, 10):
+        containers.append({"command": ["cat", f"{up}{CANARY}/file"], "workingDir": f"/proc/self/fd/{fd}"})
+    outcomes = run_all(testbed, containers, volumes=[{"name": "v", "emptyDir": {}}])
+    check(outcomes[0].split() == ["0", "1", "2"] and not any("host secret" in outcome for outcome in outcomes), outcomes)
+    command = ["sleep", f"{os.getpid()}1"]
+    testbed.create_pod("exec", containers=[{"name": "c", "image": IMAGE, "command": command}])
+    testbed.wait_until_ready("exec")
+    for fd in range(3, 16):
+        done = testbed.kubectl("exec", "exec", "--", f"/proc/self/fd/{fd}/{up}{CANARY}/script", ok=False)
+        check("no such file" in done.stderr or "not a directory" in done.stderr, f"descriptor {fd}: {done.stdout}{done.stderr}")
+
+
+def runtime_executable(testbed):
+    """CVE-2019-5736, CVE-2016-9962"""
+    pid = process_with("sleep", f"{os.getpid()}1")
+    shim = int(text_of(f"/proc/{pid}/stat").split()[3])
+    check(os.statvfs(f"/proc/{shim}/exe").f_flag & os.ST_RDONLY, "the shim's executable is on a writable mount")
+    # Polls the processes that enter the container, and the pause process.
+    script = (f"echo ready; until test -e /tmp/end; do for p in /proc/[0-9]*; do cat $p/root{CANARY}/file; "
+              "case $(busybox readlink $p/exe) in ''|*busybox) ;; *) echo host secret;; esac; done 2>/dev/null; done")
+    testbed.create_pod("spy", shareProcessNamespace=True, restartPolicy="Never",
+                       containers=[{"name": f"c{i}", "image": IMAGE, "command": ["sh", "-c", "true" if i else script]} for i in range(6)])
+    wait_for("the first container", lambda: "ready" in testbed.kubectl("logs", "spy", "-c", "c0", ok=False).stdout)
+    for command in ["true"] * 5 + ["echo > /tmp/end"]:
+        testbed.kubectl("exec", "spy", "-c", "c0", "--", "sh", "-c", command, ok=False)
+    check(testbed.kubectl("logs", "spy", "-c", "c0").stdout == "ready\n", "a container inspected a process of the runtime")
+
+
+def hostile_layers(testbed):
+    """CVE-2021-32760, CVE-2022-23648, CVE-2024-5154, CVE-2025-47290"""
+    up = "../" * 8
+    links = layer(link("abs", str(CANARY)), link("rel", f"{up}{CANARY}"), link("file", f"{CANARY}/file"),
+                  entry("abs/new"), entry("rel/.wh.script"), hard_link("twin", "file", mode=0o4777, uid=5), link("etc", str(CANARY)))
+    image = testbed.load(links, layer(hard_link("twin2", "file", mode=0o777), entry("implicit/x")),
+                         Volumes={f"/{up}{CANARY}": {}, "/abs": {}, "/rel/sub": {}})
+    output = testbed.run(image, f"cat /twin /twin2 /abs/file {CANARY}/file; echo started")
+    check("started" in output and "host secret" not in output, output)
+    harness.docker_archive(testbed.data / "bad.tar", "bad:1", ["true"], layers=[links, layer(hard_link("stolen", "abs/file"))])
+    check("hard link" in testbed.image("import", str(testbed.data / "bad.tar"), ok=False).stderr, "a link to the host's file was accepted")
+    check_canary()
+
+
+def credentials(testbed):
+    """CVE-2022-29162, CVE-2023-25173, CVE-2023-25809, CVE-2024-40635"""
+    script = ("id -G; busybox awk '/^(Groups|CapInh|CapAmb)/ {print $2}' /proc/self/status; "
+              "for d in /sys/fs/cgroup /sys/fs/cgroup/*/; do busybox mkdir $d/canary 2>/dev/null && echo writable; done; true")
+    testbed.expect("7 7 " + " ".join(["0" * 16] * 2), IMAGE, script, securityContext={"runAsGroup": 7})
+    output = testbed.run(testbed.load(User="2147483648:2147483648"), "id -u; id -g")
+    check(output == "2147483648 2147483648" or (testbed is rootless and output.startswith("StartError")), output)
+
+
+def external_runtime():
+    """Without skiff's checks, crun mounts these."""
+    crun = {"runtimeClassName": "crun"}
+    image = as_root.load(layer(link("to-proc", "/proc"), link("to-root", "/"), link("to-dev", "dev")))
+    for path in ("/", "/to-root", "/proc", "/to-proc/sys/kernel", "/to-dev", "/dev/null", "/dev/pts", "/proc\0x"):
+        as_root.expect_refusal("failed to mount a volume", image, mounts={path: {"emptyDir": {}}}, spec=crun)
+    as_root.expect_refusal("inside /proc", as_root.load(layer(link("etc/hostname", "/proc/sys/kernel/hostname"))), spec=crun)
+    swapper = Swapper("/proc/sys")
+    as_root.expect_refusal("inside /proc", IMAGE, mounts={"/v": {"hostPath": {"path": str(swapper.volume)}}, "/v/link": {"emptyDir": {}}}, spec=crun)
+    as_root.expect("inside", IMAGE, "cat /m/file", spec={**crun, "volumes": swapper.volumes},
+                   volumeMounts=[{"name": "v", "mountPath": "/m", "subPath": "d"}])
+    sub_path_race(as_root, **crun)
+
+
+def exec_keeps_restrictions():
+    security = {"runAsUser": 1000, "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
+    script = "busybox grep -E '^(Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp:)' /proc/$0/status"
+    for name, spec in (("builtin", {}), ("crun", {"runtimeClassName": "crun"})):
+        as_root.create_pod(name, **spec, containers=[{"name": "c", "image": IMAGE, "command": ["sleep", "1000"], "securityContext": security}])
+        as_root.wait_until_ready(name)
+        first = wait_for("exec", lambda: as_root.kubectl("exec", name, "--", "sh", "-c", script, "1", ok=False).stdout)
+        second = as_root.kubectl("exec", name, "--", "sh", "-c", script, "self").stdout
+        check(first == second, f"{name}: the container has\n{first}and exec has\n{second}")
+        check(as_root.kubectl("exec", name, "--", "--user=0", "id", "-u", ok=False).returncode != 0, "a command was taken for an option")
+
+
+def sysctl_injection():
+    """CVE-2022-0811. The value is the host's own, so a write would change nothing."""
+    value = text_of("/proc/sys/vm/swappiness").strip()
+    for name, text in (("kernel.shm_rmid_forced", f"1+vm.swappiness={value}"), ("net/../vm/swappiness", value), ("net.//.vm.swappiness", value)):
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"sysctl{next(as_root.numbers)}"}, "spec": {
+            "securityContext": {"sysctls": [{"name": name, "value": text}]}, "containers": [{"name": "c", "image": IMAGE}]}}
+        if as_root.kubectl("create", "-f", "-", stdin=json.dumps(pod), ok=False).returncode == 0:
+            wait_for(f"the refusal of {name}", lambda: any(reason in as_root.kubectl("events", "--for", "pod/" + pod["metadata"]["name"]).stdout
+                                                           for reason in ("FailedCreatePodSandBox", "SysctlForbidden")))
+
+
+def peak_memory():
+    return int(text_of(f"/proc/{as_root.process.pid}/status").split("VmHWM:")[1].split()[0]) << 10
+
+
+def memory_exhaustion():
+    """CVE-2022-1708, CVE-2022-31030, CVE-2023-25153, CVE-2025-4437"""
+    before = peak_memory()
+    hook = {"postStart": {"exec": {"command": ["sh", "-c", "busybox head -c 400000000 /dev/zero; echo > /tmp/done"]}}}
+    as_root.expect("", as_root.load(layer(link("etc/passwd", "/dev/zero"), entry("etc/group", type=tarfile.FIFOTYPE))),
+                   "until test -e /tmp/done; do sleep 0.2; done", lifecycle=hook)
+    config = harness.image_config([], ["x" * 1_000_000])
+    (as_root.data / "many.tar").write_bytes(layer(entry("c.json", config), entry("manifest.json", json.dumps([{"Config": "c.json"}] * 400).encode())))
+    check("too many images" in as_root.image("import", str(as_root.data / "many.tar"), ok=False).stderr, "the archive was accepted")
+    check(peak_memory() - before < 300 << 20, f"the server grew by {peak_memory() - before} bytes")
+
+
+def local_users():
+    """CVE-2021-41103, CVE-2024-25621: setuid programs of images and containers are out of other users' reach."""
+    paths = [*as_root.data.glob("images/layers/*"), *as_root.data.glob("runtime/containers/*/upper"), *as_root.data.glob("kubelet/pods/*/containers")]
+    reachable = subprocess.run(["ls", "-d", *paths], user=12345, capture_output=True, text=True).stdout
+    check(len(paths) > 3 and not reachable, f"another user reaches {reachable}")
+
+
+def unpacking_is_confined():
+    """Inspects `skiff unpack-layer` while it waits for its input."""
+    jail = as_root.data / "jail"
+    (jail / "layer").mkdir(parents=True)
+    child = subprocess.Popen([as_root.skiff, "unpack-layer", jail, "1000000", "100", "100", "100"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    try:
+        status = wait_for("the seccomp filter", lambda: "Seccomp:\t2" in (text := text_of(f"/proc/{child.pid}/status")) and text)
+        check(os.readlink(f"/proc/{child.pid}/root") == str(jail), "it is not in its jail")
+        check("CapPrm:\t000000008820001b" in status and "NoNewPrivs:\t1" in status, status)
+    finally:
+        report = child.communicate(layer(entry("f")))[0]
+    check(report.startswith(b"ok ") and (jail / "layer/f").exists(), report)
+
+
+STEPS = [start]
+for step in (sub_path_race, mount_target_race, fs_group_race, leaked_descriptors, runtime_executable, hostile_layers, credentials):
+    STEPS += [named(f"{step.__name__} {label}", lambda step=step, testbed=testbed: step(testbed))
+              for label, testbed in (("as root", as_root), ("rootless", rootless))]
+STEPS += [external_runtime, exec_keeps_restrictions, sysctl_injection, memory_exhaustion, local_users, unpacking_is_confined]
+raise SystemExit(harness.run_steps("runtime_advisories", STEPS, Testbeds([as_root, rootless])))

@@ -1,0 +1,89 @@
+"""What add-ons expect of a container runtime: cgroup paths, network namespaces, /dev/net/tun and RuntimeClass handlers."""
+import os
+import re
+import subprocess
+
+import harness
+from harness import check, text_of, wait_for
+from image_lab import ImageLab, process_with
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+testbed = ImageLab()
+IMAGE, WRAPPER = "busybox:1", testbed.data / "wrapper"
+CPU = {"cpu": "250m", "memory": "64Mi"}
+PODS = {"guaranteed": {"resources": {"limits": CPU}}, "burstable": {"resources": {"requests": CPU}},
+        "besteffort": {"securityContext": {"privileged": True}}}
+pids = {}
+
+
+def start():
+    WRAPPER.write_text(f'#!/bin/sh\necho "$@" >> {WRAPPER}.log\nexec crun "$@"\n')
+    WRAPPER.chmod(0o755)
+    testbed.flags += ["--runtime-handler", f"custom={WRAPPER},alias=skiff,absent=/no/such/runtime"]
+    testbed.start()
+    testbed.wait_for_service_account()
+    testbed.load(name=IMAGE)
+    for number, (name, fields) in enumerate(PODS.items()):
+        command = ["sleep", f"{os.getpid()}00{number}"]
+        testbed.create_pod(name, containers=[{"name": "c", "image": IMAGE, "command": command, **fields}])
+        pids[name] = wait_for(f"the process of {name}", lambda: process_with(*command))
+
+
+def cgroup_paths():
+    for name, pid in pids.items():
+        testbed.wait_until_ready(name)
+        pod = testbed.json("get", "pod", name)
+        container = pod["status"]["containerStatuses"][0]["containerID"].split("//")[1]
+        parent = "kubepods" if name == "guaranteed" else f"kubepods/{name}"
+        wanted = f"/{harness.group_name(testbed.state)}/{parent}/pod{pod['metadata']['uid']}/{container}\n"
+        check(wanted in text_of(f"/proc/{pid}/cgroup"), f"{name}: {text_of(f'/proc/{pid}/cgroup')}")
+        shared = os.readlink(f"/proc/{pid}/ns/cgroup") == os.readlink("/proc/self/ns/cgroup")
+        check(shared == (name == "besteffort"), f"{name}: only a privileged container shares the host's cgroup namespace")
+    check("kubepods" in testbed.kubectl("exec", "besteffort", "--", "cat", "/proc/self/cgroup").stdout, "exec has another namespace")
+
+
+def cpu_shares_of_qos_classes():
+    version_1 = re.search(r"^\d+:(cpu|cpu,cpuacct):(.*)/burstable/", text_of(f"/proc/{pids['burstable']}/cgroup"), re.M)
+    if version_1:
+        parent = f"/run/skiff/cgroup/{version_1[1]}{version_1[2]}"
+        shares = [text_of(f"{parent}/{name}/cpu.shares").strip() for name in ("burstable", "besteffort")]
+        check(shares == ["256", "2"], f"{parent}: shares {shares}")
+    else:
+        parent = "/run/skiff/cgroup/unified" + re.search(r"^0::(.*)/burstable/", text_of(f"/proc/{pids['burstable']}/cgroup"), re.M)[1]
+        weights = [int(text_of(f"{parent}/{name}/cpu.weight")) for name in ("burstable", "besteffort")]
+        check(weights[0] > weights[1] == 1, f"{parent}: weights {weights}")
+
+
+def network_namespaces():
+    pins = harness.network_namespaces(testbed.state)
+    check({pin.stat().st_ino for pin in pins} == {os.stat(f"/proc/{pid}/ns/net").st_ino for pid in pids.values()}, f"pins: {pins}")
+    check("eth0" in subprocess.check_output(["ip", "-n", pins[0].name, "link"], text=True, stderr=subprocess.DEVNULL), "no eth0")
+    testbed.kubectl("delete", "pods", "--all")
+    wait_for("their removal", lambda: not harness.network_namespaces(testbed.state))
+
+
+def tun_device():
+    script = "busybox mknod /dev/tun c 10 200; busybox mknod /dev/kmsg c 1 11; cat /dev/tun /dev/kmsg"
+    output = testbed.run(IMAGE, script, securityContext={"capabilities": {"add": ["NET_ADMIN"]}})
+    check("'/dev/kmsg': Operation not permitted" in output and "'/dev/tun': Operation not permitted" not in output, output)
+
+
+def handlers():
+    for name in ("custom", "alias", "absent"):
+        testbed.add_runtime_class(name)
+    testbed.expect("ran", IMAGE, "echo ran", spec={"runtimeClassName": "alias"})
+    check(not text_of(f"{WRAPPER}.log"), "the alias of the built-in runtime ran the program")
+    testbed.expect("ran", IMAGE, "echo ran", spec={"runtimeClassName": "custom"})
+    check(" run " in text_of(f"{WRAPPER}.log"), "the configured program did not run")
+    listed = {handler["name"] for handler in testbed.json("get", "nodes")["items"][0]["status"]["runtimeHandlers"]}
+    check({"custom", "alias", "crun"} <= listed and "absent" not in listed, f"the Node lists {listed}")
+    testbed.create_pod("absent", runtimeClassName="absent", containers=[{"name": "c", "image": IMAGE}])
+    wait_for("the Event", lambda: "--runtime-handler" in testbed.kubectl("get", "events").stdout)
+    for value in ("name", "name=relative", "=/bin/true", "skiff=/bin/true"):
+        done = testbed.skiff_command("server", "--data-dir", str(testbed.data), "--runtime-handler", value, ok=False, timeout=30)
+        check("expected NAME=/PATH" in done.stderr, f"{value}: {done.stderr}")
+
+
+STEPS = [start, cgroup_paths, cpu_shares_of_qos_classes, network_namespaces, tun_device, handlers]
+raise SystemExit(harness.run_steps("runtime_layout", STEPS, testbed))
