@@ -277,40 +277,48 @@ Value ip_list(const std::string& first, const std::string& second) {
   return out;
 }
 
-// A container that was last reported as running counts as killed.
-ContainerStatus from_reported_status(const Value& reported, WallTime now) {
-  const Value& terminated = reported["state"]["terminated"];
-  const Value& state = terminated.is_object() ? terminated : reported["state"]["running"];
-  const std::string& id = reported["containerID"].as_string();
-  ContainerStatus out;
-  out.id = id.substr(id.rfind('/') + 1);
-  out.config.image_id = reported["imageID"].as_string();
-  out.state = ContainerState::exited;
-  out.exit_code = static_cast<int>(state["exitCode"].as_int(137));
-  out.reason = state["reason"].as_string_or("ContainerStatusUnknown");
-  out.message = state["message"].as_string();
-  if (const auto started = parse_time(state["startedAt"].as_string())) out.started_at = *started;
-  const auto finished = parse_time(state["finishedAt"].as_string());
-  out.finished_at = finished ? *finished : now;
+}  // namespace
+
+std::vector<ContainerStatus> reported_instances(const Value& reported, WallTime now) {
+  std::vector<ContainerStatus> out;
+  std::int64_t attempt = reported["restartCount"].as_int();
+  for (const Value* state : {&reported["state"]["running"], &reported["state"]["terminated"],
+                             &reported["lastState"]["terminated"]}) {
+    if (!state->is_object() || attempt < 0) continue;
+    const std::string& id =
+        (state->has("containerID") ? *state : reported)["containerID"].as_string();
+    ContainerStatus& s = out.emplace_back();
+    s.id = id.substr(id.rfind('/') + 1);
+    s.config.name = reported["name"].as_string();
+    s.config.attempt = static_cast<std::uint32_t>(attempt--);
+    s.config.image = reported["image"].as_string();
+    s.config.image_id = reported["imageID"].as_string();
+    s.state = ContainerState::exited;
+    s.exit_code = static_cast<int>((*state)["exitCode"].as_int(137));
+    s.signal = static_cast<int>((*state)["signal"].as_int());
+    s.reason = (*state)["reason"].as_string_or("ContainerStatusUnknown");
+    s.message = (*state)["message"].as_string();
+    if (const auto started = parse_time((*state)["startedAt"].as_string())) s.started_at = *started;
+    const auto finished = parse_time((*state)["finishedAt"].as_string());
+    s.finished_at = finished ? *finished : now;
+  }
   return out;
 }
-
-}  // namespace
 
 Value final_status_after_reboot(const Value& pod, WallTime now) {
   StatusInput in;
   in.now = now;
   in.ended = true;
   in.observed.sandbox_existed = true;
-  for (const char* list :
-       {"initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"}) {
+  for (const char* list : kContainerStatusLists) {
     for (const Value& reported : pod["status"][list].items()) {
       const std::string& name = reported["name"].as_string();
       const Value& state = reported["state"];
       in.restarts[name] = static_cast<int>(reported["restartCount"].as_int());
-      if (state.has("running") || state.has("terminated")) {
-        in.observed.containers[name] = from_reported_status(reported, now);
-      }
+      const std::vector<ContainerStatus> instances = reported_instances(reported, now);
+      if (instances.empty() || state.has("waiting")) continue;
+      in.observed.containers[name] = instances.front();
+      if (instances.size() > 1) in.previous[name] = instances[1];
     }
   }
   return plan(pod, in.observed).finished ? make_status(pod, in) : Value();

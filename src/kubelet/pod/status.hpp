@@ -52,6 +52,13 @@ struct StatusInput {
 // lastTransitionTime from `pod`'s present status. `pod` has the resources it was given.
 Value make_status(const Value& pod, const StatusInput& input);
 
+inline constexpr const char* kContainerStatusLists[] = {
+    "initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"};
+
+// The up to two instances that a container's API status describes, newest first. One that was
+// reported as running counts as killed at `now`.
+std::vector<runtime::ContainerStatus> reported_instances(const Value& reported, WallTime now);
+
 // For a pod of which the runtime has no record, as after a reboot. If `pod`'s status shows
 // containers that ran and may not run again, returns its final status; otherwise null.
 Value final_status_after_reboot(const Value& pod, WallTime now);

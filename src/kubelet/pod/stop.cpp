@@ -29,8 +29,7 @@ std::string read_tail(const std::string& path, std::size_t limit) {
 
 // The message that the API shows for this instance already.
 std::string reported_message(const Value& pod, const std::string& container_id) {
-  for (const char* list :
-       {"containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"}) {
+  for (const char* list : kContainerStatusLists) {
     for (const Value& status : pod["status"][list].items()) {
       for (const char* state : {"state", "lastState"}) {
         const Value& ended = status[state]["terminated"];
@@ -220,7 +219,7 @@ Task<void> PodWorker::terminate() {
   std::optional<Value> last;
   // An already terminal pod keeps its status, even while finalizers hold it: there are no
   // containers left to compute it from.
-  if (!gone_ && !(terminal_in_api() && instances_.empty())) {
+  if (!gone_ && !(terminal_in_api() && sandbox_id_.empty())) {
     last = final_status_.is_null() ? status(true) : final_status_;
   }
   // Wait until CSI volumes are unmounted, so that no other pod gets them earlier.

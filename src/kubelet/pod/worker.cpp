@@ -63,7 +63,7 @@ std::optional<runtime::ContainerStatus> PodWorker::instance(const std::string& c
   const auto it = instances_.find(container);
   const std::size_t back = previous ? 2 : 1;
   if (it == instances_.end() || it->second.size() < back) return std::nullopt;
-  const auto status = ctx_.runtime.container_status(it->second[it->second.size() - back].id);
+  const auto status = container_status(it->second[it->second.size() - back].id);
   if (!status) return std::nullopt;
   return *status;
 }
@@ -245,6 +245,7 @@ Task<TimePoint> PodWorker::sync() {
   }
   if (std::exchange(sandbox_adopted_, false)) co_await adopt_sandbox();
   co_await read_termination_messages();
+  if (!terminal_) co_await save_containers();
   refresh_probes();
   const Observed observed = observe();
   Actions actions = plan(pod_->root(), observed);
@@ -279,8 +280,9 @@ Task<void> PodWorker::load_terminal_state() {
     log::warn("kubelet", "failed to read the terminal state of a pod",
               {{"pod", pod_->key().to_string()}, {"error", state.error()}});
   }
+  const Value last_known = co_await restore_containers();
   if (!terminal_ && sandbox_id_.empty() && !terminal_in_api()) {
-    final_status_ = final_status_after_reboot(pod_->root(), env_.clock->wall());
+    final_status_ = final_status_after_reboot(last_known, env_.clock->wall());
     terminal_ = !final_status_.is_null();
   }
 }

@@ -45,9 +45,12 @@ class PodWorker {
   // stay).
   Task<void> run();
 
-  // The newest (or with `previous` the one before) instance of a container, for its log.
+  // The newest (or with `previous` the one before) instance of a container.
   std::optional<runtime::ContainerStatus> instance(const std::string& container,
                                                    bool previous) const;
+  // The instance whose log is served: the newest, or with `previous` the one in lastState.
+  std::optional<runtime::ContainerStatus> logged_instance(const std::string& container,
+                                                          bool previous) const;
   ObjectPtr pod() const { return pod_; }
   const Prober& prober() const noexcept { return prober_; }
 
@@ -79,6 +82,11 @@ class PodWorker {
   Task<TimePoint> finish();
   Task<void> save_terminal_state();
   Task<void> load_terminal_state();
+  // Containers that outlive the runtime's records (container_history.cpp). restore_containers()
+  // returns the pod with the last known statuses of its containers.
+  Task<Value> restore_containers();
+  Task<void> save_containers();
+  Result<runtime::ContainerStatus> container_status(const std::string& id) const;
   // Runs pod admission. On rejection, returns false and sets failed_reason_.
   bool admit(const ObjectPtr& node);  // `node` is null if its labels do not matter
   void fail(std::string reason, std::string message);
@@ -173,8 +181,10 @@ class PodWorker {
   std::string failed_message_;
   bool disrupted_ = false;  // by the node
   Duration disrupted_grace_{};
-  std::optional<Duration> suspend_grace_;                   // set by suspend()
-  std::map<std::string, std::vector<Instance>> instances_;  // oldest first, by container
+  std::optional<Duration> suspend_grace_;                     // set by suspend()
+  std::map<std::string, std::vector<Instance>> instances_;    // oldest first, by container
+  std::map<std::string, runtime::ContainerStatus> restored_;  // by ID; unknown to the runtime
+  std::string saved_states_;  // identifies what save_containers() wrote last
   std::map<std::string, Waiting> waiting_;
   EnvironmentBudget environments_;
   std::map<std::string, std::string> image_volumes_;  // image ids by volume

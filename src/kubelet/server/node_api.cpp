@@ -196,7 +196,7 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
     co_return;
   }
   const bool previous = http::is_on(request.query, "previous");
-  const auto status = worker->instance(container, previous);
+  const auto status = worker->logged_instance(container, previous);
   if (!status) {
     exchange.respond(
         http::Response::text(400, previous ? "previous terminated container \"" + container +
