@@ -11,6 +11,7 @@
 #include "node/cleanup.hpp"
 #include "node/image_preload.hpp"
 #include "node/images_lock.hpp"
+#include "options/runtime_handlers.hpp"
 #include "process/process.hpp"
 #include "server/server.hpp"
 #include "skiff/api/autonomous_node.hpp"
@@ -421,10 +422,7 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   runtime_options.state_dir = runtime_state_dir(options_.data_dir);
   runtime_options.data_dir = options_.data_dir + "/runtime";
   runtime_options.netns_dir = runtime::kStandardNetnsDirectory;
-  for (const std::string& handler : options_.runtime_handlers) {
-    const std::size_t equals = handler.find('=');
-    runtime_options.handlers[handler.substr(0, equals)] = handler.substr(equals + 1);
-  }
+  SKIFF_CO_TRY(runtime_options.handlers, parse_runtime_handlers(options_.runtime_handlers));
   runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
   auto created = runtime::make_runtime(component_env(env_, "runtime"), std::move(runtime_options));
   if (!created) {

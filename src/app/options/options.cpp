@@ -12,6 +12,7 @@
 #include "options/access_options.hpp"
 #include "options/config_files.hpp"
 #include "options/flag_list.hpp"
+#include "options/runtime_handlers.hpp"
 #include "process/data_dir.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
@@ -387,15 +388,7 @@ Result<void> check_node(ServerOptions& o, std::span<const std::string_view> comp
     if (label.find('=') == std::string::npos)
       return bad_request("--node-label " + label + ": expected KEY=VALUE");
   }
-  for (const std::string& handler : o.runtime_handlers) {
-    const std::size_t equals = handler.find('=');
-    const std::string program = equals == std::string::npos ? "" : handler.substr(equals + 1);
-    if (equals == 0 || handler.starts_with("skiff=") ||
-        (program != "skiff" && !program.starts_with('/'))) {
-      return bad_request("--runtime-handler " + handler +
-                         ": expected NAME=/PATH or NAME=skiff, with a NAME other than skiff");
-    }
-  }
+  SKIFF_CHECK(parse_runtime_handlers(o.runtime_handlers));
   for (const std::string& taint : o.node_taints) {
     const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||
                         taint.ends_with(":NoExecute");
