@@ -11,6 +11,7 @@
 #include "node/cleanup.hpp"
 #include "node/image_preload.hpp"
 #include "node/images_lock.hpp"
+#include "options/runtime_handlers.hpp"
 #include "process/process.hpp"
 #include "server/server.hpp"
 #include "skiff/api/autonomous_node.hpp"
@@ -420,6 +421,8 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   runtime::RuntimeOptions runtime_options;
   runtime_options.state_dir = runtime_state_dir(options_.data_dir);
   runtime_options.data_dir = options_.data_dir + "/runtime";
+  runtime_options.netns_dir = runtime::kStandardNetnsDirectory;
+  SKIFF_CO_TRY(runtime_options.handlers, parse_runtime_handlers(options_.runtime_handlers));
   runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
   auto created = runtime::make_runtime(component_env(env_, "runtime"), std::move(runtime_options));
   if (!created) {
