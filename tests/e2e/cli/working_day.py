@@ -185,6 +185,8 @@ def cluster_from_a_file():
     check(dev.get("nodes -l zone=b", ".items[*].metadata.name") == "node-2", "wrong labels")
     wait_for("the manifest", lambda: "team" in dev.kubectl("get", "namespaces"))
     dev.up("up", "-f", "project/skiff.yaml")  # nothing to change
+    dev.kubectl("create", "namespace", "store")
+    dev.kubectl("config", "set-context", "--current", "--namespace=store")
 
 
 def nodes_have_their_own_files():
@@ -253,7 +255,7 @@ def ports_open_on_the_host():
         dev.kubectl("expose", "pod/web", f"--name={name}", "--type=LoadBalancer", f"--port={port}", "--target-port=80",
                     "--overrides", json.dumps({"spec": spec}))
     shown = wait_for("an address", lambda: dev.get("service/web", ".status.loadBalancer.ingress[*].ip"))
-    for address in ("127.0.0.1:7001", f"{shown}:7003", f"{shown}:7005", dev.address_of("default/direct:81")):
+    for address in ("127.0.0.1:7001", f"{shown}:7003", f"{shown}:7005", dev.address_of("store/direct:81")):
         wait_for(address, lambda: fetch(f"http://{address}/") == "busybox says hello", 60)
 
     def echoes(port):
@@ -333,7 +335,7 @@ def break_and_diagnose():
 
 
 def nodes_come_and_go():
-    dev.refused("holds the data of the claim default/data", "up", "shop", "--nodes", "1")
+    dev.refused("holds the data of the claim store/data", "up", "shop", "--nodes", "1")
     dev.up("up", "shop", "--nodes", "2", "--labels", "node-2:zone=b,node-1:disk=ssd")
     check(dev.get("nodes", ".items[*].metadata.name") == "node-1 node-2" and not (dev.cluster / "node-3").exists(), "node-3 is left")
     check("node-3" not in dev.get("pods", ".items[*].spec.nodeName"), "pods of node-3 are left")
@@ -343,8 +345,19 @@ def nodes_come_and_go():
     await_pods("later")
 
 
-def stop_restore_and_start():
+def orders_are_kept():
+    shop_says("version-3")
+    wait_for("the volume's data", lambda: shell("deployment/shop", "cat /data/orders") == "order")
+
+
+def delete_the_namespace_and_undo():
     check(shell("deployment/shop", "echo order > /data/orders") == "", "failed to write to the volume")
+    dev.kubectl("delete", "namespace", "store")
+    dev.up("undo", "namespace", "store")
+    orders_are_kept()
+
+
+def stop_restore_and_start():
     dev.write("passphrase", "a long enough passphrase\n")
     dev.up("snapshot", "save", "shop.age", "--passphrase-file", "passphrase")
     dev.kubectl("delete", "ingress", "shop")
@@ -359,8 +372,7 @@ def stop_restore_and_start():
     dev.sudo("start")
     supervisors = subprocess.run(["pgrep", "-u", str(UID), "-f", f"keep {dev.cluster}"], capture_output=True).stdout
     check(supervisors, "sudo started a rootless cluster as root")
-    shop_says("version-3")
-    wait_for("the volume's data", lambda: shell("deployment/shop", "cat /data/orders") == "order")
+    orders_are_kept()
     check("tools:1" in dev.sudo("image", "import", "project/tools.tar") and "node-3" in dev.sudo("kubectl", "get", "nodes"), "sudo")
     dev.up("down")
     check(not dev.cluster.exists(), "files are left")
@@ -387,5 +399,5 @@ def a_cluster_of_root():
 
 STEPS = [cluster_from_a_file, nodes_have_their_own_files, push_and_open_in_a_browser, the_registry_checks_its_clients,
          rebuild_and_load, ports_open_on_the_host, pods_reach_the_host, break_and_diagnose, nodes_come_and_go,
-         stop_restore_and_start, a_cluster_of_root]
+         delete_the_namespace_and_undo, stop_restore_and_start, a_cluster_of_root]
 raise SystemExit(harness.run_steps("working_day", STEPS, dev))
