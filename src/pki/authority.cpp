@@ -192,7 +192,9 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
                                           : "serverAuth,clientAuth";
     add_extension(x, NID_ext_key_usage, usage);
   }
-  add_extension(x, NID_authority_key_identifier, "keyid", issuer);
+  if (X509_get0_subject_key_id(issuer) != nullptr) {  // a supplied CA may have none
+    add_extension(x, NID_authority_key_identifier, "keyid", issuer);
+  }
   if (sk_GENERAL_NAME_num(names.get()) > 0) {
     must(X509_add1_ext_i2d(x, NID_subject_alt_name, names.get(), 0, 0) == 1, "add names");
   }

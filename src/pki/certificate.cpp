@@ -122,6 +122,25 @@ Result<Certificate> Certificate::from_pem(std::string_view pem) {
   return wrap(std::move(all.front()));
 }
 
+Result<std::vector<Certificate>> Certificate::all_from_pem(std::string_view pem) {
+  std::vector<Certificate> out;
+  for (X509Ptr& x509 : read_all(pem)) out.push_back(wrap(std::move(x509)));
+  if (out.empty()) return no_certificate("the input");
+  if (out.size() != pem_blocks(pem).size()) {
+    return Error{Code::invalid, "the input contains a PEM block that is not a valid certificate"};
+  }
+  return out;
+}
+
+Result<Certificate> Certificate::from_der(std::string_view der) {
+  init_openssl();
+  const unsigned char* in = octets(der);
+  X509Ptr x509(d2i_X509(nullptr, &in, static_cast<long>(der.size())));
+  ERR_clear_error();
+  if (!x509) return Error{Code::invalid, "not a DER certificate"};
+  return wrap(std::move(x509));
+}
+
 std::string Certificate::to_pem() const {
   const BioPtr bio = memory_bio();
   must(PEM_write_bio_X509(bio.get(), impl_->x509.get()) == 1, "encode a certificate");

@@ -1,4 +1,4 @@
-// ECDSA P-256 keys.
+// Generates, parses and encodes keys.
 #include "skiff/pki/keys.hpp"
 
 #include <openssl/core_names.h>
@@ -22,23 +22,12 @@ using PointPtr = std::unique_ptr<EC_POINT, OpensslFree<EC_POINT_free>>;
 using ParamBuildPtr = std::unique_ptr<OSSL_PARAM_BLD, OpensslFree<OSSL_PARAM_BLD_free>>;
 using ParamsPtr = std::unique_ptr<OSSL_PARAM, OpensslFree<OSSL_PARAM_free>>;
 
-bool is_p256(const EVP_PKEY* key) {
-  char name[64] = "";
-  std::size_t size = 0;
-  return EVP_PKEY_is_a(key, "EC") == 1 &&
-         EVP_PKEY_get_group_name(key, name, sizeof name, &size) == 1 &&
-         OBJ_sn2nid(name) == NID_X9_62_prime256v1;
-}
-
-std::string coordinate(const EVP_PKEY* key, const char* which) {
-  BIGNUM* raw = nullptr;
-  must(EVP_PKEY_get_bn_param(key, which, &raw) == 1, "read a public key");
-  const BnPtr number(raw);
-  std::string bytes(kScalar, '\0');
-  must(BN_bn2binpad(number.get(), reinterpret_cast<unsigned char*>(bytes.data()),
-                    static_cast<int>(kScalar)) > 0,
-       "read a public key");
-  return bytes;
+Result<void> check_key_type(const EVP_PKEY* key) {
+  const int bits = EVP_PKEY_get_bits(key);
+  const bool rsa = EVP_PKEY_is_a(key, "RSA") == 1 && bits >= 2048 && bits <= 8192;
+  if (rsa || coordinate_size(key) != 0) return {};
+  return Error{Code::invalid,
+               "unsupported key; use ECDSA P-256, P-384 or P-521, or RSA with 2048 to 8192 bits"};
 }
 
 std::string public_der(EVP_PKEY* key) {
@@ -82,6 +71,39 @@ std::string text_of(BIO* bio) {
   char* data = nullptr;
   const long size = BIO_get_mem_data(bio, &data);
   return {data, static_cast<std::size_t>(size)};
+}
+
+std::vector<std::string_view> pem_blocks(std::string_view pem) {
+  constexpr std::string_view kBegin = "-----BEGIN";
+  std::vector<std::string_view> out;
+  for (std::size_t at = pem.find(kBegin); at != std::string_view::npos;) {
+    const std::size_t next = pem.find(kBegin, at + 1);
+    out.push_back(pem.substr(at, next - at));
+    at = next;
+  }
+  return out;
+}
+
+std::size_t coordinate_size(const EVP_PKEY* key) {
+  char name[64] = "";
+  std::size_t size = 0;
+  if (EVP_PKEY_is_a(key, "EC") != 1) return 0;
+  if (EVP_PKEY_get_group_name(key, name, sizeof name, &size) != 1) return 0;
+  const int curve = OBJ_sn2nid(name);
+  if (curve == NID_X9_62_prime256v1) return 32;
+  if (curve == NID_secp384r1) return 48;
+  return curve == NID_secp521r1 ? 66 : 0;
+}
+
+std::string key_parameter(const EVP_PKEY* key, const char* name, std::size_t size) {
+  BIGNUM* raw = nullptr;
+  must(EVP_PKEY_get_bn_param(key, name, &raw) == 1, "read a public key");
+  const BnPtr number(raw);
+  std::string bytes(size != 0 ? size : static_cast<std::size_t>(BN_num_bytes(raw)), '\0');
+  must(BN_bn2binpad(raw, reinterpret_cast<unsigned char*>(bytes.data()),
+                    static_cast<int>(bytes.size())) > 0,
+       "read a public key");
+  return bytes;
 }
 
 int no_pass_phrase(char* /*buffer*/, int /*size*/, int /*writing*/, void* /*arg*/) { return -1; }
@@ -130,7 +152,7 @@ Result<PrivateKey> PrivateKey::from_pem(std::string_view pem) {
   PkeyPtr key(PEM_read_bio_PrivateKey(bio.get(), nullptr, no_pass_phrase, nullptr));
   ERR_clear_error();
   if (!key) return Error{Code::invalid, "not an unencrypted PEM private key"};
-  if (!is_p256(key.get())) return Error{Code::invalid, "the private key is not of curve P-256"};
+  SKIFF_CHECK(check_key_type(key.get()));
   return PrivateKey(std::make_shared<const Impl>(Impl{std::move(key)}));
 }
 
@@ -165,6 +187,22 @@ Result<PublicKey> PublicKey::from_pem(std::string_view pem) {
   return PublicKey(std::make_shared<const Impl>(Impl{std::move(key)}));
 }
 
+Result<std::vector<PublicKey>> PublicKey::all_from_pem(std::string_view pem) {
+  std::vector<PublicKey> out;
+  for (const std::string_view block : pem_blocks(pem)) {
+    if (block.find("PRIVATE KEY-----") != std::string_view::npos) {
+      SKIFF_TRY(const PrivateKey key, PrivateKey::from_pem(block));
+      out.push_back(key.public_key());
+    } else if (!block.starts_with("-----BEGIN EC PARAMETERS")) {  // openssl ecparam writes them
+      SKIFF_TRY(PublicKey key, from_pem(block));
+      SKIFF_CHECK(check_key_type(key.impl().key.get()));
+      out.push_back(std::move(key));
+    }
+  }
+  if (out.empty()) return Error{Code::invalid, "no PEM key found"};
+  return out;
+}
+
 std::string PublicKey::to_pem() const {
   const BioPtr bio = memory_bio();
   must(PEM_write_bio_PUBKEY(bio.get(), impl_->key.get()) == 1, "encode a public key");
@@ -174,9 +212,11 @@ std::string PublicKey::to_pem() const {
 std::string PublicKey::id() const { return base64url_encode(sha256(public_der(impl_->key.get()))); }
 
 PublicKey::Point PublicKey::point() const {
-  if (!is_p256(impl_->key.get())) return {};
-  return {base64url_encode(coordinate(impl_->key.get(), OSSL_PKEY_PARAM_EC_PUB_X)),
-          base64url_encode(coordinate(impl_->key.get(), OSSL_PKEY_PARAM_EC_PUB_Y))};
+  const EVP_PKEY* key = impl_->key.get();
+  const std::size_t size = coordinate_size(key);
+  if (size == 0) return {};
+  return {base64url_encode(key_parameter(key, OSSL_PKEY_PARAM_EC_PUB_X, size)),
+          base64url_encode(key_parameter(key, OSSL_PKEY_PARAM_EC_PUB_Y, size))};
 }
 
 }  // namespace skiff::pki

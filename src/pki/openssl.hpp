@@ -48,6 +48,12 @@ void must(bool ok, const char* what);
 BioPtr memory_bio(std::string_view text);  // to read from
 BioPtr memory_bio();                       // to write to
 std::string text_of(BIO* bio);
+// Splits `pem` before each "-----BEGIN"; text before the first is dropped.
+std::vector<std::string_view> pem_blocks(std::string_view pem);
+// The size in bytes of a coordinate on the key's curve; 0 unless that is P-256, P-384 or P-521.
+std::size_t coordinate_size(const EVP_PKEY* key);
+// A parameter of `key` as big-endian bytes, padded to `size` unless that is 0.
+std::string key_parameter(const EVP_PKEY* key, const char* name, std::size_t size = 0);
 // No terminal is asked for a pass phrase.
 int no_pass_phrase(char* buffer, int size, int writing, void* arg);
 

@@ -1,4 +1,4 @@
-// Verifies RSA and ECDSA signatures of external tokens.
+// RSA and ECDSA signatures of tokens.
 #include "skiff/pki/signature.hpp"
 
 #include <openssl/core_names.h>
@@ -10,6 +10,7 @@
 #include <array>
 
 #include "openssl.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::pki {
 namespace {
@@ -75,7 +76,55 @@ std::string der_of(std::string_view raw, std::size_t scalar) {
   return out;
 }
 
+std::string raw_of(const std::string& der, std::size_t scalar) {
+  const unsigned char* in = octets(der);
+  const SignaturePtr signature(d2i_ECDSA_SIG(nullptr, &in, static_cast<long>(der.size())));
+  must(signature != nullptr, "read a signature");
+  std::string raw(2 * scalar, '\0');
+  auto* out = reinterpret_cast<unsigned char*>(raw.data());
+  BN_bn2binpad(ECDSA_SIG_get0_r(signature.get()), out, static_cast<int>(scalar));
+  BN_bn2binpad(ECDSA_SIG_get0_s(signature.get()), out + scalar, static_cast<int>(scalar));
+  return raw;
+}
+
+// RS256 is the first algorithm without a curve.
+const Algorithm& algorithm_for(const EVP_PKEY* key) {
+  return *std::ranges::find(kAlgorithms, coordinate_size(key), &Algorithm::scalar);
+}
+
 }  // namespace
+
+std::string_view signing_algorithm(const PublicKey& key) {
+  return algorithm_for(key.impl().key.get()).name;
+}
+
+std::string sign_message(const PrivateKey& private_key, std::string_view message) {
+  EVP_PKEY* key = private_key.impl().key.get();
+  const Algorithm& algorithm = algorithm_for(key);
+  const MdCtxPtr context(EVP_MD_CTX_new());
+  auto size = static_cast<std::size_t>(EVP_PKEY_get_size(key));
+  std::string signature(size, '\0');
+  must(EVP_DigestSignInit(context.get(), nullptr, algorithm.digest(), nullptr, key) == 1 &&
+           EVP_DigestSign(context.get(), reinterpret_cast<unsigned char*>(signature.data()), &size,
+                          octets(message), message.size()) == 1,
+       "sign");
+  signature.resize(size);
+  return algorithm.kind == Kind::ecdsa ? raw_of(signature, algorithm.scalar) : signature;
+}
+
+std::map<std::string, std::string> json_web_key(const PublicKey& public_key) {
+  const EVP_PKEY* key = public_key.impl().key.get();
+  const std::string algorithm(signing_algorithm(public_key));
+  if (coordinate_size(key) == 0) {
+    return {{"kty", "RSA"},
+            {"alg", algorithm},
+            {"n", base64url_encode(key_parameter(key, OSSL_PKEY_PARAM_RSA_N))},
+            {"e", base64url_encode(key_parameter(key, OSSL_PKEY_PARAM_RSA_E))}};
+  }
+  const auto [x, y] = public_key.point();
+  const std::string curve = "P-" + std::to_string(EVP_PKEY_get_bits(key));
+  return {{"kty", "EC"}, {"alg", algorithm}, {"crv", curve}, {"x", x}, {"y", y}};
+}
 
 struct VerificationKey::Impl {
   PkeyPtr key;
@@ -126,6 +175,12 @@ Result<VerificationKey> VerificationKey::ec(std::string_view curve, std::string_
        "build a key");
   SKIFF_TRY(PkeyPtr key, build("EC", builder.get()));
   return VerificationKey(std::make_shared<const Impl>(Impl{std::move(key), scalar}));
+}
+
+VerificationKey VerificationKey::of(const PublicKey& public_key) {
+  EVP_PKEY* key = public_key.impl().key.get();
+  must(EVP_PKEY_up_ref(key) == 1, "share a key");
+  return VerificationKey(std::make_shared<const Impl>(Impl{PkeyPtr(key), coordinate_size(key)}));
 }
 
 bool VerificationKey::verifies(std::string_view name, std::string_view message,

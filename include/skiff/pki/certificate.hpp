@@ -35,6 +35,9 @@ class Certificate {
  public:
   // The first certificate in `pem`.
   static Result<Certificate> from_pem(std::string_view pem);
+  // All of them, in order. Fails if there is none, or if one is unreadable.
+  static Result<std::vector<Certificate>> all_from_pem(std::string_view pem);
+  static Result<Certificate> from_der(std::string_view der);
 
   std::string to_pem() const;
   std::string der() const;

@@ -1,4 +1,5 @@
-// Keys, digests and signed tokens. ECDSA over P-256 with SHA-256 throughout (ES256 of RFC 7518).
+// Keys, digests and signed tokens. Generated keys are ECDSA P-256. Supplied keys may also be P-384,
+// P-521, or RSA with 2048 to 8192 bits.
 #pragma once
 
 #include <memory>
@@ -17,11 +18,14 @@ class PublicKey {
  public:
   // "-----BEGIN PUBLIC KEY-----" (SubjectPublicKeyInfo), or the key of a certificate.
   static Result<PublicKey> from_pem(std::string_view pem);
+  // The public half of every key in `pem`, which holds public or private keys. Fails if there is
+  // none, or if one is unreadable or of an unsupported type.
+  static Result<std::vector<PublicKey>> all_from_pem(std::string_view pem);
   std::string to_pem() const;
   // base64url of SHA-256 over the DER form: what the API server puts into a token's `kid`.
   std::string id() const;
   // The curve point's coordinates, base64url without padding, for a JSON Web Key (RFC 7518
-  // section 6.2.1).
+  // section 6.2.1). Empty for an RSA key.
   struct Point {
     std::string x;
     std::string y;
@@ -36,12 +40,12 @@ class PublicKey {
   std::shared_ptr<const Impl> impl_;
 };
 
-// A P-256 private key. Copies share the data.
+// A private key. Copies share the data.
 class PrivateKey {
  public:
   // From `random`: the same seed gives the same key.
   static PrivateKey generate(Random& random);
-  // PKCS#8 or SEC 1, unencrypted, P-256.
+  // PKCS#8, SEC 1 or PKCS#1, unencrypted.
   static Result<PrivateKey> from_pem(std::string_view pem);
   std::string to_pem() const;  // PKCS#8
   PublicKey public_key() const;
@@ -64,7 +68,8 @@ bool constant_time_equal(std::string_view a, std::string_view b) noexcept;
 // `bytes` random bytes as lower-case hex: bootstrap and static tokens.
 std::string random_token(Random& random, std::size_t bytes = 16);
 
-// A JSON Web Token (RFC 7519) in compact form, signed with ES256; `kid` is the key's id().
+// A JSON Web Token (RFC 7519) in compact form, signed with the key's algorithm (RS256, ES256,
+// ES384 or ES512); `kid` is the key's id().
 // `claims_json` is the payload, a JSON object.
 std::string sign_token(const PrivateKey& key, std::string_view claims_json);
 
@@ -73,9 +78,9 @@ struct VerifiedToken {
   std::string claims_json;
   std::string key_id;  // ID of the key that verified the token
 };
-// Verifies the signature against each key, always as ES256 regardless of the header. The caller
-// must validate the claims (issuer, audience, times). Fails with Code::unauthorized if no key
-// matches.
+// Verifies the signature against each key, always with that key's algorithm, regardless of the
+// header. The caller must validate the claims (issuer, audience, times). Fails with
+// Code::unauthorized if no key matches.
 Result<VerifiedToken> verify_token(std::string_view token, std::span<const PublicKey> keys);
 
 }  // namespace skiff::pki
