@@ -228,13 +228,11 @@ system:controller:endpointslice-controller
   get,list,watch core nodes,pods,services
   update core services/finalizers
   create,delete,get,list,update,watch discovery.k8s.io endpointslices
-  create discovery.k8s.io endpointslices/restricted
   create,patch,update core,events.k8s.io events
 system:controller:endpointslicemirroring-controller
   get,list,watch core endpoints,services
   update core endpoints/finalizers,services/finalizers
   create,delete,get,list,update,watch discovery.k8s.io endpointslices
-  create discovery.k8s.io endpointslices/restricted
   create,patch,update core,events.k8s.io events
 system:controller:ephemeral-volume-controller
   get,list,watch core pods
@@ -384,17 +382,19 @@ system:controller:token-cleaner in kube-system
   create,patch,update core,events.k8s.io events
 )";
 
+// Every role below is justified in docs/reference/default-roles.md.
 inline constexpr std::string_view kOwnRoles = R"(
 system:aggregate-to-view
   get,list,watch metrics.k8s.io nodes,pods
 system:node
-  get,list,watch,update,patch core persistentvolumeclaims,persistentvolumes
+  list,watch core persistentvolumeclaims
+  list,update,watch core persistentvolumes
   get,list,watch discovery.k8s.io endpointslices
   get,list,watch core namespaces
   get,list,watch networking.k8s.io networkpolicies,ingresses,ingressclasses
   get,list,watch gateway.networking.k8s.io gatewayclasses,gateways,httproutes,referencegrants
-  get,list,watch,create,delete,update,patch storage.k8s.io csinodes,volumeattachments,csidrivers
-  get,list,watch,create,delete,update,patch resource.k8s.io resourceslices,resourceclaims
+  list,watch storage.k8s.io volumeattachments
+  delete,list resource.k8s.io resourceslices
 system:controller:apiservice-controller
   create,delete,get,list,patch,update,watch apiregistration.k8s.io apiservices
   update apiregistration.k8s.io apiservices/status
