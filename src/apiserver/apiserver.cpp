@@ -45,9 +45,8 @@ struct ApiServer::State {
   RemoteDiscovery remote_discovery{env, aggregator};
   Discovery discovery{registry.catalog(), aggregator, remote_discovery};
   OpenApi openapi{registry.catalog(), aggregator, remote_discovery, options.git_version};
-  KubeletClient kubelets{registry, options};
-  Usage usage{env, registry, options.nodes,
-              std::bind_front(&KubeletClient::url_for_node, &kubelets)};
+  KubeletClient kubelets{env, registry, options};
+  Usage usage{env, registry, kubelets};
   RequestMetrics request_metrics{env};
 
   HealthHandler health{registry.store(), options.checks};
@@ -99,6 +98,10 @@ void ApiServer::mount(std::string prefix, http::Handler* handler) {
 
 void ApiServer::set_front_proxy(http::TlsIdentity identity) {
   state_->aggregator.set_front_proxy(std::move(identity));
+}
+
+void ApiServer::set_kubelet_tls(http::TlsClientOptions tls) {
+  state_->kubelets.set_tls(std::move(tls));
 }
 
 void ApiServer::set_ready(bool ready) noexcept { state_->health.set_ready(ready); }

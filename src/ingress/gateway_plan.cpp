@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/reference_grant.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::ingress {
@@ -59,21 +60,9 @@ class Planner {
                std::string_view to_group, std::string_view to_kind,
                const NamespacedName& to) const {
     if (from == to.ns) return true;
-    const auto speaks_of = [&](const Value& v, std::string_view g, std::string_view k) {
-      return v["group"].as_string() == g && v["kind"].as_string() == k;
-    };
     return std::ranges::any_of(world_.grants, [&](const ObjectPtr& grant) {
-      const Value& spec = (*grant)["spec"];
-      return grant->ns() == to.ns &&
-             std::ranges::any_of(spec["from"].items(),
-                                 [&](const Value& v) {
-                                   return speaks_of(v, group, kind) &&
-                                          v["namespace"].as_string() == from;
-                                 }) &&
-             std::ranges::any_of(spec["to"].items(), [&](const Value& v) {
-               return speaks_of(v, to_group, to_kind) &&
-                      (v["name"].as_string().empty() || v["name"].as_string() == to.name);
-             });
+      return api::grants_reference(*grant, {group, kind, from, ""},
+                                   {to_group, to_kind, to.ns, to.name});
     });
   }
 

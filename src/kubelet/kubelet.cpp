@@ -147,7 +147,8 @@ class Kubelet::Impl {
   }
 
   Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity as_client) {
-    SKIFF_CHECK(peers_->set_identity(std::move(as_client)));
+    SKIFF_CHECK(peers_->set_tls(tls.client_ca_pem, as_client));
+    options_.as_client = std::move(as_client);
     return server_.set_tls(std::move(tls));
   }
 

@@ -80,6 +80,8 @@ class ServiceAccountTokens final : public registry::TokenIssuer {
   bool applies_to(std::string_view token) const;
 
   const std::string& issuer() const noexcept;
+  // The JWS algorithms of all verification keys, each once.
+  std::vector<std::string> algorithms() const;
   // JSON Web Key Set of all verification keys (OpenID Connect discovery).
   std::string key_set_json() const;
 
@@ -118,9 +120,9 @@ struct Options {
   std::string git_commit;
   std::string build_date;
   std::vector<StaticToken> static_tokens;
-  // Client for kubelets (logs, exec, proxy); if null, such requests get 503. Must outlive the
-  // server.
-  http::Client* nodes = nullptr;
+  // CA and client certificate for connections to kubelets (logs, exec, proxy, metrics). Without a
+  // CA, such requests get 503. A kubelet's certificate must be valid for its node's name.
+  http::TlsClientOptions kubelet_tls;
   // For a node that is not directly reachable, returns the local tunnel endpoint ("127.0.0.1:PORT")
   // for `target`: "ADDRESS:PORT" of a pod on that node, or "" for its kubelet. Returns "" for other
   // nodes. If unset, all nodes are directly reachable.
@@ -164,6 +166,9 @@ class ApiServer final : public http::Handler {
   void mount(std::string prefix, http::Handler* handler);
   // Installs a renewed front proxy certificate.
   void set_front_proxy(http::TlsIdentity identity);
+
+  // Replaces Options::kubelet_tls for new connections.
+  void set_kubelet_tls(http::TlsClientOptions tls);
 
   // Sets whether /readyz reports ok. Call with false before shutting down.
   void set_ready(bool ready = true) noexcept;

@@ -1,5 +1,6 @@
 #include "access/webhooks.hpp"
 
+#include "skiff/api/selector.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -44,6 +45,30 @@ Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration tim
   co_return reason;
 }
 
+// Adds the selectors in parsed form (KEP-4601). What cannot be expressed is left out, which only
+// makes the request look broader.
+void add_selectors(const Attributes& a, Value& attributes) {
+  const auto add = [&](const char* selector, const std::string& key, const char* op,
+                       const std::vector<std::string>& values) {
+    Value requirement = Value::object({{"key", key}, {"operator", op}});
+    if (!values.empty()) requirement.set("values", list_of(values));
+    attributes.member(selector).member("requirements").push_back(std::move(requirement));
+  };
+  if (const auto fields = api::FieldSelector::parse(a.field_selector)) {
+    for (const auto& [field, equal, value] : fields->requirements()) {
+      add("fieldSelector", field, equal ? "In" : "NotIn", {value});
+    }
+  }
+  if (const auto labels = api::LabelSelector::parse(a.label_selector)) {
+    using enum api::LabelSelector::Operator;
+    for (const auto& [key, op, values] : labels->requirements()) {
+      if (op == in || op == not_in) add("labelSelector", key, op == in ? "In" : "NotIn", values);
+      if (op == exists) add("labelSelector", key, "Exists", {});
+      if (op == not_exists) add("labelSelector", key, "DoesNotExist", {});
+    }
+  }
+}
+
 Value review_request(const registry::User& user, const Attributes& a) {
   Value spec = Value::object();
   if (a.is_resource) {
@@ -58,6 +83,7 @@ Value review_request(const registry::User& user, const Attributes& a) {
     set("resource", a.resource);
     set("subresource", a.subresource);
     set("name", a.name);
+    add_selectors(a, r);
     spec.set("resourceAttributes", std::move(r));
   } else {
     spec.set("nonResourceAttributes", Value::object({{"path", a.path}, {"verb", a.verb}}));

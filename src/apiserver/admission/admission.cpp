@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "admission/node_certificates.hpp"
 #include "authz/resource_claim_status.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/certificates.hpp"
@@ -183,7 +184,8 @@ Result<void> AdmissionChain::check_permissions(AccessChecks& checks,
   if (!request.context->user) return {};
   const std::string node = NodeAuthorizer::node_of(*request.context->user);
   if (!node.empty() && has(Plugin::node_restriction)) {
-    SKIFF_CHECK(NodeAuthorizer::permit(registry_.store(), node, request, node == own_node_));
+    SKIFF_CHECK(
+        NodeAuthorizer::permit(registry_.store(), checks, node, request, node == own_node_));
   }
   if (!request.object) return {};
   const api::Resource& resource = *request.resource;
@@ -202,7 +204,7 @@ Result<void> AdmissionChain::check_permissions(AccessChecks& checks,
 std::optional<Result<void>> AdmissionChain::try_permit(const AdmissionRequest& request) {
   AccessChecks checks(authorizer_);
   Result<void> result = check_permissions(checks, request);
-  if (checks.pending()) return std::nullopt;
+  if (checks.pending() || (result && creates_or_approves_csr(request))) return std::nullopt;
   return result;
 }
 
@@ -210,8 +212,13 @@ Task<Result<void>> AdmissionChain::permit(const AdmissionRequest* request) {
   AccessChecks checks(authorizer_);
   for (;;) {
     Result<void> result = check_permissions(checks, *request);
-    if (!checks.pending()) co_return result;
-    co_await checks.resolve();
+    if (checks.pending()) {
+      co_await checks.resolve();
+    } else if (result && creates_or_approves_csr(*request)) {
+      co_return co_await admit_node_certificate(&registry_, &own_node_, request);
+    } else {
+      co_return result;
+    }
   }
 }
 

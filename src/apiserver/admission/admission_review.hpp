@@ -4,9 +4,30 @@
 
 #include "authz/authorizer.hpp"
 #include "skiff/api/cel.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::apiserver {
+
+// Typed views of a webhook's reply. They are not generated, because admission.k8s.io is not served.
+class AdmissionResponse : public api::View {
+ public:
+  using View::View;
+  const std::string& uid() const { return json()["uid"].as_string(); }
+  bool allowed() const { return json()["allowed"].as_bool(); }
+  api::metav1::Status status() const { return api::metav1::Status(json()["status"]); }
+  const std::string& patch() const { return json()["patch"].as_string(); }  // base64
+  const std::string& patch_type() const { return json()["patchType"].as_string(); }
+  auto warnings() const { return api::ListView<std::string>(json()["warnings"]); }
+  auto audit_annotations() const { return api::MapView<std::string>(json()["auditAnnotations"]); }
+};
+class AdmissionReview : public api::View {
+ public:
+  using View::View;
+  const std::string& kind() const { return json()["kind"].as_string(); }
+  const std::string& api_version() const { return json()["apiVersion"].as_string(); }
+  AdmissionResponse response() const { return AdmissionResponse(json()["response"]); }
+};
 
 // The objects of a write, converted to the version that a rule matched. Null if absent.
 struct VersionedAttributes {

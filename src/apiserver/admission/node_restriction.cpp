@@ -6,6 +6,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/api/views/resource.hpp"
+#include "skiff/api/views/storage.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -17,6 +18,12 @@ namespace resourcev1 = api::resourcev1;
 using api::Value;
 using registry::AdmissionRequest;
 using registry::Operation;
+
+// The PersistentVolumeClaim that `volume` mounts, or "".
+std::string claim_name_of(corev1::Pod pod, corev1::Volume volume) {
+  if (volume.has_ephemeral()) return pod.metadata().name() + "-" + volume.name();
+  return volume.persistent_volume_claim().claim_name();
+}
 
 Error refused(const AdmissionRequest& r, const std::string& reason) {
   return rejection(r, Code::forbidden, reason);
@@ -136,13 +143,51 @@ Result<void> admit_storage(const AdmissionRequest& r) {
                  "a node may only update the resize status of a PVC or the finalizers of a volume");
 }
 
-// An unbound token would outlive the pod and the node's own permissions.
-Result<void> admit_token(store::Store& store, const std::string& node, const AdmissionRequest& r) {
-  const auto bound = authenticationv1::TokenRequest(*r.object).spec().bound_object_ref();
-  const auto pod = store.get("/core/pods/" + r.target->ns + "/" + bound.name());
-  const bool own = pod && corev1::Pod(registry::object_of(*pod)->root()).spec().node_name() == node;
-  if (bound.kind() == "Pod" && own) return {};
-  return refused(r, "a node may only request tokens that are bound to one of its pods");
+// The name of the CSI driver that mounts `volume`, or "".
+std::string csi_driver_of(store::Store& store, corev1::Pod pod, corev1::Volume volume) {
+  if (volume.has_csi()) return volume.csi().driver();
+  const api::ObjectPtr bound =
+      bound_volume(store, pod.metadata().namespace_(), claim_name_of(pod, volume));
+  return bound ? corev1::PersistentVolume(bound->root()).spec().csi().driver() : "";
+}
+
+// Whether a projected token or a CSI driver of `pod` needs `audience`; "" is the API server's.
+bool needs_audience(store::Store& store, corev1::Pod pod, const std::string& audience) {
+  for (const auto volume : pod.spec().volumes()) {
+    for (const auto source : volume.projected().sources()) {
+      const auto token = source.service_account_token();
+      if (token.is_set() && token.audience() == audience) return true;
+    }
+    const auto item = store.get("/storage.k8s.io/csidrivers/" + csi_driver_of(store, pod, volume));
+    if (!item) continue;
+    const api::ObjectPtr driver = registry::object_of(*item);
+    for (const auto wanted : api::storagev1::CSIDriver(driver->root()).spec().token_requests()) {
+      if (wanted.audience() == audience) return true;
+    }
+  }
+  return false;
+}
+
+// An unbound token would outlive the pod and the node's own permissions. Audiences: KEP-4412.
+Result<void> admit_token(store::Store& store, AccessChecks& checks, const std::string& node,
+                         const AdmissionRequest& r) {
+  const auto spec = authenticationv1::TokenRequest(*r.object).spec();
+  const auto bound = spec.bound_object_ref();
+  const auto item = store.get("/core/pods/" + r.target->ns + "/" + bound.name());
+  const api::ObjectPtr pod = item ? registry::object_of(*item) : nullptr;
+  if (bound.kind() != "Pod" || !pod || corev1::Pod(pod->root()).spec().node_name() != node) {
+    return refused(r, "a node may only request tokens that are bound to one of its pods");
+  }
+  if (spec.audiences().size() > 1) return refused(r, "a node may request at most one audience");
+  const std::string& audience = spec.audiences()[0];
+  if (needs_audience(store, corev1::Pod(pod->root()), audience)) return {};
+  const Attributes a{.verb = "request-serviceaccounts-token-audience",
+                     .resource = audience,
+                     .ns = r.target->ns,
+                     .name = r.target->name};
+  if (checks.allows(*r.context->user, a)) return {};
+  return refused(r, "audience \"" + audience + "\" not found in pod spec volume; to allow it, " +
+                        "grant the node the verb " + a.verb + " on the audience");
 }
 
 void add(std::vector<std::string>& out, std::string_view kind, const std::string& ns,
@@ -171,11 +216,7 @@ void add_volume(std::vector<std::string>& out, const std::string& ns, const Valu
     add(out, "secrets", ns, source.secret().name());
     add(out, "configmaps", ns, source.config_map().name());
   }
-  add(out, "persistentvolumeclaims", ns, volume.persistent_volume_claim().claim_name());
-  if (volume.has_ephemeral()) {
-    const std::string claim = api::object_meta(pod).name() + "-" + volume.name();
-    add(out, "persistentvolumeclaims", ns, claim);
-  }
+  add(out, "persistentvolumeclaims", ns, claim_name_of(corev1::Pod(pod), volume));
   add(out, "secrets", ns, volume.csi().node_publish_secret_ref().name());
   for (const auto secret :
        {volume.cephfs().secret_ref(), volume.cinder().secret_ref(),
@@ -209,13 +250,16 @@ std::vector<std::string> used_by(const Value& pod) {
   return out;
 }
 
-Result<void> NodeAuthorizer::permit(store::Store& store, const std::string& node,
-                                    const AdmissionRequest& r, bool of_server) {
+Result<void> NodeAuthorizer::permit(store::Store& store, AccessChecks& checks,
+                                    const std::string& node, const AdmissionRequest& r,
+                                    bool of_server) {
   const api::Resource& kind = *r.resource;
   if (kind.is("", "nodes")) return admit_node(node, r, of_server);
   if (kind.is("", "pods")) return admit_pod(node, r);
   if (kind.group.empty() && kind.plural.starts_with("persistentvolume")) return admit_storage(r);
-  if (kind.group.empty() && r.target->subresource == "token") return admit_token(store, node, r);
+  if (kind.group.empty() && r.target->subresource == "token") {
+    return admit_token(store, checks, node, r);
+  }
   if (!r.object) return {};
   const Value& object = *r.object;
   const bool named_alike =

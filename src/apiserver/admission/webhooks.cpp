@@ -42,8 +42,7 @@ std::shared_ptr<const ErrorDetails> details_of(metav1::StatusDetails reported) {
   return out;
 }
 
-Error denied(const Webhook& hook, const Value& response) {
-  const metav1::Status status(response["status"]);
+Error denied(const Webhook& hook, metav1::Status status) {
   const std::string& message = status.message();
   const std::string& reason = status.reason();
   std::string text = "admission webhook \"" + hook.name + "\" denied the request";
@@ -63,29 +62,28 @@ Error failed(const Webhook& hook, const std::string& reason) {
 }
 
 // Returns the review's response, after checking that it matches the request.
-Result<Value> response_in(const Value& review, const Webhook& hook, const std::string& uid,
+Result<Value> response_in(AdmissionReview review, const Webhook& hook, const std::string& uid,
                           bool mutating) {
   const auto wrong = [](const std::string& reason) {
     return Error{Code::internal, "received invalid webhook response: " + reason};
   };
-  const Value& response = review["response"];
-  if (!response.is_object()) return wrong("webhook response was absent");
-  if (hook.review_version != "v1") return response;  // v1beta1 requires no further checks
-  if (response["uid"].as_string() != uid) {
-    return wrong(
-        fmt::format(R"(expected response.uid="{}", got "{}")", uid, response["uid"].as_string()));
+  const AdmissionResponse response = review.response();
+  if (!response.json().is_object()) return wrong("webhook response was absent");
+  if (hook.review_version != "v1") return response.json();  // v1beta1 requires no further checks
+  if (response.uid() != uid) {
+    return wrong(fmt::format(R"(expected response.uid="{}", got "{}")", uid, response.uid()));
   }
-  const std::string &kind = review["kind"].as_string(), &version = review["apiVersion"].as_string();
+  const std::string &kind = review.kind(), &version = review.api_version();
   if (kind != kReview || version != "admission.k8s.io/v1") {
     return wrong("expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got " +
                  version + ", Kind=" + kind);
   }
-  if (response["patch"].as_string().empty()) return response;
+  if (response.patch().empty()) return response.json();
   if (!mutating) return wrong("validating webhook may not return response.patch");
-  const std::string& type = response["patchType"].as_string();
+  const std::string& type = response.patch_type();
   if (type.empty()) return wrong("webhook returned response.patch but not response.patchType");
   if (type != "JSONPatch") return wrong("unsupported patch type \"" + type + '"');
-  return response;
+  return response.json();
 }
 
 Value review_of(const Webhook& hook, const VersionedAttributes& shown,
@@ -144,7 +142,7 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* q) {
   const std::string uid = env_.random->uuid();
   Value review = review_of(hook, q->shown, request, uid);
   Result<Value> response = co_await client_.call(hook.client, std::move(review), hook.timeout);
-  if (response) response = response_in(*response, hook, uid, q->mutating);
+  if (response) response = response_in(AdmissionReview(*response), hook, uid, q->mutating);
   if (!response) {
     if (hook.fails_closed) co_return failed(hook, response.error().message);
     log::warn("apiserver", "admission webhook failed; continuing because failurePolicy is Ignore",
@@ -153,16 +151,17 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* q) {
     co_return Result<void>();
   }
   q->response = std::move(*response);
-  for (const Value& w : q->response["warnings"].items()) request.context->warn(w.as_string());
-  for (const api::Member& m : q->response["auditAnnotations"].members()) {
+  const AdmissionResponse reply(q->response);
+  for (const std::string& warning : reply.warnings()) request.context->warn(warning);
+  for (const api::Member& m : reply.audit_annotations().members()) {
     request.context->annotate(hook.name + "/" + std::string(m.name), m.value.as_string());
   }
-  if (!q->response["allowed"].as_bool()) co_return denied(hook, q->response);
+  if (!reply.allowed()) co_return denied(hook, reply.status());
   co_return Result<void>();
 }
 
 Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* q) {
-  const std::string& encoded = q->response["patch"].as_string();
+  const std::string& encoded = AdmissionResponse(q->response).patch();
   if (encoded.empty()) co_return Result<void>();
   SKIFF_CO_TRY(const std::string text, base64_decode(encoded));
   SKIFF_CO_TRY(const Value patch, api::parse_json(text));

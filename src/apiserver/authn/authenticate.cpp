@@ -1,6 +1,9 @@
 #include "authn/authenticate.hpp"
 
+#include "authz/node_authorizer.hpp"
+#include "skiff/apiserver/node_bindings.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/pki/certificate.hpp"
 #include "skiff/registry/scan.hpp"
 
 namespace skiff::apiserver {
@@ -49,10 +52,8 @@ UserPtr Authenticator::anonymous() {
   return user;
 }
 
-UserPtr Authenticator::from_certificate(const http::ClientCertificate& certificate) {
-  if (const auto at = certificates_.find(certificate.der); at != certificates_.end()) {
-    return at->second;
-  }
+Result<Authenticator::CertificateUser> Authenticator::parse_certificate(
+    const http::ClientCertificate& certificate) {
   auto user = std::make_shared<User>();
   user->name = certificate.common_name;
   user->groups = certificate.organizations;
@@ -60,8 +61,25 @@ UserPtr Authenticator::from_certificate(const http::ClientCertificate& certifica
   user->extra.emplace_back(
       "authentication.kubernetes.io/credential-id",
       std::vector<std::string>{"X509SHA256=" + pki::sha256_hex(certificate.der)});
-  if (certificates_.size() >= kMaxCached) certificates_.clear();
-  certificates_.emplace(certificate.der, user);
+  CertificateUser out{user, NodeAuthorizer::node_of(*user), ""};
+  if (out.node.empty()) return out;
+  const auto parsed = pki::Certificate::from_der(certificate.der);
+  if (!parsed) return out;  // without a key, it matches no binding
+  out.node_key = parsed->public_key().id();
+  user->extra.emplace_back(kNodeKeyExtra, std::vector<std::string>{out.node_key});
+  return out;
+}
+
+Result<UserPtr> Authenticator::from_certificate(const http::ClientCertificate& certificate) {
+  auto at = certificates_.find(certificate.der);
+  if (at == certificates_.end()) {
+    SKIFF_TRY(CertificateUser parsed, parse_certificate(certificate));
+    if (certificates_.size() >= kMaxCached) certificates_.clear();
+    at = certificates_.emplace(certificate.der, std::move(parsed)).first;
+  }
+  // Checked for every request, so that a replaced machine loses access at once.
+  const auto& [user, node, node_key] = at->second;
+  if (!node.empty()) SKIFF_CHECK(NodeBindings(registry_).check_key(node, node_key));
   return user;
 }
 
@@ -159,6 +177,10 @@ Result<UserPtr> Authenticator::authenticate(const http::Request& request) {
   if (connection && connection->client_certificate) {
     // The connection may have outlived its certificate.
     if (connection->client_certificate->not_after < env_.clock->wall()) return unauthorized();
+    if (connection->tls_version.empty()) {  // a component in this process, which has no key
+      SKIFF_TRY(const CertificateUser own, parse_certificate(*connection->client_certificate));
+      return own.user;
+    }
     return from_certificate(*connection->client_certificate);
   }
   const std::string_view header = request.headers.get("Authorization");

@@ -12,6 +12,9 @@ namespace skiff::apiserver {
 
 using registry::UserPtr;
 
+// The entry of User::extra that holds the key ID of a node's client certificate.
+inline constexpr std::string_view kNodeKeyExtra = "skiff.io/node-key";
+
 class Authenticator {
  public:
   Authenticator(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,
@@ -31,7 +34,13 @@ class Authenticator {
     UserPtr user;
     TimePoint until;
   };
-  UserPtr from_certificate(const http::ClientCertificate& certificate);
+  struct CertificateUser {
+    UserPtr user;
+    std::string node;  // "" unless the certificate is a node's
+    std::string node_key;
+  };
+  static Result<CertificateUser> parse_certificate(const http::ClientCertificate& certificate);
+  Result<UserPtr> from_certificate(const http::ClientCertificate& certificate);
   Result<UserPtr> from_token(std::string_view token);
   Result<UserPtr> from_bootstrap_token(std::string_view token) const;
   Result<void> still_exists(const ServiceAccountTokens::Verified& v) const;
@@ -41,7 +50,7 @@ class Authenticator {
   ServiceAccountTokens* tokens_;
   std::vector<std::pair<std::string, UserPtr>> static_tokens_;
   // Checking a signature costs more than the rest of a request; both caches are bounded.
-  std::unordered_map<std::string, UserPtr> certificates_;  // by DER
+  std::unordered_map<std::string, CertificateUser> certificates_;  // by DER
   std::unordered_map<std::string, CacheEntry> known_tokens_;
 };
 

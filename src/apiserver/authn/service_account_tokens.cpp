@@ -1,6 +1,9 @@
 // Service account tokens: JSON Web Tokens with the claims kube-apiserver writes (KEP-1205).
+#include <set>
+
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/pki/signature.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -156,15 +159,17 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   return out;
 }
 
+std::vector<std::string> ServiceAccountTokens::algorithms() const {
+  std::set<std::string> names;
+  for (const pki::PublicKey& key : state_->keys) names.emplace(pki::signing_algorithm(key));
+  return {names.begin(), names.end()};
+}
+
 std::string ServiceAccountTokens::key_set_json() const {
   Value keys = Value::array();
   for (const pki::PublicKey& key : state_->keys) {
-    const auto point = key.point();
-    Value one = Value::object({{"use", "sig"}, {"kty", "EC"}, {"kid", key.id()}});
-    one.set("crv", "P-256");
-    one.set("alg", "ES256");
-    one.set("x", point.x);
-    one.set("y", point.y);
+    Value one = Value::object({{"use", "sig"}, {"kid", key.id()}});
+    for (const auto& [name, value] : pki::json_web_key(key)) one.set(name, value);
     keys.push_back(std::move(one));
   }
   return api::to_json(Value::object({{"keys", std::move(keys)}}));

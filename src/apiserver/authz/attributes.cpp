@@ -4,19 +4,24 @@
 
 namespace skiff::apiserver {
 
-void Attributes::narrow(std::string_view label_selector, std::string_view field_selector) {
-  constexpr std::string_view kVolumesOf = "skiff.io/node=";
-  if (verb == "list" || verb == "watch") {
-    const bool one_node = resource == "persistentvolumes" &&
-                          label_selector.starts_with(kVolumesOf) &&
-                          label_selector.find(',') == std::string_view::npos;
-    if (one_node) node_name = label_selector.substr(kVolumesOf.size());
-    // By the parser that selects: two readings of one text could be played off against each other.
-    if (const auto selector = api::FieldSelector::parse(field_selector)) {
-      for (const auto& [field, equal, value] : selector->requirements()) {
-        if (equal && field == "metadata.name" && name.empty()) name = value;
-        if (equal && field == "spec.nodeName") node_name = value;
-      }
+// Uses the parsers that select the objects, so that what is authorized is what is served.
+void Attributes::narrow(std::string_view labels, std::string_view fields) {
+  const bool reads = verb == "list" || verb == "watch";
+  if (reads || verb == "deletecollection") {
+    label_selector = labels;
+    field_selector = fields;
+  }
+  const bool volumes = group.empty() && resource == "persistentvolumes";
+  if (const auto selector = api::FieldSelector::parse(field_selector)) {
+    for (const auto& [field, equal, value] : selector->requirements()) {
+      if (equal && reads && field == "metadata.name" && name.empty()) name = value;
+      if (equal && !volumes && field == "spec.nodeName") node_name = value;
+    }
+  }
+  if (const auto selector = api::LabelSelector::parse(volumes ? label_selector : "")) {
+    for (const auto& [key, op, values] : selector->requirements()) {
+      const bool equal = op == api::LabelSelector::Operator::in && values.size() == 1;
+      if (equal && key == kVolumeNodeLabel) node_name = values.front();
     }
   }
   if (group.empty() && resource == "namespaces" && ns.empty()) ns = name;

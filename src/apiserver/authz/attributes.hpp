@@ -10,6 +10,9 @@ namespace skiff::apiserver {
 
 using registry::User;
 
+// The label that names the node whose disk holds a local-path volume.
+inline constexpr std::string_view kVolumeNodeLabel = "skiff.io/node";
+
 struct Attributes {
   std::string verb;
   bool is_resource = true;
@@ -19,11 +22,14 @@ struct Attributes {
   std::string ns;
   std::string name;
   std::string path;
-  std::string node_name;  // that a list or watch asks for with a selector
+  // Of a list, watch or deletecollection: its selectors, and the node that they limit it to.
+  std::string label_selector;
+  std::string field_selector;
+  std::string node_name;
 
-  // Narrows a list or watch to one object or node, based on its selectors. A Namespace is also
+  // Records the selectors and narrows the request to one object or node. A Namespace is also
   // treated as being in itself.
-  void narrow(std::string_view label_selector, std::string_view field_selector);
+  void narrow(std::string_view labels, std::string_view fields);
 
   auto operator<=>(const Attributes&) const = default;
 };

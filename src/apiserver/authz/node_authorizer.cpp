@@ -3,15 +3,15 @@
 #include <algorithm>
 
 #include "authz/attributes.hpp"
-#include "skiff/api/views/networking.hpp"
-#include "skiff/registry/scan.hpp"
+#include "authz/ingress_secrets.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/api/views/resource.hpp"
+#include "skiff/api/views/storage.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
-namespace networkingv1 = api::networkingv1;
-
-using api::Value;
+namespace corev1 = api::corev1;
 
 constexpr std::string_view kUserPrefix = "system:node:";
 constexpr std::string_view kNodes = "system:nodes";
@@ -19,44 +19,30 @@ constexpr std::string_view kPods = "/core/pods/";
 constexpr std::string_view kLeases = "kube-node-lease";
 constexpr const char* kNodeName = "spec.nodeName";
 
-std::string key_of(std::string_view group, std::string_view plural, const std::string& ns,
-                   const std::string& name) {
+api::ObjectPtr find_object(const store::Store& store, std::string_view group,
+                           std::string_view plural, const std::string& ns,
+                           const std::string& name) {
   std::string key = "/" + std::string(group.empty() ? "core" : group) + "/" + std::string(plural);
   if (!ns.empty()) key += "/" + ns;
-  return key + "/" + name;
+  const auto item = store.get(key + "/" + name);
+  return item ? registry::object_of(*item) : nullptr;
 }
 
 bool reads(const Attributes& a) { return a.verb == "get" || a.verb == "list" || a.verb == "watch"; }
 
-// Every node serves every Ingress and Gateway, so it needs their TLS Secrets.
-bool shown_to_clients(store::Store& store, const std::string& ns, const std::string& secret) {
-  if (secret.empty()) return false;
-  const auto any = [&store](const std::string& prefix, const auto& names_it) {
-    const auto page = store.range(store::Range::prefix(prefix));
-    return page && std::any_of(page->items.begin(), page->items.end(), [&](const auto& item) {
-             const auto object = api::parse_json(item->value);
-             return object && names_it(*object);
-           });
-  };
-  const auto ingress = [&](const Value& object) {
-    return std::ranges::any_of(networkingv1::Ingress(object).spec().tls(),
-                               [&](auto tls) { return tls.secret_name() == secret; });
-  };
-  const auto gateway = [&](const Value& object) {
-    for (const Value& listener : object["spec"]["listeners"].items()) {
-      for (const Value& ref : listener["tls"]["certificateRefs"].items()) {
-        const Value& other = ref["namespace"];
-        const Value& where = other.is_string() ? other : object["metadata"]["namespace"];
-        if (ref["name"].as_string() == secret && where.as_string() == ns) return true;
-      }
-    }
-    return false;
-  };
-  return any("/networking.k8s.io/ingresses/" + ns + "/", ingress) ||
-         any("/gateway.networking.k8s.io/gateways/", gateway);
-}
-
 }  // namespace
+
+api::ObjectPtr bound_volume(const store::Store& store, const std::string& ns,
+                            const std::string& claim) {
+  const api::ObjectPtr pvc = find_object(store, "", "persistentvolumeclaims", ns, claim);
+  if (!pvc) return nullptr;
+  const std::string& name = corev1::PersistentVolumeClaim(pvc->root()).spec().volume_name();
+  const api::ObjectPtr volume = find_object(store, "", "persistentvolumes", "", name);
+  if (!volume) return nullptr;
+  const auto ref = corev1::PersistentVolume(volume->root()).spec().claim_ref();
+  const bool same_uid = ref.uid().empty() || ref.uid() == pvc->uid();
+  return ref.namespace_() == ns && ref.name() == claim && same_uid ? volume : nullptr;
+}
 
 std::string NodeAuthorizer::node_of(const registry::User& user) {
   if (!user.name.starts_with(kUserPrefix)) return "";
@@ -115,18 +101,13 @@ bool NodeAuthorizer::uses(const std::string& node, std::string_view kind, const 
   return refresh(node).count.contains(std::string(kind) + "/" + ns + "/" + name);
 }
 
-std::string NodeAuthorizer::field(std::string_view group, std::string_view plural,
-                                  const std::string& ns, const std::string& name,
-                                  std::initializer_list<std::string_view> path) const {
-  const auto item = store_.get(key_of(group, plural, ns, name));
-  return item ? registry::scan::text(registry::scan::find((*item)->value, path)) : std::string();
-}
-
-// Access to a nonexistent pod is allowed, so that the response is NotFound.
 bool NodeAuthorizer::own_pod(const std::string& node, const Attributes& a) const {
-  if (a.name.empty()) return a.node_name == node || a.verb == "create" || has_policies();
-  const std::string there = field("", "pods", a.ns, a.name, {"spec", "nodeName"});
-  return there == node || !store_.get(key_of("", "pods", a.ns, a.name));
+  const api::ObjectPtr pod = find_object(store_, "", "pods", a.ns, a.name);
+  if (pod && corev1::Pod(pod->root()).spec().node_name() == node) return true;
+  // Here a name can match in every namespace, or a pod that is created later.
+  if (a.verb == "list" || a.verb == "watch") return a.node_name == node || has_policies();
+  // Access to a nonexistent pod is allowed, so that the response is NotFound.
+  return a.name.empty() ? a.verb == "create" : !pod;
 }
 
 // NetworkPolicies select pods on any node, so nodes may read all pods if a policy exists.
@@ -135,66 +116,72 @@ bool NodeAuthorizer::has_policies() const {
   return page && !page->items.empty();
 }
 
-bool NodeAuthorizer::own_volume(const std::string& node, const std::string& name) {
-  if (name.empty()) return false;
-  const std::string ns =
-      field("", "persistentvolumes", "", name, {"spec", "claimRef", "namespace"});
-  const std::string claim = field("", "persistentvolumes", "", name, {"spec", "claimRef", "name"});
-  return uses(node, "persistentvolumeclaims", ns, claim);
+// A node manages the local-path volumes on its disk, and reads the volumes that its pods use.
+bool NodeAuthorizer::own_volume(const std::string& node, const Attributes& a) {
+  if (a.node_name == node) return true;
+  const api::ObjectPtr object = find_object(store_, "", "persistentvolumes", "", a.name);
+  if (!object) return false;
+  const corev1::PersistentVolume volume(object->root());
+  if (volume.metadata().labels()[kVolumeNodeLabel] == node) return true;
+  const auto claim = volume.spec().claim_ref();
+  return reads(a) && uses(node, "persistentvolumeclaims", claim.namespace_(), claim.name());
 }
 
 bool NodeAuthorizer::volumes_secret(const std::string& node, const std::string& ns,
                                     const std::string& name) {
   constexpr std::string_view kClaims = "persistentvolumeclaims/";
+  if (ns.empty() || name.empty()) return false;
   for (const auto& [what, count] : refresh(node).count) {
-    if (name.empty() || !what.starts_with(kClaims)) continue;
+    if (!what.starts_with(kClaims)) continue;
     const std::size_t slash = what.find('/', kClaims.size());
-    const std::string claim_ns = what.substr(kClaims.size(), slash - kClaims.size());
-    const std::string volume = field("", "persistentvolumeclaims", claim_ns, what.substr(slash + 1),
-                                     {"spec", "volumeName"});
-    for (const std::string_view use :
-         {"nodePublishSecretRef", "nodeStageSecretRef", "nodeExpandSecretRef"}) {
-      if (volume.empty()) break;
-      const auto part = [&](std::string_view which) {
-        return field("", "persistentvolumes", "", volume, {"spec", "csi", use, which});
-      };
-      if (part("name") == name && part("namespace") == ns) return true;
+    const api::ObjectPtr volume = bound_volume(
+        store_, what.substr(kClaims.size(), slash - kClaims.size()), what.substr(slash + 1));
+    if (!volume) continue;
+    const auto csi = corev1::PersistentVolume(volume->root()).spec().csi();
+    for (const auto ref : {csi.node_publish_secret_ref(), csi.node_stage_secret_ref(),
+                           csi.node_expand_secret_ref()}) {
+      if (ref.name() == name && ref.namespace_() == ns) return true;
     }
   }
   return false;
 }
 
+bool NodeAuthorizer::applies_to_core(const std::string& node, const Attributes& a) {
+  const std::string& kind = a.resource;
+  if (kind == "pods") return own_pod(node, a);
+  // Every node needs routes to all others.
+  if (kind == "nodes") return reads(a) || a.verb == "create" || a.name == node;
+  if (kind == "persistentvolumes") return own_volume(node, a);
+  if (kind == "secrets") {
+    return uses(node, kind, a.ns, a.name) || volumes_secret(node, a.ns, a.name) ||
+           is_served_certificate(store_, a.ns, a.name);
+  }
+  // Configures each node's DNS server.
+  if (kind == "configmaps" && a.ns == "kube-system" && a.name == "kube-dns") return reads(a);
+  if (kind == "configmaps" || kind == "serviceaccounts" || kind == "persistentvolumeclaims") {
+    return uses(node, kind, a.ns, a.name);
+  }
+  return true;
+}
+
 bool NodeAuthorizer::applies_to(const std::string& node, const Attributes& a) {
   const std::string& kind = a.resource;
-  if (a.group.empty()) {
-    if (kind == "pods") return own_pod(node, a);
-    // Every node needs the ways to all others.
-    if (kind == "nodes") return reads(a) || a.verb == "create" || a.name == node;
-    if (kind == "persistentvolumes") {
-      if (a.name.empty()) return a.node_name == node;
-      const std::string of = field("", kind, "", a.name, {"metadata", "labels", "skiff.io/node"});
-      return of == node || own_volume(node, a.name);
-    }
-    const bool used = kind == "secrets" || kind == "configmaps" || kind == "serviceaccounts" ||
-                      kind == "persistentvolumeclaims";
-    // How their DNS servers are set up.
-    const bool dns = kind == "configmaps" && a.ns == "kube-system" && a.name == "kube-dns";
-    return !used || uses(node, kind, a.ns, a.name) || (dns && reads(a)) ||
-           (kind == "secrets" && volumes_secret(node, a.ns, a.name)) ||
-           (kind == "secrets" && reads(a) && shown_to_clients(store_, a.ns, a.name));
-  }
+  if (a.group.empty()) return applies_to_core(node, a);
   if (a.group == "coordination.k8s.io") {
     return a.ns == kLeases && (a.name == node || (a.name.empty() && a.verb == "create"));
   }
   if (a.group == "storage.k8s.io") {
     if (kind == "csinodes") return a.name == node || a.verb == "create";
-    if (kind != "volumeattachments" || a.name.empty()) return reads(a);
-    return reads(a) && field(a.group, kind, "", a.name, {"spec", "nodeName"}) == node;
+    if (kind != "volumeattachments") return reads(a);
+    const api::ObjectPtr attachment = find_object(store_, a.group, kind, "", a.name);
+    return attachment && reads(a) &&
+           api::storagev1::VolumeAttachment(attachment->root()).spec().node_name() == node;
   }
   if (a.group == "resource.k8s.io") {
     if (kind == "resourceclaims") return reads(a) && uses(node, kind, a.ns, a.name);
-    const bool of_node = a.node_name == node || a.verb == "create";
-    return of_node || field(a.group, kind, "", a.name, {"spec", "nodeName"}) == node;
+    if (a.node_name == node) return true;
+    const api::ObjectPtr slice = find_object(store_, a.group, kind, "", a.name);
+    return slice && api::resourcev1::ResourceSlice(slice->root()).spec().node_name() == node;
   }
   return true;
 }

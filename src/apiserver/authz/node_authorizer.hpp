@@ -16,6 +16,7 @@
 
 namespace skiff::apiserver {
 
+class AccessChecks;
 struct Attributes;
 
 class NodeAuthorizer {
@@ -30,7 +31,7 @@ class NodeAuthorizer {
 
   // Checks that `node` may make this change. `of_server` means that it is this server's own node,
   // which may label itself as such.
-  static Result<void> permit(store::Store& store, const std::string& node,
+  static Result<void> permit(store::Store& store, AccessChecks& checks, const std::string& node,
                              const registry::AdmissionRequest& request, bool of_server);
 
  private:
@@ -46,18 +47,21 @@ class NodeAuthorizer {
   static void apply(Uses& uses, const store::Item& pod, bool erased);
   bool uses(const std::string& node, std::string_view kind, const std::string& ns,
             const std::string& name);
-  // The text at `path` of a stored object; "" when either is missing.
-  std::string field(std::string_view group, std::string_view plural, const std::string& ns,
-                    const std::string& name, std::initializer_list<std::string_view> path) const;
   bool own_pod(const std::string& node, const Attributes& a) const;
   bool has_policies() const;
-  bool own_volume(const std::string& node, const std::string& name);
+  bool own_volume(const std::string& node, const Attributes& a);
+  bool applies_to_core(const std::string& node, const Attributes& a);
   // Whether a volume of this node's pods names the Secret, for its storage driver.
   bool volumes_secret(const std::string& node, const std::string& ns, const std::string& name);
 
   store::Store& store_;
   std::unordered_map<std::string, Uses> nodes_;
 };
+
+// The PersistentVolume that is bound to the claim, or null. Both must name each other, because a
+// claim's author can name any volume.
+api::ObjectPtr bound_volume(const store::Store& store, const std::string& ns,
+                            const std::string& claim);
 
 // Everything a pod refers to in its namespace: "secrets/NS/NAME", "serviceaccounts/NS/NAME", ...
 std::vector<std::string> used_by(const api::Value& pod);

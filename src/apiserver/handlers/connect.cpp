@@ -86,7 +86,7 @@ Task<Result<void>> admit_connection(registry::Admission* admission, Context* c) 
   co_return co_await admission->validate(request);
 }
 
-Result<std::string> ConnectHandler::connect_url(const Context& c) const {
+Result<KubeletClient::Endpoint> ConnectHandler::endpoint_for(const Context& c) const {
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, c.info.name, ""}));
   const registry::ObjectPtr pod = registry::object_of(item);
   const http::Query& q = c.request.query;
@@ -98,8 +98,9 @@ Result<std::string> ConnectHandler::connect_url(const Context& c) const {
     SKIFF_TRY(const std::string container, choose_container(pod->root(), q.get("container")));
     path = "/" + sub + path + "/" + container;
   }
-  SKIFF_TRY(const std::string node, kubelets_.url_for_pod(pod->root()));
-  return node + path + "?" + node_query(q, sub).to_string();
+  SKIFF_TRY(KubeletClient::Endpoint kubelet, kubelets_.for_pod(pod->root()));
+  kubelet.url += path + "?" + node_query(q, sub).to_string();
+  return kubelet;
 }
 
 Task<Result<void>> ConnectHandler::serve(std::unique_ptr<Context>* context,
@@ -107,15 +108,15 @@ Task<Result<void>> ConnectHandler::serve(std::unique_ptr<Context>* context,
   Context& c = **context;
   const http::Method method = c.request.method;
   if (method != http::Method::get && method != http::Method::post) co_return method_not_allowed();
-  SKIFF_CO_TRY(std::string url, connect_url(c));
+  SKIFF_CO_TRY(const KubeletClient::Endpoint kubelet, endpoint_for(c));
   if (!http::is_upgrade_request(c.request)) {
     co_return Error{Code::bad_request, "Upgrade request required"};
   }
   http::ClientRequest request;
-  request.url = std::move(url);
+  request.url = kubelet.url;
   request.headers = upgrade_headers(c.request.headers);
   request.headers.add("Audit-ID", c.audit_id);
-  auto response = co_await kubelets_.client()->stream(std::move(request));
+  auto response = co_await kubelet.client->stream(std::move(request));
   if (!response) {
     co_return Error{Code::internal, "error dialing backend: " + response.error().message};
   }

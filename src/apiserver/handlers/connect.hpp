@@ -20,7 +20,7 @@ class ConnectHandler {
   Task<Result<void>> serve(std::unique_ptr<Context>* context, http::Exchange* exchange);
 
  private:
-  Result<std::string> connect_url(const Context& c) const;
+  Result<KubeletClient::Endpoint> endpoint_for(const Context& c) const;
 
   Env env_;
   registry::Registry& registry_;

@@ -50,7 +50,7 @@ std::int64_t kubelet_port(const Value& node) {
 }
 
 Result<std::string> KubeletClient::url_for_node(const std::string& node_name) const {
-  if (!client_) return Error{Code::unavailable, "this server cannot reach the nodes"};
+  if (!enabled()) return Error{Code::unavailable, "this server cannot reach the nodes"};
   SKIFF_TRY(const registry::ItemPtr item,
             registry_.get({api::find_resource("", "v1", "nodes"), "", node_name, ""}));
   const registry::ObjectPtr node = registry::object_of(item);
@@ -71,13 +71,32 @@ Result<std::string> KubeletClient::url_for_node(const std::string& node_name) co
   return "https://" + address + ":" + port;
 }
 
-Result<std::string> KubeletClient::url_for_pod(const Value& pod) const {
+// A node reports its own address and port, so only the name in the certificate identifies it.
+Result<KubeletClient::Endpoint> KubeletClient::for_node(const std::string& node_name) const {
+  constexpr std::size_t kMaxClients = 512;
+  SKIFF_TRY(std::string url, url_for_node(node_name));
+  if (!clients_.contains(node_name)) {
+    if (clients_.size() >= kMaxClients) clients_.erase(clients_.begin());
+    http::ClientOptions options;
+    options.tls = tls_;
+    options.tls.server_name = node_name;
+    clients_[node_name] = std::make_shared<http::Client>(env_, std::move(options));
+  }
+  return Endpoint{std::move(url), clients_[node_name]};
+}
+
+void KubeletClient::set_tls(http::TlsClientOptions tls) {
+  tls_ = std::move(tls);
+  clients_.clear();
+}
+
+Result<KubeletClient::Endpoint> KubeletClient::for_pod(const Value& pod) const {
   const std::string& node = pod["spec"]["nodeName"].as_string();
   if (node.empty()) {
     return Error{Code::bad_request,
                  "pod " + pod["metadata"]["name"].as_string() + " does not have a host assigned"};
   }
-  return url_for_node(node);
+  return for_node(node);
 }
 
 }  // namespace skiff::apiserver

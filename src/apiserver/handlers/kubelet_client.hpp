@@ -2,6 +2,8 @@
 // proxy.
 #pragma once
 
+#include <map>
+#include <memory>
 #include <string>
 #include <string_view>
 
@@ -25,25 +27,37 @@ std::int64_t kubelet_port(const api::Value& node);
 
 class KubeletClient {
  public:
-  KubeletClient(registry::Registry& registry, const Options& options)
-      : registry_(registry),
-        client_(options.nodes),
+  // Where to reach a kubelet. Keep `client` until the request has returned.
+  struct Endpoint {
+    std::string url;  // https://ADDRESS:PORT
+    std::shared_ptr<http::Client> client;
+  };
+
+  KubeletClient(Env env, registry::Registry& registry, const Options& options)
+      : env_(env),
+        registry_(registry),
+        tls_(options.kubelet_tls),
         tunnel_(options.way),
         own_node_(options.own_node),
         own_node_address_(options.own_node_address) {}
 
-  // Return https://ADDRESS:PORT of the kubelet. Fail with unavailable if client() is null.
-  Result<std::string> url_for_node(const std::string& node_name) const;
-  Result<std::string> url_for_pod(const api::Value& pod) const;
-  http::Client* client() const noexcept { return client_; }
+  // Fail with unavailable unless enabled().
+  Result<Endpoint> for_node(const std::string& node_name) const;
+  Result<Endpoint> for_pod(const api::Value& pod) const;
+  bool enabled() const noexcept { return !tls_.ca_pem.empty(); }
+  void set_tls(http::TlsClientOptions tls);
   // Returns "" if `node` is directly reachable; see Options::way.
   std::string tunnel_endpoint(const std::string& node, const std::string& target) const {
     return tunnel_ ? tunnel_(node, target) : "";
   }
 
  private:
+  Result<std::string> url_for_node(const std::string& node_name) const;
+
+  Env env_;
   registry::Registry& registry_;
-  http::Client* client_;
+  http::TlsClientOptions tls_;
+  mutable std::map<std::string, std::shared_ptr<http::Client>> clients_;  // a cache, by node
   decltype(Options::way) tunnel_;
   std::string own_node_;
   std::string own_node_address_;

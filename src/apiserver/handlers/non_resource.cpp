@@ -63,7 +63,9 @@ std::string openid_configuration(const ServiceAccountTokens& tokens) {
   doc.set("jwks_uri", tokens.issuer() + "/openid/v1/jwks");
   doc.set("response_types_supported", Value::array({"id_token"}));
   doc.set("subject_types_supported", Value::array({"public"}));
-  doc.set("id_token_signing_alg_values_supported", Value::array({"ES256"}));
+  for (const std::string& name : tokens.algorithms()) {
+    doc.member("id_token_signing_alg_values_supported").push_back(name);
+  }
   return api::to_json(doc);
 }
 

@@ -82,7 +82,8 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
   const registry::ObjectPtr pod = registry::object_of(item);
   SKIFF_CO_TRY(const std::string container, choose_container(pod->root(), q.get("container")));
   SKIFF_CO_CHECK(check_parameters(q));
-  SKIFF_CO_TRY(const std::string base, kubelets_.url_for_pod(pod->root()));
+  SKIFF_CO_TRY(const KubeletClient::Endpoint kubelet, kubelets_.for_pod(pod->root()));
+  const std::string& base = kubelet.url;
   http::Query passed;
   for (const std::string_view name : kParameters) {
     if (const std::string* value = q.find(name)) passed.add(std::string(name), *value);
@@ -91,7 +92,7 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
   request.url = base + "/containerLogs/" + c->info.ns + "/" + c->info.name + "/" + container;
   if (!passed.empty()) request.url += "?" + passed.to_string();
   request.headers.add("Audit-ID", c->audit_id);
-  auto stream = co_await kubelets_.client()->stream(std::move(request));
+  auto stream = co_await kubelet.client->stream(std::move(request));
   if (!stream) {
     co_return Error{Code::internal, "Get \"" + base + "\": " + stream.error().message};
   }

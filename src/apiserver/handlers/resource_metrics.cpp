@@ -105,13 +105,13 @@ bool Usage::is_fresh(const Node& node) const {
 }
 
 Task<void> Usage::read(std::string name) {
-  const auto url = kubelet_url_(name);
-  if (!url) co_return;  // the node is deleted or has no address yet
+  const auto kubelet = kubelets_.for_node(name);
+  if (!kubelet) co_return;  // the node is deleted or has no address yet
   http::ClientRequest request;
-  request.url = *url + "/stats/summary?only_cpu_and_memory=true";
+  request.url = kubelet->url + "/stats/summary?only_cpu_and_memory=true";
   request.timeout = 5s;
   request.max_body = kMaxSummary;
-  const auto response = co_await nodes_->request(std::move(request));
+  const auto response = co_await kubelet->client->request(std::move(request));
   if (!response || response->status != 200) {
     const std::string reason =
         response ? std::to_string(response->status) : response.error().message;
@@ -126,7 +126,7 @@ Task<void> Usage::read(std::string name) {
 }
 
 Task<void> Usage::refresh(std::vector<std::string> names) {
-  if (nodes_ == nullptr) co_return;
+  if (!kubelets_.enabled()) co_return;
   const WallTime now = env_.clock->wall();
   std::erase_if(by_name_, [&](const auto& entry) {
     return !entry.second.latest || now - entry.second.latest->node.at > kSampleExpiry;

@@ -8,8 +8,8 @@
 #include <map>
 #include <string>
 
+#include "handlers/kubelet_client.hpp"
 #include "skiff/base/env.hpp"
-#include "skiff/http/client.hpp"
 #include "skiff/registry/registry.hpp"
 
 namespace skiff::apiserver {
@@ -35,11 +35,9 @@ std::optional<api::Value> usage_between(const UsageSample& before, const UsageSa
 
 class Usage {
  public:
-  using Address = std::function<Result<std::string>(const std::string& node)>;
-  // `nodes` is the kubelet client (null: no metrics), and `kubelet_url` locates kubelets. `nodes`
-  // and `registry` must outlive this object.
-  Usage(Env env, registry::Registry& registry, http::Client* nodes, Address kubelet_url)
-      : env_(env), registry_(registry), nodes_(nodes), kubelet_url_(std::move(kubelet_url)) {}
+  // `registry` and `kubelets` must outlive this object.
+  Usage(Env env, registry::Registry& registry, const KubeletClient& kubelets)
+      : env_(env), registry_(registry), kubelets_(kubelets) {}
 
   // NodeMetrics and PodMetrics documents, omitting those without two samples. `name` "" for all,
   // `ns` "" for every namespace.
@@ -58,8 +56,7 @@ class Usage {
 
   Env env_;
   registry::Registry& registry_;
-  http::Client* nodes_;
-  Address kubelet_url_;
+  const KubeletClient& kubelets_;
   std::map<std::string, Node> by_name_;
 };
 

@@ -4,6 +4,7 @@
 #include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/selector.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/api/views/authorization.hpp"
 
@@ -30,17 +31,27 @@ Value user_info(const User& user) {
   return out;
 }
 
-// The text of a selector that may be given as such or in parts. Only equality can narrow a
-// question.
-std::string selector_text(auto selector) {
-  std::string out = selector.raw_selector();
+// A review gives a selector either as text or as requirements. Requirements that are left out only
+// make the request look broader.
+std::string label_selector_text(auto selector) {
+  if (!selector.raw_selector().empty()) return selector.raw_selector();
+  api::LabelSelector out;
   for (const auto item : selector.requirements()) {
-    const metav1::LabelSelectorRequirement r(item.json());  // same fields for both selectors
-    if (r.operator_() != "In" || r.values().size() != 1) continue;
-    if (!out.empty()) out += ',';
-    out += r.key() + '=' + r.values()[0];
+    if (auto parsed = api::LabelSelector::requirement(item.json())) out.add(std::move(*parsed));
   }
-  return out;
+  return out.to_string();
+}
+
+std::string field_selector_text(auto selector) {
+  if (!selector.raw_selector().empty()) return selector.raw_selector();
+  api::FieldSelector out;
+  for (const auto item : selector.requirements()) {
+    const metav1::LabelSelectorRequirement r(item.json());  // has the same fields
+    const bool equal = r.operator_() == "In";
+    const bool usable = r.values().size() == 1 && r.key().find_first_of(",=!") == std::string::npos;
+    if (usable && (equal || r.operator_() == "NotIn")) out.add({r.key(), equal, r.values()[0]});
+  }
+  return out.to_string();
 }
 
 // Converts spec.resourceAttributes or spec.nonResourceAttributes to authorizer attributes.
@@ -74,7 +85,7 @@ Result<Attributes> asked(authorizationv1::SubjectAccessReviewSpec spec, std::str
   }
   a.ns = r.namespace_();
   a.name = r.name();
-  a.narrow(selector_text(r.label_selector()), selector_text(r.field_selector()));
+  a.narrow(label_selector_text(r.label_selector()), field_selector_text(r.field_selector()));
   return a;
 }
 

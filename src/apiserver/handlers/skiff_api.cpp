@@ -106,10 +106,10 @@ Task<Result<void>> SkiffApiHandler::stream_snapshot(Context* c, http::Exchange* 
 }
 
 Task<void> SkiffApiHandler::serve(Context* c, http::Exchange* exchange) {
-  const std::string_view path = std::string_view(c->info.path).substr(kOwn.size());
+  const std::string& path = c->info.path;
   const http::Method method = c->request.method;
   const bool get = method == http::Method::get || method == http::Method::head;
-  const bool post = method == http::Method::post && path == "snapshots";
+  const bool post = method == http::Method::post && path == "/skiff/v1/snapshots";
   Result<http::Response> response = not_found_path();
   Result<void> streamed;
   if (!get && !post) {
@@ -117,13 +117,13 @@ Task<void> SkiffApiHandler::serve(Context* c, http::Exchange* exchange) {
                      "the server does not allow this method on the requested resource"};
   } else if (c->history) {
     response = co_await history_.serve(c);
-  } else if (path == "store") {
+  } else if (path == "/skiff/v1/store") {
     response = store_status();
-  } else if (path == "snapshots") {
+  } else if (path == "/skiff/v1/snapshots") {
     response = co_await snapshots(c);
-  } else if (path == "snapshot" || path == "state") {
+  } else if (path == "/skiff/v1/snapshot" || path == "/skiff/v1/state") {
     streamed = co_await authorize_export(c->user.get());
-    if (streamed && path == "snapshot") {
+    if (streamed && path == "/skiff/v1/snapshot") {
       streamed = co_await stream_snapshot(c, exchange);
     } else if (streamed) {
       streamed = co_await stream_state(&registry_, c, exchange);

@@ -148,13 +148,15 @@ Result<std::string> ProxyHandler::service_url(const Context& c) const {
   return unavailable("no endpoints available", c.info.name);
 }
 
-Result<std::string> ProxyHandler::node_url(const Context& c, http::Client** client) {
+Result<std::string> ProxyHandler::node_url(const Context& c,
+                                           std::shared_ptr<http::Client>* kubelet) {
   SKIFF_TRY(const ProxyTarget to, ProxyTarget::parse(c.info.name, "node"));
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, "", to.name, ""}));
   const registry::ObjectPtr node = registry::object_of(item);
   if (to.port.empty() || to.port == std::to_string(kubelet_port(node->root()))) {
-    *client = kubelets_.client();
-    return kubelets_.url_for_node(to.name);
+    SKIFF_TRY(const KubeletClient::Endpoint endpoint, kubelets_.for_node(to.name));
+    *kubelet = endpoint.client;
+    return endpoint.url;
   }
   SKIFF_TRY(const std::string address, node_address(node->root()));
   SKIFF_CHECK(check_address(address));
@@ -175,11 +177,12 @@ http::Client& ProxyHandler::pod_client() {
 Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
                                        http::Exchange* exchange) {
   Context& c = **context;
-  http::Client* client = &pod_client();
-  Result<std::string> base = c.resource->is("", "nodes")      ? node_url(c, &client)
+  std::shared_ptr<http::Client> kubelet;
+  Result<std::string> base = c.resource->is("", "nodes")      ? node_url(c, &kubelet)
                              : c.resource->is("", "services") ? service_url(c)
                                                               : pod_url(c);
   if (!base) co_return base.error();
+  http::Client* client = kubelet ? kubelet.get() : &pod_client();
   const std::string_view target = c.request.target;
   const std::size_t length = prefix_length(target, c.info);
   std::string rest(target.substr(length));

@@ -18,7 +18,7 @@ class ProxyHandler {
   // Returns the proxy target for a pod, Service or node: "http://10.42.0.7:80".
   Result<std::string> pod_url(const Context& c) const;
   Result<std::string> service_url(const Context& c) const;
-  Result<std::string> node_url(const Context& c, http::Client** client);
+  Result<std::string> node_url(const Context& c, std::shared_ptr<http::Client>* kubelet);
   bool is_pods_address(const std::string& ns, const api::Value& address) const;
   http::Client& pod_client();
 

@@ -91,6 +91,7 @@ class Agent {
     callbacks.moved = [this] { move(); };
     callbacks.learned = [this] { open_tunnels(); };
     callbacks.time_set = [this] { changed_.notify_all(); };
+    callbacks.ca_changed = [this](const std::string& ca_pem) { trust(ca_pem); };
     parts_.spawn("servers",
                  servers_->follow(identity_.ca_pem, client_.get(), std::move(callbacks)));
     open_tunnels();
@@ -145,6 +146,17 @@ class Agent {
     if (!moved) log::error("app", "failed to switch to the new server", {{"error", moved.error()}});
   }
 
+  // If the signing CA has changed, the node's certificates become due for renewal.
+  void trust(const std::string& ca_pem) {
+    log::info("app", "the cluster's CA certificates changed");
+    identity_.ca_pem = ca_pem;
+    const Result<void> saved = files::write_public(options_.data_dir + "/pki/ca.crt", ca_pem);
+    for (const Result<void>& done : {saved, adopt(identity_)}) {
+      if (!done) log::error("app", "failed to apply the CA change", {{"error", done.error()}});
+    }
+    changed_.notify_all();
+  }
+
   void choose_node_ip() {
     chose_address_ = options_.node_ip.empty();
     const auto server = http::Url::parse(options_.server);
@@ -194,7 +206,8 @@ class Agent {
         co_await race(std::move(sleeping), std::move(jumping));
         continue;
       }
-      const auto fresh = co_await renew_node_identity(env_, options_, identity_, false);
+      auto fresh = co_await renew_node_identity(env_, options_, identity_, false);
+      if (fresh) fresh->ca_pem = identity_.ca_pem;  // it may have changed meanwhile
       const Result<void> used = fresh ? adopt(*fresh) : fresh.error();
       if (used) {
         log::info("app", "certificates renewed",
@@ -248,7 +261,7 @@ class Agent {
   NodeIdentity identity_;
   std::unique_ptr<ServerList> servers_;
   std::map<std::string, std::unique_ptr<TunnelClient>> tunnels_;  // by server
-  Signal changed_;                                                // calendar time jumped
+  Signal changed_;                                                // calendar time or the CA changed
   std::unique_ptr<client::HttpClient> client_;
   std::unique_ptr<Worker> worker_;
 };

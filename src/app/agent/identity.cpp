@@ -70,10 +70,9 @@ Task<Result<std::string>> await_certificate(Env env, client::Client* client, std
   }
 }
 
-// A certificate with a new key.
+// Requests a certificate for `key`.
 Task<Result<pki::KeyPair>> obtain(Env env, client::Client* client, std::string user,
-                                  CsrSpec csr_spec) {
-  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
+                                  pki::PrivateKey key, CsrSpec csr_spec) {
   const pki::Subject subject{std::move(user), {"system:nodes"}};
   Value request = request_for(
       csr_spec, pki::make_signing_request(key, subject, csr_spec.dns_names, csr_spec.addresses));
@@ -84,23 +83,55 @@ Task<Result<pki::KeyPair>> obtain(Env env, client::Client* client, std::string u
   co_return pki::KeyPair{std::move(certificate), key.to_pem()};
 }
 
-// Loopback is for skiff image on the node itself.
+// Never a loopback address, for which the certificate would pass for a server's.
 std::vector<std::string> addresses_of(const ServerOptions& options) {
-  if (options.node_ip == "127.0.0.1") return {options.node_ip};
-  std::vector<std::string> out{options.node_ip, "127.0.0.1"};
+  if (options.node_ip == "127.0.0.1") return {};
+  std::vector<std::string> out{options.node_ip};
   if (!options.second_node_ip.empty()) out.push_back(options.second_node_ip);
   return out;
 }
 
-CsrSpec client_csr_spec() { return {kNodeClient, "client auth", {}, {}}; }
-
-CsrSpec serving_csr_spec(const ServerOptions& options) {
-  return {kNodeServer, "server auth", {options.node_name}, addresses_of(options)};
+// The node's name is bound to this key, so the key is saved before its first use and never changes.
+Result<pki::PrivateKey> load_or_create_node_key(const Env& env, const ServerOptions& options) {
+  const std::string path = pki_dir(options) + "/node.key";
+  const Result<std::string> pem = files::read(path);
+  if (pem) return pki::PrivateKey::from_pem(*pem);
+  if (pem.error().code != Code::not_found) return pem.error();
+  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
+  SKIFF_CHECK(files::write_private(path, key.to_pem()));
+  return key;
 }
 
-bool due(const pki::KeyPair& pair, WallTime now) {
+Task<Result<pki::KeyPair>> obtain_client(Env env, client::Client* client, ServerOptions options) {
+  SKIFF_CO_TRY(const pki::PrivateKey key, load_or_create_node_key(env, options));
+  const std::string user = user_name(options);
+  const CsrSpec spec{kNodeClient, "client auth", {}, {}};
+  co_return co_await obtain(env, client, user, key, spec);
+}
+
+// An address may be refused because another machine has it too, as happens behind NAT. The API
+// server verifies kubelets by name, so a certificate without addresses still works.
+Task<Result<pki::KeyPair>> obtain_serving(Env env, client::Client* client, ServerOptions options) {
+  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
+  const std::string user = user_name(options);
+  CsrSpec spec{kNodeServer, "server auth", {options.node_name}, addresses_of(options)};
+  auto pair = co_await obtain(env, client, user, key, spec);
+  if (pair || pair.error().code != Code::forbidden || spec.addresses.empty()) co_return pair;
+  log::warn("app", "requesting a kubelet serving certificate without IP addresses",
+            {{"reason", pair.error()}});
+  spec.addresses.clear();
+  co_return co_await obtain(env, client, user, key, spec);
+}
+
+// A certificate is due at once if it is unreadable or not from the signing CA, the first in
+// `ca_pem`.
+WallTime renewal_time(const pki::KeyPair& pair, const std::string& ca_pem) {
   const auto certificate = pki::Certificate::from_pem(pair.certificate_pem);
-  return !certificate || certificate->renew_at() <= now;
+  const auto signer = pki::Certificate::from_pem(ca_pem);
+  const bool current =
+      certificate && signer &&
+      pki::verify_chain(pair.certificate_pem, signer->to_pem(), certificate->not_after() - 1s);
+  return current ? certificate->renew_at() : WallTime{};
 }
 
 bool serves(const pki::KeyPair& pair, const ServerOptions& options) {
@@ -137,12 +168,7 @@ Task<Result<pki::KeyPair>> renew_expired(Env env, std::string server, NodeIdenti
 }  // namespace
 
 WallTime NodeIdentity::renew_at() const {
-  WallTime first = WallTime::max();
-  for (const pki::KeyPair* pair : {&client, &serving}) {
-    const auto certificate = pki::Certificate::from_pem(pair->certificate_pem);
-    first = std::min(first, certificate ? certificate->renew_at() : WallTime::min());
-  }
-  return first;
+  return std::min(renewal_time(client, ca_pem), renewal_time(serving, ca_pem));
 }
 
 bool NodeIdentity::valid_at(WallTime when) const {
@@ -166,6 +192,9 @@ Result<NodeIdentity> load_node_identity(const ServerOptions& options) {
     return Error{Code::conflict, options.data_dir +
                                      " is the data directory of a server: start the agent with "
                                      "another --data-dir"};
+  }
+  if (!std::filesystem::exists(directory + "/node.crt", ec)) {  // node.key may exist already
+    return Error{Code::not_found, "this node has not joined a cluster"};
   }
   NodeIdentity out;
   SKIFF_TRY(out.client, pki::load_key_pair(directory, "node"));
@@ -193,13 +222,12 @@ Task<Result<NodeIdentity>> renew_node_identity(Env env, ServerOptions options, N
   client::HttpClient client(env, old.access(options.server));
   const std::string directory = pki_dir(options);
   NodeIdentity out = old;
-  if (all || due(old.client, now)) {
-    SKIFF_CO_TRY(out.client, co_await obtain(env, &client, user_name(options), client_csr_spec()));
+  if (all || renewal_time(old.client, old.ca_pem) <= now) {
+    SKIFF_CO_TRY(out.client, co_await obtain_client(env, &client, options));
     SKIFF_CO_CHECK(pki::save_key_pair(directory, "node", out.client));
   }
-  if (all || due(old.serving, now) || !serves(old.serving, options)) {
-    SKIFF_CO_TRY(out.serving,
-                 co_await obtain(env, &client, user_name(options), serving_csr_spec(options)));
+  if (all || renewal_time(old.serving, old.ca_pem) <= now || !serves(old.serving, options)) {
+    SKIFF_CO_TRY(out.serving, co_await obtain_serving(env, &client, options));
     SKIFF_CO_CHECK(pki::save_key_pair(directory, "kubelet", out.serving));
   }
   co_return out;
@@ -214,7 +242,7 @@ Task<Result<NodeIdentity>> join_as_node(Env env, ServerOptions options, Value wo
   access.tls.identity = {};
   access.token = token.id + "." + token.secret;
   client::HttpClient client(env, std::move(access));
-  auto pair = co_await obtain(env, &client, user_name(options), client_csr_spec());
+  auto pair = co_await obtain_client(env, &client, options);
   if (!pair && pair.error().code == Code::unauthorized) {
     co_return Error{Code::unauthorized,
                     "cannot join: the token is unknown or has expired; create a new one with skiff "

@@ -15,7 +15,7 @@
 namespace skiff::app {
 
 struct NodeIdentity {
-  std::string ca_pem;
+  std::string ca_pem;    // the signing CA first, then the other trusted ones
   pki::KeyPair client;   // system:node:NAME, to the API server
   pki::KeyPair serving;  // the node API's
   api::Value settings;   // the cluster's ranges and domain, as cluster_settings() has them

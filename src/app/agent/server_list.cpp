@@ -102,6 +102,7 @@ Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
     co_return Error{Code::unavailable, "HTTP status " + std::to_string(response.status)};
   }
   sync_clock(*words);
+  served_ca_pem_ = (*words)["ca"].as_string();
   co_return Result<void>();
 }
 
@@ -151,17 +152,27 @@ Task<void> ServerList::learn(client::Client* client) {
 Task<void> ServerList::follow(std::string ca_pem, client::Client* client, Callbacks callbacks) {
   callbacks_ = std::move(callbacks);
   const auto ca = pki::Certificate::from_pem(ca_pem);
-  const std::string cluster_id = ca ? ca->fingerprint() : "";
+  std::string cluster_id = ca ? ca->fingerprint() : "";
   http::ClientOptions options;
   options.tls.ca_pem = ca_pem;
   options.tls.server_name = kServerName;
   options.connect_timeout = kResponseTimeout;
-  http::Client http(env_, std::move(options));
+  http::Client http(env_, options);
   TimePoint learn_at{};
   for (;;) {
     const Result<void> responses = co_await check(&http, current_, cluster_id);
     if (!responses) log::debug("app", "server health check failed", {{"error", responses.error()}});
     const bool reached = responses || co_await fail_over(&http, cluster_id);
+    if (reached && served_ca_pem_ != options.tls.ca_pem) {
+      const auto signer = pki::Certificate::from_pem(served_ca_pem_);
+      http::TlsClientOptions tls = options.tls;
+      tls.ca_pem = served_ca_pem_;
+      if (signer && http.set_tls(tls)) {
+        options.tls = std::move(tls);
+        cluster_id = signer->fingerprint();
+        if (callbacks_.ca_changed) callbacks_.ca_changed(options.tls.ca_pem);
+      }
+    }
     if (reached && clock_.now() >= learn_at) {
       co_await learn(client);
       learn_at = clock_.now() + kDiscoveryPeriod;

@@ -37,6 +37,8 @@ class ServerList {
     std::function<void()> moved;     // current() changed
     std::function<void()> learned;   // all() changed
     std::function<void()> time_set;  // calendar time jumped
+    // The current server, verified with the previous CAs, trusts other ones now (CA rotation).
+    std::function<void(const std::string& ca_pem)> ca_changed;
   };
   // Runs until cancelled. `ca_pem` is the cluster CA; `client` is used to discover servers.
   Task<void> follow(std::string ca_pem, client::Client* client, Callbacks callbacks);
@@ -55,6 +57,7 @@ class ServerList {
   std::vector<std::string> all_;  // the given ones first
   std::string file_;
   std::string current_;
+  std::string served_ca_pem_;  // from the latest verified response
   Callbacks callbacks_;
 };
 

@@ -13,6 +13,7 @@
 #include "cluster/certificates.hpp"
 #include "cluster/encryption.hpp"
 #include "cluster/join.hpp"
+#include "cluster/trust.hpp"
 #include "options/snapshot_options.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
@@ -120,9 +121,8 @@ Result<void> check_fits(const SnapshotInfo& info, const RestoreRequest& r) {
                        " belongs to a high-availability cluster; restore into an empty data "
                        "directory, then rejoin the other servers");
   }
-  const auto pem = files::read(r.data_dir + "/pki/ca.crt");
-  const auto own = pem ? pki::Certificate::from_pem(*pem) : pem.error();
-  const bool other = own && !info.cluster.empty() && own->fingerprint() != info.cluster;
+  const auto own = read_permanent_id(r.data_dir + "/pki");
+  const bool other = own && !info.cluster.empty() && *own != info.cluster;
   if (other && !r.force) {
     return bad_request(r.from + " belongs to a different cluster than " + r.data_dir +
                        "; use --force to restore it anyway");

@@ -20,7 +20,7 @@ Result<SnapshotSchedulerOptions> snapshot_scheduler_options(Env env, const Serve
   const std::string& file = options.snapshots.passphrase_file;
   if (file.empty()) return o;
   SKIFF_CHECK(read_passphrase(file, true));
-  o.owner = snapshot_owner(options.node_name, identity.cluster_id);
+  o.owner = snapshot_owner(options.node_name, identity.permanent_id);
   ClusterKeys keys;
   keys.directory = options.data_dir + "/pki";
   keys.settings = cluster_settings(options);
@@ -53,7 +53,7 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(Env env,
   SKIFF_TRY(SnapshotSchedulerOptions snapshotter,
             snapshot_scheduler_options(env, options, identity, encryption));
   store::SnapshotOptions how;
-  how.cluster = identity.cluster_id;
+  how.cluster = identity.permanent_id;
   how.encryptor = encryption.encryptor();
   auto save = [env, &store, how](std::string path) {
     return store::save_snapshot(env, store, std::move(path), how);

@@ -24,7 +24,7 @@ struct SnapshotName {
   static std::optional<SnapshotName> parse(std::string_view file);
 };
 
-// `cluster_id` is the fingerprint of the cluster CA.
+// `cluster_id` is Identity::permanent_id.
 std::string snapshot_owner(const std::string& node, const std::string& cluster_id);
 
 }  // namespace skiff::app

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "cluster/trust.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/netlink.hpp"
@@ -119,11 +120,16 @@ Result<Identity> load_or_create_identity(const Env& env, const ServerOptions& op
       const CertificateAuthority ca,
       CertificateAuthority::load_or_create(*env.clock, *env.random, directory, "ca", "skiff-ca"));
   Identity out;
-  out.ca_pem = ca.certificate().to_pem();
+  SKIFF_TRY(const Trust trust, load_trust(directory));
+  out.ca_pem = trust.ca_pem;
+  out.published_ca_pem = trust.published_ca_pem;
+  out.other_service_account_keys = trust.service_account_keys;
+  SKIFF_TRY(out.permanent_id, load_or_create_permanent_id(directory));
   out.client_ca_pem = out.ca_pem;
   out.cluster_id = ca.certificate().fingerprint();
   SKIFF_TRY(out.server,
             load_or_issue(env, ca, directory, "server", server_leaf(options, service_ip)));
+  out.server.certificate_pem += trust.cross_certificates_pem;
   SKIFF_TRY(out.admin, load_or_issue(env, ca, directory, "admin",
                                      client_leaf("system:admin", {"system:masters"})));
   SKIFF_TRY(out.node_api_user, load_or_issue(env, ca, directory, "node-api-user",

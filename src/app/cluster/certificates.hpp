@@ -13,18 +13,21 @@
 namespace skiff::app {
 
 struct Identity {
-  std::string ca_pem;
-  std::string client_ca_pem;   // CAs trusted for client authentication
-  pki::KeyPair server;         // the API server's
-  pki::KeyPair admin;          // O=system:masters: the kubeconfig's user
-  pki::KeyPair kubelet;        // the node API's serving certificate
-  pki::KeyPair node_api_user;  // the API server, as the kubelet's client
-  pki::KeyPair peer;           // this server, to the other servers: O=skiff:servers
+  std::string ca_pem;            // the signing CA first, then the other trusted ones
+  std::string published_ca_pem;  // for kubeconfigs and pods; see Trust
+  std::string client_ca_pem;     // CAs trusted for client authentication
+  pki::KeyPair server;           // the API server's
+  pki::KeyPair admin;            // O=system:masters: the kubeconfig's user
+  pki::KeyPair kubelet;          // the node API's serving certificate
+  pki::KeyPair node_api_user;    // the API server, as the kubelet's client
+  pki::KeyPair peer;             // this server, to the other servers: O=skiff:servers
   // The front proxy client certificate for API aggregation. Aggregated API servers trust its holder
   // to assert user identities, so its CA signs nothing else.
   pki::KeyPair front_proxy;
   std::string front_proxy_ca_pem;
   std::string service_account_key_pem;
+  std::vector<pki::PublicKey> other_service_account_keys;  // accepted during a rotation
+  std::string permanent_id;                                // see read_permanent_id()
   std::string cluster_id;  // hex SHA-256 of the CA certificate, as in join tokens
   WallTime renew_at{};     // when the first of the certificates is to be replaced
 };

@@ -44,7 +44,12 @@ Task<Result<void>> EtcdMembership::prepare() {
                     "--token is required to join; run skiff token create on an existing server"};
   }
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
-  if (cluster.empty() || token.cluster_id != cluster) {
+  bool same = token.cluster_id == cluster;
+  if (!same && !cluster.empty()) {  // the CA may have been rotated
+    const auto about = co_await request_ca(env_, options_.server, token.cluster_id);
+    same = about && (*about)["cluster"].as_string() == cluster;
+  }
+  if (!same) {
     co_return Error{
         Code::conflict,
         place + " contains " +
@@ -56,7 +61,7 @@ Task<Result<void>> EtcdMembership::prepare() {
 }
 
 Result<http::Handler*> EtcdMembership::connect(const Identity& identity) {
-  SKIFF_TRY(settings_, etcd_options(options_, identity.cluster_id));
+  SKIFF_TRY(settings_, etcd_options(options_, identity.permanent_id));
   const ServerRecord me{options_.node_name, "", options_.own_url(), kubernetes_version()};
   SKIFF_TRY(election_, etcd::open_election(env_, settings_, me.name, me.to_json()));
   if (path_exists(options_.data_dir + "/state.db")) {

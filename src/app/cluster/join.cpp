@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "cluster/encryption.hpp"
+#include "cluster/trust.hpp"
 #include "server/server.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
@@ -96,7 +97,9 @@ Result<void> save_keys(const ServerOptions& options, const api::Value& response,
   const std::string directory = options.data_dir + "/pki";
   const pki::KeyPair ca{response["ca"].as_string(), response["caKey"].as_string()};
   SKIFF_TRY(const auto cluster_ca, pki::CertificateAuthority::load(ca));
-  if (cluster_ca.certificate().fingerprint() != token.cluster_id) {
+  const std::string trusted =
+      cluster_ca.certificate().to_pem() + response["files"]["ca-trust.crt"].as_string();
+  if (!find_certificate(trusted, token.cluster_id)) {
     return Error{Code::unauthorized, "cannot join: the server returned a different CA"};
   }
   const std::string account_key = response["serviceAccountKey"].as_string();
@@ -104,6 +107,7 @@ Result<void> save_keys(const ServerOptions& options, const api::Value& response,
   const std::string encryption = response["encryptionKeys"].as_string();
   if (!encryption.empty()) SKIFF_CHECK(Encryption::adopt(options, encryption));
   SKIFF_CHECK(files::write_private(directory + "/service-account.key", account_key));
+  SKIFF_CHECK(import_trust_files(directory, response["files"]));
   return pki::save_key_pair(directory, "ca", ca);
 }
 
@@ -209,8 +213,8 @@ Task<Result<api::Value>> request_ca(Env env, std::string server, std::string clu
   http::ClientRequest request;
   request.url = server + "/skiff/v1/ca";
   SKIFF_CO_TRY(api::Value response, co_await send_request(&client, std::move(request)));
-  const auto certificate = pki::Certificate::from_pem(response["ca"].as_string());
-  if (!certificate || certificate->fingerprint() != cluster_id) {
+  const auto certificate = find_certificate(response["ca"].as_string(), cluster_id);
+  if (!certificate) {
     co_return Error{Code::unauthorized, "cannot join: the server at " + server +
                                             " has a CA that does not match the token; check "
                                             "--server, or create a token on that server"};

@@ -48,8 +48,8 @@ api::Value cluster_settings(const ServerOptions& options);
 // conflict, naming the flag: `mine` differs from `cluster`.
 Result<void> check_settings(const api::Value& mine, const api::Value& cluster);
 
-// Returns a server's public information, {"ca","time","settings"}, after verifying that its CA
-// certificate has the SHA-256 `cluster_id`. Sends no secrets.
+// Returns a server's public information, {"ca","time","settings"}, after verifying that one of its
+// CA certificates has the SHA-256 `cluster_id`; "ca" holds only that one. Sends no secrets.
 Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id);
 
 // Joins through options.server and writes the received keys to DATA_DIR/pki. `id` is this server's

@@ -20,6 +20,7 @@
 #include "skiff/client/http_client.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/kubectl/kubeconfig_file.hpp"
+#include "skiff/pki/certificate.hpp"
 #include "skiff/runtime/images.hpp"
 
 namespace skiff::app {
@@ -44,6 +45,13 @@ struct Arguments {
   bool help = false;
   std::vector<std::string> words;
 };
+
+// The name to verify the local kubelet by; an agent's certificate is not valid for 127.0.0.1.
+std::string kubelet_name(const std::string& data_dir) {
+  const auto pem = files::read(data_dir + "/pki/kubelet.crt");
+  const auto certificate = pem ? pki::Certificate::from_pem(*pem) : pem.error();
+  return certificate && !certificate->dns_names().empty() ? certificate->dns_names().front() : "";
+}
 
 // The archive on standard input as a file: the server, another process, reads it by name.
 class Spool {
@@ -117,7 +125,7 @@ Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, ht
   SKIFF_CO_TRY(const auto access, co_await client::load_kubeconfig(env, kubeconfig, ""));
   http::ClientOptions options;
   options.tls = access.tls;
-  options.tls.server_name.clear();  // the API's, not the node's
+  options.tls.server_name = kubelet_name(args.data_dir);
   http::Client http(env, std::move(options));
   http::ClientRequest request;
   request.method = method;

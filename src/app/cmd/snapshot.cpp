@@ -13,6 +13,7 @@
 #include "backup/snapshot.hpp"
 #include "cluster/certificates.hpp"
 #include "cluster/encryption.hpp"
+#include "cluster/trust.hpp"
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "options/snapshot_options.hpp"
@@ -80,9 +81,7 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
 }
 
 Result<std::string> cluster_of(const std::string& data_dir) {
-  SKIFF_TRY(const std::string pem, files::read(data_dir + "/pki/ca.crt"));
-  SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(pem));
-  return certificate.fingerprint();
+  return read_permanent_id(data_dir + "/pki");
 }
 
 Result<ServerOptions> options_of(const SnapshotArguments& requested) {

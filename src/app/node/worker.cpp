@@ -107,6 +107,10 @@ Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client
 Worker::~Worker() = default;
 
 Task<Result<void>> Worker::make(const Identity& identity) {
+  if (options_.disabled("kubelet") && ::geteuid() != 0) {
+    log::info("app", "running without root: the service proxy and the Ingress proxy are off");
+    co_return Result<void>();
+  }
   const bool pods = !options_.disabled("kubelet") && !options_.disabled("network");
   if (pods || !options_.disabled("proxy")) SKIFF_CO_CHECK(detect_nftables());
   if (!options_.disabled("proxy")) make_proxy();
@@ -366,8 +370,6 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.bind_address = options_.bind_address;
   o.tls = kubelet_tls(identity);
   o.as_client = tls_identity(identity.node_api_user);
-  // Allow the node's own certificate, which `skiff image` uses locally.
-  if (options_.agent) o.api_clients.push_back("system:node:" + options_.node_name);
   std::error_code ec;
   std::filesystem::create_directories(o.root_dir, ec);
   o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == default_data_dir());

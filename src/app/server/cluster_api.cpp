@@ -1,16 +1,16 @@
 #include "server/cluster_api.hpp"
 
 #include "cluster/join.hpp"
+#include "cluster/trust.hpp"
 #include "server/server.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/apiserver/apiserver.hpp"
+#include "skiff/apiserver/node_bindings.hpp"
 #include "skiff/base/loop_latency.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::app {
 namespace {
-
-constexpr std::string_view kRoot = "/skiff/v1/";
 
 http::Response as_json(int status, const api::Value& document) {
   http::Buffers body;
@@ -39,29 +39,51 @@ Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
 }
 
 Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
-  const std::string path = request->path.substr(std::min(kRoot.size(), request->path.size()));
+  const std::string& path = request->path;
   const http::Method method = request->method;
-  if (path == "ca" && method == http::Method::get) {
+  if (path == "/skiff/v1/ca" && method == http::Method::get) {
     api::Value out =
         api::Value::object({{"ca", identity_.ca_pem}, {"time", format_time(env_.clock->wall())}});
     out.set("settings", cluster_settings(options_));
+    out.set("cluster", identity_.permanent_id);
     co_return out;
   }
-  if (path == "join" && method == http::Method::post) co_return co_await join(request);
-  if (path == "node-certificate" && method == http::Method::post) {
+  if (path == "/skiff/v1/join" && method == http::Method::post) co_return co_await join(request);
+  if (path == "/skiff/v1/node-certificate" && method == http::Method::post) {
     co_return co_await node_certificate(request);
   }
-  if (path == "status" && method == http::Method::get) {
+  if (path == "/skiff/v1/status" && method == http::Method::get) {
     co_return co_await status(request->query.get("local") == "true");
   }
-  constexpr std::string_view kServers = "servers/";
+  constexpr std::string_view kServers = "/skiff/v1/servers/";
   if (path.starts_with(kServers) && method == http::Method::delete_) {
-    auto removing = membership_.remove(path.substr(kServers.size()));
-    SKIFF_CO_CHECK(co_await std::move(removing));
-    co_return api::Value::object({{"removed", path.substr(kServers.size())}});
+    const std::string name = path.substr(kServers.size());
+    co_return co_await remove_server(name);
   }
-  if (path.starts_with("encryption")) co_return co_await encryption(request, path);
+  if (path == "/skiff/v1/encryption" && method == http::Method::get) co_return encryption_.status();
+  if (path == "/skiff/v1/encryption/reload" && method == http::Method::post) {
+    SKIFF_CO_CHECK(co_await encryption_.reload());
+    co_return encryption_.status();
+  }
+  if (path == "/skiff/v1/encryption/keys" && method == http::Method::post) {
+    co_return co_await add_encryption_key(request);
+  }
   co_return unknown();
+}
+
+// A server that is no member, such as a renamed or stopped one, may still have its name reserved.
+Task<ClusterApi::Response> ClusterApi::remove_server(std::string name) {
+  const api::Value report = co_await membership_.report();
+  const bool member = std::ranges::any_of(report["servers"].items(), [&](const api::Value& server) {
+    return server["name"].as_string() == name;
+  });
+  const Result<void> removed = co_await membership_.remove(name);
+  if (!removed && (member || !report["quorum"].as_bool())) co_return removed.error();
+  apiserver::NodeBindings bindings(registry_);
+  // A server that removed itself may be unable to write; repeating the command releases its name.
+  const Result<void> released = co_await bindings.release_server(name);
+  if (!removed && !released) co_return removed.error();
+  co_return api::Value::object({{"removed", name}});
 }
 
 Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
@@ -96,12 +118,17 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   if (bad_name || !url || !url->tls) {
     co_return Error{Code::bad_request, "the request lacks a name or an https address"};
   }
+  apiserver::NodeBindings bindings(registry_);
+  const std::vector<std::string> hosts;  // the new server records them when it starts
+  SKIFF_CO_CHECK(co_await bindings.bind_server(role.name, hosts));
   auto admitting = membership_.admit(role);
   SKIFF_CO_CHECK(co_await std::move(admitting));
   SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
+  SKIFF_CO_TRY(const api::Value trust, export_trust_files(options_.data_dir + "/pki"));
   log::info("app", "server is joining", {{"name", role.name}, {"address", role.address}});
   co_return api::Value::object({{"ca", ca.certificate_pem},
                                 {"caKey", ca.key_pem},
+                                {"files", trust},
                                 {"serviceAccountKey", identity_.service_account_key_pem},
                                 {"encryptionKeys", encryption_.own_keys()}});
 }
@@ -128,6 +155,7 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
                                          " any more: empty its data directory and join with a "
                                          "token"};
   }
+  SKIFF_CO_CHECK(apiserver::NodeBindings(registry_).check_key(name, old.public_key().id()));
   SKIFF_CO_TRY(const auto pair, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
   SKIFF_CO_TRY(const auto authority, pki::CertificateAuthority::load(pair));
   pki::LeafOptions leaf;
@@ -174,22 +202,13 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   co_return std::move(*theirs);
 }
 
-Task<ClusterApi::Response> ClusterApi::encryption(const http::Request* request, std::string what) {
-  const bool post = request->method == http::Method::post;
-  if (what == "encryption" && !post) co_return encryption_.status();
-  if (what == "encryption/reload" && post) {
-    SKIFF_CO_CHECK(co_await encryption_.reload());
-    co_return encryption_.status();
-  }
-  if (what == "encryption/keys" && post) {
-    const auto body = api::parse_json(request->body);
-    if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
-    std::string key = (*body)["key"].as_string();
-    const bool encrypt = (*body)["seal"].as_bool();
-    SKIFF_CO_CHECK(co_await encryption_.add_key(std::move(key), encrypt));
-    co_return encryption_.status();
-  }
-  co_return unknown();
+Task<ClusterApi::Response> ClusterApi::add_encryption_key(const http::Request* request) {
+  const auto body = api::parse_json(request->body);
+  if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
+  std::string key = (*body)["key"].as_string();
+  const bool encrypt = (*body)["seal"].as_bool();
+  SKIFF_CO_CHECK(co_await encryption_.add_key(std::move(key), encrypt));
+  co_return encryption_.status();
 }
 
 }  // namespace skiff::app

@@ -41,9 +41,10 @@ class ClusterApi final : public http::Handler {
   Task<Response> dispatch(const http::Request* request);
   Task<Response> join(const http::Request* request);
   Task<Response> node_certificate(const http::Request* request);
+  Task<Response> remove_server(std::string name);
   Task<Response> status(bool local);
   Task<Response> servers(bool local);
-  Task<Response> encryption(const http::Request* request, std::string what);
+  Task<Response> add_encryption_key(const http::Request* request);
 
   Env env_;
   const ServerOptions& options_;

@@ -140,7 +140,7 @@ Names no_controller_managers() {
 
 controllers::Options Leader::controller_options() const {
   controllers::Options o;
-  o.ca_pem = identity_.ca_pem;
+  o.ca_pem = identity_.published_ca_pem;
   o.front_proxy = [this] { return tls_identity(identity_.front_proxy); };
   o.cluster_cidr = cluster_cidr_;
   o.cluster_dns = cluster_dns_;

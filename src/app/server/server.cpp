@@ -6,6 +6,7 @@
 #include "cluster/certificates.hpp"
 #include "cluster/encryption.hpp"
 #include "cluster/membership.hpp"
+#include "cluster/server_name.hpp"
 #include "node/worker.hpp"
 #include "options/access_options.hpp"
 #include "options/scheduler_options.hpp"
@@ -209,6 +210,10 @@ class Server {
   Task<Result<void>> start_api() {
     SKIFF_CO_TRY(auto key, pki::PrivateKey::from_pem(identity_.service_account_key_pem));
     apiserver::TokenOptions token_options{std::move(key), {}, "", {}};
+    for (const pki::PublicKey& other : identity_.other_service_account_keys) {
+      if (other.id() == token_options.signing_key.public_key().id()) continue;
+      token_options.older_keys.push_back(other);
+    }
     token_options.issuer = options_.given.service_account_issuer;
     if (token_options.issuer.empty()) {
       token_options.issuer = "https://kubernetes.default.svc." + options_.cluster_domain;
@@ -217,17 +222,17 @@ class Server {
     SKIFF_CO_TRY(auto registry_settings, registry_options());
     registry_ = std::make_unique<registry::Registry>(env_, *store_, std::move(registry_settings));
     SKIFF_CO_CHECK(co_await registry_->start(core_));
+    if (!options_.fork && !options_.api_only) {
+      SKIFF_CO_CHECK(co_await reserve_server_name(registry_.get(), &core_, &options_, &identity_));
+    }
 
     tunnels_ = std::make_unique<TunnelServer>(env_, *registry_);
-    http::ClientOptions node_client;
-    node_client.tls = node_client_tls(identity_);
     apiserver::Options api_options;
     api_options.git_version = kubernetes_version();
     api_options.way = [this](const std::string& node, const std::string& target) {
       return tunnels_->way(node, target);
     };
-    nodes_ = std::make_unique<http::Client>(env_, std::move(node_client));
-    api_options.nodes = nodes_.get();
+    api_options.kubelet_tls = node_client_tls(identity_);
     api_options.own_node = options_.node_name;
     if (options_.binds_one_address()) api_options.own_node_address = options_.bind_address;
     if (!options_.token.empty() && options_.server.empty()) {
@@ -281,7 +286,7 @@ class Server {
 
   Result<void> write_kubeconfigs() {
     const std::string text =
-        make_kubeconfig(identity_.ca_pem, "skiff-admin", identity_.admin, server_url());
+        make_kubeconfig(identity_.published_ca_pem, "skiff-admin", identity_.admin, server_url());
     SKIFF_CHECK(files::write_private(options_.kubeconfig(), text));
     if (!options_.write_kubeconfig.empty()) {
       SKIFF_CHECK(kubectl::export_kubeconfig(options_.write_kubeconfig, text));
@@ -336,7 +341,7 @@ class Server {
                    {{"component", who}, {"error", ok.error()}});
     };
     notified("API server", https_->set_tls(api_tls(fresh)));
-    notified("kubelet client", nodes_->set_tls(node_client_tls(fresh)));
+    api_->set_kubelet_tls(node_client_tls(fresh));
     notified("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(tls_identity(fresh.front_proxy));
     notified("Raft transport", membership_->set_identity(fresh));
@@ -410,7 +415,6 @@ class Server {
     loopback_client_.reset();
     api_.reset();
     snapshots_.reset();
-    nodes_.reset();
     tunnels_.reset();
     registry_.reset();
     stopping_ = "the store";
@@ -447,7 +451,6 @@ class Server {
   std::unique_ptr<apiserver::ServiceAccountTokens> tokens_;
   std::unique_ptr<registry::Registry> registry_;
   std::unique_ptr<TunnelServer> tunnels_;
-  std::unique_ptr<http::Client> nodes_;
   std::unique_ptr<ServerSnapshots> snapshots_;
   std::unique_ptr<apiserver::Access> access_;
   std::unique_ptr<apiserver::ApiServer> api_;

@@ -9,7 +9,8 @@
 
 namespace skiff::app {
 
-// The settings of an external etcd: reads the files they name. `cluster`: Identity::cluster_id, or
+// The settings of an external etcd: reads the files they name. `cluster`: Identity::permanent_id,
+// or
 // "" where that is not known yet. Blocking. Fails with one line for the user.
 Result<etcd::EtcdOptions> etcd_options(const ServerOptions& options, std::string cluster);
 

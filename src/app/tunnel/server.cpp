@@ -121,6 +121,10 @@ Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<Site> site) {
 }
 
 Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange) {
+  if (request.path != kTunnelPath || request.method != http::Method::get) {
+    exchange.respond(apiserver::status_response({Code::not_found, "unknown skiff API path"}));
+    co_return;
+  }
   const std::string name = node_of(request);
   if (name.empty()) {
     const Error refused{Code::forbidden, "a node client certificate is required"};

@@ -53,6 +53,10 @@ http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
 
 }  // namespace
 
+bool is_image_path(std::string_view path) {
+  return path == "/images" || path.starts_with("/images/");
+}
+
 bool is_layer_path(std::string_view path) { return path.starts_with(kLayers); }
 
 Task<void> send_layer(BlockingPool* blocking, runtime::ImageStore* images, http::Request request,

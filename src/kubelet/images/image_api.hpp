@@ -13,6 +13,8 @@ Task<http::Response> handle_images(runtime::ImageStore* images, http::Request re
 // GET /images/layers/DIFFID/DIGEST?from=OFFSET: a packed layer, for another node. All outlive the
 // call.
 bool is_layer_path(std::string_view path);
+// True for every path of the image API, including those of layers.
+bool is_image_path(std::string_view path);
 Task<void> send_layer(BlockingPool* blocking, runtime::ImageStore* images, http::Request request,
                       http::Exchange* exchange);
 

@@ -70,7 +70,8 @@ PeerImageMirror::PeerImageMirror(Env env, const client::Informer& nodes, const O
       tls_{options.tls.client_ca_pem, options.as_client},
       http_(env, client_options(tls_)) {}
 
-Result<void> PeerImageMirror::set_identity(http::TlsIdentity identity) {
+Result<void> PeerImageMirror::set_tls(std::string ca_pem, http::TlsIdentity identity) {
+  tls_.ca_pem = std::move(ca_pem);
   tls_.identity = std::move(identity);
   return http_.set_tls(tls_);
 }

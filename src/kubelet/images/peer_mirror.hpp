@@ -29,7 +29,7 @@ class PeerImageMirror {
   static Task<Result<std::unique_ptr<http::ResponseStream>>> try_allocate(
       std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerName layer,
       std::uint64_t offset);
-  Result<void> set_identity(http::TlsIdentity identity);
+  Result<void> set_tls(std::string ca_pem, http::TlsIdentity identity);
 
  private:
   std::vector<std::string> candidates(const std::string& image) const;

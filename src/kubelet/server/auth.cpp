@@ -2,8 +2,9 @@
 
 #include <algorithm>
 
+#include "images/image_api.hpp"
 #include "server/streams.hpp"
-#include "skiff/pki/keys.hpp"
+#include "skiff/pki/certificate.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -49,6 +50,13 @@ bool below(std::string_view path, std::string_view top) {
   return path.starts_with(top) && (path.size() == top.size() || path[top.size()] == '/');
 }
 
+// `skiff image` on an agent uses the node's certificate. The name in it is not enough, because a
+// machine that was replaced still has a certificate with that name.
+bool is_own_certificate(const http::ClientCertificate& certificate, const Options& options) {
+  const auto own = pki::Certificate::from_pem(options.as_client.certificate_pem);
+  return own && own->der() == certificate.der;
+}
+
 std::string verdict_key(const std::string& credential, const http::Request& request) {
   return pki::sha256_hex(credential) + verb_of(request) + subresources_for(request.path).front();
 }
@@ -91,18 +99,18 @@ Task<Result<void>> KubeletAuth::check(const http::Request* request) {
     const auto& groups = certificate->organizations;
     const auto& names = options_.api_clients;
     // Knowing a layer's digests implies that the registry granted access to it.
-    const bool layer =
-        request->method == http::Method::get && below(request->path, "/images/layers");
+    const bool layer = request->method == http::Method::get && is_layer_path(request->path);
     if ((layer && std::ranges::find(groups, "system:nodes") != groups.end()) ||
         std::ranges::find(groups, "system:masters") != groups.end() ||
-        std::ranges::find(names, certificate->common_name) != names.end()) {
+        std::ranges::find(names, certificate->common_name) != names.end() ||
+        (is_image_path(request->path) && is_own_certificate(*certificate, options_))) {
       co_return Result<void>();
     }
   }
   const std::string token = bearer_token(*request);
   if (!certificate && token.empty()) co_return Error{Code::unauthorized, "Unauthorized"};
   // Images are skiff's own and no matter of roles.
-  if (below(request->path, "/images")) co_return Error{Code::forbidden, "Forbidden"};
+  if (is_image_path(request->path)) co_return Error{Code::forbidden, "Forbidden"};
   std::string key = verdict_key(certificate ? certificate->der : token, *request);
   const auto known = verdicts_.find(key);
   if (known != verdicts_.end() && known->second.until > env_.clock->now()) {

@@ -79,7 +79,7 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     co_await send_layer(env_.blocking, &images_, std::move(request), &exchange);
     co_return;
   }
-  if (request.path.rfind("/images", 0) == 0) {
+  if (is_image_path(request.path)) {
     exchange.respond(co_await handle_images(&images_, std::move(request)));
     co_return;
   }
@@ -92,7 +92,8 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     exchange.respond(http::Response::text(405, "method not allowed\n"));
   } else if (request.path.rfind("/containerLogs/", 0) == 0) {
     co_await container_log(std::move(request), exchange);
-  } else if (request.path == "/pods" || request.path.starts_with("/runningpods")) {
+  } else if (request.path == "/pods" || request.path == "/runningpods" ||
+             request.path == "/runningpods/") {
     Value items = Value::array();
     for (const ObjectPtr& pod : list_()) {
       const bool runs = (*pod)["status"]["phase"].as_string() == "Running";

@@ -20,11 +20,14 @@ HISTORY = "/skiff/v1/history?namespace=default"
 class Webhook(http.server.BaseHTTPRequestHandler):
     """Allows alice, who has no role. Of the cluster admins, denies bob everything, dave some requests and carol nothing."""
     users = set()
+    attributes = {}  # of alice's latest review for each resource
 
     def do_POST(self):
         review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         user, attributes = review["spec"]["user"], review["spec"].get("resourceAttributes", {})
         self.users.add(user)
+        if user == "alice":
+            self.attributes[attributes.get("resource")] = attributes
         restricted = (attributes.get("resource") in ("secrets", "signers") or attributes.get("subresource") == "binding"
                       or (attributes.get("verb"), attributes.get("resource")) == ("create", "serviceaccounts"))
         denied = user in ("bob", "system:node:denied") or (user == "dave" and restricted)
@@ -87,6 +90,21 @@ class Test:
             self.expect(status, "GET", CORE + "/secrets", user=user)
         self.expect(200, "GET", "/api/v1/nodes", headers=as_node("denied"))
         wait_for("a review of an in-process controller", lambda: "system:kube-controller-manager" in Webhook.users)
+
+    def webhook_receives_selectors(self):
+        labels = [{"key": "a", "operator": "In", "values": ["b"]}, {"key": "c", "operator": "NotIn", "values": ["d", "e"]},
+                  {"key": "f", "operator": "DoesNotExist"}]
+        fields = [{"key": "metadata.name", "operator": "NotIn", "values": ["x"]}]
+        query = "?labelSelector=a=b,c+notin+(d,e),!f&fieldSelector=metadata.name!=x"
+        self.expect(200, "GET", CORE + "/pods" + query, user="alice")
+        self.expect(200, "DELETE", CORE + "/limitranges" + query, user="alice")
+        self.expect(201, "POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", {"spec": {"user": "alice", "resourceAttributes": {
+            "verb": "watch", "resource": "services", "labelSelector": {"requirements": labels}, "fieldSelector": {"requirements": fields}}}})
+        for resource in "pods", "limitranges", "services":
+            got = Webhook.attributes[resource]
+            check((got.get("labelSelector"), got.get("fieldSelector")) == ({"requirements": labels}, {"requirements": fields}), got)
+        self.expect(404, "GET", CORE + "/pods/absent" + query, user="alice")  # a get ignores selectors
+        check("labelSelector" not in Webhook.attributes["pods"], Webhook.attributes["pods"])
 
     def impersonation(self):
         for user, status in ("alice", 200), ("bob", 403):
@@ -188,7 +206,8 @@ def main():
     harness.enter_namespace()
     test = Test()
     return harness.run_steps("authorizer_chain", [
-        test.start, test.webhook_precedes_rbac, test.impersonation, test.streams, test.escalate_and_bind, test.create_by_apply,
+        test.start, test.webhook_precedes_rbac, test.webhook_receives_selectors, test.impersonation, test.streams,
+        test.escalate_and_bind, test.create_by_apply,
         test.certificate_approval, test.resource_claim_status, test.cel_authorizer, test.reviews, test.skiff_endpoints,
         test.exports_require_reading_everything,
         test.history_omits_denied_resources, test.history_of_cluster_scoped_resources, test.history_with_a_selector,

@@ -4,6 +4,7 @@ whose result is cached across pods and which may use a pod's ServiceAccount. Ima
 their registry."""
 import base64
 import json
+import re
 import shutil
 
 import harness
@@ -104,6 +105,8 @@ def a_credential_provider_serves_many_pulls():
 
 
 def a_credential_provider_uses_a_service_account():
+    guide = (harness.ROOT / "docs/guides/images-and-private-registries.md").read_text()
+    apply(*map(json.loads, re.search(r"^```json\n(.*?)^```", guide, re.M | re.S)[1].replace("AUDIENCE", "cave").split("\n\n")))
     apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "ali", "annotations": {"cave.test/entry": "4"}}},
           pod("four", "accounts/one:1", serviceAccountName="ali"))
     is_ready("four")

@@ -1,0 +1,15 @@
+// Which Secrets the built-in Ingress proxy, and therefore every node, needs.
+#pragma once
+
+#include <string>
+
+#include "skiff/store/store.hpp"
+
+namespace skiff::apiserver {
+
+// Whether an Ingress or Gateway that skiff serves uses the Secret as its TLS certificate. A Gateway
+// in another namespace also needs a ReferenceGrant.
+bool is_served_certificate(const store::Store& store, const std::string& ns,
+                           const std::string& secret);
+
+}  // namespace skiff::apiserver

@@ -1,0 +1,135 @@
+#!/usr/bin/env python3
+"""A node gets only the Secrets, pods, volumes and token audiences that it needs; a reference alone is no permission."""
+import re
+import sys
+
+from harness import ROOT, check, enter_namespace, fetch_kubectl, run_steps, wait_for
+from rest import RestCluster
+
+CORE = "/api/v1/namespaces/default"
+GATEWAY = "/apis/gateway.networking.k8s.io/v1"
+RBAC = "/apis/rbac.authorization.k8s.io/v1"
+NODE = {"Impersonate-User": "system:node:one", "Impersonate-Group": "system:nodes"}
+
+fetch_kubectl()
+enter_namespace()
+cluster = RestCluster()
+cluster.flags[1] = "kubelet,network,proxy,dns,controllers,scheduler"  # the Gateway API comes with the Ingress proxy
+
+
+def create(path, name, **fields):
+    return cluster.expect(201, "POST", path, {"metadata": {"name": name, **fields.pop("metadata", {})}, **fields})
+
+
+def as_node(status, method, path, body=None):
+    return cluster.expect(status, method, path, body, headers=NODE)
+
+
+def create_pod(name, node="one", namespace="default", **spec):
+    create(f"/api/v1/namespaces/{namespace}/pods", name, spec={"nodeName": node, "containers": [{"name": "a", "image": "a"}], **spec})
+
+
+def create_claim(name, volume):
+    create(CORE + "/persistentvolumeclaims", name,
+           spec={"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, "volumeName": volume})
+
+
+def start():
+    cluster.start()
+    create("/api/v1/namespaces", "other")
+    for namespace in "default", "other":
+        create(f"/api/v1/namespaces/{namespace}/serviceaccounts", "default")
+    wait_for("the Gateway API", lambda: all(cluster.kubectl("get", *words, ok=False).returncode == 0
+                                            for words in (["gatewayclass", "skiff"], ["gateways"], ["referencegrants"])))
+
+
+def ingress_secrets():
+    create("/apis/networking.k8s.io/v1/ingressclasses", "foreign", spec={"controller": "example.com/other"})
+    for name, status in ("skiff", 404), ("foreign", 403), ("unknown", 403):
+        create("/apis/networking.k8s.io/v1/namespaces/default/ingresses", name, spec={
+            "ingressClassName": name, "tls": [{"secretName": name}], "defaultBackend": {"service": {"name": "a", "port": {"number": 80}}}})
+        as_node(status, "GET", f"{CORE}/secrets/{name}")
+    as_node(403, "GET", "/api/v1/namespaces/other/secrets/skiff")
+    as_node(403, "GET", "/api/v1/secrets?fieldSelector=metadata.name=skiff")
+
+
+def gateway_secrets():
+    def gateway(name, gateway_class="skiff", protocol="HTTPS", **ref):
+        create(GATEWAY + "/namespaces/default/gateways", name, apiVersion="gateway.networking.k8s.io/v1", kind="Gateway", spec={
+            "gatewayClassName": gateway_class,
+            "listeners": [{"name": "a", "port": 443, "protocol": protocol, "tls": {"certificateRefs": [{"name": name, **ref}]}}]})
+
+    def grant(name, namespace, source, secret):
+        create(f"{GATEWAY}beta1/namespaces/{namespace}/referencegrants", name, apiVersion="gateway.networking.k8s.io/v1beta1",
+               kind="ReferenceGrant", spec={"from": [{"group": "gateway.networking.k8s.io", "kind": "Gateway", "namespace": source}],
+                                            "to": [{"group": "", "kind": "Secret", "name": secret}]})
+    for name, status, settings in (("own", 404, {}), ("class", 403, {"gateway_class": "unknown"}), ("kind", 403, {"kind": "ConfigMap"}),
+                                   ("protocol", 403, {"protocol": "TLS"})):
+        gateway(name, **settings)
+        as_node(status, "GET", f"{CORE}/secrets/{name}")
+    gateway("remote", namespace="other")
+    for name, status, settings in (("a", 403, ("default", "default", "remote")), ("b", 403, ("other", "third", "remote")),
+                                   ("c", 403, ("other", "default", "different")), ("d", 404, ("other", "default", "remote"))):
+        grant(name, *settings)
+        as_node(status, "GET", "/api/v1/namespaces/other/secrets/remote")
+
+
+def volume_secrets():
+    create("/api/v1/persistentvolumes", "disk", spec={
+        "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "claimRef": {"namespace": "default", "name": "owner"},
+        "csi": {"driver": "disk.example.com", "volumeHandle": "a", "nodeStageSecretRef": {"namespace": "other", "name": "disk"}}})
+    for name, secret, volume in ("thief", 403, 403), ("owner", 404, 200):
+        create_claim(name, "disk")
+        create_pod(name, volumes=[{"name": "a", "persistentVolumeClaim": {"claimName": name}}])
+        as_node(secret, "GET", "/api/v1/namespaces/other/secrets/disk")
+        as_node(volume, "GET", "/api/v1/persistentvolumes/disk")
+
+
+def token_audiences():
+    def token(status, pod, *audiences):
+        as_node(status, "POST", CORE + "/serviceaccounts/default/token",
+                {"spec": {"audiences": list(audiences), "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod}}})
+    create("/apis/storage.k8s.io/v1/csidrivers", "disk.example.com", spec={"tokenRequests": [{"audience": "disk"}]})
+    create_pod("vault", automountServiceAccountToken=False,
+               volumes=[{"name": "a", "projected": {"sources": [{"serviceAccountToken": {"audience": "vault", "path": "a"}}]}}])
+    create_pod("inline", volumes=[{"name": "a", "csi": {"driver": "disk.example.com"}}])
+    for arguments in ((201, "owner"), (201, "owner", "disk"), (201, "inline", "disk"), (201, "vault", "vault"), (403, "vault"),
+                      (403, "thief", "disk"), (403, "owner", "vault"), (403, "vault", "vault", "cloud"), (403, "owner", "cloud")):
+        token(*arguments)
+    create(RBAC + "/clusterroles", "cloud", rules=[{"apiGroups": [""], "resources": ["cloud"], "verbs": ["request-serviceaccounts-token-audience"]}])
+    create(RBAC + "/clusterrolebindings", "cloud", roleRef={"kind": "ClusterRole", "name": "cloud"}, subjects=[{"kind": "Group", "name": "system:nodes"}])
+    token(201, "owner", "cloud")
+    token(403, "owner", "vault")
+
+
+def pods_of_other_nodes():
+    create_pod("foreign", "two", "other")
+    for path in ("/api/v1/pods?fieldSelector=metadata.name=foreign", "/api/v1/namespaces/other/pods?fieldSelector=metadata.name=foreign",
+                 CORE + "/pods?watch=1&timeoutSeconds=1&fieldSelector=metadata.name=later", "/api/v1/watch/namespaces/default/pods/later?timeoutSeconds=1"):
+        as_node(403, "GET", path)
+    as_node(200, "GET", CORE + "/pods?fieldSelector=metadata.name=owner")
+
+
+def storage_objects():
+    unprotected = {"metadata": {"finalizers": None}}
+    as_node(403, "PATCH", CORE + "/persistentvolumeclaims/owner", unprotected)
+    as_node(403, "PUT", "/api/v1/persistentvolumes/disk", as_node(200, "GET", "/api/v1/persistentvolumes/disk"))
+    for query, status in ("skiff.io/node=one", 200), ("skiff.io/node=two", 403), ("skiff.io/node!=one", 403), ("skiff.io/node+in+(one,two)", 403):
+        as_node(status, "GET", "/api/v1/persistentvolumes?labelSelector=" + query)
+    as_node(403, "GET", "/apis/storage.k8s.io/v1/volumeattachments")
+    slices = "/apis/resource.k8s.io/v1/resourceslices"
+    as_node(403, "POST", slices, {"metadata": {"name": "a"}, "spec": {"nodeName": "one"}})
+    for query, status in ("", 403), ("?fieldSelector=spec.nodeName=two", 403), ("?fieldSelector=spec.nodeName=one", 200):
+        as_node(status, "DELETE", slices + query)
+
+
+def additional_rights_are_documented():
+    table = (ROOT / "src/registry/bootstrap/role_table.hpp").read_text()
+    page = (ROOT / "docs/reference/default-roles.md").read_text()
+    roles = re.findall(r"^system:\S+$", table[table.index("kOwnRoles"):], re.M)
+    missing = [role for role in roles if f"`{role.removeprefix('system:controller:')}`" not in page]
+    check(roles and not missing, f"docs/reference/default-roles.md does not justify {missing}")
+
+
+sys.exit(run_steps("node_access", [start, ingress_secrets, gateway_secrets, volume_secrets, token_audiences, pods_of_other_nodes,
+                                   storage_objects, additional_rights_are_documented], cluster))
