@@ -286,6 +286,21 @@ def another_cluster_is_kept_out():
     check(len(ready_pods()) == 3, "pods")
 
 
+def a_new_ca_keeps_the_cluster():
+    first = more[-1]
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-384", "-nodes", "-subj", "/CN=new",
+                    "-keyout", "ca.key", "-out", "ca.crt"], cwd=first.data / "pki", check=True, capture_output=True)
+    first.start()
+    second = Server("e", etcd, 9, OTHERS + ["--datastore-prefix", "/other", "--server", f"https://{first.ip}:6443",
+                                            "--token", first.command("token", "create").strip()])
+    more.append(second)
+    second.start()
+    check(first.ask("DELETE", "/skiff/v1/servers/e")[0] == 409, "the name of a running server was released")
+    second.stop()
+    wait_for("the release of the stopped server's name", lambda: first.ask("DELETE", "/skiff/v1/servers/e")[0] == 200)
+    first.stop()
+
+
 def one_writes_and_the_other_sees():
     watch = subprocess.Popen([str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(b.kubeconfig), "get",
                               "configmaps", "--watch-only", "--no-headers", "--output-watch-events"],
@@ -489,7 +504,7 @@ class Everything:
         shutil.rmtree(WORK, ignore_errors=True)
 
 
-STEPS = [no_etcd_no_start, one_server_with_pods, another_joins, another_cluster_is_kept_out,
+STEPS = [no_etcd_no_start, one_server_with_pods, another_joins, another_cluster_is_kept_out, a_new_ca_keeps_the_cluster,
          one_writes_and_the_other_sees, no_increment_is_lost, etcd_is_killed_under_load, etcd_hangs,
          compaction_ends_watches_and_nothing_else, the_leader_dies, a_leader_that_stops_hands_over, over_tls]
 raise SystemExit(harness.run_steps("etcd_datastore", STEPS, Everything()))
