@@ -10,6 +10,8 @@
 #include <boost/asio/write.hpp>
 
 #include "resolver.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::dns {
@@ -65,10 +67,15 @@ Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int
   return errno_error(number, "failed to listen on " + where);
 }
 
-Result<void> hold_address(const netlink::IpAddress& address) {
+// Returns true if the address was missing.
+Result<bool> hold_address(const netlink::IpAddress& address) {
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto lo, route.link("lo"));
-  return route.add_address(lo.index, {address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)});
+  const netlink::Prefix wanted{address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
+  SKIFF_TRY(const auto present, route.addresses(lo.index));
+  if (std::ranges::find(present, wanted) != present.end()) return false;
+  SKIFF_CHECK(route.add_address(lo.index, wanted));
+  return true;
 }
 
 // A batch of datagrams and their source addresses.
@@ -153,7 +160,9 @@ struct Server::State {
         domain(name_from_text(options.domain)),
         zone(informers, domain ? *domain : Name(1, '\0'), options),
         upstream(env, options.addresses, options.resolv_conf),
-        resolver(env, zone, upstream) {
+        resolver(env, zone, upstream),
+        nodes(informers.get(client::resources::kNodes)) {
+    resolver.set_hosts([this](const Name& name) { return host_addresses(name); });
     const client::Ref ref = client::resources::kConfigMaps.in("kube-system");
     client::ListOptions only;
     only.field_selector = "metadata.name=kube-dns";
@@ -169,6 +178,8 @@ struct Server::State {
   Zone zone;
   Upstream upstream;
   Resolver resolver;
+  client::Informer& nodes;
+  std::map<Name, std::vector<netlink::IpAddress>> hosts;
   struct Port {
     Descriptor datagrams, listener;
   };
@@ -180,17 +191,57 @@ struct Server::State {
   void configure(const client::ObjectPtr& map) {
     static const api::Value none;
     std::string problem;
-    upstream.set(Settings::parse(map ? (*map)["data"] : none, &problem));
+    Settings settings = Settings::parse(map ? (*map)["data"] : none, &problem);
+    hosts = std::move(settings.hosts);
+    upstream.set(std::move(settings));
     if (problem.empty()) return;
     log::warn("dns", "invalid entry in ConfigMap kube-system/kube-dns", {{"error", problem}});
   }
 
+  std::vector<netlink::IpAddress> host_addresses(const Name& name) const {
+    if (const auto found = hosts.find(name); found != hosts.end()) return found->second;
+    // Nodes choose their own names, so one with dots could take over an external name.
+    const std::vector<std::string_view> labels = labels_of(name);
+    std::vector<netlink::IpAddress> addresses;
+    if (labels.size() != 1) return addresses;
+    const client::ObjectPtr node = nodes.get("", std::string(labels.front()));
+    if (!node) return addresses;
+    for (const auto entry : api::corev1::Node(node->root()).status().addresses()) {
+      if (entry.type() != "InternalIP") continue;
+      if (const auto a = netlink::IpAddress::parse(entry.address())) addresses.push_back(*a);
+    }
+    return addresses;
+  }
+
+  Task<void> keep_addresses();
   Task<void> serve_datagrams(Descriptor* socket);
   Task<void> accept(Descriptor* listener);
   Task<void> serve_stream(int fd);
   Task<void> resolve_async(Message query, Endpoint to, int fd);
   void ingest(std::string_view packet, const Endpoint& from, int fd, Replies& replies);
 };
+
+Task<void> Server::State::keep_addresses() {
+  const auto monitor = netlink::RouteMonitor::open(env.executor);
+  if (!monitor) {
+    log::warn("dns", "failed to watch for address changes", {{"error", monitor.error()}});
+    co_return;
+  }
+  for (;;) {
+    co_await (*monitor)->next();
+    co_await env.clock->sleep_for(1s);
+    for (const netlink::IpAddress& address : options.addresses) {
+      auto work = [address] { return hold_address(address); };
+      const Result<bool> added = co_await env.blocking->run(std::move(work));
+      if (!added) {
+        log::warn("dns", "failed to restore the DNS server's address", {{"error", added.error()}});
+      } else if (*added) {
+        log::warn("dns", "restored the DNS server's address, which was removed externally",
+                  {{"address", address.to_string()}});
+      }
+    }
+  }
+}
 
 void Server::State::ingest(std::string_view packet, const Endpoint& from, int fd,
                            Replies& replies) {
@@ -216,9 +267,13 @@ void Server::State::ingest(std::string_view packet, const Endpoint& from, int fd
 
 Task<void> Server::State::resolve_async(Message query, Endpoint to, int fd) {
   const std::size_t limit = datagram_limit(query);
-  const Message reply = co_await resolver.answer(std::move(query));
-  const std::string packet = encode(reply, limit);
-  (void)::sendto(fd, packet.data(), packet.size(), MSG_DONTWAIT, &to.any, to.size());
+  try {
+    const Message reply = co_await resolver.answer(std::move(query));
+    const std::string packet = encode(reply, limit);
+    (void)::sendto(fd, packet.data(), packet.size(), MSG_DONTWAIT, &to.any, to.size());
+  } catch (...) {
+    contain_exception(env, "dns", "query");
+  }
   --waiting;
 }
 
@@ -229,7 +284,13 @@ Task<void> Server::State::serve_datagrams(Descriptor* socket) {
   for (;;) {
     co_await socket->async_wait(Descriptor::wait_read, asio::use_awaitable);
     const std::size_t n = row->receive(fd);
-    for (std::size_t i = 0; i < n; ++i) ingest(row->packet(i), row->peers[i], fd, *replies);
+    for (std::size_t i = 0; i < n; ++i) {
+      try {
+        ingest(row->packet(i), row->peers[i], fd, *replies);
+      } catch (...) {
+        contain_exception(env, "dns", "query");
+      }
+    }
     replies->send(fd);
     if (requests != nullptr) requests->add(static_cast<double>(n));
   }
@@ -240,13 +301,16 @@ Task<void> Server::State::accept(Descriptor* listener) {
     co_await listener->async_wait(Descriptor::wait_read, asio::use_awaitable);
     const int fd =
         ::accept4(listener->native_handle(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
-    if (fd < 0) continue;
+    if (fd < 0) {
+      // Without a free descriptor, the connection stays in the backlog and the socket readable.
+      if (errno != EAGAIN && errno != ECONNABORTED) co_await env.clock->sleep_for(100ms);
+      continue;
+    }
     if (streams >= kMaxStreams) {
       ::close(fd);
       continue;
     }
-    ++streams;
-    tasks->spawn("DNS connection", serve_stream(fd));
+    tasks->spawn("DNS connection", contain(env, "dns", "connection", serve_stream(fd)));
   }
 }
 
@@ -281,6 +345,10 @@ Task<bool> write_framed(asio::ip::tcp::socket* socket, std::string packet) {
 }  // namespace
 
 Task<void> Server::State::serve_stream(int fd) {
+  struct Guard {
+    std::size_t* count;
+    ~Guard() { --*count; }
+  } const guard{&++streams};
   // The address family does not matter for reads and writes.
   asio::ip::tcp::socket socket(env.executor, asio::ip::tcp::v4(), fd);
   for (;;) {
@@ -300,7 +368,6 @@ Task<void> Server::State::serve_stream(int fd) {
     const auto written = co_await race_for(std::move(writing), env.clock->sleep_for(kIdle));
     if (!written || !*written) break;
   }
-  --streams;
 }
 
 Server::Server(Env env, client::InformerFactory& informers, Options options)
@@ -328,6 +395,7 @@ Result<void> Server::listen() {
 
 void Server::start(TaskGroup& group) {
   state_->tasks = &group;
+  group.spawn("DNS address watcher", state_->keep_addresses());
   for (const auto& port : state_->ports) {
     group.spawn("DNS by datagrams", state_->serve_datagrams(&port->datagrams));
     group.spawn("DNS by connections", state_->accept(&port->listener));

@@ -4,6 +4,8 @@
 
 #include "skiff/base/text.hpp"
 
+#include "skiff/base/memory.hpp"
+
 namespace skiff::http {
 namespace {
 
@@ -117,7 +119,7 @@ bool accepts_gzip(const Headers& headers) noexcept {
 std::string gzip(const Buffers& body) {
   z_stream z{};
   constexpr int kGzipWindow = 15 + 16;  // largest window, gzip wrapping
-  SKIFF_ASSERT(deflateInit2(&z, kGzipLevel, Z_DEFLATED, kGzipWindow, 8, Z_DEFAULT_STRATEGY) == Z_OK,
+  SKIFF_ENSURE(deflateInit2(&z, kGzipLevel, Z_DEFLATED, kGzipWindow, 8, Z_DEFAULT_STRATEGY) == Z_OK,
                "failed to initialize zlib");
   std::string out(total_size(body) / 4 + 4096, '\0');
   std::size_t used = 0;
@@ -149,7 +151,9 @@ std::string gzip(const Buffers& body) {
 }
 
 bool should_compress(const Response& response) noexcept {
-  return response.compressible && total_size(response.body) > kMinGzipBytes &&
+  // The plain body shares the store's memory, but its compressed copy does not.
+  const std::size_t size = total_size(response.body);
+  return response.compressible && size > kMinGzipBytes && size < MemoryMonitor::available() / 32 &&
          !response.headers.has("Content-Encoding");
 }
 

@@ -6,6 +6,7 @@
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/kubelet/kubelet.hpp"
+#include "skiff/linux/netlink.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -57,6 +58,17 @@ constexpr Field kFields[] = {
     {"maxPods",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        SKIFF_TRY(o.max_pods, whole(f, v, 0, 100'000));
+       return {};
+     }},
+    {"clusterDNS",
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       if (!v.is_array()) return bad(f, "expected a list of IP addresses");
+       o.cluster_dns.clear();
+       for (const Value& item : v.items()) {
+         const auto address = netlink::IpAddress::parse(item.as_string());
+         if (!address) return bad(f, address.error().message);
+         o.cluster_dns += (o.cluster_dns.empty() ? "" : ",") + item.as_string();
+       }
        return {};
      }},
     {"podPidsLimit",
@@ -121,6 +133,20 @@ constexpr Field kFields[] = {
        SKIFF_TRY(o.shutdown_grace_critical, parse_duration(f, v.as_string()));
        return {};
      }},
+    {"podLogsDir",
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       if (!v.as_string().starts_with('/') || v.as_string().ends_with('/')) {
+         return bad(f, "expected an absolute path without a trailing slash");
+       }
+       o.log_dir = v.as_string();
+       return {};
+     }},
+    {"enableSystemLogHandler",
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       if (!v.is_bool()) return bad(f, "expected true or false");
+       if (!v.as_bool()) o.node_log_dir.clear();
+       return {};
+     }},
     {"staticPodPath",
      [](auto, const Value& v, Options& o) -> Result<void> {
        o.static_pods = v.as_string();
@@ -157,6 +183,13 @@ Result<Duration> parse_duration(std::string_view field, std::string_view text) {
   if (text.empty()) return bad(field, "a duration is missing");
   if (auto parsed = api::parse_go_duration(text)) return parsed;
   return bad(field, "\"" + std::string(text) + "\" is not a valid duration, such as 1m30s");
+}
+
+std::string default_eviction_hard(std::int64_t memory_bytes) {
+  constexpr std::string_view kUpstream = "100Mi";
+  const std::int64_t mebibytes = std::min<std::int64_t>(100, memory_bytes / 10 >> 20);
+  std::string out = Options().eviction_hard;
+  return out.replace(out.find(kUpstream), kUpstream.size(), std::to_string(mebibytes) + "Mi");
 }
 
 Result<std::vector<std::string>> read_configuration(std::string_view text, Options& options) {

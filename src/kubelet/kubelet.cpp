@@ -2,6 +2,7 @@
 #include "skiff/kubelet/kubelet.hpp"
 
 #include "devices/device_plugins.hpp"
+#include "devices/pod_resources_api.hpp"
 #include "eviction/eviction_manager.hpp"
 #include "images/peer_mirror.hpp"
 #include "node.hpp"
@@ -11,6 +12,7 @@
 #include "pod/worker.hpp"
 #include "server/node_api.hpp"
 #include "skiff/api/version.hpp"
+#include "skiff/kubelet/pod_logs.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/local_volumes.hpp"
 
@@ -21,6 +23,7 @@ namespace resources = client::resources;
 namespace {
 
 constexpr Duration kNetworkTimeout = 5s;
+constexpr Duration kApiTimeout = 3s;  // for each startup step that can go on without the API
 
 client::ListOptions on_node(const std::string& node) {
   client::ListOptions options;
@@ -52,9 +55,10 @@ class Kubelet::Impl {
         csi_(env, client, objects_, drivers_, options_),
         devices_(env, options_),
         claims_(env, client, options_),
+        pod_resources_(env, devices_, claims_, [this] { return list(); }),
         plugins_(env, options_.root_dir + "/plugins_registry", plugin_handlers()),
         volumes_(env, client, objects_, options_.root_dir, options_.memory_dir),
-        local_volumes_(env, client, options_.node_name, options_.storage_dir),
+        local_volumes_(env, client, options_),
         events_(env, client, "kubelet", options_.node_name),
         puller_(env, client, images, objects_, events_, options_),
         statuses_(env, client),
@@ -65,7 +69,7 @@ class Kubelet::Impl {
         services_(informers.get(resources::kServices)),
         peers_(std::make_shared<PeerImageMirror>(env, informers.get(resources::kNodes), options_)),
         pods_(env, client, resources::kPods, on_node(options_.node_name)),
-        static_pods_(env, client, pods_, options_),
+        static_pods_(env, client, pods_, statuses_, options_),
         context_{env,
                  client,
                  runtime,
@@ -84,10 +88,11 @@ class Kubelet::Impl {
                  &devices_,
                  &claims_},
         api_(
-            env, client, options_, runtime, images,
+            env, client, options_, runtime, images, volumes_,
             [this](const std::string& ns, const std::string& name) { return find(ns, name); },
             [this] { return list(); }),
         server_(env, api_, server_options()),
+        registration_(env.executor),
         worker_tasks_(env.executor) {
     if (!options_.as_client.empty()) {
       images.set_peers([all = std::weak_ptr(peers_)](std::string image, runtime::LayerName layer,
@@ -96,6 +101,7 @@ class Kubelet::Impl {
       });
     }
     volumes_.set_drivers(&csi_);
+    volumes_.set_storage_dir(options_.storage_dir);
     csi_.on_use([this] { return node_.report(); });
     devices_.on_change([this] {
       worker_tasks_.spawn("node's devices", node_.report());
@@ -116,6 +122,14 @@ class Kubelet::Impl {
     if (const Result<void> open = devices_.start(); !open) {
       log::warn("kubelet", "failed to open the device plugin registration socket",
                 {{"error", open.error()}});
+    }
+    if (const Result<void> open = pod_resources_.start(options_.root_dir); !open) {
+      log::warn("kubelet", "failed to open the pod-resources socket", {{"error", open.error()}});
+    }
+    // Driver manifests mount these with the hostPath type Directory.
+    for (const char* name : {"/pods", "/plugins"}) {
+      std::error_code ec;
+      std::filesystem::create_directories(options_.root_dir + name, ec);
     }
     objects_.on_change([this](const std::string& uid) {
       const auto it = workers_.find(uid);
@@ -139,6 +153,7 @@ class Kubelet::Impl {
   Task<void> stop() {
     stopping_ = true;  // ignore further informer events
     if (listening_) co_await server_.stop(1s);
+    co_await pod_resources_.stop();
     co_await devices_.stop();
     co_await claims_.stop();
     worker_tasks_.cancel();
@@ -147,6 +162,7 @@ class Kubelet::Impl {
   }
 
   Result<void> set_tls(http::TlsServerOptions tls, http::TlsIdentity as_client) {
+    options_.tls = tls;  // for the expiry metrics
     SKIFF_CHECK(peers_->set_tls(tls.client_ca_pem, as_client));
     options_.as_client = std::move(as_client);
     return server_.set_tls(std::move(tls));
@@ -154,24 +170,34 @@ class Kubelet::Impl {
 
   // KEP-2000. Critical pods run on until the others had their time.
   Task<void> kill_pods() {
-    if (options_.shutdown_grace <= Duration::zero()) co_return;
-    log::info("kubelet", "node is shutting down; terminating pods");
+    constexpr Duration kDefaultGrace = 10s, kDefaultCriticalGrace = 5s;
+    const bool configured = options_.shutdown_grace > Duration::zero();
+    const Duration critical = configured ? options_.shutdown_grace_critical : kDefaultCriticalGrace;
+    const Duration others = configured ? options_.shutdown_grace - critical : kDefaultGrace;
+    // A terminated pod needs a control plane to replace it, and a bare pod would be lost.
+    const bool terminate = configured && !options_.autonomous;
+    log::info("kubelet", "node is shutting down; stopping pods");
+    shutting_down_ = true;
     node_.set_network_ready(false, "node is shutting down");
     worker_tasks_.spawn("node status", node_.report());
-    const Duration others = options_.shutdown_grace - options_.shutdown_grace_critical;
-    co_await shut_down_pods(false, others);
-    co_await shut_down_pods(true, options_.shutdown_grace_critical);
+    co_await shut_down_pods(false, others, terminate);
+    co_await shut_down_pods(true, critical, terminate);
     co_await env_.clock->sleep_for(1s);  // allow final status updates
   }
 
  private:
-  Task<void> shut_down_pods(bool critical, Duration grace) {
+  Task<void> shut_down_pods(bool critical, Duration grace, bool terminate) {
     constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
     std::vector<std::shared_ptr<PodWorker>> ending;
     for (const auto& worker : workers()) {
       const bool is_critical = (*worker->pod())["spec"]["priority"].as_int() >= kCritical;
-      if (is_critical != critical || !worker->runs()) continue;
-      worker->end("Terminated", "Pod was terminated in response to imminent node shutdown.", grace);
+      if (is_critical != critical) continue;
+      if (terminate && worker->runs() && !is_static_uid(worker->pod()->uid())) {
+        worker->end("Terminated", "Pod was terminated in response to imminent node shutdown.",
+                    grace);
+      } else {
+        worker->suspend(grace);
+      }
       ending.push_back(worker);
     }
     const TimePoint end = env_.clock->now() + grace;
@@ -198,18 +224,39 @@ class Kubelet::Impl {
     return {{"CSIPlugin", storage}, {"DRAPlugin", devices}};
   }
 
-  // Retries teardown of an orphaned pod's volumes, whose driver may not have registered yet.
-  Task<void> retry_teardown(std::string uid) {
+  Task<Result<void>> remove_sandbox(std::string id) {
+    if (network_ != nullptr) {
+      const Result<void> detached = co_await network_->detach(id);
+      if (!detached) co_return detached;
+    }
+    co_return co_await runtime_.remove_sandbox(id);
+  }
+
+  // Removes the sandboxes and volumes of a pod that has no worker. Retries until that succeeds; a
+  // volume's driver, for example, may not have registered yet.
+  Task<void> remove_leftovers(std::string uid) {
     for (;;) {
-      const Result<void> done = co_await volumes_.tear_down(uid);
+      Result<void> done;
+      const std::vector<runtime::SandboxStatus> sandboxes = runtime_.list_sandboxes();
+      for (const runtime::SandboxStatus& sandbox : sandboxes) {
+        const std::string id = sandbox.id;
+        if (done && sandbox.config.uid == uid) done = co_await remove_sandbox(id);
+      }
+      if (done) done = co_await volumes_.tear_down(uid);
+      if (done) done = co_await forget_terminal_state(uid);
       if (done) co_return;
-      log::warn("kubelet", "failed to clean up volumes of an orphaned pod",
+      log::warn("kubelet", "failed to clean up an orphaned pod",
                 {{"uid", uid}, {"error", done.error()}});
       co_await env_.clock->sleep_for(10s);
     }
   }
 
-  // The same for devices.
+  Task<Result<void>> forget_terminal_state(std::string uid) {
+    auto remove = [&root = options_.root_dir, &uid] { return remove_terminal_state(root, uid); };
+    co_return co_await env_.blocking->run(std::move(remove));
+  }
+
+  // Retries the release of an orphaned pod's devices.
   Task<void> release_devices(std::string uid) {
     for (;;) {
       const Result<void> done = co_await claims_.unprepare(uid);
@@ -230,7 +277,27 @@ class Kubelet::Impl {
     return o;
   }
 
+  // Pods and eviction do not depend on the registration, which needs a reachable, writable API.
   Task<void> run(TaskGroup* group) {
+    group->spawn("node registration", register_node(group));
+    co_await race(wait_registered(), env_.clock->sleep_for(kApiTimeout));
+    group->spawn("runtime events", watch_runtime());
+    group->spawn("clock steps", watch_clock());
+    pods_.start(*group);
+    co_await race(wait_synced(), env_.clock->sleep_for(kApiTimeout));
+    co_await static_pods_.load();
+    // Adopt all pods before starting any, unless the API server is unreachable.
+    const bool synced = pods_.synced() && services_.synced();
+    co_await adopt(true);
+    if (synced) co_await start_api_pods();
+    static_pods_.start(*group, std::bind_front(&Impl::on_pod, this));
+    group->spawn("eviction", evictor_.run());
+    if (synced) co_return;
+    co_await wait_synced();
+    co_await start_api_pods();
+  }
+
+  Task<void> register_node(TaskGroup* group) {
     co_await node_.register_node();
     // Needed even if the network is ready by now, because the Node status is outdated.
     if (network_is_late_) group->spawn("node network", await_network());
@@ -238,15 +305,27 @@ class Kubelet::Impl {
     local_volumes_.start(*group);
     co_await claims_.start();
     group->spawn("drivers of devices", claims_.run());
+    group->spawn("CSI volume limits", drivers_.run(group));
+    group->spawn("CSI unstaging", csi_.run());
     group->spawn("plugins", plugins_.run());
-    group->spawn("runtime events", watch_runtime());
-    pods_.start(*group);
+    registered_ = true;
+    registration_.notify_all();
+  }
+
+  Task<void> wait_registered() {
+    while (!registered_) co_await registration_.wait();
+  }
+
+  Task<void> wait_synced() {
     co_await pods_.wait_synced();
-    while (!services_.synced()) co_await services_.wait_synced();
-    co_await adopt();
-    pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) { on_pod(old, now); });
-    group->spawn("eviction", evictor_.run());
-    group->spawn("static pods", static_pods_.run());
+    co_await services_.wait_synced();
+  }
+
+  Task<void> start_api_pods() {
+    co_await adopt(false);
+    pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
+      on_pod(old, now && !is_mirror_pod(*now) ? now : nullptr);
+    });
   }
 
   // Allow time for pod CIDR allocation before reporting NotReady, which would taint the node.
@@ -259,16 +338,20 @@ class Kubelet::Impl {
       co_await node_.report();
       co_await network_->wait_ready();
     }
+    if (shutting_down_) co_return;
     node_.set_network_ready(true, "");
     co_await node_.report();
   }
 
-  // Assigns the state left by a previous kubelet to its pods, and removes orphans.
-  Task<void> adopt() {
+  // Assigns the state left by a previous kubelet to its pods, and removes orphans: either for the
+  // static pods or for the others.
+  Task<void> adopt(bool static_pods) {
     std::map<std::string, ObjectPtr> known;
-    for (const auto& [key, pod] : pods_.all()) known[pod->uid()] = pod;
+    for (const ObjectPtr& pod : list()) known[pod->uid()] = pod;
+    const auto selected = [&](const std::string& uid) { return is_static_uid(uid) == static_pods; };
     std::vector<std::string> orphans;
     for (const runtime::SandboxStatus& sandbox : runtime_.list_sandboxes()) {
+      if (!selected(sandbox.config.uid)) continue;
       const auto pod = known.find(sandbox.config.uid);
       if (pod == known.end()) {
         orphans.push_back(sandbox.id);
@@ -282,21 +365,44 @@ class Kubelet::Impl {
     }
     for (const std::string& id : orphans) {
       log::info("kubelet", "removing orphaned pod sandbox", {{"sandbox", id}});
-      if (network_ != nullptr) co_await network_->detach(id);
-      const Result<void> removed = co_await runtime_.remove_sandbox(id);
+      const Result<void> removed = co_await remove_sandbox(id);
       if (!removed) log::warn("kubelet", "failed to remove sandbox", {{"error", removed.error()}});
     }
-    const std::vector<std::string> on_disk = co_await volumes_.pods_on_disk();
+    const std::set<std::string> on_disk = co_await pods_with_leftovers();
     for (const std::string& uid : on_disk) {
-      if (!known.contains(uid)) worker_tasks_.spawn("volumes of " + uid, retry_teardown(uid));
+      if (selected(uid) && !known.contains(uid))
+        worker_tasks_.spawn("leftovers of " + uid, remove_leftovers(uid));
     }
     for (const std::string& uid : claims_.pods()) {
-      if (!known.contains(uid)) worker_tasks_.spawn("devices of " + uid, release_devices(uid));
+      if (selected(uid) && !known.contains(uid))
+        worker_tasks_.spawn("devices of " + uid, release_devices(uid));
     }
     std::set<std::string> uids;
     for (const auto& [uid, pod] : known) uids.insert(uid);
-    auto prune = [&root = options_.root_dir, &uids] { prune_terminal_states(root, uids); };
+    // A static pod that was rejected or has ended is tried again when the kubelet restarts.
+    if (static_pods) {
+      auto forget = [&root = options_.root_dir, &uids] {
+        for (const std::string& uid : uids) {
+          if (is_static_uid(uid)) remove_terminal_state(root, uid);
+        }
+      };
+      co_await env_.blocking->run(std::move(forget));
+      co_return;
+    }
+    auto prune = [&root = options_.root_dir, &uids] {
+      prune_terminal_states(root, uids);
+      remove_pod_logs(root, [&](const std::string& uid) { return !uids.contains(uid); });
+    };
     co_await env_.blocking->run(std::move(prune));
+  }
+
+  Task<std::set<std::string>> pods_with_leftovers() {
+    const std::vector<std::string> with_volumes = co_await volumes_.pods_on_disk();
+    auto list = [&root = options_.root_dir] { return pods_with_terminal_state(root); };
+    std::set<std::string> uids = co_await env_.blocking->run(std::move(list));
+    uids.insert(with_volumes.begin(), with_volumes.end());
+    for (const runtime::SandboxStatus& s : runtime_.list_sandboxes()) uids.insert(s.config.uid);
+    co_return uids;
   }
 
   PodWorker& worker(const ObjectPtr& pod) {
@@ -309,8 +415,10 @@ class Kubelet::Impl {
     if (old && (!now || now->uid() != old->uid())) {
       const auto it = workers_.find(old->uid());
       if (it != workers_.end()) it->second->update(nullptr);
+      finished_.erase(old->uid());
     }
-    if (!now || stopping_) return;
+    if (now && finished_.contains(now->uid())) return;
+    if (!now || stopping_ || (shutting_down_ && !workers_.contains(now->uid()))) return;
     PodWorker& w = worker(now);
     if (running_.insert(now->uid()).second) {
       w.update(now);
@@ -323,8 +431,22 @@ class Kubelet::Impl {
   Task<void> live(std::shared_ptr<PodWorker> worker) {
     const std::string uid = worker->pod()->uid();
     co_await worker->run();
-    running_.erase(uid);
+    // While the pod is cached, an outdated version of it must not start another worker, which would
+    // overwrite the last status.
+    const ObjectPtr cached = pods_.get(worker->pod()->key());
+    if (cached && cached->uid() == uid) finished_.insert(uid);
     workers_.erase(uid);
+    co_await remove_leftovers(uid);
+    running_.erase(uid);
+    static_pods_.finished(uid);
+  }
+
+  // activeDeadlineSeconds is a calendar deadline.
+  Task<void> watch_clock() {
+    for (;;) {
+      co_await env_.clock->wait_for_wall_step();
+      for (const auto& [uid, w] : workers_) w->request_sync();
+    }
   }
 
   Task<void> watch_runtime() {
@@ -345,14 +467,17 @@ class Kubelet::Impl {
   }
 
   PodWorker* find(const std::string& ns, const std::string& name) {
-    const ObjectPtr pod = pods_.get(ns, name);
+    ObjectPtr pod = pods_.get(ns, name);
+    if (!pod || is_mirror_pod(*pod)) pod = static_pods_.find({ns, name});
     const auto it = pod ? workers_.find(pod->uid()) : workers_.end();
     return it != workers_.end() ? it->second.get() : nullptr;
   }
 
   std::vector<ObjectPtr> list() {
-    std::vector<ObjectPtr> out;
-    for (const auto& [key, pod] : pods_.all()) out.push_back(pod);
+    std::vector<ObjectPtr> out = static_pods_.all();
+    for (const auto& [key, pod] : pods_.all()) {
+      if (!is_mirror_pod(*pod)) out.push_back(pod);
+    }
     return out;
   }
 
@@ -365,6 +490,7 @@ class Kubelet::Impl {
   CsiVolumes csi_;
   DeviceManager devices_;
   DraManager claims_;
+  PodResourcesApi pod_resources_;
   PluginWatcher plugins_;
   VolumeManager volumes_;
   LocalVolumes local_volumes_;
@@ -386,8 +512,12 @@ class Kubelet::Impl {
   bool listening_ = false;
   bool network_is_late_ = false;  // there was none when the kubelet started
   bool stopping_ = false;
+  bool shutting_down_ = false;  // the host; no further pods are started
   std::map<std::string, std::shared_ptr<PodWorker>> workers_;  // by pod uid
   std::set<std::string> running_;
+  std::set<std::string> finished_;  // pods that only their finalizers keep
+  bool registered_ = false;
+  Signal registration_;
   TaskGroup worker_tasks_;
 };
 

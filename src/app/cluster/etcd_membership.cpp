@@ -5,8 +5,10 @@
 
 #include "cluster/join.hpp"
 #include "cluster/raft_membership.hpp"
+#include "cluster/shared_tokens.hpp"
 #include "server/server.hpp"
 #include "server/store.hpp"
+#include "skiff/base/contain.hpp"
 
 namespace skiff::app {
 namespace {
@@ -43,6 +45,9 @@ Task<Result<void>> EtcdMembership::prepare() {
     co_return Error{Code::bad_request,
                     "--token is required to join; run skiff token create on an existing server"};
   }
+  std::vector<std::string> servers(1, options_.server);
+  auto resolving = resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server);
+  SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
   bool same = token.cluster_id == cluster;
   if (!same && !cluster.empty()) {  // the CA may have been rotated
@@ -79,7 +84,9 @@ Result<std::unique_ptr<store::Log>> EtcdMembership::open_log(
 }
 
 void EtcdMembership::start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {
-  tasks_.spawn("etcd: endpoints", reconcile_endpoints());
+  if (tasks_.size() > 0) return;  // a restart of the caller's group does not affect this one
+  tasks_.spawn("etcd: endpoints", retry_on_exception(env_, "membership", "endpoints",
+                                                     [this] { return reconcile_endpoints(); }));
 }
 
 Task<void> EtcdMembership::leave_election() {

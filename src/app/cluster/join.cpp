@@ -8,6 +8,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
+#include "skiff/http/proxy.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::app {
@@ -44,6 +45,7 @@ std::string amount(Duration d) {
 }
 
 Task<Result<api::Value>> send_request(http::Client* client, http::ClientRequest request) {
+  http::allow_proxy(request);
   request.timeout = 60s;
   request.max_body = 1U << 20U;
   const std::string url = request.url;
@@ -114,9 +116,10 @@ Result<void> save_keys(const ServerOptions& options, const api::Value& response,
 }  // namespace
 
 Result<JoinToken> JoinToken::parse(std::string_view text) {
-  const Error malformed{Code::bad_request,
-                        "--token is not a valid join token: expected skiff10::HASH::ID.SECRET, as "
-                        "printed by skiff token create"};
+  const Error malformed{
+      Code::bad_request,
+      "--token is not a valid join token: expected skiff10::HASH::ID.SECRET, as "
+      "printed by skiff token create, or a pre-shared token of at least 16 characters"};
   if (!text.starts_with(kPrefix)) return malformed;
   text.remove_prefix(kPrefix.size());
   const std::size_t colons = text.find("::");
@@ -187,11 +190,14 @@ Result<void> check_clocks(WallTime mine, WallTime theirs) {
 }
 
 api::Value cluster_settings(const ServerOptions& o) {
-  return api::Value::object({{"cluster-cidr", o.cluster_cidr},
-                             {"service-cidr", o.service_cidr},
-                             {"service-node-port-range", o.node_ports},
-                             {"cluster-domain", o.cluster_domain},
-                             {"pod-network", o.pod_network}});
+  api::Value settings = api::Value::object({{"cluster-cidr", o.cluster_cidr},
+                                            {"service-cidr", o.service_cidr},
+                                            {"service-node-port-range", o.node_ports},
+                                            {"cluster-domain", o.cluster_domain},
+                                            {"pod-network", o.pod_network}});
+  if (!o.nameservers.empty()) settings.set("cluster-dns", o.nameservers);
+  if (o.disabled("ingress")) settings.set("disable", "ingress");
+  return settings;
 }
 
 Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {

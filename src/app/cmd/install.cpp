@@ -7,10 +7,13 @@
 
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "diagnostics/check_firewall.hpp"
 #include "node/cleanup.hpp"
+#include "options/config_files.hpp"
 #include "options/options.hpp"
 #include "options/yaml_file.hpp"
 #include "process/process.hpp"
+#include "process/proxy_environment.hpp"
 #include "process/service_manager.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
@@ -35,17 +38,41 @@ Error failed(const std::string& what, const std::error_code& reason) {
 Value as_settings(const std::vector<std::string>& flags) {
   Value out = Value::object();
   for (std::size_t i = 0; i < flags.size(); ++i) {
-    const std::string word = flags[i].substr(flags[i].find_first_not_of('-'));
+    const std::string word =
+        flags[i].substr(std::min(flags[i].find_first_not_of('-'), flags[i].size()));
     const std::size_t equals = word.find('=');
+    const std::string key = word == "d" ? "data-dir" : word.substr(0, equals);
+    Value value = true;
     if (equals != std::string::npos) {
-      out.set(word.substr(0, equals), word.substr(equals + 1));
+      value = word.substr(equals + 1);
     } else if (i + 1 < flags.size() && !flags[i + 1].starts_with('-')) {
-      out.set(word, flags[++i]);
-    } else {
-      out.set(word, true);
+      value = flags[++i];
     }
+    // A repeated flag is a list.
+    if (out[key].is_string()) value = out[key].as_string() + "," + value.as_string();
+    out.set(key, std::move(value));
   }
   return out;
+}
+
+// The service does not inherit this command's environment, so its settings are saved like flags.
+Result<std::vector<std::string>> with_environment(std::vector<std::string> flags, bool agent) {
+  const Value given = as_settings(flags);
+  for (const auto& [name, value] : settings_in_environment(environment_variables(), agent)) {
+    if (!given.has(name)) flags.push_back("--" + name + "=" + value);
+  }
+  const Value saved = as_settings(flags);
+  if (saved.has("config")) {
+    return bad_request(std::string("the service reads ") + kConfig +
+                       "; instead of --config, put the file in " + kConfig + ".d");
+  }
+  SKIFF_TRY(const Value effective, apply_drop_ins(kConfig, saved));
+  for (const auto& [name, value] : saved.members()) {
+    if (effective[name] == value || effective[name].is_array()) continue;
+    std::fprintf(stderr, "skiff install: warning: a file in %s.d overrides --%s\n", kConfig,
+                 std::string(name).c_str());
+  }
+  return flags;
 }
 
 // Keeps the settings of a previous installation unless `flags` overrides them.
@@ -96,7 +123,7 @@ Task<bool> wait_ready(Env env, const ServiceManager* service, ServerOptions opti
     co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
     if (!service->active()) continue;
     if (options.agent) co_return true;
-    const auto client = co_await connect_remote(env, "", options.data_dir + "/kubeconfig");
+    const auto client = co_await connect_server(env, options.data_dir);
     if (!client) continue;
     http::ClientRequest request;
     request.url = "/readyz";
@@ -125,20 +152,33 @@ class StateBackup {
     std::error_code ec;
     fs::remove_all(copy_, ec);
     fs::create_directory(copy_, ec);
-    return copy(from_, copy_);
-  }
-  Result<void> roll_back() { return copy(copy_, from_); }
-
- private:
-  static Result<void> copy(const fs::path& from, const fs::path& to) {
-    std::error_code ec;
-    for (const char* name : {"state.db", "state.db-wal", "state.db-mark"}) {
-      fs::remove(to / name, ec);
-      if (!fs::exists(from / name, ec)) continue;
-      fs::copy_file(from / name, to / name, ec);
-      if (ec) return failed("copy " + (from / name).string() + " to " + to.string(), ec);
+    for (const char* name : kFiles) {
+      if (fs::exists(from_ / name, ec)) SKIFF_CHECK(copy(from_ / name, copy_ / name));
     }
     return {};
+  }
+  // The new version's auxiliary files go first: they must never be applied to the old database.
+  Result<void> roll_back() {
+    std::error_code ec;
+    for (const char* name : {"state.db-mark", "state.db-wal"}) fs::remove(from_ / name, ec);
+    for (const char* name : kFiles) {
+      if (fs::exists(copy_ / name, ec))
+        SKIFF_CHECK(files::rename_durably(copy_ / name, from_ / name));
+    }
+    return {};
+  }
+
+ private:
+  static constexpr const char* kFiles[] = {"state.db", "state.db-wal", "state.db-mark"};
+
+  static Result<void> copy(const fs::path& from, const fs::path& to) {
+    files::AtomicFile file(to);
+    SKIFF_CHECK(file.open());
+    std::error_code ec;
+    fs::copy_file(from, file.temporary_path(), fs::copy_options::overwrite_existing, ec);
+    if (ec) return failed("copy " + from.string() + " to " + to.string(), ec);
+    SKIFF_CHECK(file.sync());
+    return file.commit();
   }
   fs::path from_;
   fs::path copy_;
@@ -156,8 +196,10 @@ Result<ServerOptions> parse_options(bool agent, const std::vector<std::string>& 
 Task<Result<void>> install(Env env, Installation requested) {
   SKIFF_CO_TRY(const auto service, ServiceManager::find());
   SKIFF_CO_CHECK(write_config(requested.flags));
+  SKIFF_CO_CHECK(save_proxy_environment(kEnvironmentFile));
   const std::vector<std::string> by_file{"--config", kConfig};
   SKIFF_CO_TRY(const ServerOptions options, parse_options(requested.agent, by_file));
+  exempt_cluster_from_proxy(options);
   SKIFF_CO_TRY(const bool upgrade, install_binary());
   const std::string command = std::string(kProgram) + (requested.agent ? " agent" : " server");
   SKIFF_CO_CHECK(service->install(command + " --config " + kConfig));
@@ -167,14 +209,19 @@ Task<Result<void>> install(Env env, Installation requested) {
   StateBackup state(options.data_dir);
   if (upgrade && alone) {
     SKIFF_CO_CHECK(service->stop());
-    SKIFF_CO_CHECK(state.take());
+    if (const Result<void> taken = state.take(); !taken) {
+      // On a full disk, for example. The service must not stay stopped.
+      SKIFF_CO_CHECK(files::rename_durably(kPrevious, kProgram));
+      SKIFF_CO_CHECK(service->restart());
+      co_return annotate(taken.error(), "the upgrade was cancelled");
+    }
   }
   const Result<void> started = service->restart();
   const bool ready = started && co_await wait_ready(env, service.get(), options);
   if (!ready && upgrade) {
     SKIFF_CO_CHECK(service->stop());
     if (alone) SKIFF_CO_CHECK(state.roll_back());
-    fs::rename(kPrevious, kProgram, ec);
+    SKIFF_CO_CHECK(files::rename_durably(kPrevious, kProgram));
     const Result<void> again = service->restart();
     const bool back = again && co_await wait_ready(env, service.get(), options);
     co_return Error{
@@ -191,6 +238,9 @@ Task<Result<void>> install(Env env, Installation requested) {
               std::string(service->name()).c_str(), kConfig);
   if (!requested.agent) {
     std::printf("\n  export KUBECONFIG=%s\n  kubectl get nodes\n", options.kubeconfig().c_str());
+  }
+  if (const sys::Finding firewall = check_firewall(options.data_dir); !firewall.ok) {
+    std::printf("\nWarning: %s\n  %s\n", firewall.detail.c_str(), firewall.advice.c_str());
   }
   co_return Result<void>();
 }
@@ -210,7 +260,7 @@ Task<Result<void>> uninstall(Env env, bool keep_data) {
   SKIFF_CO_TRY(const auto service, ServiceManager::find());
   SKIFF_CO_CHECK(service->remove());
   std::string data_dir = default_data_dir();
-  if (const auto settings = read_yaml_file(kConfig); settings && settings->has("data-dir")) {
+  if (const auto settings = read_config_files(kConfig); settings && settings->has("data-dir")) {
     data_dir = (*settings)["data-dir"].as_string();
   }
   if (!co_await wait_for_predecessor(env.clock, data_dir)) {
@@ -219,7 +269,7 @@ Task<Result<void>> uninstall(Env env, bool keep_data) {
   }
   SKIFF_CO_CHECK(co_await clean_up_node(env, data_dir));
   std::error_code ec;
-  for (const char* file : {kProgram, kPrevious, kConfig}) fs::remove(file, ec);
+  for (const char* file : {kProgram, kPrevious, kConfig, kEnvironmentFile}) fs::remove(file, ec);
   if (!keep_data) SKIFF_CO_CHECK(remove_data(data_dir));
   std::printf(keep_data ? "Uninstalled skiff; its data remains in %s.\n"
                         : "Uninstalled skiff and removed its data in %s.\n",
@@ -254,8 +304,15 @@ int install_main(std::vector<std::string> args) {
     return 0;
   }
   if (::geteuid() != 0) return fail_command("install", "must be run as root");
-  requested.flags = std::move(*rest);
-  const auto options = parse_options(requested.agent, requested.flags);
+  auto settings = with_environment(*rest, requested.agent);
+  if (!settings) return fail_command("install", settings.error().message);
+  requested.flags = *settings;
+  // Required settings may come from an earlier installation or a drop-in file.
+  std::error_code ec;
+  if (fs::exists(kConfig, ec) || fs::exists(kConfig + std::string(".d"), ec)) {
+    settings->insert(settings->end(), {"--config", kConfig});
+  }
+  const auto options = parse_options(requested.agent, *settings);
   if (!options) return fail_command("install", options.error().message);
   return run_command("install", [requested](Env env) { return install(env, requested); });
 }

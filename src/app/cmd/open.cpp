@@ -11,11 +11,10 @@
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "cmd/why.hpp"
-#include "localcluster/local_cluster.hpp"
+#include "diagnostics/workloads.hpp"
 #include "skiff/dashboard/dashboard.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/kubectl/history.hpp"
-#include "skiff/kubectl/kubeconfig_file.hpp"
 
 namespace skiff::app {
 namespace {
@@ -23,9 +22,7 @@ namespace {
 using api::Value;
 
 struct OpenArguments {
-  std::string kubeconfig;
-  std::string context;
-  std::string data_dir;
+  ClusterSelector cluster;
   std::string scheduler_config;
   std::string address = "127.0.0.1";
   std::int64_t port = 0;
@@ -65,6 +62,7 @@ class DashboardBackend {
 
   Task<Result<Value>> handle_call(std::string name, Value request) {
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
+    if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
     if (name == "undo") co_return co_await undo(std::move(request));
     co_return Error{Code::not_found, "dashboard path not found"};
   }
@@ -76,6 +74,28 @@ class DashboardBackend {
     SKIFF_CO_TRY(const scheduler::Explanation e,
                  co_await explain_pod(env_, client_, std::move(options), pod));
     co_return document_of(e, pod);
+  }
+
+  Task<Result<Value>> diagnosis(Value request) {
+    const std::string ns = request["namespace"].as_string();
+    SKIFF_CO_TRY(const Workloads workloads,
+                 co_await read_workloads(env_, client_, ns, request["revision"].as_int()));
+    Value problems = Value::array();
+    for (const WorkloadProblem& p : diagnose(workloads)) {
+      problems.push_back(Value::object({{"group", p.group},
+                                        {"plural", p.resource},
+                                        {"namespace", p.ns},
+                                        {"name", p.name},
+                                        {"reason", p.reason},
+                                        {"what", p.what},
+                                        {"advice", p.advice}}));
+    }
+    Value unreadable = Value::array();
+    for (const std::string& message : workloads.unreadable) unreadable.push_back(message);
+    Value out = Value::object();
+    out.set("problems", std::move(problems));
+    out.set("unreadable", std::move(unreadable));
+    co_return out;
   }
 
   Task<Result<Value>> undo(Value request) {
@@ -127,10 +147,7 @@ Task<void> more_links(Env env, dashboard::Dashboard* page) {
 }
 
 Task<Result<void>> serve(Env env, OpenArguments requested) {
-  const std::string own = requested.data_dir.empty() ? "" : requested.data_dir + "/kubeconfig";
-  const std::string file =
-      kubectl::find_kubeconfig(requested.kubeconfig.empty() ? own : requested.kubeconfig);
-  SKIFF_CO_TRY(auto access, co_await client::load_kubeconfig(env, file, requested.context));
+  SKIFF_CO_TRY(auto access, co_await load_access(env, requested.cluster));
   client::HttpClient client(env, std::move(access), "skiff-page");
   SKIFF_CO_TRY(const Value version, co_await call_remote(&client, "/version"));
   DashboardBackend responses(env, &client, requested.scheduler_config);
@@ -172,11 +189,7 @@ int open_main(std::vector<std::string> args) {
   OpenArguments requested;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("kubeconfig", &requested.kubeconfig, "FILE",
-            "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
-  flags.add("context", &requested.context, "NAME", "kubeconfig context to use");
-  flags.add("data-dir", &requested.data_dir, "DIR",
-            "use the kubeconfig in this server data directory", 'd');
+  requested.cluster.add_flags(flags);
   flags.add("address", &requested.address, "ADDR",
             "loopback address to listen on (default 127.0.0.1)");
   flags.add("port", &requested.port, "PORT", "port to listen on (default: any free port)");
@@ -202,13 +215,8 @@ int open_main(std::vector<std::string> args) {
   if (requested.port < 0 || requested.port > kLastPort)
     return fail_open("--port: expected 0 to 65535");
   if (!words->empty()) {
-    if (!requested.kubeconfig.empty() || !requested.data_dir.empty()) {
-      return fail_open("NAME cannot be combined with --kubeconfig or --data-dir");
-    }
-    const auto cluster = LocalCluster::named(words->front());
-    if (!cluster) return fail_open(cluster.error().message);
-    if (!cluster->exists()) return fail_open("no cluster \"" + words->front() + "\": see skiff ls");
-    requested.kubeconfig = cluster->kubeconfig();
+    const auto named = requested.cluster.set_name(words->front());
+    if (!named) return fail_open(named.error().message);
   }
   return run_command("open", [requested](Env env) { return serve(env, requested); });
 }

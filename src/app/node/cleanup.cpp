@@ -9,7 +9,9 @@
 #include <sstream>
 
 #include "options/options.hpp"
+#include "skiff/kubelet/pod_logs.hpp"
 #include "skiff/linux/cgroup.hpp"
+#include "skiff/linux/firewall.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/linux/nftables.hpp"
 #include "skiff/network/routes.hpp"
@@ -81,20 +83,19 @@ Result<void> remove_links() {
   return {};
 }
 
-Result<void> remove_tables() {
+Result<void> remove_table(nft::Family family, const std::string& name) {
   SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
-  const std::pair<nft::Family, const char*> tables[] = {
-      {nft::Family::ipv4, "skiff-proxy"},   {nft::Family::ipv4, "skiff-policy"},
-      {nft::Family::ipv4, "skiff-network"}, {nft::Family::ipv6, "skiff-proxy"},
-      {nft::Family::ipv6, "skiff-policy"},  {nft::Family::ipv6, "skiff-network"},
-      {nft::Family::bridge, "skiff-guard"}};
-  for (const auto& [family, name] : tables) {
-    nft::Batch batch(family, name);
-    batch.add_table();  // makes the deletion succeed if it is missing
-    batch.delete_table();
-    SKIFF_CHECK(nft::commit(*socket, std::move(batch)));
+  nft::Batch batch(family, name);
+  batch.add_table();  // makes the deletion succeed if it is missing
+  batch.delete_table();
+  return nft::commit(*socket, std::move(batch));
+}
+
+Result<void> remove_tables() {
+  for (const char* name : {"skiff-proxy", "skiff-policy", "skiff-network"}) {
+    SKIFF_CHECK(remove_ip_tables(name));
   }
-  return {};
+  return remove_table(nft::Family::bridge, "skiff-guard");
 }
 
 // Removes the empty pod cgroups from every hierarchy. Their location depends on how the server was
@@ -118,12 +119,17 @@ void remove_cgroups(const std::string& state) {
 void remove_alias(const std::string& data_dir) {
   std::error_code ec;
   const fs::path alias = "/var/lib/kubelet";
-  if (fs::is_symlink(alias, ec) && fs::read_symlink(alias, ec) == data_dir + "/kubelet") {
+  if (fs::is_symlink(alias, ec) && fs::equivalent(alias, data_dir + "/kubelet", ec)) {
     fs::remove(alias, ec);
   }
 }
 
 }  // namespace
+
+Result<void> remove_ip_tables(const std::string& name) {
+  SKIFF_CHECK(remove_table(nft::Family::ipv4, name));
+  return remove_table(nft::Family::ipv6, name);
+}
 
 // The path must be short enough for sockets, cleared on reboot and unique per data directory.
 std::string runtime_state_dir(const std::string& data_dir) {
@@ -135,12 +141,13 @@ std::string runtime_state_dir(const std::string& data_dir) {
 Task<Result<void>> clean_up_node(Env env, std::string data_dir) {
   Result<void> outcome = co_await kill_pods(env, data_dir);
   const std::string state = runtime_state_dir(data_dir);
-  for (const Result<void>& step :
-       {unmount_below({data_dir, state}), remove_links(), remove_tables()}) {
+  for (const Result<void>& step : {unmount_below({data_dir, state}), remove_links(),
+                                   remove_tables(), firewall::remove_rules()}) {
     if (outcome) outcome = step;
   }
   remove_cgroups(state);
   remove_alias(data_dir);
+  kubelet::remove_pod_logs(data_dir + "/kubelet", [](const std::string&) { return true; });
   std::error_code ec;
   fs::remove_all(state, ec);
   co_return outcome;

@@ -7,12 +7,15 @@
 #include <set>
 #include <sstream>
 
+#include "diagnostics/check_firewall.hpp"
 #include "node/cleanup.hpp"
 #include "node/image_preload.hpp"
 #include "node/images_lock.hpp"
 #include "process/process.hpp"
 #include "server/server.hpp"
+#include "skiff/api/autonomous_node.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/supervisor.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::app {
@@ -46,13 +49,29 @@ std::string kubelet_alias(const std::string& root, bool only_one) {
   constexpr const char* kKnown = "/var/lib/kubelet";
   std::error_code ec;
   if (only_one && !std::filesystem::exists(std::filesystem::symlink_status(kKnown, ec))) {
-    std::filesystem::create_directory_symlink(root, kKnown, ec);
+    // Relative, so that it also resolves in a pod that mounts the host's root at /host.
+    const auto target = std::filesystem::relative(root, "/var/lib", ec);
+    std::filesystem::create_directory_symlink(target, kKnown, ec);
   }
   return std::filesystem::equivalent(root, kKnown, ec) ? kKnown : "";
 }
 
+// Log collectors expect /var/log/pods, which is not writable on every host.
+std::string pod_log_dir(const std::string& data_dir) {
+  constexpr const char* kStandard = "/var/log/pods";
+  std::error_code ec;
+  std::filesystem::create_directories(kStandard, ec);
+  if (::access(kStandard, W_OK) == 0) return kStandard;
+  std::string fallback = data_dir + "/logs/pods";
+  log::warn("app", "/var/log/pods is not writable; log collectors need a custom path",
+            {{"path", fallback}});
+  return fallback;
+}
+
 // Applies the KubeletConfiguration file, then the flags.
 Result<void> configure(const ServerOptions& options, kubelet::Options& o) {
+  o.eviction_hard =
+      kubelet::default_eviction_hard(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
   if (!options.kubelet_config.empty()) {
     const auto text = files::read(options.kubelet_config);
     if (!text) return annotate(text.error(), "--kubelet-config");
@@ -64,6 +83,8 @@ Result<void> configure(const ServerOptions& options, kubelet::Options& o) {
       log::warn("app", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
     }
   }
+  if (!options.nameservers.empty()) o.cluster_dns = options.nameservers;
+  if (o.log_dir.empty()) o.log_dir = pod_log_dir(options.data_dir);
   if (!options.credential_providers.empty()) {
     auto read = kubelet::read_credential_providers(options.credential_providers,
                                                    options.credential_provider_dir);
@@ -96,14 +117,21 @@ std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
   return out;
 }
 
+Task<void> restart_kubelet(kubelet::Kubelet* kubelet, TaskGroup* group) {
+  const Result<void> started = co_await kubelet->start(*group);
+  if (!started) throw std::runtime_error(started.error().message);
+}
+
 }  // namespace
 
-Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client)
+Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client::Client& client,
+               client::Client* informer_client)
     : env_(env),
       options_(options),
       ranges_(std::move(ranges)),
       client_(client),
-      informers_(env, client) {}
+      informers_(component_env(env, "node-informers"),
+                 informer_client != nullptr ? *informer_client : client) {}
 Worker::~Worker() = default;
 
 Task<Result<void>> Worker::make(const Identity& identity) {
@@ -116,8 +144,19 @@ Task<Result<void>> Worker::make(const Identity& identity) {
   if (!options_.disabled("proxy")) make_proxy();
   if (!options_.disabled("ingress") && !options_.fork) make_ingress();
   if (!options_.disabled("kubelet")) {
-    make_dns();
+    if (const Result<void> open = make_dns(); !open) {
+      log::warn("app", "failed to start cluster DNS; pods on this node cannot resolve Services",
+                {{"error", open.error()}});
+    }
     SKIFF_CO_CHECK(co_await make_kubelet(identity));
+  }
+  // The rules of a component that an earlier run had enabled would become stale. A server without
+  // pods may share its host with another node, so it leaves them alone.
+  if (pod_network() == nullptr || !nftables_) co_return Result<void>();
+  for (const auto& [enabled, table] : {std::pair(proxy_ != nullptr, "skiff-proxy"),
+                                       std::pair(policies_ != nullptr, "skiff-policy")}) {
+    const Result<void> removed = enabled ? Result<void>() : remove_ip_tables(table);
+    if (!removed) log::warn("app", "failed to delete stale rules", {{"error", removed.error()}});
   }
   co_return Result<void>();
 }
@@ -141,24 +180,62 @@ bool Worker::uses_userspace_proxy() const {
 }
 
 Task<Result<void>> Worker::start(TaskGroup& group) {
-  informers_.start(group);
-  if (proxy_) proxy_->start(group);
-  if (dns_) dns_->start(group);
-  if (ingress_) ingress_->start(group);
-  if (pod_cidr_) pod_cidr_->start(group);
-  if (cni_) cni_->start(group);
-  if (routes_) routes_->start(group);
-  if (policies_) policies_->start(group);
-  if (kubelet_) SKIFF_CO_CHECK(co_await kubelet_->start(group));
+  supervise(env_, "node-informers", group, [this](TaskGroup& tasks) { informers_.start(tasks); });
+  supervise(component_env(env_, "proxy"), group, &proxy_, [this] {
+    make_proxy();
+    return Result<void>();
+  });
+  supervise(component_env(env_, "dns"), group, &dns_, [this] { return make_dns(); });
+  supervise(component_env(env_, "ingress"), group, &ingress_, [this] {
+    make_ingress();
+    return Result<void>();
+  });
+  // These keep their state, which the kubelet uses.
+  supervise(env_, "pod-network", group, [this](TaskGroup& tasks) {
+    if (pod_cidr_) pod_cidr_->start(tasks);
+    if (cni_) cni_->start(tasks);
+    if (network_) network_->watch(tasks);
+    if (firewall_) firewall_->start(tasks);
+    if (routes_) routes_->start(tasks);
+  });
+  supervise(env_, "network-policy", group, [this](TaskGroup& tasks) {
+    if (policies_) policies_->start(tasks);
+  });
+  if (kubelet_) SKIFF_CO_CHECK(co_await start_kubelet(&group));
   if (images_open_) {
-    group.spawn("preload images",
-                preload_images(env_, images_.get(), options_.data_dir + "/preload"));
+    supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {
+      tasks.spawn("preload images",
+                  preload_images(env_, images_.get(), options_.data_dir + "/preload"));
+    });
   }
   co_return Result<void>();
 }
 
+// A new kubelet adopts the running pods, as after a restart of the process.
+Task<Result<void>> Worker::start_kubelet(TaskGroup* parent) {
+  Lifecycle lifecycle;
+  // The first start is awaited below, so that its error fails the process.
+  lifecycle.start = [this, first = true](TaskGroup& tasks) mutable {
+    if (!std::exchange(first, false)) tasks.spawn("start", restart_kubelet(kubelet_.get(), &tasks));
+  };
+  lifecycle.stop = [this] { return stop_kubelet(); };
+  lifecycle.destroy = [this] { kubelet_.reset(); };
+  lifecycle.create = [this] {
+    create_kubelet();
+    return Result<void>();
+  };
+  return kubelet_->start(supervise(component_env(env_, "kubelet"), *parent, std::move(lifecycle)));
+}
+
+void Worker::create_kubelet() {
+  const Env env = component_env(env_, "kubelet");
+  const ComponentScope scope(env);
+  kubelet_ = std::make_unique<kubelet::Kubelet>(env, client_, informers_, *runtime_, *images_,
+                                                pod_network(), kubelet_options_);
+}
+
 Task<void> Worker::kill_pods() {
-  if (!kubelet_ || !ends_pods_) co_return;
+  if (!kubelet_) co_return;
   auto ask = [] { return host_shutting_down(); };
   const bool down = co_await env_.blocking->run(std::move(ask));
   if (down) co_await kubelet_->kill_pods();
@@ -175,12 +252,15 @@ Task<void> Worker::stop() {
   ingress_.reset();
   routes_.reset();
   policies_.reset();
+  firewall_.reset();
   pod_cidr_.reset();
   if (runtime_) co_await runtime_->close();
   if (images_open_) co_await images_->stop();
 }
 
 void Worker::set_identity(const Identity& identity) {
+  kubelet_options_.tls = kubelet_tls(identity);
+  kubelet_options_.as_client = tls_identity(identity.node_api_user);
   if (!kubelet_) return;
   if (const auto ok =
           kubelet_->set_tls(kubelet_tls(identity), tls_identity(identity.node_api_user));
@@ -190,14 +270,20 @@ void Worker::set_identity(const Identity& identity) {
 }
 
 void Worker::make_proxy() {
+  const Env env = component_env(env_, "proxy");
+  const ComponentScope scope(env);
   proxy::Options o;
   o.userspace = uses_userspace_proxy();
   o.node_name = options_.node_name;
   o.cluster_cidr = ranges_.cluster;
-  proxy_ = std::make_unique<proxy::Proxy>(env_, informers_, std::move(o));
+  o.health_address = options_.bind_address;
+  o.health_port = proxy::kHealthPort;
+  proxy_ = std::make_unique<proxy::Proxy>(env, informers_, std::move(o));
 }
 
 void Worker::make_ingress() {
+  const Env env = component_env(env_, "ingress");
+  const ComponentScope scope(env);
   const auto ports = parse_ingress_ports(options_.ingress_ports);
   ingress::Options o;
   o.address = options_.bind_address;
@@ -205,23 +291,25 @@ void Worker::make_ingress() {
   o.log_file = options_.ingress_log;
   if (o.log_file.empty()) o.log_file = options_.data_dir + "/logs/ingress.log";
   if (o.log_file == "none") o.log_file.clear();
-  ingress_ = std::make_unique<ingress::Ingress>(env_, client_, informers_, std::move(o));
+  ingress_ = std::make_unique<ingress::Ingress>(env, client_, informers_, std::move(o));
 }
 
-void Worker::make_dns() {
+Result<void> Worker::make_dns() {
+  const Env env = component_env(env_, "dns");
+  const ComponentScope scope(env);
   dns::Options o;
   o.addresses = addresses_in(options_.cluster_dns());
-  if (o.addresses.empty()) return;
+  if (o.addresses.empty()) return {};
   o.domain = options_.cluster_domain;
   o.cluster_cidr = ranges_.cluster;
   o.service_cidr = ranges_.service;
-  auto server = std::make_unique<dns::Server>(env_, informers_, std::move(o));
-  if (const auto open = server->listen(); !open) {
-    log::warn("app", "failed to start cluster DNS; pods on this node cannot resolve Services",
-              {{"error", open.error()}});
-    return;
+  auto server = std::make_unique<dns::Server>(env, informers_, std::move(o));
+  if (const Result<void> open = server->listen(); !open) {
+    ComponentInstance::current().abandon();
+    return open;
   }
   dns_ = std::move(server);
+  return {};
 }
 
 Task<Result<void>> Worker::make_network() {
@@ -257,7 +345,16 @@ Task<Result<void>> Worker::make_network() {
   rules.cluster_dns = addresses_in(options_.cluster_dns());
   rules.cluster_cidr = ranges_.cluster;
   rules.nftables = nftables_;
-  policies_ = std::make_unique<network::PolicyController>(env_, informers_, std::move(rules));
+  if (!options_.disabled("network-policy")) {
+    const Env env = component_env(env_, "network-policy");
+    const ComponentScope scope(env);
+    policies_ = std::make_unique<network::PolicyController>(env, informers_, std::move(rules));
+  }
+  const firewall::PodTraffic traffic{
+      ranges_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
+  save_pod_traffic(options_.data_dir, traffic);
+  firewall_ = std::make_unique<network::HostFirewall>(env_, client_, informers_, options_.node_name,
+                                                      traffic, nftables_);
   pod_cidr_ = std::make_unique<PodCidr>(
       env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
       [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });
@@ -313,7 +410,8 @@ Task<Result<void>> Worker::open_images() {
   image_options.root = options_.data_dir + "/images";
   image_options.default_registry = options_.default_registry;
   SKIFF_CO_CHECK(add_registries(options_.registries, image_options));
-  images_ = std::make_unique<runtime::ImageStore>(env_, std::move(image_options));
+  images_ = std::make_unique<runtime::ImageStore>(component_env(env_, "images"),
+                                                  std::move(image_options));
   runtime::ImageConfig demo = demo_image();
   images_->register_builtin(kDemoImage, own_executable(), std::move(demo));
   SKIFF_CO_CHECK(co_await images_->open());
@@ -327,7 +425,7 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   runtime_options.state_dir = runtime_state_dir(options_.data_dir);
   runtime_options.data_dir = options_.data_dir + "/runtime";
   runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
-  auto created = runtime::make_runtime(env_, std::move(runtime_options));
+  auto created = runtime::make_runtime(component_env(env_, "runtime"), std::move(runtime_options));
   if (!created) {
     log::warn(
         "app",
@@ -357,7 +455,8 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.root_dir = options_.data_dir + "/kubelet";
   o.storage_dir = options_.data_dir + "/storage";
   o.memory_dir = runtime_state_dir(options_.data_dir) + "/volumes";
-  o.log_dir = options_.data_dir + "/logs";
+  o.node_log_dir = "/var/log";
+  o.deleted_volume_retention = options_.deleted_volume_age;
   o.cluster_dns = options_.cluster_dns();
   o.policies = policies_.get();
   o.static_pods = options_.data_dir + "/static-pods";
@@ -365,6 +464,8 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.version = kubernetes_version();
   o.default_registry = options_.default_registry;
   o.node_annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
+  o.autonomous = options_.autonomous;
+  o.node_annotations[api::kAutonomousNode] = options_.autonomous ? "true" : "";
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.bind_address = options_.bind_address;
@@ -374,9 +475,8 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   std::filesystem::create_directories(o.root_dir, ec);
   o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == default_data_dir());
   SKIFF_CO_CHECK(configure(options_, o));
-  ends_pods_ = o.shutdown_grace > Duration::zero();
-  kubelet_ = std::make_unique<kubelet::Kubelet>(env_, client_, informers_, *runtime_, *images_,
-                                                pod_network(), std::move(o));
+  kubelet_options_ = std::move(o);
+  create_kubelet();
   co_return Result<void>();
 }
 

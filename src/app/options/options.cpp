@@ -7,10 +7,12 @@
 #include <array>
 #include <cctype>
 #include <charconv>
-#include <fstream>
-#include <sstream>
 
+#include "cluster/shared_tokens.hpp"
 #include "options/access_options.hpp"
+#include "options/config_files.hpp"
+#include "options/flag_list.hpp"
+#include "process/data_dir.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"
@@ -20,9 +22,11 @@
 namespace skiff::app {
 namespace {
 
-constexpr std::array<std::string_view, 8> kComponents = {
-    "scheduler", "controllers", "kubelet", "network", "proxy", "dns", "ingress", "helm"};
-constexpr std::array<std::string_view, 4> kAgentComponents = {"network", "proxy", "dns", "ingress"};
+constexpr std::array<std::string_view, 12> kComponents = {
+    "scheduler", "controllers", "kubelet",   "network",       "proxy",          "dns",
+    "ingress",   "helm",        "servicelb", "local-storage", "metrics-server", "network-policy"};
+constexpr std::array<std::string_view, 5> kAgentComponents = {"network", "proxy", "dns", "ingress",
+                                                              "network-policy"};
 
 void add_workload_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Scheduling and autoscaling");
@@ -118,10 +122,11 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("General");
   f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + default_data_dir() + ")", 'd');
   f.add("config", &o.config, "FILE",
-        "YAML configuration file whose keys are flag names without the leading dashes");
-  f.add(
-      "disable", &o.disable, "COMPONENT,...",
-      "components to disable: scheduler, controllers, kubelet, network, proxy, dns, ingress, helm");
+        "YAML configuration file whose keys are flag names without the leading dashes; "
+        "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
+  f.add("disable", &o.disable, "COMPONENT,...",
+        "components to disable: scheduler, controllers, kubelet, network, proxy, dns (or coredns), "
+        "ingress (or traefik), helm, servicelb, local-storage, metrics-server, network-policy");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("API server");
@@ -139,12 +144,16 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("server", &o.server, "URL",
         "URL of an existing server whose cluster to join; requires --token");
   f.add("token", &o.token, "TOKEN",
-        "with --server, the join token from skiff token create; otherwise a static bearer token "
-        "with admin permissions");
+        "with --server, the token to join with; otherwise a pre-shared token of at least 16 "
+        "characters that admits servers and agents and is a bearer token with admin permissions");
+  f.add("agent-token", &o.agent_token, "TOKEN",
+        "pre-shared token of at least 16 characters that admits only agents; has no effect with "
+        "--server");
   f.add("cluster-reset", &o.cluster_reset, "",
         "recover from permanent loss of quorum: make this server the only member, then exit");
   f.group("Node");
-  f.add("node-name", &o.node_name, "NAME", "node name (default: the host name)");
+  f.add("node-name", &o.node_name, "NAME",
+        "node name (default: the name used at the last start, or else the host name)");
   f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
         "node IP address, or one per IP family for dual-stack (default: the source address of the "
         "default route)");
@@ -162,23 +171,33 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("server", &o.servers, "URL,...",
         "URLs of one or more servers of the cluster, as https://HOST:6443");
   f.add("token", &o.token, "TOKEN",
-        "join token from skiff token create --agent; required only on the first start");
+        "pre-shared token, or join token from skiff token create --agent; required only on the "
+        "first start");
   f.group("General");
   f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + default_data_dir() + ")", 'd');
   f.add("config", &o.config, "FILE",
-        "YAML configuration file whose keys are flag names without the leading dashes");
+        "YAML configuration file whose keys are flag names without the leading dashes; "
+        "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
   f.add("disable", &o.disable, "COMPONENT,...",
-        "components to disable: network, proxy, dns, ingress");
+        "components to disable: network, proxy, dns, ingress, network-policy");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("Node");
-  f.add("node-name", &o.node_name, "NAME", "node name (default: the host name)");
+  f.add("node-name", &o.node_name, "NAME",
+        "node name (default: the name used at the last start, or else the host name)");
   f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
         "node IP address, or one per IP family for dual-stack (default: the source address used to "
         "reach the server)");
   f.add("bind-address", &o.bind_address, "ADDR",
         "IP address that the kubelet API listens on (default 0.0.0.0)");
   f.add("kubelet-port", &o.kubelet_port, "PORT", "kubelet API port (default 10250)");
+  f.group("Offline operation");
+  f.add("autonomous", &o.autonomous, "",
+        "start the last known pods when no server is reachable; the control plane does not replace "
+        "them while this node is offline");
+  f.add("encryption-keys-command", &o.encryption_keys_command, "CMD",
+        "shell command that prints the base64 32-byte key for the offline cache (default: a key "
+        "generated in the data directory)");
   add_ingress_flags(f, o);
   add_registry_flags(f, o);
 }
@@ -191,12 +210,19 @@ void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels to set on this node");
   f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
         "taints to set when this node first registers");
+  f.add("deleted-volume-retention", &o.deleted_volume_retention, "DURATION",
+        "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
+        "it at once (default: --history on a server, 24h on an agent)");
   f.group("Images and registries");
   f.add("image-credential-provider-config", &o.credential_providers, "FILE",
         "CredentialProviderConfig file that lists image credential provider plugins");
   f.add("image-credential-provider-bin-dir", &o.credential_provider_dir, "DIR",
         "directory of the image credential provider plugins");
   f.group("Networking");
+  f.add(
+      "cluster-dns", &o.nameservers, "ADDR,...",
+      "DNS server addresses for pods (default: the tenth address of --service-cidr; agents default "
+      "to the cluster's setting at join time)");
   f.add("proxy-mode", &o.proxy_mode, "MODE",
         "Service proxy mode: nftables or userspace (default: nftables if available)");
   f.add("pod-network", &o.pod_network, "KIND",
@@ -219,23 +245,14 @@ std::string host_name() {
   return good.empty() ? "node" : std::string(good);
 }
 
-Result<api::Value> read_config(const std::string& path) {
-  std::ifstream in(path);
-  if (!in)
-    return bad_request("failed to read --config " + path + ": file not found or permission denied");
-  std::stringstream text;
-  text << in.rdbuf();
-  auto document = api::parse_yaml(text.str());
-  if (!document) return annotate(document.error(), path);
-  return document;
-}
-
 Result<void> check_cluster(const ServerOptions& o) {
   if (o.cluster_init && !o.server.empty()) {
     return bad_request("--cluster-init and --server are mutually exclusive");
   }
-  if (o.cluster_reset && (o.cluster_init || !o.server.empty())) {
-    return bad_request("--cluster-reset cannot be used with --cluster-init or --server");
+  if (!o.agent_token.empty() && (!is_shared_token(o.agent_token) || o.agent_token == o.token)) {
+    return bad_request(
+        "--agent-token must have at least 16 characters and differ from --token; generate one with "
+        "openssl rand -hex 16");
   }
   const bool several = o.cluster_init || o.cluster_reset || !o.server.empty();
   if (o.external_datastore() && (o.cluster_init || o.cluster_reset)) {
@@ -329,7 +346,40 @@ Result<void> check_addresses(ServerOptions& o) {
   return {};
 }
 
-Result<void> check_node(const ServerOptions& o, std::span<const std::string_view> components) {
+std::string default_dns_addresses(const std::string& service_cidr) {
+  const auto ranges = netlink::Ranges::parse(service_cidr);
+  std::vector<std::string> addresses;
+  if (!ranges) return "";
+  for (const netlink::Prefix& range : ranges->list) {
+    const netlink::IpAddress tenth = netlink::nth_address(range, 10);
+    if (!range.contains(tenth)) return "";
+    addresses.push_back(tenth.to_string());
+  }
+  return join(addresses, ",");
+}
+
+// Validates --cluster-dns and translates k3s' component names.
+Result<void> check_builtins(ServerOptions& o) {
+  for (const std::string_view address : split_nonempty(o.nameservers, ",")) {
+    const auto parsed = netlink::IpAddress::parse(address);
+    if (!parsed) return annotate(parsed.error(), "--cluster-dns");
+  }
+  // As in k3s, pods keep using the usual address, where the replacement is expected.
+  if (o.disabled("coredns") && o.nameservers.empty() && !o.agent) {
+    o.nameservers = default_dns_addresses(o.service_cidr);
+  }
+  std::ranges::replace(o.disable, std::string("coredns"), std::string("dns"));
+  std::ranges::replace(o.disable, std::string("traefik"), std::string("ingress"));
+  return {};
+}
+
+Result<void> check_node(ServerOptions& o, std::span<const std::string_view> components) {
+  o.deleted_volume_age = o.history_age > Duration::zero() ? o.history_age : 24h;
+  if (!o.deleted_volume_retention.empty()) {
+    const auto age = parse_span(o.deleted_volume_retention);
+    if (!age) return annotate(age.error(), "--deleted-volume-retention");
+    o.deleted_volume_age = *age;
+  }
   for (const std::string& label : o.node_labels) {
     if (label.find('=') == std::string::npos)
       return bad_request("--node-label " + label + ": expected KEY=VALUE");
@@ -379,6 +429,7 @@ Result<void> check(ServerOptions& o) {
   if (o.simulated_nodes < 0 || o.simulated_nodes > kMaxSimulated) {
     return bad_request("--sim-nodes: expected a number from 0 to 1000000");
   }
+  SKIFF_CHECK(check_builtins(o));
   return check_node(o, kComponents);
 }
 
@@ -392,10 +443,12 @@ Result<void> check_agent(ServerOptions& o) {
   o.server = o.servers.front();
   o.agent = true;
   SKIFF_CHECK(check_addresses(o));
+  SKIFF_CHECK(check_builtins(o));
   return check_node(o, kAgentComponents);
 }
 
 Result<ServerOptions> parse(std::span<const std::string> args,
+                            std::span<const std::string> environment,
                             void (*add)(kubectl::Flags& flags, ServerOptions& options)) {
   ServerOptions options;
   kubectl::Flags flags;
@@ -404,11 +457,17 @@ Result<ServerOptions> parse(std::span<const std::string> args,
   SKIFF_TRY(const auto rest, flags.parse(args));
   if (!rest.empty()) return bad_request("unexpected argument \"" + rest.front() + "\"");
   if (options.help) return options;
+  for (const auto& [name, value] : settings_in_environment(environment, add == add_agent_flags)) {
+    api::Value setting = api::Value::object();
+    setting.set(name, value);
+    SKIFF_CHECK(flags.load(setting, "environment"));
+  }
   if (!options.config.empty()) {
-    SKIFF_TRY(const auto document, read_config(options.config));
+    SKIFF_TRY(const auto document, read_config_files(options.config));
     SKIFF_CHECK(flags.load(document, options.config));
   }
   if (options.data_dir.empty()) options.data_dir = default_data_dir();
+  if (options.node_name.empty()) options.node_name = NodeRecord::read(options.data_dir).node_name;
   if (options.node_name.empty()) options.node_name = host_name();
   if (options.cni_plugin_dirs.empty()) options.cni_plugin_dirs = {"/opt/cni/bin", "/usr/lib/cni"};
   if (options.default_registry == "none") options.default_registry.clear();
@@ -440,41 +499,22 @@ std::string ServerOptions::own_url() const {
 
 std::string ServerOptions::cluster_dns() const {
   const auto ranges = netlink::Ranges::parse(service_cidr);
-  std::string out;
-  if (disabled("dns") || !ranges) return out;
+  if (disabled("dns") || !ranges) return "";
+  // The server moves to the address in --cluster-dns only if that is a cluster IP. Others belong to
+  // a cache or replacement, such as NodeLocal DNSCache.
+  std::vector<std::string> addresses;
   for (const netlink::Prefix& range : ranges->list) {
-    const netlink::IpAddress tenth = netlink::nth_address(range, 10);
-    if (!range.contains(tenth)) return "";
-    out += (out.empty() ? "" : ",") + tenth.to_string();
+    std::string chosen = default_dns_addresses(range.to_string());
+    for (const std::string_view text : split_nonempty(nameservers, ",")) {
+      const auto address = netlink::IpAddress::parse(text);
+      if (!address || !range.contains(*address)) continue;
+      chosen = address->to_string();
+      break;
+    }
+    if (chosen.empty()) return "";
+    addresses.push_back(std::move(chosen));
   }
-  return out;
-}
-
-Result<Duration> parse_span(std::string_view text) {
-  std::int64_t number = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  const std::string_view unit(end, static_cast<std::size_t>(text.data() + text.size() - end));
-  constexpr std::int64_t kMax = 1'000'000;
-  const bool good = error == std::errc() && number >= 0 && number <= kMax;
-  if (good && unit == "s") return Duration(std::chrono::seconds(number));
-  if (good && unit == "m") return Duration(std::chrono::minutes(number));
-  if (good && unit == "h" && number <= kMax / 24) return Duration(std::chrono::hours(number));
-  if (good && unit == "d" && number <= kMax / 576) return Duration(std::chrono::hours(24 * number));
-  if (good && unit.empty() && number == 0) return Duration::zero();
-  return bad_request("\"" + std::string(text) +
-                     "\" is not a valid duration; use a value such as 90s, 30m, 24h or 7d");
-}
-
-Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_view text) {
-  std::pair<std::uint16_t, std::uint16_t> ports;
-  const char* end = text.data() + text.size();
-  const auto first = std::from_chars(text.data(), end, ports.first);
-  const bool comma = first.ec == std::errc() && first.ptr != end && *first.ptr == ',';
-  const auto second = std::from_chars(comma ? first.ptr + 1 : end, end, ports.second);
-  const bool good = comma && second.ec == std::errc() && second.ptr == end;
-  if (good && ports.first > 0 && ports.second > 0 && ports.first != ports.second) return ports;
-  return Error{Code::bad_request,
-               "--ingress-ports " + std::string(text) + ": expected two ports, such as 80,443"};
+  return join(addresses, ",");
 }
 
 std::string default_data_dir() {
@@ -485,8 +525,32 @@ std::string default_data_dir() {
   return std::string(home != nullptr ? home : ".") + "/.local/share/skiff";
 }
 
-Result<ServerOptions> parse_server_options(std::span<const std::string> args) {
-  SKIFF_TRY(ServerOptions options, parse(args, add_flags));
+std::vector<std::pair<std::string, std::string>> settings_in_environment(
+    std::span<const std::string> environment, bool agent) {
+  constexpr std::string_view kVariablePrefix = "SKIFF_";
+  ServerOptions unused;
+  kubectl::Flags flags;
+  (agent ? add_agent_flags : add_flags)(flags, unused);
+  add_node_flags(flags, unused);
+  std::vector<std::pair<std::string, std::string>> out;
+  for (const std::string& variable : environment) {
+    const std::size_t equals = variable.find('=');
+    if (!variable.starts_with(kVariablePrefix) || equals >= variable.size() - 1) continue;
+    std::string name = lower(variable.substr(0, equals).substr(kVariablePrefix.size()));
+    std::replace(name.begin(), name.end(), '_', '-');
+    // Other variables with the prefix belong to other commands, or to the other role.
+    api::Value probe = api::Value::object();
+    probe.set(name, "");
+    const Result<void> known = flags.load(probe, "");
+    if (name == "help" || (!known && known.error().message.starts_with("unknown flag"))) continue;
+    out.emplace_back(std::move(name), variable.substr(equals + 1));
+  }
+  return out;
+}
+
+Result<ServerOptions> parse_server_options(std::span<const std::string> args,
+                                           std::span<const std::string> environment) {
+  SKIFF_TRY(ServerOptions options, parse(args, environment, add_flags));
   if (options.help) return options;
   SKIFF_CHECK(check(options));
   if (options.encrypt.empty()) options.encrypt = {"secrets"};
@@ -494,12 +558,22 @@ Result<ServerOptions> parse_server_options(std::span<const std::string> args) {
   return options;
 }
 
+void add_role_flags(kubectl::Flags& flags, ServerOptions& options, bool agent) {
+  (agent ? add_agent_flags : add_flags)(flags, options);
+  add_node_flags(flags, options);
+}
+
+bool is_agent_component(std::string_view component) {
+  return std::ranges::find(kAgentComponents, component) != kAgentComponents.end();
+}
+
 std::string server_help() {
   return "usage: skiff server [FLAGS]\n\nRuns the control plane and a node." + help_of(add_flags);
 }
 
-Result<ServerOptions> parse_agent_options(std::span<const std::string> args) {
-  SKIFF_TRY(ServerOptions options, parse(args, add_agent_flags));
+Result<ServerOptions> parse_agent_options(std::span<const std::string> args,
+                                          std::span<const std::string> environment) {
+  SKIFF_TRY(ServerOptions options, parse(args, environment, add_agent_flags));
   options.agent = true;
   if (options.help) return options;
   SKIFF_CHECK(check_agent(options));

@@ -5,7 +5,10 @@
 #include <string>
 
 #include "options/options.hpp"
+#include "skiff/base/memory.hpp"
+#include "skiff/base/offload.hpp"
 #include "skiff/base/program.hpp"
+#include "skiff/linux/memory_limit.hpp"
 
 namespace skiff::app {
 
@@ -21,7 +24,8 @@ Result<void> make_data_dir(const std::string& path);
 // Call before opening sockets or locks. Returns false if another skiff is running on it.
 Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir);
 
-// Shortly after startup, releases the executable pages and memory that only startup needed.
+// Shortly after startup, releases the executable pages and memory that only startup needed. Then
+// returns free heap memory to the kernel about once a minute, until it is cancelled.
 Task<void> trim_memory(Clock* clock);
 
 // Whether the whole machine is being shut down, as far as systemd says. Blocking.
@@ -42,15 +46,24 @@ inline constexpr int kRestartExitCode = -1;
 // Executes this program with the arguments that it had. Returns 1 when that fails.
 int reexec();
 
+// Installs the crash handler and starts the watchdog for the calling thread's event loop. Reports
+// an invalid setting on stderr and returns null.
+std::shared_ptr<void> watch_process(const std::string& data_dir);
+
 // Runs `Part` as the process's main component and returns the exit code.
 template <class Part>
 int run_process(ServerOptions options) {
   if (!set_log_level(options.log_level)) return 1;
   raise_file_limit();
+  const std::string data_dir = options.data_dir;
   int exit_code = 0;
   {
+    MemoryMonitor memory{sys::MemoryLimitReader()};
+    const OffloadPool workers(MemoryMonitor::limit() < (2ULL << 30U) ? 2 : 4);
     asio::io_context io(1);
     Part part(io, std::move(options));
+    const std::shared_ptr<void> watchdog = watch_process(data_dir);
+    if (!watchdog) return 1;
     run_to_completion(io, part.run(&exit_code));
   }
   return exit_code == kRestartExitCode ? reexec() : exit_code;

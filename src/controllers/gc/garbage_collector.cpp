@@ -96,11 +96,13 @@ class GarbageCollector final : public LoopController {
     group_ = &group;
     client::LoopOptions options;
     options.workers = kWorkers;
+    // If the CRDs are cached already, this adds their sinks, which follow() starts.
+    const std::size_t built_in = sinks_.size();
     client::run_reconciler(context_.env, group, *this, *context_.informers, options);
-    for (const auto& sink : sinks_) {
-      const Ref& ref = resources_[sink->resource].ref;
+    for (std::size_t i = 0; i < built_in; ++i) {
+      const Ref& ref = resources_[i].ref;
       group.spawn("garbage collector " + ref.resource,
-                  client::reflect(context_.env, context_.client, ref, {}, sink.get()));
+                  client::reflect(context_.env, context_.client, ref, {}, sinks_[i].get()));
     }
   }
 
@@ -350,6 +352,8 @@ Task<Result<Owners>> GarbageCollector::classify(ObjectPtr object, bool namespace
     const auto owner = co_await context_.client->get(std::move(owner_at));
     if (!owner && owner.error().code != Code::not_found) co_return owner.error();
     if (!owner || (*owner)->uid() != uid) {
+      // A slow earlier lookup may have verified the owner after its deletion was seen.
+      graph_.unverify(uid);
       owners.dangling.push_back(uid);
       continue;
     }
@@ -391,8 +395,9 @@ Task<Result<void>> GarbageCollector::drop_references(Ref ref, ObjectPtr object,
   Value next = object->root();
   Value& meta = next.member("metadata");
   auto& references = meta.member("ownerReferences").mutable_items();
+  std::ranges::sort(owners);
   std::erase_if(references, [&](const Value& r) {
-    return std::ranges::find(owners, r["uid"].as_string()) != owners.end();
+    return std::ranges::binary_search(owners, r["uid"].as_string());
   });
   if (references.empty()) meta.erase("ownerReferences");
   const auto written = co_await update(std::move(ref), std::move(next));

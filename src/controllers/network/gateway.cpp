@@ -3,6 +3,7 @@
 #include "network/load_balancer_plan.hpp"
 #include "network/network.hpp"
 #include "network/unsupported_reporter.hpp"
+#include "skiff/api/helpers/builtins.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/ingress/gateway_informers.hpp"
@@ -80,8 +81,6 @@ Task<bool> GatewayController::is_served(Ref ref) const {
 
 // Also updates a CRD that an earlier version installed, whose schema may prune access restrictions.
 Task<Result<void>> GatewayController::install(Value definition) const {
-  // Upstream's CRDs name a pull request here, and the built-in ones name the repository.
-  constexpr std::string_view kApproval = "api-approved.kubernetes.io";
   const Ref& definitions = resources::kCustomResourceDefinitions;
   const auto created = co_await context_.client->create(definitions, definition);
   if (created) co_return Result<void>();
@@ -89,7 +88,7 @@ Task<Result<void>> GatewayController::install(Value definition) const {
   const Ref ref = definitions.of(definition);
   SKIFF_CO_TRY(const ObjectPtr existing, co_await context_.client->get(ref));
   const Value& versions = definition["spec"]["versions"];
-  if (existing->annotations()[kApproval] != definition["metadata"]["annotations"][kApproval] ||
+  if (!api::is_builtin_gateway_definition(existing->root()) ||
       (*existing)["spec"]["versions"] == versions) {
     co_return Result<void>();
   }
@@ -100,12 +99,19 @@ Task<Result<void>> GatewayController::install(Value definition) const {
   co_return Result<void>();
 }
 
+// Admission may refuse a CRD for good. Other errors are temporary.
+bool is_rejection(const Error& error) {
+  return error.code == Code::forbidden || error.code == Code::invalid ||
+         error.code == Code::bad_request;
+}
+
 Task<void> GatewayController::begin(TaskGroup* group) {
   constexpr Duration kPause = 200ms;
   for (const Value& definition : gateway_definitions()) {
     Result<void> done = co_await install(definition);
-    while (!done && done.error().code == Code::conflict) {
-      co_await context_.env.clock->sleep_for(kPause);
+    for (Duration pause = kPause; !done && !is_rejection(done.error());) {
+      co_await context_.env.clock->sleep_for(pause);
+      pause = std::min<Duration>(pause * 2, 1min);
       done = co_await install(definition);
     }
     if (!done) {

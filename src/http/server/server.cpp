@@ -10,6 +10,7 @@
 #include <cerrno>
 
 #include "server/connection.hpp"
+#include "skiff/base/contain.hpp"
 #include "sockets.hpp"
 #include "write.hpp"
 
@@ -21,6 +22,9 @@ constexpr Duration kAcceptDelay = 100ms;
 // Between batches of accepts while the budget is nearly full, so that clients have time to
 // authenticate before newer connections displace them.
 constexpr Duration kAcceptThrottle = 20ms;
+// Less than half of the default Limits::connections, so that idle anonymous connections cannot
+// keep the server from accepting others.
+constexpr std::size_t kMaxAnonymous = 9000;
 constexpr int kAcceptsPerIteration = 64;      // then others have theirs
 constexpr std::size_t kTrimThreshold = 1000;  // closed connections that justify trimming the heap
 
@@ -74,10 +78,12 @@ bool Server::Impl::accept_some() {
       crowd = std::max(crowd, connections.size());
       ++accepted;
       added->begin();
+      if (options.budget->connections() > kMaxAnonymous)
+        options.budget->evict_idle(env.clock->now());
     } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
       log::warn("http", "failed to accept connections; raise the open file limit",
                 {{"server", options.name}, {"error", errno_error(errno, "accept")}});
-      options.budget->evict(env.clock->now());
+      options.budget->evict_idle(env.clock->now());
       return false;
     } else if (errno != EINTR && errno != ECONNABORTED) {
       break;
@@ -158,9 +164,9 @@ void Server::Impl::register_metrics() {
                                          {options.name});
   requests = &env.metrics->counter("skiff_http_requests_total", "Requests dispatched to a handler.",
                                    {"server"}, {options.name});
-  evictions = &env.metrics->counter(
-      "skiff_http_evictions_total",
-      "Anonymous connections closed to stay within the memory budget.", {"server"}, {options.name});
+  evictions = &env.metrics->counter("skiff_http_evictions_total",
+                                    "Connections closed to stay within the memory budget.",
+                                    {"server"}, {options.name});
   rejections = &env.metrics->counter("skiff_http_refusals_total",
                                      "Requests refused as malformed, too large or too slow.",
                                      {"server"}, {options.name});
@@ -184,9 +190,13 @@ Result<void> Server::listen() {
   impl_->port = listener.port;
   impl_->acceptor =
       std::make_unique<asio::posix::stream_descriptor>(impl_->env.executor, listener.fd);
-  impl_->tasks.spawn("http accept", impl_->accept_all());
-  impl_->tasks.spawn("http deadlines", impl_->sweep());
-  impl_->tasks.spawn("http reaper", impl_->reap());
+  const auto spawn = [impl = impl_.get()](const char* name, Task<void> (Impl::*task)()) {
+    impl->tasks.spawn(name,
+                      retry_on_exception(impl->env, "http", name, std::bind_front(task, impl)));
+  };
+  spawn("http accept", &Impl::accept_all);
+  spawn("http deadlines", &Impl::sweep);
+  spawn("http reaper", &Impl::reap);
   return {};
 }
 

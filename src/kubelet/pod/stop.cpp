@@ -7,6 +7,8 @@
 #include "pod/worker.hpp"
 #include "server/logs.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/kubelet/pod_logs.hpp"
+#include "stats/operations.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -46,6 +48,7 @@ std::string reported_message(const Value& pod, const std::string& container_id) 
 Duration PodWorker::grace_period() const {
   const Value& deleting = pod_->metadata()["deletionGracePeriodSeconds"];
   if (gone_) return Duration(0);
+  if (suspend_grace_) return *suspend_grace_;
   if (disrupted_) return disrupted_grace_;
   if (deleting.is_int()) return clamped_seconds(deleting.as_int());
   return clamped_seconds((*pod_)["spec"]["terminationGracePeriodSeconds"].as_int(30));
@@ -85,6 +88,9 @@ Task<void> PodWorker::kill(std::vector<Kill> kills) {
       if (own.is_int()) grace = clamped_seconds(own.as_int());
     }
     co_await stop_container(k.name, k.id, grace, true);
+    // A container that could not be stopped is not replaced; the next sync tries again.
+    const auto status = ctx_.runtime.container_status(k.id);
+    if (status && status->state == runtime::ContainerState::running) continue;
     prober_.forget(k.name);
     for (Instance& i : instances_[k.name]) i.replaced = i.replaced || (k.replace && i.id == k.id);
   }
@@ -186,13 +192,15 @@ Task<bool> PodWorker::clean_up() {
       const Result<void> detached = co_await ctx_.network->detach(id);
       clean = clean && detached;
     }
-    const Result<void> stopped = co_await ctx_.runtime.stop_sandbox(id);
+    const Result<void> stopped =
+        co_await measure_runtime(env_, "stop_podsandbox", ctx_.runtime.stop_sandbox(id));
     if (!stopped) {
       log::warn("kubelet", "failed to stop sandbox",
                 {{"pod", pod_->key().to_string()}, {"error", stopped.error()}});
       clean = false;
     }
   }
+  if (runs()) co_return false;  // its volumes are still in use
   const Result<void> volumes = co_await ctx_.volumes.tear_down(pod_->uid());
   if (!volumes) {
     log::warn("kubelet", "failed to remove volumes",
@@ -224,8 +232,7 @@ Task<void> PodWorker::terminate() {
   if (!sandbox_id_.empty()) retired_.push_back(sandbox_id_);
   for (const std::string& id : retired_) co_await ctx_.runtime.remove_sandbox(id);
   auto remove_files = [&options = ctx_.options, pod = pod_] {
-    std::error_code ec;
-    fs::remove_all(options.log_dir + "/" + log_directory_name(pod->root()), ec);
+    remove_pod_logs(options.root_dir, [&](const std::string& uid) { return uid == pod->uid(); });
     remove_terminal_state(options.root_dir, pod->uid());
   };
   co_await env_.blocking->run(std::move(remove_files));
@@ -259,6 +266,7 @@ Task<void> PodWorker::read_termination_messages() {
       if (text.empty() && from_log) text = log_tail(log, 80, 2048);
       return text;
     };
+    if (container != nullptr) count_terminated_container(env_, pod_->root(), *status);
     const std::string id = status->id;
     std::string text = co_await env_.blocking->run(std::move(read));
     // The file is deleted with the pod's directory, so keep the message already reported.

@@ -5,6 +5,8 @@
 #include "pod/terminal_state.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/supervisor.hpp"
+#include "stats/operations.hpp"
 
 namespace skiff::kubelet {
 
@@ -111,12 +113,22 @@ Task<void> PodWorker::run() {
 }
 
 Task<void> PodWorker::live() {
+  const api::NamespacedName key = pod_->key();
+  const std::string uid = pod_->uid();
+  if (sandbox_id_.empty()) first_seen_ = env_.clock->now();
   Task<void> loading = retry(&PodWorker::load_terminal_state);
   co_await std::move(loading);
   for (int failures = 0; !stopping();) {
-    TimePoint next;
+    TimePoint next = TimePoint::max();
     try {
-      next = co_await sync();
+      const Activity activity("sync", key.ns, key.name, "v1/pods", uid);
+      if (const char* cause = sync_trigger_.take_limit_cause()) {
+        report_rate_limited(env_, "kubelet", activity, cause);
+      }
+      const TimePoint began = env_.clock->now();
+      const bool creates = sandbox_id_.empty();
+      if (!activity.quarantined()) next = co_await sync();
+      record_pod_sync(env_, began, creates);
       failures = 0;
     } catch (...) {
       const Error error = contain_exception(env_, "kubelet", pod_->key().to_string());
@@ -125,6 +137,13 @@ Task<void> PodWorker::live() {
     }
     co_await sync_trigger_.wait(next);
   }
+  if (suspend_grace_) {
+    co_await stop_all();
+    for (;;) co_await changed_.wait();  // until the kubelet stops
+  }
+  const Activity activity("termination", key.ns, key.name, "v1/pods", uid);
+  // After a forced deletion it cannot crash repeatedly: the next process finds only an orphan.
+  while (activity.quarantined() && !gone_) co_await sync_trigger_.wait(TimePoint::max());
   Task<void> terminating = retry(&PodWorker::terminate);
   co_await std::move(terminating);
 }
@@ -160,6 +179,11 @@ void PodWorker::end(std::string reason, std::string message, Duration grace) {
   request_sync();
 }
 
+void PodWorker::suspend(Duration grace) {
+  suspend_grace_ = std::min(grace, grace_period());
+  request_sync();
+}
+
 bool PodWorker::runs() const {
   return std::any_of(instances_.begin(), instances_.end(), [this](const auto& entry) {
     const auto status = instance(entry.first, false);
@@ -180,7 +204,8 @@ bool PodWorker::admit(const ObjectPtr& node) {
   if (!ctx_.allocations.reserve_ports(pod_->uid(), pod_->root()) && !no && !runs) {
     no = Rejection{"NodePorts", "Predicate NodePorts failed"};
   }
-  if (!no && !runs) no = check_under_pressure(pod_->root(), ctx_.pressures);
+  if (!no && !runs && !is_static_uid(pod_->uid()))
+    no = check_under_pressure(pod_->root(), ctx_.pressures);
   if (!no && !runs && ctx_.devices != nullptr) no = ctx_.devices->check_admission(pod_->root());
   if (no) {
     ctx_.events.event(*pod_, "Warning", no->reason, no->message);
@@ -207,12 +232,12 @@ Task<TimePoint> PodWorker::sync() {
     // A rejection is final, so it must not rest on a cache that is older than the scheduler's.
     const client::Ref ref = client::resources::kNodes.at("", ctx_.options.node_name);
     const Result<ObjectPtr> current = co_await ctx_.client.get(ref);
-    if (!current) {
+    if (!current && !is_static_uid(pod_->uid())) {
       log::warn("kubelet", "failed to read the Node to admit a pod",
                 {{"pod", pod_->key().to_string()}, {"error", current.error()}});
       co_return env_.clock->now() + 5s;
     }
-    node = *current;
+    if (current) node = *current;
   }
   if (!terminal_ && failed_reason_.empty() && admit(node) && deadline() <= env_.clock->now()) {
     fail("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
@@ -364,7 +389,12 @@ Value PodWorker::status(bool ended) const {
 }
 
 void PodWorker::publish() {
-  if (!gone_) ctx_.statuses.set(pod_, status(false));
+  if (gone_ || suspend_grace_) return;
+  Value current = status(false);
+  if (first_seen_ && current["phase"].as_string() == "Running") {
+    record_pod_start(env_, *std::exchange(first_seen_, std::nullopt));
+  }
+  ctx_.statuses.set(pod_, std::move(current));
 }
 
 }  // namespace skiff::kubelet

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "context.hpp"
+#include "pod/environment.hpp"
 #include "pod/plan.hpp"
 #include "pod/status.hpp"
 #include "pod/sync_trigger.hpp"
@@ -29,6 +30,9 @@ class PodWorker {
   void evict(std::string message, Duration grace = Duration(0));
   // The same for another reason, which is the pod's status.reason.
   void end(std::string reason, std::string message, Duration grace);
+  // Stops the containers gracefully for a host shutdown and starts no more. Their exits are not
+  // reported, so the pod continues after the boot as it does after a power failure.
+  void suspend(Duration grace);
   // Returns true if any part of the pod is running.
   bool runs() const;
   const std::string& sandbox() const noexcept { return sandbox_id_; }
@@ -45,6 +49,7 @@ class PodWorker {
   std::optional<runtime::ContainerStatus> instance(const std::string& container,
                                                    bool previous) const;
   ObjectPtr pod() const { return pod_; }
+  const Prober& prober() const noexcept { return prober_; }
 
  private:
   struct Instance {
@@ -62,7 +67,7 @@ class PodWorker {
     std::string for_id;  // the ended instance this back-off follows
   };
 
-  bool stopping() const { return gone_ || pod_->deleting(); }
+  bool stopping() const { return gone_ || pod_->deleting() || suspend_grace_; }
   Observed observe() const;
   bool terminal_in_api() const;
   Task<void> live();
@@ -96,13 +101,16 @@ class PodWorker {
   void set_address(const network::PodAddress& address);
   Task<Result<runtime::SandboxConfig>> describe_sandbox();
   Task<Result<std::string>> runtime_handler();
+  Task<Result<void>> mount_volumes();
   Task<Result<void>> create_sandbox();
-  Task<void> retire_sandbox();
+  Task<Result<void>> retire_sandbox();
   Task<StartAttempt> start_container(std::string name);
   Task<std::optional<PullError>> pull_image_volumes(std::string name);
   // Reports the error in the status and as an Event, and returns it.
   Error start_failed(const std::string& name, const char* reason, const Error& error);
   Task<Result<void>> launch(std::string name, runtime::Image image);
+  Task<Result<void>> create_and_start(ObjectPtr pod, runtime::ContainerConfig config);
+  Task<void> link_log(std::string name);
   Task<Result<std::vector<runtime::Mount>>> extra_mounts(std::string name, int attempt);
   Task<void> run_post_start(ObjectPtr pod, std::string name, std::string id);
   // exec, httpGet, tcpSocket or sleep of a lifecycle hook; `limit` zero: as long as it takes.
@@ -155,6 +163,7 @@ class PodWorker {
   bool volumes_ready_ = false;
   bool cleaned_ = false;  // nothing but records is left of a pod that ended
   bool sandbox_adopted_ = false;
+  std::optional<TimePoint> first_seen_;  // until the pod is running, for its start duration
   std::string sandbox_id_;
   std::uint32_t sandbox_attempt_ = 0;
   std::vector<std::string> retired_;    // dead sandboxes, kept for their container statuses
@@ -164,8 +173,10 @@ class PodWorker {
   std::string failed_message_;
   bool disrupted_ = false;  // by the node
   Duration disrupted_grace_{};
+  std::optional<Duration> suspend_grace_;                   // set by suspend()
   std::map<std::string, std::vector<Instance>> instances_;  // oldest first, by container
   std::map<std::string, Waiting> waiting_;
+  EnvironmentBudget environments_;
   std::map<std::string, std::string> image_volumes_;  // image ids by volume
   std::map<std::string, BackOff> back_off_;
   std::map<std::string, std::string> messages_;  // termination messages by container id

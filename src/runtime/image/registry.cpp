@@ -8,6 +8,7 @@
 #include "image/digest.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/http/proxy.hpp"
 #include "skiff/http/redirect.hpp"
 
 namespace skiff::runtime {
@@ -93,7 +94,9 @@ Error with_message(Error error, std::string_view method, std::string_view url) {
   const std::string text = lower(error.message);
   const auto says = [&](std::string_view what) { return text.find(what) != std::string::npos; };
   std::string reason = error.message;
-  if (says("refused") && !says("certificate")) {
+  if (says(": proxy ")) {
+    reason = "proxyconnect: " + error.message.substr(text.find(": proxy ") + 2);
+  } else if (says("refused") && !says("certificate")) {
     reason = "dial tcp: connect: connection refused";
   } else if (says("name or service not known") || says("no such host") ||
              says("no address associated")) {
@@ -118,6 +121,7 @@ Task<Result<Repository::Response>> Repository::send(std::string url, http::Heade
   request.url = url;
   request.headers = std::move(headers);
   request.timeout = kResponseLimit;
+  http::allow_proxy(request);
   auto stream = co_await http_.stream(std::move(request));
   if (!stream) co_return with_message(stream.error(), "Get", url);
   Response response{std::move(*stream), std::move(url)};
@@ -269,6 +273,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
     request.url = realm + separator + query.to_string();
     if (auth) request.headers.add("Authorization", basic(*auth));
   }
+  http::allow_proxy(request);
   auto response = co_await http_.request(std::move(request));
   if (!response)
     co_return annotate(with_message(response.error(), "Get", realm), "failed to authorize");

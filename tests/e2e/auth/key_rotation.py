@@ -163,7 +163,8 @@ def drop_the_old_ca():
 
 def an_agent_joins_again_with_its_key():
     offline.stop()
-    (offline.data / "pki/node.crt").unlink()
+    for name in "kubeconfig", "pki/node.crt":
+        (offline.data / name).unlink()
     check("does not match the token" in offline.refused(*join_flags(seen["old join token"])), "the old join token works")
     offline.begin(*join_flags(new_token("--agent")), *LIGHT)
     wait_for_kubelet("d")

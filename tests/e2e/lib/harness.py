@@ -49,7 +49,9 @@ def enter_namespace():
         subprocess.run(["ip", "netns", "exec", name, "ip", "link", "set", "lo", "up"], check=True)
         # kubectl remembers what kinds there are by the server's address, which every test's server has.
         with tempfile.TemporaryDirectory(prefix="skiff-e2e-kinds-") as kinds:
-            env = dict(os.environ, SKIFF_E2E_NETNS=name, KUBECACHEDIR=kinds)
+            # This machine's HTTP proxy is unreachable from the namespace.
+            env = {key: value for key, value in os.environ.items() if not key.lower().endswith("_proxy")}
+            env.update(SKIFF_E2E_NETNS=name, KUBECACHEDIR=kinds)
             done = subprocess.run(["ip", "netns", "exec", name, sys.executable] + sys.argv, env=env)
         code = done.returncode
     finally:
@@ -174,12 +176,20 @@ def remove_files(state, data):
     for mount in reversed(mounts):
         if mount.startswith(state) or mount.startswith(str(data)):
             subprocess.run(["umount", "-l", mount], capture_output=True)
+    for record in pathlib.Path(data).glob("kubelet/pod-logs/*"):
+        logs = record.readlink()
+        for link in logs.parent.parent.glob("containers/*"):
+            if os.path.realpath(link).startswith(f"{logs}/"):
+                link.unlink(missing_ok=True)
+        shutil.rmtree(logs, ignore_errors=True)
     shutil.rmtree(state, ignore_errors=True)
     shutil.rmtree(data, ignore_errors=True)
 
 
 class Cluster:
     """A skiff server with a data directory of its own."""
+
+    before_exec = None  # called in the server's process
 
     def __init__(self, skiff=None, flags=()):
         self.skiff = str(skiff or os.environ.get("SKIFF", ROOT / "build" / "skiff"))
@@ -195,7 +205,7 @@ class Cluster:
         began = time.monotonic()
         self.process = subprocess.Popen(
             [self.skiff, "server", "--data-dir", str(self.data)] + self.flags,
-            stdout=self.log, stderr=self.log, start_new_session=True)
+            stdout=self.log, stderr=self.log, start_new_session=True, preexec_fn=self.before_exec)
 
         def ready():
             check(self.process.poll() is None, "the server ended: " + self.tail())
@@ -242,6 +252,15 @@ class Cluster:
     def image(self, *args, ok=True):
         return self.skiff_command("image", *args, "--data-dir", str(self.data), ok=ok)
 
+    def import_busybox(self):
+        """Imports local/busybox:1 as soon as the node accepts it."""
+        archive = self.data / "busybox.tar"
+        docker_archive(archive, "local/busybox:1", ["sh"])
+        wait_for("the import", lambda: self.image("import", str(archive), ok=False).returncode == 0)
+
+    def apply(self, *documents):
+        self.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": documents}))
+
     def shims(self):
         return shims_of(self.state)
 
@@ -286,6 +305,13 @@ def busybox_rootfs():
         info.size, info.mode = len(page), 0o644
         tar.addfile(info, io.BytesIO(page))
     return out.getvalue()
+
+
+def busybox_pod(name, script="sleep 1000", container=None, namespace="default", **spec):
+    """A pod that runs `script`, with further fields of its container and its spec."""
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": {
+        "terminationGracePeriodSeconds": 0, **spec,
+        "containers": [{"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", script], **(container or {})}]}}
 
 
 def layer_of(**files):
