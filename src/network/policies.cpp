@@ -350,6 +350,7 @@ void PolicyController::start(TaskGroup& group) {
   // After a restart, the table may lack a change, and informers of the previous group have stopped.
   state_->rebuild = state_->dirty = true;
   if (std::exchange(state_->group, &group) != nullptr) state_->factory.start(group);
+  if (state_->active) group.spawn("network policy ruleset watcher", state_->watch_ruleset());
   group.spawn("network policies", state_->run());
 }
 
