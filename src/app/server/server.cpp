@@ -243,8 +243,8 @@ class Server {
     return o;
   }
 
-  Task<Result<void>> start_api() {
-    SKIFF_CO_TRY(auto key, pki::PrivateKey::from_pem(identity_.service_account_key_pem));
+  Result<void> make_token_issuer() {
+    SKIFF_TRY(auto key, pki::PrivateKey::from_pem(identity_.service_account_key_pem));
     apiserver::TokenOptions token_options{std::move(key), {}, "", {}};
     for (const pki::PublicKey& other : identity_.other_service_account_keys) {
       if (other.id() == token_options.signing_key.public_key().id()) continue;
@@ -255,6 +255,11 @@ class Server {
       token_options.issuer = "https://kubernetes.default.svc." + options_.cluster_domain;
     }
     tokens_ = std::make_unique<apiserver::ServiceAccountTokens>(env_, std::move(token_options));
+    return {};
+  }
+
+  Task<Result<void>> start_api() {
+    SKIFF_CO_CHECK(make_token_issuer());
     SKIFF_CO_TRY(auto registry_settings, registry_options());
     registry_ =
         std::make_unique<registry::Registry>(api_env_, *store_, std::move(registry_settings));

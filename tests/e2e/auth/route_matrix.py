@@ -20,6 +20,7 @@ KUBELET_READERS = KUBELET_ADMINS | {"node reader"}
 # Requests that would change something are malformed, and so get an error from their handler.
 API_ROUTES = [
     ("GET", "/skiff/v1/ca", EVERYONE, 200),
+    ("GET", "/skiff/v1/token-proofs", EVERYONE, 200),
     ("POST", "/skiff/v1/join", set(), None),  # takes its credential from the body: credentials_in_the_body
     ("POST", "/skiff/v1/node-certificate", EVERYONE, 422),  # the same
     ("GET", "/skiff/v1/status", URL_READERS | {"server"}, 200),
@@ -39,7 +40,9 @@ API_ROUTES = [
 ]
 KUBELET_ROUTES = [
     *(("GET", path, KUBELET_READERS, 200) for path in ("/healthz", "/pods", "/runningpods", "/runningpods/", "/configz", "/stats/summary",
-                                                       "/metrics", "/metrics/resource", "/metrics/cadvisor")),
+                                                       "/metrics", "/metrics/resource", "/metrics/cadvisor", "/metrics/probes",
+                                                       "/metrics/slis", "/pods/", "/released-volumes")),
+    *(("GET", path, KUBELET_READERS, None) for path in ("/logs", "/logs/absent")),
     ("GET", "/containerLogs/default/absent/a", KUBELET_READERS, 404),
     *((method, f"/{stream}/default/absent{container}", KUBELET_ADMINS, 404) for method in ("GET", "POST")
       for stream, container in (("exec", "/a"), ("attach", "/a"), ("portForward", ""))),
@@ -64,7 +67,7 @@ def start():
     for role, flags in ("agent", ["--agent"]), ("server", []):
         tokens[role] = cluster.skiff_command("token", "create", "--data-dir", str(work), *flags).stdout.strip().split("::")[2]
     cluster.kubectl("create", "serviceaccount", "robot")
-    for name, rule in ("urls", "--non-resource-url=*"), ("nodes", "--resource=nodes/proxy,nodes/stats,nodes/metrics"):
+    for name, rule in ("urls", "--non-resource-url=*"), ("nodes", "--resource=nodes/proxy,nodes/stats,nodes/metrics,nodes/log"):
         cluster.kubectl("create", "clusterrole", name, "--verb=get", rule)
         cluster.kubectl("create", "clusterrolebinding", name, "--clusterrole", name, "--user", name)
     openssl("req", "-x509", *NEW_KEY, "-subj", "/CN=skiff-ca", "-keyout", work / "foreign.key", "-out", work / "foreign.crt")
