@@ -109,21 +109,22 @@ Task<Result<void>> Converter::convert(const api::Resource* from, api::ResourcePt
   co_return Result<void>();
 }
 
-Task<Result<VersionedAttributes>> Converter::show(api::ResourcePtr asked,
+Task<Result<VersionedAttributes>> Converter::show(api::ResourcePtr requested_resource,
                                                   const AdmissionRequest* request) {
   VersionedAttributes out;
-  out.asked = asked;
+  out.requested_resource = requested_resource;
   if (request->object) out.object = *request->object;
   if (request->old) out.old = *request->old;
-  SKIFF_CO_CHECK(co_await convert(request->resource, asked, &out.object));
-  SKIFF_CO_CHECK(co_await convert(request->resource, asked, &out.old));
+  SKIFF_CO_CHECK(co_await convert(request->resource, requested_resource, &out.object));
+  SKIFF_CO_CHECK(co_await convert(request->resource, requested_resource, &out.old));
   co_return out;
 }
 
 Task<Result<void>> Converter::convert_back(VersionedAttributes shown,
                                            const AdmissionRequest* request) {
   // The target's resource keeps the stored version of its kind alive.
-  SKIFF_CO_CHECK(co_await convert(shown.asked.get(), request->resource, &shown.object));
+  SKIFF_CO_CHECK(
+      co_await convert(shown.requested_resource.get(), request->resource, &shown.object));
   *request->object = std::move(shown.object);
   co_return Result<void>();
 }

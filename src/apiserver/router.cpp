@@ -136,7 +136,7 @@ Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange
       done = co_await handlers_.connect.serve(&c, exchange);
     }
   }
-  if (!done && !exchange->answered()) co_await reject(std::move(c), exchange, done.error());
+  if (!done && !exchange->responded()) co_await reject(std::move(c), exchange, done.error());
 }
 
 }  // namespace skiff::apiserver

@@ -9,10 +9,10 @@ WallTime OffsetClock::wall() const noexcept {
          std::chrono::duration_cast<std::chrono::microseconds>(clock_.now() - at_);
 }
 
-bool OffsetClock::observe_time(WallTime notified, Duration tolerance) {
+bool OffsetClock::observe_time(WallTime reported, Duration tolerance) {
   reference_time_.reset();
-  if (std::chrono::abs(clock_.wall() - notified) <= tolerance) return false;
-  reference_time_ = notified;
+  if (std::chrono::abs(clock_.wall() - reported) <= tolerance) return false;
+  reference_time_ = reported;
   at_ = clock_.now();
   return true;
 }

@@ -168,14 +168,14 @@ Task<void> Dashboard::handle(http::Request request, http::Exchange& exchange) {
   } else if (asset != nullptr && request.method == http::Method::get) {
     response = asset_response(*asset);
   } else if (request.path.starts_with("/page/") && !http::is_upgrade_request(request)) {
-    auto answered = co_await impl_->send_request(std::move(request));
-    response = answered ? json(200, *answered) : rejection(answered.error());
+    auto responded = co_await impl_->send_request(std::move(request));
+    response = responded ? json(200, *responded) : rejection(responded.error());
   } else if (!impl_->sessions.is_valid(token_of(request.headers))) {
     response = rejection(Impl::no_session());
   } else {
     const Result<void> passed =
         co_await pass(impl_->env, impl_->options.cluster, std::move(request), &exchange);
-    if (passed || exchange.answered()) co_return;
+    if (passed || exchange.responded()) co_return;
     response = rejection(passed.error());
   }
   add_security_headers(response);

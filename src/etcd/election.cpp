@@ -183,9 +183,9 @@ Task<void> EtcdElection::keep() {
     co_await env_.clock->sleep_for(std::min(left, options_.lease / 3));
     const TimePoint begun = env_.clock->now();
     if (begun >= until_) break;
-    Task<Result<Duration>> asking = renew(lease_);
+    Task<Result<Duration>> pending_call = renew(lease_);
     const auto ttl = co_await with_timeout(*env_.clock, until_ - begun, std::string("etcd's lease"),
-                                           std::move(asking));
+                                           std::move(pending_call));
     if (ttl && *ttl <= Duration::zero()) break;
     if (ttl) until_ = std::max(until_, begun + *ttl);
     if (!ttl) log::warn("etcd", "failed to renew the leader lease", {{"error", ttl.error()}});

@@ -182,16 +182,17 @@ Task<Result<std::vector<store::Record>>> EtcdLog::history(store::Range range, Re
   std::string key = range.begin;
   key += '\0';
   if (range.end == key) {
-    auto notified = co_await key_history(range.begin, after, *last);
-    if (notified) {
-      if (limit != 0 && notified->size() > limit) notified->resize(limit);
-      co_return notified;
+    auto past_events = co_await key_history(range.begin, after, *last);
+    if (past_events) {
+      if (limit != 0 && past_events->size() > limit) past_events->resize(limit);
+      co_return past_events;
     }
-    if (notified.error().code != Code::not_found) co_return co_await as_expired(notified.error());
+    if (past_events.error().code != Code::not_found)
+      co_return co_await as_expired(past_events.error());
   }
-  auto notified = co_await range_history(std::move(range), after, *last, limit);
-  if (!notified) co_return co_await as_expired(notified.error());
-  co_return notified;
+  auto past_events = co_await range_history(std::move(range), after, *last, limit);
+  if (!past_events) co_return co_await as_expired(past_events.error());
+  co_return past_events;
 }
 
 Task<Result<store::Record>> EtcdLog::erased_at(Revision at) {

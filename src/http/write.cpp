@@ -126,11 +126,11 @@ std::string gzip(const Buffers& body) {
   const auto deflate_all = [&](int flush) {
     for (;;) {
       if (used == out.size()) out.resize(out.size() * 2);
-      const std::size_t room = std::min<std::size_t>(out.size() - used, UINT32_MAX);
+      const std::size_t capacity = std::min<std::size_t>(out.size() - used, UINT32_MAX);
       z.next_out = reinterpret_cast<Bytef*>(out.data() + used);
-      z.avail_out = static_cast<uInt>(room);
+      z.avail_out = static_cast<uInt>(capacity);
       const int state = deflate(&z, flush);
-      used += room - z.avail_out;
+      used += capacity - z.avail_out;
       if (flush == Z_FINISH ? state == Z_STREAM_END : z.avail_in == 0 && z.avail_out > 0) return;
     }
   };

@@ -240,8 +240,8 @@ std::vector<Value> Catalog::take() {
   }
   Value fresh = Value::object(), gone = Value::object();
   for (const auto& [name, endpoints] : pools_) {
-    const auto notified = sent_pools_.find(name);
-    if (notified != sent_pools_.end() && notified->second == endpoints) continue;
+    const auto previous = sent_pools_.find(name);
+    if (previous != sent_pools_.end() && previous->second == endpoints) continue;
     Value list = Value::array();
     for (const std::string& endpoint : endpoints) list.push_back(endpoint);
     fresh.set(name, std::move(list));

@@ -48,13 +48,13 @@ struct Ingress::State {
     group->spawn("gateways", catalog.watch_gateways(group));
     for (;;) {
       catalog.refresh(*group);
-      const Result<void> notified = co_await report();
-      if (!notified) {
-        if (notified.error().message != failure) {
+      const Result<void> reported = co_await report();
+      if (!reported) {
+        if (reported.error().message != failure) {
           log::warn("ingress", "failed to serve Ingresses on this node",
-                    {{"error", notified.error()}});
+                    {{"error", reported.error()}});
         }
-        failure = notified.error().message;
+        failure = reported.error().message;
         co_await env.clock->sleep_for(kRetry);
         continue;
       }

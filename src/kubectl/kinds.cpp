@@ -24,7 +24,7 @@ struct Words {
 struct DiscoveryCache {
   Words words;
   std::deque<Resource> kinds;
-  bool asked = false;
+  bool fetched = false;
 };
 
 DiscoveryCache& learned() {
@@ -93,8 +93,8 @@ Error guess(Error error) {
 const std::deque<Resource>& discovered_kinds() { return learned().kinds; }
 
 Task<Result<void>> discover_kinds(Session* s) {
-  if (learned().asked) co_return Result<void>();
-  learned().asked = true;
+  if (learned().fetched) co_return Result<void>();
+  learned().fetched = true;
   const std::string accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
   SKIFF_CO_TRY(const auto response, co_await s->get("/apis", accept));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);

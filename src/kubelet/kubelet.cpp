@@ -211,9 +211,10 @@ class Kubelet::Impl {
     PluginWatcher::Handler storage;
     storage.added = [this](Plugin p) { return drivers_.add(p.name, p.endpoint); };
     storage.removed = [this](Plugin p) -> Task<void> {
-      const Result<void> notified = co_await drivers_.remove(p.name);
-      if (!notified)
-        log::warn("kubelet", "failed to remove driver from CSINode", {{"error", notified.error()}});
+      const Result<void> unregistered = co_await drivers_.remove(p.name);
+      if (!unregistered)
+        log::warn("kubelet", "failed to remove driver from CSINode",
+                  {{"error", unregistered.error()}});
     };
     PluginWatcher::Handler devices;
     devices.added = [this](Plugin p) { return claims_.add(std::move(p)); };

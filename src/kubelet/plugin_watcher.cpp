@@ -36,8 +36,9 @@ std::map<std::string, std::string> sockets_in(const std::string& directory) {
 }  // namespace
 
 Task<Result<void>> PluginWatcher::introduce(std::string socket, PluginEntry* known) {
-  auto asking = grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kTimeout);
-  SKIFF_CO_TRY(const std::string response, co_await std::move(asking));
+  auto pending_call =
+      grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kTimeout);
+  SKIFF_CO_TRY(const std::string response, co_await std::move(pending_call));
   SKIFF_CO_TRY(const auto info, grpc::Fields::read(response));
   Plugin plugin{info.text(1), info.text(2), info.text(3), info.texts(4)};
   if (plugin.endpoint.empty()) plugin.endpoint = socket;
@@ -52,10 +53,10 @@ Task<Result<void>> PluginWatcher::introduce(std::string socket, PluginEntry* kno
   auto telling =
       grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
                  verdict.take(), kTimeout);
-  const auto notified = co_await std::move(telling);
-  if (!notified)
+  const auto acknowledged = co_await std::move(telling);
+  if (!acknowledged)
     log::debug("kubelet", "failed to notify plugin of its registration status",
-               {{"error", notified.error()}});
+               {{"error", acknowledged.error()}});
   known->plugin = std::move(plugin);
   co_return taken;
 }

@@ -11,8 +11,8 @@ constexpr std::uint32_t kEvents =
 
 Task<void> read_notices(asio::posix::stream_descriptor* from, bool* changed) {
   char buffer[4096];
-  const auto room = asio::buffer(buffer);
-  co_await from->async_read_some(room, asio::use_awaitable);
+  const auto target = asio::buffer(buffer);
+  co_await from->async_read_some(target, asio::use_awaitable);
   *changed = true;
 }
 

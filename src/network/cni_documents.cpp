@@ -88,11 +88,12 @@ Value request(const Value& config, const Value& plugin, const Value& capabilitie
   out.set("cniVersion", config["cniVersion"]);
   out.set("name", config["name"]);
   if (!previous.is_null()) out.set("prevResult", previous);
-  Value notified;
+  Value runtime_config;
   for (const auto& [name, wanted] : plugin["capabilities"].members()) {
-    if (wanted.as_bool() && !capabilities[name].is_null()) notified.set(name, capabilities[name]);
+    if (wanted.as_bool() && !capabilities[name].is_null())
+      runtime_config.set(name, capabilities[name]);
   }
-  if (!notified.is_null()) out.set("runtimeConfig", std::move(notified));
+  if (!runtime_config.is_null()) out.set("runtimeConfig", std::move(runtime_config));
   return out;
 }
 

@@ -88,15 +88,15 @@ std::string derive_scrypt(std::string_view passphrase, std::string_view salt, in
 // ChaCha20-Poly1305 (RFC 8439) with one key.
 class Cipher {
  public:
-  Cipher(const Secret& key, bool seals) : context_(EVP_CIPHER_CTX_new()), seals_(seals) {
+  Cipher(const Secret& key, bool encrypts) : context_(EVP_CIPHER_CTX_new()), encrypts_(encrypts) {
     must(context_ && EVP_CipherInit_ex(context_.get(), EVP_chacha20_poly1305(), nullptr,
-                                       raw(key.text), nullptr, seals ? 1 : 0) == 1,
+                                       raw(key.text), nullptr, encrypts ? 1 : 0) == 1,
          "initialize a cipher");
   }
 
   std::string encrypt(const Nonce& nonce, std::string_view text) {
     std::string out(text.size() + kTag, '\0');
-    SKIFF_ENSURE(seals_ && run(nonce, text, out), "encryption failed");
+    SKIFF_ENSURE(encrypts_ && run(nonce, text, out), "encryption failed");
     must(EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_GET_TAG, kTag, raw(out) + text.size()) ==
              1,
          "seal");
@@ -121,7 +121,7 @@ class Cipher {
 
  private:
   bool run(const Nonce& nonce, std::string_view text, std::string& out) {
-    if (seals_) {
+    if (encrypts_) {
       must(EVP_CipherInit_ex(context_.get(), nullptr, nullptr, nullptr, nonce.data(), -1) == 1,
            "set a cipher's nonce");
     }
@@ -134,7 +134,7 @@ class Cipher {
   }
 
   CipherPtr context_;
-  bool seals_;
+  bool encrypts_;
 };
 
 // The nonce encodes the chunk number and the last-chunk flag.

@@ -75,10 +75,10 @@ int length(std::string_view s) { return static_cast<int>(s.size()); }
 
 // Adds the associated data: version, key ID and name.
 void authenticate(EVP_CIPHER_CTX* context, std::string_view head, std::string_view name,
-                  bool sealing) {
+                  bool encrypting) {
   int ignored = 0;
   for (const std::string_view part : {head, name}) {
-    const int done = sealing
+    const int done = encrypting
                          ? EVP_EncryptUpdate(context, nullptr, &ignored, bytes(part), length(part))
                          : EVP_DecryptUpdate(context, nullptr, &ignored, bytes(part), length(part));
     must(done == 1, "authenticate");

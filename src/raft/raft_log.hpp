@@ -127,7 +127,7 @@ class RaftLogImpl final : public RaftLog {
   // Returns true if this server is leader but has not yet applied all earlier entries.
   bool is_catching_up() const { return leading() && !closing_ && applied_ < term_first_; }
   Task<bool> ready();
-  void answer(FrameType type, Id to, std::uint64_t request, const OpResults& verdicts);
+  void respond(FrameType type, Id to, std::uint64_t request, const OpResults& verdicts);
 
   // raft_members.cpp
   Task<Result<void>> change(Verb verb, Server server);
@@ -175,7 +175,7 @@ class RaftLogImpl final : public RaftLog {
   InnerLog inner_;
   Requests requests_;
   SeenRequests seen_;
-  std::size_t answering_ = 0;  // peer requests being handled
+  std::size_t responses_in_progress_ = 0;  // peer requests being handled
   LeadershipRounds rounds_;
   Transfers transfers_;
   Peers peers_;

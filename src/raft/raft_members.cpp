@@ -103,7 +103,7 @@ Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
 
 Task<void> RaftLogImpl::handle_change(FrameHeader header, std::uint64_t request, Verb verb,
                                       Server server) {
-  ++answering_;
+  ++responses_in_progress_;
   Result<void> outcome = not_leader_error();
   if (co_await ready()) {
     if (verb == Verb::remove && server.id == options_.id) {
@@ -112,14 +112,14 @@ Task<void> RaftLogImpl::handle_change(FrameHeader header, std::uint64_t request,
       outcome = co_await change_as_leader(verb, server);
     }
   }
-  --answering_;
+  --responses_in_progress_;
   OpResults verdicts;
   if (outcome) {
     verdicts.emplace_back(store::Revision{0});
   } else {
     verdicts.emplace_back(outcome.error());
   }
-  answer(FrameType::changed, header.from, request, verdicts);
+  respond(FrameType::changed, header.from, request, verdicts);
 }
 
 Task<Result<void>> RaftLogImpl::change_as_leader(Verb verb, Server server) {
@@ -215,9 +215,9 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
   std::erase_if(all, [&](const Server& s) { return s.id == id; });
   const auto outcome = co_await submit_servers(std::move(all));
   if (outcome) {
-    std::string notified;
-    put_number(notified, core_.term());
-    send_frame_to(FrameType::stranger, gone, notified);
+    std::string sent_notice;
+    put_number(sent_notice, core_.term());
+    send_frame_to(FrameType::stranger, gone, sent_notice);
   }
   co_return outcome;
 }

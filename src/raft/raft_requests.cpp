@@ -34,7 +34,7 @@ Task<Result<OpResults>> RaftLogImpl::pending_batch(FrameType type, std::string p
   put_fixed64(body, request.number());
   body += payload;
   send_frame_to(type, *to, body);
-  auto waiting = request.answered();
+  auto waiting = request.responded();
   const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
                                              "request to the leader", std::move(waiting));
   if (outcome) co_return request.take_results();
@@ -78,15 +78,15 @@ void RaftLogImpl::receive_response(std::string_view payload) {
   const std::uint64_t number = in.fixed(8);
   OpResults verdicts;
   if (get_results(in, verdicts) && in.done()) {
-    requests_.answer(number, std::move(verdicts));
+    requests_.respond(number, std::move(verdicts));
   } else {
-    requests_.answer(number, unknown("the leader's response is corrupt"));
+    requests_.respond(number, unknown("the leader's response is corrupt"));
   }
 }
 
 // --- Incoming requests.
 
-void RaftLogImpl::answer(FrameType type, Id to, std::uint64_t request, const OpResults& verdicts) {
+void RaftLogImpl::respond(FrameType type, Id to, std::uint64_t request, const OpResults& verdicts) {
   std::string body;
   put_fixed64(body, request);
   put_results(body, verdicts);
@@ -102,7 +102,7 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
   WireReader in(payload);
   const std::uint64_t number = in.fixed(8);
   if (!in.ok() || !seen_.first_time(header.from, number)) return;
-  const bool busy = answering_ >= options_.max_requests;
+  const bool busy = responses_in_progress_ >= options_.max_requests;
   const bool elsewhere = leader_role() != LeaderRole::here && !is_catching_up();
   const Error reason =
       busy ? Error{Code::too_many_requests, "the leader is busy; the request was not applied"}
@@ -112,7 +112,7 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
     if (!ops) {
       throttled_log_(header.address, "invalid message from Raft peer", ops.error());
     } else if (busy || elsewhere) {
-      answer(FrameType::verdicts, header.from, number, OpResults(ops->size(), reason));
+      respond(FrameType::verdicts, header.from, number, OpResults(ops->size(), reason));
     } else {
       tasks_.spawn("raft forwarded", handle_forward(header, number, std::move(*ops)));
     }
@@ -120,7 +120,7 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
   }
   if (header.type == FrameType::read) {
     if (busy || elsewhere) {
-      answer(FrameType::revision, header.from, number, OpResults(1, reason));
+      respond(FrameType::revision, header.from, number, OpResults(1, reason));
     } else {
       tasks_.spawn("raft read", handle_read(header, number));
     }
@@ -132,7 +132,7 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
   server.address = in.bytes();
   if (!in.done() || verb < 1 || verb > 3) return;
   if (busy || elsewhere) {
-    answer(FrameType::changed, header.from, number, OpResults(1, reason));
+    respond(FrameType::changed, header.from, number, OpResults(1, reason));
   } else {
     tasks_.spawn("raft change", handle_change(header, number, static_cast<Verb>(verb), server));
   }
@@ -140,7 +140,7 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
 
 Task<void> RaftLogImpl::handle_forward(FrameHeader header, std::uint64_t request,
                                        std::vector<Op> ops) {
-  ++answering_;
+  ++responses_in_progress_;
   OpResults verdicts;
   const std::size_t count = ops.size();
   if (user_ != nullptr && co_await ready()) {
@@ -148,17 +148,17 @@ Task<void> RaftLogImpl::handle_forward(FrameHeader header, std::uint64_t request
   } else {
     verdicts.assign(count, not_leader_error());
   }
-  --answering_;
-  answer(FrameType::verdicts, header.from, request, verdicts);
+  --responses_in_progress_;
+  respond(FrameType::verdicts, header.from, request, verdicts);
 }
 
 Task<void> RaftLogImpl::handle_read(FrameHeader header, std::uint64_t request) {
-  ++answering_;
+  ++responses_in_progress_;
   OpResults verdicts;
   (void)co_await ready();
   verdicts.push_back(co_await confirm_leadership());
-  --answering_;
-  answer(FrameType::revision, header.from, request, verdicts);
+  --responses_in_progress_;
+  respond(FrameType::revision, header.from, request, verdicts);
 }
 
 // --- Read index (dissertation, 6.4). The leader records its commit index and confirms with a

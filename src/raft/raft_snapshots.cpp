@@ -103,12 +103,12 @@ Task<Result<void>> RaftLogImpl::wait_installed(Id to, Transfers::Outgoing out, s
     co_return Result<void>();
   };
   for (int silent = 0; silent < kFewer && leading(); ++silent) {
-    const std::uint64_t received = out->answers();
+    const std::uint64_t received = out->ack_count();
     auto waiting = wait(this, to, out.get());
     const auto done =
         co_await with_timeout(*env_.clock, kRepeat, "snapshot installation", std::move(waiting));
     if (done) co_return Result<void>();
-    if (out->answers() != received) silent = -1;
+    if (out->ack_count() != received) silent = -1;
     send_frame(FrameType::snapshot, to, last);
   }
   co_return Error{Code::unavailable, "the peer has not installed the snapshot"};

@@ -333,9 +333,9 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
     const TimePoint now = env_.clock->now();
     if (!peer.notified_non_member || now - *peer.notified_non_member > std::chrono::seconds(1)) {
       peer.notified_non_member = now;
-      std::string notified;
-      put_number(notified, core_.term());
-      send_frame(FrameType::stranger, header.from, notified);
+      std::string sent_notice;
+      put_number(sent_notice, core_.term());
+      send_frame(FrameType::stranger, header.from, sent_notice);
     }
     return;
   }

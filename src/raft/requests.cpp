@@ -10,14 +10,14 @@ Requests::PendingRequest Requests::pending_batch() {
   return PendingRequest(*this, number, std::move(request));
 }
 
-void Requests::answer(std::uint64_t number, Result<OpResults> answer) {
+void Requests::respond(std::uint64_t number, Result<OpResults> result) {
   const auto it = open_.find(number);
   if (it == open_.end() || it->second->waiter->done) return;
-  if (answer) {
-    it->second->verdicts = std::move(*answer);
+  if (result) {
+    it->second->verdicts = std::move(*result);
     it->second->waiter->finish({});
   } else {
-    it->second->waiter->finish(answer.error());
+    it->second->waiter->finish(result.error());
   }
 }
 

@@ -29,7 +29,7 @@ class Requests {
     PendingRequest(const PendingRequest&) = delete;
     PendingRequest& operator=(const PendingRequest&) = delete;
     std::uint64_t number() const { return number_; }
-    Task<Result<void>> answered() const { return wait_for(request_->waiter); }
+    Task<Result<void>> responded() const { return wait_for(request_->waiter); }
     OpResults take_results() { return std::move(request_->verdicts); }  // once answered
 
    private:
@@ -44,7 +44,7 @@ class Requests {
   std::size_t size() const { return open_.size(); }
   PendingRequest pending_batch();
   // Ignores responses to unknown or completed requests.
-  void answer(std::uint64_t number, Result<OpResults> answer);
+  void respond(std::uint64_t number, Result<OpResults> result);
   void fail_all(const Error& reason);
 
  private:

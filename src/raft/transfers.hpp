@@ -27,7 +27,7 @@ class OutgoingSnapshot {
   const std::deque<std::string>& unacknowledged() const { return unacknowledged_; }
   std::uint64_t acknowledged() const { return acknowledged_; }  // parts
   // The number of responses, including those without progress.
-  std::uint64_t answers() const { return ack_count_; }
+  std::uint64_t ack_count() const { return ack_count_; }
   void acknowledge(std::uint64_t transfer, std::uint64_t parts);
   // Until more than `parts` are acknowledged, or it is stopped.
   Task<Result<void>> wait_beyond(std::uint64_t parts);

@@ -57,9 +57,9 @@ Error rejection(int status, const std::string& body, const std::string& what) {
     if (path == "Error/Message") message = plain(text);
     if (path == "Error/Region") region = plain(text);
   };
-  const bool notified = read_xml(body, each).has_value() && !code.empty();
+  const bool is_parsed = read_xml(body, each).has_value() && !code.empty();
   std::string out = what + ": ";
-  if (!notified) {
+  if (!is_parsed) {
     out += "the server returned " + std::to_string(status) + " " +
            std::string(http::reason_of(status));
     if (status / 100 == 3)

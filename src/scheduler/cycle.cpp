@@ -35,7 +35,7 @@ void Cycle::next(const PodInfo& pod) {
 }
 
 bool Cycle::keeps(const Plugin& plugin) const {
-  return !filter_results_.empty() && plugin.sharing() == Sharing::answers;
+  return !filter_results_.empty() && plugin.sharing() == Sharing::results;
 }
 
 void Cycle::choose_filters() {

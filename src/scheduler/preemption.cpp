@@ -183,8 +183,8 @@ Budget Budget::from(const api::Object& budget) {
   return out;
 }
 
-Preemption make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded, const Budgets& budgets,
-                     std::uint64_t tie_breaker) {
+Preemption select_victims(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
+                          const Budgets& budgets, std::uint64_t tie_breaker) {
   return best_of(find_candidates(cycle, crowded, budgets, tie_breaker), cycle.snapshot());
 }
 

@@ -31,8 +31,8 @@ struct Preemption {
 // Finds the best node for preemption: fewest PDB violations, then lowest victim priority, then
 // fewest victims. `crowded` lists the nodes where removing pods might help. Leaves the snapshot
 // unchanged.
-Preemption make_room(Cycle& cycle, const std::vector<NodeInfo*>& crowded, const Budgets& budgets,
-                     std::uint64_t tie_breaker);
+Preemption select_victims(Cycle& cycle, const std::vector<NodeInfo*>& crowded,
+                          const Budgets& budgets, std::uint64_t tie_breaker);
 
 // The two phases of make_room(), for calling extenders in between. Nodes and pods deleted meanwhile
 // are skipped.

@@ -136,17 +136,17 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
     message += " preemption: not eligible due to a terminating pod on the nominated node.";
     return pod->nominated_node;
   }
-  const Preemption room = placement.agreed
-                              ? select_candidate(*placement.agreed, snapshot_, budgets_)
-                              : make_room(profile.templates->cycle_for(pod), placement.crowded,
-                                          budgets_, env_.random->next());
-  if (room.node == nullptr) {
-    message += " preemption: " + room.message;
+  const Preemption preemption_plan =
+      placement.agreed ? select_candidate(*placement.agreed, snapshot_, budgets_)
+                       : select_victims(profile.templates->cycle_for(pod), placement.crowded,
+                                        budgets_, env_.random->next());
+  if (preemption_plan.node == nullptr) {
+    message += " preemption: " + preemption_plan.message;
     snapshot_.clear_nomination(pod->uid);
     return "";
   }
-  const std::string& node = room.node->name;
-  for (const PodInfoPtr& victim : room.victims) {
+  const std::string& node = preemption_plan.node->name;
+  for (const PodInfoPtr& victim : preemption_plan.victims) {
     snapshot_.mark_victim(victim->uid);
     batch.add(disruption_target(*victim, profile.name, env_.clock->wall()), {});
     batch.add(removal(*victim), {Attempt::Action::preemption, victim, ""});
@@ -154,7 +154,7 @@ std::string Scheduler::Impl::preempt(ProfileState& profile, const PodInfoPtr& po
                           "Preempted by pod " + pod->uid + " on node " + node);
   }
   // Clear the nominations of lower-priority pods on this node.
-  const std::vector<PodInfoPtr> others = room.node->nominated;
+  const std::vector<PodInfoPtr> others = preemption_plan.node->nominated;
   for (const PodInfoPtr& other : others) {
     if (other->priority >= pod->priority) continue;
     snapshot_.clear_nomination(other->uid);

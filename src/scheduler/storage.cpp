@@ -133,22 +133,23 @@ std::string_view Storage::conflict_reason(const api::Object& claim, const NodeIn
   if (!storage_class) return kNothing;
   const bool makes = (*storage_class)["provisioner"].as_string() != "kubernetes.io/no-provisioner";
   if (!makes || !is_allowed((*storage_class)["allowedTopologies"], node)) return kNothing;
-  return has_room(claim, *storage_class, node) ? "" : "node(s) did not have enough free storage";
+  return has_capacity(claim, *storage_class, node) ? ""
+                                                   : "node(s) did not have enough free storage";
 }
 
 // Only drivers that opt in report their capacity ("Storage Capacity").
-bool Storage::has_room(const api::Object& claim, const api::Object& storage_class,
-                       const NodeInfo& node) const {
+bool Storage::has_capacity(const api::Object& claim, const api::Object& storage_class,
+                           const NodeInfo& node) const {
   const ObjectPtr driver = drivers_.get("", storage_class["provisioner"].as_string());
   if (!driver || !(*driver)["spec"]["storageCapacity"].as_bool()) return true;
   const api::Quantity size = api::storage_size(claim["spec"]["resources"]["requests"]);
   const auto all = capacities_.by_index(kCapacityByClass, storage_class.name());
   return std::ranges::any_of(all, [&](const ObjectPtr& c) {
     const Value& limit = (*c)["maximumVolumeSize"];
-    const auto room =
+    const auto capacity_left =
         api::Quantity::parse((limit.is_null() ? (*c)["capacity"] : limit).as_string());
     const auto near = api::LabelSelector::from((*c)["nodeTopology"]);
-    return room && *room >= size && near && near->matches(node.labels);
+    return capacity_left && *capacity_left >= size && near && near->matches(node.labels);
   });
 }
 

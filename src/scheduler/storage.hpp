@@ -47,8 +47,8 @@ class Storage {
 
  private:
   // Returns true if the class's driver has capacity for the PVC in the node's topology.
-  bool has_room(const api::Object& claim, const api::Object& storage_class,
-                const NodeInfo& node) const;
+  bool has_capacity(const api::Object& claim, const api::Object& storage_class,
+                    const NodeInfo& node) const;
 
   client::Informer& claims_;
   client::Informer& volumes_;

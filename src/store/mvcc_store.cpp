@@ -322,18 +322,18 @@ Task<void> MvccStore::write_batches() {
 }
 
 void MvccStore::fail(Batch& batch, const Error& error) {
-  const Error notified{Code::unavailable, error.message, error.details};
+  const Error client_error{Code::unavailable, error.message, error.details};
   if (!failing_) {
     log::error("store",
                "failed to write to the datastore; reads continue and the next write retries",
-               {{"error", notified.message}});
+               {{"error", client_error.message}});
   }
-  failing_ = notified;
+  failing_ = client_error;
   metrics_.failures.add();
   pending_.clear();
-  finish(batch, notified);
+  finish(batch, client_error);
   // The next batch was validated against state that is now rolled back.
-  if (const auto later = std::exchange(gathering_, nullptr)) finish(*later, notified);
+  if (const auto later = std::exchange(gathering_, nullptr)) finish(*later, client_error);
 }
 
 void MvccStore::finish(Batch& batch, std::optional<Error> error) {

@@ -30,7 +30,7 @@ struct Connection {
   int fd = -1;
   SSL* tls = nullptr;
   std::size_t matched = 0;  // how much of the pattern the last bytes were
-  bool answered = false;
+  bool responded = false;
   bool expired = false;
   bool ended = false;
 };
@@ -87,8 +87,8 @@ class Load {
       ::epoll_ctl(epoll_, EPOLL_CTL_ADD, connections_[i].fd, &e);
       turn(0);
     }
-    while (answered_ < connections_.size() && ended_ == 0) turn(100);
-    std::printf("open %zu\n", answered_);
+    while (responded_ < connections_.size() && ended_ == 0) turn(100);
+    std::printf("open %zu\n", responded_);
     std::fflush(stdout);
   }
 
@@ -123,9 +123,9 @@ class Load {
         if (!c.expired) ++ended_;
         return;
       }
-      if (!c.answered) {
-        c.answered = true;
-        ++answered_;
+      if (!c.responded) {
+        c.responded = true;
+        ++responded_;
       }
       const bool expired = c.expired;
       const std::size_t events = count(c, {buffer, static_cast<std::size_t>(n)});
@@ -150,7 +150,7 @@ class Load {
 
   std::vector<Connection> connections_;
   int epoll_;
-  std::size_t answered_ = 0;
+  std::size_t responded_ = 0;
   std::size_t ended_ = 0;
   std::size_t events_ = 0;
   Clock::time_point first_, last_;

@@ -207,7 +207,7 @@ TEST_CASE("pods and the node resolve names") {
   }
 }
 
-TEST_CASE("other names are asked of other servers, by TCP where the answer is long") {
+TEST_CASE("external names are forwarded upstream, with TCP fallback for long responses") {
   SKIP_UNLESS_ABLE();
   Names names;
   const Message part = names.send_request(names.client, "big.example", false, false);

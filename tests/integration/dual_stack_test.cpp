@@ -138,7 +138,7 @@ constexpr const char* kPorts =
 
 }  // namespace
 
-TEST_CASE("pods with an address of each family") {
+TEST_CASE("dual-stack pods get an address of each IP family") {
   SKIP_UNLESS_ABLE();
   World w("10.42.0.0/16,fd00:42::/56", "10.43.0.0/16,fd00:43::/112", "10.42.0.0/24,fd00:42::/64");
   CHECK(w.pods[0].address.address.to_string() == "10.42.0.2");
@@ -158,7 +158,7 @@ TEST_CASE("pods with an address of each family") {
   CHECK(again.attachments()[0].address.all() == w.pods[0].address.all());
 }
 
-TEST_CASE("a cluster of IPv6 alone", "[services]") {
+TEST_CASE("an IPv6-only cluster", "[services]") {
   SKIP_UNLESS_ABLE();
   World w("fd00:42::/56", "fd00:43::/112", "fd00:42::/64");
   CHECK(w.pods[0].address.address.to_string() == "fd00:42::2");
@@ -168,7 +168,7 @@ TEST_CASE("a cluster of IPv6 alone", "[services]") {
   CHECK(lab::spread(w.pods[3].space, "fd00:43::a", 80, 60).size() == 3);
 }
 
-TEST_CASE("services in both families", "[services]") {
+TEST_CASE("dual-stack Services", "[services]") {
   SKIP_UNLESS_ABLE();
   World w("10.42.0.0/16,fd00:42::/56", "10.43.0.0/16,fd00:43::/112", "10.42.0.0/24,fd00:42::/64");
   const std::string both = "clusterIP: 10.43.0.9, clusterIPs: [10.43.0.9, \"fd00:43::9\"], ";
@@ -207,7 +207,7 @@ TEST_CASE("services in both families", "[services]") {
   }
 }
 
-TEST_CASE("policies close both families") {
+TEST_CASE("NetworkPolicies apply to both IP families") {
   SKIP_UNLESS_ABLE();
   World w("10.42.0.0/16,fd00:42::/56", "10.43.0.0/16,fd00:43::/112", "10.42.0.0/24,fd00:42::/64");
   const auto apply = [&](const std::string& name, const std::string& spec) {
@@ -235,7 +235,7 @@ TEST_CASE("policies close both families") {
   }
 }
 
-TEST_CASE("pods cannot claim each other's IPv6 addresses") {
+TEST_CASE("pods cannot spoof each other's IPv6 addresses") {
   SKIP_UNLESS_ABLE();
   World w("10.42.0.0/16,fd00:42::/56", "10.43.0.0/16,fd00:43::/112", "10.42.0.0/24,fd00:42::/64");
   // Pod a takes the address of b beside its own, and sends from there.

@@ -6,7 +6,7 @@ using namespace skiff;
 using namespace skiff::etcd;
 using namespace skiff::etcd::test;
 
-TEST_CASE("two servers write and see the same") {
+TEST_CASE("two servers see each other's writes") {
   TestNetwork lab;
   Server& a = lab.add();
   Server& b = lab.add();
@@ -77,7 +77,7 @@ TEST_CASE("two servers write and see the same") {
   lab.run(body);
 }
 
-TEST_CASE("a counter that two servers raise loses nothing") {
+TEST_CASE("concurrent increments from two servers are not lost") {
   TestNetwork lab;
   Server& a = lab.add();
   Server& b = lab.add();
@@ -107,7 +107,7 @@ TEST_CASE("a counter that two servers raise loses nothing") {
   lab.run(body);
 }
 
-TEST_CASE("etcd is killed and comes back: the watch goes on without gap or repeat") {
+TEST_CASE("a watch resumes without gaps or duplicates after etcd restarts") {
   TestNetwork lab;
   Server& a = lab.add();
   Server& b = lab.add();
@@ -174,7 +174,7 @@ TEST_CASE("values up to etcd's limit") {
   lab.run(body);
 }
 
-TEST_CASE("compaction: history ends, and who was away too long reads anew") {
+TEST_CASE("a server that falls behind compaction reloads the state") {
   TestNetwork lab;
   Server& a = lab.add();
   EtcdOptions slow = lab.options();
@@ -208,7 +208,7 @@ TEST_CASE("compaction: history ends, and who was away too long reads anew") {
   lab.run(body);
 }
 
-TEST_CASE("endpoints that are dead or wrong") {
+TEST_CASE("unreachable and invalid etcd endpoints") {
   TestNetwork lab;
   Server& ready = lab.add();
   EtcdOptions one_dead = lab.options();
@@ -233,7 +233,7 @@ TEST_CASE("endpoints that are dead or wrong") {
   lab.run(body);
 }
 
-TEST_CASE("one server leads; another follows when it goes") {
+TEST_CASE("leader election fails over to another server") {
   TestNetwork lab;
   Server& ready = lab.add();
   auto first = open_election(lab.loop.env, lab.options(), "one", "at home");
@@ -278,7 +278,7 @@ TEST_CASE("one server leads; another follows when it goes") {
   lab.run(body);
 }
 
-TEST_CASE("names and passwords") {
+TEST_CASE("etcd authentication with user name and password") {
   TestNetwork lab;
   EtcdOptions named = lab.options();
   named.user = "root";

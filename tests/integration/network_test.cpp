@@ -60,7 +60,7 @@ TEST_CASE("pods of a node reach each other, the node and themselves") {
   CHECK(lab::send_request(node.home, "10.42.0.4", 80).name == "c");
 }
 
-TEST_CASE("a node that is given another range keeps its pods") {
+TEST_CASE("a node keeps its pods when its pod CIDR changes") {
   SKIP_UNLESS_ABLE();
   Node node;
   const auto a = Namespace::make(), b = Namespace::make();
@@ -113,7 +113,7 @@ TEST_CASE("pods wait for the network") {
   CHECK(address == "10.42.0.2");
 }
 
-TEST_CASE("a full pod network says so, and what can not be attached leaves nothing") {
+TEST_CASE("an exhausted pod CIDR is reported, and a failed attach is rolled back") {
   SKIP_UNLESS_ABLE();
   const auto home = Namespace::enter_fresh();
   lab::World world;
@@ -130,7 +130,7 @@ TEST_CASE("a full pod network says so, and what can not be attached leaves nothi
   CHECK(world.run(network.attach({"b", b.path()})).has_value());
 }
 
-TEST_CASE("a service spreads over its endpoints", "[services]") {
+TEST_CASE("a Service balances across its endpoints", "[services]") {
   SKIP_UNLESS_ABLE();
   Cluster c;
   c.put_service("web",
@@ -204,7 +204,7 @@ TEST_CASE("a service spreads over its endpoints", "[services]") {
   }
 }
 
-TEST_CASE("a table somebody flushed is built again; a restart leaves no gap") {
+TEST_CASE("a flushed table is rebuilt, and a restart does not interrupt traffic") {
   SKIP_UNLESS_ABLE();
   Cluster c;
   c.put_service("web", "clusterIP: 10.43.0.10, ports: [{port: 80}]");
@@ -268,7 +268,7 @@ TEST_CASE("session affinity", "[services]") {
   CHECK(lab::spread(c.client, "10.43.0.10", 80, 30) == moved);
 }
 
-TEST_CASE("UDP clients are led away from an endpoint that left", "[services]") {
+TEST_CASE("UDP flows move away from a removed endpoint", "[services]") {
   SKIP_UNLESS_ABLE();
   Cluster c;
   c.put_service("dns", "clusterIP: 10.43.0.53, ports: [{port: 53, protocol: UDP}]");
@@ -281,7 +281,7 @@ TEST_CASE("UDP clients are led away from an endpoint that left", "[services]") {
   CHECK(client.send_request("10.43.0.53", 53).name == "s1");
 }
 
-TEST_CASE("traffic from outside, policies and source ranges", "[services]") {
+TEST_CASE("external traffic policies and source ranges", "[services]") {
   SKIP_UNLESS_ABLE();
   Cluster c;
   // A machine beside the node: 192.0.2.2, the node being 192.0.2.1.
@@ -362,7 +362,7 @@ TEST_CASE("traffic from outside, policies and source ranges", "[services]") {
   }
 }
 
-TEST_CASE("endpoints that are leaving serve while nobody else does", "[services]") {
+TEST_CASE("terminating endpoints serve when no others are ready", "[services]") {
   SKIP_UNLESS_ABLE();
   Cluster c;
   c.put_service("web", "clusterIP: 10.43.0.10, ports: [{port: 80}]");
@@ -371,7 +371,7 @@ TEST_CASE("endpoints that are leaving serve while nobody else does", "[services]
   CHECK(lab::send_request(c.client, "10.43.0.10", 80).name == "s0");
 }
 
-TEST_CASE("a change costs the same among a thousand services") {
+TEST_CASE("the cost of an update is constant with a thousand Services") {
   SKIP_UNLESS_ABLE();
   std::vector<std::size_t> bytes;
   for (const int services : {10, 1000}) {
@@ -402,7 +402,7 @@ TEST_CASE("a change costs the same among a thousand services") {
 }
 
 // Not run by default: integration_network "[figures]" prints them.
-TEST_CASE("figures", "[.figures]") {
+TEST_CASE("performance measurements", "[.figures]") {
   SKIP_UNLESS_ABLE();
   using Milliseconds = std::chrono::duration<double, std::milli>;
   Cluster c;
@@ -470,7 +470,7 @@ TEST_CASE("services prefer endpoints of the node's zone", "[services]") {
   CHECK(lab::spread(c.client, "10.43.0.9", 80, 10) == std::map<std::string, int>{{"s1", 10}});
 }
 
-TEST_CASE("ports of the node that lead to one pod", "[services]") {
+TEST_CASE("host ports", "[services]") {
   SKIP_UNLESS_ABLE();
   Cluster c;
   const auto put_pod = [&](int number, const std::string& port) {
@@ -540,7 +540,7 @@ double seconds_to_send(const Namespace& from, const Namespace& to, const std::st
 }  // namespace
 
 // However slow the machine, more than the limit cannot pass: only the least time is looked at.
-TEST_CASE("pods send and are sent as fast as they may") {
+TEST_CASE("bandwidth limits apply to ingress and egress") {
   SKIP_UNLESS_ABLE();
   Node node;
   const auto slow = Namespace::make(), other = Namespace::make();

@@ -106,7 +106,7 @@ struct Guarded : lab::Node {
 
 }  // namespace
 
-TEST_CASE("policies decide who reaches whom") {
+TEST_CASE("NetworkPolicies allow and deny connections") {
   SKIP_UNLESS_ABLE();
   Guarded g;
   CHECK(g.table() == "a: abcd, b: abcd, c: abcd, d: abcd");

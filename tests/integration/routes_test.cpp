@@ -15,7 +15,7 @@ using namespace skiff;
 using lab::Namespace;
 using netlink::Prefix;
 
-TEST_CASE("routes lead to the pods of other nodes, and come back") {
+TEST_CASE("routes to other nodes' pods are created and repaired") {
   if (const auto reason = lab::missing(); !reason.empty()) SKIP(reason);
   const auto home = Namespace::enter_fresh();
   lab::World world;

@@ -53,7 +53,7 @@ TEST_CASE("containers of a pod share network, IPC and /dev/shm") {
              "a connection within the pod");
 }
 
-TEST_CASE("default privileges are few") {
+TEST_CASE("containers have few privileges by default") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   std::string status = f.sh(pod, "cat /proc/self/status");
@@ -74,7 +74,7 @@ TEST_CASE("default privileges are few") {
         std::string::npos);
 }
 
-TEST_CASE("privileges are given and taken") {
+TEST_CASE("privileges can be added and dropped") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   auto c = f.shell("cat /proc/self/status; id");
@@ -135,7 +135,7 @@ TEST_CASE("privileges are given and taken") {
   }
 }
 
-TEST_CASE("a read-only root is read-only, its volumes need not be") {
+TEST_CASE("a read-only root file system allows writable volumes") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   std::string volume = f.dir() + "/volume";
@@ -157,7 +157,7 @@ TEST_CASE("a read-only root is read-only, its volumes need not be") {
   CHECK(test::exists(volume + "/made"));
 }
 
-TEST_CASE("a sub path stays inside its volume") {
+TEST_CASE("a subPath cannot escape its volume") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   std::string volume = f.dir() + "/volume";
@@ -182,7 +182,7 @@ TEST_CASE("a sub path stays inside its volume") {
   CHECK(test::exists(volume + "/new/deep/x"));
 }
 
-TEST_CASE("an image cannot lead a mount to the host") {
+TEST_CASE("an image cannot redirect a mount to the host") {
   RuntimeFixture f;
   std::string image = f.dir() + "/image";
   std::filesystem::create_directories(f.dir() + "/volume");
@@ -201,7 +201,7 @@ TEST_CASE("an image cannot lead a mount to the host") {
   CHECK(!test::exists("/nowhere"));
 }
 
-TEST_CASE("where overlayfs is refused, the image is copied") {
+TEST_CASE("the image is copied if overlayfs is unavailable") {
   RuntimeFixture f;
   f.close();
   // An overlay cannot be the writable layer of another: what happens inside containers.
@@ -221,7 +221,7 @@ TEST_CASE("where overlayfs is refused, the image is copied") {
   f.open();
 }
 
-TEST_CASE("pods may share the host's namespaces or one of their own") {
+TEST_CASE("pods can share the host's namespaces or a pod-wide one") {
   RuntimeFixture f;
   auto config = f.sandbox_config();
   SECTION("processes among containers") {
@@ -278,7 +278,7 @@ TEST_CASE("sysctls, limits and terminals") {
   CHECK(out.find("/dev/console") != std::string::npos);
 }
 
-TEST_CASE("a seccomp profile of one's own") {
+TEST_CASE("a Localhost seccomp profile") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   std::filesystem::create_directories(f.dir() + "/seccomp");

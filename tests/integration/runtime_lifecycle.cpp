@@ -10,7 +10,7 @@ using namespace skiff::runtime;
 using namespace std::chrono_literals;
 using test::RuntimeFixture;
 
-TEST_CASE("a container runs to its end and tells how") {
+TEST_CASE("a container runs to completion and reports its exit status") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   struct Row {
@@ -88,7 +88,7 @@ TEST_CASE("stopping sends the signal, then waits, then kills") {
   }
 }
 
-TEST_CASE("what cannot be executed is said in upstream's words") {
+TEST_CASE("start errors use upstream's messages") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   struct Row {
@@ -121,7 +121,7 @@ TEST_CASE("what cannot be executed is said in upstream's words") {
   CHECK(created.error().message.starts_with("no command specified"));
 }
 
-TEST_CASE("calls in the wrong state are refused, or do nothing") {
+TEST_CASE("calls in the wrong state fail or are no-ops") {
   RuntimeFixture f;
   auto unknown = f.run(f.runtime().create_container("nope", f.command({"/bin/true"})));
   REQUIRE(!unknown);
@@ -166,7 +166,7 @@ TEST_CASE("removing a pod leaves nothing behind") {
   CHECK(f.runtime().list_sandboxes().empty());
 }
 
-TEST_CASE("every change is announced") {
+TEST_CASE("every state change produces a runtime event") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   std::string id = f.start(pod, f.command({"/bin/true"}));

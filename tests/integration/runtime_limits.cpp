@@ -24,7 +24,7 @@ TEST_CASE("memory beyond the limit is OOMKilled") {
   CHECK(f.wait_exit(id).reason == "OOMKilled");
 }
 
-TEST_CASE("CPU beyond the quota waits") {
+TEST_CASE("CPU usage is throttled at the quota") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   auto c = f.shell("while true; do :; done");
@@ -70,7 +70,7 @@ TEST_CASE("processes beyond the limit are refused") {
   CHECK(f.output(id).find("unreachable") == std::string::npos);
 }
 
-TEST_CASE("limits change while the container runs, and are remembered") {
+TEST_CASE("limits can be updated while the container runs, and persist") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   auto c = f.command({"/bin/sleep", "1000"});

@@ -16,7 +16,7 @@ using namespace skiff::runtime;
 using namespace std::chrono_literals;
 using test::RuntimeFixture;
 
-TEST_CASE("a restart takes over what runs and learns what ended") {
+TEST_CASE("a restarted runtime adopts running containers and collects exit statuses") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   auto c = f.shell("trap 'exit 3' TERM; while true; do echo tick; sleep 0.05; done");
@@ -110,7 +110,7 @@ TEST_CASE("kill -9 of skiff leaves containers running") {
   for (const auto& left : f.leftovers()) FAIL_CHECK(left);
 }
 
-TEST_CASE("a dead shim takes its pod down, and nothing else") {
+TEST_CASE("a dead shim stops only its own pod") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   std::string other = f.must(f.runtime().run_sandbox(f.sandbox_config("other")));
@@ -145,7 +145,7 @@ TEST_CASE("a dead shim takes its pod down, and nothing else") {
   for (const auto& left : f.leftovers()) FAIL_CHECK(left);
 }
 
-TEST_CASE("what was half-made is removed") {
+TEST_CASE("partially created sandboxes and containers are removed") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   std::string id = f.start(pod, f.shell("sleep 1000"));

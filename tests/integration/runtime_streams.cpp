@@ -61,7 +61,7 @@ TEST_CASE("logs are rotated by size") {
   CHECK(files == 3);
 }
 
-TEST_CASE("a log that was moved away is opened anew") {
+TEST_CASE("a renamed log file is reopened") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   std::string id = f.start(pod, f.shell("while true; do echo tick; sleep 0.05; done"));
@@ -72,7 +72,7 @@ TEST_CASE("a log that was moved away is opened anew") {
   f.wait_for([&] { return f.log(id).find("tick") != std::string::npos; }, "output after reopening");
 }
 
-TEST_CASE("exec_sync brings back output and exit code") {
+TEST_CASE("exec_sync returns the output and exit code") {
   RuntimeFixture f;
   std::string pod = f.sandbox();
   auto c = f.shell("touch /marker; while true; do sleep 0.05; done");

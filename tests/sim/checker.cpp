@@ -228,12 +228,12 @@ void Checker::check_key(const std::string& key, std::vector<Seen>& seen) {
     const Duration at = std::max(created, s.called);
     if (s.write) created = at;
     latest = std::max(latest, at);
-    if (at <= s.answered) continue;
+    if (at <= s.responded) continue;
     world_.violation("linearizability",
                      fmt::format("client {}: {} {} at revision {} and was answered at {} ns, but "
                                  "what came before it was not there until {} ns",
                                  s.client, s.write ? "wrote" : "saw", key, s.revision,
-                                 s.answered.count(), at.count()));
+                                 s.responded.count(), at.count()));
     return;
   }
 }

@@ -82,7 +82,7 @@ class Checker {
     bool write = false;
     int client = 0;
     Duration called{};
-    Duration answered{};
+    Duration responded{};
   };
 
   void add(int host, Version version);

@@ -22,7 +22,7 @@ class OffsetClock final : public Clock {
   // Records that another machine reports the time `notified`. If the system clock is within
   // `tolerance` of it, any earlier correction is dropped. Returns true if a correction is in
   // effect.
-  bool observe_time(WallTime notified, Duration tolerance);
+  bool observe_time(WallTime reported, Duration tolerance);
 
  private:
   Clock& clock_;

@@ -51,7 +51,7 @@ class RequestStream : public ResponseStream {
   virtual Task<Result<void>> write(std::string part) = 0;
   virtual Task<Result<void>> finish() = 0;  // ends the request body
   // Waits for the response header. Must complete before the ResponseStream methods are used.
-  virtual Task<Result<void>> answered() = 0;
+  virtual Task<Result<void>> responded() = 0;
   // HTTP/2 only: whether the response consists only of a header, and the trailers, which are
   // available once the body has been read.
   virtual bool header_only() const noexcept { return false; }

@@ -53,7 +53,7 @@ class Exchange {
   virtual Task<Result<ByteStream*>> upgrade(Headers headers) = 0;
 
   // Returns true if a response has been set or started.
-  virtual bool answered() const noexcept = 0;
+  virtual bool responded() const noexcept = 0;
 
   // Reports that the handler verified the client's credentials, for those that
   // Handler::authenticate() cannot verify without waiting.

@@ -99,7 +99,7 @@ class CycleState {
 enum class Sharing : std::uint8_t {
   nothing,
   state,    // prepare() runs for the first pod only; moved() reports later changes
-  answers,  // also filter() and score(), which depend only on the node and its pods
+  results,  // also filter() and score(), which depend only on the node and its pods
 };
 
 class Plugin {

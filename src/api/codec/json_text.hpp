@@ -54,18 +54,18 @@ inline const char* skip_plain(const char* p) noexcept {
 inline std::size_t utf8_length(const char* p, const char* end) noexcept {
   const auto at = [p](int i) { return static_cast<unsigned char>(p[i]); };
   const auto tail = [&at](int i) { return (at(i) & 0xC0U) == 0x80; };
-  const auto room = end - p;
-  if (room <= 0) return 0;
+  const auto remaining = end - p;
+  if (remaining <= 0) return 0;
   const unsigned c = at(0);
   if (c < 0x80) return 1;
-  if (c >= 0xC2 && c < 0xE0) return room >= 2 && tail(1) ? 2 : 0;
+  if (c >= 0xC2 && c < 0xE0) return remaining >= 2 && tail(1) ? 2 : 0;
   if (c >= 0xE0 && c < 0xF0) {
-    if (room < 3 || !tail(1) || !tail(2)) return 0;
+    if (remaining < 3 || !tail(1) || !tail(2)) return 0;
     if ((c == 0xE0 && at(1) < 0xA0) || (c == 0xED && at(1) >= 0xA0)) return 0;
     return 3;
   }
   if (c >= 0xF0 && c < 0xF5) {
-    if (room < 4 || !tail(1) || !tail(2) || !tail(3)) return 0;
+    if (remaining < 4 || !tail(1) || !tail(2) || !tail(3)) return 0;
     if ((c == 0xF0 && at(1) < 0x90) || (c == 0xF4 && at(1) >= 0x90)) return 0;
     return 4;
   }

@@ -32,11 +32,11 @@ class Writer {
         raw(v.as_bool() ? "true" : "false");
         break;
       case Value::Type::integer:
-        room(24);
+        reserve_bytes(24);
         at_ = std::to_chars(at_, at_ + 24, v.as_int()).ptr;
         break;
       case Value::Type::number:
-        room(32);
+        reserve_bytes(32);
         at_ = write_double(at_, v.as_double());
         break;
       case Value::Type::string:
@@ -76,7 +76,7 @@ class Writer {
       first = false;
       if (indent_ > 0) new_line();
       if (m.name.interned() && m.name.size() < 256) {
-        room(m.name.size() + 3);
+        reserve_bytes(m.name.size() + 3);
         *at_++ = '"';
         std::memcpy(at_, m.name.data(), m.name.size());
         at_ += m.name.size();
@@ -118,7 +118,7 @@ class Writer {
   }
 
   void escape(char c) {
-    room(6);
+    reserve_bytes(6);
     *at_++ = '\\';
     switch (c) {
       case '"':
@@ -155,7 +155,7 @@ class Writer {
   }
 
   void put(char c) {
-    room(1);
+    reserve_bytes(1);
     *at_++ = c;
   }
 
@@ -165,12 +165,12 @@ class Writer {
       out_.append(s);
       return;
     }
-    room(s.size());
+    reserve_bytes(s.size());
     std::memcpy(at_, s.data(), s.size());
     at_ += s.size();
   }
 
-  void room(std::size_t n) {
+  void reserve_bytes(std::size_t n) {
     if (static_cast<std::size_t>(buffer_.data() + kSize - at_) < n) flush();
   }
 

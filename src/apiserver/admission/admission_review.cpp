@@ -79,9 +79,9 @@ Value options_of(const AdmissionRequest& request, std::string_view kind) {
 
 Result<void> VersionedAttributes::change(Value next) {
   const metav1::PartialObjectMetadata before(object);
-  if (before.kind() == asked->kind) {
-    SKIFF_CHECK(api::decode(*asked->type, next, nullptr));
-    api::apply_defaults(*asked, next);
+  if (before.kind() == requested_resource->kind) {
+    SKIFF_CHECK(api::decode(*requested_resource->type, next, nullptr));
+    api::apply_defaults(*requested_resource, next);
   }
   const metav1::PartialObjectMetadata after(next);
   const bool same = after.kind() == before.kind() && after.api_version() == before.api_version() &&
@@ -136,7 +136,7 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
                                        const VersionedAttributes& shown,
                                        const AdmissionRequest& request)
     : checks_(authorizer),
-      request_(request_document(*shown.asked, request)),
+      request_(request_document(*shown.requested_resource, request)),
       namespace_(namespace_of(registry, request)) {
   set("object", &shown.object);
   set("oldObject", &shown.old);

@@ -10,7 +10,7 @@ namespace skiff::apiserver {
 
 // The objects of a write, converted to the version that a rule matched. Null if absent.
 struct VersionedAttributes {
-  api::ResourcePtr asked;
+  api::ResourcePtr requested_resource;
   api::Value object;
   api::Value old;
 

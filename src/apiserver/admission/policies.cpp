@@ -56,9 +56,9 @@ Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_
   change.set("apiVersion", metav1::PartialObjectMetadata(next).api_version());
   change.set("kind", metav1::PartialObjectMetadata(next).kind());
   api::FieldWrite write;
-  write.type = shown.asked->type;
+  write.type = shown.requested_resource->type;
   write.kind = metav1::PartialObjectMetadata(next).kind();
-  for (const api::Subresource& sub : shown.asked->subresources) {
+  for (const api::Subresource& sub : shown.requested_resource->subresources) {
     if (sub.type && sub.kind == write.kind) write.type = sub.type;
   }
   write.api_version = metav1::PartialObjectMetadata(next).api_version();
@@ -271,7 +271,8 @@ Task<Result<void>> Policies::mutate(const AdmissionRequest* request, Reinvocatio
   for (const Bound& bound : all) {
     const std::string who = bound.title() + (bound.params ? bound.params->uid() : "");
     if (!rounds->is_due(who)) continue;
-    SKIFF_CO_TRY(VersionedAttributes shown, co_await converter_.show(bound.asked, request));
+    SKIFF_CO_TRY(VersionedAttributes shown,
+                 co_await converter_.show(bound.requested_resource, request));
     const Value before = shown.object;
     const Result<bool> applied = co_await mutate_by(&bound, &shown, request);
     if (!applied && bound.policy->fails_closed)
@@ -367,8 +368,8 @@ Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
   PolicyDecisions findings{*request};
   VersionedAttributes shown;
   for (const Bound& bound : all) {
-    if (shown.asked.get() != bound.asked.get()) {
-      SKIFF_CO_TRY(shown, co_await converter_.show(bound.asked, request));
+    if (shown.requested_resource.get() != bound.requested_resource.get()) {
+      SKIFF_CO_TRY(shown, co_await converter_.show(bound.requested_resource, request));
     }
     co_await validate_by(&bound, &shown, &findings);
   }

@@ -62,7 +62,7 @@ class Policies {
   struct Bound {
     std::shared_ptr<const Policy> policy;
     std::shared_ptr<const Binding> binding;
-    api::ResourcePtr asked;
+    api::ResourcePtr requested_resource;
     api::ObjectPtr params;
 
     std::string title() const;  // as messages name it

@@ -90,7 +90,7 @@ Result<Value> response_in(const Value& review, const Webhook& hook, const std::s
 
 Value review_of(const Webhook& hook, const VersionedAttributes& shown,
                 const AdmissionRequest& request, const std::string& uid) {
-  Value out = request_document(*shown.asked, request);
+  Value out = request_document(*shown.requested_resource, request);
   out.set("uid", uid);
   out.set("object", shown.object);
   out.set("oldObject", shown.old);
@@ -108,7 +108,7 @@ struct Webhooks::WebhookCall {
   int round = 0;
   std::size_t index = 0;  // among all webhooks of its sort
 
-  bool asked = false;
+  bool called = false;
   VersionedAttributes shown;
   Value response;  // null where a failure was ignored
   bool changed = false;
@@ -126,9 +126,9 @@ struct Webhooks::WebhookCall {
 Task<Result<void>> Webhooks::call_webhook(WebhookCall* q) {
   const Webhook& hook = *q->hook;
   const AdmissionRequest& request = *q->request;
-  const api::ResourcePtr asked = hook.matched_resource(registry_, request);
-  if (!asked) co_return Result<void>();
-  SKIFF_CO_TRY(q->shown, co_await converter_.show(asked, &request));
+  const api::ResourcePtr requested_resource = hook.matched_resource(registry_, request);
+  if (!requested_resource) co_return Result<void>();
+  SKIFF_CO_TRY(q->shown, co_await converter_.show(requested_resource, &request));
   if (!hook.conditions.empty()) {
     RequestExpressions expressions(registry_, authorizer_, q->shown, request);
     const auto wanted = co_await expressions.all_match(&hook.conditions);
@@ -140,7 +140,7 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* q) {
     co_return Error{Code::bad_request,
                     "admission webhook \"" + hook.name + "\" does not support dry run"};
   }
-  q->asked = true;
+  q->called = true;
   const std::string uid = env_.random->uuid();
   Value review = review_of(hook, q->shown, request, uid);
   Result<Value> response = co_await client_.call(hook.client, std::move(review), hook.timeout);
@@ -193,7 +193,7 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
       if (!patched && q.hook->fails_closed) verdict = failed(*q.hook, patched.error().message);
     }
     if (q.changed) rounds->record_change();
-    if (q.asked) {
+    if (q.called) {
       Value note = q.webhook_error();
       note.set("mutated", q.changed);
       q.annotate("mutation", api::to_json(note));
@@ -205,8 +205,8 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
 }
 
 Task<void> Webhooks::call_into(WebhookCall* request, Result<void>* verdict) {
-  auto asking = contain(env_, "apiserver", request->hook->name, call_webhook(request));
-  *verdict = co_await std::move(asking);
+  auto pending_call = contain(env_, "apiserver", request->hook->name, call_webhook(request));
+  *verdict = co_await std::move(pending_call);
 }
 
 Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {

@@ -56,7 +56,7 @@ Task<void> AggregatorProxy::serve(std::unique_ptr<Context> c, http::Exchange* ex
     seat = std::move(*taken);
   }
   const Result<void> done = co_await delegate(&c, exchange, std::move(service));
-  if (done || exchange->answered()) co_return;
+  if (done || exchange->responded()) co_return;
   // As upstream, send plain text instead of a Status, so that clients print "currently unable to
   // handle the request".
   http::Response rejection = http::Response::text(503, done.error().message + "\n");

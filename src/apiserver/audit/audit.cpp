@@ -124,17 +124,17 @@ void AuditEntry::emit(AuditStage stage) {
 void AuditEntry::capture_status(const http::Response& response) {
   Value status = Value::object({{"metadata", Value::object()}});
   if (response.status >= 400) {
-    const Value notified =
+    const Value parsed_status =
         document_of(response.headers.get("Content-Type"), http::join(response.body));
     for (const char* field : {"status", "message", "reason", "details"}) {
-      if (notified.has(field)) status.set(field, notified[field]);
+      if (parsed_status.has(field)) status.set(field, parsed_status[field]);
     }
   }
   status.set("code", response.status);
   event_.set("responseStatus", std::move(status));
 }
 
-void AuditEntry::answered(const http::Response& response, bool whole) {
+void AuditEntry::responded(const http::Response& response, bool whole) {
   capture_status(response);
   if (!whole) return emit(AuditStage::response_started);
   if (verdict_.level == AuditLevel::request_response) {
@@ -175,12 +175,12 @@ void Audit::keep(const Value& event) {
 }
 
 void AuditedExchange::respond(http::Response response) {
-  entry_.answered(response, true);
+  entry_.responded(response, true);
   inner_.respond(std::move(response));
 }
 
 Task<Result<void>> AuditedExchange::start(http::Response response) {
-  entry_.answered(response, false);
+  entry_.responded(response, false);
   return inner_.start(std::move(response));
 }
 
@@ -193,10 +193,10 @@ void AuditedExchange::abort() noexcept { inner_.abort(); }
 Task<Result<http::ByteStream*>> AuditedExchange::upgrade(http::Headers headers) {
   http::Response response;
   response.status = 101;
-  entry_.answered(response, false);
+  entry_.responded(response, false);
   return inner_.upgrade(std::move(headers));
 }
 
-bool AuditedExchange::answered() const noexcept { return inner_.answered(); }
+bool AuditedExchange::responded() const noexcept { return inner_.responded(); }
 
 }  // namespace skiff::apiserver

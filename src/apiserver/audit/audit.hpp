@@ -30,7 +30,7 @@ class AuditEntry {
   void received();
   registry::AuditAnnotations& annotations() noexcept { return annotations_; }
   // Records the response header and, if `whole`, the body.
-  void answered(const http::Response& response, bool whole);
+  void responded(const http::Response& response, bool whole);
   void completed();
 
  private:
@@ -76,7 +76,7 @@ class AuditedExchange final : public http::Exchange, public http::BodyReader {
   Task<Result<void>> write(http::Buffers part) override;
   void abort() noexcept override;
   Task<Result<http::ByteStream*>> upgrade(http::Headers headers) override;
-  bool answered() const noexcept override;
+  bool responded() const noexcept override;
   void mark_authenticated() override { inner_.mark_authenticated(); }
   bool body_follows() const noexcept override { return body_ != nullptr && body_->body_follows(); }
   Task<Result<std::string>> read_body() override { return body_->read_body(); }

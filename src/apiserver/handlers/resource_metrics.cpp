@@ -135,10 +135,10 @@ Task<void> Usage::refresh(std::vector<std::string> names) {
                 [&](const std::string& n) { return is_fresh(by_name_[n]) && by_name_[n].before; });
   for (int round = 0; round < 2 && !names.empty(); ++round) {
     if (round > 0) co_await env_.clock->sleep_for(kInitialWindow);
-    TaskGroup asking(env_.executor);
+    TaskGroup pending_call(env_.executor);
     for (const std::string& name : names)
-      asking.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
-    co_await asking.join();
+      pending_call.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
+    co_await pending_call.join();
     std::erase_if(names, [&](const std::string& n) {
       return !by_name_[n].latest || by_name_[n].before.has_value();
     });

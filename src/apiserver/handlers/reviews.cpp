@@ -44,7 +44,8 @@ std::string selector_text(auto selector) {
 }
 
 // Converts spec.resourceAttributes or spec.nonResourceAttributes to authorizer attributes.
-Result<Attributes> asked(authorizationv1::SubjectAccessReviewSpec spec, std::string_view kind) {
+Result<Attributes> attributes_of(authorizationv1::SubjectAccessReviewSpec spec,
+                                 std::string_view kind) {
   const auto r = spec.resource_attributes();
   const auto n = spec.non_resource_attributes();
   if (r.is_set() == n.is_set()) {
@@ -128,7 +129,7 @@ Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value d
   const std::string_view kind = c.resource->kind;
   // The local and self reviews have the same fields or fewer.
   const auto spec = authorizationv1::SubjectAccessReview(doc).spec();
-  SKIFF_CO_TRY(Attributes a, asked(spec, kind));
+  SKIFF_CO_TRY(Attributes a, attributes_of(spec, kind));
   User user = *c.user;
   if (kind != "SelfSubjectAccessReview") {
     user = {spec.user(), spec.uid(), api::to_vector(spec.groups()), {}};
@@ -194,21 +195,21 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
               .to_string());
   if (!doc.has("metadata")) doc.set("metadata", Value::object({{"creationTimestamp", nullptr}}));
   const std::string_view kind = c.resource->kind;
-  Result<Value> answered = Error{};
+  Result<Value> with_status = Error{};
   if (kind == "TokenReview") {
-    answered = co_await token_review(std::move(doc));
+    with_status = co_await token_review(std::move(doc));
   } else if (kind == "SelfSubjectReview") {
     doc.member("metadata").set("creationTimestamp", format_time(env_.clock->wall()));
     doc.set("status", Value::object({{"userInfo", user_info(*c.user)}}));
-    answered = std::move(doc);
+    with_status = std::move(doc);
   } else if (kind == "SelfSubjectRulesReview") {
-    answered = rules_review(c, std::move(doc));
+    with_status = rules_review(c, std::move(doc));
   } else {
-    answered = co_await access_review(context, std::move(doc));
+    with_status = co_await access_review(context, std::move(doc));
   }
-  if (!answered) co_return answered.error();
+  if (!with_status) co_return with_status.error();
   http::Buffers body;
-  body.emplace_back(api::to_json(*answered));
+  body.emplace_back(api::to_json(*with_status));
   co_return http::Response::make(201, form.content_type(), encode_as(form, std::move(body)));
 }
 

@@ -128,7 +128,7 @@ Task<void> SkiffApiHandler::serve(Context* c, http::Exchange* exchange) {
     } else if (streamed) {
       streamed = co_await stream_state(&registry_, c, exchange);
     }
-    if (exchange->answered()) co_return;
+    if (exchange->responded()) co_return;
     if (!streamed) response = streamed.error();
   }
   http::Response reply = response ? std::move(*response) : status_response(response.error());

@@ -34,9 +34,9 @@ Task<void> send_body(http::BodyReader* from, http::RequestStream* to, Signal* ne
 
 Task<void> handle_upload(http::RequestStream* upload, HeadOf head_of, ProxyLocation place,
                          http::Exchange* exchange, Result<void>* done) {
-  const Result<void> answered = co_await upload->answered();
-  if (!answered) {
-    *done = unreachable(answered.error());
+  const Result<void> responded = co_await upload->responded();
+  if (!responded) {
+    *done = unreachable(responded.error());
     co_return;
   }
   http::Response head = head_of(*upload);
@@ -55,10 +55,10 @@ Task<Result<void>> forward_upload(Executor executor, http::Client* client,
   Result<void> done;
   Signal never(executor);
   auto sending = send_body(body, upload->get(), &never, &done);
-  auto answering =
+  auto responding =
       handle_upload(upload->get(), std::move(head_of), std::move(place), exchange, &done);
-  co_await race(std::move(answering), std::move(sending));
-  if (!done && exchange->answered()) exchange->abort();
+  co_await race(std::move(responding), std::move(sending));
+  if (!done && exchange->responded()) exchange->abort();
   co_return done;
 }
 

@@ -48,12 +48,12 @@ class Agent {
     } else if (started) {
       log::info("app", "node joined the cluster",
                 {{"node", options_.node_name}, {"server", options_.server}});
-      auto notified = wait_for(&signals);
+      auto signaled = wait_for(&signals);
       if (chose_address_) {
         auto moved = watch_address(exit_code);
-        co_await race(std::move(moved), std::move(notified));
+        co_await race(std::move(moved), std::move(signaled));
       } else {
-        co_await std::move(notified);
+        co_await std::move(signaled);
       }
       log::info("app", "stopping; pods keep running");
     }

@@ -59,14 +59,14 @@ Task<Result<std::string>> await_certificate(Env env, client::Client* client, std
   constexpr Duration kFirst = 50ms;
   constexpr Duration kMax = 5s;
   const TimePoint begin = env.clock->now();
-  bool notified = false;
+  bool warned = false;
   for (Duration pause = kFirst;; pause = std::min(pause * 2, kMax)) {
     co_await env.clock->sleep_for(pause);
     SKIFF_CO_TRY(const client::ObjectPtr request, co_await client->get(kRequests.at("", name)));
     SKIFF_CO_TRY(std::string certificate, certificate_in(*request));
     if (!certificate.empty()) co_return certificate;
-    if (notified || env.clock->now() - begin < kTimeout) continue;
-    notified = true;
+    if (warned || env.clock->now() - begin < kTimeout) continue;
+    warned = true;
     log::warn("app", "waiting for approval of the node's CertificateSigningRequest",
               {{"command", "kubectl certificate approve " + name}});
   }

@@ -73,7 +73,7 @@ void ServerList::sync_clock(const api::Value& words) {
 }
 
 Task<Result<api::Value>> ServerList::handshake(std::string cluster_id) {
-  bool notified = false;
+  bool warned = false;
   for (;;) {
     for (const std::string& url : std::vector<std::string>(all_)) {
       auto words = co_await request_ca(env_, url, cluster_id);
@@ -86,9 +86,9 @@ Task<Result<api::Value>> ServerList::handshake(std::string cluster_id) {
       const bool passing =
           code == Code::unavailable || code == Code::timeout || code == Code::too_many_requests;
       if (!passing) co_return words;
-      if (!notified) log::warn("app", "waiting for the server", {{"error", words.error()}});
+      if (!warned) log::warn("app", "waiting for the server", {{"error", words.error()}});
     }
-    notified = true;
+    warned = true;
     co_await clock_.sleep_for(kRetry);
   }
 }
@@ -113,9 +113,9 @@ Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
 Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::string cluster_id) {
   const Result<void> requested = co_await fetch_time(http, url);
   if (requested || requested.error().code != Code::unauthorized) co_return requested;
-  auto asking = request_ca(env_, url, cluster_id);
-  const auto words =
-      co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"), std::move(asking));
+  auto pending_call = request_ca(env_, url, cluster_id);
+  const auto words = co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"),
+                                           std::move(pending_call));
   if (!words) co_return words.error();
   sync_clock(*words);
   co_return co_await fetch_time(http, url);

@@ -224,8 +224,8 @@ Result<Found> open_file(const RestoreRequest& r, const std::string& file,
 }
 
 struct Encryptors {
-  std::shared_ptr<const store::Encryptor> opens;  // the snapshot's values
-  std::shared_ptr<const store::Encryptor> seals;  // the database's
+  std::shared_ptr<const store::Encryptor> opens;            // the snapshot's values
+  std::shared_ptr<const store::Encryptor> value_encryptor;  // the database's
 };
 
 Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r, const Found& found,
@@ -250,8 +250,8 @@ Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r, const Found
   }
   SKIFF_TRY(const ServerOptions options, options_of(r, found.pki.empty() ? r.data_dir : stage));
   SKIFF_TRY(const auto encryption, Encryption::open(env, options));
-  out.seals = encryption->encryptor();
-  if (!out.opens) out.opens = out.seals;
+  out.value_encryptor = encryption->encryptor();
+  if (!out.opens) out.opens = out.value_encryptor;
   return out;
 }
 
@@ -327,7 +327,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   const std::string fresh = stage.path() + "/state.db";
   store::SqliteOptions sqlite;
   sqlite.path = fresh;
-  sqlite.encryptor = encryptors.seals;
+  sqlite.encryptor = encryptors.value_encryptor;
   const Revision above = last == kRevisionBump ? found.info.revision + kRevisionBump : last;
   SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), above));
   SKIFF_CO_TRY(const std::string kept, install_files(found, r, fresh, env.clock->wall()));

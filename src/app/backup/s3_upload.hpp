@@ -33,7 +33,7 @@ class SnapshotUploader {
   };
   // `notified` receives each attempt's error, or "" on success.
   SnapshotUploader(Env env, s3::Settings settings, Options options,
-                   std::function<void(const std::string& failure)> notified);
+                   std::function<void(const std::string& failure)> on_failure);
 
   // Syncs immediately, after each trigger(), and with a delay after a failure. Runs until
   // cancelled.

@@ -101,9 +101,9 @@ Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, ht
   http::ClientRequest pulls;
   pulls.url = images + "/pulls";
   std::string pulled = path == "/pull" ? args.words[1] : "";
-  auto asking = http.request(request);
+  auto pending_call = http.request(request);
   auto showing = show_pull(env, &http, std::move(pulls), std::move(pulled));
-  auto ended = co_await race_for(std::move(asking), std::move(showing));
+  auto ended = co_await race_for(std::move(pending_call), std::move(showing));
   Result<http::ClientResponse> response = std::move(*ended);
   const auto nobody = [&] {
     return !response && response.error().message.find("refused") != std::string::npos;

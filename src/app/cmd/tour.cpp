@@ -122,8 +122,8 @@ class Tour {
   static Task<Result<void>> sample_responses(Env env, std::string url) {
     constexpr int kWanted = 6;
     constexpr int kTries = 200;
-    int answered = 0;
-    for (int i = 0; i < kTries && answered < kWanted; ++i) {
+    int responded = 0;
+    for (int i = 0; i < kTries && responded < kWanted; ++i) {
       http::Client client(env);  // a new connection each time
       http::ClientRequest request;
       request.url = url;
@@ -131,12 +131,12 @@ class Tour {
       const auto response = co_await client.request(std::move(request));
       if (response && response->status == 200) {
         std::printf("%s", response->body.c_str());
-        ++answered;
+        ++responded;
       } else {
         co_await env.clock->sleep_for(50ms);
       }
     }
-    if (answered == kWanted) co_return Result<void>();
+    if (responded == kWanted) co_return Result<void>();
     co_return Error{Code::unavailable, "the service does not respond at " + url};
   }
 

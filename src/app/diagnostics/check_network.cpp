@@ -89,7 +89,7 @@ std::string failure_of(const Cluster& cluster, const api::Object& service) {
   return std::to_string(pods) + " pods match, and none is ready";
 }
 
-void report_ingress(const Cluster& cluster, const api::Object& ingress, CheckCounts& notified) {
+void report_ingress(const Cluster& cluster, const api::Object& ingress, CheckCounts& tally) {
   std::string failure;
   for (const Value& rule : ingress["spec"]["rules"].items()) {
     for (const Value& path : rule["http"]["paths"].items()) {
@@ -117,45 +117,45 @@ void report_ingress(const Cluster& cluster, const api::Object& ingress, CheckCou
     failure = api::unsupported_in_ingress(ingress.root()).rejection_message();
   }
   const std::string who = "Ingress " + ingress.key().to_string();
-  notified.report(failure.empty(),
-                  failure.empty() ? who + " has ready backends" : who + ": " + failure);
+  tally.report(failure.empty(),
+               failure.empty() ? who + " has ready backends" : who + ": " + failure);
 }
 
-void report_encryption(const Cluster& cluster, CheckCounts& notified) {
+void report_encryption(const Cluster& cluster, CheckCounts& tally) {
   const auto encrypts = [](const ObjectPtr& node) {
     return node->annotations().has(network::kKeyAnnotation);
   };
   if (std::ranges::none_of(cluster.nodes, encrypts)) return;
   for (const ObjectPtr& node : cluster.nodes) {
-    notified.report(encrypts(node),
-                    "node " + node->name() +
-                        (encrypts(node) ? " encrypts pod traffic to other nodes"
-                                        : " cannot reach nodes that use WireGuard; start "
-                                          "it with --pod-network wireguard"));
+    tally.report(encrypts(node),
+                 "node " + node->name() +
+                     (encrypts(node) ? " encrypts pod traffic to other nodes"
+                                     : " cannot reach nodes that use WireGuard; start "
+                                       "it with --pod-network wireguard"));
   }
 }
 
-void broadcast(const Cluster& cluster, CheckCounts& notified) {
+void broadcast(const Cluster& cluster, CheckCounts& tally) {
   for (const ObjectPtr& node : cluster.nodes) {
     const std::string& range = (*node)["spec"]["podCIDR"].as_string();
-    notified.report(
+    tally.report(
         !range.empty(),
         "node " + node->name() + (range.empty() ? " has no pod CIDR" : " has pod CIDR " + range));
     if ((*node)["metadata"]["annotations"]["skiff.io/service-proxy"].as_string() == "userspace") {
-      notified.report(true, "node " + node->name() +
-                                " uses the userspace Service proxy: client IPs are not preserved");
+      tally.report(true, "node " + node->name() +
+                             " uses the userspace Service proxy: client IPs are not preserved");
     }
   }
-  report_encryption(cluster, notified);
+  report_encryption(cluster, tally);
   for (const ObjectPtr& service : cluster.services) {
     const std::string reason = failure_of(cluster, *service);
     const std::string who = "Service " + service->key().to_string();
-    notified.report(reason.empty(), reason.empty() ? who + " has endpoints" : who + ": " + reason);
+    tally.report(reason.empty(), reason.empty() ? who + " has endpoints" : who + ": " + reason);
     const bool waits = (*service)["spec"]["type"].as_string() == "LoadBalancer" &&
                        (*service)["status"]["loadBalancer"]["ingress"].empty();
-    if (waits) notified.report(false, who + " has no external address yet; see kubectl describe");
+    if (waits) tally.report(false, who + " has no external address yet; see kubectl describe");
   }
-  for (const ObjectPtr& ingress : cluster.ingresses) report_ingress(cluster, *ingress, notified);
+  for (const ObjectPtr& ingress : cluster.ingresses) report_ingress(cluster, *ingress, tally);
 }
 
 // "namespace/name:port"; the namespace may be left out.
@@ -192,12 +192,12 @@ std::uint16_t port_behind(const api::Object& service, const api::Object& pod, st
 }
 
 void report_path(const Cluster& cluster, const std::string& from, const std::string& to,
-                 CheckCounts& notified) {
+                 CheckCounts& tally) {
   const ServiceRef here(from), there(to);
   const api::Object* sender = cluster.find(cluster.pods, here.ns, here.name);
   if (sender == nullptr && from != "outside") {
-    return notified.report(false,
-                           "there is no pod " + from + "; use \"outside\" for an external client");
+    return tally.report(false,
+                        "there is no pod " + from + "; use \"outside\" for an external client");
   }
   const api::Object* service = cluster.find(cluster.services, there.ns, there.name);
   Objects targets;
@@ -211,10 +211,10 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
   if (service != nullptr) {
     const std::string reason = failure_of(cluster, *service);
     if (!reason.empty())
-      notified.report(false, "Service " + service->key().to_string() + ": " + reason);
+      tally.report(false, "Service " + service->key().to_string() + ": " + reason);
   }
   if (targets.empty() && service == nullptr) {
-    return notified.report(false, "there is neither a Service nor a pod " + to);
+    return tally.report(false, "there is neither a Service nor a pod " + to);
   }
   const network::NamespaceLabels labels_of = [&](const std::string& ns) -> const Value& {
     static const Value none;
@@ -226,8 +226,8 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
     if (service != nullptr) c.port = port_behind(*service, *pod, there.port);
     const std::string reason = network::denial_reason(c, cluster.policies, labels_of);
     const std::string way = from + " to " + pod->key().to_string();
-    notified.report(reason.empty(), reason.empty() ? way + ": not blocked by any NetworkPolicy"
-                                                   : way + ": " + reason);
+    tally.report(reason.empty(),
+                 reason.empty() ? way + ": not blocked by any NetworkPolicy" : way + ": " + reason);
   }
 }
 
@@ -244,13 +244,13 @@ Task<void> check(Env env, ClusterSelector selector, std::vector<std::string> way
     *exit_code = 1;
     co_return;
   }
-  CheckCounts notified;
+  CheckCounts tally;
   if (way.empty()) {
-    broadcast(cluster, notified);
+    broadcast(cluster, tally);
   } else {
-    report_path(cluster, way[0], way[1], notified);
+    report_path(cluster, way[0], way[1], tally);
   }
-  if (notified.bad > 0) *exit_code = 1;
+  if (tally.bad > 0) *exit_code = 1;
 }
 
 }  // namespace

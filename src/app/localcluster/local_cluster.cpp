@@ -292,12 +292,12 @@ std::vector<pid_t> process_tree(pid_t pid) {
 Result<void> signal_inside(const LocalCluster& cluster, int number) {
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return cluster.require_running();
-  std::set<pid_t> notified;
+  std::set<pid_t> signaled;
   for (bool more = true; more;) {  // a process may have forked meanwhile
     more = false;
     const std::vector<pid_t> tree = process_tree(supervisor);
     for (std::size_t i = 1; i < tree.size(); ++i) {
-      if (!notified.insert(tree[i]).second) continue;
+      if (!signaled.insert(tree[i]).second) continue;
       more = true;
       if (::kill(tree[i], number) != 0 && errno != ESRCH) {
         return errno_error(errno, "failed to signal process " + std::to_string(tree[i]));

@@ -176,8 +176,8 @@ Task<void> LocalRegistry::handle(http::Request request, http::Exchange& exchange
   if (done) exchange.mark_authenticated();
   if (done) done = co_await dispatch(&call);
   if (done) co_return;
-  if (exchange.answered()) exchange.abort();
-  if (!exchange.answered()) exchange.respond(registry_error(done.error(), call.kind));
+  if (exchange.responded()) exchange.abort();
+  if (!exchange.responded()) exchange.respond(registry_error(done.error(), call.kind));
 }
 
 Task<Result<void>> LocalRegistry::authorize(Call* call) {

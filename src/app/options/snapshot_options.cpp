@@ -48,13 +48,13 @@ Result<void> check_snapshot_places(const SnapshotTargets& p, bool scheduled) {
   return {};
 }
 
-Result<std::string> read_passphrase(const std::string& file, bool to_seal) {
+Result<std::string> read_passphrase(const std::string& file, bool for_encryption) {
   const auto text = files::read(file);
   if (!text) return annotate(text.error(), "failed to read passphrase");
   std::string out(trim(std::string_view(*text).substr(0, text->find('\n')), "\r"));
   if (out.empty())
     return bad_request("invalid passphrase: the first line of " + file + " is empty");
-  if (to_seal && out.size() < kMinPassphrase) {
+  if (for_encryption && out.size() < kMinPassphrase) {
     return bad_request("the passphrase in " + file + " is too short: expected " +
                        std::to_string(kMinPassphrase) +
                        " characters or more; generate one with \"openssl rand -base64 24\"");

@@ -23,6 +23,6 @@ void add_snapshot_flags(kubectl::Flags& flags, SnapshotTargets& places);
 Result<void> check_snapshot_places(const SnapshotTargets& places, bool scheduled);
 
 // Returns the first line of `file`. With `to_seal`, weak passphrases are rejected.
-Result<std::string> read_passphrase(const std::string& file, bool to_seal);
+Result<std::string> read_passphrase(const std::string& file, bool for_encryption);
 
 }  // namespace skiff::app

@@ -34,7 +34,7 @@ bool is_missing_or_empty(const std::string& path) {
 }
 
 // Whether this process can allocate `multiple` times the size of the reserve.
-bool has_room(const std::string& data_dir, std::uint64_t multiple) {
+bool has_capacity(const std::string& data_dir, std::uint64_t multiple) {
   struct statvfs disk {};
   if (::statvfs(data_dir.c_str(), &disk) != 0) return true;
   const std::uint64_t blocks = ::geteuid() == 0 ? disk.f_bfree : disk.f_bavail;
@@ -63,7 +63,7 @@ bool create_reserve(const std::string& data_dir) {
   const std::string directory = data_dir + "/reserve";
   const auto path = [&](std::uint64_t i) { return directory + "/" + std::to_string(i); };
   if (!is_missing_or_empty(path(kReserveFiles - 1))) return true;
-  if (!has_room(data_dir, 3)) return false;
+  if (!has_capacity(data_dir, 3)) return false;
   std::error_code ec;
   fs::create_directory(directory, ec);
   for (std::uint64_t i = 0; i < kReserveFiles; ++i) {
@@ -139,9 +139,9 @@ Error with_recovery_advice(Error error, const ServerOptions& options) {
 }
 
 void free_space_if_full(const std::string& data_dir) {
-  if (has_room(data_dir, 1)) return;
+  if (has_capacity(data_dir, 1)) return;
   remove_rotated_logs(data_dir);
-  if (has_room(data_dir, 1) || !is_present(data_dir + "/reserve")) return;
+  if (has_capacity(data_dir, 1) || !is_present(data_dir + "/reserve")) return;
   std::error_code ec;
   fs::remove_all(data_dir + "/reserve", ec);
   log::warn("app", "the disk is full; released the reserved space", {{"directory", data_dir}});

@@ -170,9 +170,9 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   http::ClientRequest request;
   request.url = leader + "/skiff/v1/status?local=true";
   request.timeout = 2s;
-  const auto answered = co_await client.request(std::move(request));
-  if (!answered || answered->status != 200) co_return out;
-  auto theirs = api::parse_json(answered->body);
+  const auto responded = co_await client.request(std::move(request));
+  if (!responded || responded->status != 200) co_return out;
+  auto theirs = api::parse_json(responded->body);
   if (!theirs) co_return out;
   co_return std::move(*theirs);
 }

@@ -12,7 +12,7 @@ class BufferedExchange : public http::Exchange {
  public:
   void respond(http::Response response) override {
     response_ = std::move(response);
-    answered_ = true;
+    responded_ = true;
   }
   Task<Result<void>> start(http::Response response) override {
     respond(std::move(response));
@@ -30,11 +30,11 @@ class BufferedExchange : public http::Exchange {
   Task<Result<http::ByteStream*>> upgrade(http::Headers) override {
     co_return Error{Code::bad_request, "there is no connection to upgrade"};
   }
-  bool answered() const noexcept override { return answered_; }
+  bool responded() const noexcept override { return responded_; }
 
   Result<api::Value> document() const {
     const std::string body = http::join(response_.body);
-    if (!answered_ || broken_) return Error{Code::unavailable, "the response is incomplete"};
+    if (!responded_ || broken_) return Error{Code::unavailable, "the response is incomplete"};
     if (response_.status / 100 != 2) return client::error_from_response(response_.status, body);
     api::ParseLimits limits;
     limits.max_bytes = kMaxResponse;
@@ -43,7 +43,7 @@ class BufferedExchange : public http::Exchange {
 
  protected:
   http::Response response_;
-  bool answered_ = false;
+  bool responded_ = false;
   bool broken_ = false;
 };
 
@@ -59,7 +59,7 @@ class FirstLines final : public BufferedExchange {
     co_return enough();
   }
   Result<std::string> lines() const {
-    if (!answered_) return Error{Code::unavailable, "no response received"};
+    if (!responded_) return Error{Code::unavailable, "no response received"};
     std::string body = http::join(response_.body);
     if (response_.status != 200) return client::error_from_response(response_.status, body);
     return body;

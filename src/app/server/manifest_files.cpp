@@ -191,10 +191,10 @@ std::vector<std::string> removed_manifests(const ManifestRecord& record,
   std::vector<std::string> out;
   for (const auto& [name, path] : record.applied) {
     // An unmounted or no longer configured directory does not mean that its files were deleted.
-    const bool looked = std::any_of(
+    const bool scanned = std::any_of(
         directories.begin(), directories.end(),
         [&p = path](const std::string& directory) { return p.starts_with(directory + "/"); });
-    if (looked && !kept.contains(name)) out.push_back(name);
+    if (scanned && !kept.contains(name)) out.push_back(name);
   }
   return out;
 }

@@ -400,16 +400,16 @@ class Server {
   // Only new connections use the new certificates.
   void adopt(const Identity& fresh) {
     identity_ = fresh;
-    const auto notified = [](const char* who, const Result<void>& ok) {
+    const auto warn_on_failure = [](const char* who, const Result<void>& ok) {
       if (!ok)
         log::error("app", "failed to load the renewed certificate",
                    {{"component", who}, {"error", ok.error()}});
     };
-    notified("API server", https_->set_tls(api_tls(fresh)));
-    notified("kubelet client", nodes_->set_tls(node_client_tls(fresh)));
-    notified("the kubeconfig", write_kubeconfigs());
+    warn_on_failure("API server", https_->set_tls(api_tls(fresh)));
+    warn_on_failure("kubelet client", nodes_->set_tls(node_client_tls(fresh)));
+    warn_on_failure("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(tls_identity(fresh.front_proxy));
-    notified("Raft transport", membership_->set_identity(fresh));
+    warn_on_failure("Raft transport", membership_->set_identity(fresh));
     worker_->set_identity(fresh);
   }
 

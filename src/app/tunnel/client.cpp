@@ -23,8 +23,8 @@ Task<Result<std::string>> read_line(http::ByteStream* stream) {
   std::string line;
   while (line.size() <= kMaxTargetLength) {
     char c = 0;
-    const std::span<char> room(&c, 1);
-    SKIFF_CO_TRY(const std::size_t bytes, co_await stream->read_some(room));
+    const std::span<char> one_byte(&c, 1);
+    SKIFF_CO_TRY(const std::size_t bytes, co_await stream->read_some(one_byte));
     if (bytes == 0) co_return Error{Code::unavailable, "the server closed the connection"};
     if (c == '\n') co_return line;
     line += c;

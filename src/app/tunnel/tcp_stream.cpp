@@ -34,9 +34,9 @@ Task<Result<std::unique_ptr<TcpStream>>> TcpStream::connect(Env env, std::string
 
 Task<Result<std::size_t>> TcpStream::read_some(std::span<char> into) {
   boost::system::error_code ec;
-  const auto room = asio::buffer(into.data(), into.size());
+  const auto target = asio::buffer(into.data(), into.size());
   const std::size_t bytes =
-      co_await socket_.async_read_some(room, asio::redirect_error(asio::use_awaitable, ec));
+      co_await socket_.async_read_some(target, asio::redirect_error(asio::use_awaitable, ec));
   if (ec && ec != asio::error::eof) co_return broken(ec);
   co_return bytes;
 }

@@ -161,9 +161,9 @@ Value revised(const FlowDefault& desired, const Value* present) {
   if (!present) return desired.document;
   const bool follow = desired.mandatory || follows(*present);
   const char* says = follow ? "true" : "false";
-  const bool notified = (*present)["metadata"]["annotations"][kAutoUpdate].as_string() == says;
+  const bool annotated = (*present)["metadata"]["annotations"][kAutoUpdate].as_string() == says;
   const bool same = !follow || (*present)["spec"] == desired.document["spec"];
-  if (notified && same) return {};
+  if (annotated && same) return {};
   Value out = *present;
   out.member("metadata").member("annotations").set(kAutoUpdate, says);
   if (!same) out.set("spec", desired.document["spec"]);

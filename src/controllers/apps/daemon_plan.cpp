@@ -195,10 +195,10 @@ void DaemonPlanner::update_within_unavailable() {
       candidates.push_back(pair.old);
     }
   }
-  const auto room = static_cast<std::size_t>(
+  const auto allowed = static_cast<std::size_t>(
       std::clamp<std::int64_t>(unavailable_allowed() - missing, 0, std::ssize(candidates)));
   plan_.removed.insert(plan_.removed.end(), candidates.begin(),
-                       candidates.begin() + static_cast<std::ptrdiff_t>(room));
+                       candidates.begin() + static_cast<std::ptrdiff_t>(allowed));
 }
 
 // Makes successors beside old pods; an old one goes when its successor is available, which
@@ -230,8 +230,8 @@ void DaemonPlanner::update_with_surge() {
   }
   const auto spare = std::clamp<std::int64_t>(now_available - desired_, 0, std::ssize(misplaced));
   plan_.removed.insert(plan_.removed.end(), misplaced.begin(), misplaced.begin() + spare);
-  const auto room = std::clamp<std::int64_t>(surge() - surging, 0, std::ssize(candidates));
-  plan_.create_on.insert(plan_.create_on.end(), candidates.begin(), candidates.begin() + room);
+  const auto allowed = std::clamp<std::int64_t>(surge() - surging, 0, std::ssize(candidates));
+  plan_.create_on.insert(plan_.create_on.end(), candidates.begin(), candidates.begin() + allowed);
 }
 
 void DaemonPlanner::write_status() {

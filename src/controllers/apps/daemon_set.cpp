@@ -106,8 +106,8 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   Value status = std::move(plan.status);
   const auto done = co_await apply_plan(set, view.hash, std::move(plan), &outcome);
   if (!done) outcome.retry = done.error();
-  const auto notified = co_await store_status(sets_, set, std::move(status), &outcome);
-  if (!notified) outcome.retry = notified.error();
+  const auto stored = co_await store_status(sets_, set, std::move(status), &outcome);
+  if (!stored) outcome.retry = stored.error();
   std::set<std::string> hashes{view.hash};
   for (const ObjectPtr& pod : view.pods) {
     hashes.insert(pod->labels()[kRevisionLabel].as_string());

@@ -129,9 +129,9 @@ Duration Rollout::deadline() const {
 
 std::int64_t new_set_size(const Rollout& r, std::int64_t present) {
   if (!r.rolling()) return r.wanted();
-  const std::int64_t room = r.wanted() + r.max_surge() - r.total();
-  if (room <= 0) return present;
-  return present + std::min(room, r.wanted() - present);
+  const std::int64_t headroom = r.wanted() + r.max_surge() - r.total();
+  if (headroom <= 0) return present;
+  return present + std::min(headroom, r.wanted() - present);
 }
 
 bool scaling_event(const Rollout& r) {

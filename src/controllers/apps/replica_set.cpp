@@ -89,8 +89,8 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
   const ReplicaCounts counts = count_replicas(owner->root(), active, terminating, now());
   if (!outcome.requeue_after) outcome.requeue_after = counts.next_available;
   Value status = replica_status(owner->root(), counts, failure, flavor_.with_terminating, now());
-  const auto notified = co_await store_status(owners_, owner, std::move(status), &outcome);
-  if (!notified) outcome.retry = notified.error();
+  const auto stored = co_await store_status(owners_, owner, std::move(status), &outcome);
+  if (!stored) outcome.retry = stored.error();
   co_return outcome;
 }
 

@@ -111,8 +111,8 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   Value status = std::move(plan.status);
   const Result<void> done = co_await apply_plan(set, std::move(plan), &outcome);
   if (!done) outcome.retry = done.error();
-  const auto notified = co_await store_status(sets_, set, std::move(status), &outcome);
-  if (!notified) outcome.retry = notified.error();
+  const auto stored = co_await store_status(sets_, set, std::move(status), &outcome);
+  if (!stored) outcome.retry = stored.error();
   std::set<std::string> live{view.current.name, view.update.name};
   for (const ObjectPtr& pod : view.pods) live.insert(pod->labels()[kRevisionLabel].as_string());
   const Result<void> cut = co_await revisions_.truncate(set, history, std::move(live), &outcome);

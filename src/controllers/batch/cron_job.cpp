@@ -51,8 +51,8 @@ Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
       outcome.retry = job.error();
     }
   }
-  const auto notified = co_await store_status(crons_, cron, std::move(plan.status), &outcome);
-  if (!notified) outcome.retry = notified.error();
+  const auto stored = co_await store_status(crons_, cron, std::move(plan.status), &outcome);
+  if (!stored) outcome.retry = stored.error();
   co_return outcome;
 }
 

@@ -271,8 +271,8 @@ Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
   }
   if (!plan.found.empty()) {
     std::vector<std::pair<std::string, std::string>> found = std::move(plan.found);
-    const auto notified = co_await report(pod, std::move(found), &outcome);
-    if (!notified) outcome.retry = notified.error();
+    const auto reported = co_await report(pod, std::move(found), &outcome);
+    if (!reported) outcome.retry = reported.error();
   }
   for (const ObjectPtr& claim : plan.reserve) {
     Value status = (*claim)["status"];
@@ -295,12 +295,12 @@ Task<Result<void>> PodClaimController::report(
   }
   Ref at = resources::kPods.at(pod->key()).sub("status");
   client::WriteOptions options;
-  const auto notified = co_await context_.client->patch(std::move(at), api::PatchType::strategic,
+  const auto reported = co_await context_.client->patch(std::move(at), api::PatchType::strategic,
                                                         std::move(patch), options);
-  if (notified) {
-    outcome->wrote(pods_, **notified);
-  } else if (notified.error().code != Code::not_found) {
-    co_return notified.error();
+  if (reported) {
+    outcome->wrote(pods_, **reported);
+  } else if (reported.error().code != Code::not_found) {
+    co_return reported.error();
   }
   co_return Result<void>{};
 }

@@ -85,7 +85,7 @@ class EndpointPlanner {
         spare_.push_back(std::move(draft));
       } else {
         ++families_[desired.address_type];
-        if (draft.changed && has_room(desired.ports)) {
+        if (draft.changed && has_capacity(desired.ports)) {
           out_.update.push_back(updated(draft, frame_, std::move(draft.endpoints), desired.ports));
         }
       }
@@ -167,7 +167,7 @@ class EndpointPlanner {
 
   // Each slice has a copy of the labels and the ports. What does not fit follows in the next plan,
   // which the written slices trigger.
-  bool has_room(const Value& ports) {
+  bool has_capacity(const Value& ports) {
     if (copies_.exceeded()) return false;
     copies_.spend(frame_.footprint() + ports.footprint());
     return true;
@@ -175,7 +175,7 @@ class EndpointPlanner {
 
   void add(const std::string& address_type, const Value& ports, std::vector<Value> endpoints) {
     ++families_[address_type];
-    if (has_room(ports)) added_.push_back({address_type, ports, std::move(endpoints)});
+    if (has_capacity(ports)) added_.push_back({address_type, ports, std::move(endpoints)});
   }
 
   // A slice to delete and one to create, of one family, are one update.

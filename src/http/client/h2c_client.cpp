@@ -31,7 +31,7 @@ struct Transfer {
   std::size_t header_bytes = 0;
   bool begun = false;     // the request's header has left
   bool finished = false;  // `unsent` is the last of it
-  bool answered = false;
+  bool responded = false;
   bool header_only = false;
   bool complete = false;  // the whole response has arrived
   bool closed = false;
@@ -44,7 +44,7 @@ class Link {
   Link& operator=(const Link&) = delete;
   ~Link() { nghttp2_session_del(session_); }
 
-  bool has_room() const {
+  bool has_capacity() const {
     return stream_.is_open() && nghttp2_session_check_request_allowed(session_) != 0 &&
            transfers_.size() < nghttp2_session_get_remote_settings(
                                    session_, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
@@ -109,7 +109,7 @@ struct Link::Callbacks {
     if (key == ":status") {
       std::from_chars(text.data(), text.data() + text.size(), t->status);
     } else if (t->status >= 200) {
-      (t->answered ? t->trailers : t->headers).add(std::move(key), std::move(text));
+      (t->responded ? t->trailers : t->headers).add(std::move(key), std::move(text));
     }
     return 0;
   }
@@ -128,7 +128,7 @@ struct Link::Callbacks {
     Transfer* t = touch(link, frame->hd.stream_id);
     if (t == nullptr || t->status < 200) return 0;
     t->complete = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-    if (!std::exchange(t->answered, true)) t->header_only = t->complete;
+    if (!std::exchange(t->responded, true)) t->header_only = t->complete;
     return 0;
   }
 
@@ -259,7 +259,7 @@ class Call final : public RequestStream {
   ~Call() override { link_->forget(stream_); }
 
   Task<Result<void>> begun() { return until(&transfer_.begun); }
-  Task<Result<void>> answered() override { return until(&transfer_.answered); }
+  Task<Result<void>> responded() override { return until(&transfer_.responded); }
 
   Task<Result<void>> write(std::string part) override {
     transfer_.unsent = std::move(part);
@@ -334,7 +334,7 @@ struct H2cClient::State {
 
   Result<std::shared_ptr<Link>> link_to(const Url& url) {
     for (auto [at, end] = links.equal_range(url.authority()); at != end; ++at) {
-      if (at->second->has_room()) return at->second;
+      if (at->second->has_capacity()) return at->second;
     }
     if (!is_numeric(url.host))
       return Error{Code::bad_request, url.host + " is not a valid IP address"};

@@ -62,7 +62,7 @@ class ResponseReader final : public RequestStream {
   std::unique_ptr<ByteStream> upgraded() override;
   Task<Result<void>> write(std::string part) override;
   Task<Result<void>> finish() override;
-  Task<Result<void>> answered() override { return read_header(); }
+  Task<Result<void>> responded() override { return read_header(); }
 
  private:
   Task<Result<void>> advance();

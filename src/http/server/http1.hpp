@@ -26,7 +26,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   Task<Result<void>> write(Buffers part) override;
   void abort() noexcept override { aborted_ = true; }
   Task<Result<ByteStream*>> upgrade(Headers headers) override;
-  bool answered() const noexcept override { return form_ != Form::none; }
+  bool responded() const noexcept override { return form_ != Form::none; }
   void mark_authenticated() override { connection_.memory.mark_authenticated(); }
   void set_read_ahead(std::size_t bytes) override { read_ahead_ = bytes; }
   bool body_follows() const noexcept override { return body_follows_; }

@@ -19,7 +19,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   Task<Result<void>> write(Buffers part) override;
   void abort() noexcept override { aborted_ = true; }
   Task<Result<ByteStream*>> upgrade(Headers headers) override;
-  bool answered() const noexcept override { return form_ != Form::none; }
+  bool responded() const noexcept override { return form_ != Form::none; }
   void mark_authenticated() override { memory().mark_authenticated(); }
   void set_read_ahead(std::size_t bytes) override { read_ahead_ = bytes; }
   bool body_follows() const noexcept override {

@@ -125,7 +125,7 @@ Task<Result<std::unique_ptr<WebSocket>>> WebSocket::accept(Env env, Request requ
   impl->stream.set_option(ws::stream_base::decorator(std::move(compose)));
   beast::error_code error;
   co_await impl->stream.async_accept(handshake, asio::redirect_error(asio::use_awaitable, error));
-  if (error && exchange->answered()) co_return gone();
+  if (error && exchange->responded()) co_return gone();
   if (error) co_return Error{Code::bad_request, "invalid WebSocket handshake (RFC 6455)"};
   co_return std::unique_ptr<WebSocket>(new WebSocket(std::move(impl)));
 }

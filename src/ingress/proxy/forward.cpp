@@ -61,7 +61,7 @@ struct Forwarder::RequestState {
   http::Exchange* exchange = nullptr;
   AccessLogEntry visit;
   http::BodyReader* body = nullptr;  // the rest of the request; null: all of it is here
-  bool answered = false;
+  bool responded = false;
   bool h2c = false;              // towards the endpoint
   bool allows_trailers = false;  // trailers may follow the response body
 };
@@ -87,7 +87,7 @@ void Forwarder::reject(RequestState* work, int status, std::string_view reason) 
   text += "\n" + std::string(reason) + "\n";
   work->visit.status = status;
   work->visit.bytes = text.size();
-  work->answered = true;
+  work->responded = true;
   work->exchange->respond(http::Response::text(status, std::move(text)));
 }
 
@@ -153,7 +153,7 @@ Task<void> Forwarder::forward(RequestState* work) {
   }
   mirror(*work);
   std::set<std::string> tried;
-  while (!work->answered && tried.size() < kMaxTried) {
+  while (!work->responded && tried.size() < kMaxTried) {
     EndpointPtr endpoint = backends_.pick(work->share->pool, tried);
     if (!endpoint) break;
     tried.insert(endpoint->authority);
@@ -165,7 +165,7 @@ Task<void> Forwarder::forward(RequestState* work) {
       co_await send_request(work, std::move(endpoint));
     }
   }
-  if (work->answered) co_return;
+  if (work->responded) co_return;
   reject(work, 503,
          tried.empty() ? "The service has no ready endpoints."
                        : "No endpoint of the service accepts connections.");
@@ -241,18 +241,19 @@ Task<void> Forwarder::send_request(RequestState* work, EndpointPtr endpoint) {
   // watch() keeps the time too: every timer that is given up costs an exception.
   const TimePoint limit = env_.clock->now() + request.timeout;
   if (safe) request.timeout = {};
-  Task<Result<std::unique_ptr<http::ResponseStream>>> asking = client_.stream(std::move(request));
+  Task<Result<std::unique_ptr<http::ResponseStream>>> pending_call =
+      client_.stream(std::move(request));
   Result<std::unique_ptr<http::ResponseStream>> response =
       Error{Code::unavailable, "the backend is unavailable"};
   if (safe) {
-    auto in_time = co_await race_for(std::move(asking), watch(endpoint, limit));
+    auto in_time = co_await race_for(std::move(pending_call), watch(endpoint, limit));
     if (env_.clock->now() >= limit) response = Error{Code::timeout, "no response"};
     if (in_time) response = std::move(*in_time);
   } else {
-    response = co_await std::move(asking);
+    response = co_await std::move(pending_call);
   }
   if (response) {
-    work->answered = true;
+    work->responded = true;
     co_await relay(work, response->get());
     co_return;
   }
@@ -314,7 +315,7 @@ Task<void> Forwarder::pass_through(RequestState* work, EndpointPtr endpoint) {
   auto* client = dynamic_cast<http::Http2Stream*>(work->exchange);
   Task<void> whole = client ? race(std::move(passing), client->abandoned()) : std::move(passing);
   co_await std::move(whole);
-  if (!work->exchange->answered()) reject(work, 400, "The request was canceled.");
+  if (!work->exchange->responded()) reject(work, 400, "The request was canceled.");
 }
 
 // Returns only if the client aborts or no response arrives. Otherwise, the end of the response ends
@@ -324,7 +325,7 @@ Task<void> Forwarder::upload(RequestState* work, http::RequestStream* to) {
     Result<std::string> part = std::exchange(work->request.body, std::string());
     if (part->empty() && work->body != nullptr) part = co_await work->body->read_body();
     if (!part) {
-      if (!work->answered) reject(work, 400, "The request body is incomplete.");
+      if (!work->responded) reject(work, 400, "The request body is incomplete.");
       co_return;
     }
     const bool last = part->empty();
@@ -341,7 +342,7 @@ Task<void> Forwarder::enforce_timeout(RequestState* work) {
       is_grpc(work->request) && dynamic_cast<http::Http2Stream*>(work->exchange) != nullptr;
   if (work->route->timeout != 0 || !endless) {
     co_await env_.clock->sleep_for(timeout_of(*work->route));
-    if (!work->answered) co_return give_up(work, {Code::timeout, ""});
+    if (!work->responded) co_return give_up(work, {Code::timeout, ""});
   }
   Signal never(env_.executor);
   co_await never.wait();
@@ -349,13 +350,13 @@ Task<void> Forwarder::enforce_timeout(RequestState* work) {
 
 Task<void> Forwarder::handle_upload(RequestState* work,
                                     std::unique_ptr<http::RequestStream>* stream) {
-  const Result<void> header = co_await (*stream)->answered();
-  if (work->answered) co_return;  // by upload(), in this very turn
+  const Result<void> header = co_await (*stream)->responded();
+  if (work->responded) co_return;  // by upload(), in this very turn
   if (!header) {
     give_up(work, header.error());
     co_return;
   }
-  work->answered = true;
+  work->responded = true;
   work->allows_trailers = work->h2c && !(*stream)->header_only();
   co_await relay(work, stream->get());
   auto* client = dynamic_cast<http::Http2Stream*>(work->exchange);

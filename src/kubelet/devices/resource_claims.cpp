@@ -225,9 +225,9 @@ Task<Result<void>> DraManager::call(std::string driver, std::string method,
     const Claim& claim = claims_.at(uid);
     request.item(1, Message().text(1, claim.ns).text(2, uid).text(3, claim.name).take());
   }
-  auto asking = grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
-                           request.take(), kDraDriverTimeout);
-  const auto response = co_await std::move(asking);
+  auto pending_call = grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
+                                 request.take(), kDraDriverTimeout);
+  const auto response = co_await std::move(pending_call);
   if (!response) co_return annotate(response.error(), method);
   SKIFF_CO_TRY(const Fields fields, Fields::read(*response));
   SKIFF_CO_TRY(const grpc::Strings results, fields.map(1));

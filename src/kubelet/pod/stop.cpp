@@ -137,7 +137,7 @@ Task<void> PodWorker::stop_all() {
       sidecars.emplace_back(c["name"].as_string(), status->id);
     }
   }
-  Duration notified = grace_period();
+  Duration applied_grace = grace_period();
   const auto count_ready = [this] {
     return std::ranges::count_if(
         instances_, [this](const auto& one) { return prober_.health(one.first).ready; });
@@ -156,13 +156,14 @@ Task<void> PodWorker::stop_all() {
     // Keep reporting readiness while the pod terminates.
     const auto was_ready = std::exchange(ready, count_ready());
     if (ready != was_ready && failed_reason_.empty() && !terminal_in_api() && runs()) publish();
-    if (grace_period() < notified) {
-      notified = grace_period();
+    if (grace_period() < applied_grace) {
+      applied_grace = grace_period();
       for (const auto& [name, list] : instances_) {
         const auto status = instance(name, false);
         if (status && status->state == runtime::ContainerState::running) {
-          tasks_.spawn("hurry " + name, contain(env_, "kubelet", pod_->key().to_string(),
-                                                stop_container(name, status->id, notified, false)));
+          tasks_.spawn("hurry " + name,
+                       contain(env_, "kubelet", pod_->key().to_string(),
+                               stop_container(name, status->id, applied_grace, false)));
         }
       }
     }

@@ -142,9 +142,9 @@ Task<void> PortForward::forward(ConnectionPtr connection) {
       co_await never->wait();  // a half-closed client still gets the response
     };
     Signal never(env_.executor);
-    auto answering = response(&socket, link_.get(), data);
-    auto asking = ask(&connection->from_client, &socket, &never);
-    co_await race(std::move(answering), std::move(asking));
+    auto responding = response(&socket, link_.get(), data);
+    auto pending_call = ask(&connection->from_client, &socket, &never);
+    co_await race(std::move(responding), std::move(pending_call));
   } else {
     co_await link_->write(errors, "error forwarding port " + std::to_string(connection->port) +
                                       " to pod: " + dialed.error().message);

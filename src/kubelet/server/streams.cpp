@@ -173,7 +173,7 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange,
       done = Error{Code::internal, "container not found (\"" + path[3] + "\")"};
     }
   }
-  if (!done && !exchange->answered()) exchange->respond(stream_error_response(done.error()));
+  if (!done && !exchange->responded()) exchange->respond(stream_error_response(done.error()));
 }
 
 Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* exchange,

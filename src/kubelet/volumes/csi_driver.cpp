@@ -20,10 +20,10 @@ enum AccessMode : std::uint8_t {
   kSingleNodeMultiWriter = 7,
 };
 
-AccessMode access_mode(const std::string& mode, bool tells_writers_apart) {
+AccessMode access_mode(const std::string& mode, bool supports_multi_writer) {
   if (mode == "ReadWriteMany") return kMultiNodeMultiWriter;
   if (mode == "ReadOnlyMany") return kMultiNodeReaderOnly;
-  if (!tells_writers_apart) return kSingleNodeWriter;
+  if (!supports_multi_writer) return kSingleNodeWriter;
   return mode == "ReadWriteOncePod" ? kSingleNodeSingleWriter : kSingleNodeMultiWriter;
 }
 
@@ -60,8 +60,8 @@ std::string CsiDriver::capability(const CsiUse& use) const {
 }
 
 Task<Result<CsiNodeInfo>> CsiDriver::introduce() {
-  auto asking = call("/csi.v1.Node/NodeGetCapabilities", "");
-  SKIFF_CO_TRY(const std::string able, co_await std::move(asking));
+  auto pending_call = call("/csi.v1.Node/NodeGetCapabilities", "");
+  SKIFF_CO_TRY(const std::string able, co_await std::move(pending_call));
   SKIFF_CO_TRY(const Fields abilities, Fields::read(able));
   abilities_.clear();
   for (const std::string_view one : abilities.items(1)) {

@@ -94,7 +94,7 @@ struct UdpProxy::Flow {
   Target target;
   std::shared_ptr<Descriptor> frontend;
   TimePoint used;
-  bool answered = false;
+  bool responded = false;
 };
 
 UdpProxy::~UdpProxy() = default;
@@ -160,7 +160,7 @@ Task<void> UdpProxy::relay_replies(Key key, std::shared_ptr<Flow> flow) {
     if (n < 0 && errno == EAGAIN) continue;
     if (n < 0) break;  // no listener: the next datagram picks another endpoint
     flow->used = env_.clock->now();
-    flow->answered = true;
+    flow->responded = true;
     Datagram datagram(packet->data(), static_cast<std::size_t>(n));
     datagram.send(flow->frontend->native_handle(), client, requested);
   }
@@ -179,7 +179,7 @@ void UdpProxy::keep(const Descriptor* frontend, const std::set<Target>& live) {
 void UdpProxy::expire_idle(Duration once, Duration often) {
   const TimePoint now = env_.clock->now();
   std::erase_if(flows_, [&](const auto& entry) {
-    const bool gone = now - entry.second->used > (entry.second->answered ? often : once);
+    const bool gone = now - entry.second->used > (entry.second->responded ? often : once);
     if (gone) entry.second->socket.close();
     return gone;
   });

@@ -314,7 +314,7 @@ Result<int> Segments::spare_file(std::size_t bytes) {
 }
 
 // The next file begins with everything that must be known, so that older ones can go.
-Result<void> Segments::begin_segment(std::size_t room) {
+Result<void> Segments::begin_segment(std::size_t min_bytes) {
   Entries::Batch first;
   first.state = state_;
   first.snapshot = mark_;
@@ -323,7 +323,7 @@ Result<void> Segments::begin_segment(std::size_t room) {
   const std::string payload = encode_batch(first);
   const std::size_t used = kFileHeader + kRecordHeader + padded(payload.size());
   const std::size_t old_capacity = capacity_;
-  SKIFF_TRY(const int fd, spare_file(std::max(options_.segment_bytes, padded(used + room))));
+  SKIFF_TRY(const int fd, spare_file(std::max(options_.segment_bytes, padded(used + min_bytes))));
   const std::uint64_t seq = segments_.empty() ? 1 : segments_.back().seq + 1;
   const std::string spare = options_.directory + "/spare";
   if (::rename(spare.c_str(), path(seq).c_str()) != 0) {

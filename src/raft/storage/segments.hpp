@@ -47,7 +47,7 @@ class Segments {
   Result<std::string> read_file(const std::string& path) const;
   Result<bool> read_segment(Segment& segment, bool newest, std::size_t& previous_end,
                             Entries::Loaded& loaded);
-  Result<void> begin_segment(std::size_t room);
+  Result<void> begin_segment(std::size_t min_bytes);
   Result<int> spare_file(std::size_t bytes);
   Result<void> put(std::string_view bytes, std::size_t at);
   Result<void> sync_directory();

@@ -179,13 +179,14 @@ Result<void> ImageDisk::sync() const {
 void ImageDisk::keep_packed(const std::string& path, const LayerName& layer,
                             PackedRule rule) const {
   struct statvfs disk {};
-  const bool room = ::statvfs(root_.c_str(), &disk) == 0 &&
-                    disk.f_bavail * 100 >= disk.f_blocks * rule.free_percent;
-  if (!room || ::rename(path.c_str(), packed_path(layer).c_str()) != 0) ::unlink(path.c_str());
+  const bool has_space = ::statvfs(root_.c_str(), &disk) == 0 &&
+                         disk.f_bavail * 100 >= disk.f_blocks * rule.free_percent;
+  if (!has_space || ::rename(path.c_str(), packed_path(layer).c_str()) != 0) ::unlink(path.c_str());
   for (const auto& name : names_in(root_ + "/packed")) {
     const std::string old = root_ + "/packed/" + name;
     struct stat s {};
-    if (!room || (::stat(old.c_str(), &s) == 0 && s.st_mtime < rule.oldest)) ::unlink(old.c_str());
+    if (!has_space || (::stat(old.c_str(), &s) == 0 && s.st_mtime < rule.oldest))
+      ::unlink(old.c_str());
   }
 }
 

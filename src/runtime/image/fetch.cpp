@@ -115,8 +115,8 @@ Task<Result<void>> from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer, La
   const std::uint64_t have = co_await state.env.blocking->run(std::move(look));
   if (layer.size == 0 || have >= layer.size)
     co_return Error{Code::not_found, "no layer data to request from peers"};
-  auto asking = state.peers(fetch->image, std::move(name), have);
-  auto stream = co_await std::move(asking);
+  auto pending_call = state.peers(fetch->image, std::move(name), have);
+  auto stream = co_await std::move(pending_call);
   if (!stream) co_return stream.error();
   auto done = co_await receive(fetch, std::move(*stream), layer, path, have);
   co_return done;

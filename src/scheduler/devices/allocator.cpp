@@ -72,7 +72,7 @@ struct DeviceSearch {
       if (!*result) return false;
     }
     const auto wanted = consumption(*device.document, (*request.document)["capacity"]);
-    return wanted && has_room(*device.document, {}, *wanted);
+    return wanted && has_capacity(*device.document, {}, *wanted);
   }
 
   bool is_chosen(const Device& device, std::size_t first_claim, std::size_t end) const {
@@ -147,7 +147,7 @@ struct DeviceSearch {
         for (const auto& [name, amount] : other.consumed) taken[name] += amount;
       }
     }
-    if (!has_room(*device.document, taken, more)) return std::nullopt;
+    if (!has_capacity(*device.document, taken, more)) return std::nullopt;
     return more;
   }
 

@@ -65,7 +65,7 @@ std::optional<Amounts> consumption(const Value& device, const Value& requested) 
   return out;
 }
 
-bool has_room(const Value& device, const Amounts& taken, const Amounts& more) {
+bool has_capacity(const Value& device, const Amounts& taken, const Amounts& more) {
   return std::ranges::all_of(more, [&](const auto& entry) {
     const auto before = taken.find(entry.first);
     const Quantity sum = before == taken.end() ? entry.second : before->second + entry.second;

@@ -14,6 +14,6 @@ namespace skiff::scheduler {
 std::optional<Amounts> consumption(const api::Value& device, const api::Value& requested);
 
 // Whether `more` can be had of the device beside what its shares take already.
-bool has_room(const api::Value& device, const Amounts& taken, const Amounts& more);
+bool has_capacity(const api::Value& device, const Amounts& taken, const Amounts& more);
 
 }  // namespace skiff::scheduler

@@ -301,9 +301,9 @@ Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
   }
   status.set("resourceClaimName", (*created)->name());
   client::Ref of_pod = client::resources::kPods.at(pod->key).sub("status");
-  const auto notified =
+  const auto status_written =
       co_await client_.patch(std::move(of_pod), api::PatchType::merge, std::move(patch));
-  if (!notified) co_return notified.error();
+  if (!status_written) co_return status_written.error();
   co_return Result<void>{};
 }
 

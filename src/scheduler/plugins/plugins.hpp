@@ -25,7 +25,7 @@ class SchedulingGates final : public GatePlugin {
 class NodeUnschedulable final : public FilterPlugin {
  public:
   std::string_view name() const override { return "NodeUnschedulable"; }
-  Sharing sharing() const override { return Sharing::answers; }
+  Sharing sharing() const override { return Sharing::results; }
   Changes retry_on() const override { return change::node_added | change::node_taints; }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
@@ -35,7 +35,7 @@ class NodeUnschedulable final : public FilterPlugin {
 class NodeName final : public FilterPlugin {
  public:
   std::string_view name() const override { return "NodeName"; }
-  Sharing sharing() const override { return Sharing::answers; }
+  Sharing sharing() const override { return Sharing::results; }
   Changes retry_on() const override { return change::node_added; }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };
@@ -45,7 +45,7 @@ class NodeName final : public FilterPlugin {
 class TaintToleration final : public FilterPlugin, public ScorePlugin {
  public:
   std::string_view name() const override { return "TaintToleration"; }
-  Sharing sharing() const override { return Sharing::answers; }
+  Sharing sharing() const override { return Sharing::results; }
   Changes retry_on() const override { return change::node_added | change::node_taints; }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
@@ -60,7 +60,7 @@ class NodeAffinity final : public FilterPlugin, public ScorePlugin {
   // `added`: args.addedAffinity, a NodeAffinity.
   explicit NodeAffinity(const api::Value& added = {});
   std::string_view name() const override { return "NodeAffinity"; }
-  Sharing sharing() const override { return Sharing::answers; }
+  Sharing sharing() const override { return Sharing::results; }
   Changes retry_on() const override { return change::node_added | change::node_labels; }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
@@ -76,7 +76,7 @@ class NodeAffinity final : public FilterPlugin, public ScorePlugin {
 class NodePorts final : public FilterPlugin {
  public:
   std::string_view name() const override { return "NodePorts"; }
-  Sharing sharing() const override { return Sharing::answers; }
+  Sharing sharing() const override { return Sharing::results; }
   Changes retry_on() const override { return change::node_added | change::pod_deleted; }
   Status filter(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   std::string advice(const CycleState&, const PodInfo&, const NodeInfo&) const override;
@@ -100,7 +100,7 @@ class NodeResourcesFit final : public FilterPlugin, public ScorePlugin {
   NodeResourcesFit() = default;
   static Result<PluginPtr> make(const api::Value& args);
   std::string_view name() const override { return "NodeResourcesFit"; }
-  Sharing sharing() const override { return Sharing::answers; }
+  Sharing sharing() const override { return Sharing::results; }
   Changes retry_on() const override {
     return change::node_added | change::node_resources | change::pod_deleted | change::devices;
   }
@@ -126,7 +126,7 @@ class NodeResourcesBalancedAllocation final : public ScorePlugin {
   explicit NodeResourcesBalancedAllocation(const api::Value& resources = {})
       : resources_(WeightedResource::list(resources)) {}
   std::string_view name() const override { return "NodeResourcesBalancedAllocation"; }
-  Sharing sharing() const override { return Sharing::answers; }
+  Sharing sharing() const override { return Sharing::results; }
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 
  private:
@@ -188,7 +188,7 @@ class InterPodAffinity final : public FilterPlugin, public ScorePlugin {
 class ImageLocality final : public ScorePlugin {
  public:
   std::string_view name() const override { return "ImageLocality"; }
-  Sharing sharing() const override { return Sharing::answers; }
+  Sharing sharing() const override { return Sharing::results; }
   void prepare(CycleState&, const PodInfo&, const Snapshot&) const override;
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
 };

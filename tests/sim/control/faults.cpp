@@ -79,14 +79,14 @@ class FaultyClient final : public client::Client {
     co_await transmit();
     const std::size_t count = writes.size();
     const Fate fate = faults_.next_write(who_);
-    std::size_t answered = fate == Fate::good ? count : faults_.chance_.below(count + 1);
-    if (faults_.partitioned()) answered = 0;
-    if (fate != Fate::response_lost) writes.resize(answered);
+    std::size_t responded = fate == Fate::good ? count : faults_.chance_.below(count + 1);
+    if (faults_.partitioned()) responded = 0;
+    if (fate != Fate::response_lost) writes.resize(responded);
     std::vector<Result<api::ObjectPtr>> results;
     if (!writes.empty()) results = co_await api_->batch(std::move(writes));
     if (fate == Fate::crash) faults_.crashed_ = true;
     co_await transmit();
-    results.resize(answered, kLost);
+    results.resize(responded, kLost);
     results.resize(count, kLost);
     co_return results;
   }

@@ -97,7 +97,7 @@ TEST_CASE("quantities take their canonical form") {
   }
 }
 
-TEST_CASE("what is not a quantity is refused") {
+TEST_CASE("invalid quantities are rejected") {
   const std::string_view format =
       "quantities must match the regular expression "
       "'^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'";

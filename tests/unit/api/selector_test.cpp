@@ -65,7 +65,7 @@ TEST_CASE("label selectors are read and written") {
   CHECK(LabelSelector::parse("")->empty());
 }
 
-TEST_CASE("wrong label selectors are refused in upstream's words") {
+TEST_CASE("invalid label selectors use upstream's messages") {
   struct Row {
     std::string in;
     std::string error;

@@ -67,7 +67,7 @@ TEST_CASE("a value may be assigned from a part of itself") {
   CHECK(w.is_null());  // NOLINT: what moving leaves is part of the contract
 }
 
-TEST_CASE("names read as views and own what is not interned") {
+TEST_CASE("member names are interned or owned") {
   const Name interned("metadata");
   CHECK(interned.interned());
   CHECK(Name(std::string("metadata")).data() == interned.data());
@@ -145,7 +145,7 @@ TEST_CASE("deep documents are dropped, compared and measured without the stack")
   CHECK(a == b);
 }
 
-TEST_CASE("objects are encoded once and parsed when asked") {
+TEST_CASE("objects are encoded once and parsed lazily") {
   const ObjectPtr created = Object::make(Value::object(
       {{"apiVersion", "v1"},
        {"kind", "Pod"},
@@ -170,7 +170,7 @@ TEST_CASE("group versions") {
   CHECK(GroupVersion{"apps", "v1"}.to_string() == "apps/v1");
 }
 
-TEST_CASE("the controller among owners") {
+TEST_CASE("the controller owner reference is found") {
   const Value v = *parse_json(
       R"({"metadata":{"ownerReferences":[{"uid":"a"},{"uid":"b","controller":true}]}})");
   REQUIRE(controller_of(v) != nullptr);

@@ -216,7 +216,7 @@ Task<void> as_node_a(Client* client, std::string* notified) {
 
 }  // namespace
 
-TEST_CASE("a component writes one by one") {
+TEST_CASE("a component's individual writes") {
   CHECK(told_by_both(registry::master_user("test"), nullptr, one_by_one) ==
         R"(a {"k":"1"}
 configmaps "a" already exists
@@ -238,14 +238,14 @@ c {"k":"39"}
 )");
 }
 
-TEST_CASE("a watch tells what happened, in order") {
+TEST_CASE("a watch delivers events in order") {
   CHECK(told_by_both(registry::master_user("test"), nullptr, watched) == R"(0 a {"k":"1"}
 1 a {"k":"2"}
 2 a {"k":"2"}
 )");
 }
 
-TEST_CASE("a node has the same rights in process and from afar") {
+TEST_CASE("a node has the same permissions in process and over HTTP") {
   CHECK(told_by_both(registry::node_user("a"), two_nodes, as_node_a) ==
         R"(a null
 nodes "b" is forbidden: User "system:node:a" cannot patch resource "nodes" in API group "" at the cluster scope

@@ -14,7 +14,7 @@ namespace skiff::test {
 class Recorder final : public http::Exchange {
  public:
   void respond(http::Response response) override {
-    answered_ = true;
+    responded_ = true;
     status = response.status;
     headers = std::move(response.headers);
     body += http::join(response.body);
@@ -31,7 +31,7 @@ class Recorder final : public http::Exchange {
   Task<Result<http::ByteStream*>> upgrade(http::Headers) override {
     co_return Error{Code::internal, "no upgrades here"};
   }
-  bool answered() const noexcept override { return answered_; }
+  bool responded() const noexcept override { return responded_; }
 
   int status = 0;
   http::Headers headers;
@@ -39,7 +39,7 @@ class Recorder final : public http::Exchange {
   bool aborted = false;
 
  private:
-  bool answered_ = false;
+  bool responded_ = false;
 };
 
 struct Call {

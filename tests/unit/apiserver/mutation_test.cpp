@@ -87,7 +87,7 @@ std::string damage(std::string text, Random& random) {
 
 }  // namespace
 
-TEST_CASE("damaged requests get an answer") {
+TEST_CASE("malformed requests get a response") {
   Cluster cluster;
   cluster.send("POST", "/api/v1/namespaces/default/serviceaccounts",
                R"({"metadata":{"name":"default"}})");

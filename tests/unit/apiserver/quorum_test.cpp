@@ -107,7 +107,7 @@ class Lonely {
 
 constexpr const char* kMaps = "/api/v1/namespaces/default/configmaps";
 
-TEST_CASE("reads go on without a quorum, and say so") {
+TEST_CASE("reads continue without a quorum, with a warning") {
   Lonely l;
   REQUIRE(l.send_request("POST", kMaps, "", R"({"metadata":{"name":"c"}})").status == 201);
   const std::string one = std::string(kMaps) + "/c";

@@ -170,7 +170,7 @@ class Script {
 
 }  // namespace
 
-TEST_CASE("scripts of requests and answers") {
+TEST_CASE("scripted requests and responses") {
   for (const auto& entry : std::filesystem::directory_iterator(SKIFF_TESTDATA)) {
     if (entry.path().extension() != ".txt") continue;
     DYNAMIC_SECTION(entry.path().stem().string()) { Script(entry.path()).run(); }

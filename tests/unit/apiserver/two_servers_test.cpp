@@ -55,7 +55,7 @@ Task<void> serve(apiserver::ApiServer* api, http::Request r, Recorder* out) {
 
 }  // namespace
 
-TEST_CASE("two harmless patches cannot merge into a role that nobody may grant") {
+TEST_CASE("two permitted patches cannot combine into an RBAC escalation") {
   Cluster c;
   SecondServer other(c);
   // Jane may read secrets and delete pods, not delete secrets.

@@ -7,7 +7,7 @@
 
 using namespace skiff;
 
-TEST_CASE("the longest turn of a loop is known") {
+TEST_CASE("the longest event loop iteration is measured") {
   CHECK(LoopLatency::longest() == Duration{});
   asio::io_context loop(1);
   metrics::Registry registry;

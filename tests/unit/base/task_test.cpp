@@ -70,7 +70,7 @@ TEST_CASE("a channel is bounded, ordered, and drains after close") {
   CHECK(refused);
 }
 
-TEST_CASE("with_timeout gives up, and passes results through") {
+TEST_CASE("with_timeout times out or returns the result") {
   asio::io_context io;
   VirtualClock clock;
   TaskGroup group(io.get_executor());
@@ -90,7 +90,7 @@ TEST_CASE("with_timeout gives up, and passes results through") {
   CHECK(results[1].error().code == Code::timeout);
 }
 
-TEST_CASE("of two tasks the first to end wins, and the other has ended too") {
+TEST_CASE("race returns when one task ends, after the other has stopped") {
   asio::io_context io;
   VirtualClock clock;
   TaskGroup group(io.get_executor());
@@ -160,7 +160,7 @@ TEST_CASE("blocking work returns to the caller's executor") {
   CHECK(inside != after);
 }
 
-TEST_CASE("a pool works while something waits for its time, and joins what waits") {
+TEST_CASE("delayed work does not block the pool and is joined") {
   std::vector<std::string> done;
   {
     BlockingPool pool(1);
@@ -173,7 +173,7 @@ TEST_CASE("a pool works while something waits for its time, and joins what waits
   CHECK(done.back() == "at once");
 }
 
-TEST_CASE("a cancelled caller gets what the pool did for it, then stops") {
+TEST_CASE("a cancelled caller receives the pool's result before it stops") {
   asio::io_context io;
   BlockingPool pool(2);
   TaskGroup group(io.get_executor());

@@ -5,7 +5,7 @@
 
 using namespace skiff;
 
-TEST_CASE("letters change their case, other bytes do not") {
+TEST_CASE("case conversion affects only ASCII letters") {
   CHECK(lower("Ab-Z0[`{\xC3\x84") == "ab-z0[`{\xC3\x84");
   CHECK(upper("Ab-z0[`{\xC3\xA4") == "AB-Z0[`{\xC3\xA4");
   CHECK(iequals("Content-TYPE", "content-type"));
@@ -13,7 +13,7 @@ TEST_CASE("letters change their case, other bytes do not") {
   CHECK_FALSE(iequals("[", "{"));
 }
 
-TEST_CASE("texts are trimmed, taken apart and joined") {
+TEST_CASE("strings are trimmed, split and joined") {
   CHECK(trim(" \t a b\r\n") == "a b");
   CHECK(trim("--a-b-", "-") == "a-b");
   CHECK(trim("  ").empty());
@@ -27,7 +27,7 @@ TEST_CASE("texts are trimmed, taken apart and joined") {
   CHECK(to_hex(std::string_view("\0\x9f\xff", 3)) == "009fff");
 }
 
-TEST_CASE("bytes as base64 and back") {
+TEST_CASE("base64 round trip") {
   struct Row {
     std::string_view raw;
     std::string_view standard;

@@ -42,7 +42,7 @@ TEST_CASE("times are read and written as RFC 3339") {
   CHECK(format_time(parse_time("2026-11-23T18:15:48.999Z").value()) == "2026-11-23T18:15:48Z");
 }
 
-TEST_CASE("a seed replays, and generated names keep to their alphabet") {
+TEST_CASE("a seed is reproducible, and generated names use the allowed alphabet") {
   SeededRandom a(42);
   SeededRandom b(42);
   CHECK(a.uuid() == b.uuid());
@@ -54,7 +54,7 @@ TEST_CASE("a seed replays, and generated names keep to their alphabet") {
   CHECK(uuid[14] == '4');
 }
 
-TEST_CASE("what the system's randomness gave goes to one holder") {
+TEST_CASE("buffered random bytes are never handed out twice") {
   SystemRandom random;
   std::set<std::string> seen;
   for (int i = 0; i < 1000; ++i) seen.insert(random.uuid());

@@ -32,7 +32,7 @@ struct Fixture {
 
 }  // namespace
 
-TEST_CASE("an event is written with what upstream's has") {
+TEST_CASE("an Event has upstream's fields") {
   Fixture f;
   f.recorder.event(pod("x"), "Normal", "Started", "Started container", "spec.containers{web}");
   f.loop.run(1s);
@@ -49,7 +49,7 @@ TEST_CASE("an event is written with what upstream's has") {
   CHECK(e["firstTimestamp"] == e["lastTimestamp"]);
 }
 
-TEST_CASE("the same event counts up instead of multiplying") {
+TEST_CASE("a repeated Event increments its count") {
   Fixture f;
   for (int i = 0; i < 3; ++i) {
     f.recorder.event(pod("x"), "Warning", "BackOff", "again");
@@ -63,7 +63,7 @@ TEST_CASE("the same event counts up instead of multiplying") {
   CHECK(f.api.all(kEvents).size() == 2);
 }
 
-TEST_CASE("a burst is one batch, counted before it is written") {
+TEST_CASE("a burst of Events is aggregated into one batch") {
   Fixture f;
   for (int i = 0; i < 5; ++i) f.recorder.event(pod("x"), "Normal", "A", "a");
   for (int i = 0; i < 5; ++i) f.recorder.event(pod("y"), "Normal", "B", std::to_string(i));
@@ -100,7 +100,7 @@ TEST_CASE("one object cannot flood the store") {
   CHECK(f.api.all(kEvents).size() == 26);
 }
 
-TEST_CASE("an event that expired on the server is written anew") {
+TEST_CASE("an Event that expired on the server is recreated") {
   Fixture f;
   f.recorder.event(pod("x"), "Normal", "A", "a");
   f.loop.run(1s);
@@ -111,7 +111,7 @@ TEST_CASE("an event that expired on the server is written anew") {
   CHECK((*f.api.all(kEvents)[0])["count"].as_int() == 1);
 }
 
-TEST_CASE("refusals are not waited for") {
+TEST_CASE("rejected Events are not retried") {
   Fixture f;
   f.api.check_admission = [](std::string_view, const client::Ref&) {
     return Error{Code::forbidden, "namespace is being terminated"};

@@ -113,7 +113,7 @@ TEST_CASE("references become paths") {
   for (const Row& row : rows) CHECK(client::path_of(row.ref) == row.want);
 }
 
-TEST_CASE("calls say what they mean, with credentials") {
+TEST_CASE("client calls send the expected requests and credentials") {
   Fixture f;
   auto body = [&]() -> Task<void> {
     f.canned.answer.body = R"({"kind":"Deployment","metadata":{"name":"web"}})";
@@ -150,7 +150,7 @@ TEST_CASE("calls say what they mean, with credentials") {
   f.run(body());
 }
 
-TEST_CASE("refusals come back as errors with their details") {
+TEST_CASE("error responses become errors with details") {
   Fixture f;
   auto body = [&]() -> Task<void> {
     f.canned.answer = {404, kNotFound, {}};
@@ -170,7 +170,7 @@ TEST_CASE("refusals come back as errors with their details") {
   f.run(body());
 }
 
-TEST_CASE("items of a list get the kind they lack") {
+TEST_CASE("list items get their kind and API version") {
   Fixture f;
   auto body = [&]() -> Task<void> {
     f.canned.answer.body = R"({"kind":"DeploymentList","apiVersion":"apps/v1",
@@ -192,7 +192,7 @@ TEST_CASE("items of a list get the kind they lack") {
   f.run(body());
 }
 
-TEST_CASE("a watch reads lines however they are cut") {
+TEST_CASE("a watch parses lines across arbitrary chunks") {
   Fixture f;
   auto body = [&]() -> Task<void> {
     const std::string one =
@@ -244,7 +244,7 @@ TEST_CASE("a watch that ends or breaks can be resumed") {
   }
 }
 
-TEST_CASE("a batch keeps the verdicts in order") {
+TEST_CASE("a batch returns its results in order") {
   Fixture f;
   auto body = [&]() -> Task<void> {
     f.canned.answer = {
@@ -306,7 +306,7 @@ users:
   fs::remove_all(dir);
 }
 
-TEST_CASE("who has written a batch can still be told to stop") {
+TEST_CASE("a task can be cancelled after writing a batch") {
   Fixture f;
   auto write_and_wait = [](Fixture* fixture) -> Task<void> {
     std::vector<client::Write> writes(3);

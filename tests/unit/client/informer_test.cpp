@@ -49,7 +49,7 @@ struct Fixture {
 
 }  // namespace
 
-TEST_CASE("an informer lists, then follows") {
+TEST_CASE("an informer lists, then watches") {
   Fixture f;
   (void)f.api.create_now(kPods.in("a"), pod("one"));
   CHECK_FALSE(f.informer.synced());
@@ -83,7 +83,7 @@ TEST_CASE("a broken watch resumes without a new list") {
   CHECK(f.api.lists == lists);
 }
 
-TEST_CASE("an expired watch lists again and tells the differences") {
+TEST_CASE("an expired watch relists and reports the differences") {
   Fixture f;
   (void)f.api.create_now(kPods.in("a"), pod("kept"));
   (void)f.api.create_now(kPods.in("a"), pod("changed"));
@@ -106,7 +106,7 @@ TEST_CASE("an expired watch lists again and tells the differences") {
   CHECK(f.informer.by_index("node", "n1").size() == 1);
 }
 
-TEST_CASE("a late handler is told of everything present") {
+TEST_CASE("a late handler receives all cached objects") {
   Fixture f;
   (void)f.api.create_now(kPods.in("a"), pod("one"));
   f.start();

@@ -83,14 +83,14 @@ struct Fixture {
 
 }  // namespace
 
-TEST_CASE("a key is not handed out before the cache shows its last write") {
+TEST_CASE("a key is not processed before the cache reflects its last write") {
   Fixture f;
   f.start();
   CHECK(f.copier.conflicts == 0);
   CHECK(f.copier.runs == 2);
 }
 
-TEST_CASE("errors are tried again") {
+TEST_CASE("errors are retried") {
   Fixture f;
   f.copier.fail_first = true;
   f.start();
@@ -106,7 +106,7 @@ TEST_CASE("an error after a write waits for the cache too") {
   CHECK(f.copier.runs == 3);  // with the retry
 }
 
-TEST_CASE("a removal has settled once the cache shows it") {
+TEST_CASE("a deletion is complete once the cache reflects it") {
   Loop loop;
   FakeClient api(loop.env);
   Informer maps(loop.env, api, kMaps);

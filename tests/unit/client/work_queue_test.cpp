@@ -25,7 +25,7 @@ Task<void> take(WorkQueue* queue, Loop* loop, Duration work, std::vector<std::st
 
 }  // namespace
 
-TEST_CASE("a key waits once however often it is added") {
+TEST_CASE("a key is queued once however often it is added") {
   Loop loop;
   WorkQueue queue(loop.env, "test");
   std::vector<std::string> log;
@@ -37,7 +37,7 @@ TEST_CASE("a key waits once however often it is added") {
   CHECK(log == std::vector<std::string>{"a@0", "b@0"});
 }
 
-TEST_CASE("a key added while it is worked on comes again, never twice at once") {
+TEST_CASE("a key added during processing is requeued, never processed concurrently") {
   Loop loop;
   WorkQueue queue(loop.env, "test");
   std::vector<std::string> log;
@@ -51,7 +51,7 @@ TEST_CASE("a key added while it is worked on comes again, never twice at once") 
   CHECK(log == std::vector<std::string>{"a@0", "a@10"});
 }
 
-TEST_CASE("delayed keys come when due, the earliest wish wins") {
+TEST_CASE("delayed keys are queued when due, and the earliest time wins") {
   Loop loop;
   WorkQueue queue(loop.env, "test");
   std::vector<std::string> log;
@@ -68,7 +68,7 @@ TEST_CASE("delayed keys come when due, the earliest wish wins") {
   CHECK(log.back() == "late@3600000");
 }
 
-TEST_CASE("a busy worker does not lose the time") {
+TEST_CASE("a delayed key is not lost while the worker is busy") {
   Loop loop;
   WorkQueue queue(loop.env, "test");
   std::vector<std::string> log;

@@ -23,7 +23,7 @@ TEST_CASE("int-or-percent rounds as asked") {
   }
 }
 
-TEST_CASE("a template's hash does not depend on the order of members, but on collisions") {
+TEST_CASE("a template hash ignores member order and depends on the collision count") {
   const Value a =
       *api::parse_json(R"({"metadata":{"labels":{"a":"1","b":"2"}},"spec":{"x":null}})");
   const Value b = *api::parse_json(R"({"spec":{},"metadata":{"labels":{"b":"2","a":"1"}}})");

@@ -34,7 +34,7 @@ std::string first_difference(const std::string& want, const std::string& got) {
 
 }  // namespace
 
-TEST_CASE("controllers do what the scripts say") {
+TEST_CASE("scripted controller scenarios") {
   skiff::log::set_level(std::getenv("SKIFF_LOG") != nullptr ? skiff::log::Level::debug
                                                             : skiff::log::Level::off);
   std::vector<std::filesystem::path> scripts;

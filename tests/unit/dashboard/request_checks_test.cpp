@@ -20,7 +20,7 @@ http::Request from(std::string host, std::string origin = "", std::string site =
 
 }  // namespace
 
-TEST_CASE("only names of this machine are the page's host") {
+TEST_CASE("the dashboard accepts only local host names") {
   for (const char* host : {"127.0.0.1:8080", "localhost:8080", "[::1]:80", "localhost"}) {
     CHECK(check_origin(from(host)).has_value());
   }
@@ -31,7 +31,7 @@ TEST_CASE("only names of this machine are the page's host") {
   }
 }
 
-TEST_CASE("other pages' requests are refused, links from them are not") {
+TEST_CASE("cross-origin requests are rejected, but navigation is allowed") {
   CHECK(check_origin(from("localhost:80", "http://localhost:80", "same-origin")).has_value());
   // A pod's page on a node port of this very machine.
   CHECK_FALSE(
@@ -42,7 +42,7 @@ TEST_CASE("other pages' requests are refused, links from them are not") {
   CHECK(check_origin(from("localhost:80", "", "cross-site", "navigate")).has_value());
 }
 
-TEST_CASE("the API's paths, but none that lead to web pages of pods") {
+TEST_CASE("API paths are proxied, except proxy subresources") {
   for (const char* path : {"/api/v1/pods", "/apis", "/apis/apps/v1/deployments", "/metrics",
                            "/skiff/v1/history", "/api/v1/namespaces/a/pods/proxy-1/log"}) {
     CHECK(check_api_path(path).has_value());

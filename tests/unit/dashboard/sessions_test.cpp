@@ -4,7 +4,7 @@
 
 using namespace skiff;
 
-TEST_CASE("a link is good for one session, and not for ever") {
+TEST_CASE("a login link works once and expires") {
   asio::io_context io;
   VirtualClock clock;
   SeededRandom random(7);

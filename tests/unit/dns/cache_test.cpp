@@ -30,7 +30,7 @@ constexpr TimePoint at(int seconds) { return TimePoint{} + std::chrono::seconds(
 
 }  // namespace
 
-TEST_CASE("answers are remembered as long as they allow") {
+TEST_CASE("DNS responses are cached for their TTL") {
   Cache cache(10);
   const QueryKey a = asked("a.example");
   cache.put(a, yes(a, 60), at(0));
@@ -46,7 +46,7 @@ TEST_CASE("answers are remembered as long as they allow") {
   CHECK_FALSE(cache.find(a, at(200 + 301)).has_value());
 }
 
-TEST_CASE("a no is remembered as long as its SOA record says") {
+TEST_CASE("negative responses are cached as the SOA record specifies") {
   Cache cache(10);
   const QueryKey a = asked("a.example");
   cache.put(a, no(a, 600, 20), at(0));
@@ -62,7 +62,7 @@ TEST_CASE("a no is remembered as long as its SOA record says") {
   CHECK_FALSE(cache.find(a, at(30)).has_value());
 }
 
-TEST_CASE("the answer used longest ago makes room") {
+TEST_CASE("the least recently used response is evicted") {
   Cache cache(2);
   const QueryKey a = asked("a"), b = asked("b"), c = asked("c");
   cache.put(a, yes(a, 60), at(0));

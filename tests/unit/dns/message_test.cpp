@@ -21,7 +21,7 @@ Message with_addresses(int count) {
 
 }  // namespace
 
-TEST_CASE("names") {
+TEST_CASE("DNS name encoding") {
   CHECK(name("a.bc") == std::string("\1a\2bc\0", 6));
   CHECK(name("a.bc.") == name("a.bc"));
   CHECK(name("") == std::string(1, '\0'));
@@ -71,7 +71,7 @@ TEST_CASE("a message reads back as it was written") {
   CHECK(back.edns->dnssec_ok);
 }
 
-TEST_CASE("what does not fit is left out, and the client is told") {
+TEST_CASE("oversized responses are truncated and flagged") {
   const Message m = with_addresses(100);
   const std::string small = encode(m, 512);
   CHECK(small.size() <= 512);

@@ -5,7 +5,7 @@
 using namespace skiff;
 using namespace skiff::dns;
 
-TEST_CASE("other servers, and domains of their own") {
+TEST_CASE("upstream servers and stub domains") {
   const auto data = api::parse_yaml(R"(
 upstreamNameservers: '["192.0.2.1", "192.0.2.2:5353", "nonsense"]'
 stubDomains: '{"Corp.example": ["[fd00::1]:53"], "lab.corp.example.": ["192.0.2.3"], "x..y": ["192.0.2.4"]}'

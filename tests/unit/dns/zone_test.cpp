@@ -109,7 +109,7 @@ std::string answers(const Message& reply) {
 
 }  // namespace
 
-TEST_CASE("names of the cluster") {
+TEST_CASE("cluster DNS names") {
   const Shop shop;
   struct Row {
     const char* name;
@@ -166,14 +166,14 @@ TEST_CASE("names of the cluster") {
   }
 }
 
-TEST_CASE("SRV answers bring the addresses along") {
+TEST_CASE("SRV responses include additional address records") {
   const Shop shop;
   const Message reply = shop.exchange("_sql._tcp.db.shop.svc.cluster.local", type::srv);
   REQUIRE(reply.additional.size() == 2);
   CHECK(reply.additional[0].type == type::a);
 }
 
-TEST_CASE("which names are nobody else's") {
+TEST_CASE("names for which the cluster is authoritative") {
   const Shop shop;
   const auto owns = [&](std::string_view name) {
     return shop.zone().owns(name_from_text(name).value());

@@ -52,7 +52,7 @@ WatchEvent event(KeyValue kv, bool erase = false) {
 
 }  // namespace
 
-TEST_CASE("envelopes read back") {
+TEST_CASE("envelopes round-trip") {
   const auto back = decode(encode(sample()));
   REQUIRE(back.has_value());
   CHECK(back->value == sample().value);
@@ -67,7 +67,7 @@ TEST_CASE("envelopes read back") {
   CHECK(encode(*back) == encode(sample()));
 }
 
-TEST_CASE("the format stays: format 1 as it was first written") {
+TEST_CASE("envelope format 1 is stable") {
   Envelope e;
   e.erase = true;
   e.write_id = 1;
@@ -96,7 +96,7 @@ TEST_CASE("damaged, newer and foreign envelopes are refused") {
   CHECK(decode(newer).error().message.find("newer skiff (format 9") != std::string::npos);
 }
 
-TEST_CASE("records: revisions are spliced, covered values sealed") {
+TEST_CASE("records get their revision, and covered values are encrypted") {
   Codec codec("/skiff", std::make_shared<Reverser>());
   store::Op op;
   op.key = "/secret/a";
@@ -115,7 +115,7 @@ TEST_CASE("records: revisions are spliced, covered values sealed") {
   CHECK(codec.record(pair("/x", encode(e), 41)).has_error());
 }
 
-TEST_CASE("events become records, one a transaction") {
+TEST_CASE("watch events become one record for each transaction") {
   Codec codec("/skiff", nullptr);
   store::Op op;
   op.key = "/a";

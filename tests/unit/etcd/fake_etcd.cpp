@@ -182,13 +182,13 @@ Task<void> FakeEtcd::handle(http::Request request, http::Exchange& exchange) {
   api::Value body = api::parse_json(request.body).value();
   const bool transaction = request.path == "/v3/kv/txn";
   Fault fault;
-  fault.answered = true;
+  fault.responded = true;
   if (transaction && !faults.empty()) {
     fault = std::move(faults.front());
     faults.pop_front();
   }
   if (down) fault = Fault{false, false, 200, "", {}};
-  if (request.path == "/v3/watch" && fault.answered) {
+  if (request.path == "/v3/watch" && fault.responded) {
     co_await watch(std::move(body), exchange);
     co_return;
   }
@@ -201,7 +201,7 @@ Task<void> FakeEtcd::handle(http::Request request, http::Exchange& exchange) {
     if (text.empty()) text = api::to_json(result);
   }
   if (fault.meanwhile) fault.meanwhile();
-  if (fault.answered) {
+  if (fault.responded) {
     exchange.respond(answer(fault.status, std::move(text)));
     co_return;
   }

@@ -18,8 +18,8 @@ class FakeEtcd final : public http::Handler {
  public:
   // What becomes of the next transactions, in order; afterwards all is well.
   struct Fault {
-    bool happens = true;    // it is done
-    bool answered = false;  // and the answer arrives, or `status` with `body` does
+    bool happens = true;     // it is done
+    bool responded = false;  // and the answer arrives, or `status` with `body` does
     int status = 200;
     std::string body;
     std::function<void()> meanwhile;  // before anything else is heard

@@ -45,7 +45,7 @@ struct Bench {
   void reject(int status, std::string body) {
     FakeEtcd::Fault fault;
     fault.happens = false;
-    fault.answered = true;
+    fault.responded = true;
     fault.status = status;
     fault.body = std::move(body);
     etcd.faults.push_back(std::move(fault));
@@ -62,7 +62,7 @@ constexpr const char* kFull =
 
 }  // namespace
 
-TEST_CASE("a write whose answer is lost is told by its write id") {
+TEST_CASE("a write with a lost response is recognized by its write ID") {
   Bench bench;
   Server& a = bench.add();
   const std::vector<bool> cases = {true, false};
@@ -99,7 +99,7 @@ TEST_CASE("a write whose answer is lost is told by its write id") {
   bench.run(body);
 }
 
-TEST_CASE("a lost answer and a key that others changed since: not known, and said so") {
+TEST_CASE("a lost response for a key changed since then reports an unknown outcome") {
   Bench bench;
   Server& a = bench.add();
   auto body = [&]() -> Task<void> {
@@ -120,7 +120,7 @@ TEST_CASE("a lost answer and a key that others changed since: not known, and sai
   bench.run(body);
 }
 
-TEST_CASE("no answer at all: the error says that it may have happened") {
+TEST_CASE("a write without a response reports that it may have been applied") {
   Bench bench;
   Server& a = bench.add();
   auto body = [&]() -> Task<void> {
@@ -139,7 +139,7 @@ TEST_CASE("no answer at all: the error says that it may have happened") {
   bench.run(body);
 }
 
-TEST_CASE("what etcd cannot do for the moment is repeated, what it refuses is not") {
+TEST_CASE("transient etcd errors are retried and permanent ones are not") {
   Bench bench;
   Server& a = bench.add();
   auto body = [&]() -> Task<void> {
@@ -171,7 +171,7 @@ TEST_CASE("what etcd cannot do for the moment is repeated, what it refuses is no
   bench.run(body);
 }
 
-TEST_CASE("snapshots cannot be put into etcd, nor records appended: nothing is sent") {
+TEST_CASE("restoring snapshots and appending records are unsupported with etcd") {
   Bench bench;
   Server& a = bench.add();
   auto body = [&]() -> Task<void> {
@@ -193,7 +193,7 @@ TEST_CASE("snapshots cannot be put into etcd, nor records appended: nothing is s
   bench.run(body);
 }
 
-TEST_CASE("a prefix is one cluster's") {
+TEST_CASE("a key prefix belongs to one cluster") {
   Bench bench;
   EtcdOptions ours = bench.options();
   ours.cluster = "aaaa";
@@ -226,7 +226,7 @@ TEST_CASE("a prefix is one cluster's") {
   bench.run(body);
 }
 
-TEST_CASE("watches that break go on; what was forgotten meanwhile is read anew") {
+TEST_CASE("broken watches resume, and compacted state is reloaded") {
   Bench bench;
   Server& a = bench.add();
   Server& b = bench.add();
@@ -265,7 +265,7 @@ TEST_CASE("watches that break go on; what was forgotten meanwhile is read anew")
   bench.run(body);
 }
 
-TEST_CASE("what somebody else than skiff does to its keys is taken over") {
+TEST_CASE("external changes to skiff's keys are adopted") {
   Bench bench;
   Server& a = bench.add();
   auto body = [&]() -> Task<void> {
@@ -279,7 +279,7 @@ TEST_CASE("what somebody else than skiff does to its keys is taken over") {
   bench.run(body);
 }
 
-TEST_CASE("an etcd that was wiped is not taken for the one it was, however full it is since") {
+TEST_CASE("a wiped etcd is detected even after new writes") {
   Bench bench;
   Server& a = bench.add();
   const auto fill = [&](int times) {
@@ -317,7 +317,7 @@ TEST_CASE("an etcd that was wiped is not taken for the one it was, however full 
   bench.run(body);
 }
 
-TEST_CASE("who leads can be told to stop") {
+TEST_CASE("the leader can be cancelled") {
   Bench bench;
   auto election = open_election(bench.loop.env, bench.options(), "one", "about");
   REQUIRE(election.has_value());

@@ -8,7 +8,7 @@
 using namespace skiff;
 using namespace skiff::etcd;
 
-TEST_CASE("requests") {
+TEST_CASE("etcd request encoding") {
   CHECK(to_body({"a", "b", 7, 10, true}) ==
         R"({"key":"YQ==","range_end":"Yg==","revision":"7","limit":"10","keys_only":true})");
   TxnRequest txn("a", 3);
@@ -20,7 +20,7 @@ TEST_CASE("requests") {
         R"("failure":[{"request_range":{"key":"YQ=="}}]})");
 }
 
-TEST_CASE("answers") {
+TEST_CASE("etcd response decoding") {
   auto value = parse_reply(
       R"({"header":{"cluster_id":"9","revision":"12"},"kvs":[{"key":"YQ==","create_revision":"2",)"
       R"("mod_revision":"3","value":"dg=="}],"more":true})");
@@ -47,7 +47,7 @@ TEST_CASE("answers") {
   }
 }
 
-TEST_CASE("what refusals mean") {
+TEST_CASE("etcd errors map to codes") {
   struct Row {
     int status;
     std::string_view body;
@@ -79,7 +79,7 @@ TEST_CASE("what refusals mean") {
   }
 }
 
-TEST_CASE("options that cannot be used") {
+TEST_CASE("invalid options are rejected") {
   EtcdOptions good;
   good.endpoints = {"http://127.0.0.1:2379", "https://[::1]:2379/"};
   CHECK(check_options(good).has_value());

@@ -35,7 +35,7 @@ Task<Result<std::string>> reject(std::string /*request*/) {
 
 }  // namespace
 
-TEST_CASE("calls are answered, and refused with the reason") {
+TEST_CASE("gRPC calls return responses and errors") {
   Fixture fixture;
   grpc::Server server(fixture.env, {{"/x.Y/Echo", echo}, {"/x.Y/Refuse", reject}});
   REQUIRE(server.listen(fixture.socket).has_value());
@@ -70,7 +70,7 @@ TEST_CASE("calls are answered, and refused with the reason") {
   fixture.run(test());
 }
 
-TEST_CASE("messages are read as they were written") {
+TEST_CASE("messages round-trip") {
   const std::string inner = Message().text(1, "a").number(2, 300).take();
   const std::string bytes = Message()
                                 .text(1, "name")

@@ -10,7 +10,7 @@
 using namespace skiff;
 using namespace skiff::http;
 
-TEST_CASE("headers forget no case and keep order") {
+TEST_CASE("headers are case-insensitive and keep their order") {
   Headers h;
   h.add("Accept", "application/json");
   h.add("X", "1");
@@ -27,7 +27,7 @@ TEST_CASE("headers forget no case and keep order") {
   CHECK_FALSE(h.has("X"));
 }
 
-TEST_CASE("percent encoding goes there and back") {
+TEST_CASE("percent encoding round-trips") {
   CHECK(percent_encode("a b/c?d=é", "/") == "a%20b/c%3Fd%3D%C3%A9");
   CHECK(percent_decode("a%20b+c").value() == "a b+c");
   CHECK(percent_decode("a%20b+c", true).value() == "a b c");
@@ -37,7 +37,7 @@ TEST_CASE("percent encoding goes there and back") {
   CHECK(query->to_string() == "a=1&b=&c=x%3Dy&a=2");
 }
 
-TEST_CASE("URLs are taken apart") {
+TEST_CASE("URLs are parsed") {
   struct Row {
     std::string text;
     bool tls;
@@ -70,7 +70,7 @@ TEST_CASE("URLs are taken apart") {
   }
 }
 
-TEST_CASE("a value cannot start a header of its own") {
+TEST_CASE("a header value cannot inject another header") {
   Headers h;
   h.add("X", "a\r\nInjected: 1");
   h.add("Content-Length", "999");

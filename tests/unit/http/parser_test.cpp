@@ -119,7 +119,7 @@ TEST_CASE("malformed and oversized requests are refused, however they arrive") {
   CHECK(verdict(padded, extended + "0\r\n\r\n", 4096) == 400);
 }
 
-TEST_CASE("good requests come out whole, one after the other") {
+TEST_CASE("pipelined requests are parsed in order") {
   const std::string text =
       "POST /api/v1/name%20spaces/a%2Fb?watch=1&x=a+b%26&x=2&flag HTTP/1.1\r\nHost: h\r\n"
       "accept: */*\r\nContent-Length: 5\r\n\r\nhello"
@@ -161,7 +161,7 @@ TEST_CASE("good requests come out whole, one after the other") {
   }
 }
 
-TEST_CASE("random damage never gets past the parser's bounds") {
+TEST_CASE("random corruption never exceeds the parser's bounds") {
   SeededRandom random(11);
   const std::string good =
       "PUT /api/v1/pods?x=1 HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n"
@@ -199,7 +199,7 @@ TEST_CASE("random damage never gets past the parser's bounds") {
   CHECK(complete > 1000);
 }
 
-TEST_CASE("answers: lengths, chunks, the end of the connection") {
+TEST_CASE("response framing: Content-Length, chunked and connection close") {
   struct Row {
     std::string text;
     bool ends;  // the peer closes after it

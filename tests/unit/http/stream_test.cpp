@@ -71,7 +71,7 @@ TEST_CASE("a client that has left before its watch begins") {
   loop.run(body());
 }
 
-TEST_CASE("streams end properly, or visibly not") {
+TEST_CASE("streams end cleanly or with a visible error") {
   for (const bool tls : {false, true}) {
     CAPTURE(tls);
     Loop loop;
@@ -106,7 +106,7 @@ TEST_CASE("streams end properly, or visibly not") {
   }
 }
 
-TEST_CASE("a streamed answer may tell its length") {
+TEST_CASE("a streamed response can have a Content-Length") {
   Loop loop;
   TestHandler handler(loop.env);
   Server server(loop.env, handler, plain_options());
@@ -135,7 +135,7 @@ TEST_CASE("a streamed answer may tell its length") {
   loop.run(body());
 }
 
-TEST_CASE("a client that asks and does not read is dropped, without growing memory") {
+TEST_CASE("a client that does not read is dropped without memory growth") {
   Loop loop;
   TestHandler handler(loop.env);
   ServerOptions options = plain_options();
@@ -188,7 +188,7 @@ TEST_CASE("the client reads at its own pace") {
   loop.run(body());
 }
 
-TEST_CASE("an upgraded connection is the handler's, with what came ahead") {
+TEST_CASE("an upgraded connection is passed to the handler with its buffered data") {
   Loop loop;
   TestHandler handler(loop.env);
   Server server(loop.env, handler, plain_options());
@@ -220,7 +220,7 @@ TEST_CASE("an upgraded connection is the handler's, with what came ahead") {
   loop.run(body());
 }
 
-TEST_CASE("long lists go out piece by piece, compressed where the client likes") {
+TEST_CASE("long lists are streamed, with compression if accepted") {
   Loop loop;
   TestHandler handler(loop.env);
   const Issued authority = make_authority("ca");

@@ -69,7 +69,7 @@ TEST_CASE("client certificates: known, unknown, expired, none") {
   loop.run(body());
 }
 
-TEST_CASE("a client talks only to the server it means") {
+TEST_CASE("a client verifies the server's identity") {
   Loop loop;
   TestHandler handler(loop.env);
   const Authorities ca;
@@ -113,7 +113,7 @@ TEST_CASE("a client talks only to the server it means") {
   }
 }
 
-TEST_CASE("a client is shown the certificate of the name it asks for") {
+TEST_CASE("the server certificate is selected by SNI") {
   Loop loop;
   TestHandler handler(loop.env);
   const Authorities ca;
@@ -189,7 +189,7 @@ TEST_CASE("the certificate is replaced while the server runs") {
   loop.run(body());
 }
 
-TEST_CASE("what is not TLS is turned away from a TLS port, and slow handshakes too") {
+TEST_CASE("plain-text and slow handshakes are rejected on a TLS port") {
   Loop loop;
   TestHandler handler(loop.env);
   const Authorities ca;
@@ -224,7 +224,7 @@ TEST_CASE("what is not TLS is turned away from a TLS port, and slow handshakes t
   loop.run(body());
 }
 
-TEST_CASE("a TLS client that finds no TLS says so") {
+TEST_CASE("a TLS client reports a server that does not use TLS") {
   Loop loop;
   TestHandler handler(loop.env);
   Server server(loop.env, handler, plain_options());
@@ -241,7 +241,7 @@ TEST_CASE("a TLS client that finds no TLS says so") {
   loop.run(body());
 }
 
-TEST_CASE("a clock at the epoch does not lock anybody out") {
+TEST_CASE("TLS works with a clock at the epoch") {
   // The server's machine boots in 1970; its certificates are from now.
   struct EpochClock final : Clock {
     RealClock real;

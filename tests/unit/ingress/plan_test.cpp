@@ -48,7 +48,7 @@ spec:
   CHECK(certificates[0].hosts == std::vector<std::string>{"shop.example"});
 }
 
-TEST_CASE("rewriting as most tutorials write it") {
+TEST_CASE("common rewrite-target annotations") {
   const auto ingress = object(R"(
 metadata:
   {name: web, namespace: default, annotations: {nginx.ingress.kubernetes.io/rewrite-target: /$2}}
@@ -66,7 +66,7 @@ spec:
   CHECK(routes[0].rewrite == PathChange{true, "/"});
 }
 
-TEST_CASE("a pool has the endpoints that may be asked") {
+TEST_CASE("a backend pool contains the usable endpoints") {
   const auto service = object("spec: {ports: [{name: http, port: 80}, {name: admin, port: 81}]}");
   const std::vector<api::ObjectPtr> slices = {
       object(R"(
@@ -91,7 +91,7 @@ endpoints:
   CHECK(source.port == "http");
 }
 
-TEST_CASE("skiff serves its own classes, and those nobody else has claimed") {
+TEST_CASE("skiff serves its own and unclaimed Ingress classes") {
   const auto controller_of = [](std::string_view name) -> std::string_view {
     if (name == "skiff" || name == "mine") return api::kIngressController;
     return name == "nginx" ? "k8s.io/ingress-nginx" : "";

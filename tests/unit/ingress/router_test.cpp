@@ -39,7 +39,7 @@ std::string found(const Router& router, const http::Request& r, std::uint16_t po
 
 }  // namespace
 
-TEST_CASE("the most telling route has the request") {
+TEST_CASE("the most specific route matches") {
   std::vector<Route> routes = {
       route("any", "", "/"),
       route("shop", "shop.example", "/"),
@@ -78,7 +78,7 @@ TEST_CASE("the most telling route has the request") {
   CHECK(found(router, request("any", "/"), 82).empty());
 }
 
-TEST_CASE("routes may ask for a method, headers and parameters") {
+TEST_CASE("routes can match on method, headers and query parameters") {
   Route plain = route("plain", "", "/");
   Route version = route("version", "", "/");
   version.headers = {{"x-version", "2"}};
@@ -97,7 +97,7 @@ TEST_CASE("routes may ask for a method, headers and parameters") {
   CHECK(found(router, r) == "post");
 }
 
-TEST_CASE("a wildcard stands for one label, or for several where that is said") {
+TEST_CASE("a wildcard matches one label, or several if configured") {
   Route one = route("one", "*.a.example", "/");
   Route deep = route("deep", "*.example", "/");
   deep.deep = true;
@@ -108,7 +108,7 @@ TEST_CASE("a wildcard stands for one label, or for several where that is said") 
   CHECK(found(router, request("example", "/")).empty());
 }
 
-TEST_CASE("what was said of a connection stays there") {
+TEST_CASE("hop-by-hop headers are not forwarded") {
   http::Request r = request("shop.example", "/a");
   for (const auto& [name, value] : Fields{{"Connection", "close, X-Secret"},
                                           {"X-Secret", "1"},
@@ -159,7 +159,7 @@ TEST_CASE("paths are rewritten and redirected") {
   }
 }
 
-TEST_CASE("routes and identities are the same at the other end") {
+TEST_CASE("routes and certificates round-trip through the control protocol") {
   Route r = route("ingress/a/b", "*.example", "/x", true);
   r.deep = r.is_default_backend = true;
   r.method = "PUT";

@@ -37,7 +37,7 @@ TEST_CASE("flags take their values in every usual form") {
   CHECK(f.disable == std::vector<std::string>{"a", "b", "c"});
 }
 
-TEST_CASE("a wrong flag is one clear line") {
+TEST_CASE("an invalid flag produces a one-line error") {
   struct Row {
     std::vector<std::string> args;
     std::string message;

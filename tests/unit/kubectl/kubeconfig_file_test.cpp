@@ -45,7 +45,7 @@ std::string read(const fs::path& path) {
 
 }  // namespace
 
-TEST_CASE("kubeconfig: a context comes and goes, and the rest stays as it was") {
+TEST_CASE("kubeconfig: adding and removing a context preserves the rest") {
   Value config = yaml(kTheirs);
   CHECK(add_context(config, yaml(kOwn), "skiff-a") == "skiff-a");
   CHECK(config["current-context"].as_string() == "work");
@@ -61,7 +61,7 @@ TEST_CASE("kubeconfig: a context comes and goes, and the rest stays as it was") 
   CHECK_FALSE(remove_context(config, yaml(kOwn), "skiff-a", "work"));
 }
 
-TEST_CASE("kubeconfig: what was current before is not named when it is gone") {
+TEST_CASE("kubeconfig: a deleted previous context is not restored") {
   Value config = Value::object();
   add_context(config, yaml(kOwn), "one");
   config.set("current-context", "one");
@@ -91,7 +91,7 @@ TEST_CASE("kubeconfig: the file that kubectl would write to") {
   }
 }
 
-TEST_CASE("kubeconfig: files are replaced whole, or left alone") {
+TEST_CASE("kubeconfig: files are replaced atomically") {
   test::Directory d;
   const fs::path file = d.path + "/config";
   const auto add = [](Value& config) {

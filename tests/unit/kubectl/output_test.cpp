@@ -34,7 +34,7 @@ TEST_CASE("columns are three spaces apart and at least six wide") {
   CHECK(columns({{"a", "b"}}, &widths) == "a        b\n");
 }
 
-TEST_CASE("templates and columns of one's own") {
+TEST_CASE("JSONPath templates and custom columns") {
   const std::pair<const char*, const char*> rows[] = {
       {"jsonpath={.items[*].metadata.name}", "a b"},
       {"jsonpath={range .items[*]}{.metadata.name}={.spec.num}{\"\\n\"}{end}", "a=1\nb=2\n"},

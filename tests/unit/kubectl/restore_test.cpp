@@ -23,7 +23,7 @@ std::string diff(std::string_view a, std::string_view b, bool secret = false) {
   return diff_text(differences(before, after), secret);
 }
 
-TEST_CASE("differences are told as field paths") {
+TEST_CASE("differences are reported as field paths") {
   CHECK(diff("{a: 1}", "{a: 1}").empty());
   CHECK(diff("{spec: {replicas: 1}}", "{spec: {replicas: 3}}") ==
         "    spec.replicas: 1 \u2192 3\n");
@@ -34,7 +34,7 @@ TEST_CASE("differences are told as field paths") {
         "  + m.labels.a: \"x\"\n  + m.labels.b: \"v\"\n");
 }
 
-TEST_CASE("list elements are told apart by what names them") {
+TEST_CASE("list elements are matched by their keys") {
   CHECK(diff("{c: [{name: a, image: x}, {name: b, image: old}]}",
              "{c: [{name: b, image: z}, {name: a, image: x}]}") ==
         "    c[name=b].image: \"old\" \u2192 \"z\"\n");
@@ -66,7 +66,7 @@ constexpr std::string_view kOld = R"({apiVersion: v1, kind: Service,
   spec: {type: ClusterIP, clusterIP: 10.0.0.5, clusterIPs: [10.0.0.5], ports: [{port: 80}]},
   status: {loadBalancer: {}}})";
 
-TEST_CASE("an object that exists keeps who it is") {
+TEST_CASE("restoring an existing object keeps its identity") {
   const Value now = parse(R"({metadata: {name: web, namespace: default, uid: new,
     resourceVersion: "9", creationTimestamp: "2026-02-01T00:00:00Z"},
     spec: {type: ClusterIP, clusterIP: 10.0.0.9, clusterIPs: [10.0.0.9], ports: [{port: 81}]}})");
@@ -80,7 +80,7 @@ TEST_CASE("an object that exists keeps who it is") {
   CHECK(doc.find("status") == nullptr);
 }
 
-TEST_CASE("an object that is gone comes back as a new one") {
+TEST_CASE("a deleted object is recreated with a new identity") {
   const Value doc = recreated(kind("", "services"), parse(kOld));
   for (const char* name : {"uid", "resourceVersion", "generation", "creationTimestamp"}) {
     CHECK(doc["metadata"].find(name) == nullptr);
@@ -92,7 +92,7 @@ TEST_CASE("an object that is gone comes back as a new one") {
   CHECK(pod["spec"].find("nodeName") == nullptr);
 }
 
-TEST_CASE("status, identity and controllers' annotations are no difference") {
+TEST_CASE("status, identity and controller annotations are ignored in comparisons") {
   const api::Resource& r = kind("apps", "deployments");
   const Value a = parse(R"({metadata: {name: w, uid: a, resourceVersion: "1",
     annotations: {deployment.kubernetes.io/revision: "1"}}, spec: {replicas: 1}})");
@@ -110,7 +110,7 @@ Dated dated(std::string_view group, std::string_view plural, std::string_view ya
   return {&kind(group, plural), parse(yaml)};
 }
 
-TEST_CASE("a namespace is restored in an order that works") {
+TEST_CASE("a namespace is restored in dependency order") {
   std::vector<Dated> was;
   was.push_back(dated("apps", "deployments", "{metadata: {name: w}, spec: {replicas: 1}}"));
   was.push_back(dated("", "configmaps", "{metadata: {name: c}, data: {a: x}}"));
@@ -134,7 +134,7 @@ TEST_CASE("a namespace is restored in an order that works") {
   CHECK(text == "create gone\ncreate w\nupdate c\nremove extrae7\n");
 }
 
-TEST_CASE("an undo takes no claim of a StatefulSet and runs no job twice") {
+TEST_CASE("an undo keeps StatefulSet PVCs and does not rerun finished Jobs") {
   const char* set =
       "{metadata: {name: my-db}, spec: {volumeClaimTemplates: [{metadata: {name: data}}]}}";
   std::vector<Dated> was;

@@ -26,7 +26,7 @@ std::string named(const std::vector<std::string>& words) {
 
 }  // namespace
 
-TEST_CASE("how arguments name things") {
+TEST_CASE("resource arguments are parsed") {
   struct Row {
     std::vector<std::string> words;
     const char* meaning;
@@ -54,7 +54,7 @@ TEST_CASE("how arguments name things") {
   CHECK(all.find("configmaps") == std::string::npos);
 }
 
-TEST_CASE("how things that were done are named") {
+TEST_CASE("results are printed with kubectl's resource names") {
   const auto first = [](const char* word) { return parse_names({word}).value()[0].resource; };
   CHECK(display_name(*first("po"), "a") == "pod/a");
   CHECK(display_name(*first("deploy"), "web") == "deployment.apps/web");

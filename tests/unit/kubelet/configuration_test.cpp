@@ -7,7 +7,7 @@
 using namespace skiff;
 using namespace skiff::kubelet;
 
-TEST_CASE("a KubeletConfiguration is taken over, and says what it was not understood in") {
+TEST_CASE("a KubeletConfiguration is applied and unsupported fields are reported") {
   Options options;
   const auto ignored = read_configuration(R"(
 apiVersion: kubelet.config.k8s.io/v1beta1
@@ -36,7 +36,7 @@ registerWithTaints: [{key: a, value: b, effect: NoSchedule}]
   CHECK(options.node_taints == std::vector<std::string>{"a=b:NoSchedule"});
 }
 
-TEST_CASE("values that make no sense are refused by name") {
+TEST_CASE("invalid KubeletConfiguration values are reported by field") {
   const std::pair<const char*, const char*> rows[] = {
       {"maxPods: -1", "maxPods"},
       {"maxPods: many", "maxPods"},
@@ -59,7 +59,7 @@ TEST_CASE("values that make no sense are refused by name") {
   CHECK_FALSE(read_configuration("kind: Pod", options).has_value());
 }
 
-TEST_CASE("a pod that writes more than it may is told why it goes") {
+TEST_CASE("a pod over its storage limit is evicted with a reason") {
   const Value pod = api::parse_yaml(R"(
 spec:
   volumes:
@@ -84,7 +84,7 @@ spec:
             .starts_with("Pod ephemeral local storage usage exceeds the total limit"));
 }
 
-TEST_CASE("CDI devices bring what a container needs for them") {
+TEST_CASE("CDI devices add their container edits") {
   const std::vector<Value> documents = {api::parse_yaml(R"(
 cdiVersion: 0.6.0
 kind: vendor.test/gpu

@@ -76,7 +76,7 @@ constexpr const char* kLog =
 
 }  // namespace
 
-TEST_CASE("a volume from the API changes all at once") {
+TEST_CASE("ConfigMap and Secret volumes are updated atomically") {
   const Directory d;
   const std::string root = d.path / "v";
   REQUIRE(write_atomically(root, VolumeFiles{{"a", {"1", 0644}}, {"dir/b", {"2", 0600}}}, -1)
@@ -139,7 +139,7 @@ TEST_CASE("reading a container's log") {
   CHECK(log_tail(d.path / "none.log", 5, 5).empty());
 }
 
-TEST_CASE("following a log until its container is over") {
+TEST_CASE("following a log until its container exits") {
   const Directory d;
   const fs::path log = d.path / "0.log";
   Reader r;
@@ -173,7 +173,7 @@ TEST_CASE("following a log until its container is over") {
   CHECK(r.ended);
 }
 
-TEST_CASE("who follows a log can be stopped") {
+TEST_CASE("following a log can be cancelled") {
   const Directory d;
   Reader r;
   r.alive = true;
@@ -185,7 +185,7 @@ TEST_CASE("who follows a log can be stopped") {
   CHECK(r.tasks.group.size() == 0);
 }
 
-TEST_CASE("what may be asked of a log") {
+TEST_CASE("log options are parsed") {
   const WallTime now = parse_time("2026-01-01T01:00:00Z").value();
   const auto ask = [&](const char* query) {
     return parse_log_options(http::Query::parse(query).value(), now);

@@ -122,7 +122,7 @@ TEST_CASE("added and dropped capabilities") {
   CHECK(bad.error().message == "unknown capability \"FLY\"");
 }
 
-TEST_CASE("the default filter lets programs be and walls off the kernel") {
+TEST_CASE("the default seccomp filter allows ordinary calls and blocks dangerous ones") {
   auto program = *compile_seccomp(default_seccomp_profile(default_capabilities()));
   for (int allowed : {SYS_read, SYS_openat, SYS_execve, SYS_mmap, SYS_futex, SYS_epoll_pwait,
                       SYS_getrandom, SYS_statx, SYS_prctl, SYS_setresuid, SYS_ptrace, SYS_chroot}) {
@@ -144,7 +144,7 @@ TEST_CASE("the default filter lets programs be and walls off the kernel") {
   CHECK(run_filter(program, 100000) == denied(EPERM));
 }
 
-TEST_CASE("the default filter on every processor, its 32-bit programs included") {
+TEST_CASE("the default seccomp filter covers every architecture, including 32-bit ABIs") {
   struct Row {
     std::uint32_t native, program;
     std::vector<const char*> allowed, refused;
@@ -181,7 +181,7 @@ TEST_CASE("the default filter on every processor, its 32-bit programs included")
   }
 }
 
-TEST_CASE("capabilities open what they are for") {
+TEST_CASE("capabilities allow their related system calls") {
   auto admin = *compile_seccomp(default_seccomp_profile(caps({"SYS_ADMIN"})));
   for (int n : {SYS_mount, SYS_unshare, SYS_setns, SYS_clone3}) {
     CHECK(run_filter(admin, n) == SECCOMP_RET_ALLOW);
@@ -193,7 +193,7 @@ TEST_CASE("capabilities open what they are for") {
   CHECK(run_filter(time, SYS_settimeofday) == SECCOMP_RET_ALLOW);
 }
 
-TEST_CASE("profiles of one's own") {
+TEST_CASE("custom seccomp profiles") {
   SeccompProfile p;
   p.default_action = "SCMP_ACT_ALLOW";
   SeccompRule rule;

@@ -17,7 +17,7 @@ std::string next(AddressPool& pool) {
 }
 }  // namespace
 
-TEST_CASE("addresses go round: one given back is the last to be used again") {
+TEST_CASE("a released address is reused last") {
   auto pool = pool_of("10.42.0.0/29");
   CHECK(pool.gateway().to_string() == "10.42.0.1");
   CHECK(next(pool) == "10.42.0.2");
@@ -37,7 +37,7 @@ TEST_CASE("a prefix need not be written as its network") {
   CHECK(next(pool) == "10.42.7.2");
 }
 
-TEST_CASE("IPv6 has no broadcast, and more addresses than anybody takes") {
+TEST_CASE("IPv6 ranges have no broadcast address and may be huge") {
   auto small = pool_of("fd00:42::8/126");
   CHECK(small.gateway().to_string() == "fd00:42::9");
   CHECK(next(small) == "fd00:42::a");
@@ -48,7 +48,7 @@ TEST_CASE("IPv6 has no broadcast, and more addresses than anybody takes") {
   CHECK(next(large) == "fd00:42::2");
 }
 
-TEST_CASE("an address found taken is not given out") {
+TEST_CASE("an address in use is not allocated") {
   auto pool = pool_of("10.42.0.0/29");
   CHECK(pool.take(*IpAddress::parse("10.42.0.2")));
   CHECK_FALSE(pool.take(*IpAddress::parse("10.42.0.2")));
@@ -62,7 +62,7 @@ TEST_CASE("pod CIDRs that can not work are refused") {
   }
 }
 
-TEST_CASE("interface names fit and aliases lead back to the pod") {
+TEST_CASE("interface names fit the limit, and aliases identify the pod") {
   const std::string id = "7c9e6679-7425-40de-944b-e07fc1f90ae7";
   CHECK(host_interface(id).size() == 15);
   CHECK(host_interface(id) == host_interface(id));

@@ -15,7 +15,7 @@ api::ObjectPtr object(std::string_view yaml) {
 
 }  // namespace
 
-TEST_CASE("a closed connection says which policies close it") {
+TEST_CASE("a denied connection names the responsible policies") {
   const auto front = object(
       "{metadata: {name: front, namespace: shop, labels: {app: front}}, status: {podIP: "
       "10.42.0.2}}");

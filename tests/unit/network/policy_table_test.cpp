@@ -38,7 +38,7 @@ std::size_t members(const nft::Changes& changes, const std::string& set) {
 
 }  // namespace
 
-TEST_CASE("a policy's document") {
+TEST_CASE("NetworkPolicy parsing") {
   const Policy p = parse_policy(
       policy("{podSelector: {matchLabels: {app: web}}, policyTypes: [Ingress], ingress: [{from: "
              "[{podSelector: {}}, {namespaceSelector: {}}, {ipBlock: {cidr: 192.0.2.0/24, except: "
@@ -62,13 +62,13 @@ TEST_CASE("a policy's document") {
   CHECK(p.in[1].ports.empty());
 }
 
-TEST_CASE("types that are not named follow from the rules") {
+TEST_CASE("unset policyTypes are derived from the rules") {
   CHECK(parse_policy(policy("{podSelector: {}}")).ingress);
   CHECK_FALSE(parse_policy(policy("{podSelector: {}}")).egress);
   CHECK(parse_policy(policy("{podSelector: {}, egress: [{}]}")).egress);
 }
 
-TEST_CASE("what makes no sense opens nothing") {
+TEST_CASE("invalid rules allow nothing") {
   CHECK(parse_policy(policy("{podSelector: {}, ingress: [{ports: [{port: 0}]}]}")).in.empty());
   const Policy p =
       parse_policy(policy("{podSelector: {}, ingress: [{from: [{ipBlock: {cidr: x}}]}]}"));
@@ -76,7 +76,7 @@ TEST_CASE("what makes no sense opens nothing") {
   CHECK_FALSE(p.in[0].anyone);
 }
 
-TEST_CASE("pods that no policy concerns") {
+TEST_CASE("pods that no policy selects") {
   CHECK(policy_pod(yaml("{status: {podIP: 10.42.0.2, phase: Running}}"), false, {}).has_value());
   CHECK_FALSE(policy_pod(yaml("{status: {phase: Pending}}"), false, {}).has_value());
   CHECK_FALSE(
@@ -86,7 +86,7 @@ TEST_CASE("pods that no policy concerns") {
   CHECK(policy_pod(yaml("{status: {phase: Pending}}"), false, {IpAddress::v4(1)}).has_value());
 }
 
-TEST_CASE("pods come and go by elements alone") {
+TEST_CASE("adding and removing pods changes only set elements") {
   for (const int others : {10, 1000}) {
     PolicyTable table;
     const api::Value some = policy(
@@ -115,7 +115,7 @@ TEST_CASE("pods come and go by elements alone") {
   }
 }
 
-TEST_CASE("labels of namespaces count") {
+TEST_CASE("namespace selectors follow label changes") {
   PolicyTable table;
   const api::Value some = policy(
       "{podSelector: {}, ingress: [{from: [{namespaceSelector: {matchLabels: {team: a}}}]}]}");

@@ -105,7 +105,7 @@ KernelState machine() {
 
 }  // namespace
 
-TEST_CASE("which nodes have pods to be routed to") {
+TEST_CASE("which nodes need routes") {
   struct Row {
     const char* nodes;
     const char* want;
@@ -236,7 +236,7 @@ TEST_CASE("WireGuard's peers are the nodes with a key, each with all its ranges"
   CHECK(peers.begin()->second.ranges.size() == 2);
 }
 
-TEST_CASE("with WireGuard the cluster's route is never taken away, and plain ones are") {
+TEST_CASE("with WireGuard, the cluster route is kept and plain routes are removed") {
   const auto cluster = *netlink::Ranges::parse("10.42.0.0/16");
   const LocalNode here{"skiff0", "skiff-vxlan", *netlink::Ranges::parse("10.42.0.0/24")};
   const RouteEntry plain{.destination = *Prefix::parse("10.42.1.0/24"), .protocol = kRouteProtocol};

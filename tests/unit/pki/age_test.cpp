@@ -42,7 +42,7 @@ std::string text_of(std::size_t size) {
   return out;
 }
 
-TEST_CASE("what is sealed opens again, whatever its length") {
+TEST_CASE("age encryption round-trips at any length") {
   constexpr std::size_t kChunkBytes = 64 * 1024;
   for (const std::size_t size : {std::size_t{0}, std::size_t{1}, kChunkBytes - 1, kChunkBytes,
                                  kChunkBytes + 1, 3 * kChunkBytes, 3 * kChunkBytes + 100}) {
@@ -57,7 +57,7 @@ TEST_CASE("what is sealed opens again, whatever its length") {
   }
 }
 
-TEST_CASE("what age sealed opens here") {
+TEST_CASE("files encrypted by age can be decrypted") {
   // printf 'sealed by age itself\n' | age -p, with the passphrase "correct horse"
   constexpr std::string_view kFile =
       "YWdlLWVuY3J5cHRpb24ub3JnL3YxCi0+IHNjcnlwdCBUcy9yZjZCTTFPVFJTejdCVkU4TlZ3IDE4Cksr"
@@ -109,7 +109,7 @@ void give_passphrase(Vector& vector) {
   vector.file = begin.substr(0, begin.size() - kNonce) + vector.file.substr(text);
 }
 
-TEST_CASE("age's own test vectors come to what they should") {
+TEST_CASE("age's test vectors") {
   std::ifstream in(SKIFF_TESTDATA "/age.txt");
   int count = 0;
   for (std::string line; std::getline(in, line);) {
@@ -125,13 +125,13 @@ TEST_CASE("age's own test vectors come to what they should") {
   CHECK(count == 51);
 }
 
-TEST_CASE("another passphrase opens nothing") {
+TEST_CASE("a wrong passphrase fails") {
   const auto opened = open(encrypt("text"), "correct house");
   REQUIRE_FALSE(opened.has_value());
   CHECK(opened.error().code == Code::unauthorized);
 }
 
-TEST_CASE("nothing cut short passes for whole") {
+TEST_CASE("truncated files are rejected") {
   const std::string encrypted = encrypt(text_of(130'000));
   const std::size_t header = encrypted.find("\n--- ") + 5 + 43 + 1 + 16;
   for (const std::size_t left :
@@ -144,7 +144,7 @@ TEST_CASE("nothing cut short passes for whole") {
   CHECK(at_a_border.error().message.find("truncated") != std::string::npos);
 }
 
-TEST_CASE("nothing altered, moved or added passes") {
+TEST_CASE("modified, reordered or extended files are rejected") {
   const std::string encrypted = encrypt(text_of(200'000));
   const std::size_t header = encrypted.find("\n--- ") + 5 + 43 + 1 + 16;
   for (std::size_t at = 0; at < encrypted.size(); at += at < header ? 1 : 9'973) {
@@ -161,7 +161,7 @@ TEST_CASE("nothing altered, moved or added passes") {
   CHECK_FALSE(open(swapped).has_value());
 }
 
-TEST_CASE("headers that ask for too much, or are of another kind") {
+TEST_CASE("excessive or unsupported headers are rejected") {
   const auto problem = [](std::string_view text) { return open(text).error().message; };
   const std::string rest = "\nAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA\n--- " +
                            std::string(43, 'A') + "\n" + std::string(40, 'x');

@@ -43,7 +43,7 @@ LeafOptions server_leaf() {
 
 }  // namespace
 
-TEST_CASE("an authority issues certificates that say what was asked and lead to it") {
+TEST_CASE("a CA issues certificates with the requested fields") {
   VirtualClock clock;
   SeededRandom random(1);
   const auto authority = CertificateAuthority::create(clock, random, "skiff-ca");
@@ -98,7 +98,7 @@ TEST_CASE("client certificates carry user and groups, however long the node's na
   CHECK(authority.issue(clock, random, options).error().code == Code::bad_request);
 }
 
-TEST_CASE("renewal is due two thirds through, and nothing outlives the authority") {
+TEST_CASE("renewal is due at two thirds of the lifetime, and no certificate outlives the CA") {
   VirtualClock clock;
   SeededRandom random(3);
   const auto authority = CertificateAuthority::create(clock, random, "ca", 24h * 30);
@@ -111,7 +111,7 @@ TEST_CASE("renewal is due two thirds through, and nothing outlives the authority
   CHECK(leaf->renew_at() == leaf->not_before() + life / 3 * 2);
 }
 
-TEST_CASE("a clock at the epoch makes certificates that are good once it is set right") {
+TEST_CASE("certificates issued with a clock at the epoch are valid after it is corrected") {
   VirtualClock epoch(WallTime{});
   SeededRandom random(4);
   const auto authority = CertificateAuthority::create(epoch, random, "ca");
@@ -158,7 +158,7 @@ TEST_CASE("signing requests are read back, and signed") {
   CHECK_FALSE(ok(SigningRequest::from_pem("")));
 }
 
-TEST_CASE("pairs are kept private and whole, and damage is told") {
+TEST_CASE("key pairs are stored privately and atomically, and corruption is reported") {
   const TemporaryDirectory dir;
   VirtualClock clock;
   SeededRandom random(6);
@@ -186,7 +186,7 @@ TEST_CASE("pairs are kept private and whole, and damage is told") {
   CHECK(load_key_pair(pki, "server").error().code == Code::conflict);
 }
 
-TEST_CASE("an authority that lost its certificate keeps its key and what it issued") {
+TEST_CASE("a CA that lost its certificate keeps its key, and issued certificates stay valid") {
   const TemporaryDirectory dir;
   VirtualClock clock;
   SeededRandom random(7);

@@ -18,7 +18,7 @@ EncryptionKeys keys(std::uint64_t seed) {
 
 }  // namespace
 
-TEST_CASE("what is sealed opens again, under its own name only") {
+TEST_CASE("an encrypted value decrypts only under its own storage key") {
   SeededRandom random(1);
   const EncryptionKeys ring = keys(7);
   for (const std::string& value :
@@ -37,7 +37,7 @@ TEST_CASE("what is sealed opens again, under its own name only") {
   }
 }
 
-TEST_CASE("the value does not show, and no two envelopes are alike") {
+TEST_CASE("ciphertexts hide the value and are unique") {
   SeededRandom random(2);
   const EncryptionKeys ring = keys(7);
   const std::string value = "the password is swordfish";
@@ -49,7 +49,7 @@ TEST_CASE("the value does not show, and no two envelopes are alike") {
   }
 }
 
-TEST_CASE("every changed bit and every cut is noticed") {
+TEST_CASE("every bit flip and truncation is detected") {
   SeededRandom random(3);
   const EncryptionKeys ring = keys(7);
   const std::string encrypted = ring.encrypt(random, "k", "value");
@@ -63,7 +63,7 @@ TEST_CASE("every changed bit and every cut is noticed") {
   CHECK_FALSE(ring.open("k", encrypted + "x").has_value());
 }
 
-TEST_CASE("a new key seals, older ones still open, and a lost one is named") {
+TEST_CASE("a new key encrypts, older keys decrypt, and a missing key is named") {
   SeededRandom random(4);
   const EncryptionKeys old = keys(7);
   const std::string before = old.encrypt(random, "k", "value");
@@ -82,7 +82,7 @@ TEST_CASE("a new key seals, older ones still open, and a lost one is named") {
   CHECK(lost.error().message.find(old.ids()[0]) != std::string::npos);
 }
 
-TEST_CASE("keys are put beside others, before or after them, once each") {
+TEST_CASE("keys are prepended or appended without duplicates") {
   const EncryptionKeys a = keys(1);
   const EncryptionKeys b = keys(2);
   const std::string ia = a.ids()[0];
@@ -93,7 +93,7 @@ TEST_CASE("keys are put beside others, before or after them, once each") {
   CHECK(a.with(a, false).ids() == std::vector<std::string>{ia});
 }
 
-TEST_CASE("a file of keys") {
+TEST_CASE("key file parsing") {
   const std::string a = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
   const std::string b = "/wECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
   const auto ring = EncryptionKeys::parse("# since May\n\n  " + a + " \r\n" + b + "\n" + a);

@@ -20,7 +20,7 @@ TEST_CASE("a seed always gives the same key, another seed another") {
   CHECK(key.starts_with("-----BEGIN PRIVATE KEY-----\n"));
 }
 
-TEST_CASE("keys survive PEM, and what is no key is refused") {
+TEST_CASE("keys round-trip through PEM, and invalid keys are rejected") {
   SeededRandom random(3);
   const PrivateKey key = PrivateKey::generate(random);
   const auto again = PrivateKey::from_pem(key.to_pem());

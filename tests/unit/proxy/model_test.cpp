@@ -31,7 +31,7 @@ spec:
 
 }  // namespace
 
-TEST_CASE("services become their ports") {
+TEST_CASE("Services are converted to ports") {
   const auto ports = service_ports(yaml(kWeb));
   REQUIRE(ports.size() == 2);
   CHECK(ports[0].id() == "shop/web/tcp/80");
@@ -42,7 +42,7 @@ TEST_CASE("services become their ports") {
   CHECK_FALSE(ports[1].internal_local);
 }
 
-TEST_CASE("services that are not ours") {
+TEST_CASE("Services of another proxy are ignored") {
   struct Case {
     const char* what;
     const char* document;

@@ -112,7 +112,7 @@ struct Chaos {
 
 }  // namespace
 
-TEST_CASE("chaos", "[raft][chaos]") {
+TEST_CASE("Raft under random faults", "[raft][chaos]") {
   const char* only = std::getenv("SKIFF_RAFT_SEED");
   const std::uint64_t first = only != nullptr ? std::stoull(only) : 1;
   const char* many = std::getenv("SKIFF_RAFT_SEEDS");

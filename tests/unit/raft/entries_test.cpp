@@ -98,7 +98,7 @@ TEST_CASE("a segment of a pre-release format is rejected and not modified", "[ra
   CHECK((dir.files() == files && slurp(files.front()) == bytes));
 }
 
-TEST_CASE("entries come back, also over many files", "[raft][entries]") {
+TEST_CASE("entries are read back across many segments", "[raft][entries]") {
   Directory dir;
   {
     auto segments = dir.open();
@@ -138,7 +138,7 @@ TEST_CASE("entries come back, also over many files", "[raft][entries]") {
   CHECK(loaded->snapshot.index == 190);
 }
 
-TEST_CASE("every cut of the last write loses that and nothing else", "[raft][entries]") {
+TEST_CASE("any truncation of the last write loses only that write", "[raft][entries]") {
   Directory dir;
   {
     auto segments = dir.open(64U << 10U);
@@ -167,7 +167,7 @@ TEST_CASE("every cut of the last write loses that and nothing else", "[raft][ent
   }
 }
 
-TEST_CASE("damage in the middle is told", "[raft][entries]") {
+TEST_CASE("corruption in the middle of the log is reported", "[raft][entries]") {
   Directory dir;
   {
     auto segments = dir.open();
@@ -200,7 +200,7 @@ TEST_CASE("damage in the middle is told", "[raft][entries]") {
   CHECK(loaded.error().message.find("rejoin it") != std::string::npos);
 }
 
-TEST_CASE("a file of a newer skiff is told apart from damage", "[raft][entries]") {
+TEST_CASE("a newer format is distinguished from corruption", "[raft][entries]") {
   Directory dir;
   {
     auto segments = dir.open();
@@ -215,7 +215,7 @@ TEST_CASE("a file of a newer skiff is told apart from damage", "[raft][entries]"
   CHECK(loaded.error().message.find("newer skiff") != std::string::npos);
 }
 
-TEST_CASE("records, servers and frames read back; damage does not", "[raft][codec]") {
+TEST_CASE("records, members and frames round-trip, and corruption is detected", "[raft][codec]") {
   auto item = std::make_shared<store::Item>();
   item->key = "/registry/pods/a";
   item->value = std::string("\0v", 2);
@@ -265,7 +265,7 @@ TEST_CASE("records, servers and frames read back; damage does not", "[raft][code
   }
 }
 
-TEST_CASE("large frames travel in pieces", "[raft][codec]") {
+TEST_CASE("large frames are split", "[raft][codec]") {
   Assembly assembly;
   const std::string frame(1000, 'f');
   Piece piece;

@@ -165,7 +165,7 @@ store::Records record(store::Revision revision, std::size_t bytes) {
 
 }  // namespace
 
-TEST_CASE("frames over TLS: strangers and garbage are refused", "[raft][http]") {
+TEST_CASE("frames over TLS: unknown peers and garbage are rejected", "[raft][http]") {
   Fixture f;
   Peer& first = f.start(1, Start::bootstrap);
   const auto post = [&](const std::string& organization, std::string target, std::string body) {

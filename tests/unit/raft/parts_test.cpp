@@ -82,7 +82,7 @@ struct Sent final : Network {
 
 }  // namespace
 
-TEST_CASE("entries in memory have no gap and no falling term") {
+TEST_CASE("in-memory entries have no gaps or decreasing terms") {
   EntryWindow window;
   const std::vector<Entry> some{entry(1), entry(1), entry(3)};
   window.reset(5, some);
@@ -106,7 +106,7 @@ TEST_CASE("entries in memory have no gap and no falling term") {
   CHECK(asserts([&] { window.add(8, entry(1)); }));
 }
 
-TEST_CASE("entries are kept for servers that lack them, within bounds") {
+TEST_CASE("entries are retained for lagging followers, within limits") {
   EntryWindow window;
   window.reset(1, std::vector<Entry>(10, entry(1)));  // 200 bytes each
   CHECK(window.trail(10, 10, 300, 1000).entries == 2);
@@ -158,7 +158,7 @@ TEST_CASE_METHOD(Parts, "what waits for the disk becomes one write") {
   CHECK(asserts([&] { disk.put_entries(15, one); }));
 }
 
-TEST_CASE("a message waits for the promise that it may tell of") {
+TEST_CASE("a message is not sent before the state that it reports is durable") {
   Sent network;
   Outbox outbox(network);
   const Server to{2, "https://b:1", Role::voter};
@@ -221,13 +221,13 @@ TEST_CASE_METHOD(Parts, "an answer reaches who asked, once") {
   {
     Requests::PendingRequest request = requests.pending_batch();
     CHECK(request.number() == 41);
-    requests.answer(40, OpResults{});  // nobody's
-    requests.answer(41, OpResults{store::Revision{7}});
-    requests.answer(41, Error{Code::unavailable, "once more"});
+    requests.respond(40, OpResults{});  // nobody's
+    requests.respond(41, OpResults{store::Revision{7}});
+    requests.respond(41, Error{Code::unavailable, "once more"});
     requests.fail_all({Code::unavailable, "too late"});
     Result<void> outcome = Error{Code::internal, "none yet"};
     auto wait = [](Requests::PendingRequest* q, Result<void>* out) -> Task<void> {
-      *out = co_await q->answered();
+      *out = co_await q->responded();
     };
     CHECK(*start(wait(&request, &outcome)));
     CHECK(outcome.has_value());
@@ -263,7 +263,7 @@ TEST_CASE_METHOD(Parts, "a read waits for a round that began after it") {
   CHECK((late->done && !late->outcome && rounds.waiting() == 0));
 }
 
-TEST_CASE("the inner log gets volatile versions that nothing superseded") {
+TEST_CASE("the inner log receives the latest version of volatile records") {
   InnerBuffer buffer;
   std::vector<store::Record> all{record(1, "/a"), record(2, "/lease", 0), record(3, "/a", 1),
                                  record(4, "/lease", 2), record(5, "/lease", 4)};
@@ -296,7 +296,7 @@ TEST_CASE_METHOD(Parts, "parts of a snapshot are kept until they are acknowledge
   out->acknowledge(77, 2);
   out->acknowledge(77, 1);
   CHECK(out->unacknowledged() == std::deque<std::string>{"c"});
-  CHECK(out->answers() == 2);
+  CHECK(out->ack_count() == 2);
   out->stop();
   const Transfers::Outgoing again = transfers.begin(2, 140);
   REQUIRE(again);
@@ -328,7 +328,7 @@ TEST_CASE_METHOD(Parts, "a snapshot that comes has no hole, and is put in place 
   transfers.end_install();
 }
 
-TEST_CASE("who spoke last, and where strangers say they live") {
+TEST_CASE("last contact times and advertised addresses of unknown peers") {
   Peers peers;
   const TimePoint now{};
   peers.heard(2, "https://b:1", now);
@@ -343,7 +343,7 @@ TEST_CASE("who spoke last, and where strangers say they live") {
   CHECK(peers[2].snapshots == 0);
 }
 
-TEST_CASE("a leader of an older term hears what this server has, not what lay in memory") {
+TEST_CASE("a leader of an older term is told the durable log position") {
   skiff::test::Loop loop;
   Core core(loop.clock);
   const Servers servers{{1, "https://a:1", Role::voter}, {2, "https://b:1", Role::voter}};

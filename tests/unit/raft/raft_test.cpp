@@ -4,7 +4,7 @@ using namespace skiff;
 using namespace skiff::raft;
 using namespace skiff::raft::test;
 
-TEST_CASE("a cluster of one writes and starts again", "[raft]") {
+TEST_CASE("a single-member cluster writes and restarts", "[raft]") {
   Cluster c;
   REQUIRE(c.start(1, Start::bootstrap).has_value());
   REQUIRE(c.wait_leader() == 1);
@@ -21,7 +21,7 @@ TEST_CASE("a cluster of one writes and starts again", "[raft]") {
   CHECK(c.nodes[1].user->revision == 11);
 }
 
-TEST_CASE("three servers have the same", "[raft]") {
+TEST_CASE("three servers converge", "[raft]") {
   Cluster c;
   c.make(3);
   for (int i = 0; i < 100; ++i) {
@@ -38,7 +38,7 @@ TEST_CASE("three servers have the same", "[raft]") {
   CHECK(*read == 100);
 }
 
-TEST_CASE("the leader dies; the others go on within two seconds", "[raft]") {
+TEST_CASE("a new leader is elected within two seconds", "[raft]") {
   Cluster c;
   c.make(3);
   for (int round = 0; round < 5; ++round) {
@@ -60,7 +60,7 @@ TEST_CASE("the leader dies; the others go on within two seconds", "[raft]") {
   }
 }
 
-TEST_CASE("without a majority writes fail at once and reads say so", "[raft]") {
+TEST_CASE("without a quorum, writes fail at once and reads report it", "[raft]") {
   Cluster c;
   c.make(3);
   REQUIRE(c.put(1, "a", "1").has_value());
@@ -80,7 +80,7 @@ TEST_CASE("without a majority writes fail at once and reads say so", "[raft]") {
   REQUIRE(c.put(c.leader(), "a", "3").has_value());
 }
 
-TEST_CASE("an append that was given up is delivered when it happened after all", "[raft]") {
+TEST_CASE("an abandoned append is delivered if it was committed", "[raft]") {
   Cluster c;
   c.make(3);
   // The followers get the entry, the leader does not hear of it.
@@ -106,7 +106,7 @@ TEST_CASE("an append that was given up is delivered when it happened after all",
   CHECK(c.nodes[1].user->delivered > 0);
 }
 
-TEST_CASE("a leader that is cut off does not answer reads", "[raft]") {
+TEST_CASE("a partitioned leader does not serve reads", "[raft]") {
   Cluster c;
   c.make(3);
   REQUIRE(c.put(1, "a", "old").has_value());
@@ -146,7 +146,7 @@ void lose_the_third(Cluster& c) {
   c.loop.run(1s);
 }
 
-TEST_CASE("a server that was away gets a snapshot in parts", "[raft]") {
+TEST_CASE("a lagging server receives a snapshot in chunks", "[raft]") {
   Cluster c;
   lose_the_third(c);
   const RaftStatus before = c.nodes[1].log->status();
@@ -175,7 +175,7 @@ TEST_CASE("a server that was away gets a snapshot in parts", "[raft]") {
   CHECK(c.nodes[3].user->values.size() == 301);
 }
 
-TEST_CASE("a server catches up while much is written", "[raft]") {
+TEST_CASE("a server catches up under write load", "[raft]") {
   Cluster c;
   take_the_third_away(c, 4'000, 8'000);
   const auto write = [&](int n) {
@@ -201,8 +201,7 @@ TEST_CASE("a server catches up while much is written", "[raft]") {
   CHECK(c.nodes[1].log->status().entry_bytes < 16'000);
 }
 
-TEST_CASE("entries that came and were forgotten before the leader knew of it are no hole",
-          "[raft]") {
+TEST_CASE("entries discarded before they were acknowledged leave no gap", "[raft]") {
   Cluster c;
   c.keep_bytes = 2'000;
   c.lagging_retain_bytes = 40'000;
@@ -227,7 +226,7 @@ TEST_CASE("entries that came and were forgotten before the leader knew of it are
   CHECK(c.nodes[3].disk->replacements == 1);  // the one it joined with
 }
 
-TEST_CASE("a snapshot that takes long to be put in place is not sent again", "[raft]") {
+TEST_CASE("a snapshot that installs slowly is not sent again", "[raft]") {
   Cluster c;
   lose_the_third(c);
   c.nodes[3].disk->slow = &c.loop.clock;
@@ -252,7 +251,7 @@ TEST_CASE("a snapshot that takes long to be put in place is not sent again", "[r
   CHECK(c.nodes[3].user->values["after"] == "1");
 }
 
-TEST_CASE("three become one and stay writable", "[raft]") {
+TEST_CASE("a cluster shrinks from three servers to one and stays writable", "[raft]") {
   Cluster c;
   c.make(3);
   REQUIRE(c.put(2, "a", "1").has_value());
@@ -279,7 +278,7 @@ TEST_CASE("three become one and stay writable", "[raft]") {
   }
 }
 
-TEST_CASE("a lone survivor goes on; the others are refused", "[raft]") {
+TEST_CASE("after a cluster reset, former members are rejected", "[raft]") {
   Cluster c;
   c.make(3);
   REQUIRE(c.put(1, "a", "1").has_value());
@@ -329,7 +328,8 @@ TEST_CASE("a server whose disk was emptied is noticed", "[raft]") {
   REQUIRE(c.put(1, "b", "1").has_value());
 }
 
-TEST_CASE("a full disk: another leads; alone, writes go on when there is room", "[raft]") {
+TEST_CASE("a full disk transfers leadership, or blocks a single server until space is freed",
+          "[raft]") {
   Cluster c;
   SECTION("of three") {
     c.make(3);
@@ -359,7 +359,7 @@ TEST_CASE("a full disk: another leads; alone, writes go on when there is room", 
   }
 }
 
-TEST_CASE("what a full disk had refused comes before anything new", "[raft]") {
+TEST_CASE("entries delayed by a full disk are written before new ones", "[raft]") {
   Cluster c;
   c.make(1);
   Node& one = c.nodes[1];
@@ -385,7 +385,7 @@ TEST_CASE("what a full disk had refused comes before anything new", "[raft]") {
   CHECK(one.user->values.count("second") == 1);
 }
 
-TEST_CASE("a leader that gives up to nobody does not wait for ever", "[raft]") {
+TEST_CASE("a leadership transfer without a successor times out", "[raft]") {
   Cluster c;
   c.make(3);
   RaftLog& log = *c.nodes[1].log;
@@ -405,7 +405,7 @@ TEST_CASE("a leader that gives up to nobody does not wait for ever", "[raft]") {
   CHECK_FALSE(outcome->has_value());
 }
 
-TEST_CASE("who has the most is elected though its term is long over", "[raft]") {
+TEST_CASE("the server with the longest log is elected despite an old term", "[raft]") {
   Cluster c;
   c.make(2);
   c.wires.cut.insert({1, 2});
@@ -427,7 +427,7 @@ TEST_CASE("who has the most is elected though its term is long over", "[raft]") 
   CHECK(c.wait_leader() == 1);
 }
 
-TEST_CASE("a reader of history that gives up costs the inner log nothing", "[raft]") {
+TEST_CASE("a cancelled history read does not affect the inner log", "[raft]") {
   Cluster c;
   c.make(1);
   Node& one = c.nodes[1];
@@ -450,7 +450,7 @@ TEST_CASE("a reader of history that gives up costs the inner log nothing", "[raf
   CHECK(one.disk->records[0].item->key == "a");
 }
 
-TEST_CASE("a read shows at least what another server shows already", "[raft]") {
+TEST_CASE("reads are linearizable across servers", "[raft]") {
   Cluster c;
   c.entry_bytes = 64;
   c.make(3);
@@ -484,7 +484,7 @@ TEST_CASE("a read shows at least what another server shows already", "[raft]") {
   CHECK(**read >= c.nodes[2].user->revision);
 }
 
-TEST_CASE("garbage and strangers change nothing", "[raft]") {
+TEST_CASE("garbage and unknown peers have no effect", "[raft]") {
   Cluster c;
   c.make(3);
   SeededRandom random{7};
@@ -518,7 +518,7 @@ TEST_CASE("writes survive loss and repetition on the network", "[raft]") {
   CHECK(c.nodes[3].user->values == all);
 }
 
-TEST_CASE("a stopping leader hands over first", "[raft]") {
+TEST_CASE("a stopping leader transfers leadership first", "[raft]") {
   Cluster c;
   c.make(3);
   const TimePoint before = c.loop.clock.now();
@@ -544,7 +544,7 @@ TEST_CASE("leases are written to the inner log once in a while", "[raft]") {
   CHECK(c.nodes[1].user->values["lease"] == "99");
 }
 
-TEST_CASE("an idle cluster says little", "[raft]") {
+TEST_CASE("an idle cluster sends few messages", "[raft]") {
   Cluster c;
   c.make(3);
   c.loop.run(5s);

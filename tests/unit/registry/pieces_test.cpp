@@ -14,7 +14,7 @@ namespace skiff::registry {
 
 using test::parse;
 
-TEST_CASE("scan finds what a parser would") {
+TEST_CASE("scanning encoded objects agrees with parsing them") {
   const std::string json =
       R"({"a":{"b":[1,{"c":"x\"}y"}],"d":"e\\"},"n":-12,"t":true,"z":null,"s":"g","l":["p","q"]})";
   const Value doc = parse(json);
@@ -58,7 +58,7 @@ TEST_CASE("objects are encoded with a gap for the revision") {
         R"({"kind":"K","metadata":{"resourceVersion":""}})");
 }
 
-TEST_CASE("keys put one kind in one place") {
+TEST_CASE("storage keys group objects by kind") {
   const auto* deployments = api::find_resource("apps", "v1", "deployments");
   const auto* nodes = api::find_resource("", "v1", "nodes");
   CHECK(keys::of(*deployments, "default", "web") == "/apps/deployments/default/web");
@@ -72,7 +72,7 @@ TEST_CASE("keys put one kind in one place") {
         keys::of(*api::find_resource("autoscaling", "v2", "horizontalpodautoscalers"), "a", "b"));
 }
 
-TEST_CASE("continue tokens survive the trip and refuse nonsense") {
+TEST_CASE("continue tokens round-trip, and invalid ones are rejected") {
   const ContinueToken token{77, "default/a\x01\xff", 12, 1700000000};
   const auto back = ContinueToken::decode(token.encode());
   REQUIRE(back.has_value());
@@ -123,7 +123,7 @@ TEST_CASE("service addresses") {
   }
 }
 
-TEST_CASE("further ranges of service addresses") {
+TEST_CASE("additional ServiceCIDRs") {
   SeededRandom random(1);
   auto a = ServiceAllocator::make(random, "10.0.0.0/30", 1, 2).value();
   REQUIRE(a.claim_ip("10.0.0.1").has_value());
@@ -156,7 +156,7 @@ TEST_CASE("automatic addresses leave the low ones alone") {
   }
 }
 
-TEST_CASE("selections decide on bytes") {
+TEST_CASE("selectors are evaluated on encoded objects") {
   const auto* pods = api::find_resource("", "v1", "pods");
   store::Item item;
   item.value =
@@ -202,7 +202,7 @@ TEST_CASE("selections decide on bytes") {
   CHECK(Selection::make(*pods, "", "a").error().code == Code::bad_request);
 }
 
-TEST_CASE("autoscalers keep what version 1 cannot say") {
+TEST_CASE("autoscaling/v1 preserves v2-only fields") {
   const auto* v1 = api::find_resource("autoscaling", "v1", "horizontalpodautoscalers");
   Value doc = parse(R"({"kind":"HorizontalPodAutoscaler","apiVersion":"autoscaling/v2","metadata":{
     "name":"h"},"spec":{"maxReplicas":3,"metrics":[

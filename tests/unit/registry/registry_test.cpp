@@ -66,7 +66,7 @@ class Listener {
 
 }  // namespace
 
-TEST_CASE("the first start writes what every cluster has, the second nothing") {
+TEST_CASE("bootstrap objects are written on the first start only") {
   Fixture f;
   const auto revision = f.store->revision();
   for (const char* name : {"default", "kube-system", "kube-public", "kube-node-lease"}) {
@@ -92,7 +92,7 @@ TEST_CASE("readers share one object") {
   CHECK(one == two);
 }
 
-TEST_CASE("a batch is one commit with a verdict each") {
+TEST_CASE("a batch is one commit with a result for each write") {
   Fixture f;
   using Type = client::Write::Type;
   std::vector<client::Write> writes;
@@ -123,7 +123,7 @@ TEST_CASE("writes of one object in a batch happen in order") {
   CHECK(f.get(kMaps.at("default", "a")).error().code == Code::not_found);
 }
 
-TEST_CASE("patches of one object at the same time all count") {
+TEST_CASE("concurrent patches of one object all apply") {
   Fixture f;
   f.create(kMaps, R"({"metadata":{"name":"a"},"data":{}})").value();
   TaskGroup group(f.io.get_executor());
@@ -145,7 +145,7 @@ TEST_CASE("patches of one object at the same time all count") {
   CHECK((*f.get(kMaps.at("default", "a")).value())["data"].size() == 50);
 }
 
-TEST_CASE("a watch sees a selection") {
+TEST_CASE("a watch applies its selectors") {
   Fixture f;
   f.create(kMaps, R"({"metadata":{"name":"old","labels":{"x":"1"}}})").value();
   client::ListOptions options;
@@ -173,7 +173,7 @@ TEST_CASE("a watch sees a selection") {
   CHECK(listener.last->resource_version() == std::to_string(f.store->revision()));
 }
 
-TEST_CASE("a watch goes on from a revision") {
+TEST_CASE("a watch resumes from a revision") {
   Fixture f;
   const auto first = f.create(kMaps, R"({"metadata":{"name":"a"}})").value();
   f.create(kMaps, R"({"metadata":{"name":"b"}})").value();
@@ -188,7 +188,7 @@ TEST_CASE("a watch goes on from a revision") {
   CHECK(listener.take() == "ADDED c;");
 }
 
-TEST_CASE("a watch list ends its beginning with a bookmark") {
+TEST_CASE("a watch list ends its initial events with a bookmark") {
   Fixture f;
   f.create(kMaps, R"({"metadata":{"name":"a"}})").value();
   registry::ListOptions options;
@@ -214,7 +214,7 @@ TEST_CASE("a watch list ends its beginning with a bookmark") {
   CHECK(registry::object_of(later)->resource_version() == std::to_string(f.store->revision()));
 }
 
-TEST_CASE("what was compacted is gone, and a page says how to go on") {
+TEST_CASE("a compacted continue token returns 410 with a new token") {
   Fixture f;
   for (const char* name : {"a", "b", "c"}) {
     f.run(f.client->create(kMaps, parse(std::string(R"({"metadata":{"name":")") + name + "\"}}"),
@@ -244,7 +244,7 @@ TEST_CASE("what was compacted is gone, and a page says how to go on") {
   CHECK(f.run(f.client->list(kMaps, old)).error().code == Code::expired);
 }
 
-TEST_CASE("a generated name that is taken is made again") {
+TEST_CASE("a generated name is retried on conflict") {
   Fixture f;
   const SeededRandom before = f.random;
   const std::string taken = "x-" + SeededRandom(before).name_suffix(5);
@@ -281,7 +281,7 @@ TEST_CASE("bindings in one batch") {
   CHECK(f.run(f.client->list(kPods, options)).value().items.size() == 20);
 }
 
-TEST_CASE("a node's podCIDR and podCIDRs say the same, and stay") {
+TEST_CASE("a node's podCIDR and podCIDRs agree and are immutable") {
   Fixture f;
   const client::Ref nodes = client::resources::kNodes;
   const auto ranges = [](const ObjectPtr& node) {
@@ -307,7 +307,7 @@ TEST_CASE("a node's podCIDR and podCIDRs say the same, and stay") {
   CHECK(patch(R"({"spec":{"unschedulable":true}})").has_value());
 }
 
-TEST_CASE("a DaemonSet says how often its template changed") {
+TEST_CASE("a DaemonSet counts its template generations") {
   Fixture f;
   const client::Ref in = client::resources::kDaemonSets.in("default");
   const auto created = f.create(

@@ -9,7 +9,7 @@ using namespace skiff;
 using namespace skiff::runtime;
 using namespace skiff::runtime::protocol;
 
-TEST_CASE("frames survive the journey") {
+TEST_CASE("frames round-trip") {
   Frame frame(Type::start, 77, 2);
   frame.put(Tag::container, "abc").put(Tag::exit_code, std::uint64_t{137});
   frame.put(Tag::message, "").put(Tag::steps, std::string(3000, '\0'));
@@ -35,7 +35,7 @@ TEST_CASE("frames survive the journey") {
   CHECK(used == rest.size());
 }
 
-TEST_CASE("a frame in pieces is waited for, a damaged one is refused") {
+TEST_CASE("a partial frame is buffered, and a corrupt one is rejected") {
   std::string bytes = Frame(Type::stop, 1).put(Tag::container, "abc").finish();
   Message m;
   std::size_t used = 0;
@@ -53,7 +53,7 @@ TEST_CASE("a frame in pieces is waited for, a damaged one is refused") {
   CHECK(damaged(18, '\x7f') == Parse::damaged);  // a field beyond the frame
 }
 
-TEST_CASE("no garbage upsets the parsers") {
+TEST_CASE("the parsers tolerate garbage") {
   SeededRandom random(7);
   std::string good = Frame(Type::exec, 5).put(Tag::steps, "xyz").put(Tag::port, 80U).finish();
   for (int round = 0; round < 20'000; ++round) {
@@ -88,7 +88,7 @@ TEST_CASE("no garbage upsets the parsers") {
   }
 }
 
-TEST_CASE("steps survive the journey") {
+TEST_CASE("steps round-trip") {
   std::string plan = StepWriter()
                          .begin(Step::mount)
                          .text("proc")

@@ -214,7 +214,7 @@ bool has(const std::string& text, std::string_view part) {
   return text.find(part) != std::string::npos;
 }
 
-TEST_CASE("files go up and come down, whole") {
+TEST_CASE("files are uploaded and downloaded intact") {
   Bench b;
   for (const std::size_t size : {std::size_t{0}, std::size_t{1000}, std::size_t{20'000'000}}) {
     INFO(size);
@@ -233,7 +233,7 @@ TEST_CASE("files go up and come down, whole") {
   CHECK_FALSE(fs::exists(b.directory + "/none"));
 }
 
-TEST_CASE("lists have as many pages as it takes") {
+TEST_CASE("listings are paginated") {
   Bench b;
   for (const char* key : {"x/1", "x/2", "x/3", "x/4", "x/5", "y"}) b.s3.objects[key] = "text";
   const auto found = b.run(b.bucket->list("x/"));
@@ -242,7 +242,7 @@ TEST_CASE("lists have as many pages as it takes") {
   CHECK((found->front().key == "x/1" && found->back().key == "x/5" && found->back().size == 4));
 }
 
-TEST_CASE("a server that is away for a while is asked again, one that refuses is not") {
+TEST_CASE("transient errors are retried and permanent ones are not") {
   Bench b;
   b.file("up", 10);
   b.s3.refuse_status = 503;
@@ -262,7 +262,7 @@ TEST_CASE("a server that is away for a while is asked again, one that refuses is
   CHECK(b.s3.log.size() == 12);
 }
 
-TEST_CASE("answers that make no sense are refused") {
+TEST_CASE("invalid responses are rejected") {
   Bench b;
   b.s3.objects["x/1"] = "text";
   const std::string foreign = "<Contents><Key>../../etc/passwd</Key><Size>1</Size></Contents>";

@@ -57,7 +57,7 @@ std::string read(std::string_view text) {
   return read_xml(text, each) ? out : "refused";
 }
 
-TEST_CASE("answers are read, and nothing more than answers") {
+TEST_CASE("S3 responses are parsed strictly") {
   const std::pair<std::string, std::string> rows[] = {
       {"<?xml version=\"1.0\"?>\n<a xmlns='x>y'><b>1</b><b/><c>2</c></a>\n",
        "a/b=1;a/b=;a/c=2;a=;"},
@@ -110,7 +110,7 @@ TEST_CASE("credentials come from where AWS's tools look") {
   CHECK(none.error().message.find("AWS_ACCESS_KEY_ID") != std::string::npos);
 }
 
-TEST_CASE("settings are completed, and those that cannot be meant refused") {
+TEST_CASE("S3 settings are defaulted and validated") {
   Settings amazon;
   REQUIRE(amazon.complete(environment({{"AWS_REGION", "eu-central-1"}})).has_value());
   CHECK(amazon.endpoint == "https://s3.eu-central-1.amazonaws.com");
@@ -137,7 +137,7 @@ TEST_CASE("settings are completed, and those that cannot be meant refused") {
   }
 }
 
-TEST_CASE("places in buckets") {
+TEST_CASE("S3 locations are parsed") {
   const auto place = ServiceRef::parse("s3://backups/home/one.age").value();
   CHECK((place.bucket == "backups" && place.key == "home/one.age"));
   CHECK(ServiceRef::parse("s3://backups").value().key.empty());

@@ -76,7 +76,7 @@ TEST_CASE("profiles choose their plugins") {
   CHECK(names(bare.plugins.at("filter")).find("NodeAffinity:9") != std::string::npos);
 }
 
-TEST_CASE("what a configuration says wrongly is named") {
+TEST_CASE("invalid scheduler configurations are reported") {
   CHECK(Configuration::parse(api::parse_yaml("{kind: Pod}").value()).error().message ==
         "expected a KubeSchedulerConfiguration of kubescheduler.config.k8s.io/v1");
   CHECK(rejection("profils: []") == "strict decoding error: unknown field \"profils\"");

@@ -120,7 +120,7 @@ void check_rules(const Snapshot& snapshot, const PodInfo& pod, const NodeInfo& n
 
 }  // namespace
 
-TEST_CASE("pods of one template are placed as if each were the first") {
+TEST_CASE("cached results for a pod template match a full scheduling cycle") {
   const Framework framework;
   std::size_t placed = 0;
   std::size_t victims = 0;
@@ -149,8 +149,8 @@ TEST_CASE("pods of one template are placed as if each were the first") {
         ++placed;
         continue;
       }
-      const Preemption room = make_room(kept, found.crowded, {}, step);
-      const Preemption expected_room = make_room(anew, found.crowded, {}, step);
+      const Preemption room = select_victims(kept, found.crowded, {}, step);
+      const Preemption expected_room = select_victims(anew, found.crowded, {}, step);
       REQUIRE(room.node == expected_room.node);
       REQUIRE(room.victims == expected_room.victims);
       if (room.node == nullptr) continue;

@@ -194,7 +194,7 @@ TEST_CASE("devices are found when and only when there are enough") {
   CHECK(served < 2500);
 }
 
-TEST_CASE("many like devices are no reason to search for long") {
+TEST_CASE("allocation stays fast with many identical devices") {
   Value slice = *api::parse_yaml(
       "{metadata: {name: s}, spec: {driver: d, nodeName: n1, pool: {name: p, generation: 1, "
       "resourceSliceCount: 1}}}");
@@ -217,7 +217,7 @@ TEST_CASE("many like devices are no reason to search for long") {
   CHECK(allocator.allocate(node).error().message == "cannot allocate all claims");
 }
 
-TEST_CASE("parts of a device, and shares of one") {
+TEST_CASE("partitionable and shared devices") {
   Inventory inventory;
   AllocatedDevices state;
   NodeInfo node;
@@ -356,7 +356,7 @@ TEST_CASE("a pod gets a device, and the next waits until it is free") {
   CHECK(f.node_of("q") == "n2");
 }
 
-TEST_CASE("a pod is not looked at before its claim is there") {
+TEST_CASE("a pod is not scheduled before its ResourceClaim exists") {
   Fixture f;
   f.add_pod("p", "late");
   f.loop.run(5s);
@@ -367,7 +367,7 @@ TEST_CASE("a pod is not looked at before its claim is there") {
   CHECK(f.node_of("p") == "n2");
 }
 
-TEST_CASE("a claim that holds a pod where it has no room gives its device back") {
+TEST_CASE("a claim is deallocated if its node cannot fit the pod") {
   Fixture f;
   f.add_claim("one");
   Value claim = f.claim("one");
@@ -382,7 +382,7 @@ TEST_CASE("a claim that holds a pod where it has no room gives its device back")
   CHECK(f.node_of("p") == "n2");
 }
 
-TEST_CASE("a device by number, where a class stands for the resource") {
+TEST_CASE("an extended resource is backed by a DeviceClass") {
   Fixture f;
   f.add(kClasses, "{metadata: {name: plain}, spec: {extendedResourceName: gpu.test/gpu}}");
   const std::string spec =
@@ -412,7 +412,7 @@ TEST_CASE("a device by number, where a class stands for the resource") {
                                     "gpu.test/gpu, requestName: container-1-request-1}]")));
 }
 
-TEST_CASE("a selector that fails on one node keeps the pod from all") {
+TEST_CASE("a selector error on one node makes the pod unschedulable") {
   Fixture f;
   f.add(kSlices,
         "{metadata: {name: t}, spec: {driver: gpu.test, nodeName: n1, pool: {name: n1, "

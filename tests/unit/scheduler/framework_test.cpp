@@ -40,7 +40,7 @@ void check_goes_to(const Cluster& cluster, const PodInfoPtr& p, const std::strin
 
 }  // namespace
 
-TEST_CASE("why a pod fits on one node or not") {
+TEST_CASE("filter plugins accept or reject a node") {
   struct Row {
     const char* what;
     api::ObjectPtr n;
@@ -102,7 +102,7 @@ TEST_CASE("reasons are counted over the nodes") {
   CHECK(c.place(p) == "0/3 nodes are available: 1 Insufficient cpu, 2 node(s) were unschedulable.");
 }
 
-TEST_CASE("which of several fitting nodes is best") {
+TEST_CASE("scoring selects the best feasible node") {
   SECTION("the one with the most room") {
     Cluster c;
     c.with(node("a")).with(node("b")).with(
@@ -144,7 +144,7 @@ TEST_CASE("which of several fitting nodes is best") {
   }
 }
 
-TEST_CASE("pods near to and far from other pods") {
+TEST_CASE("pod affinity and anti-affinity") {
   const std::string near =
       "{affinity: {podAffinity: {requiredDuringSchedulingIgnoredDuringExecution: "
       "[{topologyKey: zone, labelSelector: {matchLabels: {app: web}}}]}}}";
@@ -205,7 +205,7 @@ TEST_CASE("pods near to and far from other pods") {
   }
 }
 
-TEST_CASE("pods spread over domains") {
+TEST_CASE("topology spread constraints") {
   const std::string spread =
       "{topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: "
       "DoNotSchedule, labelSelector: {matchLabels: {app: web}}";
@@ -246,7 +246,7 @@ TEST_CASE("pods spread over domains") {
   }
 }
 
-TEST_CASE("plugins that scale their scores") {
+TEST_CASE("score normalization") {
   std::vector<std::int64_t> scores = {0, 5, 10};
   normalize_by_max(scores, false);
   CHECK(scores == std::vector<std::int64_t>{0, 50, 100});
@@ -281,7 +281,7 @@ TEST_CASE("resource scores") {
   CHECK(balanced.score(state, *pod("p", requesting("{memory: 2Gi}")), a) == 87);
 }
 
-TEST_CASE("how many nodes are looked at") {
+TEST_CASE("percentageOfNodesToScore") {
   CHECK(nodes_to_find(3) == 3);
   CHECK(nodes_to_find(100) == 100);
   CHECK(nodes_to_find(1000) == 420);
@@ -289,7 +289,7 @@ TEST_CASE("how many nodes are looked at") {
   CHECK(nodes_to_find(10000) == 500);
 }
 
-TEST_CASE("assumed pods take room until they are confirmed or forgotten") {
+TEST_CASE("assumed pods use resources until they are confirmed or forgotten") {
   Cluster c;
   c.with(node("a"));
   const auto p = pod("p", requesting("{cpu: '2'}"));

@@ -123,7 +123,7 @@ struct World {
 
 }  // namespace
 
-TEST_CASE("a plugin of one's own filters and scores") {
+TEST_CASE("a custom plugin filters and scores") {
   World w;
   w.node("a", "red");
   w.node("b", "blue");
@@ -145,7 +145,7 @@ TEST_CASE("a plugin of one's own filters and scores") {
   CHECK(w.node_of("q") == "d");
 }
 
-TEST_CASE("a plugin can hold pods back until they may be bound") {
+TEST_CASE("a Permit plugin can delay binding") {
   World w;
   w.node("a", "red");
   w.pod("p", "red");
@@ -159,7 +159,7 @@ TEST_CASE("a plugin can hold pods back until they may be bound") {
   CHECK(w.undone == 0);
 }
 
-TEST_CASE("a plugin sorts the queue and helps who fits nowhere") {
+TEST_CASE("custom QueueSort and PostFilter plugins") {
   World w;
   w.node("small", "red");
   for (char name = 'a'; name <= 'k'; ++name) w.pod({name}, "red");  // one too many

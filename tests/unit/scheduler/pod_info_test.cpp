@@ -55,7 +55,7 @@ TEST_CASE("a pod's requests are its containers' sum, its init containers' peak a
   }
 }
 
-TEST_CASE("scoring assumes something for containers that ask for nothing") {
+TEST_CASE("scoring uses default requests for containers without any") {
   const auto p =
       pod("p", "{containers: [{name: a}, {name: b, resources: {requests: {cpu: '1'}}}]}");
   CHECK(p->nonzero_requests.milli_cpu == 1100);
@@ -147,7 +147,7 @@ TEST_CASE("node selectors and node affinity") {
   }
 }
 
-TEST_CASE("terms about other pods know their namespaces") {
+TEST_CASE("pod affinity terms resolve their namespaces") {
   const std::string head =
       "{affinity: {podAffinity: {requiredDuringSchedulingIgnoredDuringExecution: "
       "[{topologyKey: zone, labelSelector: {matchLabels: {app: web}}";

@@ -26,11 +26,12 @@ struct Cluster {
   Budgets budgets;
 
   // "n1: a b", or why not.
-  std::string make_room(const PodInfoPtr& p, std::uint64_t tie_breaker = 0) const {
+  std::string select_victims(const PodInfoPtr& p, std::uint64_t tie_breaker = 0) const {
     const Placement placement = framework.place(*p, snapshot, tie_breaker);
     if (placement.node != nullptr) return "fits on " + placement.node->name;
     Cycle cycle(framework, *p, snapshot);
-    const Preemption room = scheduler::make_room(cycle, placement.crowded, budgets, tie_breaker);
+    const Preemption room =
+        scheduler::select_victims(cycle, placement.crowded, budgets, tie_breaker);
     if (room.node == nullptr) return room.message;
     std::string out = room.node->name + ":";
     for (const PodInfoPtr& victim : room.victims) out += " " + victim->key.name;
@@ -45,7 +46,7 @@ struct Cluster {
 
 }  // namespace
 
-TEST_CASE("who has to go") {
+TEST_CASE("preemption selects victims") {
   Cluster c;
   c.snapshot.set_node(*builders::node("n1"));
   c.snapshot.set_pod(pod("a1", 1, "500m", "n1"));
@@ -54,52 +55,52 @@ TEST_CASE("who has to go") {
   c.snapshot.set_pod(pod("d1", 9, "500m", "n1"));
 
   SECTION("the least important, and no more than needed") {
-    CHECK(c.make_room(pod("p", 5, "500m")) == "n1: a1");
-    CHECK(c.make_room(pod("p", 5, "1")) == "n1: b1 a1");
-    CHECK(c.make_room(pod("p", 5, "1500m")) == "n1: c1 b1 a1");
-    CHECK(c.make_room(pod("p", 5, "1600m")) == "0/1 nodes are available: 1 Insufficient cpu.");
-    CHECK(c.make_room(pod("p", 5, "3")) ==
+    CHECK(c.select_victims(pod("p", 5, "500m")) == "n1: a1");
+    CHECK(c.select_victims(pod("p", 5, "1")) == "n1: b1 a1");
+    CHECK(c.select_victims(pod("p", 5, "1500m")) == "n1: c1 b1 a1");
+    CHECK(c.select_victims(pod("p", 5, "1600m")) == "0/1 nodes are available: 1 Insufficient cpu.");
+    CHECK(c.select_victims(pod("p", 5, "3")) ==
           "0/1 nodes are available: 1 Preemption is not helpful for scheduling.");
   }
   SECTION("nobody for the least important") {
-    CHECK(c.make_room(pod("p", 1, "500m")) ==
+    CHECK(c.select_victims(pod("p", 1, "500m")) ==
           "0/1 nodes are available: 1 No preemption victims found for incoming pod.");
   }
   SECTION("rather one whose budget allows it") {
     c.budget("a", 0);
-    CHECK(c.make_room(pod("p", 5, "500m")) == "n1: b1");
+    CHECK(c.select_victims(pod("p", 5, "500m")) == "n1: b1");
     c.budget("b", 0);
     c.budget("c", 0);
-    CHECK(c.make_room(pod("p", 5, "500m")) == "n1: a1");
+    CHECK(c.select_victims(pod("p", 5, "500m")) == "n1: a1");
   }
   SECTION("on the node where it costs least") {
     c.snapshot.set_node(*builders::node("n2"));
     c.snapshot.set_pod(pod("a2", 0, "2", "n2"));
-    CHECK(c.make_room(pod("p", 5, "500m")) == "n2: a2");
+    CHECK(c.select_victims(pod("p", 5, "500m")) == "n2: a2");
     c.budget("a", 0);
-    CHECK(c.make_room(pod("p", 5, "500m")) == "n1: b1");
+    CHECK(c.select_victims(pod("p", 5, "500m")) == "n1: b1");
   }
   SECTION("nobody more where others are leaving already") {
     c.snapshot.mark_victim("uid-c1");
-    CHECK(c.make_room(pod("p", 5, "500m")) == "n1:");
-    CHECK(c.make_room(pod("p", 5, "1")) == "n1: a1");
+    CHECK(c.select_victims(pod("p", 5, "500m")) == "n1:");
+    CHECK(c.select_victims(pod("p", 5, "1")) == "n1: a1");
   }
 }
 
-TEST_CASE("room that is promised is not given to less important pods") {
+TEST_CASE("capacity reserved for a nominated pod is not given to lower-priority pods") {
   Cluster c;
   c.snapshot.set_node(*builders::node("n1"));
   c.snapshot.nominate(pod("high", 5, "1500m"), "n1");
-  CHECK(c.make_room(pod("p", 1, "1")) ==
+  CHECK(c.select_victims(pod("p", 1, "1")) ==
         "0/1 nodes are available: 1 No preemption victims found for incoming pod.");
-  CHECK(c.make_room(pod("p", 1, "500m")) == "fits on n1");
-  CHECK(c.make_room(pod("p", 6, "1")) == "fits on n1");
-  CHECK(c.make_room(pod("high", 5, "2")) == "fits on n1");
+  CHECK(c.select_victims(pod("p", 1, "500m")) == "fits on n1");
+  CHECK(c.select_victims(pod("p", 6, "1")) == "fits on n1");
+  CHECK(c.select_victims(pod("high", 5, "2")) == "fits on n1");
   c.snapshot.clear_nomination("uid-high");
-  CHECK(c.make_room(pod("p", 1, "1")) == "fits on n1");
+  CHECK(c.select_victims(pod("p", 1, "1")) == "fits on n1");
 }
 
-TEST_CASE("pods that keep others away go too") {
+TEST_CASE("preemption removes pods that violate anti-affinity") {
   Cluster c;
   c.snapshot.set_node(*builders::node("n1", "{zone: one}"));
   const std::string alone =
@@ -107,13 +108,13 @@ TEST_CASE("pods that keep others away go too") {
       "[{topologyKey: zone, labelSelector: {matchLabels: {app: p}}}]}}";
   c.snapshot.set_pod(pod("a1", 1, "100m", "n1", alone));
   c.snapshot.set_pod(pod("b1", 1, "100m", "n1"));
-  CHECK(c.make_room(pod("p", 5, "100m")) == "n1: a1");
-  CHECK(c.make_room(pod("p", 5, "100m")) == "n1: a1");  // nothing was left behind
+  CHECK(c.select_victims(pod("p", 5, "100m")) == "n1: a1");
+  CHECK(c.select_victims(pod("p", 5, "100m")) == "n1: a1");  // nothing was left behind
 }
 
 // On random clusters: the pod fits once the victims are gone, none of them could have stayed, all
 // are less important, and looking has changed nothing.
-TEST_CASE("the victims are enough and none is too many") {
+TEST_CASE("the set of victims is sufficient and minimal") {
   SeededRandom random(11);
   const auto below = [&](std::uint64_t n) { return static_cast<int>(random.next() % n); };
   int made_room = 0;
@@ -142,7 +143,7 @@ TEST_CASE("the victims are enough and none is too many") {
     const Placement before = c.framework.place(*p, c.snapshot, 0);
     if (before.node != nullptr) continue;
     Cycle trials(c.framework, *p, c.snapshot);
-    const Preemption room = make_room(trials, before.crowded, c.budgets, random.next());
+    const Preemption room = select_victims(trials, before.crowded, c.budgets, random.next());
     CHECK(c.framework.place(*p, c.snapshot, 0).message == before.message);
     if (room.node == nullptr) continue;
     ++made_room;

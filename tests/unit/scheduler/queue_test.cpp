@@ -57,7 +57,7 @@ TEST_CASE("an unschedulable pod waits for the cluster to change, and for its bac
   }
 }
 
-TEST_CASE("a passing fault needs only the back-off") {
+TEST_CASE("a transient error needs only the back-off") {
   Fixture f;
   f.queue.set(pod("a"));
   f.pop();
@@ -103,7 +103,7 @@ TEST_CASE("a gated pod is not queued until its gates are gone") {
   CHECK(f.pop() == "a");
 }
 
-TEST_CASE("a pod that is gone stays gone") {
+TEST_CASE("a deleted pod is not requeued") {
   Fixture f;
   f.queue.set(pod("a"));
   f.queue.set(pod("b"));
@@ -118,7 +118,7 @@ TEST_CASE("a pod that is gone stays gone") {
   CHECK(f.queue.waiting() == 0);
 }
 
-TEST_CASE("who waits on the queue is woken by an arrival and by the end of a back-off") {
+TEST_CASE("a waiting consumer is woken by a new pod or an expired back-off") {
   Fixture f;
   skiff::test::Tasks tasks(f.loop);
   int woken = 0;
@@ -144,7 +144,7 @@ TEST_CASE("who waits on the queue is woken by an arrival and by the end of a bac
   CHECK(woken == 2);
 }
 
-TEST_CASE("who waits on the queue can be stopped, also while a pod backs off") {
+TEST_CASE("a waiting consumer can be cancelled during a back-off") {
   Fixture f;
   f.queue.set(pod("a"));
   f.pop();

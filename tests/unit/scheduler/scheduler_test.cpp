@@ -69,7 +69,7 @@ TEST_CASE("all waiting pods are bound by one batch") {
   CHECK(message.starts_with("Successfully assigned a/p"));
 }
 
-TEST_CASE("a pod that does not fit says so, once, and is bound when a node comes") {
+TEST_CASE("an unschedulable pod is reported once and bound when a node is added") {
   Fixture f;
   f.add_pod("p", requesting("{cpu: '1'}"));
   f.start();
@@ -92,7 +92,7 @@ TEST_CASE("a pod that does not fit says so, once, and is bound when a node comes
   CHECK(f.node_of("p") == "n1");
 }
 
-TEST_CASE("room that a pod leaves is given to one that waits") {
+TEST_CASE("capacity freed by a pod goes to a pending one") {
   Fixture f;
   f.add_node("n1");
   f.add_pod("p", requesting("{cpu: '2'}"));
@@ -114,7 +114,7 @@ TEST_CASE("room that a pod leaves is given to one that waits") {
   CHECK(f.node_of("q") == "n1");
 }
 
-TEST_CASE("a pod that wants to be near another is bound once that one is") {
+TEST_CASE("a pod with pod affinity is bound after its peer") {
   Fixture f;
   f.add_node("n1", "{zone: one}");
   f.add_pod("near",
@@ -129,7 +129,7 @@ TEST_CASE("a pod that wants to be near another is bound once that one is") {
   CHECK(f.node_of("near") == "n1");
 }
 
-TEST_CASE("a binding that fails is tried again") {
+TEST_CASE("a failed binding is retried") {
   Fixture f;
   f.add_node("n1");
   f.add_pod("p", requesting("{cpu: '2'}"));
@@ -164,7 +164,7 @@ TEST_CASE("pods of other schedulers, gated and deleted ones are left alone") {
   CHECK(f.node_of("gated") == "n1");
 }
 
-TEST_CASE("another scheduler's pods take room too") {
+TEST_CASE("pods of other schedulers count toward node usage") {
   Fixture f;
   f.add_node("n1");
   f.add_pod("other",
@@ -176,7 +176,7 @@ TEST_CASE("another scheduler's pods take room too") {
   CHECK(f.node_of("p").empty());
 }
 
-TEST_CASE("a more important pod takes the place of a less important one") {
+TEST_CASE("a higher-priority pod preempts a lower-priority one") {
   Fixture f;
   f.add_node("n1");
   f.add_pod("low",
@@ -240,7 +240,7 @@ TEST_CASE("a pod goes where its volumes can be attached") {
   CHECK(message.find("exceed max volume count") != std::string::npos);
 }
 
-TEST_CASE("a claim that waits is given a node where its volume can be") {
+TEST_CASE("a WaitForFirstConsumer PVC gets a node that can provide its volume") {
   Fixture f;
   const auto add = [&](const client::Ref& at, const std::string& text) {
     REQUIRE(f.api.create_now(at, *api::parse_yaml(text)).has_value());

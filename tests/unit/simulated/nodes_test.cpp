@@ -54,7 +54,7 @@ simulated::Options with(std::int64_t nodes, std::string_view rules = R"({"pods":
 
 }  // namespace
 
-TEST_CASE("as many nodes as asked for are ready, and pods on them run") {
+TEST_CASE("simulated nodes become ready and run pods") {
   World w(with(3));
   REQUIRE(w.client.all(kNodes).size() == 3);
   w.bind("a", "");
@@ -106,7 +106,7 @@ TEST_CASE("rules say when pods start, end and fail") {
   CHECK((*again)["status"]["containerStatuses"][std::size_t{0}]["restartCount"].as_int() == 1);
 }
 
-TEST_CASE("rules that make no sense are refused") {
+TEST_CASE("invalid simulation rules are rejected") {
   for (const char* text : {R"({})", R"({"pods":[{"starts":"3s-1s"}]})",
                            R"({"pods":[{"fails":"x"}]})", R"({"pods":[{"fails":"101%"}]})",
                            R"({"pods":[{"speed":"1s"}]})", R"({"pods":[{"runs":"soon"}]})"}) {
@@ -115,7 +115,7 @@ TEST_CASE("rules that make no sense are refused") {
   }
 }
 
-TEST_CASE("what watches a deleted pod's end sees it") {
+TEST_CASE("watchers see the final status of a deleted pod") {
   const auto pod = api::Object::make(parse(R"({"metadata":{"name":"p","uid":"u","finalizers":["x"],
       "deletionTimestamp":"2026-01-01T00:00:00Z"},"spec":{"containers":[{"name":"c"}]},
       "status":{"phase":"Running","startTime":"2026-01-01T00:00:00Z"}})"));

@@ -37,7 +37,7 @@ class SmallDisk {
       std::ofstream(file("ballast"), std::ios::app) << std::string(space.available - left, 'x');
     }
   }
-  void make_room() { std::filesystem::remove(file("ballast")); }
+  void select_victims() { std::filesystem::remove(file("ballast")); }
   void make_read_only() {
     REQUIRE(::mount(nullptr, path_.c_str(), nullptr, MS_REMOUNT | MS_RDONLY, nullptr) == 0);
   }
@@ -50,7 +50,7 @@ class SmallDisk {
 
 }  // namespace
 
-TEST_CASE("a full filesystem refuses writes with a sentence and loses nothing") {
+TEST_CASE("a full file system rejects writes with a clear error and loses nothing") {
   log::set_level(log::Level::off);
   SmallDisk disk;
   Machine machine(disk.file("db"));
@@ -72,7 +72,7 @@ TEST_CASE("a full filesystem refuses writes with a sentence and loses nothing") 
     CHECK(has(rejection, "the disk is full; writes resume"));
     CHECK(machine.store->failing().has_value());
     CHECK(machine.store->get("/0").has_value());
-    disk.make_room();
+    disk.select_victims();
     REQUIRE(machine.commit(put("/after", std::to_string(round))).has_value());
     CHECK_FALSE(machine.store->failing().has_value());
   }
@@ -82,7 +82,7 @@ TEST_CASE("a full filesystem refuses writes with a sentence and loses nothing") 
     (void)machine.loop.run(machine.store->close());
   }
   machine.crash();
-  disk.make_room();
+  disk.select_victims();
   REQUIRE(machine.start().has_value());
   for (int i = 0; i < kept; ++i) REQUIRE(machine.store->get("/" + std::to_string(i)).has_value());
   CHECK(machine.store->get("/after").value()->value == "2");
@@ -110,7 +110,7 @@ TEST_CASE("a snapshot on a full filesystem leaves nothing behind") {
   machine.stop();
 }
 
-TEST_CASE("a read-only directory is refused with a sentence") {
+TEST_CASE("a read-only directory is rejected with a clear error") {
   SmallDisk disk;
   Machine machine(disk.file("db"));
   REQUIRE(machine.start().has_value());

@@ -39,7 +39,7 @@ std::vector<Made> make(SeededRandom& random, int n) {
 
 }  // namespace
 
-TEST_CASE("what goes into a block comes out of it") {
+TEST_CASE("history blocks round-trip") {
   SeededRandom random(3);
   for (const int n : {1, 2, 48, 700}) {
     const auto all = make(random, n);
@@ -73,7 +73,7 @@ TEST_CASE("what goes into a block comes out of it") {
   }
 }
 
-TEST_CASE("a directory that is cut is damaged, or tells less") {
+TEST_CASE("a truncated block directory is rejected or lists fewer rows") {
   SeededRandom random(4);
   const auto all = make(random, 5);
   BlockWriter block;
@@ -86,7 +86,7 @@ TEST_CASE("a directory that is cut is damaged, or tells less") {
   }
 }
 
-TEST_CASE("rows out of reach, cut or too long are refused") {
+TEST_CASE("out-of-range, truncated and oversized rows are rejected") {
   SeededRandom random(5);
   const auto all = make(random, 1);
   BlockWriter block;

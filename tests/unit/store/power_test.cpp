@@ -204,7 +204,7 @@ TEST_CASE("power lost at any write loses nothing that was acknowledged") {
   log::set_level(log::Level::info);
 }
 
-TEST_CASE("a write or sync that fails at any index costs nothing that was acknowledged") {
+TEST_CASE("a failed write or sync loses nothing that was acknowledged") {
   log::set_level(log::Level::off);
   for (std::uint64_t seed = 1; seed <= 2; ++seed) {
     const std::uint64_t all = operations_of(seed);

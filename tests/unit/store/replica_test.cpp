@@ -228,7 +228,7 @@ class World {
 
 }  // namespace
 
-TEST_CASE("stores over one log agree, whoever leads") {
+TEST_CASE("stores that share a log agree regardless of the leader") {
   log::set_level(log::Level::off);
   int acknowledged = 0;
   for (std::uint64_t seed = 1; seed <= 30; ++seed) {

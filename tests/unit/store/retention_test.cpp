@@ -50,7 +50,7 @@ Task<void> count_turns(const bool* done, int* turns) {
 
 }  // namespace
 
-TEST_CASE("a large past is read back in slices, in order, without gaps") {
+TEST_CASE("a large history is read in slices, in order and without gaps") {
   Machine machine;
   machine.write(20'000);
   machine.restart();
@@ -81,7 +81,7 @@ TEST_CASE("a large past is read back in slices, in order, without gaps") {
   watch.reset();
 }
 
-TEST_CASE("what does not fit the bound is not read back, and costs no memory") {
+TEST_CASE("history beyond the limit is not loaded into memory") {
   Machine machine;
   machine.options.history_bytes = 100'000;
   machine.write(5000);
@@ -99,7 +99,7 @@ TEST_CASE("what does not fit the bound is not read back, and costs no memory") {
   log::set_level(log::Level::info);
 }
 
-TEST_CASE("trimming the window leaves the log alone; reads go on behind it") {
+TEST_CASE("trimming the in-memory window keeps older revisions readable from the log") {
   Machine machine;
   machine.options.history_bytes = 50'000;
   machine.restart();
@@ -120,7 +120,7 @@ TEST_CASE("trimming the window leaves the log alone; reads go on behind it") {
         Code::expired);
 }
 
-TEST_CASE("closing while a watch waits for the past") {
+TEST_CASE("closing while a watch reads history") {
   Machine machine;
   machine.write(100);
   machine.restart();

@@ -55,7 +55,7 @@ std::vector<Operation> honest(SeededRandom& random, int count) {
 
 }  // namespace
 
-TEST_CASE("linearizability by hand") {
+TEST_CASE("the linearizability checker on hand-written histories") {
   // One after the other.
   CHECK(check({known(Kind::write, 1, 2, 5), known(Kind::read, 3, 4, 5)}) == Verdict::yes);
   CHECK(check({known(Kind::write, 1, 2, 5), known(Kind::read, 3, 4, 0)}) == Verdict::no);
@@ -78,7 +78,7 @@ TEST_CASE("linearizability by hand") {
   CHECK(check({}) == Verdict::yes);
 }
 
-TEST_CASE("honest histories pass, and any planted fault is found") {
+TEST_CASE("valid histories pass, and injected faults are detected") {
   int planted = 0;
   for (std::uint64_t seed = 1; seed <= 60; ++seed) {
     INFO("seed " << seed);
@@ -141,7 +141,7 @@ struct Watching {
 
 }  // namespace
 
-TEST_CASE("a watch that keeps its promises passes") {
+TEST_CASE("a correct watch passes the checker") {
   Watching w;
   CHECK(w.reader.event(put(2, "/a1")).empty());
   CHECK(w.reader.bookmark(3).empty());
@@ -155,7 +155,7 @@ TEST_CASE("a watch that keeps its promises passes") {
   CHECK(w.reader.events() == 4);
 }
 
-TEST_CASE("faults of watches are found") {
+TEST_CASE("the checker detects watch faults") {
   Watching w;
   REQUIRE(w.reader.event(put(2, "/a1")).empty());
   SECTION("repeated") { CHECK(has(w.reader.event(put(2, "/a1")), "repeated")); }

@@ -33,7 +33,7 @@ std::string message_of_check(const std::string& path) {
 
 }  // namespace
 
-TEST_CASE("a snapshot comes back as it was taken") {
+TEST_CASE("a snapshot round-trips") {
   Directory directory;
   Cluster cluster;
   for (int i = 0; i < 3000; ++i) {
@@ -79,7 +79,7 @@ TEST_CASE("a snapshot comes back as it was taken") {
   }
 }
 
-TEST_CASE("sealed values stay sealed in a snapshot") {
+TEST_CASE("encrypted values stay encrypted in a snapshot") {
   Directory directory;
   Cluster cluster;
   cluster.put("/pods/a", "plain words");
@@ -102,7 +102,7 @@ TEST_CASE("sealed values stay sealed in a snapshot") {
   CHECK(has(wrong.error().message, "/secrets/a"));
 }
 
-TEST_CASE("what is not a whole snapshot is refused with a sentence, at every byte") {
+TEST_CASE("a snapshot truncated at any byte is rejected with a clear error") {
   Directory directory;
   Cluster cluster;
   for (int i = 0; i < 5; ++i) cluster.put("/pods/" + std::to_string(i), "value");

@@ -37,7 +37,7 @@ Task<void> read_all(Watch* watch, Reader* reader) {
 
 }  // namespace
 
-TEST_CASE("a waiting watch is woken in the turn of the commit") {
+TEST_CASE("a waiting watch is woken in the same iteration as the commit") {
   Loop loop;
   auto store = open_memory(loop);
   auto watch = std::move(*store->watch({.range = Range::prefix("/")}));
@@ -95,7 +95,7 @@ TEST_CASE("every reader shares one item, and values are no larger than they must
   CHECK(loop.run(store->close()).has_value());
 }
 
-TEST_CASE("too much waiting for the log is refused") {
+TEST_CASE("writes are rejected when too many are pending") {
   Loop loop;
   auto control = std::make_shared<FakeLog::Control>(loop.executor());
   auto log = std::make_unique<FakeLog>(control);
@@ -122,7 +122,7 @@ TEST_CASE("too much waiting for the log is refused") {
   CHECK(loop.run(store->close()).has_value());
 }
 
-TEST_CASE("large compactions and resumptions give the loop back between steps") {
+TEST_CASE("large compactions and watch resumptions yield to the event loop") {
   Loop loop;
   auto store = open_memory(loop);
   std::vector<Op> many;

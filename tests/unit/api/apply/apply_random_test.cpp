@@ -165,7 +165,7 @@ void apply(World& world, std::string_view manager, const Value& config, bool for
 
 }  // namespace
 
-TEST_CASE("server-side apply keeps its promises in random order") {
+TEST_CASE("server-side apply invariants hold for random operations") {
   for (unsigned seed = 0; seed < 300; ++seed) {
     INFO("seed " << seed);
     Dice dice(seed);

@@ -119,7 +119,7 @@ class Fixture {
 
 }  // namespace
 
-TEST_CASE("apply: what is left out goes away, unless another has it too") {
+TEST_CASE("apply: omitted fields are removed unless another manager owns them") {
   Fixture f("", "v1", "ConfigMap");
   f.must_apply("a", "data: {x: '1', w: '1', z: '1'}");
   f.must_apply("b", "data: {w: '1'}");
@@ -178,7 +178,7 @@ spec:
                           R"({"k:{\"name\":\"web\"}":{".":{},"f:image":{},"f:name":{}}}}}}})");
 }
 
-TEST_CASE("apply: a manager that hands a field over lets go without a trace") {
+TEST_CASE("apply: ownership of a field can be transferred") {
   // The documentation's example: replicas go from the user to the autoscaler.
   Fixture f("apps", "v1", "Deployment");
   const std::string base =
@@ -225,7 +225,7 @@ spec: {ports: [{port: 80, nodePort: 30080}, {port: 53, protocol: UDP, name: dns}
   CHECK_FALSE(f.apply("b", "spec: {externalIPs: [2.2.2.2, 3.3.3.3]}").has_value());
 }
 
-TEST_CASE("apply: the configuration's order of items, with others' items between") {
+TEST_CASE("apply: list order follows the configuration and keeps other managers' items") {
   const struct {
     std::string_view live;
     std::string_view config;
@@ -255,7 +255,7 @@ TEST_CASE("apply: the configuration's order of items, with others' items between
   }
 }
 
-TEST_CASE("apply: what does not fit the kind is refused in upstream's words") {
+TEST_CASE("apply: schema violations use upstream's messages") {
   const struct {
     std::string_view config;
     std::string_view problem;
@@ -290,7 +290,7 @@ TEST_CASE("apply: what does not fit the kind is refused in upstream's words") {
   CHECK(managed.error().message == "metadata.managedFields must be nil");
 }
 
-TEST_CASE("managed fields of a create are all that was sent or defaulted") {
+TEST_CASE("a create owns all sent and defaulted fields") {
   Fixture f("apps", "v1", "Deployment");
   f.update("kubectl-create", R"(
 metadata: {labels: {app: web}}
@@ -370,7 +370,7 @@ TEST_CASE("managed fields can be edited and emptied, but not by a subresource") 
   CHECK(f.entries().size() == 2);
 }
 
-TEST_CASE("managed fields: many updaters share one entry") {
+TEST_CASE("managed fields: old update entries are merged") {
   Fixture f("", "v1", "ConfigMap");
   f.update("m10", "data: {k10: x}");
   for (int i = 11; i < 25; ++i) {
@@ -383,7 +383,7 @@ TEST_CASE("managed fields: many updaters share one entry") {
         R"({"f:data":{".":{},"f:k10":{},"f:k11":{},"f:k12":{},"f:k13":{},"f:k14":{},"f:k15":{}}})");
 }
 
-TEST_CASE("apply takes over what kubectl applied from the client's side") {
+TEST_CASE("apply takes over fields from client-side apply") {
   Fixture f("", "v1", "ConfigMap");
   constexpr std::string_view kAnnotated = R"(
 metadata:
@@ -405,7 +405,7 @@ data: {x: '1', w: '1', z: '1'})";
         "{\"name\":\"it\"}}\n");
 }
 
-TEST_CASE("apply that changes nothing changes no byte") {
+TEST_CASE("a no-op apply does not modify the object") {
   Fixture f("", "v1", "Pod");
   constexpr std::string_view kPod =
       "spec: {containers: [{name: a, image: x, resources: {limits: {cpu: 1000m}}}]}";

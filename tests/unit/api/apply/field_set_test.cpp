@@ -60,7 +60,7 @@ TEST_CASE("fieldsV1 that is malformed is refused") {
   }
 }
 
-TEST_CASE("field sets: places count one by one") {
+TEST_CASE("field set operations treat each path independently") {
   const std::string_view a = R"({"f:a":{".":{},"f:b":{},"f:c":{}},"f:d":{}})";
   const struct {
     std::string_view other;
@@ -100,7 +100,7 @@ TEST_CASE("field sets: places count one by one") {
   }
 }
 
-TEST_CASE("field sets: paths as messages show them") {
+TEST_CASE("field set paths are formatted for messages") {
   const FieldSet fields =
       set(R"({"f:metadata":{"f:finalizers":{"v:\"x/y\"":{}}},"f:spec":{".":{},"f:ports":)"
           R"({"k:{\"port\":80,\"protocol\":\"TCP\"}":{".":{},"f:name":{}}},"f:args":{"i:3":{}}}})");

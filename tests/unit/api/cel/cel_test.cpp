@@ -31,7 +31,7 @@ struct Case {
 
 }  // namespace
 
-TEST_CASE("expressions and what they come to") {
+TEST_CASE("CEL expressions evaluate to the expected values") {
   const Case cases[] = {
       // Operators and their precedence
       {"1 + 2 * 3 - 4 / 2 % 3", "5"},
@@ -151,7 +151,7 @@ TEST_CASE("expressions and what they come to") {
   }
 }
 
-TEST_CASE("what is wrong with an expression is said with its place") {
+TEST_CASE("CEL errors include their position") {
   CHECK(run("object.x == other") ==
         "ERROR: <input>:1:13: undeclared reference to 'other' (in container '')\n"
         " | object.x == other\n | ............^");
@@ -164,7 +164,7 @@ TEST_CASE("what is wrong with an expression is said with its place") {
         std::string::npos);
 }
 
-TEST_CASE("no expression runs for ever") {
+TEST_CASE("CEL evaluation is bounded") {
   const char* dear =
       "[1,2,3,4,5,6,7,8,9,10].all(a, [1,2,3,4,5,6,7,8,9,10].all(b, "
       "[1,2,3,4,5,6,7,8,9,10].all(c, a + b + c > 0)))";

@@ -80,7 +80,7 @@ TEST_CASE("types and costs of expressions") {
 
 // What upstream's estimate says of the same rules: a definition must be taken here if and only if
 // it is taken there. MAX stands for a limit that is left out in the first column.
-TEST_CASE("the costs of rules are upstream's") {
+TEST_CASE("CEL rule costs match upstream") {
   struct Row {
     const char* schema;
     const char* rule;
@@ -148,7 +148,7 @@ TEST_CASE("the costs of rules are upstream's") {
   }
 }
 
-TEST_CASE("what can never work is said with its place") {
+TEST_CASE("CEL type errors include their position") {
   CHECK(outcome("self.count == 'x'") ==
         "ERROR: <input>:1:12: found no matching overload for '_==_' applied to '(int, string)'\n"
         " | self.count == 'x'\n | ...........^");
@@ -176,7 +176,7 @@ TEST_CASE("what can never work is said with its place") {
   }
 }
 
-TEST_CASE("rules of a definition are checked against its schema") {
+TEST_CASE("CRD rules are type-checked against the schema") {
   const auto error_messages = [](std::string_view schema) {
     FieldErrors errors;
     validate_custom_schema("schema", parse_yaml(schema).value(), errors);

@@ -29,7 +29,7 @@ Decoded run(std::string_view group, std::string_view kind, std::string_view json
 
 }  // namespace
 
-TEST_CASE("decoding gives the form Go encodes") {
+TEST_CASE("decoding produces Go's canonical form") {
   struct Row {
     const char* what;
     const char* group;
@@ -121,7 +121,7 @@ TEST_CASE("at most a hundred unknown fields are reported") {
   CHECK(unknown.size() == 100);
 }
 
-TEST_CASE("wrong types are worded as Go words them") {
+TEST_CASE("type errors match Go's messages") {
   struct Row {
     const char* group;
     const char* kind;

@@ -64,7 +64,7 @@ TEST_CASE("JSON is read and written back") {
   }
 }
 
-TEST_CASE("JSON errors are worded as Go words them") {
+TEST_CASE("JSON errors match Go's messages") {
   struct Row {
     std::string_view in;
     std::string_view error;
@@ -126,7 +126,7 @@ TEST_CASE("JSON errors are worded as Go words them") {
   }
 }
 
-TEST_CASE("JSON limits are kept") {
+TEST_CASE("JSON limits are enforced") {
   const std::string deep(3U << 20U, '[');
   CHECK(parse_json(deep).error().message == "exceeded max depth (offset 1000)");
   std::string objects;
@@ -164,7 +164,7 @@ TEST_CASE("duplicate names are reported by path") {
   }
 }
 
-TEST_CASE("large objects find their duplicates too") {
+TEST_CASE("duplicate keys are detected in large objects") {
   std::string text = R"({"x":{)";
   for (int i = 0; i < 50'000; ++i) text += "\"k" + std::to_string(i) + "\":1,";
   text += R"("k7":2,"last":3}})";

@@ -174,7 +174,7 @@ TEST_CASE("YAML reports duplicate keys with their lines") {
   CHECK(duplicates.size() == 1);
 }
 
-TEST_CASE("YAML limits are kept") {
+TEST_CASE("YAML limits are enforced") {
   std::string bomb = "a0: &a0 [x,x,x,x,x,x,x,x,x]\n";
   for (int i = 1; i < 12; ++i) {
     const std::string last = "*a" + std::to_string(i - 1);
@@ -250,7 +250,7 @@ TEST_CASE("YAML is written as kubectl writes it") {
   }
 }
 
-TEST_CASE("what YAML readers would mistake is quoted and comes back") {
+TEST_CASE("ambiguous YAML scalars are quoted and round-trip") {
   for (const std::string_view text : {"<<",         "null", "0644",      "1_000",
                                       ".inf",       "=",    "a\nb: c\n", "\xE2\x80\xA8",
                                       "\xC2\x85",   "---",  "a\n---\n",  "%",

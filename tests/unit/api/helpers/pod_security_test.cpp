@@ -28,7 +28,7 @@ constexpr std::string_view kHardened = R"({"securityContext":{"runAsNonRoot":tru
 
 }  // namespace
 
-TEST_CASE("what the baseline forbids", "[api][pod_security]") {
+TEST_CASE("violations of the baseline Pod Security level", "[api][pod_security]") {
   struct Row {
     std::string_view spec;
     std::string_view wanted;
@@ -73,7 +73,7 @@ TEST_CASE("what the baseline forbids", "[api][pod_security]") {
             .find("forbidden AppArmor profile (annotation") == 0);
 }
 
-TEST_CASE("what restricted asks for beyond the baseline", "[api][pod_security]") {
+TEST_CASE("violations of the restricted Pod Security level", "[api][pod_security]") {
   CHECK(evaluate("restricted", kLatest, kHardened).empty());
   CHECK(evaluate("restricted", kLatest, R"({"containers":[{"name":"a"}]})") ==
         "allowPrivilegeEscalation != false (container \"a\" must set "
@@ -94,7 +94,7 @@ TEST_CASE("what restricted asks for beyond the baseline", "[api][pod_security]")
   CHECK(once.find("seccompProfile (") == once.rfind("seccompProfile ("));
 }
 
-TEST_CASE("each version has lines of its own", "[api][pod_security]") {
+TEST_CASE("Pod Security checks depend on the policy version", "[api][pod_security]") {
   constexpr std::string_view sysctl =
       R"({"securityContext":{"sysctls":[{"name":"net.ipv4.tcp_rmem"}]}})";
   CHECK(evaluate("baseline", 31, sysctl) == "forbidden sysctls (net.ipv4.tcp_rmem)");
@@ -109,7 +109,7 @@ TEST_CASE("each version has lines of its own", "[api][pod_security]") {
   CHECK(evaluate("restricted", 35, mapped).empty());
 }
 
-TEST_CASE("what a namespace's labels ask for", "[api][pod_security]") {
+TEST_CASE("Pod Security levels are read from namespace labels", "[api][pod_security]") {
   const auto read = [](std::string_view labels, api::FieldErrors* errors = nullptr) {
     return rules::policies_of(*api::parse_json(labels), errors);
   };

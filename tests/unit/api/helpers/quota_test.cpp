@@ -21,7 +21,7 @@ std::string text(const ResourceList& amounts) {
 
 }  // namespace
 
-TEST_CASE("a pod asks for its containers, its sidecars and its dearest init container") {
+TEST_CASE("pod requests combine containers, sidecars and the largest init container") {
   struct Row {
     std::string_view pod;
     std::string_view requests;
@@ -61,7 +61,7 @@ TEST_CASE("a pod asks for its containers, its sidecars and its dearest init cont
   }
 }
 
-TEST_CASE("each name in a quota limits one kind") {
+TEST_CASE("each quota resource name maps to one kind") {
   struct Row {
     std::string_view name;
     std::string_view kind;
@@ -90,7 +90,7 @@ TEST_CASE("each name in a quota limits one kind") {
   }
 }
 
-TEST_CASE("what objects take of a quota") {
+TEST_CASE("quota usage of objects") {
   struct Row {
     GroupResource kind;
     std::string_view object;
@@ -129,7 +129,7 @@ TEST_CASE("what objects take of a quota") {
   }
 }
 
-TEST_CASE("scopes choose the pods that count") {
+TEST_CASE("quota scopes select pods") {
   struct Row {
     std::string_view scope;
     std::string_view pod;
@@ -168,7 +168,7 @@ TEST_CASE("scopes choose the pods that count") {
   }
 }
 
-TEST_CASE("a quota of CPU wants every container to say what it needs") {
+TEST_CASE("a CPU quota requires requests on every container") {
   const QuotaTally tally(yaml("hard: {limits.cpu: '1', requests.memory: 1Gi, pods: '3'}"));
   CHECK(tally.missing_constraints(
             yaml("spec: {containers: [{name: b}, {name: a, resources: {limits: {cpu: "
@@ -179,7 +179,7 @@ TEST_CASE("a quota of CPU wants every container to say what it needs") {
             .empty());
 }
 
-TEST_CASE("pods that never finish leaving stop counting, as objects they stay") {
+TEST_CASE("pods stuck in Terminating stop using compute quota but count as objects") {
   QuotaTally tally(yaml("hard: {pods: '5', count/pods: '5'}"));
   const Value pod = yaml(
       "metadata: {uid: u, deletionTimestamp: '2026-01-01T00:00:30Z', deletionGracePeriodSeconds:"

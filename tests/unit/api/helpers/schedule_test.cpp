@@ -17,7 +17,7 @@ std::string text_of(const std::optional<CivilMinute>& m) {
 
 }  // namespace
 
-TEST_CASE("schedules say when the next time is") {
+TEST_CASE("cron schedules compute the next run") {
   struct Row {
     const char* schedule;
     CivilMinute from;
@@ -53,7 +53,7 @@ TEST_CASE("schedules say when the next time is") {
   CHECK(Schedule::parse("@every 10ms")->every() == 1s);
 }
 
-TEST_CASE("what is no schedule is refused with a reason") {
+TEST_CASE("invalid cron schedules are rejected with a reason") {
   struct Row {
     const char* schedule;
     const char* message;

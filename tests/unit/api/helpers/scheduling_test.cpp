@@ -6,7 +6,7 @@
 
 using namespace skiff::api;
 
-TEST_CASE("a PersistentVolume's node affinity has every operator") {
+TEST_CASE("PersistentVolume node affinity supports every operator") {
   const std::string long_name(100, 'n');
   const std::pair<std::string, bool> rows[] = {
       {"{matchExpressions: [{key: gen, operator: Gt, values: ['3']}]}", true},

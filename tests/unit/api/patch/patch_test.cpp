@@ -71,7 +71,7 @@ TEST_CASE("JSON patch, RFC 6902 appendix A") {
   }
 }
 
-TEST_CASE("JSON patch, the rest") {
+TEST_CASE("JSON patch, further cases") {
   const std::string_view doc = R"({"a":{"b":[1,2,{"c":3}],"d/e":1,"f~g":2,"":5},"l":[],"n":null})";
   struct Case {
     std::string_view patch;
@@ -153,7 +153,7 @@ TEST_CASE("JSON patch, the rest") {
   }
 }
 
-TEST_CASE("JSON patch limits are kept") {
+TEST_CASE("JSON patch limits are enforced") {
   Value many = Value::array();
   for (int i = 0; i < 10'001; ++i) {
     many.push_back(Value::object({{"op", "test"}, {"path", ""}, {"value", Value::object()}}));

@@ -290,7 +290,7 @@ TEST_CASE("strategic patches are computed") {
             .message == R"(map: {"x":1} does not contain declared merge key: name)");
 }
 
-TEST_CASE("three-way strategic patches leave alone what others own") {
+TEST_CASE("three-way strategic patches keep fields set by others") {
   struct Case {
     std::string_view original;
     std::string_view modified;

@@ -56,7 +56,7 @@ std::string expected_causes(const Value& row) {
 
 }  // namespace
 
-TEST_CASE("invalid objects and why") {
+TEST_CASE("invalid objects produce the expected errors") {
   std::size_t rows = 0;
   for (const auto& file : std::filesystem::directory_iterator(SKIFF_TESTDATA "/validate")) {
     auto parsed = parse_yaml_stream(read_file(file.path()));

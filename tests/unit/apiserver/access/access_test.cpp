@@ -38,7 +38,7 @@ std::string level(const AuditPolicy& policy, const RequestInfo& info,
   return std::string(name_of(policy.evaluate(user, info).level));
 }
 
-TEST_CASE("the first rule that matches says how much of a request is noted") {
+TEST_CASE("the first matching audit rule sets the level") {
   const AuditPolicy policy = AuditPolicy::parse(yaml(R"(
 apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -76,7 +76,7 @@ rules:
   CHECK_FALSE(verdict.omits(AuditStage::response_complete));
 }
 
-TEST_CASE("audit policies that say nothing sensible are refused") {
+TEST_CASE("invalid audit policies are rejected") {
   const std::string head = "apiVersion: audit.k8s.io/v1\nkind: Policy\n";
   for (const std::string& bad : std::vector<std::string>{
            "kind: Policy\nrules: [{level: None}]", head, head + "rules: [{level: Everything}]",
@@ -90,7 +90,7 @@ TEST_CASE("audit policies that say nothing sensible are refused") {
   }
 }
 
-TEST_CASE("by default changes and reads of secrets are noted, and no routine") {
+TEST_CASE("the default audit policy records writes and Secret reads only") {
   const AuditPolicy policy = AuditPolicy::parse(yaml(default_audit_policy())).value();
   CHECK(level(policy, request("create", "deployments", "a", "apps")) == "Metadata");
   CHECK(level(policy, request("get", "secrets", "a")) == "Metadata");
@@ -101,7 +101,7 @@ TEST_CASE("by default changes and reads of secrets are noted, and no routine") {
   CHECK(level(policy, request("get", "/readyz")) == "None");
 }
 
-TEST_CASE("claims become users") {
+TEST_CASE("OIDC claims map to users") {
   const Value claims = yaml(
       "{sub: '17', email: jane@example.org, email_verified: true, groups: [dev, ops], team: blue, "
       "jti: x, nested: {id: 5}}");
@@ -136,7 +136,7 @@ TEST_CASE("claims become users") {
             .starts_with("bad: "));
 }
 
-TEST_CASE("a token counts only with its own signature, by a key made for its algorithm") {
+TEST_CASE("a JWT requires a valid signature and a key for its algorithm") {
   SeededRandom random(3);
   const pki::PrivateKey key = pki::PrivateKey::generate(random);
   const auto point = key.public_key().point();

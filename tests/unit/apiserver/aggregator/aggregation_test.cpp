@@ -9,7 +9,7 @@
 using namespace skiff;
 using namespace skiff::apiserver;
 
-TEST_CASE("each server adds its authority to those that others believe") {
+TEST_CASE("each server adds its CA to the front proxy trust bundle") {
   VirtualClock clock;
   SeededRandom random(1);
   const auto make = [&](std::string_view name, Duration life) {
@@ -37,7 +37,7 @@ TEST_CASE("each server adds its authority to those that others believe") {
   }
 }
 
-TEST_CASE("another server's OpenAPI document joins ours") {
+TEST_CASE("an aggregated server's OpenAPI document is merged") {
   auto ours = api::parse_yaml(R"(
 paths: {/apis/: {get: ours}, /apis/apps/v1/: {get: ours}}
 definitions: {Same: {type: string}, Differs: {type: string}}
@@ -68,7 +68,7 @@ definitions:
   CHECK(*ours == *want);
 }
 
-TEST_CASE("an older server's resources in the newer form") {
+TEST_CASE("legacy discovery is converted to aggregated discovery") {
   const auto list = api::parse_yaml(R"(
 - {name: ships, singularName: ship, namespaced: true, kind: Ship, verbs: [get], shortNames: [sh]}
 - {name: ships/status, singularName: "", namespaced: true, kind: Ship, verbs: [update]}

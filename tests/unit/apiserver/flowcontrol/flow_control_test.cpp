@@ -93,7 +93,7 @@ spec:
   CHECK(schema.flow_of(account, a) != schema.flow_of(account, b));
 }
 
-TEST_CASE("a hand has different queues, and all queues are dealt") {
+TEST_CASE("shuffle sharding deals distinct queues and uses all of them") {
   const FairQueues queues({.queues = 16, .hand_size = 4, .length = 50});
   SeededRandom random(1);
   std::set<std::size_t> dealt;
@@ -124,7 +124,7 @@ TEST_CASE("a flow with a thousand requests does not keep others waiting") {
   CHECK(queues.next() == nullptr);
 }
 
-TEST_CASE("seats are lent, but never those that a level is guaranteed") {
+TEST_CASE("seats are lent, except a level's guaranteed ones") {
   PriorityLevel a = level(50, 50, -1);
   PriorityLevel b = level(50, 0, 10);
   Seats seats;
@@ -144,7 +144,7 @@ TEST_CASE("seats are lent, but never those that a level is guaranteed") {
   CHECK_FALSE(seats.available(a, 26));  // b lends nothing
 }
 
-TEST_CASE("whatever happens, no level goes without what it is guaranteed") {
+TEST_CASE("every priority level always gets its guaranteed seats") {
   for (std::uint64_t seed = 1; seed <= 50; ++seed) {
     SeededRandom random(seed);
     std::vector<PriorityLevel> levels;
@@ -175,7 +175,7 @@ TEST_CASE("whatever happens, no level goes without what it is guaranteed") {
   }
 }
 
-TEST_CASE("who finds no seat waits for one, but not for ever") {
+TEST_CASE("a queued request waits for a seat until it times out") {
   test::Cluster cluster;
   const std::string base = "/apis/flowcontrol.apiserver.k8s.io/v1/";
   const auto created = cluster.send("POST", base + "prioritylevelconfigurations", R"({

@@ -5,7 +5,7 @@
 using namespace skiff;
 using namespace skiff::apiserver;
 
-TEST_CASE("usage is what was counted between two readings") {
+TEST_CASE("usage is computed from two consecutive samples") {
   const WallTime start = parse_time("2026-01-01T00:00:00Z").value();
   struct Row {
     Duration window;
@@ -28,7 +28,7 @@ TEST_CASE("usage is what was counted between two readings") {
   }
 }
 
-TEST_CASE("what a kubelet's summary says") {
+TEST_CASE("kubelet summaries are parsed") {
   const auto summary = api::parse_json(R"({"node":{"cpu":{"usageCoreNanoSeconds":5},
     "memory":{"workingSetBytes":6}},"pods":[{"podRef":{"name":"p","namespace":"n"},
     "containers":[{"name":"c","cpu":{"usageCoreNanoSeconds":7},"memory":{"workingSetBytes":8}}]},

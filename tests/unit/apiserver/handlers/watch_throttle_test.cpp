@@ -17,7 +17,7 @@ Duration all_send(WatchThrottle& pace, std::vector<std::uint32_t>& slices, TimeP
 
 }  // namespace
 
-TEST_CASE("the more watches are sent to, the longer they gather") {
+TEST_CASE("watch batching grows with the number of watchers") {
   struct Row {
     std::size_t watches;
     Duration pause;
@@ -39,7 +39,7 @@ TEST_CASE("the more watches are sent to, the longer they gather") {
   }
 }
 
-TEST_CASE("a crowd is remembered for a while and then forgotten") {
+TEST_CASE("the watcher count used for batching decays") {
   WatchThrottle pace;
   std::vector<std::uint32_t> crowd(1000);
   std::uint32_t one = 0;

@@ -33,7 +33,7 @@ struct Case {
 
 }  // namespace
 
-TEST_CASE("pods say what is the matter") {
+TEST_CASE("table output shows a pod's status reason") {
   const std::string head =
       R"({"metadata":{"name":"p","creationTimestamp":"2026-01-01T23:00:00Z"},)";
   const std::pair<std::string, std::string> cases[] = {
@@ -90,7 +90,7 @@ TEST_CASE("pods say what is the matter") {
         "p|0/1|Terminating|0|60m|<none>|<none>|<none>|<none>");
 }
 
-TEST_CASE("other kinds") {
+TEST_CASE("table output for other kinds") {
   const Case cases[] = {
       {"apps", "v1", "deployments",
        R"({"metadata":{"name":"d","creationTimestamp":"2026-01-01T00:00:00Z"},"spec":{"replicas":3,

@@ -9,7 +9,7 @@ const ProxyLocation kPlace{"/api/v1/namespaces/a/pods/web/proxy", "10.42.0.7:80"
 const std::string kPrefix = kPlace.prefix;
 }  // namespace
 
-TEST_CASE("links to a proxied program lead through the proxy") {
+TEST_CASE("links in proxied responses are rewritten") {
   CHECK(rewrite_url("/x", kPlace) == kPrefix + "/x");
   CHECK(rewrite_url("/", kPlace) == kPrefix + "/");
   CHECK(rewrite_url("http://10.42.0.7:80/x?y=/z", kPlace) == kPrefix + "/x?y=/z");
@@ -21,7 +21,7 @@ TEST_CASE("links to a proxied program lead through the proxy") {
   CHECK(rewrite_url(kPrefix + "/x", kPlace) == kPrefix + "/x");
 }
 
-TEST_CASE("a page's links are changed and nothing else") {
+TEST_CASE("only the links of a proxied HTML page are changed") {
   const auto changed = [](const std::string& html) { return rewrite_html(html, kPlace); };
   CHECK(changed(R"(<a href="/rewriteme">test</a>)") ==
         "<a href=\"" + kPrefix + "/rewriteme\">test</a>");

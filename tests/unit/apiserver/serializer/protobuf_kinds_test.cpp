@@ -113,7 +113,7 @@ std::string read(const std::filesystem::path& path) {
 
 }  // namespace
 
-TEST_CASE("objects in which every field is filled lose nothing in protobuf") {
+TEST_CASE("fully populated objects round-trip through protobuf") {
   int kinds = 0;
   for (const api::Resource& r : api::resources()) {
     if (!protobuf::is_spoken_of(r)) continue;
@@ -137,7 +137,7 @@ TEST_CASE("objects in which every field is filled lose nothing in protobuf") {
 
 // tests/e2e/apimachinery/protobuf_files.py names a directory in which k8s.io/api keeps each of its
 // kinds twice: KIND.json and KIND.pb.
-TEST_CASE("what Kubernetes' own libraries write is read and written alike", "[.files]") {
+TEST_CASE("protobuf encoding matches Kubernetes' libraries", "[.files]") {
   const char* directory = std::getenv("SKIFF_PROTOBUF_FILES");
   REQUIRE(directory != nullptr);
   int files = 0;

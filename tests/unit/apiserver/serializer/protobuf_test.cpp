@@ -83,7 +83,7 @@ TEST_CASE("embedded structs sit in messages of their own") {
         api::parse_json(R"({"name":"v","emptyDir":{}})").value());
 }
 
-TEST_CASE("bytes that are no protobuf are refused") {
+TEST_CASE("invalid protobuf is rejected") {
   const std::string good = body("v1", "ConfigMap", bytes(1, bytes(1, "a")));
   for (std::size_t cut = 0; cut < good.size(); ++cut) {
     INFO(cut);
@@ -101,7 +101,7 @@ TEST_CASE("bytes that are no protobuf are refused") {
   (void)protobuf::parse_body(body("v1", "ConfigMap", deep));
 }
 
-TEST_CASE("every kind survives the way through protobuf") {
+TEST_CASE("every kind round-trips through protobuf") {
   std::mt19937 random(1);
   for (const api::Resource& r : api::resources()) {
     // What a schema may be in place of a schema has its own test.
@@ -127,7 +127,7 @@ TEST_CASE("every kind survives the way through protobuf") {
   }
 }
 
-TEST_CASE("schemas, and what may stand in their place, survive protobuf") {
+TEST_CASE("CRD schemas and their union types round-trip through protobuf") {
   const api::Resource& r =
       *api::find_kind("apiextensions.k8s.io", "v1", "CustomResourceDefinition");
   api::Value doc = *api::parse_json(R"({"kind":"CustomResourceDefinition",

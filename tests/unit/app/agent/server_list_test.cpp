@@ -90,7 +90,7 @@ struct Fixture {
 
 }  // namespace
 
-TEST_CASE("an agent asks the first server that answers, and takes its time from there") {
+TEST_CASE("an agent uses the first server that responds, and its time") {
   Fixture fixture;
   const auto server = fixture.serve();
   const std::string there = Fixture::url(*server);
@@ -110,7 +110,7 @@ TEST_CASE("an agent asks the first server that answers, and takes its time from 
   CHECK(fixture.knows_the_time());
 }
 
-TEST_CASE("an agent moves to another server when its own is gone, and learns which there are") {
+TEST_CASE("an agent fails over to another server and updates its server list") {
   Fixture fixture;
   const auto first = fixture.serve();
   const auto second = fixture.serve();
@@ -143,7 +143,7 @@ TEST_CASE("an agent moves to another server when its own is gone, and learns whi
   CHECK(again.all() == std::vector<std::string>{Fixture::url(*first), Fixture::url(*second)});
 }
 
-TEST_CASE("a clock is steered only while it is wrong") {
+TEST_CASE("a clock offset applies only while the system clock is wrong") {
   VirtualClock machine;
   OffsetClock clock(machine);
   const WallTime now = machine.wall();

@@ -60,7 +60,7 @@ struct Bench {
   ClusterKeys keys;
 };
 
-TEST_CASE("a sealed snapshot holds the state and the keys") {
+TEST_CASE("an encrypted snapshot contains the state and the keys") {
   Bench b;
   const std::string encrypted = b.dir.path + "/sealed";
   REQUIRE(test::ok(encrypt_snapshot(b.random, "passphrase", b.keys, b.info.path, encrypted)));
@@ -81,7 +81,7 @@ TEST_CASE("a sealed snapshot holds the state and the keys") {
   CHECK_FALSE(fs::exists(out + "/pki/half.new"));
 }
 
-TEST_CASE("what is no whole sealed snapshot is refused with a reason") {
+TEST_CASE("an incomplete encrypted snapshot is rejected with a reason") {
   Bench b;
   const std::string encrypted = b.dir.path + "/sealed";
   REQUIRE(test::ok(encrypt_snapshot(b.random, "passphrase", b.keys, b.info.path, encrypted)));
@@ -106,7 +106,7 @@ TEST_CASE("what is no whole sealed snapshot is refused with a reason") {
   CHECK_FALSE(fs::exists(encrypted + ".part"));
 }
 
-TEST_CASE("names tell time, revision and owner") {
+TEST_CASE("snapshot names contain the time, revision and server") {
   for (const char* name : {"skiff-20261124T101500Z-r1234.snapshot",
                            "skiff-20261124T101500Z-r1-my.node-3f2a9c1d.snapshot.age"}) {
     INFO(name);
@@ -125,7 +125,7 @@ TEST_CASE("names tell time, revision and owner") {
   }
 }
 
-TEST_CASE("a bucket gets what it lacks and loses what is old") {
+TEST_CASE("missing snapshots are uploaded and old ones are pruned") {
   const auto name = [](int hour, const std::string& owner) {
     SnapshotName n{*parse_time("2026-11-24T10:00:00Z") + std::chrono::hours(hour), 7, owner};
     return n.to_string();

@@ -97,7 +97,7 @@ class Bench {
   }
 };
 
-TEST_CASE("snapshots come on schedule, and old ones go after new ones") {
+TEST_CASE("snapshots are saved on schedule and pruned afterwards") {
   Bench b;
   b.open(store::make_memory_log());
   b.put("/a");
@@ -126,7 +126,7 @@ TEST_CASE("snapshots come on schedule, and old ones go after new ones") {
   CHECK(b.kept().front() != first);
 }
 
-TEST_CASE("a restart goes on with the schedule") {
+TEST_CASE("the snapshot schedule continues after a restart") {
   Bench b;
   b.open(store::make_memory_log());
   b.put("/a");
@@ -185,7 +185,7 @@ TEST_CASE("foreign files are left alone") {
   }
 }
 
-TEST_CASE("a database made of records goes on above what was known") {
+TEST_CASE("a restored database continues above all known revisions") {
   Bench b;
   std::vector<store::Record> records;
   for (const store::Revision at : {7, 3, 5}) {

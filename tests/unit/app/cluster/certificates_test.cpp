@@ -31,7 +31,7 @@ Identity load(Loop& loop, const ServerOptions& options) {
 
 }  // namespace
 
-TEST_CASE("an identity stays until something about it changes") {
+TEST_CASE("certificates are reused until their parameters change") {
   Loop loop;
   const Directory directory;
   ServerOptions options = options_in(directory);
@@ -47,7 +47,7 @@ TEST_CASE("an identity stays until something about it changes") {
   CHECK(named.cluster_id == first.cluster_id);
 }
 
-TEST_CASE("a key and certificate that do not belong together are made anew") {
+TEST_CASE("a mismatched key and certificate are reissued") {
   Loop loop;
   const Directory directory;
   const ServerOptions options = options_in(directory);

@@ -56,7 +56,7 @@ TEST_CASE("kinds are named as kubectl names them") {
   }
 }
 
-TEST_CASE("keys are made once and kept to oneself") {
+TEST_CASE("encryption keys are generated once and are private") {
   Loop loop;
   const Directory directory;
   const ServerOptions options = options_in(directory);
@@ -73,7 +73,7 @@ TEST_CASE("keys are made once and kept to oneself") {
   CHECK((*again)->own_keys() == (*first)->own_keys());
 }
 
-TEST_CASE("keys that are missing or wrong are told in one line, and nothing is made") {
+TEST_CASE("missing or invalid keys produce a one-line error and no changes") {
   Loop loop;
   const Directory directory;
   ServerOptions options = options_in(directory);
@@ -94,7 +94,7 @@ TEST_CASE("keys that are missing or wrong are told in one line, and nothing is m
   CHECK(wrong.error().message.find("swordfish") == std::string::npos);
 }
 
-TEST_CASE("keys come out of a command, which is not waited for for ever") {
+TEST_CASE("keys are read from a command, with a timeout") {
   CHECK(output_of("printf 'a\\nb\\n'", 10s).value() == "a\nb\n");
   CHECK(output_of("echo no >&2; exit 3", 10s).error().message.ends_with(" failed"));
   CHECK(output_of("sleep 60", 50ms).error().message == "\"sleep 60\" timed out");
@@ -130,7 +130,7 @@ TEST_CASE("touching an object changes nothing but its revision") {
   close(loop, *store);
 }
 
-TEST_CASE("a new key: everything covered is written once more, and the old one goes in the end") {
+TEST_CASE("key rotation re-encrypts all covered objects and retires the old key") {
   Loop loop;
   const Directory directory;
   const auto store = make_store(loop);
@@ -182,7 +182,7 @@ TEST_CASE("a new key: everything covered is written once more, and the old one g
   close(loop, *store);
 }
 
-TEST_CASE("keys of a file are read again, but never lose one that is needed") {
+TEST_CASE("reloading the key file never drops a key that is still needed") {
   Loop loop;
   const Directory directory;
   const auto store = make_store(loop);

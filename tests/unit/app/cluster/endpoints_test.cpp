@@ -4,7 +4,7 @@
 
 using namespace skiff::app;
 
-TEST_CASE("default/kubernetes leads to servers with one port that others can reach") {
+TEST_CASE("the kubernetes Service lists reachable servers on one port") {
   const std::vector<std::string> all = {"https://10.0.0.2:6443", "https://127.0.0.1:6443",
                                         "https://10.0.0.1:6443", "https://10.0.0.3:7443", "junk"};
   CHECK(usable_endpoints(all, "https://10.0.0.1:6443") ==

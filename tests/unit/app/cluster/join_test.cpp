@@ -12,7 +12,7 @@ using namespace skiff;
 using namespace skiff::app;
 using namespace skiff::test;
 
-TEST_CASE("a join token says whom to trust and what to show") {
+TEST_CASE("a join token contains the CA hash and a secret") {
   SeededRandom random(1);
   const std::string hash(64, 'a');
   const JoinToken token = make_join_token(random, hash);
@@ -26,7 +26,7 @@ TEST_CASE("a join token says whom to trust and what to show") {
   CHECK(make_join_token(random, hash).secret != token.secret);
 }
 
-TEST_CASE("what is not a valid join token is refused, and its secret shown to nobody") {
+TEST_CASE("an invalid join token is rejected without revealing its secret") {
   const std::string hash(64, 'a');
   const std::string rows[] = {
       "",
@@ -50,7 +50,7 @@ TEST_CASE("what is not a valid join token is refused, and its secret shown to no
   }
 }
 
-TEST_CASE("a token is good until it expires, for who knows its secret") {
+TEST_CASE("a join token is valid with its secret until it expires") {
   SeededRandom random(1);
   const WallTime now = parse_time("2026-01-01T00:00:00Z").value();
   const JoinToken token = make_join_token(random, std::string(64, 'a'));
@@ -74,7 +74,7 @@ TEST_CASE("a token is good until it expires, for who knows its secret") {
   CHECK_FALSE(check_token(secret, token.secret, now).has_value());
 }
 
-TEST_CASE("a token for nodes lets no server in") {
+TEST_CASE("an agent token cannot join a server") {
   SeededRandom random(1);
   const WallTime now = parse_time("2026-01-01T00:00:00Z").value();
   const JoinToken token = make_join_token(random, std::string(64, 'a'));
@@ -84,7 +84,7 @@ TEST_CASE("a token for nodes lets no server in") {
   CHECK_FALSE(check_token(secret, token.secret, now).has_value());
 }
 
-TEST_CASE("clocks that are too far apart are told so") {
+TEST_CASE("excessive clock skew is reported on join") {
   const WallTime now = parse_time("2026-01-01T00:00:00Z").value();
   CHECK(ok(check_clocks(now, now + std::chrono::minutes(4))));
   CHECK(ok(check_clocks(now + std::chrono::minutes(4), now)));
@@ -99,7 +99,7 @@ TEST_CASE("clocks that are too far apart are told so") {
   CHECK(behind.error().message.find("is 6 min behind the server's") != std::string::npos);
 }
 
-TEST_CASE("servers of one cluster agree on its ranges") {
+TEST_CASE("servers of one cluster must agree on its CIDRs") {
   ServerOptions here;
   ServerOptions cluster;
   CHECK(ok(check_settings(cluster_settings(here), cluster_settings(cluster))));
@@ -111,7 +111,7 @@ TEST_CASE("servers of one cluster agree on its ranges") {
         "has 10.43.0.0/16; use the cluster's value");
 }
 
-TEST_CASE("a server knows who it is, and damage to that is told") {
+TEST_CASE("a server's identity is persisted and corruption is reported") {
   const Directory directory;
   CHECK(Membership::read(directory.path).error().code == Code::not_found);
   const Membership m{"alpha", 12345678901234567890ULL, true, false, false};
@@ -130,7 +130,7 @@ TEST_CASE("a server knows who it is, and damage to that is told") {
   }
 }
 
-TEST_CASE("what a server is told about its cluster is held against its data directory") {
+TEST_CASE("cluster flags are checked against the data directory") {
   struct Row {
     Membership known;
     bool cluster_reset;

@@ -4,7 +4,7 @@
 
 using skiff::app::pull_bar;
 
-TEST_CASE("how far a pull is") {
+TEST_CASE("pull progress is displayed") {
   CHECK(pull_bar({"web", 0, 0}) == "contacting the registry");
   const std::string half(20, '#');
   CHECK(pull_bar({"web", 1'500'000, 3'000'000}) ==

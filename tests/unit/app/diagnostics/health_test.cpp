@@ -14,7 +14,7 @@ Health of(const char* nodes, const char* pods) {
 
 }  // namespace
 
-TEST_CASE("a healthy cluster is told in two lines") {
+TEST_CASE("a healthy cluster has a summary and no warnings") {
   const Health h =
       of(R"(items: [{metadata: {name: a}, status: {conditions: [{type: Ready, status: "True"}]}}])",
          R"(items: [{status: {phase: Running}}, {status: {phase: Succeeded}}])");
@@ -23,7 +23,7 @@ TEST_CASE("a healthy cluster is told in two lines") {
   CHECK(h.warnings.empty());
 }
 
-TEST_CASE("each warning comes with what to do") {
+TEST_CASE("each warning has a remedy") {
   const Health h = of(R"(
 items:
 - {metadata: {name: a}, status: {conditions: [{type: Ready, status: Unknown, message: silent}]}}
@@ -49,7 +49,7 @@ items:
   CHECK(h.warnings[4].advice == "skiff why -n x r");
 }
 
-TEST_CASE("a server that is too busy to answer is told of") {
+TEST_CASE("a blocked event loop is reported") {
   const api::Value none;
   const auto turn = [&](int ms) {
     const api::Value server = api::Value::object({{"servedBy", "a"}, {"longestTurnMs", ms}});
@@ -60,7 +60,7 @@ TEST_CASE("a server that is too busy to answer is told of") {
   CHECK(turn(900)[0].what.starts_with("server a blocked its event loop for 900 ms"));
 }
 
-TEST_CASE("a screen holds them all") {
+TEST_CASE("the number of warnings is limited") {
   std::string pods = "items:\n";
   for (int i = 0; i < 50; ++i) {
     pods +=

@@ -4,7 +4,7 @@
 
 namespace skiff::test {
 
-TEST_CASE("a support bundle tells no secrets") {
+TEST_CASE("a support bundle contains no secrets") {
   api::Value list = api::parse_json(R"({"kind":"PodList","items":[{
     "metadata":{"name":"p","annotations":{"a":"hush"},"managedFields":[{"manager":"m"}]},
     "spec":{"nodeName":"n","containers":[{"name":"c","image":"i","args":["--password","hush"],

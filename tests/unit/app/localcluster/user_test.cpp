@@ -4,7 +4,7 @@
 
 using skiff::app::find_user;
 
-TEST_CASE("users are found by their number, whatever else the file holds") {
+TEST_CASE("users are found by UID despite malformed entries") {
   const char* passwd =
       "root:x:0:0:root:/root:/bin/bash\n"
       "\n"

@@ -75,7 +75,7 @@ class World {
 
 }  // namespace
 
-TEST_CASE("a new node opens its network when it is given a range, and remembers it") {
+TEST_CASE("a new node sets up its network once it has a pod CIDR, and saves it") {
   World w;
   {
     const World::Start start(w);
@@ -92,7 +92,7 @@ TEST_CASE("a new node opens its network when it is given a range, and remembers 
   CHECK(w.opened() == "10.42.1.0/24 | ");
 }
 
-TEST_CASE("a node that does not remember asks") {
+TEST_CASE("a node without a saved pod CIDR reads it from its Node") {
   World w;
   w.put("me", "10.42.3.0/24");
   SECTION("nothing there") {}
@@ -104,7 +104,7 @@ TEST_CASE("a node that does not remember asks") {
   CHECK(w.remembered() == "me 10.42.3.0/24");
 }
 
-TEST_CASE("a node with both families") {
+TEST_CASE("a dual-stack node") {
   World w;
   w.put("me", R"(10.42.3.0/24","fd00:42:0:3::/64)");
   {
@@ -116,7 +116,7 @@ TEST_CASE("a node with both families") {
   CHECK(w.opened() == "10.42.3.0/24,fd00:42:0:3::/64 | ");
 }
 
-TEST_CASE("what the Node says is right, later if need be") {
+TEST_CASE("the Node's pod CIDR overrides the saved one") {
   World w;
   w.put("me", "10.42.3.0/24");
   w.remember("me 10.42.0.0/24");
@@ -125,7 +125,7 @@ TEST_CASE("what the Node says is right, later if need be") {
   CHECK(w.remembered() == "me 10.42.3.0/24");
 }
 
-TEST_CASE("a network that cannot be opened is tried again, and not remembered") {
+TEST_CASE("a failed network set-up is retried and not saved") {
   World w;
   w.check_admission(true);
   {

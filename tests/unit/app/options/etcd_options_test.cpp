@@ -10,7 +10,7 @@
 using namespace skiff;
 using namespace skiff::app;
 
-TEST_CASE("an etcd's settings come from flags and the files they name") {
+TEST_CASE("etcd settings come from flags and the files that they name") {
   const std::string dir =
       std::filesystem::temp_directory_path() / ("skiff-etcd-options-" + std::to_string(::getpid()));
   std::filesystem::create_directories(dir);

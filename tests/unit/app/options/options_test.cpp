@@ -17,7 +17,7 @@ Result<ServerOptions> parse(const std::vector<std::string>& args) {
 
 }  // namespace
 
-TEST_CASE("a server that is told nothing has what it needs") {
+TEST_CASE("default server options") {
   const auto o = parse({});
   REQUIRE(o.has_value());
   CHECK(o->data_dir == default_data_dir());
@@ -28,7 +28,7 @@ TEST_CASE("a server that is told nothing has what it needs") {
   CHECK_FALSE(o->disabled("proxy"));
 }
 
-TEST_CASE("what a server can be told") {
+TEST_CASE("server flags are parsed") {
   const auto o = parse({"--data-dir", "/d", "--node-name=n", "--https-port", "7443", "--disable",
                         "proxy,kubelet", "--datastore", "memory", "--durability", "relaxed"});
   REQUIRE(o.has_value());
@@ -55,7 +55,7 @@ TEST_CASE("what a server can be told") {
   CHECK(joining->datastore_prefix == "/other");
 }
 
-TEST_CASE("an agent is told where its cluster is") {
+TEST_CASE("agent flags are parsed") {
   const auto agent = [](const std::vector<std::string>& args) { return parse_agent_options(args); };
   const auto o = agent({"--server", "https://a:6443/", "--token", "t", "--disable", "proxy"});
   REQUIRE(o.has_value());
@@ -68,7 +68,7 @@ TEST_CASE("an agent is told where its cluster is") {
   CHECK_FALSE(agent({"--server", "https://a:6443", "--cluster-init"}).has_value());
 }
 
-TEST_CASE("spans of time") {
+TEST_CASE("duration flags are parsed") {
   CHECK(parse_span("0").value() == Duration::zero());
   CHECK(parse_span("7d").value() == std::chrono::hours(168));
   for (const char* text : {"", "h", "-1h", "1.5h", "5", "1000001s", "5 h"}) {
@@ -76,7 +76,7 @@ TEST_CASE("spans of time") {
   }
 }
 
-TEST_CASE("what a server refuses, in one line") {
+TEST_CASE("invalid server flags produce a one-line error") {
   struct Row {
     std::vector<std::string> args;
     const char* message;
@@ -125,7 +125,7 @@ TEST_CASE("what a server refuses, in one line") {
   CHECK(o.error().message.starts_with("unknown component \"gizmo\" for --disable"));
 }
 
-TEST_CASE("a configuration file says what the command line does not") {
+TEST_CASE("a configuration file sets options that flags do not") {
   std::string name = "/tmp/skiff-options-XXXXXX";
   const int fd = ::mkstemp(name.data());
   REQUIRE(fd >= 0);

@@ -6,7 +6,7 @@
 using namespace skiff;
 using namespace skiff::app;
 
-TEST_CASE("a file of tokens names people and their groups") {
+TEST_CASE("a token file defines users and groups") {
   const auto read = parse_token_file(
       "one,admin,,\"system:masters\"\r\n\n"
       "two,jane,17,\"dev, ops\"\n"
@@ -25,7 +25,7 @@ TEST_CASE("a file of tokens names people and their groups") {
   CHECK((*read)[3].user.groups == std::vector<std::string>{"qa"});
 }
 
-TEST_CASE("a wrong line of a file of tokens is named") {
+TEST_CASE("an invalid line in a token file is reported") {
   const auto message = [](const char* text) {
     const auto read = parse_token_file(text);
     return read ? std::string() : read.error().message;

@@ -81,7 +81,7 @@ class Unreliable final : public client::Client {
 
 }  // namespace
 
-TEST_CASE("a deployment runs in a cluster inside a test") {
+TEST_CASE("a Deployment runs in an embedded cluster") {
   app::ClusterOptions options;
   options.nodes = 3;
   app::Cluster cluster(std::move(options));
@@ -108,7 +108,7 @@ TEST_CASE("the same seed gives the same cluster") {
   CHECK(first != run(8));
 }
 
-TEST_CASE("controllers that lose writes and are killed leave the right pods behind") {
+TEST_CASE("controllers converge despite lost writes and restarts") {
   for (std::uint64_t seed = 1; seed <= 10; ++seed) {
     app::ClusterOptions options;
     options.nodes = 3;

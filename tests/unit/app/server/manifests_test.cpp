@@ -79,7 +79,7 @@ class Bench {
   std::unique_ptr<ManifestController> manifests;
 };
 
-TEST_CASE("what stands in manifests is applied, changed and pruned") {
+TEST_CASE("manifests are applied, updated and pruned") {
   Bench b;
   b.write("My_App.yaml", map("one", "1") + map("two", "2", "kube-system"));
   REQUIRE(b.sync_files());
@@ -114,7 +114,7 @@ TEST_CASE("an object that moves to another file stays the same object") {
   CHECK(b.value("kept") == "2");
 }
 
-TEST_CASE("half a manifest removes nothing, and says what is wrong") {
+TEST_CASE("an invalid manifest prunes nothing and reports the error") {
   Bench b;
   b.write("a.yaml", map("one", "1") + map("two", "1"));
   REQUIRE(b.sync_files());
@@ -127,7 +127,7 @@ TEST_CASE("half a manifest removes nothing, and says what is wrong") {
   CHECK(b.addon("a")["status"]["objects"].size() == 2);
 }
 
-TEST_CASE("files removed while the server was away are noticed, a lost directory is not believed") {
+TEST_CASE("files removed during downtime are pruned, but not if the directory is missing") {
   Bench b;
   b.write("a.yaml", map("a", "1"));
   b.write("b.yaml", map("b", "1"));
@@ -148,7 +148,7 @@ TEST_CASE("files removed while the server was away are noticed, a lost directory
   CHECK(b.value("b") == "1");
 }
 
-TEST_CASE("kinds and namespaces come before what needs them, and a skipped file is left alone") {
+TEST_CASE("CRDs and namespaces are applied first, and skipped files are ignored") {
   Bench b;
   b.write("z.yaml", map("inside", "1", "shop") +
                         "apiVersion: v1\nkind: Namespace\n"
@@ -162,7 +162,7 @@ TEST_CASE("kinds and namespaces come before what needs them, and a skipped file 
   CHECK(b.value("other") == "-");
 }
 
-TEST_CASE("a manifest's object that somebody made anew is left to him") {
+TEST_CASE("an object recreated by a user is not pruned") {
   Bench b;
   b.write("a.yaml", map("one", "1"));
   REQUIRE(b.sync_files());

@@ -37,7 +37,7 @@ const Value& needed(const HelmInstall& plan, const std::string& kind) {
   return none;
 }
 
-TEST_CASE("a HelmChart becomes the Job that its image understands") {
+TEST_CASE("a HelmChart produces the Job that its image expects") {
   const auto c = chart(
       "  chart: grafana\n  repo: https://charts.example\n  version: 1.2.3\n"
       "  targetNamespace: monitoring\n  createNamespace: true\n"
@@ -59,7 +59,7 @@ TEST_CASE("a HelmChart becomes the Job that its image understands") {
   CHECK(plan.job["metadata"]["name"].as_string() == "helm-install-web");
 }
 
-TEST_CASE("a HelmChartConfig's values come after the chart's own, and its policy counts") {
+TEST_CASE("HelmChartConfig values and failure policy override the chart's") {
   const auto c = chart("  chart: x\n  failurePolicy: retry\n  valuesContent: 'a: 1'\n");
   const Value config = *api::parse_yaml(
       "spec: {valuesContent: 'a: 2', values: {b: 1}, failurePolicy: abort, valuesSecrets: [{name: "
@@ -79,7 +79,7 @@ TEST_CASE("a HelmChartConfig's values come after the chart's own, and its policy
   CHECK(paths.front() == "values-0-000-HelmChart-ValuesContent.yaml");
 }
 
-TEST_CASE("what decides about a release changes its hash, and nothing else does") {
+TEST_CASE("only release-relevant fields change a HelmChart's hash") {
   const auto hash = [](const std::string& spec, const std::string& metadata = "") {
     return plan_install(*chart(spec, metadata), Value(), {}, kSettings).hash;
   };
@@ -96,7 +96,7 @@ TEST_CASE("what decides about a release changes its hash, and nothing else does"
   CHECK(one != plan_install(*chart("  chart: x\n"), Value(), {secret}, kSettings).hash);
 }
 
-TEST_CASE("what uninstalls belongs to nobody: the chart may wait for all that it owns to go") {
+TEST_CASE("uninstall Jobs have no owner, so that foreground deletion cannot deadlock") {
   const auto c = chart("  chart: x\n", ", deletionTimestamp: \"2026-01-01T00:00:00Z\"");
   const HelmInstall plan = plan_uninstall(*c, kSettings);
   CHECK(api::to_json(container(plan)["args"]) == R"(["delete"])");
@@ -104,7 +104,7 @@ TEST_CASE("what uninstalls belongs to nobody: the chart may wait for all that it
   CHECK_FALSE(needed(plan, "ServiceAccount")["metadata"].has("ownerReferences"));
 }
 
-TEST_CASE("some HelmCharts are not ours") {
+TEST_CASE("HelmCharts managed by another controller are skipped") {
   CHECK(helm_unmanaged(chart("  chart: x\n")->root()).empty());
   CHECK(helm_unmanaged(chart("  chart: x\n",
                              ", annotations: {helmcharts.cattle.io/managed-by: "
@@ -135,7 +135,7 @@ TEST_CASE("a failed Job shows in the chart's status") {
   CHECK(api::find_condition(status, "Failed")["message"].as_string().ends_with("too often"));
 }
 
-TEST_CASE("the definitions of the Helm kinds can be read") {
+TEST_CASE("the Helm CRDs are valid") {
   const auto all = helm_definitions();
   REQUIRE(all.size() == 2);
   CHECK(all[0]["spec"]["names"]["kind"].as_string() == "HelmChart");

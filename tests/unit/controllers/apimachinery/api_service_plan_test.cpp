@@ -11,7 +11,7 @@ Value yaml(std::string_view text) { return api::parse_yaml(text).value(); }
 
 }  // namespace
 
-TEST_CASE("a custom group-version is registered as long as a definition serves it") {
+TEST_CASE("an APIService exists as long as a CRD serves its group version") {
   const Value desired = custom_api_service("v1beta1.example.com");
   CHECK(desired["spec"]["group"].as_string() == "example.com");
   CHECK(desired["spec"]["version"].as_string() == "v1beta1");
@@ -34,7 +34,7 @@ TEST_CASE("a custom group-version is registered as long as a definition serves i
     CHECK(plan_registration(row.present, desired, row.served) == row.plan);
 }
 
-TEST_CASE("what keeps the server behind an APIService from being asked") {
+TEST_CASE("reasons why an APIService is unavailable") {
   const Value local = yaml("{spec: {group: apps, version: v1}}");
   const Value remote = yaml(
       "{spec: {group: example.com, version: v1, service: {namespace: a, name: s, port: 443}}}");

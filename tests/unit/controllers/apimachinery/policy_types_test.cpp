@@ -7,7 +7,7 @@
 using namespace skiff;
 using namespace skiff::controllers;
 
-TEST_CASE("expressions of a policy are checked for the kinds it names") {
+TEST_CASE("policy expressions are type-checked for the matched kinds") {
   const FindType find = [](const std::string& group, const std::string& version,
                            const std::string& resource, const std::string& kind) -> NamedType {
     const api::Resource* r = kind.empty() ? api::find_resource(group, version, resource)

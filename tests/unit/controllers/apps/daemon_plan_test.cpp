@@ -99,7 +99,7 @@ void step(World& w) {
 
 }  // namespace
 
-TEST_CASE("a DaemonSet keeps its promises in any state, and settles") {
+TEST_CASE("DaemonSet invariants hold in any state, and it converges") {
   std::mt19937 random(7);
   const auto below = [&](int n) { return static_cast<int>(random() % static_cast<unsigned>(n)); };
   for (int round = 0; round < 200; ++round) {

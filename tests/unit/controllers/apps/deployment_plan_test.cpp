@@ -89,7 +89,7 @@ struct World {
 
 }  // namespace
 
-TEST_CASE("a rolling update keeps its promises in any state, and ends") {
+TEST_CASE("rolling update invariants hold in any state, and it completes") {
   std::mt19937 random(11);
   const auto below = [&](int n) { return static_cast<int>(random() % static_cast<unsigned>(n)); };
   const char* shares[] = {"0", "1", "3", "25%", "50%", "100%"};

@@ -38,7 +38,7 @@ ObjectPtr pod(const PodSpec& p) {
 
 }  // namespace
 
-TEST_CASE("a scale-down takes the least loss first") {
+TEST_CASE("a scale-down deletes the least valuable pods first") {
   struct Row {
     const char* what;
     PodSpec goes;
@@ -73,7 +73,7 @@ TEST_CASE("a scale-down takes the least loss first") {
   }
 }
 
-TEST_CASE("counts tell labels, readiness and availability apart") {
+TEST_CASE("replica counts distinguish labeled, ready and available pods") {
   const Value owner = *api::parse_json(
       R"({"metadata":{"generation":2},"spec":{"minReadySeconds":30,
           "template":{"metadata":{"labels":{"a":"1"}}}},"status":{}})");

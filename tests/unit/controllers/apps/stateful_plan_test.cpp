@@ -136,7 +136,7 @@ void settle(World& w) {
 
 }  // namespace
 
-TEST_CASE("a StatefulSet keeps its promises in any state, and settles") {
+TEST_CASE("StatefulSet invariants hold in any state, and it converges") {
   std::mt19937 random(11);
   const auto below = [&](int n) { return static_cast<int>(random() % static_cast<unsigned>(n)); };
   for (int round = 0; round < 300; ++round) {
@@ -177,7 +177,7 @@ TEST_CASE("ordinals are read from names") {
   }
 }
 
-TEST_CASE("an undo is a new number for the old revision") {
+TEST_CASE("a rollback gives the old revision a new number") {
   const auto owner = [](const char* image) {
     return api::Object::make(*api::parse_json(
         std::string(R"({"apiVersion":"apps/v1","kind":"StatefulSet","metadata":{"name":"db"},)") +

@@ -53,7 +53,7 @@ pki::SigningRequest wanted_of(const Row& row) {
 
 }  // namespace
 
-TEST_CASE("who gets which certificate without a person's word") {
+TEST_CASE("which CSRs are approved automatically") {
   constexpr const char* kClient = "kube-apiserver-client-kubelet";
   constexpr const char* kServing = "kubelet-serving";
   constexpr const char* kToken = "system:bootstrap:abcdef,system:bootstrappers";
@@ -86,7 +86,7 @@ TEST_CASE("who gets which certificate without a person's word") {
   }
 }
 
-TEST_CASE("a request is looked at until somebody has decided, and signed once") {
+TEST_CASE("a CSR is reconciled until it is decided, and signed once") {
   Value request = Value::object();
   CHECK(undecided(request));
   CHECK_FALSE(awaits_signature(request));

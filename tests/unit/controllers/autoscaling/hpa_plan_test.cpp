@@ -50,7 +50,7 @@ Value spec(std::string_view text) { return api::parse_yaml(text).value(); }
 
 }  // namespace
 
-TEST_CASE("as many replicas as the load asks for") {
+TEST_CASE("the HPA computes replicas from the load") {
   CHECK(proposed("RR", {500, 500}, 50) == 2);
   CHECK(proposed("RR", {540, 540}, 50) == 2);  // within the tolerance
   CHECK(proposed("RR", {1000, 1000}, 50) == 4);
@@ -61,7 +61,7 @@ TEST_CASE("as many replicas as the load asks for") {
   CHECK(proposed("RRP", {1000, 1000}, 50) == 4);
 }
 
-TEST_CASE("why nothing can be proposed") {
+TEST_CASE("reasons why the HPA cannot compute a replica count") {
   PodTarget goal;
   goal.resource = "cpu";
   goal.utilization = 50;
@@ -75,7 +75,7 @@ TEST_CASE("why nothing can be proposed") {
         "container other not found in Pod a");
 }
 
-TEST_CASE("one number for all pods") {
+TEST_CASE("the HPA handles metrics with one value for all pods") {
   CHECK(replicas_for_value(200, 100, 3, 3, {}).replicas == 6);
   CHECK(replicas_for_value(105, 100, 3, 3, {}).replicas == 3);
   CHECK(replicas_for_value(250, 100, 0, 0, {}).replicas == 3);
@@ -83,7 +83,7 @@ TEST_CASE("one number for all pods") {
   CHECK(replicas_for_average(210, 100, 2, {}).replicas == 2);
 }
 
-TEST_CASE("how fast the number of replicas changes") {
+TEST_CASE("HPA scaling policies limit the rate of change") {
   ScaleHistory none;
   const Value plain = spec("{minReplicas: 2, maxReplicas: 100}");
   CHECK(limit_scaling(plain, 2, 50, none, kNow).replicas == 4);
@@ -112,7 +112,7 @@ TEST_CASE("how fast the number of replicas changes") {
 }
 
 // Whatever is asked for: within the bounds, and never away from what is wanted.
-TEST_CASE("limits never turn a change round") {
+TEST_CASE("HPA limits never reverse the direction of scaling") {
   SeededRandom random(5);
   const auto below = [&](std::uint64_t n) { return static_cast<std::int64_t>(random.next() % n); };
   for (int run = 0; run < 200; ++run) {

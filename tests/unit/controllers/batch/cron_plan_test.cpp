@@ -25,7 +25,7 @@ std::string runs(const char* schedule, const TimeZone& zone, const char* after, 
 
 }  // namespace
 
-TEST_CASE("runs follow the clocks of their zone") {
+TEST_CASE("CronJob runs follow their time zone") {
   const auto berlin = TimeZone::find("Europe/Berlin");
   REQUIRE(berlin.has_value());
   CHECK(runs("0 3 * * *", *berlin, "2026-03-28T12:00:00Z", 2) ==
@@ -68,7 +68,7 @@ TEST_CASE("the last run is found however long ago it was") {
   CHECK(last("0 0 31 2 *", "2001-01-01T00:00:00Z", "2027-01-01T00:00:00Z") == "none");
 }
 
-TEST_CASE("a run that was started before the status said so is not started again") {
+TEST_CASE("a CronJob run is not repeated if its status was not written") {
   Value cron = *api::parse_yaml(R"(
 metadata: {name: c, namespace: n, uid: u, creationTimestamp: "2026-01-01T00:00:00Z"}
 spec: {schedule: "* * * * *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}})");
@@ -86,7 +86,7 @@ spec: {schedule: "* * * * *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}}
   CHECK(again.requeue_after == 30s);
 }
 
-TEST_CASE("a schedule that no calendar knows is told of") {
+TEST_CASE("a schedule that never fires is reported") {
   const ObjectPtr cron = api::Object::make(*api::parse_yaml(R"(
 metadata: {name: c, namespace: n, uid: u, creationTimestamp: "2026-01-01T00:00:00Z"}
 spec: {schedule: "59 23 31 2 *", concurrencyPolicy: Allow, jobTemplate: {spec: {}}})"));

@@ -151,7 +151,7 @@ class World {
 
 }  // namespace
 
-TEST_CASE("a Job counts every pod once, wherever its controller stops") {
+TEST_CASE("a Job counts every pod once, across controller restarts") {
   std::mt19937 random(5);
   for (int round = 0; round < 400; ++round) {
     INFO("round " << round);
@@ -209,7 +209,7 @@ TEST_CASE("indexes are kept as intervals") {
   CHECK(IndexSet::parse("x,-1,3-1,,9-", 100).to_string().empty());
 }
 
-TEST_CASE("failures are waited for longer each time") {
+TEST_CASE("Job failures back off exponentially") {
   CHECK(failure_backoff(0) == 0s);
   CHECK(failure_backoff(1) == 10s);
   CHECK(failure_backoff(3) == 40s);
@@ -217,7 +217,7 @@ TEST_CASE("failures are waited for longer each time") {
   CHECK(failure_backoff(1'000'000) == 10min);
 }
 
-TEST_CASE("a failure policy's first matching rule counts") {
+TEST_CASE("the first matching pod failure policy rule applies") {
   const Value policy = *api::parse_yaml(R"(rules:
 - {action: Ignore, onPodConditions: [{type: DisruptionTarget, status: "True"}]}
 - {action: FailJob, onExitCodes: {containerName: main, operator: In, values: [42]}}

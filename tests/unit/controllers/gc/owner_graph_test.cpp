@@ -22,7 +22,7 @@ GcCandidates of(std::initializer_list<const char*> uids) {
 
 }  // namespace
 
-TEST_CASE("dependents of an owner nobody has seen are suspects until it is verified") {
+TEST_CASE("dependents of an unknown owner are kept until the owner is verified") {
   OwnerGraph graph;
   CHECK(graph.put(node("pod1", {{"set"}})) == of({"pod1"}));
   graph.verified("set", 1);
@@ -42,7 +42,7 @@ TEST_CASE("objects without owners cost nothing") {
   CHECK(graph.dependents("o").empty());
 }
 
-TEST_CASE("a foreground deletion is looked at again whenever a dependent goes") {
+TEST_CASE("a foreground deletion is rechecked whenever a dependent is deleted") {
   OwnerGraph graph;
   (void)graph.put(node("pod1", {{"set", true}}));
   (void)graph.put(node("pod2", {{"set", false}}));
@@ -56,7 +56,7 @@ TEST_CASE("a foreground deletion is looked at again whenever a dependent goes") 
   CHECK(graph.erase("pod2") == of({"set"}));
 }
 
-TEST_CASE("orphaning is told apart") {
+TEST_CASE("orphan deletion is distinguished from cascading deletion") {
   OwnerGraph graph;
   (void)graph.put(node("pod", {{"set"}}));
   GraphNode set = node("set", {});
@@ -66,7 +66,7 @@ TEST_CASE("orphaning is told apart") {
   CHECK(suspects[0].orphan);
 }
 
-TEST_CASE("a list tells who has gone while nobody watched") {
+TEST_CASE("a relist detects deletions that the watch missed") {
   OwnerGraph graph;
   GraphNode pod1 = node("pod1", {{"set1"}});
   GraphNode pod2 = node("pod2", {{"set2"}});

@@ -69,13 +69,13 @@ TEST_CASE("endpoints are split over slices of a hundred") {
   CHECK(total == 250);
 }
 
-TEST_CASE("what is as wanted is left alone") {
+TEST_CASE("up-to-date EndpointSlices are not modified") {
   const Value f = frame();
   const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120))};
   CHECK(plan_slices(one(group(0, 120)), there, f, kV4).empty());
 }
 
-TEST_CASE("one new endpoint touches one slice, one with room") {
+TEST_CASE("a new endpoint modifies one slice that has capacity") {
   const Value f = frame();
   const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120)),
                                      slice("s3", group(120, 130))};
@@ -97,7 +97,7 @@ TEST_CASE("a slice that changes anyway takes new endpoints first") {
   CHECK(c.update[0]["endpoints"].size() == 51);
 }
 
-TEST_CASE("empty slices go, all but one that becomes the placeholder") {
+TEST_CASE("empty slices are deleted, except one placeholder") {
   const Value f = frame();
   const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120))};
   const SliceChanges c = plan_slices({}, there, f, kV4);

@@ -17,7 +17,7 @@ ObjectPtr range(std::string name, std::vector<std::string> cidrs) {
 
 }  // namespace
 
-TEST_CASE("a range goes when no address is left without one") {
+TEST_CASE("a ServiceCIDR is deleted once no address depends on it") {
   Value meta = Value::object({{"name", "web"}, {"namespace", "default"}});
   const auto service = api::Object::make(Value::object({{"metadata", std::move(meta)}}));
   const auto address = api::Object::make(address_document("10.2.0.7", *service));
@@ -43,7 +43,7 @@ TEST_CASE("a range goes when no address is left without one") {
   }
 }
 
-TEST_CASE("ranges and what lies in them") {
+TEST_CASE("ServiceCIDR containment") {
   CHECK(range_contains("10.2.0.0/16", "10.2.255.1"));
   CHECK(!range_contains("10.2.0.0/16", "10.3.0.1"));
   CHECK(range_contains("fd00::/112", "fd00::ff"));

@@ -42,7 +42,7 @@ TEST_CASE("load balancers have the addresses of nodes") {
   CHECK(balancer_status(local, nodes, {}) == Value::object());
 }
 
-TEST_CASE("which load balancers are ours") {
+TEST_CASE("which LoadBalancer Services the built-in controller handles") {
   CHECK(wants_balancer(yaml("{spec: {type: LoadBalancer}}")));
   CHECK_FALSE(wants_balancer(yaml("{spec: {type: LoadBalancer, loadBalancerClass: a.example/b}}")));
   CHECK_FALSE(wants_balancer(yaml("{spec: {type: NodePort}}")));
@@ -50,7 +50,7 @@ TEST_CASE("which load balancers are ours") {
   CHECK(balancer_ports(ports) == std::vector<std::string>{"TCP/80", "UDP/53"});
 }
 
-TEST_CASE("who came first keeps the port") {
+TEST_CASE("the oldest Service keeps a conflicting port") {
   const auto at = [](const char* time, const char* uid) {
     return api::Object::make(
         yaml("{metadata: {creationTimestamp: '" + std::string(time) + "', uid: " + uid + "}}"));

@@ -65,7 +65,7 @@ std::string plan(const Cidr& cluster, const std::vector<NodeInUse>& nodes, std::
 
 }  // namespace
 
-TEST_CASE("ranges are given to nodes") {
+TEST_CASE("pod CIDRs are allocated to nodes") {
   struct Row {
     const char* nodes;
     std::uint32_t next;
@@ -134,7 +134,7 @@ TEST_CASE("IPv6 ranges are divided likewise") {
   CHECK(given("fd00:42::/112", 64, "a") == "fd00:42::/112");
 }
 
-TEST_CASE("a range is free again when its node is gone") {
+TEST_CASE("a pod CIDR is released when its node is deleted") {
   CidrAllocator allocator(*Cidr::parse("10.42.0.0/23"), 24);
   const auto nodes = nodes_of("a=10.42.0.0/24 b=10.42.1.0/24 c");
   for (const NodeInUse& n : nodes) CHECK(!allocator.set(n.node));
@@ -149,7 +149,7 @@ TEST_CASE("a range is free again when its node is gone") {
         1);  // until it says otherwise
 }
 
-TEST_CASE("ranges as text") {
+TEST_CASE("CIDR parsing and formatting") {
   for (const char* same : {"10.42.0.0/16", "0.0.0.0/0", "255.255.255.255/32", "10.0.0.128/25",
                            "fd00:42::/56", "::/0"}) {
     const auto range = Cidr::parse(same);

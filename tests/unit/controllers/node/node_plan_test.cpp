@@ -50,7 +50,7 @@ TEST_CASE("taints follow conditions") {
   }
 }
 
-TEST_CASE("a silent node's report becomes unknown, once") {
+TEST_CASE("an unresponsive node's conditions become Unknown once") {
   Value node = json(
       R"({"metadata":{"creationTimestamp":"2025-01-01T00:00:00Z"},"status":{"conditions":[
           {"type":"Ready","status":"True","lastHeartbeatTime":"2025-02-02T00:00:00Z"},
@@ -66,7 +66,7 @@ TEST_CASE("a silent node's report becomes unknown, once") {
   CHECK(unknown_status(node, kNow + 1h) == status);
 }
 
-TEST_CASE("zones") {
+TEST_CASE("zone health") {
   CHECK(zone_state(3, 0) == ZoneState::normal);
   CHECK(zone_state(1, 1) == ZoneState::normal);
   CHECK(zone_state(2, 3) == ZoneState::partial);
@@ -74,7 +74,7 @@ TEST_CASE("zones") {
   CHECK(zone_state(0, 1) == ZoneState::full);
 }
 
-TEST_CASE("tolerations decide when a pod has to leave") {
+TEST_CASE("tolerations determine when a pod is evicted") {
   const Value taints = json(
       R"([{"key":"a","effect":"NoExecute"},{"key":"b","value":"x","effect":"NoExecute"},
           {"key":"c","effect":"NoSchedule"}])");

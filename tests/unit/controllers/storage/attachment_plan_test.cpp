@@ -17,7 +17,7 @@ ObjectPtr attached(const Attachable& volume, const std::string& node) {
 
 }  // namespace
 
-TEST_CASE("volumes are attached for pods, and detached when the node has let go") {
+TEST_CASE("volumes are attached for pods and detached after they are unmounted") {
   const Attachable a = disk("a");
   const Attachable b = disk("b");
   const ObjectPtr has_b = attached(b, "n1");

@@ -4,7 +4,7 @@ using namespace skiff;
 using namespace skiff::http;
 using namespace skiff::http::test;
 
-TEST_CASE("requests go out whole and connections are used again") {
+TEST_CASE("requests are sent completely and connections are reused") {
   Loop loop;
   TestHandler handler(loop.env);
   Server server(loop.env, handler, plain_options());
@@ -33,7 +33,7 @@ TEST_CASE("requests go out whole and connections are used again") {
   loop.run(body());
 }
 
-TEST_CASE("what keeps an answer from coming is told") {
+TEST_CASE("connection failures are reported") {
   Loop loop;
   TestHandler handler(loop.env);
   Server server(loop.env, handler, plain_options());
@@ -67,7 +67,7 @@ TEST_CASE("what keeps an answer from coming is told") {
   loop.run(body());
 }
 
-TEST_CASE("a kept connection that the server closed is replaced") {
+TEST_CASE("an idle connection that the server closed is replaced") {
   Loop loop;
   TestHandler handler(loop.env);
   ServerOptions options = plain_options();
@@ -113,7 +113,7 @@ TEST_CASE("cancelling a task cancels its request") {
   loop.run(body());
 }
 
-TEST_CASE("a server that refuses early is heard although the body was not all sent") {
+TEST_CASE("an early error response is received before the body is fully sent") {
   Loop loop;
   TestHandler handler(loop.env);
   ServerOptions options = plain_options();
@@ -133,7 +133,7 @@ TEST_CASE("a server that refuses early is heard although the body was not all se
   loop.run(body());
 }
 
-TEST_CASE("a body that its handler reads is sent bit by bit, and may be of any size") {
+TEST_CASE("a streamed request body can have any size") {
   Loop loop;
   TestHandler handler(loop.env);
   Server server(loop.env, handler, plain_options());
@@ -153,8 +153,8 @@ TEST_CASE("a body that its handler reads is sent bit by bit, and may be of any s
       }
       const Result<void> finished = co_await (*upload)->finish();
       CHECK(finished.has_value());
-      const Result<void> answered = co_await (*upload)->answered();
-      REQUIRE(answered.has_value());
+      const Result<void> responded = co_await (*upload)->responded();
+      REQUIRE(responded.has_value());
       const auto text = co_await (*upload)->read_all(100);
       CHECK(text.value() == "5000000");
     }
@@ -164,8 +164,8 @@ TEST_CASE("a body that its handler reads is sent bit by bit, and may be of any s
     REQUIRE(upload.has_value());
     const Result<void> written = co_await (*upload)->write(part);
     CHECK(written.has_value());
-    const Result<void> answered = co_await (*upload)->answered();
-    REQUIRE(answered.has_value());
+    const Result<void> responded = co_await (*upload)->responded();
+    REQUIRE(responded.has_value());
     CHECK((*upload)->status() == 200);
     CHECK((*upload)->headers().get("Connection") == "close");
     upload->reset();

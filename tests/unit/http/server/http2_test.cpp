@@ -37,7 +37,7 @@ void with_server(ServerOptions options, bool patient,
 
 }  // namespace
 
-TEST_CASE("HTTP/2 answers as HTTP/1.1 does") {
+TEST_CASE("HTTP/2 responses match HTTP/1.1") {
   with_server(tls_options(), false,
               [](Loop&, TestHandler&, Server& server, Http2Client& c) -> Task<void> {
                 const std::string body(300'000, 'x');
@@ -103,7 +103,7 @@ TEST_CASE("a hundred watches share a connection, and each ends by itself") {
               });
 }
 
-TEST_CASE("clients that vanish while their HTTP/2 requests begin") {
+TEST_CASE("clients that disconnect while sending HTTP/2 requests") {
   Loop loop;
   TestHandler handler(loop.env);
   Server server(loop.env, handler, tls_options());
@@ -127,7 +127,7 @@ TEST_CASE("clients that vanish while their HTTP/2 requests begin") {
   loop.run(body());
 }
 
-TEST_CASE("HTTP/2 streams end properly, or visibly not") {
+TEST_CASE("HTTP/2 streams end cleanly or with a visible error") {
   with_server(tls_options(), false, [](Loop&, TestHandler&, Server&, Http2Client& c) -> Task<void> {
     const auto whole = c.get("/stream?n=3");
     const auto cut = c.get("/abort?n=1");
@@ -142,7 +142,7 @@ TEST_CASE("HTTP/2 streams end properly, or visibly not") {
   });
 }
 
-TEST_CASE("a stream that is not read waits, and holds up no other") {
+TEST_CASE("an unread stream does not block others") {
   ServerOptions options = tls_options();
   options.limits.write_stall = 1s;
   with_server(options, true,
@@ -227,7 +227,7 @@ TEST_CASE("floods of HTTP/2 frames end the connection, not the server") {
   }
 }
 
-TEST_CASE("a server that stops says so, ends watches properly and finishes plain answers") {
+TEST_CASE("shutdown sends GOAWAY, ends watches and finishes responses") {
   Loop loop;
   TestHandler handler(loop.env);
   Server server(loop.env, handler, tls_options());
@@ -252,7 +252,7 @@ TEST_CASE("a server that stops says so, ends watches properly and finishes plain
   loop.run(body());
 }
 
-TEST_CASE("an idle HTTP/2 connection is closed with a word") {
+TEST_CASE("an idle HTTP/2 connection is closed with GOAWAY") {
   ServerOptions options = tls_options();
   options.limits.idle = 200ms;
   with_server(options, false,
@@ -265,7 +265,7 @@ TEST_CASE("an idle HTTP/2 connection is closed with a word") {
               });
 }
 
-TEST_CASE("HTTP/2 bodies that their handlers read hold up no others") {
+TEST_CASE("streamed HTTP/2 request bodies do not block other streams") {
   with_server(tls_options(), false, [](Loop&, TestHandler&, Server&, Http2Client& c) -> Task<void> {
     const std::string body(5'000'000, 'x');
     const auto whole = c.send_request("POST", "/read?most=100000000", body, {});

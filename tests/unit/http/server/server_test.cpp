@@ -14,7 +14,7 @@ std::string status_line(const std::string& response) {
 
 }  // namespace
 
-TEST_CASE("whatever garbage comes in, the answer is a refusal and the server stays") {
+TEST_CASE("garbage input is rejected and the server keeps running") {
   Loop loop;
   TestHandler handler(loop.env);
   ServerOptions options = plain_options();
@@ -151,7 +151,7 @@ TEST_CASE("slow and silent clients lose their connection") {
   loop.run(body());
 }
 
-TEST_CASE("a client that has said all may still hear the answer; one that left costs nothing") {
+TEST_CASE("a half-closed client receives its response, and a closed one frees its resources") {
   Loop loop;
   TestHandler handler(loop.env);
   Server server(loop.env, handler, plain_options());
@@ -182,7 +182,7 @@ TEST_CASE("a client that has said all may still hear the answer; one that left c
   loop.run(body());
 }
 
-TEST_CASE("handlers that fail answer 500, and the connection bound holds") {
+TEST_CASE("failing handlers return 500, and the connection limit is enforced") {
   Loop loop;
   TestHandler handler(loop.env);
   ServerOptions options = plain_options();
@@ -217,7 +217,7 @@ TEST_CASE("handlers that fail answer 500, and the connection bound holds") {
   log::set_sink(nullptr);
 }
 
-TEST_CASE("a port that is taken, or an address that is none, is told clearly") {
+TEST_CASE("a port in use or an invalid address produces a clear error") {
   Loop loop;
   TestHandler handler(loop.env);
   Server first(loop.env, handler, plain_options());
@@ -238,7 +238,7 @@ TEST_CASE("a port that is taken, or an address that is none, is told clearly") {
   loop.run(first.stop(0s));
 }
 
-TEST_CASE("stopping ends watches properly, lets answers finish, and closes what is idle") {
+TEST_CASE("shutdown ends watches, finishes responses and closes idle connections") {
   Loop loop;
   TestHandler handler(loop.env);
   Server server(loop.env, handler, plain_options());
@@ -260,8 +260,8 @@ TEST_CASE("stopping ends watches properly, lets answers finish, and closes what 
     CHECK(server.connections() == 0);
     const std::string watched = co_await watcher.read_all();
     CHECK(watched.ends_with("\r\n0\r\n\r\n"));
-    const std::string answered = co_await slow.read_all();
-    CHECK(answered.ends_with("Connection: close\r\n\r\nslow\n"));
+    const std::string responded = co_await slow.read_all();
+    CHECK(responded.ends_with("Connection: close\r\n\r\nslow\n"));
     const std::string nothing = co_await endless.read_all();
     CHECK(nothing.empty());
     co_await idle.read_all();

@@ -55,7 +55,7 @@ TEST_CASE("both sides of SPDY begin with the same dictionary") {
                   static_cast<uInt>(words.size())) == 0xe3c6a7c2);
 }
 
-TEST_CASE("SPDY frames mean the same in any pieces") {
+TEST_CASE("SPDY frames are parsed across arbitrary chunks") {
   Encoder encoder;
   std::string bytes = encoder.syn_stream(1, stream_headers("data"), false);
   bytes += encoder.syn_stream(3, stream_headers("error"), true);
@@ -81,7 +81,7 @@ TEST_CASE("broken SPDY frames are refused") {
   CHECK(!refused(std::string("\x80\x03\0\4\0\0\0\0", 8)));            // settings are left out
 }
 
-TEST_CASE("headers that unpack to too much are refused") {
+TEST_CASE("headers that decompress beyond the limit are rejected") {
   Headers headers;
   headers.add("a", std::string(200'000, 'a'));
   Encoder encoder;

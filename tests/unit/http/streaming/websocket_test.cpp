@@ -21,7 +21,7 @@ class Parrot final : public Handler {
     auto socket = co_await WebSocket::accept(env_, std::move(request), &exchange,
                                              std::string(form_.protocol));
     if (!socket) {
-      if (!exchange.answered()) exchange.respond(Response::text(400, socket.error().message));
+      if (!exchange.responded()) exchange.respond(Response::text(400, socket.error().message));
       co_return;
     }
     const auto channels = message_channels(env_, std::move(*socket), form_);
@@ -128,7 +128,7 @@ TEST_CASE("messages in base64 begin with a digit") {
   CHECK(parrot.heard == "0 4\n0 3\n0 4\n");
 }
 
-TEST_CASE("a request that is no WebSocket handshake is answered") {
+TEST_CASE("an invalid WebSocket handshake gets an error response") {
   Loop loop;
   Parrot parrot(loop.env, {});
   Server server(loop.env, parrot, plain_options());
@@ -145,7 +145,7 @@ TEST_CASE("a request that is no WebSocket handshake is answered") {
   loop.run(talk(&loop, &server));
 }
 
-TEST_CASE("a server that stops ends what was upgraded") {
+TEST_CASE("shutdown closes upgraded connections") {
   Loop loop;
   Parrot parrot(loop.env, {"channel.k8s.io", false, false});
   Server server(loop.env, parrot, plain_options());

@@ -8,7 +8,7 @@ using skiff::api::Value;
 using skiff::kubectl::align;
 using skiff::kubectl::Description;
 
-TEST_CASE("columns are as wide as their neighbours need") {
+TEST_CASE("describe aligns columns") {
   CHECK(align("a:\t1\nlong:\t2\n") == "a:     1\nlong:  2\n");
   // A line without the cell ends the column; what follows is aligned by itself.
   CHECK(align("long:\t1\nmiddle\na:\t2\n") == "long:  1\nmiddle\na:  2\n");
@@ -18,7 +18,7 @@ TEST_CASE("columns are as wide as their neighbours need") {
   CHECK(align("").empty());
 }
 
-TEST_CASE("labels stand below each other, annotations shortened, what apply keeps left out") {
+TEST_CASE("describe lists labels, shortens annotations and omits last-applied") {
   Description out;
   const Value labels = Value::object({{"b", "2"}, {"a", "1"}});
   out.labels(0, "Labels", labels);
@@ -36,7 +36,7 @@ TEST_CASE("labels stand below each other, annotations shortened, what apply keep
             "Node-Selectors:  <none>\n");
 }
 
-TEST_CASE("kinds without a layout of their own show their fields under readable names") {
+TEST_CASE("describe prints generic kinds with readable field names") {
   Description out;
   const auto boat = skiff::api::parse_yaml(
       "apiVersion: example.com/v1\nkind: Boat\nmetadata: {name: ark, uid: '7', labels: {a: b}}\n"

@@ -57,7 +57,7 @@ echo '{"kind":"CredentialProviderResponse","apiVersion":"credentialprovider.kube
 
 }  // namespace
 
-TEST_CASE("plugins are asked for the images they know, and their answers kept") {
+TEST_CASE("credential providers are called for matching images and cached") {
   const Directory directory;
   directory.write("login", kPlugin);
   directory.write("config.yaml", kConfig);
@@ -94,7 +94,7 @@ TEST_CASE("plugins are asked for the images they know, and their answers kept") 
   CHECK(directory.calls() == 3);
 }
 
-TEST_CASE("a CredentialProviderConfig that makes no sense is refused by field") {
+TEST_CASE("an invalid CredentialProviderConfig is reported by field") {
   const std::pair<const char*, const char*> rows[] = {
       {"name: login", "name: ../login"},
       {"name: login", "name: none"},

@@ -21,7 +21,7 @@ api::ObjectPtr node(const std::string& name, const std::string& address, const s
 
 }  // namespace
 
-TEST_CASE("nodes that say they have an image are asked for its layers first") {
+TEST_CASE("layers are requested first from nodes that have the image") {
   const std::vector<api::ObjectPtr> nodes = {
       node("own", "10.0.0.1", "hub.test/web:1"),
       node("other", "10.0.0.2", "hub.test/website:1"),

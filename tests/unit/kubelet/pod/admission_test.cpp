@@ -8,7 +8,7 @@
 using namespace skiff;
 using namespace skiff::kubelet;
 
-TEST_CASE("pods that this node cannot run") {
+TEST_CASE("unsupported pods are rejected") {
   const auto with_sysctl = [](const std::string& name, const std::string& more = "") {
     return "{" + more + "securityContext: {sysctls: [{name: " + name + ", value: '1'}]}}";
   };
@@ -41,7 +41,7 @@ TEST_CASE("names of sysctls") {
   CHECK(sysctl_name("net/ipv4/conf/eth0.100/forwarding") == "net.ipv4.conf.eth0/100.forwarding");
 }
 
-TEST_CASE("what a pod asks for at its worst moment") {
+TEST_CASE("a pod's peak resource requests") {
   const std::string spec =
       "{overhead: {cpu: 10m}, containers: [{resources: {requests: {cpu: 100m, memory: 1Mi}}},"
       "{resources: {requests: {cpu: 200m}}}], initContainers: [{resources: {requests: {cpu: 150m, "
@@ -52,7 +52,7 @@ TEST_CASE("what a pod asks for at its worst moment") {
   CHECK(amounts.memory_bytes == 5 << 20);
 }
 
-TEST_CASE("a node promises what it has, once") {
+TEST_CASE("node resources are not allocated twice") {
   const std::map<std::string, std::string> allocatable = {
       {"cpu", "2"}, {"memory", "1Gi"}, {"pods", "3"}};
   AllocationManager state(allocatable);
@@ -81,7 +81,7 @@ TEST_CASE("a node promises what it has, once") {
   CHECK(notified == "cbdbd");
 }
 
-TEST_CASE("a port of the host is one pod's") {
+TEST_CASE("a host port belongs to one pod") {
   const std::map<std::string, std::string> allocatable;
   AllocationManager state(allocatable);
   const auto pod = [](const std::string& port) {

@@ -22,7 +22,7 @@ runtime::DnsConfig dns_of(std::string_view spec, const std::string& cluster_dns 
 
 }  // namespace
 
-TEST_CASE("pods ask the cluster first") {
+TEST_CASE("the ClusterFirst DNS policy") {
   const Words searches = {"default.svc.cluster.local", "svc.cluster.local", "cluster.local",
                           "example.org"};
   for (const char* spec : {"{}", "{dnsPolicy: ClusterFirst}",
@@ -35,7 +35,7 @@ TEST_CASE("pods ask the cluster first") {
   }
 }
 
-TEST_CASE("pods that have what the machine has") {
+TEST_CASE("the Default DNS policy") {
   for (const char* spec : {"{dnsPolicy: Default}", "{hostNetwork: true}",
                            "{hostNetwork: true, dnsPolicy: ClusterFirst}"}) {
     INFO(spec);
@@ -64,7 +64,7 @@ TEST_CASE("dnsConfig adds to the policy") {
   CHECK(more.options == Words{"ndots:1"});
 }
 
-TEST_CASE("what resolvers would pass over is left out, and said") {
+TEST_CASE("excess name servers and search domains are omitted and reported") {
   Options options;
   const auto many = pod_dns(builders::pod("{dnsPolicy: None, dnsConfig: {nameservers: [192.0.2.1, "
                                           "192.0.2.2, 192.0.2.3, 192.0.2.4]}}"),

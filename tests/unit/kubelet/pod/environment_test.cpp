@@ -232,7 +232,7 @@ TEST_CASE("from a pod's spec to its containers' configuration") {
   CHECK(config->security.drop_capabilities == std::vector<std::string>{"ALL"});
 }
 
-TEST_CASE("how a pod calls itself") {
+TEST_CASE("pod host names") {
   struct Row {
     const char* spec;
     const char* host;
@@ -281,7 +281,7 @@ TEST_CASE("environment files") {
   }
 }
 
-TEST_CASE("paths with variables need all of them") {
+TEST_CASE("subPathExpr requires all of its variables") {
   const Environment env = {{"POD", "web"}, {"EMPTY", ""}};
   CHECK(expand_path("logs/$(POD)", env).value() == "logs/web");
   CHECK(expand_path("$(NONE)/$(EMPTY)", env).error().message == "missing value for NONE, EMPTY");

@@ -27,7 +27,7 @@ std::string spec(const std::string& policy, bool init = false) {
 
 }  // namespace
 
-TEST_CASE("what to do about a pod next") {
+TEST_CASE("the pod plan selects the next action") {
   const std::string always = spec("Always");
   const std::string on_failure = spec("OnFailure");
   const std::string never = spec("Never");
@@ -72,7 +72,7 @@ TEST_CASE("what to do about a pod next") {
   }
 }
 
-TEST_CASE("what to do without a sandbox") {
+TEST_CASE("the pod plan without a sandbox") {
   struct Row {
     const char* what;
     std::string spec;
@@ -92,7 +92,7 @@ TEST_CASE("what to do without a sandbox") {
   }
 }
 
-TEST_CASE("ephemeral containers run once, whatever becomes of the pod") {
+TEST_CASE("ephemeral containers run only once") {
   const auto pod = builders::pod(
       "{restartPolicy: Never, containers: [{name: a}], initContainers: [{name: i}], "
       "ephemeralContainers: [{name: e}]}");
@@ -150,7 +150,7 @@ TEST_CASE("a container's own restart policy and rules") {
   CHECK(text_of(plan(pod, builders::seen("a=42 b=run"))) == "all");
 }
 
-TEST_CASE("which class a pod's requests and limits put it in") {
+TEST_CASE("the QoS class follows from requests and limits") {
   struct Row {
     const char* what;
     const char* spec;

@@ -83,7 +83,7 @@ TEST_CASE("phase and conditions") {
   }
 }
 
-TEST_CASE("a pod that is deleted ends in a phase that says how") {
+TEST_CASE("a deleted pod gets a terminal phase") {
   struct Row {
     const char* spec;
     const char* seen;
@@ -104,7 +104,7 @@ TEST_CASE("a pod that is deleted ends in a phase that says how") {
   }
 }
 
-TEST_CASE("how a container's state is shown") {
+TEST_CASE("container states in the pod status") {
   const auto pod = builders::pod("{containers: [{name: a, image: demo}]}");
   const auto of = [&](const StatusInput& in) {
     return Value(make_status(pod, in)["containerStatuses"][std::size_t{0}]);
@@ -185,7 +185,7 @@ TEST_CASE("a condition keeps the time of its last transition") {
   }
 }
 
-TEST_CASE("addresses") {
+TEST_CASE("pod and host IP addresses in the status") {
   Value status = make_status(builders::pod("{containers: [{name: a}]}"), input("a=run"));
   CHECK(status["podIP"].as_string() == "10.42.0.5");
   CHECK(status["podIPs"] == yaml("[{ip: 10.42.0.5}]"));
@@ -195,7 +195,7 @@ TEST_CASE("addresses") {
   CHECK(status["podIP"].as_string() == "192.0.2.1");
 }
 
-TEST_CASE("what a status already says") {
+TEST_CASE("unchanged statuses are detected") {
   struct Row {
     const char* shown;
     const char* wanted;
@@ -221,7 +221,7 @@ TEST_CASE("what a status already says") {
   }
 }
 
-TEST_CASE("statuses are written together, once, and again when somebody else changes them") {
+TEST_CASE("statuses are batched, and rewritten after external changes") {
   const client::Ref pods = client::resources::kPods;
   skiff::test::Loop loop;
   skiff::test::FakeClient api(loop.env);

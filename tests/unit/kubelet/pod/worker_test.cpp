@@ -9,7 +9,7 @@ using builders::Node;
 using builders::yaml;
 namespace fs = std::filesystem;
 
-TEST_CASE("a pod starts and says so") {
+TEST_CASE("a pod starts and reports its status") {
   Node node("{containers: [{name: a, " + kDemo + "}, {name: b, " + kDemo + "}]}");
   node.start();
   CHECK(node.runtime.sandboxes.size() == 1);
@@ -23,7 +23,7 @@ TEST_CASE("a pod starts and says so") {
   CHECK(node.events_of("Started") > 0);
 }
 
-TEST_CASE("init containers go first, once, and again in a new sandbox") {
+TEST_CASE("init containers run first, and again in a new sandbox") {
   Node node("{containers: [{name: a, " + kDemo + "}], initContainers: [{name: i, " + kDemo +
             "}, {name: j, " + kDemo + "}]}");
   node.start();
@@ -80,7 +80,7 @@ TEST_CASE("a pod whose containers are not restarted ends, and is not run again")
   CHECK(node.runtime.sandboxes.begin()->second.state == runtime::SandboxState::not_ready);
 }
 
-TEST_CASE("a pod that the API says has ended is not run by a new kubelet") {
+TEST_CASE("a terminal pod is not restarted by a new kubelet") {
   Node node("{restartPolicy: Always, containers: [{name: a, " + kDemo + "}]}",
             "{phase: Failed, reason: DeadlineExceeded}");
   node.start();
@@ -89,7 +89,7 @@ TEST_CASE("a pod that the API says has ended is not run by a new kubelet") {
   CHECK(node.status()["reason"].as_string() == "DeadlineExceeded");
 }
 
-TEST_CASE("a pod that has been active for too long is stopped") {
+TEST_CASE("a pod is stopped at activeDeadlineSeconds") {
   Node node("{activeDeadlineSeconds: 60, containers: [{name: a, " + kDemo + "}]}");
   node.start();
   node.loop.run(59s);
@@ -160,7 +160,7 @@ TEST_CASE("a deleted pod stops its containers, then its sidecars in reverse, the
   CHECK(node.runtime.containers.empty());
 }
 
-TEST_CASE("a deleted pod that finalizers hold keeps the phase it ended in") {
+TEST_CASE("a deleted pod with finalizers keeps its terminal phase") {
   Node node("{containers: [{name: a, " + kDemo + "}]}");
   auto held = node.api.find(kPod)->root();
   held.member("metadata").set("finalizers", yaml("[example.com/hold]"));
@@ -197,7 +197,7 @@ TEST_CASE("a second deletion may shorten the grace period") {
   CHECK(node.runtime.running() == 0);
 }
 
-TEST_CASE("no time to end: killed at once, without hooks") {
+TEST_CASE("a zero grace period kills at once, without hooks") {
   Node node("{terminationGracePeriodSeconds: 0, containers: [{name: a, " + kDemo +
             ", lifecycle: {preStop: {exec: {command: [bye]}}}}]}");
   node.start();
@@ -221,7 +221,7 @@ TEST_CASE("a pod without its image waits, and can be deleted") {
   CHECK(node.api.find(kPod) == nullptr);
 }
 
-TEST_CASE("a volume whose ConfigMap is missing holds the pod up until it comes") {
+TEST_CASE("a missing ConfigMap volume blocks the pod until it exists") {
   Node node("{containers: [{name: a, " + kDemo + "}], volumes: [{name: v, configMap: {name: c}}]}");
   node.start();
   node.loop.run(5s);
@@ -254,7 +254,7 @@ TEST_CASE("labels reach the files of the downward API") {
   CHECK(text == "a=\"b\"");
 }
 
-TEST_CASE("hooks after the start: one that fails costs the container its life") {
+TEST_CASE("a failed postStart hook kills the container") {
   Node node("{containers: [{name: a, " + kDemo +
             ", lifecycle: {postStart: {exec: {command: [hello]}}}}]}");
   node.runtime.exec_exit_code = 1;
@@ -265,7 +265,7 @@ TEST_CASE("hooks after the start: one that fails costs the container its life") 
   CHECK(node.runtime.history[2] == "stop a");
 }
 
-TEST_CASE("a new kubelet adopts what runs") {
+TEST_CASE("a new kubelet adopts running containers") {
   Node node("{containers: [{name: a, " + kDemo + "}]}");
   node.start();
   const std::string id = node.runtime.newest("a")->id;
@@ -345,7 +345,7 @@ TEST_CASE("a resize may restart the container") {
   CHECK(node.container()["restartCount"].as_int() == 1);
 }
 
-TEST_CASE("another image, another container") {
+TEST_CASE("an image change replaces the container") {
   Node node("{restartPolicy: Never, containers: [{name: a, " + kDemo + "}]}");
   node.start();
   REQUIRE(node.api

@@ -114,7 +114,7 @@ struct Fixture {
 
 }  // namespace
 
-TEST_CASE("a token opens what its user's roles say") {
+TEST_CASE("a token is authorized by its user's roles") {
   Fixture f;
   CHECK(f.authorize("/metrics/cadvisor", "good") == "in");
   CHECK(f.authorize("/pods", "good") == "in");
@@ -134,7 +134,7 @@ TEST_CASE("the API server's certificate needs no role, others do") {
   CHECK(f.authorize("/images", "", "prometheus") == "forbidden");
 }
 
-TEST_CASE("another node gets layers of images, and nothing else of theirs") {
+TEST_CASE("other nodes can fetch image layers only") {
   Fixture f;
   CHECK(f.authorize("/images/layers/a/b", "", "system:node:n2") == "in");
   CHECK(f.authorize("/images/layers/a/b", "", "system:node:n2", http::Method::post) == "forbidden");
@@ -143,7 +143,7 @@ TEST_CASE("another node gets layers of images, and nothing else of theirs") {
   CHECK(f.authorize("/images", "", "system:node:n2") == "forbidden");
 }
 
-TEST_CASE("answers are remembered for a while, failures to ask are not") {
+TEST_CASE("authorization results are cached, but review failures are not") {
   Fixture f;
   f.api.away = true;
   CHECK(f.authorize("/metrics", "good") == "the API is away");
@@ -157,7 +157,7 @@ TEST_CASE("answers are remembered for a while, failures to ask are not") {
   CHECK(f.authorize("/metrics", "good") == "forbidden");
 }
 
-TEST_CASE("a path is opened by its own subresource, or by proxy") {
+TEST_CASE("a path is authorized by its subresource or by proxy") {
   using Names = std::vector<std::string>;
   CHECK(subresources_for("/metrics/resource") == Names{"metrics"});
   CHECK(subresources_for("/metricsx") == Names{"proxy"});

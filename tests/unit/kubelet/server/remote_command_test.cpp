@@ -115,7 +115,7 @@ struct Session {
 
 }  // namespace
 
-TEST_CASE("what a command wrote comes before how it ended") {
+TEST_CASE("command output precedes the exit status") {
   Session s;
   s.settle();
   Process::write(s.process->out[1], "out");
@@ -132,7 +132,7 @@ TEST_CASE("what a command wrote comes before how it ended") {
   CHECK(s.client->heard.ends_with("3:Failure 1. 2. 3. bye"));
 }
 
-TEST_CASE("what the client types reaches the command, and so does its end") {
+TEST_CASE("stdin and its end reach the command") {
   Session s;
   s.client->write_channel(0, "hello");
   s.client->write_channel(4, R"({"Width":132,"Height":43})");
@@ -147,7 +147,7 @@ TEST_CASE("what the client types reaches the command, and so does its end") {
   CHECK(s.tasks.size() == 0);  // the command still runs, its client has gone
 }
 
-TEST_CASE("a terminal's sizes come in any pieces") {
+TEST_CASE("terminal resize messages are parsed across chunks") {
   SizeReader reader;
   CHECK(!reader.feed(R"({"Width":80,)"));
   auto size = reader.feed("\"Height\":24}\n");
@@ -161,7 +161,7 @@ TEST_CASE("a terminal's sizes come in any pieces") {
   CHECK(reader.feed(R"({"Width":7,"Height":8})").has_value());
 }
 
-TEST_CASE("how a command ended is a Status") {
+TEST_CASE("a command's exit is reported as a Status") {
   CHECK(api::to_json(exit_status(0)) == R"({"metadata":{},"status":"Success"})");
   const api::Value failed = exit_status(3);
   CHECK(failed["reason"].as_string() == "NonZeroExitCode");

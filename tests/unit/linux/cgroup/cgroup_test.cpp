@@ -37,7 +37,7 @@ std::string shape(const CgroupLayout& layout) {
 
 }  // namespace
 
-TEST_CASE("where controllers live") {
+TEST_CASE("cgroup hierarchies are discovered") {
   struct Row {
     const char* mounts;
     const char* self;
@@ -75,7 +75,7 @@ TEST_CASE("where controllers live") {
   }
 }
 
-TEST_CASE("groups lie below skiff's own, or beside a service's") {
+TEST_CASE("cgroups are created below skiff's own or beside its service") {
   FakeSystem system;
   struct Row {
     const char* own;
@@ -149,7 +149,7 @@ struct V2 {
 
 }  // namespace
 
-TEST_CASE("limits in version 1") {
+TEST_CASE("cgroup v1 limits") {
   V1 v;
   CgroupsImpl cgroups(v.system, v.layout, "/skiff");
   REQUIRE(cgroups.create("pods/a").has_value());
@@ -198,7 +198,7 @@ TEST_CASE("limits in version 1") {
   CHECK(v.system.directories.count("/cg/memory/skiff") == 1);
 }
 
-TEST_CASE("limits in version 2") {
+TEST_CASE("cgroup v2 limits") {
   V2 v;
   CgroupsImpl cgroups(v.system, v.layout, "/skiff");
   REQUIRE(cgroups.create("pods/a").has_value());
@@ -234,7 +234,7 @@ TEST_CASE("limits in version 2") {
   CHECK(cgroups.directories("pods/a").front().first.empty());
 }
 
-TEST_CASE("processes in the way of version 2's rule move to a leaf") {
+TEST_CASE("processes move to a leaf to satisfy cgroup v2's no-internal-process rule") {
   V2 v;
   v.system.files["/cg/cgroup.procs"] = "1\n77\n";
   v.system.write_errors["/cg/cgroup.subtree_control"] = {-EBUSY};
@@ -247,7 +247,7 @@ TEST_CASE("processes in the way of version 2's rule move to a leaf") {
   CHECK(v.system.files["/cg/cgroup.subtree_control"] == "+cpu +memory +pids");
 }
 
-TEST_CASE("statistics") {
+TEST_CASE("cgroup statistics") {
   V1 one;
   one.layout.hierarchies.push_back({"/cg/cpuacct", {"cpuacct"}, "", false, "cpuacct"});
   CgroupsImpl v1(one.system, one.layout, "/skiff");
@@ -288,7 +288,7 @@ TEST_CASE("statistics") {
   CHECK(s->oom_kills == 1);
 }
 
-TEST_CASE("killing goes on until nobody is left") {
+TEST_CASE("killing repeats until the cgroup is empty") {
   V1 v;
   CgroupsImpl cgroups(v.system, v.layout, "/skiff");
   REQUIRE(cgroups.create("pods/a/b").has_value());
@@ -377,7 +377,7 @@ TEST_CASE("the device filter decides as devices.allow would") {
   CHECK(!allowed(revoked, character, write_it, 1, 5));
 }
 
-TEST_CASE("version 2 for real: birth in a group, the device filter, kill and removal") {
+TEST_CASE("real cgroup v2: clone into a cgroup, device filter, kill and removal") {
   std::string text;
   if (::geteuid() != 0) SKIP("takes root");
   REQUIRE(real_system().read_file("/proc/self/mountinfo", text, 8U << 20U) >= 0);

@@ -107,7 +107,7 @@ TEST_CASE("messages are padded and their lengths are set") {
   });
 }
 
-TEST_CASE("damaged attributes end the walk") {
+TEST_CASE("parsing stops at a malformed attribute") {
   const Bytes too_long{200, 0, 1, 0, 1, 2, 3, 4};
   const Bytes too_short{2, 0, 1, 0};
   for (const auto& b : {too_long, too_short, Bytes{1, 2}}) {
@@ -117,7 +117,7 @@ TEST_CASE("damaged attributes end the walk") {
   }
 }
 
-TEST_CASE("a refusal becomes an error with the kernel's words") {
+TEST_CASE("a netlink error includes the kernel's message") {
   std::vector<Bytes> sent;
   struct Case {
     int number;
@@ -143,7 +143,7 @@ TEST_CASE("a refusal becomes an error with the kernel's words") {
   CHECK(route.add_bridge("a-name-too-long-for-a-link", {}, 0).error().code == Code::invalid);
 }
 
-TEST_CASE("adding what is there already succeeds") {
+TEST_CASE("adding an existing object succeeds") {
   std::vector<Bytes> sent;
   auto socket = std::make_unique<FakeSocket>(sent);
   socket->replies.push_back({{}, {{1, EEXIST, ""}}});

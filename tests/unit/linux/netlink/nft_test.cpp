@@ -104,7 +104,7 @@ TEST_CASE("equal rules compare equal, different ones do not") {
   CHECK_FALSE(rule(3) == rule(3).comment("x"));
 }
 
-TEST_CASE("a refused batch names what was refused") {
+TEST_CASE("a rejected batch names the failed operation") {
   struct Case {
     std::uint32_t sequence;
     std::string words;

@@ -139,7 +139,7 @@ TEST_CASE("the cost of a change does not depend on the number of services") {
   CHECK(sizes[0] == sizes[1]);
 }
 
-TEST_CASE("a service's life") {
+TEST_CASE("the life cycle of a Service") {
   Table table({});
   const auto s = service(1, ", nodePort: 30080");
   const auto none = slice({}), two = slice({2, 3}), one = slice({3});

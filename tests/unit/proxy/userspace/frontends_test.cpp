@@ -56,7 +56,7 @@ TEST_CASE("a service has a frontend for each of its addresses, and one on the no
   CHECK_FALSE(frontends.open.at(at(nullptr, 30080)).sources.has_value());
 }
 
-TEST_CASE("without endpoints there is no frontend; with some elsewhere strangers wait") {
+TEST_CASE("a Service without endpoints has no frontend, and Local policy holds external clients") {
   const LocalLink near{*netlink::Prefix::parse("10.42.0.0/16"), {}};
   CHECK(frontends_of(kBalanced, "").open.empty());
   CHECK(frontends_of(kBalanced, "").addresses.size() == 2);
@@ -70,14 +70,14 @@ TEST_CASE("without endpoints there is no frontend; with some elsewhere strangers
   CHECK(frontend_filter(shut, false, near).size() == 1);
 }
 
-TEST_CASE("an address that the node itself answers at is left alone") {
+TEST_CASE("an address that belongs to the node is not intercepted") {
   const Frontends frontends =
       frontends_of("clusterIP: 10.43.0.10, ports: [{port: 8080}]", "{addresses: [10.43.0.10]}");
   CHECK(frontends.open.empty());
   CHECK(frontends.addresses.empty());
 }
 
-TEST_CASE("clients with affinity stay while their endpoint does, and for their time") {
+TEST_CASE("session affinity lasts until the endpoint is removed or it times out") {
   VirtualClock clock;
   SeededRandom random(7);
   asio::io_context io;

@@ -66,7 +66,7 @@ TEST_CASE("names of plugins are checked") {
       "configuration":{"defaults":{"enforce":"loose"}}}]})") != "");
 }
 
-TEST_CASE("pods need no account where nobody looks for it") {
+TEST_CASE("pods need no ServiceAccount if its admission plugin is disabled") {
   Fixture f(with({}, {"ServiceAccount"}));
   CHECK(said(f.create(kDefaultPods, pod())) == "");
 }
@@ -80,7 +80,7 @@ TEST_CASE("images are always pulled") {
         "Always");
 }
 
-TEST_CASE("a namespace's node selector becomes its pods'") {
+TEST_CASE("a namespace's node selector is added to its pods") {
   Fixture f(with({"PodNodeSelector"}, {}, R"({"kind":"AdmissionConfiguration","plugins":[
       {"name":"PodNodeSelector","configuration":{"podNodeSelectorPluginConfig":{
         "clusterDefaultNodeSelector":"pool=all","default":"pool=all,pool2=x,env=test"}}}]})"));
@@ -100,7 +100,7 @@ TEST_CASE("a namespace's node selector becomes its pods'") {
   CHECK((**second)["spec"]["nodeSelector"] == parse(R"({"env":"test"})"));
 }
 
-TEST_CASE("a namespace says what its pods may tolerate") {
+TEST_CASE("a namespace restricts its pods' tolerations") {
   Fixture f(with({"PodTolerationRestriction"}));
   give_account(f);
   annotate_default(f, "scheduler.alpha.kubernetes.io/defaultTolerations",
@@ -120,7 +120,7 @@ TEST_CASE("a namespace says what its pods may tolerate") {
         "tolerations) conflict with its namespace whitelist");
 }
 
-TEST_CASE("services may take no outside addresses") {
+TEST_CASE("external IPs of Services can be denied") {
   Fixture f(with({"DenyServiceExternalIPs"}));
   const std::string service = R"({"metadata":{"name":"s"},"spec":{"ports":[{"port":80}])";
   CHECK(said(f.create(kServices.in("default"), service + R"(,"externalIPs":["1.2.3.4"]}})")) ==
@@ -128,7 +128,7 @@ TEST_CASE("services may take no outside addresses") {
   CHECK(said(f.create(kServices.in("default"), service + "}}")) == "");
 }
 
-TEST_CASE("an account may lend its pods only the secrets that it names") {
+TEST_CASE("a ServiceAccount can restrict the Secrets that its pods use") {
   Fixture f;
   REQUIRE(said(f.create(kServiceAccounts.in("default"), R"({"metadata":{"name":"default",
       "annotations":{"kubernetes.io/enforce-mountable-secrets":"true"}},
@@ -150,7 +150,7 @@ TEST_CASE("an account may lend its pods only the secrets that it names") {
   CHECK(said(f.create(kDefaultPods, volume(R"("secret":{"secretName":"mine"})"))) == "");
 }
 
-TEST_CASE("events have a rate") {
+TEST_CASE("Events are rate-limited") {
   Fixture f(with({"EventRateLimit"}, {}, R"({"kind":"AdmissionConfiguration","plugins":[
       {"name":"EventRateLimit","configuration":{"limits":[
         {"type":"Namespace","qps":1,"burst":2,"cacheSize":1}]}}]})"));
@@ -170,13 +170,13 @@ TEST_CASE("events have a rate") {
   CHECK(write("default", 7) == "");
 }
 
-TEST_CASE("the first object makes its namespace") {
+TEST_CASE("a namespace is created automatically on first use") {
   Fixture f(with({"NamespaceAutoProvision"}));
   CHECK(said(f.create(kServiceAccounts.in("fresh"), R"({"metadata":{"name":"a"}})")) == "");
   CHECK(f.get(kNamespaces.at("", "fresh")).has_value());
 }
 
-TEST_CASE("the cluster's security defaults hold where no label says otherwise") {
+TEST_CASE("Pod Security defaults apply to namespaces without labels") {
   Fixture f(with({}, {}, R"({"kind":"AdmissionConfiguration","plugins":[{"name":"PodSecurity",
       "configuration":{"defaults":{"enforce":"baseline","enforce-version":"latest"},
         "exemptions":{"namespaces":["kube-system"]}}}]})"));
@@ -189,7 +189,7 @@ TEST_CASE("the cluster's security defaults hold where no label says otherwise") 
   CHECK(said(f.create(kDefaultPods, pod())) == "");
 }
 
-TEST_CASE("a node that is not ready gets no pods, and a pod knows its zone") {
+TEST_CASE("new nodes are tainted not-ready, and pods get topology labels") {
   Fixture f;
   give_account(f);
   const auto node = f.create(kNodes, R"({"metadata":{"name":"n","labels":{
@@ -202,7 +202,7 @@ TEST_CASE("a node that is not ready gets no pods, and a pod knows its zone") {
   CHECK((*placed)->metadata()["labels"]["topology.kubernetes.io/zone"].as_string() == "z1");
 }
 
-TEST_CASE("only bound claims of classes that allow it grow") {
+TEST_CASE("only bound PVCs of expandable classes can be resized") {
   Fixture f;
   const client::Ref claims = kPersistentVolumeClaims.in("default");
   REQUIRE(said(f.create(claims, R"({"metadata":{"name":"c"},"spec":{"accessModes":["ReadWriteOnce"],

@@ -43,7 +43,7 @@ const client::Ref kMaps = kConfigMaps.in("default");
 
 }  // namespace
 
-TEST_CASE("a quota refuses what it has no room for") {
+TEST_CASE("a quota rejects objects above its limit") {
   Fixture f;
   REQUIRE(said(f.create(kMaps, map("before"))) == "");
   REQUIRE(said(f.create(kResourceQuotas.in("default"), quota(R"({"configmaps":"2"})"))) == "");
@@ -82,7 +82,7 @@ TEST_CASE("a quota refuses what it has no room for") {
   }
 }
 
-TEST_CASE("writes that are made together do not exceed a quota together") {
+TEST_CASE("concurrent writes cannot exceed a quota") {
   Fixture f;
   REQUIRE(said(f.create(kResourceQuotas.in("default"), quota(R"({"count/configmaps":"3"})"))) ==
           "");
@@ -97,7 +97,7 @@ TEST_CASE("writes that are made together do not exceed a quota together") {
   }
 }
 
-TEST_CASE("what is not written in the end takes no room") {
+TEST_CASE("a failed write releases its quota") {
   Fixture f;
   REQUIRE(said(f.create(kResourceQuotas.in("default"), quota(R"({"configmaps":"2"})"))) == "");
   client::WriteOptions dry;
@@ -112,7 +112,7 @@ TEST_CASE("what is not written in the end takes no room") {
   CHECK(said(f.create(kMaps, map("b"))) == "");
 }
 
-TEST_CASE("quotas of CPU hold for pods") {
+TEST_CASE("CPU quotas apply to pods") {
   Fixture f;
   REQUIRE(said(f.create(kServiceAccounts.in("default"), map("default"))) == "");
   REQUIRE(said(f.create(kResourceQuotas.in("default"), quota(R"({"cpu":"1","pods":"5"})"))) == "");

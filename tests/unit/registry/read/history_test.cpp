@@ -60,7 +60,7 @@ class Past : public Fixture {
   }
 };
 
-TEST_CASE("history tells who did what, with what was before") {
+TEST_CASE("history records the author, the change and the previous version") {
   Past p;
   p.make("c", "alice");
   p.change("c", "y", "bob");
@@ -94,7 +94,7 @@ TEST_CASE("history of a namespace spans kinds, without events and leases") {
   CHECK(kinds == "configmaps secrets ");
 }
 
-TEST_CASE("an object that has not changed since is told as it is") {
+TEST_CASE("history includes an unchanged object as it is") {
   Past p;
   const store::Revision at = p.make("c", "alice");
   p.make("other", "alice");
@@ -106,7 +106,7 @@ TEST_CASE("an object that has not changed since is told as it is") {
   CHECK(h.compacted >= at);
 }
 
-TEST_CASE("exact reads tell what was, and what is gone is expired") {
+TEST_CASE("exact reads return past states, or 410 after compaction") {
   Past p;
   const store::Revision created = p.make("c", "alice");
   const store::Revision changed = p.change("c", "y", "bob");

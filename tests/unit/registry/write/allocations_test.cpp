@@ -63,7 +63,7 @@ struct Pair {
 
 }  // namespace
 
-TEST_CASE("two servers that hand out ports at once never hand out the same") {
+TEST_CASE("two servers never allocate the same node port") {
   Pair pair;
   pair.group.spawn("boot", pair.boot());
   pair.run(1s);
@@ -105,7 +105,7 @@ TEST_CASE("two servers that hand out ports at once never hand out the same") {
   pair.run(1s);
 }
 
-TEST_CASE("Events of a server that is gone end all the same") {
+TEST_CASE("Events written by a stopped server still expire") {
   Pair pair;
   pair.group.spawn("boot", pair.boot());
   pair.run(1s);

@@ -42,7 +42,7 @@ struct Directory {
 
 }  // namespace
 
-TEST_CASE("configurations survive the journey through files") {
+TEST_CASE("configurations round-trip through files") {
   SandboxConfig s;
   s.name = "web-0";
   s.uid = "u";
@@ -156,7 +156,7 @@ TEST_CASE("layers copied on top of each other") {
   CHECK(copy_layers({d.path + "/missing"}, target).has_error());
 }
 
-TEST_CASE("volumes are made when missing, sub paths stay inside") {
+TEST_CASE("missing volume directories are created, and subPaths cannot escape") {
   Directory d;
   fs::create_directories(d.path + "/vol/real");
   fs::create_symlink("real", d.path + "/vol/link");

@@ -42,7 +42,7 @@ struct stat lstat_of(const fs::path& path) {
 
 }  // namespace
 
-TEST_CASE("paths of strangers") {
+TEST_CASE("untrusted paths") {
   struct Case {
     std::string path, clean;
   };
@@ -63,7 +63,7 @@ TEST_CASE("paths of strangers") {
   }
 }
 
-TEST_CASE("a layer is unpacked with its digests, plain or packed") {
+TEST_CASE("plain and compressed layers are unpacked with their digests") {
   const std::vector<Entry> entries{{"bin", 'd', "", 0755},
                                    {"bin/tool", 'f', "#!", 04755},
                                    {"bin/link", 'l', "/bin/tool"},
@@ -91,7 +91,7 @@ TEST_CASE("a layer is unpacked with its digests, plain or packed") {
   }
 }
 
-TEST_CASE("nothing leaves the layer") {
+TEST_CASE("archive entries cannot escape the layer") {
   const Scratch outside;
   const std::string out = outside.path.string();
   struct Case {
@@ -151,7 +151,7 @@ TEST_CASE("whiteouts take overlayfs's form") {
   CHECK_FALSE(fs::exists(to.path / "d/.wh..wh.plnk"));
 }
 
-TEST_CASE("what comes later replaces what came before") {
+TEST_CASE("later archive entries replace earlier ones") {
   const Scratch to;
   const auto layer = unpack(tar_of({{"x", 'd', "", 0755},
                                     {"x/y", 'f', "1"},
@@ -166,7 +166,7 @@ TEST_CASE("what comes later replaces what came before") {
   CHECK((lstat_of(to.path / "z").st_mode & 07777) == 0750);
 }
 
-TEST_CASE("limits") {
+TEST_CASE("layer size limits") {
   const std::string big(3'000'000, 'a');
   struct Case {
     const char* what;

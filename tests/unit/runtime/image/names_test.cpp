@@ -39,7 +39,7 @@ TEST_CASE("image references") {
   }
 }
 
-TEST_CASE("what is no image reference") {
+TEST_CASE("invalid image references") {
   for (const std::string text :
        {"", ":tag", "Busybox", "busybox:", "busybox:-x", "a//b", "a/", "/a", "a___b", "a..b", "-a",
         "a@sha256:123", "a@md5:00", "host.test:port/x", "a b", "a:tag:tag", "http://host.test/x",
@@ -123,7 +123,7 @@ TEST_CASE("the index survives being written and read") {
   CHECK_FALSE(ImageIndex::parse("{").has_value());
 }
 
-TEST_CASE("a tag has one owner; layers go with their last image") {
+TEST_CASE("a tag names one image, and layers are removed with their last image") {
   ImageIndex index;
   ImageRecord a, b;
   a.id = "sha256:" + std::string(64, 'a');
@@ -175,7 +175,7 @@ TEST_CASE("credentials by registry, the most specific first") {
   CHECK(bad.add_docker_cfg("[]").error().code == Code::invalid);
 }
 
-TEST_CASE("challenges") {
+TEST_CASE("registry authentication challenges") {
   const auto c = parse_challenge(
       R"(Bearer realm="https://auth.test/token",service="registry.test",scope="repository:a/b:pull,push")");
   REQUIRE(c.has_value());
@@ -188,7 +188,7 @@ TEST_CASE("challenges") {
   CHECK(parse_challenge("Bearer realm=\"unclosed")->get("realm") == "unclosed");
 }
 
-TEST_CASE("registries on this machine") {
+TEST_CASE("local registries") {
   for (const char* host :
        {"localhost", "localhost:5000", "127.0.0.1:5000", "[::1]:5000", "a.localhost"}) {
     CAPTURE(host);
@@ -200,7 +200,7 @@ TEST_CASE("registries on this machine") {
   }
 }
 
-TEST_CASE("failures to connect in upstream's words") {
+TEST_CASE("connection failures use upstream's messages") {
   const std::string url = "https://hub.test/v2/x/manifests/1";
   CHECK(with_message({Code::unavailable, "hub.test: Connection refused"}, "Get", url)
             .message.ends_with("connect: connection refused"));
@@ -243,7 +243,7 @@ configs:
   }
 }
 
-TEST_CASE("which of an image's platforms a machine takes") {
+TEST_CASE("platform selection for multi-platform images") {
   const auto platform = [](const char* name, const char* architecture, const char* variant) {
     Descriptor d;
     d.digest = name;

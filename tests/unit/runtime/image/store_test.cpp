@@ -285,7 +285,7 @@ TEST_CASE("images from docker archives") {
   CHECK(store->used_bytes() == 0);
 }
 
-TEST_CASE("images from OCI layouts, packed, through a pipe") {
+TEST_CASE("images from compressed OCI layouts through a pipe") {
   World world;
   const Scratch dir;
   const Parts parts;
@@ -314,7 +314,7 @@ TEST_CASE("images from OCI layouts, packed, through a pipe") {
   CHECK(fs::exists(images->front().layers[0] + "/hello"));
 }
 
-TEST_CASE("archives that are no images") {
+TEST_CASE("archives that are not images") {
   World world;
   const Scratch dir;
   Store store(world, dir.path / "images");
@@ -348,7 +348,7 @@ TEST_CASE("archives that are no images") {
   CHECK(world.run(store->import_archive("/does/not/exist")).error().code == Code::not_found);
 }
 
-TEST_CASE("what a crash left is swept") {
+TEST_CASE("leftovers of a crash are removed") {
   World world;
   const Scratch dir;
   { const Store store(world, dir.path); }
@@ -361,7 +361,7 @@ TEST_CASE("what a crash left is swept") {
   CHECK(fs::exists(dir.path / "ingest/abc.part"));  // the pull will come again
 }
 
-TEST_CASE("the built-in image is one file, made when asked for") {
+TEST_CASE("the built-in image has one file and is created on demand") {
   World world;
   const Scratch dir;
   write_file(dir.path / "program", "binary");
@@ -388,7 +388,7 @@ TEST_CASE("the built-in image is one file, made when asked for") {
   CHECK(world.run(store->list())->size() == 1);
 }
 
-TEST_CASE("pulling") {
+TEST_CASE("pulling images") {
   World world;
   FakeRegistry registry(world);
   const Scratch dir;
@@ -500,7 +500,7 @@ TEST_CASE("pulling") {
   }
 }
 
-TEST_CASE("pulls that fail say why, in upstream's words") {
+TEST_CASE("failed pulls use upstream's messages") {
   World world;
   FakeRegistry registry(world);
   const Scratch dir;

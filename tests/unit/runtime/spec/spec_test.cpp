@@ -95,7 +95,7 @@ std::ptrdiff_t index_of(const std::vector<Step>& steps, Step s) {
 
 }  // namespace
 
-TEST_CASE("hooks stand under their stages, for the runtime that runs them") {
+TEST_CASE("OCI hooks are listed under their stages") {
   Fixture f;
   f.container.hooks = {R"({"hookName":"createContainer","path":"/a","args":["a","1"]})",
                        R"({"hookName":"poststop","path":"/b"})",
@@ -107,7 +107,7 @@ TEST_CASE("hooks stand under their stages, for the runtime that runs them") {
   CHECK(make_oci_config(f.in).has_error());
 }
 
-TEST_CASE("who a container runs as") {
+TEST_CASE("the container's user is resolved") {
   struct Row {
     std::optional<std::int64_t> user, run_group;
     const char* image_user;
@@ -253,7 +253,7 @@ TEST_CASE("the OCI configuration of an ordinary container") {
   CHECK(c["linux"]["resources"]["devices"].items()[0]["allow"].as_bool() == false);
 }
 
-TEST_CASE("the OCI configuration of containers that ask for more") {
+TEST_CASE("the OCI configuration of containers with extra privileges") {
   Fixture f;
   SECTION("privileged") {
     f.container.security.privileged = true;
@@ -343,7 +343,7 @@ TEST_CASE("steps come in an order that is safe") {
   CHECK(index_of(steps, Step::seccomp) == std::ssize(steps) - 2);
 }
 
-TEST_CASE("roots of other shapes") {
+TEST_CASE("other root file system layouts") {
   Fixture f;
   SECTION("a plain directory") {
     f.context.root = {"/plain", {}, "", ""};
@@ -365,7 +365,7 @@ TEST_CASE("roots of other shapes") {
   }
 }
 
-TEST_CASE("what a configuration must not say") {
+TEST_CASE("invalid OCI configurations are rejected") {
   Fixture f;
   auto executor = make_builtin_executor();
   auto refused = [&](const char* section, const char* key, Value v) {
@@ -382,7 +382,7 @@ TEST_CASE("what a configuration must not say") {
   CHECK(refused("linux", "seccomp", Value::object({{"defaultAction", "SCMP_ACT_SING"}})));
 }
 
-TEST_CASE("a further process is the first one's like") {
+TEST_CASE("an exec process inherits the container's settings") {
   Fixture f;
   f.in.seccomp = seccomp_to_json(sys::default_seccomp_profile(sys::default_capabilities()));
   Value c = f.config();

@@ -180,7 +180,7 @@ class Past {
 
 }  // namespace
 
-TEST_CASE("the past is told as it was, until it is compacted") {
+TEST_CASE("history is readable until it is compacted") {
   for (std::uint64_t seed = 1; seed <= 4; ++seed) {
     INFO("seed " << seed);
     Past past(seed);
@@ -205,7 +205,7 @@ TEST_CASE("the past is told as it was, until it is compacted") {
   }
 }
 
-TEST_CASE("history is kept for as long and as much as was asked") {
+TEST_CASE("history is retained by age and size") {
   Directory directory;
   Machine machine(directory.file());
   machine.options.history = std::chrono::hours(2);
@@ -298,7 +298,7 @@ TEST_CASE("a large state is read in pages while it changes") {
   machine.stop();
 }
 
-TEST_CASE("values of covered keys are sealed in the file") {
+TEST_CASE("values of covered keys are encrypted on disk") {
   Directory directory;
   Machine machine(directory.file());
   machine.options.encryptor = std::make_shared<ToyEncryptor>('k');
@@ -329,7 +329,7 @@ TEST_CASE("values of covered keys are sealed in the file") {
   }
 }
 
-TEST_CASE("bytes are counted by what they are") {
+TEST_CASE("written bytes are counted by category") {
   Directory directory;
   Machine machine(directory.file());
   REQUIRE(machine.start().has_value());

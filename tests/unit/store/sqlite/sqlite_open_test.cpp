@@ -22,7 +22,7 @@ void crash_after(Machine& machine, int writes) {
 
 }  // namespace
 
-TEST_CASE("half of a database is noticed") {
+TEST_CASE("a truncated database is detected") {
   Directory directory;
   Machine machine(directory.file());
   const std::string path = machine.options.path;
@@ -130,7 +130,7 @@ TEST_CASE("network filesystems are known by name") {
   CHECK(network_filesystem_of("/proc/none").empty());
 }
 
-TEST_CASE("a filesystem without locks is refused with a sentence") {
+TEST_CASE("a file system without locks is rejected with a clear error") {
   Directory directory;
   Machine machine(directory.file());
   auto disk = std::make_shared<Disk>();

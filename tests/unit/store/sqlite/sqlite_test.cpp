@@ -199,7 +199,7 @@ TEST_CASE("volatile and durable records of one key stay in order on disk") {
   }
 }
 
-TEST_CASE("a full disk fails writes clearly, and writes work again once there is room") {
+TEST_CASE("writes fail clearly on a full disk and resume when space is freed") {
   log::set_level(log::Level::off);
   Directory directory;
   Machine machine(directory.file());
@@ -267,7 +267,7 @@ TEST_CASE("overwriting for long keeps file and memory bounded") {
   CHECK(machine.rows().size() < 9'000);
 }
 
-TEST_CASE("space is given back while nothing is written") {
+TEST_CASE("disk space is reclaimed while idle") {
   Directory directory;
   Machine machine(directory.file());
   machine.options.history = Duration::zero();
@@ -282,7 +282,7 @@ TEST_CASE("space is given back while nothing is written") {
   machine.stop();
 }
 
-TEST_CASE("a file that cannot be used is refused with a sentence that says what to do") {
+TEST_CASE("an unusable database file is rejected with a remedy") {
   Directory directory;
   const std::string path = directory.file();
   Machine machine(path);
