@@ -31,7 +31,7 @@ class AdmissionReview : public api::View {
 
 // The objects of a write, converted to the version that a rule matched. Null if absent.
 struct VersionedAttributes {
-  api::ResourcePtr asked;
+  api::ResourcePtr requested_resource;
   api::Value object;
   api::Value old;
 

@@ -58,7 +58,7 @@ def new_token(*flags):
 
 
 def pod_file(name):
-    return next(pathlib.Path(c.state).glob(f"volumes/pods/*/volumes/projected/kube-api-access-*/{name}"))
+    return next(pathlib.Path(c.state).glob(f"volumes/pods/*/volumes/*/kube-api-access-*/{name}"))
 
 
 def wait_for_kubelet(name):
