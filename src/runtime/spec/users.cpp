@@ -105,11 +105,11 @@ Result<UserIds> resolve_user(const SecurityContext& security, std::string_view i
     }
     ids.uid = entry->uid;
   }
-  if (!entry) entry = find_passwd(passwd, [&](const PasswdEntry& e) { return e.uid == ids.uid; });
-  if (entry) {
-    ids.gid = entry->gid;
-    if (!entry->home.empty()) ids.home = entry->home;
-  }
+  // As in runc, the first entry with the UID gives the home directory.
+  const auto first = find_passwd(passwd, [&](const PasswdEntry& e) { return e.uid == ids.uid; });
+  if (first && !first->home.empty()) ids.home = first->home;
+  if (!entry) entry = first;
+  if (entry) ids.gid = entry->gid;
   if (!named_group.empty()) {
     SKIFF_TRY(ids.gid, group_id(named_group, group));
   }
@@ -117,7 +117,8 @@ Result<UserIds> resolve_user(const SecurityContext& security, std::string_view i
   ids.groups = security.supplemental_groups;
   ids.groups.push_back(ids.gid);
   if (entry && !security.strict_supplemental_groups) {
-    each_group(group, [&](std::string_view, std::int64_t gid, std::string_view members) {
+    each_group(group, [&](std::string_view name, std::int64_t gid, std::string_view members) {
+      if (name == entry->name) return;  // as in containerd: another primary group replaces it
       auto names = split(members, ',');
       if (std::find(names.begin(), names.end(), entry->name) != names.end()) {
         ids.groups.push_back(gid);

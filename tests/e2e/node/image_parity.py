@@ -25,7 +25,8 @@ harness.enter_namespace()
 reference, as_root, rootless = Containerd(), ImageLab(), RootlessLab()
 
 PASSWD = b"root:x:0:0::/root:/bin/sh\n# comment\napp:x:1000:1001::/home/app:/bin/sh\nagain:x:1000:5::/other:/bin/sh\n"
-GROUP = b"root:x:0:root\napp:x:1001:\nlogs:x:7:other,app\nstaff:x:50:app,root\n"
+# Both names of UID 1000 have the same groups, because ctr looks them up by UID and containerd's CRI by name.
+GROUP = b"root:x:0:root\napp:x:1001:\nlogs:x:7:other,app,again\nstaff:x:50:app,again,root\n"
 BASE = [BUSYBOX, layer(directory("etc"), entry("etc/passwd", PASSWD), entry("etc/group", GROUP))]
 NET_RAW = struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0)
 NAMES = ["a", "b", "c", "e\u0301", "\u00e9", "\udcff x", "L" * 110]
@@ -39,7 +40,7 @@ def random_layer(rng, non_directories):
     """Entries in any order on a few names, so that they collide within the layer and with other layers.
 
     Tracks its own entries, and the `non_directories` of all layers, to avoid most of what containerd rejects."""
-    kinds, entries = {}, []
+    kinds, declared, entries = {}, set(), []
 
     def path():
         return "/".join(rng.choices(NAMES, [8, 8, 4, 1, 1, 1, 1], k=rng.randint(1, 3)))
@@ -50,6 +51,9 @@ def random_layer(rng, non_directories):
         if any(kinds.get(parent, "directory") != "directory" for parent in parents) or kinds.get(name) == "whiteout":
             continue
         kind = rng.choice(["file"] * 4 + ["directory"] * 3 + ["symlink", "hard link", "fifo", "whiteout", "opaque"])
+        # containerd sets the times of directories last, even if they have been replaced.
+        if kind not in ("directory", "opaque") and any((other + "/").startswith(name + "/") for other in declared):
+            continue
         meta = {"uid": rng.choice([0, 0, 1000, 65000]), "gid": rng.choice([0, 7]), "mtime": rng.randrange(2**31),
                 "mode": rng.choice([0o644, 0o755, 0o4711, 0o2750, 0o000, 0o1777])}
         spelled = rng.choice(["t/", "t/", "./t/", "/t//", "t/x/../"]) + name
@@ -60,10 +64,12 @@ def random_layer(rng, non_directories):
             if parent not in kinds and any(parent.startswith(other + "/") for other in non_directories):
                 entries.append(entry("t/" + parent, type=tarfile.DIRTYPE, mode=0o751, pax_headers=xattrs({"user.d": b"parent"})))
                 kinds.update(dict.fromkeys([parent, parent.split("/")[0]], "directory"))
+                declared.add(parent)
         if kind == "file":
             attributes = rng.choice([{}, {}, {"user.k": rng.randbytes(4)}, {"security.capability": NET_RAW}])
             entries.append(entry(spelled, rng.randbytes(rng.choice([0, 3, 512, 5000])), pax_headers=xattrs(attributes), **meta))
         elif kind == "directory":
+            declared.add(name)
             meta["mode"] &= ~stat.S_ISGID
             entries.append(entry(spelled, type=tarfile.DIRTYPE, pax_headers=xattrs({"user.d": b"%d" % meta["mtime"]}), **meta))
         elif kind == "symlink":
@@ -93,8 +99,7 @@ def random_image(seed):
     layers = [random_layer(rng, non_directories) for _ in range(rng.randint(1, 5))]
     if rng.random() < 0.3:
         layers.append(rng.choice(layers))
-    # With USER:GROUP, ctr ignores the user's memberships and containerd's CRI does not, so those users have none.
-    user = rng.choice(["", "app", "again", "1000", "2000", "2000:7", "again:logs"])
+    user = rng.choice(["", "app", "again", "1000", "2000", "1000:7", "again:logs", "0:50"])
     return {"layers": BASE + layers, "User": user, "WorkingDir": rng.choice(["", "/www", "/new/directory"])}
 
 
@@ -127,6 +132,8 @@ def special_images():
     return {**{name: {"layers": BASE + layers} for name, layers in cases.items()},
             **{name: {"layers": BASE + layers, "snapshotter": "native"} for name, layers in native.items()},
             "lowest-whiteout": {"layers": [layer(entry("d/.wh.x"), entry("d/f")), *BASE]},
+            "own-group": {"layers": BASE, "User": "0:50"},
+            "second-name": {"layers": BASE, "User": "again"},
             "many-groups": {"layers": BASE + [layer(entry("etc/group", b"".join(b"g%d:x:%d:app\n" % (n, n) for n in range(1, 300))))],
                             "User": "app"}}
 

@@ -208,6 +208,11 @@ def exec_keeps_restrictions():
         first = wait_for("exec", lambda: as_root.kubectl("exec", name, "--", "sh", "-c", script, "1", ok=False).stdout)
         second = as_root.kubectl("exec", name, "--", "sh", "-c", script, "self").stdout
         check(first == second, f"{name}: the container has\n{first}and exec has\n{second}")
+        primary, terminal = os.openpty()
+        with open(primary, "rb"), open(terminal, "rb") as stdin:
+            output = subprocess.run([harness.tools_dir() / "kubectl", "--kubeconfig", as_root.kubeconfig, "exec", "-it", name, "--",
+                                     "sh", "-c", "test -t 0 && id -u"], stdin=stdin, capture_output=True, text=True, timeout=60)
+        check(output.stdout.split() == ["1000"], f"{name}: with a terminal: {output}")
         check(as_root.kubectl("exec", name, "--", "--user=0", "id", "-u", ok=False).returncode != 0, "a command was taken for an option")
 
 

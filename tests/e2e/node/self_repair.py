@@ -86,7 +86,7 @@ def a_shutdown_stops_pods_and_they_resume():
 def a_full_disk_is_freed(reserve=True):
     run_pod("hog", "exec sleep 1000")
     cluster.stop()
-    volume = next(cluster.data.glob("kubelet/pods/*/volumes/emptyDir/scratch"))
+    volume = next(cluster.data.glob("kubelet/pods/*/volumes/kubernetes.io~empty-dir/scratch"))
     if not reserve:
         shutil.rmtree(cluster.data / "reserve")
     with contextlib.suppress(OSError), open(volume / "zeros", "wb", buffering=0) as file:
