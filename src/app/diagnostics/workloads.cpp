@@ -43,7 +43,7 @@ class Diagnosis {
     check_controllers();
     for (const Value& item : in_.claims["items"].items()) {
       const corev1::PersistentVolumeClaim claim(item);
-      const std::string& phase = claim.status().phase().str();
+      const std::string& phase = claim.status().phase();
       const corev1::Event event = warning_of(claim.metadata());
       if (phase != "Lost" && (phase != "Pending" || !event.is_set())) continue;
       add("", "persistentvolumeclaims", "pvc", claim.metadata(),
@@ -120,8 +120,8 @@ class Diagnosis {
       if (!older_than(pod.metadata().deletion_timestamp(), kSettleTime)) return {};
       return Symptom{"Terminating", "is still terminating after its grace period"};
     }
-    if (status.phase() == corev1::PodPhase::kSucceeded) return {};
-    if (status.phase() == corev1::PodPhase::kFailed && !status.reason().empty()) {
+    if (status.phase() == "Succeeded") return {};
+    if (status.phase() == "Failed" && !status.reason().empty()) {
       return Symptom{status.reason(), "failed: " + status.reason() + ": " + status.message()};
     }
     for (const auto c : status.init_container_statuses()) {
@@ -137,7 +137,7 @@ class Diagnosis {
     }
     if (api::is_ready(pod.json())) return {};
     const bool late = older_than(pod.metadata().creation_timestamp(), kSettleTime);
-    if (status.phase() == corev1::PodPhase::kPending) {
+    if (status.phase() == "Pending") {
       const bool blocked = event.is_set() && event.reason().starts_with("Failed") &&
                            event.reason() != "FailedScheduling";
       if (blocked) return Symptom{event.reason(), "cannot start" + cause};
@@ -154,7 +154,7 @@ class Diagnosis {
       const corev1::Pod pod(item);
       const auto owner = pod.metadata().owner_references()[0];
       // A Job retries its failed pods, and reports when it gives up.
-      if (owner.kind() == "Job" && pod.status().phase() == corev1::PodPhase::kFailed) continue;
+      if (owner.kind() == "Job" && pod.status().phase() == "Failed") continue;
       const std::optional<Symptom> symptom = check_pod(pod);
       if (!symptom) continue;
       if (owner.is_set()) {
