@@ -2,7 +2,9 @@
 """`skiff up` and related commands: concurrent and multi-node clusters, as root and rootless, with
 complete cleanup."""
 import json
+import os
 import pathlib
+import signal
 import subprocess
 
 import harness
@@ -55,6 +57,21 @@ def paused_and_resumed():
     local_cluster.up("resume", "other")
     check(" paused " not in local_cluster.up("ls"), "not resumed")
     check(answers(local_cluster, "other") in local_cluster.ready_pods("skiff-other"), "it does not go on")
+
+
+def crashed_server_is_restarted():
+    data = local_cluster.data / "skiff" / "clusters" / "other" / "node-1"
+    containers = ["--context", "skiff-other", "get", "pods", "-o", "jsonpath={..containerID}"]
+    before = local_cluster.kubectl(*containers)
+    crashed = set()
+    for _ in range(2):  # the second time just after its start
+        pid, = wait_for("a new server", lambda: set(processes(f"server --data-dir {data}")) - crashed, pause=0.02)
+        os.kill(int(pid), signal.SIGSEGV)
+        crashed.add(pid)
+    wait_for("the API", lambda: local_cluster.kubectl(*containers, ok=False) == before, 60)
+    check(answers(local_cluster, "other") in local_cluster.ready_pods("skiff-other"), "the pods do not answer")
+    check(local_cluster.kubectl(*containers) == before, "containers were replaced")
+    check(list(data.glob("crashes/crash-*.txt")), "no crash report")
 
 
 def unusable_arguments_are_refused():
@@ -190,6 +207,6 @@ def readable(user):
     return copy
 
 
-STEPS = [two_clusters_side_by_side, nodes_are_added, paused_and_resumed, unusable_arguments_are_refused,
-         commands_follow_the_current_context, nothing_is_left, foreign_entries_are_kept, the_tour, without_root]
+STEPS = [two_clusters_side_by_side, nodes_are_added, paused_and_resumed, crashed_server_is_restarted,
+         unusable_arguments_are_refused, commands_follow_the_current_context, nothing_is_left, foreign_entries_are_kept, the_tour, without_root]
 raise SystemExit(harness.run_steps("up", STEPS, local_cluster))
