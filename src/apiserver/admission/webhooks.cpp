@@ -42,8 +42,7 @@ std::shared_ptr<const ErrorDetails> details_of(metav1::StatusDetails reported) {
   return out;
 }
 
-Error denied(const Webhook& hook, const Value& response) {
-  const metav1::Status status(response["status"]);
+Error denied(const Webhook& hook, metav1::Status status) {
   const std::string& message = status.message();
   const std::string& reason = status.reason();
   std::string text = "admission webhook \"" + hook.name + "\" denied the request";
@@ -63,34 +62,33 @@ Error failed(const Webhook& hook, const std::string& reason) {
 }
 
 // Returns the review's response, after checking that it matches the request.
-Result<Value> response_in(const Value& review, const Webhook& hook, const std::string& uid,
+Result<Value> response_in(AdmissionReview review, const Webhook& hook, const std::string& uid,
                           bool mutating) {
   const auto wrong = [](const std::string& reason) {
     return Error{Code::internal, "received invalid webhook response: " + reason};
   };
-  const Value& response = review["response"];
-  if (!response.is_object()) return wrong("webhook response was absent");
-  if (hook.review_version != "v1") return response;  // v1beta1 requires no further checks
-  if (response["uid"].as_string() != uid) {
-    return wrong(
-        fmt::format(R"(expected response.uid="{}", got "{}")", uid, response["uid"].as_string()));
+  const AdmissionResponse response = review.response();
+  if (!response.json().is_object()) return wrong("webhook response was absent");
+  if (hook.review_version != "v1") return response.json();  // v1beta1 requires no further checks
+  if (response.uid() != uid) {
+    return wrong(fmt::format(R"(expected response.uid="{}", got "{}")", uid, response.uid()));
   }
-  const std::string &kind = review["kind"].as_string(), &version = review["apiVersion"].as_string();
+  const std::string &kind = review.kind(), &version = review.api_version();
   if (kind != kReview || version != "admission.k8s.io/v1") {
     return wrong("expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got " +
                  version + ", Kind=" + kind);
   }
-  if (response["patch"].as_string().empty()) return response;
+  if (response.patch().empty()) return response.json();
   if (!mutating) return wrong("validating webhook may not return response.patch");
-  const std::string& type = response["patchType"].as_string();
+  const std::string& type = response.patch_type();
   if (type.empty()) return wrong("webhook returned response.patch but not response.patchType");
   if (type != "JSONPatch") return wrong("unsupported patch type \"" + type + '"');
-  return response;
+  return response.json();
 }
 
 Value review_of(const Webhook& hook, const VersionedAttributes& shown,
                 const AdmissionRequest& request, const std::string& uid) {
-  Value out = request_document(*shown.asked, request);
+  Value out = request_document(*shown.requested_resource, request);
   out.set("uid", uid);
   out.set("object", shown.object);
   out.set("oldObject", shown.old);
@@ -108,7 +106,7 @@ struct Webhooks::WebhookCall {
   int round = 0;
   std::size_t index = 0;  // among all webhooks of its sort
 
-  bool asked = false;
+  bool called = false;
   VersionedAttributes shown;
   Value response;  // null where a failure was ignored
   bool changed = false;
@@ -126,9 +124,9 @@ struct Webhooks::WebhookCall {
 Task<Result<void>> Webhooks::call_webhook(WebhookCall* q) {
   const Webhook& hook = *q->hook;
   const AdmissionRequest& request = *q->request;
-  const api::ResourcePtr asked = hook.matched_resource(registry_, request);
-  if (!asked) co_return Result<void>();
-  SKIFF_CO_TRY(q->shown, co_await converter_.show(asked, &request));
+  const api::ResourcePtr requested_resource = hook.matched_resource(registry_, request);
+  if (!requested_resource) co_return Result<void>();
+  SKIFF_CO_TRY(q->shown, co_await converter_.show(requested_resource, &request));
   if (!hook.conditions.empty()) {
     RequestExpressions expressions(registry_, authorizer_, q->shown, request);
     const auto wanted = co_await expressions.all_match(&hook.conditions);
@@ -140,11 +138,11 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* q) {
     co_return Error{Code::bad_request,
                     "admission webhook \"" + hook.name + "\" does not support dry run"};
   }
-  q->asked = true;
+  q->called = true;
   const std::string uid = env_.random->uuid();
   Value review = review_of(hook, q->shown, request, uid);
   Result<Value> response = co_await client_.call(hook.client, std::move(review), hook.timeout);
-  if (response) response = response_in(*response, hook, uid, q->mutating);
+  if (response) response = response_in(AdmissionReview(*response), hook, uid, q->mutating);
   if (!response) {
     if (hook.fails_closed) co_return failed(hook, response.error().message);
     log::warn("apiserver", "admission webhook failed; continuing because failurePolicy is Ignore",
@@ -153,16 +151,17 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* q) {
     co_return Result<void>();
   }
   q->response = std::move(*response);
-  for (const Value& w : q->response["warnings"].items()) request.context->warn(w.as_string());
-  for (const api::Member& m : q->response["auditAnnotations"].members()) {
+  const AdmissionResponse reply(q->response);
+  for (const std::string& warning : reply.warnings()) request.context->warn(warning);
+  for (const api::Member& m : reply.audit_annotations().members()) {
     request.context->annotate(hook.name + "/" + std::string(m.name), m.value.as_string());
   }
-  if (!q->response["allowed"].as_bool()) co_return denied(hook, q->response);
+  if (!reply.allowed()) co_return denied(hook, reply.status());
   co_return Result<void>();
 }
 
 Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* q) {
-  const std::string& encoded = q->response["patch"].as_string();
+  const std::string& encoded = AdmissionResponse(q->response).patch();
   if (encoded.empty()) co_return Result<void>();
   SKIFF_CO_TRY(const std::string text, base64_decode(encoded));
   SKIFF_CO_TRY(const Value patch, api::parse_json(text));
@@ -193,7 +192,7 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
       if (!patched && q.hook->fails_closed) verdict = failed(*q.hook, patched.error().message);
     }
     if (q.changed) rounds->record_change();
-    if (q.asked) {
+    if (q.called) {
       Value note = q.webhook_error();
       note.set("mutated", q.changed);
       q.annotate("mutation", api::to_json(note));
@@ -205,8 +204,8 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
 }
 
 Task<void> Webhooks::call_into(WebhookCall* request, Result<void>* verdict) {
-  auto asking = contain(env_, "apiserver", request->hook->name, call_webhook(request));
-  *verdict = co_await std::move(asking);
+  auto pending_call = contain(env_, "apiserver", request->hook->name, call_webhook(request));
+  *verdict = co_await std::move(pending_call);
 }
 
 Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {

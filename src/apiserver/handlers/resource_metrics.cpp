@@ -105,13 +105,13 @@ bool Usage::is_fresh(const Node& node) const {
 }
 
 Task<void> Usage::read(std::string name) {
-  const auto url = kubelet_url_(name);
-  if (!url) co_return;  // the node is deleted or has no address yet
+  const auto kubelet = kubelets_.for_node(name);
+  if (!kubelet) co_return;  // the node is deleted or has no address yet
   http::ClientRequest request;
-  request.url = *url + "/stats/summary?only_cpu_and_memory=true";
+  request.url = kubelet->url + "/stats/summary?only_cpu_and_memory=true";
   request.timeout = 5s;
   request.max_body = kMaxSummary;
-  const auto response = co_await nodes_->request(std::move(request));
+  const auto response = co_await kubelet->client->request(std::move(request));
   if (!response || response->status != 200) {
     const std::string reason =
         response ? std::to_string(response->status) : response.error().message;
@@ -126,7 +126,7 @@ Task<void> Usage::read(std::string name) {
 }
 
 Task<void> Usage::refresh(std::vector<std::string> names) {
-  if (nodes_ == nullptr) co_return;
+  if (!kubelets_.enabled()) co_return;
   const WallTime now = env_.clock->wall();
   std::erase_if(by_name_, [&](const auto& entry) {
     return !entry.second.latest || now - entry.second.latest->node.at > kSampleExpiry;
@@ -135,10 +135,10 @@ Task<void> Usage::refresh(std::vector<std::string> names) {
                 [&](const std::string& n) { return is_fresh(by_name_[n]) && by_name_[n].before; });
   for (int round = 0; round < 2 && !names.empty(); ++round) {
     if (round > 0) co_await env_.clock->sleep_for(kInitialWindow);
-    TaskGroup asking(env_.executor);
+    TaskGroup pending_call(env_.executor);
     for (const std::string& name : names)
-      asking.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
-    co_await asking.join();
+      pending_call.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
+    co_await pending_call.join();
     std::erase_if(names, [&](const std::string& n) {
       return !by_name_[n].latest || by_name_[n].before.has_value();
     });

@@ -4,6 +4,7 @@
 #include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/selector.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/api/views/authorization.hpp"
 
@@ -30,21 +31,32 @@ Value user_info(const User& user) {
   return out;
 }
 
-// The text of a selector that may be given as such or in parts. Only equality can narrow a
-// question.
-std::string selector_text(auto selector) {
-  std::string out = selector.raw_selector();
+// A review gives a selector either as text or as requirements. Requirements that are left out only
+// make the request look broader.
+std::string label_selector_text(auto selector) {
+  if (!selector.raw_selector().empty()) return selector.raw_selector();
+  api::LabelSelector out;
   for (const auto item : selector.requirements()) {
-    const metav1::LabelSelectorRequirement r(item.json());  // same fields for both selectors
-    if (r.operator_() != "In" || r.values().size() != 1) continue;
-    if (!out.empty()) out += ',';
-    out += r.key() + '=' + r.values()[0];
+    if (auto parsed = api::LabelSelector::requirement(item.json())) out.add(std::move(*parsed));
   }
-  return out;
+  return out.to_string();
+}
+
+std::string field_selector_text(auto selector) {
+  if (!selector.raw_selector().empty()) return selector.raw_selector();
+  api::FieldSelector out;
+  for (const auto item : selector.requirements()) {
+    const metav1::LabelSelectorRequirement r(item.json());  // has the same fields
+    const bool equal = r.operator_() == "In";
+    const bool usable = r.values().size() == 1 && r.key().find_first_of(",=!") == std::string::npos;
+    if (usable && (equal || r.operator_() == "NotIn")) out.add({r.key(), equal, r.values()[0]});
+  }
+  return out.to_string();
 }
 
 // Converts spec.resourceAttributes or spec.nonResourceAttributes to authorizer attributes.
-Result<Attributes> asked(authorizationv1::SubjectAccessReviewSpec spec, std::string_view kind) {
+Result<Attributes> attributes_of(authorizationv1::SubjectAccessReviewSpec spec,
+                                 std::string_view kind) {
   const auto r = spec.resource_attributes();
   const auto n = spec.non_resource_attributes();
   if (r.is_set() == n.is_set()) {
@@ -74,7 +86,7 @@ Result<Attributes> asked(authorizationv1::SubjectAccessReviewSpec spec, std::str
   }
   a.ns = r.namespace_();
   a.name = r.name();
-  a.narrow(selector_text(r.label_selector()), selector_text(r.field_selector()));
+  a.narrow(label_selector_text(r.label_selector()), field_selector_text(r.field_selector()));
   return a;
 }
 
@@ -128,7 +140,7 @@ Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value d
   const std::string_view kind = c.resource->kind;
   // The local and self reviews have the same fields or fewer.
   const auto spec = authorizationv1::SubjectAccessReview(doc).spec();
-  SKIFF_CO_TRY(Attributes a, asked(spec, kind));
+  SKIFF_CO_TRY(Attributes a, attributes_of(spec, kind));
   User user = *c.user;
   if (kind != "SelfSubjectAccessReview") {
     user = {spec.user(), spec.uid(), api::to_vector(spec.groups()), {}};
@@ -194,21 +206,21 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
               .to_string());
   if (!doc.has("metadata")) doc.set("metadata", Value::object({{"creationTimestamp", nullptr}}));
   const std::string_view kind = c.resource->kind;
-  Result<Value> answered = Error{};
+  Result<Value> with_status = Error{};
   if (kind == "TokenReview") {
-    answered = co_await token_review(std::move(doc));
+    with_status = co_await token_review(std::move(doc));
   } else if (kind == "SelfSubjectReview") {
     doc.member("metadata").set("creationTimestamp", format_time(env_.clock->wall()));
     doc.set("status", Value::object({{"userInfo", user_info(*c.user)}}));
-    answered = std::move(doc);
+    with_status = std::move(doc);
   } else if (kind == "SelfSubjectRulesReview") {
-    answered = rules_review(c, std::move(doc));
+    with_status = rules_review(c, std::move(doc));
   } else {
-    answered = co_await access_review(context, std::move(doc));
+    with_status = co_await access_review(context, std::move(doc));
   }
-  if (!answered) co_return answered.error();
+  if (!with_status) co_return with_status.error();
   http::Buffers body;
-  body.emplace_back(api::to_json(*answered));
+  body.emplace_back(api::to_json(*with_status));
   co_return http::Response::make(201, form.content_type(), encode_as(form, std::move(body)));
 }
 

@@ -73,7 +73,7 @@ void ServerList::sync_clock(const api::Value& words) {
 }
 
 Task<Result<api::Value>> ServerList::handshake(std::string cluster_id) {
-  bool notified = false;
+  bool warned = false;
   for (;;) {
     for (const std::string& url : std::vector<std::string>(all_)) {
       auto words = co_await request_ca(env_, url, cluster_id);
@@ -86,9 +86,9 @@ Task<Result<api::Value>> ServerList::handshake(std::string cluster_id) {
       const bool passing =
           code == Code::unavailable || code == Code::timeout || code == Code::too_many_requests;
       if (!passing) co_return words;
-      if (!notified) log::warn("app", "waiting for the server", {{"error", words.error()}});
+      if (!warned) log::warn("app", "waiting for the server", {{"error", words.error()}});
     }
-    notified = true;
+    warned = true;
     co_await clock_.sleep_for(kRetry);
   }
 }
@@ -104,6 +104,7 @@ Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
     co_return Error{Code::unavailable, "HTTP status " + std::to_string(response.status)};
   }
   sync_clock(*words);
+  served_ca_pem_ = (*words)["ca"].as_string();
   co_return Result<void>();
 }
 
@@ -113,9 +114,9 @@ Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
 Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::string cluster_id) {
   const Result<void> requested = co_await fetch_time(http, url);
   if (requested || requested.error().code != Code::unauthorized) co_return requested;
-  auto asking = request_ca(env_, url, cluster_id);
-  const auto words =
-      co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"), std::move(asking));
+  auto pending_call = request_ca(env_, url, cluster_id);
+  const auto words = co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"),
+                                           std::move(pending_call));
   if (!words) co_return words.error();
   sync_clock(*words);
   co_return co_await fetch_time(http, url);
@@ -153,17 +154,27 @@ Task<void> ServerList::learn(client::Client* client) {
 Task<void> ServerList::follow(std::string ca_pem, client::Client* client, Callbacks callbacks) {
   callbacks_ = std::move(callbacks);
   const auto ca = pki::Certificate::from_pem(ca_pem);
-  const std::string cluster_id = ca ? ca->fingerprint() : "";
+  std::string cluster_id = ca ? ca->fingerprint() : "";
   http::ClientOptions options;
   options.tls.ca_pem = ca_pem;
   options.tls.server_name = kServerName;
   options.connect_timeout = kResponseTimeout;
-  http::Client http(env_, std::move(options));
+  http::Client http(env_, options);
   TimePoint learn_at{};
   for (;;) {
     const Result<void> responses = co_await check(&http, current_, cluster_id);
     if (!responses) log::debug("app", "server health check failed", {{"error", responses.error()}});
     const bool reached = responses || co_await fail_over(&http, cluster_id);
+    if (reached && served_ca_pem_ != options.tls.ca_pem) {
+      const auto signer = pki::Certificate::from_pem(served_ca_pem_);
+      http::TlsClientOptions tls = options.tls;
+      tls.ca_pem = served_ca_pem_;
+      if (signer && http.set_tls(tls)) {
+        options.tls = std::move(tls);
+        cluster_id = signer->fingerprint();
+        if (callbacks_.ca_changed) callbacks_.ca_changed(options.tls.ca_pem);
+      }
+    }
     if (reached && clock_.now() >= learn_at) {
       co_await learn(client);
       learn_at = clock_.now() + kDiscoveryPeriod;

@@ -165,7 +165,11 @@ Task<void> SharedTokens::reconcile() {
   reconciled_ = true;
 }
 
-Task<void> SharedTokens::handle(http::Request /*request*/, http::Exchange& exchange) {
+Task<void> SharedTokens::handle(http::Request request, http::Exchange& exchange) {
+  if (request.path != kPath || request.method != http::Method::get) {
+    exchange.respond(apiserver::status_response({Code::not_found, "unknown skiff API path"}));
+    co_return;
+  }
   if (!reconciled_) {
     exchange.respond(apiserver::status_response(unavailable("the server is starting")));
     co_return;

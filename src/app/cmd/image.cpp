@@ -21,6 +21,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/kubectl/flags.hpp"
+#include "skiff/pki/certificate.hpp"
 #include "skiff/runtime/images.hpp"
 
 namespace skiff::app {
@@ -44,6 +45,13 @@ struct Arguments {
   bool help = false;
   std::vector<std::string> words;
 };
+
+// The name to verify the local kubelet by; an agent's certificate is not valid for 127.0.0.1.
+std::string kubelet_name(const std::string& data_dir) {
+  const auto pem = files::read(data_dir + "/pki/kubelet.crt");
+  const auto certificate = pem ? pki::Certificate::from_pem(*pem) : pem.error();
+  return certificate && !certificate->dns_names().empty() ? certificate->dns_names().front() : "";
+}
 
 std::string format_image_size(std::int64_t bytes) {
   if (bytes < 1'000'000) return fmt::format("{:.1f}kB", static_cast<double>(bytes) / 1e3);
@@ -90,7 +98,7 @@ Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, ht
   SKIFF_CO_TRY(const auto access, co_await client::load_kubeconfig(env, kubeconfig, ""));
   http::ClientOptions options;
   options.tls = access.tls;
-  options.tls.server_name.clear();  // the API's, not the node's
+  options.tls.server_name = kubelet_name(args.data_dir);
   http::Client http(env, std::move(options));
   http::ClientRequest request;
   request.method = method;
@@ -101,9 +109,9 @@ Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, ht
   http::ClientRequest pulls;
   pulls.url = images + "/pulls";
   std::string pulled = path == "/pull" ? args.words[1] : "";
-  auto asking = http.request(request);
+  auto pending_call = http.request(request);
   auto showing = show_pull(env, &http, std::move(pulls), std::move(pulled));
-  auto ended = co_await race_for(std::move(asking), std::move(showing));
+  auto ended = co_await race_for(std::move(pending_call), std::move(showing));
   Result<http::ClientResponse> response = std::move(*ended);
   const auto nobody = [&] {
     return !response && response.error().message.find("refused") != std::string::npos;

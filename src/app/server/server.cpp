@@ -6,6 +6,7 @@
 #include "cluster/certificates.hpp"
 #include "cluster/encryption.hpp"
 #include "cluster/membership.hpp"
+#include "cluster/server_name.hpp"
 #include "cluster/shared_tokens.hpp"
 #include "node/worker.hpp"
 #include "options/access_options.hpp"
@@ -242,29 +243,38 @@ class Server {
     return o;
   }
 
-  Task<Result<void>> start_api() {
-    SKIFF_CO_TRY(auto key, pki::PrivateKey::from_pem(identity_.service_account_key_pem));
+  Result<void> make_token_issuer() {
+    SKIFF_TRY(auto key, pki::PrivateKey::from_pem(identity_.service_account_key_pem));
     apiserver::TokenOptions token_options{std::move(key), {}, "", {}};
+    for (const pki::PublicKey& other : identity_.other_service_account_keys) {
+      if (other.id() == token_options.signing_key.public_key().id()) continue;
+      token_options.older_keys.push_back(other);
+    }
     token_options.issuer = options_.given.service_account_issuer;
     if (token_options.issuer.empty()) {
       token_options.issuer = "https://kubernetes.default.svc." + options_.cluster_domain;
     }
     tokens_ = std::make_unique<apiserver::ServiceAccountTokens>(env_, std::move(token_options));
+    return {};
+  }
+
+  Task<Result<void>> start_api() {
+    SKIFF_CO_CHECK(make_token_issuer());
     SKIFF_CO_TRY(auto registry_settings, registry_options());
     registry_ =
         std::make_unique<registry::Registry>(api_env_, *store_, std::move(registry_settings));
     SKIFF_CO_CHECK(co_await registry_->start(core_));
+    if (!options_.fork && !options_.api_only) {
+      SKIFF_CO_CHECK(co_await reserve_server_name(registry_.get(), &core_, &options_, &identity_));
+    }
 
     tunnels_ = std::make_unique<TunnelServer>(component_env(env_, "tunnel"), *registry_);
-    http::ClientOptions node_client;
-    node_client.tls = node_client_tls(identity_);
     apiserver::Options api_options;
     api_options.git_version = kubernetes_version();
     api_options.way = [this](const std::string& node, const std::string& target) {
       return tunnels_->way(node, target);
     };
-    nodes_ = std::make_unique<http::Client>(api_env_, std::move(node_client));
-    api_options.nodes = nodes_.get();
+    api_options.kubelet_tls = node_client_tls(identity_);
     api_options.own_node = options_.node_name;
     if (options_.binds_one_address()) api_options.own_node_address = options_.bind_address;
     if (!options_.token.empty() && options_.server.empty()) {
@@ -328,7 +338,7 @@ class Server {
 
   Result<void> write_kubeconfigs() {
     const std::string text =
-        make_kubeconfig(identity_.ca_pem, "skiff-admin", identity_.admin, server_url());
+        make_kubeconfig(identity_.published_ca_pem, "skiff-admin", identity_.admin, server_url());
     SKIFF_CHECK(files::write_private(options_.kubeconfig(), text));
     if (!options_.write_kubeconfig.empty()) {
       SKIFF_CHECK(kubectl::export_kubeconfig(options_.write_kubeconfig, text));
@@ -400,16 +410,16 @@ class Server {
   // Only new connections use the new certificates.
   void adopt(const Identity& fresh) {
     identity_ = fresh;
-    const auto notified = [](const char* who, const Result<void>& ok) {
+    const auto warn_on_failure = [](const char* who, const Result<void>& ok) {
       if (!ok)
         log::error("app", "failed to load the renewed certificate",
                    {{"component", who}, {"error", ok.error()}});
     };
-    notified("API server", https_->set_tls(api_tls(fresh)));
-    notified("kubelet client", nodes_->set_tls(node_client_tls(fresh)));
-    notified("the kubeconfig", write_kubeconfigs());
+    warn_on_failure("API server", https_->set_tls(api_tls(fresh)));
+    api_->set_kubelet_tls(node_client_tls(fresh));
+    warn_on_failure("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(tls_identity(fresh.front_proxy));
-    notified("Raft transport", membership_->set_identity(fresh));
+    warn_on_failure("Raft transport", membership_->set_identity(fresh));
     worker_->set_identity(fresh);
   }
 
@@ -483,7 +493,6 @@ class Server {
     loopback_client_.reset();
     api_.reset();
     snapshots_.reset();
-    nodes_.reset();
     tunnels_.reset();
     registry_.reset();
     stopping_ = "the store";
@@ -522,7 +531,6 @@ class Server {
   std::unique_ptr<apiserver::ServiceAccountTokens> tokens_;
   std::unique_ptr<registry::Registry> registry_;
   std::unique_ptr<TunnelServer> tunnels_;
-  std::unique_ptr<http::Client> nodes_;
   std::unique_ptr<ServerSnapshots> snapshots_;
   std::unique_ptr<apiserver::Access> access_;
   std::unique_ptr<apiserver::ApiServer> api_;

@@ -83,7 +83,7 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     co_await send_layer(env_.blocking, &images_, std::move(request), &exchange);
     co_return;
   }
-  if (request.path.rfind("/images", 0) == 0) {
+  if (is_image_path(request.path)) {
     exchange.respond(co_await handle_images(&images_, std::move(request)));
     co_return;
   }
@@ -101,7 +101,7 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
   } else if (request.path == "/released-volumes") {
     exchange.respond(co_await released_volumes());
   } else if (request.path == "/pods" || request.path == "/pods/" ||
-             request.path.starts_with("/runningpods")) {
+             request.path == "/runningpods" || request.path == "/runningpods/") {
     Value items = Value::array();
     for (const ObjectPtr& pod : list_()) {
       const bool runs = (*pod)["status"]["phase"].as_string() == "Running";
