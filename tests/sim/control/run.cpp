@@ -97,7 +97,7 @@ class Run {
     }
     set_file_faults([this](std::string_view path) {
       // The kubelet tries only once to remove a pod's logs, and again when it restarts.
-      if (path.find("logs/") != path.npos) return false;
+      if (path.find("logs/") != path.npos || path.ends_with(".log")) return false;
       for (const auto& machine : cluster_.machines) {
         if (cluster_.now() >= machine->disk_failing_until) continue;
         if (path.starts_with(machine->directory)) return chance_.percent(30);

@@ -282,7 +282,11 @@ void User::device_slice(bool tainted) {
       list + "]}}");
 }
 
-void User::ephemeral_volumes() { deployment("scratch", 2, pod_with_volume(kEphemeral)); }
+void User::ephemeral_volumes() {
+  // In a foreground deletion, the pod and its claim could wait for each other.
+  if (chance_.percent(40)) return remove(kDeployments.at(kNamespace, "scratch"), "Foreground");
+  deployment("scratch", 2, pod_with_volume(kEphemeral));
+}
 
 void User::attached_volume() {
   if (!applied_.contains("persistentvolumes/disk")) {
