@@ -320,7 +320,7 @@ def break_and_diagnose():
     check("CIS" in dev.run(dev.skiff, "check", "security", ok=False).stdout, "check security found no cluster")
     dev.kubectl("config", "use-context", "work")
     for words in (["--context", "skiff-shop"], ["--cluster", "shop"]):
-        for command in ("status", "image ls", "user ls", "encryption status", "snapshot ls", "check network", "why node-2"):
+        for command in ("status", "image ls", "user ls", "encryption status", "snapshot ls", "check network", "why node-2 -n store"):
             done = dev.run(dev.skiff, *command.split(), *words, ok=command != "check network")
             check(done.stdout and not done.stderr, f"{command}: {done.stderr}")
     dev.refused("", "image", "import", "project/tools.tar")
