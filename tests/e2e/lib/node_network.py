@@ -3,13 +3,12 @@ import contextlib
 import ctypes
 import json
 import os
-import pathlib
 import signal
 import socket
 import subprocess
 import threading
 
-from harness import Cluster, check, docker_archive, wait_for
+from harness import Cluster, check, children_of, docker_archive, wait_for
 
 IMAGE = "example.test/idle:1"
 NODE, EXTERNAL = "198.51.100.1", "198.51.100.2"
@@ -122,10 +121,13 @@ class Node(Cluster):
                      for name, (app, ports) in pods.items()))
         self.kubectl("wait", "pods", *pods, "--for=condition=Ready", "--timeout=90s")
         addresses = {pod["metadata"]["name"]: [a["ip"] for a in pod["status"].get("podIPs", [])] for pod in self.json("get", "pods")["items"]}
-        for path in pathlib.Path(self.state, "netns").iterdir():
-            pod = Namespace(path)
-            link = json.loads(pod.sh("ip -j addr show eth0"))[0]
-            for name in pods:
+        for pid in (pid for shim in self.shims() for pid in children_of(shim)):
+            try:
+                pod = Namespace(f"/proc/{pid}/ns/net")
+            except OSError:  # another pod has just ended
+                continue
+            link = next((link for link in json.loads(pod.sh("ip -j addr")) if link["ifname"] == "eth0"), {"addr_info": []})
+            for name in pods.keys() - self.pods.keys():
                 if addresses[name][0] in (a["local"] for a in link["addr_info"]):
                     pod.ip, pod.ip6, pod.mac = addresses[name][0], addresses[name][-1], link["address"]
                     pod.serve(name)
