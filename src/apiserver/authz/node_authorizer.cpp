@@ -168,6 +168,8 @@ bool NodeAuthorizer::applies_to(const std::string& node, const Attributes& a) {
   const std::string& kind = a.resource;
   if (a.group.empty()) return applies_to_core(node, a);
   if (a.group == "coordination.k8s.io") {
+    // Unread changes keep old versions of pods in memory, so read them with every heartbeat.
+    if (nodes_.contains(node)) refresh(node);
     return a.ns == kLeases && (a.name == node || (a.name.empty() && a.verb == "create"));
   }
   if (a.group == "storage.k8s.io") {
