@@ -131,8 +131,8 @@ export function Rows({ columns, rows, withNamespace, order, onOrder, open, empty
 
 const MAX_LOG_PODS = 30;
 const USAGE_COLUMNS: Column[] = [
-  { name: "CPU (m)", type: "integer", priority: 0, description: "CPU usage in millicores" },
-  { name: "Memory (Mi)", type: "integer", priority: 0, description: "Working set in mebibytes" },
+  { name: "CPU (m)", type: "integer", format: "", priority: 0, description: "CPU usage in millicores" },
+  { name: "Memory (Mi)", type: "integer", format: "", priority: 0, description: "Working set in mebibytes" },
 ];
 
 export function List(): JSX.Element {

@@ -49,12 +49,13 @@ def no_host_library_is_loaded():
         (home / "openssl.cnf").write_text(f"openssl_conf=a\n[a]\nproviders=b\n[b]\nc=c\n[c]\nmodule={library}\nactivate=1\n")
         (home / "skiff").write_bytes(pathlib.Path(cluster.skiff).read_bytes())
         (home / "skiff").chmod(0o755)
-        env = {"PATH": os.environ["PATH"], "HOME": directory, "LD_LIBRARY_PATH": directory, "OPENSSL_CONF": str(home / "openssl.cnf")}
+        env = {"PATH": os.environ["PATH"], "HOME": directory, "OPENSSL_CONF": str(home / "openssl.cnf")}
 
         def run(*words):
             """Runs a command as a user that /etc/passwd lacks."""
             script = 'mount --bind "$HOME/nsswitch.conf" /etc/nsswitch.conf && exec setpriv --reuid 23456 --regid 23456 --clear-groups "$@"'
-            return subprocess.run(["unshare", "--mount", "sh", "-c", script, "sh", *words], env=env, cwd=home, capture_output=True, text=True)
+            return subprocess.run(["unshare", "--mount", "sh", "-c", script, "sh", "env", f"LD_LIBRARY_PATH={home}", *words],
+                                  env=env, cwd=home, capture_output=True, text=True)
         run("getent", "passwd", "23456")
         check(loaded.exists(), "an ordinary program does not load the module, so this test proves nothing")
         loaded.unlink()
@@ -67,7 +68,8 @@ def no_host_library_is_loaded():
             run("./skiff", "down", "default")
         check(not loaded.exists(), "skiff has loaded a library of the host")
     symbols = output("nm", cluster.skiff + ".debug")
-    check(not re.search(r" (__libc_dlopen_mode|dlopen)$", symbols, re.M), "the binary contains a loader for shared libraries")
+    # The linker drops unused functions, so these exist only if the C library's calls are redirected to them.
+    check("__wrap_dlopen" in symbols and "__wrap___libc_dlopen_mode" in symbols, "the loaders for shared libraries are not replaced")
 
 
 raise SystemExit(harness.run_steps("hardening", [the_binary_is_a_static_pie, all_code_is_compiled_with_checks, no_host_library_is_loaded], cluster))
