@@ -133,6 +133,13 @@ nft::Batch anti_spoofing_table(const std::vector<Port>& ports) {
   batch.add_rule("forward", not_for_host(from_pod(Compare::eq))
                                 .verdict(kDrop)
                                 .comment("ARP and neighbor discovery do not reach other pods"));
+  batch.add_chain("output", nft::BaseChain{"filter", nft::Hook::output, nft::kPriorityRaw});
+  batch.add_rule("output",
+                 icmpv6(kRedirect, kRedirect)
+                     .meta(Meta::oifname, Reg{0})
+                     .compare(Compare::eq, Reg{0}, Bytes(kHostPrefix.begin(), kHostPrefix.end()))
+                     .verdict(kDrop)
+                     .comment("pods must not be redirected to a direct path"));
   for (const Port& port : ports) write_port(batch, port, true);
   return batch;
 }

@@ -213,6 +213,8 @@ Result<void> prepare_v6(const std::string& link) {
                                         "); remove IPv6 from --cluster-cidr and --service-cidr"};
   }
   SKIFF_CHECK(netlink::write_sysctl(base + "/accept_ra", "0"));
+  // The host cannot be told not to send IPv6 redirects, and pods have no direct path.
+  SKIFF_CHECK(netlink::write_sysctl(base + "/accept_redirects", "0"));
   // Our addresses are unique, so skip duplicate address detection.
   return netlink::write_sysctl(base + "/accept_dad", "0");
 }

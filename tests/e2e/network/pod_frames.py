@@ -95,6 +95,15 @@ def start():
     node.run_pods(attacker="attacker", victim="victim", web="web")
 
 
+def ipv6_stays_routed():
+    """The host answers forwarded packets with redirects to a direct path, which is closed."""
+    client = pods["victim"]
+    for setting in "true", "sysctl -w net.ipv6.conf.eth0.accept_redirects=1":
+        client.sh(setting)
+        for attempt in range(5):
+            check(client.get(pods["web"].ip6, timeout=10) == "web", f"connection {attempt}: " + client.sh("ip -6 route show cache"))
+
+
 def nothing_reaches_another_pod():
     me, victim, gateway = pods["attacker"], pods["victim"], gateway_mac()
     own_link, victim_link = link_local(me, "eth0"), link_local(victim, "eth0")
@@ -156,4 +165,4 @@ def traffic_cannot_be_redirected():
     check(not stolen, f"the attacker received traffic for {sorted(stolen)}")
 
 
-sys.exit(harness.run_steps("pod_frames", [start, nothing_reaches_another_pod, nothing_spoofed_reaches_the_host, traffic_cannot_be_redirected], node))
+sys.exit(harness.run_steps("pod_frames", [start, ipv6_stays_routed, nothing_reaches_another_pod, nothing_spoofed_reaches_the_host, traffic_cannot_be_redirected], node))
