@@ -39,8 +39,11 @@ std::uint64_t hash_value(const api::Value& value, bool is_metadata, std::uint64_
 
 }  // namespace
 
-std::uint64_t content_hash(const api::Value& object) {
-  return hash_value(object, false, kFnv64OffsetBasis);
+std::uint64_t write_fingerprint(std::string_view resource, const api::Object& target,
+                                const api::Value& content) {
+  const std::uint64_t identity = fnv1a_64(target.name(), fnv1a_64(target.ns(), fnv1a_64(resource)));
+  const std::uint64_t hash = hash_value(content, false, identity);
+  return (identity << 32U) | static_cast<std::uint32_t>(hash ^ (hash >> 32U));
 }
 
 KeyLimiter::Verdict KeyLimiter::record(const api::NamespacedName& key, const Reconcile& reconcile,
@@ -48,12 +51,15 @@ KeyLimiter::Verdict KeyLimiter::record(const api::NamespacedName& key, const Rec
   if (entries_.size() >= kMaxLimiterEntries) evict(now);
   Entry& e = entries_[key];
   e.total_refilled = std::max(e.total_refilled, now) + (reconcile.wrote ? kWriteCost : kReadCost);
-  if (reconcile.content && std::ranges::count(e.contents, *reconcile.content) > 0) {
-    e.repeats_refilled = std::max(e.repeats_refilled, now) + kRepeatCost;
-  } else if (reconcile.content) {
-    e.repeats_refilled = now;
+  if (const std::optional<std::uint64_t> content = reconcile.content) {
+    const auto same_target = [&](std::uint64_t other) { return other >> 32U == *content >> 32U; };
+    const auto previous = std::find_if(e.contents.rbegin(), e.contents.rend(), same_target);
+    const bool repeated = previous != e.contents.rend() && *previous == *content;
+    const bool is_new = std::erase(e.contents, *content) == 0;
+    if (repeated) e.repeats_refilled = std::max(e.repeats_refilled, now) + kRepeatCost;
+    if (is_new) e.repeats_refilled = now;
     if (e.contents.size() == kMaxContents) e.contents.erase(e.contents.begin());
-    e.contents.push_back(*reconcile.content);
+    e.contents.push_back(*content);
   }
   if (!reconcile.immediate_requeue) {
     e.immediate_since.reset();

@@ -1,8 +1,9 @@
 // Rate-limits the keys of a reconcile loop that do not converge.
 //
-// Each key has two token buckets. A reconcile whose writes repeat recent ones draws on a small one,
-// which new content refills: that stops a conflict with another controller quickly, and a rollout
-// never draws on it. Every reconcile draws on a large one, which bounds all other loops.
+// Each key has two token buckets. The small one stops a conflict with another client quickly: it is
+// drawn on by writing the same content to an object twice in a row, which is needed only if the first
+// write was reverted, and new content refills it. A status that alternates as it follows other
+// objects is no conflict. Every reconcile draws on the large one, which bounds all other loops.
 #pragma once
 
 #include <map>
@@ -14,14 +15,16 @@
 
 namespace skiff::client {
 
-// A hash of `object` without the fields that differ when the same content is written again.
-std::uint64_t content_hash(const api::Value& object);
+// Identifies a write or, without `content`, a deletion. The upper half hashes the target, and the
+// lower half the content without the fields that differ when it is written again. Combine with XOR.
+std::uint64_t write_fingerprint(std::string_view resource, const api::Object& target,
+                                const api::Value& content = api::Value());
 
 class KeyLimiter {
  public:
   struct Reconcile {
     bool wrote = false;                    // or failed, perhaps after a write
-    std::optional<std::uint64_t> content;  // of the writes
+    std::optional<std::uint64_t> content;  // write_fingerprint() of the writes
     bool immediate_requeue = false;        // without a write
   };
   struct Verdict {

@@ -5,7 +5,6 @@
 
 #include "key_limiter.hpp"
 #include "skiff/base/contain.hpp"
-#include "skiff/base/fnv.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/client/reflector.hpp"
 
@@ -196,12 +195,12 @@ std::int64_t revision_of(const api::Object& object) {
 
 void Outcome::wrote(const Informer& cache, const api::Object& written) {
   writes_.push_back({&cache, revision_of(written), {}, {}});
-  content_ += content_hash(written.root());
+  content_ ^= write_fingerprint(cache.ref().resource, written, written.root());
 }
 
 void Outcome::removed(const Informer& cache, const api::Object& removed) {
   writes_.push_back({&cache, 0, removed.key(), removed.uid()});
-  content_ += fnv1a_64(removed.name());
+  content_ ^= write_fingerprint(cache.ref().resource, removed);
 }
 
 bool Outcome::settled() const {

@@ -29,6 +29,8 @@ struct Rewriter final : client::Reconciler {
     if (!maps.get(key) || ++runs > 500'000) co_return outcome;
     if (const std::string value = next_value(runs); !value.empty()) {
       api::Value patch;
+      patch.member("data").set("value", "reverted");
+      if (reverted) (void)fake.patch_now(kTarget, patch);
       patch.member("data").set("value", value);
       outcome.wrote(maps, **fake.patch_now(kTarget, patch));
     }
@@ -51,6 +53,7 @@ struct Rewriter final : client::Reconciler {
   std::function<std::string(int)> next_value = [](int) { return ""; };
   std::optional<Duration> requeue_after;
   bool adds_own_key = false;
+  bool reverted = false;  // another client undoes each write
   int runs = 0;
   std::vector<std::string> incidents;
   client::WorkQueue* queue = nullptr;
@@ -66,9 +69,10 @@ const std::vector<std::string> kReported{"RateLimited v1/configmaps a/target"};
 
 }  // namespace
 
-TEST_CASE("a key that is rewritten with the same contents is limited and reported") {
+TEST_CASE("a key whose writes are reverted is limited and reported") {
   Rewriter r;
-  r.next_value = [](int run) { return std::to_string(run % 3); };
+  r.next_value = [](int) { return "wanted"; };
+  r.reverted = true;
   r.run(30s);
   CHECK(r.runs > 70);
   CHECK(r.runs < 100);
@@ -78,6 +82,14 @@ TEST_CASE("a key that is rewritten with the same contents is limited and reporte
 TEST_CASE("a long burst of writes that makes progress is not delayed") {
   Rewriter r;
   r.next_value = [](int run) { return run <= 3000 ? std::to_string(run) : ""; };
+  r.run(0s);
+  CHECK(r.runs > 3000);
+  CHECK(r.incidents.empty());
+}
+
+TEST_CASE("a long burst of alternating contents, as in a PodDisruptionBudget, is not delayed") {
+  Rewriter r;
+  r.next_value = [](int run) { return run <= 3000 ? std::to_string(run % 2) : ""; };
   r.run(0s);
   CHECK(r.runs > 3000);
   CHECK(r.incidents.empty());
