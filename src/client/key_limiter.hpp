@@ -1,9 +1,10 @@
 // Rate-limits the keys of a reconcile loop that do not converge.
 //
 // Each key has two token buckets. The small one stops a conflict with another client quickly: it is
-// drawn on by writing the same content to an object twice in a row, which is needed only if the first
-// write was reverted, and new content refills it. A status that alternates as it follows other
-// objects is no conflict. Every reconcile draws on the large one, which bounds all other loops.
+// drawn on by writing the same content to an object twice in a row, which is needed only if the
+// first write was reverted, and new content refills it. A status that alternates as it follows
+// other objects is no conflict. Every reconcile draws on the large one, which bounds all other
+// loops.
 #pragma once
 
 #include <map>
