@@ -90,10 +90,10 @@ TEST_CASE("offload: a step fails if it keeps more memory than its share") {
     AllocationLimit::charge(kBytes);
     AllocationLimit::refund(kBytes);
     AllocationLimit::charge(kBytes);
-  }));
+  }).has_value());
   const auto twice = [] { AllocationLimit::charge(2 * kBytes); };
   CHECK(offload(twice).error().code == Code::too_large);
-  CHECK(offload(twice, StepOutput::response));
+  CHECK(offload(twice, StepOutput::response).has_value());
   CHECK_NOTHROW(twice());
 }
 
@@ -101,7 +101,7 @@ TEST_CASE("offload: while memory is short, a large step is told to try again") {
   const std::vector<char> used(24U << 20U, 1);
   MemoryMonitor monitor([&] { return used.size(); });
   CHECK(MemoryMonitor::is_low());
-  CHECK(offload([] { AllocationLimit::charge(1000); }));
+  CHECK(offload([] { AllocationLimit::charge(1000); }).has_value());
   const auto large = [] { AllocationLimit::charge(1U << 20U); };
   CHECK(offload(large).error().code == Code::too_many_requests);
 }
