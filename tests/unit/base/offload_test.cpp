@@ -87,10 +87,10 @@ TEST_CASE("offload: flows take turns") {
 TEST_CASE("offload: a step fails if it keeps more memory than its share") {
   constexpr std::size_t kBytes = 100U << 20U;
   CHECK(offload([] {
-    AllocationLimit::charge(kBytes);
-    AllocationLimit::refund(kBytes);
-    AllocationLimit::charge(kBytes);
-  }).has_value());
+          AllocationLimit::charge(kBytes);
+          AllocationLimit::refund(kBytes);
+          AllocationLimit::charge(kBytes);
+        }).has_value());
   const auto twice = [] { AllocationLimit::charge(2 * kBytes); };
   CHECK(offload(twice).error().code == Code::too_large);
   CHECK(offload(twice, StepOutput::response).has_value());
