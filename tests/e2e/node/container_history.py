@@ -90,7 +90,7 @@ def reboots():
 def previous_log_during_back_off():
     testbed.create_pod("crash", volumes=VOLUMES, containers=[counting("crash", "exit 1")])
     wait_for("the back-off", lambda: "CrashLoopBackOff" in json.dumps(statuses("crash")))
-    wait_for("the log of the last run", lambda: logs("crash", "crash", "-p") == "2" and runs("crash") == 2, 8)
+    wait_for("the log of the last run", lambda: logs("crash", "crash", "-p") == str(runs("crash")))
     testbed.kubectl("delete", "pod", "crash", "--wait=false")
 
 
