@@ -19,6 +19,13 @@ constexpr Duration kBlocked = 2s;  // until it is looked whether another node ha
 
 bool ended(const api::Object& pod) { return api::is_pod_terminal(pod.root()); }
 
+std::set<std::string> volumes_in_use(const ObjectPtr& node) {
+  std::set<std::string> names;
+  if (!node) return names;
+  for (const Value& name : (*node)["status"]["volumesInUse"].items()) names.insert(name.as_string());
+  return names;
+}
+
 class AttachDetachController final : public LoopController {
  public:
   explicit AttachDetachController(Context context)
@@ -84,12 +91,8 @@ class AttachDetachController final : public LoopController {
     Outcome outcome;
     const ObjectPtr node = nodes_.get(key);
     const std::vector<ObjectPtr> present = attachments_.by_index(kByNode, key.name);
-    std::set<std::string> in_use;
-    if (node) {
-      for (const Value& v : (*node)["status"]["volumesInUse"].items()) in_use.insert(v.as_string());
-    }
     const std::vector<Attachable> desired = node ? desired_on(key.name) : std::vector<Attachable>();
-    const AttachmentPlan plan = plan_attachments(key.name, desired, present, in_use);
+    const AttachmentPlan plan = plan_attachments(key.name, desired, present, volumes_in_use(node));
     for (const Attachable& volume : plan.attach) {
       if (elsewhere(volume, key.name)) {
         outcome.requeue_after = kBlocked;
@@ -99,7 +102,15 @@ class AttachDetachController final : public LoopController {
       if (!created && created.error().code != Code::already_exists) co_return created.error();
       if (created) outcome.wrote(attachments_, **created);
     }
+    const Ref node_ref = resources::kNodes.at(key);
     for (const ObjectPtr& old : plan.detach) {
+      // The caches may not show yet that a new pod on this node has mounted the volume.
+      const Result<ObjectPtr> live = co_await context_.client->get(node_ref);
+      if (!live && live.error().code != Code::not_found) co_return live.error();
+      if (live && plan_attachments(key.name, {}, {&old, 1}, volumes_in_use(*live)).detach.empty()) {
+        outcome.requeue_after = kBlocked;
+        continue;
+      }
       const auto gone = co_await remove(kAttachments, old);
       if (!gone && gone.error().code != Code::not_found) co_return gone.error();
       if (gone) outcome.removed(attachments_, *old);

@@ -62,6 +62,12 @@ void __wrap__ZN5skiff12BlockingPoolC1Em(void* self, std::size_t) {
   __real__ZN5skiff12BlockingPoolC1Em(self, 0);
 }
 
+// The kubelet's only mounts here are optional, and a failed run would leave them on the host.
+int __wrap_mount(const char*, const char*, const char*, unsigned long, const void*) {
+  errno = EPERM;
+  return -1;
+}
+
 int __wrap_mkdir(const char* path, mode_t mode) {
   return fails(path) ? -1 : __real_mkdir(path, mode);
 }
