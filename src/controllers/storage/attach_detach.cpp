@@ -22,7 +22,8 @@ bool ended(const api::Object& pod) { return api::is_pod_terminal(pod.root()); }
 std::set<std::string> volumes_in_use(const ObjectPtr& node) {
   std::set<std::string> names;
   if (!node) return names;
-  for (const Value& name : (*node)["status"]["volumesInUse"].items()) names.insert(name.as_string());
+  for (const Value& name : (*node)["status"]["volumesInUse"].items())
+    names.insert(name.as_string());
   return names;
 }
 
