@@ -1,6 +1,7 @@
 #include "gc/owner_graph.hpp"
 
 #include <algorithm>
+#include <map>
 
 namespace skiff::controllers {
 
@@ -101,18 +102,22 @@ GcCandidates OwnerGraph::put(GraphNode node) {
   if (added) ++counts_[node.resource];
   const GraphNode old = std::exchange(it->second, std::move(node));
   const GraphNode& now = it->second;
+  const auto blocks_by_uid = [](const GraphNode& of) {
+    std::map<std::string_view, bool> blocks;
+    for (const OwnerReference& owner : of.owners) blocks.emplace(owner.uid, owner.blocks);
+    return blocks;
+  };
+  const auto before = blocks_by_uid(old), after = blocks_by_uid(now);
   for (const OwnerReference& owner : old.owners) {
-    const auto kept = std::ranges::find(now.owners, owner.uid, &OwnerReference::uid);
-    if (kept == now.owners.end()) {
+    const auto kept = after.find(owner.uid);
+    if (kept == after.end()) {
       unlink(uid, owner.uid, out);
-    } else if (owner.blocks && !kept->blocks) {
+    } else if (owner.blocks && !kept->second) {
       released(owner.uid, out);
     }
   }
   for (const OwnerReference& owner : now.owners) {
-    if (std::ranges::find(old.owners, owner.uid, &OwnerReference::uid) == old.owners.end()) {
-      link(now, owner, out);
-    }
+    if (!before.contains(owner.uid)) link(now, owner, out);
   }
   if (now.foreground && !old.foreground) {
     out.push_back({uid});

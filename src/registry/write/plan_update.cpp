@@ -92,13 +92,15 @@ bool migrates(const Call& call, const Plan& plan) {
 
 // Whether anything is left to do: the same document again is no write.
 bool is_unchanged(const Value& old, Plan& plan) {
-  if (!(plan.document == old)) return false;
-  if (plan.managed_fields &&
-      !api::equal_ignoring_timestamps(*plan.managed_fields, managed_fields_of(*plan.replaces))) {
-    return false;
-  }
-  plan.response = plan.replaces;
-  return true;
+  bool same = false;
+  // If memory is too short to compare them, the object counts as changed.
+  (void)offload([&] {
+    same = plan.document == old &&
+           (!plan.managed_fields || api::equal_ignoring_timestamps(
+                                        *plan.managed_fields, managed_fields_of(*plan.replaces)));
+  });
+  if (same) plan.response = plan.replaces;
+  return same;
 }
 
 Result<void> finish_update(Call& call, const Write&, Plan& plan) {
