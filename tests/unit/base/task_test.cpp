@@ -177,12 +177,12 @@ TEST_CASE("a cancelled caller receives the pool's result before it stops") {
   asio::io_context io;
   BlockingPool pool(2);
   TaskGroup group(io.get_executor());
-  std::atomic<bool> begun = false;
+  std::atomic<bool> begun = false, cancelled = false;
   bool handed_over = false, went_on = false;
   auto caller = [&]() -> Task<void> {
     auto work = [&] {
       begun = true;
-      std::this_thread::sleep_for(20ms);
+      while (!cancelled) std::this_thread::sleep_for(1ms);
       return 7;
     };
     handed_over = co_await pool.run(std::move(work)) == 7;
@@ -203,6 +203,7 @@ TEST_CASE("a cancelled caller receives the pool's result before it stops") {
   group.spawn("caller", caller());
   while (!begun) io.poll_one();
   group.cancel();
+  cancelled = true;
   io.run();
   CHECK(handed_over);
   CHECK_FALSE(went_on);
