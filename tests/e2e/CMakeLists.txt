@@ -1,14 +1,15 @@
-# End-to-end tests: real clients against the release binary. They run serially, because some measure
-# time or memory and some modify the host. Skipped tests print the reason.
+# End-to-end tests: real clients against the release binary. Each has its own network and mount
+# namespaces, data directory and cgroups, so they can run in parallel. Skipped tests print the reason.
 file(GLOB scripts CONFIGURE_DEPENDS */*.py)
 list(FILTER scripts EXCLUDE REGEX "/lib/[^/]*$")
 foreach(script IN LISTS scripts)
   get_filename_component(name ${script} NAME_WE)
   add_test(NAME e2e.${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run ${name})
-  set_tests_properties(e2e.${name} PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON)
+  set_tests_properties(e2e.${name} PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 600)
 endforeach()
-# Compiles client-go and controller-runtime first.
-set_tests_properties(e2e.client_libraries e2e.envtest_go e2e.sample_operator PROPERTIES TIMEOUT 1500)
+# These compile client-go and controller-runtime first, into a shared cache. They are the longest, so they start first.
+set_tests_properties(e2e.client_libraries e2e.envtest_go e2e.sample_operator
+  PROPERTIES TIMEOUT 1500 RESOURCE_LOCK go_cache COST 1000)
 # The same with the oldest kubectl that is still in common use.
 add_test(NAME e2e.kubectl_verbs_1.30 COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run kubectl_verbs)
-set_tests_properties(e2e.kubectl_verbs_1.30 PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 600 RUN_SERIAL ON ENVIRONMENT SKIFF_KUBECTL=1.30)
+set_tests_properties(e2e.kubectl_verbs_1.30 PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 600 ENVIRONMENT SKIFF_KUBECTL=1.30)
