@@ -40,7 +40,7 @@ def random_layer(rng, non_directories):
     """Entries in any order on a few names, so that they collide within the layer and with other layers.
 
     Tracks its own entries, and the `non_directories` of all layers, to avoid most of what containerd rejects."""
-    kinds, declared, entries = {}, set(), []
+    kinds, declared, declared_late, entries = {}, set(), False, []
 
     def path():
         return "/".join(rng.choices(NAMES, [8, 8, 4, 1, 1, 1, 1], k=rng.randint(1, 3)))
@@ -69,6 +69,7 @@ def random_layer(rng, non_directories):
             attributes = rng.choice([{}, {}, {"user.k": rng.randbytes(4)}, {"security.capability": NET_RAW}])
             entries.append(entry(spelled, rng.randbytes(rng.choice([0, 3, 512, 5000])), pax_headers=xattrs(attributes), **meta))
         elif kind == "directory":
+            declared_late = declared_late or (name in kinds and name not in declared)
             declared.add(name)
             meta["mode"] &= ~stat.S_ISGID
             entries.append(entry(spelled, type=tarfile.DIRTYPE, pax_headers=xattrs({"user.d": b"%d" % meta["mtime"]}), **meta))
@@ -90,7 +91,10 @@ def random_layer(rng, non_directories):
             non_directories.add(name)
             kinds = {other: what for other, what in kinds.items() if not other.startswith(name + "/")}
         kinds.update({**dict.fromkeys(parents, "directory"), name: kind})
-    data = layer(*entries, format=rng.choice([tarfile.PAX_FORMAT, tarfile.PAX_FORMAT, tarfile.GNU_FORMAT]))
+    tar_format = rng.choice([tarfile.PAX_FORMAT, tarfile.PAX_FORMAT, tarfile.GNU_FORMAT])
+    # A known difference: in containerd, a directory that is listed after its content also has the lower layer's attributes.
+    # With PAX, the directory's own attribute overwrites them.
+    data = layer(*entries, format=tarfile.PAX_FORMAT if declared_late else tar_format)
     return data + bytes(rng.choice([0, 0, 5120]))
 
 
