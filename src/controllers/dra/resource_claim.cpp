@@ -12,6 +12,7 @@ const Ref kTemplates{"resource.k8s.io", "v1", "resourceclaimtemplates"};
 constexpr const char* kEntryAnnotation = "resource.kubernetes.io/pod-claim-name";
 constexpr const char* kPodsByClaim = "device claim";
 constexpr const char* kPodsByTemplate = "device claim template";
+constexpr const char* kClaimsByConsumer = "uid of a consumer";
 constexpr const char* kClaimsByPod = "uid of the pod it was made for";
 
 bool has_claims(const api::Object& pod) {
@@ -311,7 +312,15 @@ class ResourceClaimController final : public LoopController {
   explicit ResourceClaimController(Context context)
       : LoopController(context),
         pods_(informer(resources::kPods)),
-        claims_(informer(kResourceClaims)) {}
+        claims_(informer(kResourceClaims)) {
+    claims_.add_index(kClaimsByConsumer, [](const api::Object& claim) {
+      std::vector<std::string> uids;
+      for (const Value& one : claim["status"]["reservedFor"].items()) {
+        uids.push_back(one["uid"].as_string());
+      }
+      return uids;
+    });
+  }
 
   std::string_view name() const override { return "resourceclaim-lifecycle"; }
 
@@ -319,10 +328,14 @@ class ResourceClaimController final : public LoopController {
     claims_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
       if (current) queue.add(current->key());
     });
-    pods_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    pods_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       const api::Object& pod = current ? *current : *previous;
       if (!has_claims(pod) || (current && !pod_done(pod))) return;
       for (const std::string& claim : claims_of(pod)) queue.add({pod.ns(), claim});
+      // The pod's status may name another claim by now than the one that is reserved for it.
+      for (const ObjectPtr& claim : claims_.by_index(kClaimsByConsumer, pod.uid())) {
+        queue.add(claim->key());
+      }
     });
   }
 
