@@ -1,6 +1,7 @@
 // Determines which Ingress and Gateway API settings the built-in proxy supports.
 #include "skiff/api/ingress_support.hpp"
 
+#include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::api {
@@ -73,9 +74,9 @@ bool annotation_may_restrict(std::string_view name, std::string_view value) {
 
 bool implements_rewrite(const Value& ingress, std::string_view target) {
   if (target.find('$') == std::string_view::npos) return true;
-  for (const Value& rule : ingress["spec"]["rules"].items()) {
-    for (const Value& path : rule["http"]["paths"].items()) {
-      if (!is_prefix_rewrite(path["path"].as_string(), target)) return false;
+  for (const auto rule : networkingv1::Ingress(ingress).spec().rules()) {
+    for (const auto path : rule.http().paths()) {
+      if (!is_prefix_rewrite(path.path(), target)) return false;
     }
   }
   return true;
@@ -120,10 +121,9 @@ std::string list_settings(const char* introduction, const std::set<std::string>&
 }  // namespace
 
 bool is_builtin_ingress(const Value& ingress, const ControllerOf& controller_of) {
-  std::string_view name = ingress["spec"]["ingressClassName"].as_string();
-  if (name.empty()) {
-    name = ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"].as_string();
-  }
+  const networkingv1::Ingress view(ingress);
+  std::string_view name = view.spec().ingress_class_name();
+  if (name.empty()) name = view.metadata().annotations()["kubernetes.io/ingress.class"];
   if (name.empty()) return false;
   const std::string_view controller = controller_of(name);
   if (!controller.empty()) return controller == kIngressController;
@@ -156,12 +156,13 @@ std::vector<std::string> UnsupportedSettings::warnings() const {
 
 UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
   UnsupportedSettings out;
-  for (const Member& annotation : ingress["metadata"]["annotations"].members()) {
+  const auto annotations = networkingv1::Ingress(ingress).metadata().annotations();
+  for (const Member& annotation : annotations.members()) {
     const std::string key(annotation.name);
     const std::string& value = annotation.value.as_string();
     if (key == kUseRegex || (key == kForceSslRedirect && (value == "true" || value == "false")) ||
         (key == kRewriteTarget && implements_rewrite(ingress, value)) ||
-        selects_one_port(ingress["metadata"]["annotations"], key)) {
+        selects_one_port(annotations.json(), key)) {
       continue;
     }
     const std::string lowered = lower(key);  // Traefik ignores case

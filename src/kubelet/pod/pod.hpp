@@ -9,6 +9,7 @@
 
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/object.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/seconds.hpp"
 
 namespace skiff::kubelet {
@@ -62,7 +63,9 @@ inline bool is_static_uid(std::string_view uid) {
   return uid.size() == kStaticUidLength && uid.find('-') == std::string_view::npos;
 }
 
-inline bool is_host_network(const Value& pod) { return pod["spec"]["hostNetwork"].as_bool(); }
+inline bool is_host_network(const Value& pod) {
+  return api::corev1::Pod(pod).spec().host_network();
+}
 
 // "web_default(uid)", as upstream's messages name pods.
 inline std::string pod_label(const Value& pod) {

@@ -8,6 +8,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 #include "volumes/csi_checkpoint.hpp"
+#include "volumes/layout.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
@@ -320,7 +321,7 @@ Task<Result<void>> CsiVolumes::stage(MountPtr mount, std::shared_ptr<CsiDriver> 
 
 Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> driver) {
   const ObjectPtr pod = mount->pod;
-  const std::int64_t group = (*pod)["spec"]["securityContext"]["fsGroup"].as_int(-1);
+  const std::int64_t group = fs_group_of(pod->root());
   const bool by_driver = group >= 0 && driver->has_capability(CsiCapability::mount_group);
   if (by_driver) mount->volume.use.mount_group = std::to_string(group);
   if (mount->pod_info) {
@@ -349,7 +350,8 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
     co_return Result<void>();
   }
   const bool always =
-      (*pod)["spec"]["securityContext"]["fsGroupChangePolicy"].as_string() != "OnRootMismatch";
+      api::corev1::Pod(pod->root()).spec().security_context().fs_group_change_policy() !=
+      api::corev1::PodFSGroupChangePolicy::kOnRootMismatch;
   auto own = [target, group, always] { return apply_fs_group(target, group, always); };
   co_return co_await env_.blocking->run(std::move(own));
 }

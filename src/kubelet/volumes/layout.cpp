@@ -78,7 +78,8 @@ bool is_unused_storage(const Value& pod, const Value& volume) {
 }
 
 std::int64_t fs_group_of(const Value& pod) {
-  return pod["spec"]["securityContext"]["fsGroup"].as_int(-1);
+  const auto context = api::corev1::Pod(pod).spec().security_context();
+  return context.has_fs_group() ? context.fs_group() : -1;
 }
 
 Result<void> link_volume(const std::string& path, const std::string& directory) {

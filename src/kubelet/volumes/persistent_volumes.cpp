@@ -88,7 +88,7 @@ Result<std::string> open_local(const Value& pod, const Value& spec, const std::s
   }
   // Skip running pods: databases, for example, depend on their file permissions.
   if (pod["status"]["phase"].as_string() == "Running") return path;
-  const std::int64_t group = pod["spec"]["securityContext"]["fsGroup"].as_int(-1);
+  const std::int64_t group = fs_group_of(pod);
   if (group >= 0) SKIFF_CHECK(apply_fs_group(std::filesystem::canonical(path, ec), group, false));
   return path;
 }

@@ -110,15 +110,18 @@ bool is_in_memory(const std::string& type) { return is_from_api(type) && type !=
 
 // If the spec sets a user or group, only they can read the token.
 VolumeFile token_file(const Value& pod, const std::string& token, int mode) {
-  const Value& context = pod["spec"]["securityContext"];
+  const auto spec = api::corev1::Pod(pod).spec();
+  const auto context = spec.security_context();
+  const std::int64_t pod_user = context.has_run_as_user() ? context.run_as_user() : -1;
   std::set<std::int64_t> users;
-  for (const char* list : {"initContainers", "containers"}) {
-    for (const Value& c : pod["spec"][list].items()) {
-      users.insert(c["securityContext"]["runAsUser"].as_int(context["runAsUser"].as_int(-1)));
+  for (const auto containers : {spec.init_containers(), spec.containers()}) {
+    for (const auto container : containers) {
+      const auto own = container.security_context();
+      users.insert(own.has_run_as_user() ? own.run_as_user() : pod_user);
     }
   }
   const std::int64_t owner = users.size() == 1 ? *users.begin() : -1;
-  return {token, owner >= 0 || context.has("fsGroup") ? 0600 : mode, owner};
+  return {token, owner >= 0 || context.has_fs_group() ? 0600 : mode, owner};
 }
 
 Duration wall_offset(const Clock& clock) {

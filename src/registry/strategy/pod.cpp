@@ -2,6 +2,7 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "errors.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/views/core.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::pods {
@@ -17,18 +18,18 @@ Value apparmor_field(std::string_view annotation) {
       {{"type", "Localhost"}, {"localhostProfile", annotation.substr(kLocal.size())}});
 }
 
-// Annotations of old manifests become the fields that took their place (KEP-24).
+// Converts the deprecated AppArmor annotations to appArmorProfile fields (KEP-24).
 void adopt_apparmor(Call& call, Value& doc) {
   const Value annotations = doc["metadata"]["annotations"];
-  const Value of_pod = doc["spec"]["securityContext"]["appArmorProfile"];
+  const Value of_pod = api::corev1::Pod(doc).spec().security_context().app_armor_profile().json();
   for (const char* list : {"initContainers", "containers"}) {
     Value* containers = doc.member("spec").find(list);
     if (containers == nullptr) continue;
     for (Value& c : containers->mutable_items()) {
-      const std::string key =
-          "container.apparmor.security.beta.kubernetes.io/" + c["name"].as_string();
+      const api::corev1::Container container(c);
+      const std::string key = "container.apparmor.security.beta.kubernetes.io/" + container.name();
       const Value* annotation = annotations.find(key);
-      if (annotation == nullptr || c["securityContext"]["appArmorProfile"].is_object()) continue;
+      if (annotation == nullptr || container.security_context().has_app_armor_profile()) continue;
       Value field = apparmor_field(annotation->as_string());
       if (field.is_object() && field == of_pod) continue;
       call.warn("metadata.annotations[" + key +
