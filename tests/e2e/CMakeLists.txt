@@ -10,6 +10,8 @@ endforeach()
 # These compile client-go and controller-runtime first, into a shared cache. They are the longest, so they start first.
 set_tests_properties(e2e.client_libraries e2e.envtest_go e2e.sample_operator
   PROPERTIES TIMEOUT 1500 RESOURCE_LOCK go_cache COST 1000)
+# It must complete thousands of TLS handshakes within the server's timeout for a first request.
+set_tests_properties(e2e.anonymous_memory PROPERTIES RUN_SERIAL ON)
 # The same with the oldest kubectl that is still in common use.
 add_test(NAME e2e.kubectl_verbs_1.30 COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run kubectl_verbs)
 set_tests_properties(e2e.kubectl_verbs_1.30 PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT 600 ENVIRONMENT SKIFF_KUBECTL=1.30)

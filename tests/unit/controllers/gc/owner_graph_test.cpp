@@ -76,7 +76,8 @@ TEST_CASE("a relist detects deletions that the watch missed") {
   graph.verified("set1", 3);
   graph.verified("set2", 3);
   CHECK(graph.replace(3, {"set2"}) == of({"pod1"}));
-  CHECK(graph.replace(7, {"pod1"}).empty());
+  // Every relist rechecks the dependents of owners that are not known to exist.
+  CHECK(graph.replace(7, {"pod1"}) == of({"pod1"}));
   CHECK(graph.find("pod2") == nullptr);
   CHECK(graph.has_any(7));
 }
