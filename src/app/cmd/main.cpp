@@ -1,5 +1,6 @@
 // The entry point: selects a command by the first argument or by the executable's name.
 #include <nss.h>
+#include <openssl/crypto.h>
 
 #include <cstdio>
 #include <cstring>
@@ -169,6 +170,8 @@ int main(int argc, char** argv) {
   // These two are built into the C library.
   __nss_configure_lookup("passwd", "files");
   __nss_configure_lookup("hosts", "files dns");
+  // The first use of OpenSSL would load the host's openssl.cnf, which can require such modules too.
+  OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, nullptr);
   if (argc > 1 && std::strcmp(argv[1], "unpack-layer") == 0) {
     return skiff::runtime::unpack_main(argc - 1, argv + 1);
   }

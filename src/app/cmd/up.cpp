@@ -239,7 +239,9 @@ std::string unavailable_features() {
   std::string out = "Rootless mode: CPU and memory limits are not enforced";
   // See find_id_mappings(): without a range of its own, the cluster has no user but this one.
   if (find_id_mappings().count == 0) {
-    out += ", and pods can only run as UID 0 (install the uidmap package for other UIDs)";
+    out +=
+        ", and pods can only run as UID 0 (other UIDs need the uidmap package and ranges in "
+        "/etc/subuid and /etc/subgid)";
   }
   return out + ".\n";
 }

@@ -5,7 +5,6 @@
 #include <linux/sched.h>
 #include <netinet/in.h>
 #include <poll.h>
-#include <pwd.h>
 #include <sched.h>
 #include <spawn.h>
 #include <sys/mount.h>
@@ -22,6 +21,8 @@
 
 #include "localcluster/machine.hpp"
 #include "localcluster/syn_gate.hpp"
+#include "localcluster/user.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/linux/nftables.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -51,19 +52,39 @@ int run_program(std::vector<std::string> words) {
   return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
 }
 
+struct IdRange {
+  std::int64_t first = 0;
+  std::int64_t count = 0;
+};
+
+// The user's first range in a file of NAME-OR-UID:FIRST:COUNT lines (subuid(5)); empty if it has
+// none.
+IdRange subordinate_ids(const char* path, const LocalUser& user) {
+  std::ifstream file(path);
+  for (std::string line; std::getline(file, line);) {
+    std::string_view rest = line;
+    const std::string_view owner = next_token(rest, ':');
+    if (owner != user.name && owner != std::to_string(user.uid)) continue;
+    const std::string first(next_token(rest, ':')), count(rest);
+    return {std::atoll(first.c_str()), std::atoll(count.c_str())};
+  }
+  return {};
+}
+
 Result<void> map_users(pid_t pid, const IdMappings& users) {
   const std::string process = "/proc/" + std::to_string(pid);
   const auto uid = std::to_string(::geteuid());
   const auto gid = std::to_string(::getegid());
   if (users.count > 0) {
-    const std::vector<std::string> rest = {"1", "1", std::to_string(users.first),
-                                           std::to_string(users.count)};
-    std::vector<std::string> u = {"/usr/bin/newuidmap", std::to_string(pid), "0", uid};
-    std::vector<std::string> g = {"/usr/bin/newgidmap", std::to_string(pid), "0", gid};
-    u.insert(u.end(), rest.begin(), rest.end());
-    g.insert(g.end(), rest.begin(), rest.end());
-    if (run_program(std::move(u)) == 0 && run_program(std::move(g)) == 0) return {};
-    return Error{Code::forbidden, "newuidmap rejected this user's range from /etc/subuid"};
+    const auto map = [&](const std::string& program, const std::string& own, std::int64_t first) {
+      return run_program({"/usr/bin/" + program, std::to_string(pid), "0", own, "1", "1",
+                          std::to_string(first), std::to_string(users.count)}) == 0;
+    };
+    if (!map("newuidmap", uid, users.first_uid))
+      return Error{Code::forbidden, "newuidmap rejected this user's range from /etc/subuid"};
+    if (!map("newgidmap", gid, users.first_gid))
+      return Error{Code::forbidden, "newgidmap rejected this user's range from /etc/subgid"};
+    return {};
   }
   sys::System& system = sys::real_system();
   int r = system.write_file((process + "/setgroups").c_str(), "deny");
@@ -374,19 +395,13 @@ IdMappings find_id_mappings() {
   if (!users.own || !have_program("/usr/bin/newuidmap") || !have_program("/usr/bin/newgidmap")) {
     return users;
   }
-  const passwd* me = ::getpwuid(::geteuid());
-  const std::string number = std::to_string(::geteuid());
-  std::ifstream file("/etc/subuid");  // NAME-OR-UID:FIRST:COUNT, subuid(5)
-  for (std::string line; std::getline(file, line);) {
-    const std::size_t one = line.find(':');
-    const std::size_t two = line.find(':', one + 1);
-    if (one == std::string::npos || two == std::string::npos) continue;
-    const std::string who = line.substr(0, one);
-    if (who != number && (me == nullptr || who != me->pw_name)) continue;
-    users.first = std::atoll(line.c_str() + one + 1);
-    users.count = std::atoll(line.c_str() + two + 1);
-    break;
-  }
+  const std::optional<LocalUser> user = user_by_id(::geteuid());
+  if (!user) return users;  // newuidmap refuses a user without a name
+  const IdRange uids = subordinate_ids("/etc/subuid", *user);
+  const IdRange gids = subordinate_ids("/etc/subgid", *user);
+  users.first_uid = uids.first;
+  users.first_gid = gids.first;
+  users.count = std::min(uids.count, gids.count);
   return users;
 }
 

@@ -56,11 +56,12 @@ Result<void> send_init_message(int fd, const InitMessage& message);
 // exited.
 Result<InitMessage> receive_init_message(int fd);
 
-// The UID mapping of the user namespace. Clusters started by root have none.
+// The UID and GID mappings of the user namespace. Clusters started by root have none.
 struct IdMappings {
   bool own = false;
-  std::int64_t first = 0;  // start of the /etc/subuid range mapped to UIDs 1 and up
-  std::int64_t count = 0;  // 0: only the caller is mapped, as root
+  std::int64_t first_uid = 0;  // start of the /etc/subuid range mapped to UIDs 1 and up
+  std::int64_t first_gid = 0;  // the same for /etc/subgid
+  std::int64_t count = 0;      // 0: only the caller is mapped, as root
 };
 IdMappings find_id_mappings();
 

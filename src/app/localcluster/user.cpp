@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "skiff/base/text.hpp"
+#include "skiff/linux/program.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::app {
@@ -32,7 +33,7 @@ std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid) {
       line.remove_prefix(colon + 1);
     }
     if (fields.size() != kFields || fields[2] != std::to_string(uid)) continue;
-    return LocalUser{uid, static_cast<gid_t>(std::atoi(fields[3].c_str())), fields[5]};
+    return LocalUser{uid, static_cast<gid_t>(std::atoi(fields[3].c_str())), fields[5], fields[0]};
   }
   return std::nullopt;
 }
@@ -43,7 +44,15 @@ std::optional<LocalUser> sudo_user() {
   return user_by_id(static_cast<uid_t>(std::atoi(uid)));
 }
 
-std::optional<LocalUser> user_by_id(uid_t uid) { return find_user(read("/etc/passwd"), uid); }
+std::optional<LocalUser> user_by_id(uid_t uid) {
+  if (auto user = find_user(read("/etc/passwd"), uid)) return user;
+  // A static executable cannot load NSS modules itself.
+  sys::Program getent;
+  getent.words = {"/usr/bin/getent", "passwd", std::to_string(uid)};
+  getent.limit = 10s;
+  const auto entry = sys::run_program(getent);
+  return entry ? find_user(entry->output, uid) : std::nullopt;
+}
 
 std::string variable(const char* name) {
   const char* value = std::getenv(name);

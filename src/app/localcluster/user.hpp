@@ -14,11 +14,13 @@ struct LocalUser {
   uid_t uid = 0;
   gid_t gid = 0;
   std::string home;
+  std::string name;
 };
 
 // The user with this number in the text of /etc/passwd (passwd(5)).
 std::optional<LocalUser> find_user(std::string_view passwd, uid_t uid);
 
+// Looks in /etc/passwd, then asks getent for users from LDAP, SSSD or systemd-homed. Blocks.
 std::optional<LocalUser> user_by_id(uid_t uid);
 
 // The value of an environment variable; "" if it is not set.

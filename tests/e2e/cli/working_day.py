@@ -96,7 +96,7 @@ class Developer(LocalCluster):
         self.env.update(XDG_RUNTIME_DIR=str(self.home / "run"), STORAGE_DRIVER="vfs", BUILDAH_ISOLATION="chroot")
         del self.env["XDG_DATA_HOME"]
         self.cluster = self.home / ".local/share/skiff/clusters/shop"
-        for name, line in (("passwd", f"dev:x:{UID}:{UID}::{self.home}:/bin/sh"), ("subuid", "dev:3000000:65536"), ("subgid", "dev:3000000:65536")):
+        for name, line in (("passwd", f"dev:x:{UID}:{UID}::{self.home}:/bin/sh"), ("subuid", "dev:3000000:65536"), ("subgid", "dev:4000000:65536")):
             self.write(f"etc/{name}", harness.text_of(f"/etc/{name}") + line + "\n")
             subprocess.run(["mount", "--bind", self.home / "etc" / name, f"/etc/{name}"], check=True)
         (self.home / "run").mkdir(0o700)

@@ -43,30 +43,42 @@ def no_host_library_is_loaded():
         home = pathlib.Path(directory)
         home.chmod(0o777)
         loaded, library = home / "loaded", home / "libnss_canary.so.2"
-        source = f'#include <fcntl.h>\n__attribute__((constructor)) static void f(void) {{ creat("{loaded}", 0666); }}\n'
+        source = f"""#include <fcntl.h>
+            #include <unistd.h>
+            __attribute__((constructor)) static void record_program(void) {{
+              char path[4096];
+              write(open("{loaded}", O_CREAT | O_WRONLY | O_APPEND, 0666), path, readlink("/proc/self/exe", path, sizeof path));
+            }}"""
         subprocess.run(["gcc", "-shared", "-fPIC", "-x", "c", "-", "-o", library], input=source, text=True, check=True)
         (home / "nsswitch.conf").write_text("".join(f"{name}: canary files\n" for name in ("passwd", "group", "hosts", "services")))
-        (home / "openssl.cnf").write_text(f"openssl_conf=a\n[a]\nproviders=b\n[b]\nc=c\n[c]\nmodule={library}\nactivate=1\n")
+        (home / "openssl.cnf").write_text(f"openssl_conf=a\n[a]\nproviders=b\nalg_section=d\n[b]\nc=c\n[c]\nmodule={library}\nactivate=1\n"
+                                          "[d]\ndefault_properties=fips=yes\n")
+        for name in ("subuid", "subgid"):  # newuidmap refuses these, because the user has no name
+            (home / name).write_text("23456:300000:65536\n")
+        harness.docker_archive(home / "image.tar", "example:1", ["true"])
         (home / "skiff").write_bytes(pathlib.Path(cluster.skiff).read_bytes())
         (home / "skiff").chmod(0o755)
-        env = {"PATH": os.environ["PATH"], "HOME": directory, "OPENSSL_CONF": str(home / "openssl.cnf")}
+        env = {"PATH": os.environ["PATH"], "HOME": directory}
 
         def run(*words):
             """Runs a command as a user that /etc/passwd lacks."""
-            script = 'mount --bind "$HOME/nsswitch.conf" /etc/nsswitch.conf && exec setpriv --reuid 23456 --regid 23456 --clear-groups "$@"'
+            script = """set -e; for file in nsswitch.conf subuid subgid ssl/openssl.cnf; do mount --bind "${file##*/}" /etc/$file; done
+                exec setpriv --reuid 23456 --regid 23456 --clear-groups "$@" """
             return subprocess.run(["unshare", "--mount", "sh", "-c", script, "sh", "env", f"LD_LIBRARY_PATH={home}", *words],
                                   env=env, cwd=home, capture_output=True, text=True)
         run("getent", "passwd", "23456")
-        check(loaded.exists(), "an ordinary program does not load the module, so this test proves nothing")
-        loaded.unlink()
+        check("/getent" in harness.text_of(loaded), "an ordinary program does not load the module, so this test proves nothing")
         try:
             up = run("./skiff", "up")
             check(up.returncode == 0, f"skiff up: exit code {up.returncode}: {up.stderr}")
-            lookup = run("./skiff", "agent", "--server", "https://absent.invalid:6443", "--token", "invalid")
-            check(lookup.returncode == 1, f"skiff agent: exit code {lookup.returncode}: {lookup.stderr}")
+            imported = run("./skiff", "image", "import", "image.tar")
+            check(imported.returncode == 0, f"skiff image import: exit code {imported.returncode}: {imported.stderr}")
+            (home / "absent").write_text((home / ".kube/config").read_text().replace("127.0.0.1", "absent.invalid"))
+            lookup = run("./skiff", "kubectl", "--kubeconfig", "absent", "get", "nodes")
+            check(lookup.returncode == 1 and "failed to resolve" in lookup.stderr, f"exit code {lookup.returncode}: {lookup.stderr}")
         finally:
             run("./skiff", "down", "default")
-        check(not loaded.exists(), "skiff has loaded a library of the host")
+        check("/skiff" not in loaded.read_text(), "skiff has loaded a library of the host")
     symbols = output("nm", cluster.skiff + ".debug")
     # The linker drops unused functions, so these exist only if the C library's calls are redirected to them.
     check("__wrap_dlopen" in symbols and "__wrap___libc_dlopen_mode" in symbols, "the loaders for shared libraries are not replaced")
