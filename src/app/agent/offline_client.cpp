@@ -107,7 +107,7 @@ class OfflineClient::OfflineWatch final : public client::WatchStream {
       if (!events.empty()) co_return events;
       co_await client_.changed_.wait();
     }
-    co_return Error{Code::expired, "a server is reachable again"};
+    co_return Error{Code::expired, "the offline watch ended because a server is reachable again"};
   }
 
  private:

@@ -190,7 +190,8 @@ void add_access_flags(kubectl::Flags& f, AccessOptions& o) {
   f.add("disable-admission-plugins", &o.disabled_admission, "NAME,...",
         "default admission plugins to disable");
   f.add("admission-control-config-file", &o.admission_config, "FILE",
-        "AdmissionConfiguration file with admission plugin settings and exemptions");
+        "AdmissionConfiguration file with admission plugin settings, such as Pod Security defaults "
+        "and exemptions");
   add_audit_flags(f, o.access.audit);
   add_oidc_flags(f, o);
   add_other_flags(f, o);

@@ -127,7 +127,8 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
         "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
   f.add("disable", &o.disable, "COMPONENT,...",
         "components to disable: scheduler, controllers, kubelet, network, proxy, dns (or coredns), "
-        "ingress (or traefik), helm, servicelb, local-storage, metrics-server, network-policy");
+        "ingress (or traefik), helm, servicelb, local-storage, metrics-server, network-policy "
+        "(NetworkPolicy enforcement)");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("API server");
@@ -180,7 +181,8 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
         "YAML configuration file whose keys are flag names without the leading dashes; "
         "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
   f.add("disable", &o.disable, "COMPONENT,...",
-        "components to disable: network, proxy, dns, ingress, network-policy");
+        "components to disable: network, proxy, dns, ingress, network-policy (NetworkPolicy "
+        "enforcement)");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("Node");

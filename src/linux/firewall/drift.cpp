@@ -170,7 +170,9 @@ Result<std::uint32_t> RulesetWatcher::generation() {
     SKIFF_TRY(socket_, netlink::open_socket(netlink::Protocol::netfilter));
   }
   SKIFF_TRY(const auto messages, query(*socket_, {.type = NFT_MSG_GETGEN}));
-  if (messages.empty()) return Error{Code::internal, "the netlink response contains no generation"};
+  if (messages.empty())
+    return Error{Code::internal,
+                 "failed to read the nftables ruleset generation: empty netlink response"};
   return Attributes::of_message(messages.front().payload).number(NFTA_GEN_ID);
 }
 

@@ -315,6 +315,7 @@ bool Shim::write_record(const Container& c, const char* name, bool ended) const 
   }
   text += "\n";
   std::string path = c.directory + "/" + name;
+  // Not synced: the state directory describes processes and does not outlive a reboot.
   std::string temporary = path + ".tmp";
   UniqueFd fd(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
   if (!fd) return false;
