@@ -62,6 +62,7 @@ bool has_costly_items(const Type& type, std::string_view field) {
       {".LabelSelector", "matchExpressions"},
       {".NodeSelector", "nodeSelectorTerms"},
       {".NodeSelectorTerm", "matchExpressions"},
+      {".HTTPGetAction", "httpHeaders"},
       {".NodeSpec", "taints"},
       {".Scheduling", "tolerations"},
       {".LimitRangeSpec", "limits"},
