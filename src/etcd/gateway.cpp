@@ -194,7 +194,7 @@ Task<Gateway::Attempt> Gateway::attempt(std::string path, std::string body, Dura
   metrics_.sent.add(static_cast<double>(body.size()));
   Attempt out = co_await attempt_once(std::move(path), std::move(body), limit);
   kind.seconds.observe(seconds_of(env_.clock->now() - begun));
-  if (!out.answer) kind.failures.add();
+  if (!out.response) kind.failures.add();
   co_return out;
 }
 
@@ -210,20 +210,20 @@ Task<Gateway::Attempt> Gateway::attempt_once(std::string path, std::string body,
   }
   http::ClientRequest request = request_to(path, std::move(body));
   request.timeout = limit;
-  auto answer = co_await client_.request(std::move(request));
-  if (!answer) {
-    out.rejection = unreachable(answer.error());
+  auto response = co_await client_.request(std::move(request));
+  if (!response) {
+    out.rejection = unreachable(response.error());
     out.transport = out.rejection.transient;
     co_return out;
   }
-  metrics_.received.add(static_cast<double>(answer->body.size()));
-  if (answer->status != 200) {
-    out.rejection = rpc_error_of(answer->status, answer->body);
+  metrics_.received.add(static_cast<double>(response->body.size()));
+  if (response->status != 200) {
+    out.rejection = rpc_error_of(response->status, response->body);
     co_return out;
   }
-  auto value = parse_reply(answer->body);
+  auto value = parse_reply(response->body);
   if (value) {
-    out.answer = std::move(*value);
+    out.response = std::move(*value);
   } else {
     out.rejection = {value.error()};
   }
@@ -240,7 +240,7 @@ Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string 
     const std::size_t requested = at_;
     const Duration left = std::max<Duration>(deadline - env_.clock->now(), 1ms);
     Attempt one = co_await attempt(path, body, left);
-    if (one.answer) co_return std::move(*one.answer);
+    if (one.response) co_return std::move(*one.response);
     const Error error = annotate(one.rejection.error, "etcd at " + options_.endpoints[requested]);
     if (error.code == Code::unauthorized && !renewed && !token_.empty()) {
       renewed = true;

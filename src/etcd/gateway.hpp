@@ -85,7 +85,7 @@ class Gateway {
 
  private:
   struct Attempt {
-    std::optional<api::Value> answer;
+    std::optional<api::Value> response;
     RpcError rejection;
     bool transport = false;  // no response from etcd was received
   };

@@ -15,7 +15,7 @@ namespace skiff::etcd {
 
 using store::Revision;
 
-inline constexpr std::size_t kMaxResponse = 64U << 20U;  // one answer, or one message of a stream
+inline constexpr std::size_t kMaxResponse = 64U << 20U;  // one response, or one message of a stream
 
 struct KeyValue {
   std::string key;
@@ -83,7 +83,7 @@ struct WatchResponse {
   std::string reason;
   std::vector<WatchEvent> events;
 };
-// One line of a watch's answer; the error of an `{"error":...}` line is what rpc_error_of() says.
+// One line of a watch's response; the error of an `{"error":...}` line is what rpc_error_of() says.
 Result<WatchResponse> read_watch(std::string_view line);
 
 struct RpcError {

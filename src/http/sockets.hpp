@@ -22,7 +22,7 @@ Result<Listener> listen_on(const std::string& address, std::uint16_t port,
 // Adopts a socket that is already listening.
 Result<Listener> taken_over(int fd);
 
-// The next waiting connection; -1 and errno when there is none or on trouble.
+// The next waiting connection; -1 and errno when there is none or on an error.
 int accept_one(int listener) noexcept;
 
 ConnectionInfo addresses_of(int fd);

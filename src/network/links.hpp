@@ -55,13 +55,13 @@ struct VethConfig {
 // Connects a pod. Leaves nothing behind when it fails.
 Result<void> attach_veth(const VethConfig& attach_veth);
 // Whether the namespace holds the address on eth0 and the host's end is there.
-bool is_attached(const VethConfig& plug);
+bool is_attached(const VethConfig& veth);
 // Returns true once the host-side veth forwards packets. The kernel enables a bridge port
 // asynchronously.
 bool passes(const std::string& host_interface);
 // Returns true once the IPv6 addresses of the pod and its gateway are usable. Neighbor discovery
 // before then fails and costs a one-second delay.
-bool settled(const VethConfig& plug);
-Result<void> detach_veth(const VethConfig& plug);
+bool settled(const VethConfig& veth);
+Result<void> detach_veth(const VethConfig& veth);
 
 }  // namespace skiff::network

@@ -37,16 +37,16 @@ struct Network::State {
 
   VethConfig veth_config_for(const std::string& pod_id, const PodAddress& address,
                              std::string netns) const {
-    VethConfig plug;
-    plug.owner = {address.all(), pod_id, 0};
-    for (const AddressPool& pool : pools) plug.gateways.push_back(pool.gateway());
-    plug.host_interface = address.host_interface;
-    plug.netns_path = std::move(netns);
-    plug.bridge = bridge.index;
-    plug.bridge_name = options.bridge;
-    plug.mtu = bridge.mtu;
-    plug.guarded = bridge.guarded;
-    return plug;
+    VethConfig veth;
+    veth.owner = {address.all(), pod_id, 0};
+    for (const AddressPool& pool : pools) veth.gateways.push_back(pool.gateway());
+    veth.host_interface = address.host_interface;
+    veth.netns_path = std::move(netns);
+    veth.bridge = bridge.index;
+    veth.bridge_name = options.bridge;
+    veth.mtu = bridge.mtu;
+    veth.guarded = bridge.guarded;
+    return veth;
   }
 
   AddressPool* pool_of(const IpAddress& address) {
@@ -325,8 +325,8 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   if (known != state->pods.end()) {
     const PodAddress address = known->second;
     const VethConfig p = state->veth_config_for(pod_id, address, sandbox.netns_path);
-    auto look = [p] { return is_attached(p); };
-    if (co_await state->env.blocking->run(std::move(look))) co_return address;
+    auto inspect = [p] { return is_attached(p); };
+    if (co_await state->env.blocking->run(std::move(inspect))) co_return address;
     // The veth pair is incomplete or belongs to a deleted namespace.
     auto remove = [p] { return detach_veth(p); };
     auto removed = co_await state->env.blocking->run(std::move(remove));
@@ -347,9 +347,9 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     state->forget(pod_id);
     co_return annotate(result.error(), "failed to attach pod " + pod_id);
   }
-  auto look = [p] { return passes(p.host_interface) && settled(p); };
+  auto inspect = [p] { return passes(p.host_interface) && settled(p); };
   for (Duration waited{}; waited < kLinkTimeout; waited += kLinkDelay) {
-    if (co_await state->env.blocking->run(look)) break;
+    if (co_await state->env.blocking->run(inspect)) break;
     co_await state->env.clock->sleep_for(kLinkDelay);
   }
   co_return address;

@@ -144,7 +144,7 @@ struct RouteController::State {
     co_await nodes.wait_synced();
     for (;;) {
       changed = false;
-      const bool done = co_await look();
+      const bool done = co_await reconcile_once();
       if (!done) {
         co_await env.clock->sleep_for(kRetry);
         continue;
@@ -153,7 +153,7 @@ struct RouteController::State {
     }
   }
 
-  Task<bool> look() {
+  Task<bool> reconcile_once() {
     std::vector<ObjectPtr> all;
     for (const auto& [key, node] : nodes.all()) all.push_back(node);
     const LocalNode here{options.bridge, options.tunnel, local_cidrs(all, options)};

@@ -99,7 +99,7 @@ class Cipher {
     SKIFF_ENSURE(encrypts_ && run(nonce, text, out), "encryption failed");
     must(EVP_CIPHER_CTX_ctrl(context_.get(), EVP_CTRL_AEAD_GET_TAG, kTag, raw(out) + text.size()) ==
              1,
-         "seal");
+         "encrypt");
     return out;
   }
 

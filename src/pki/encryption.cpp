@@ -190,12 +190,12 @@ std::string EncryptionKeys::encrypt(Random& random, std::string_view name,
   authenticate(context.get(), std::string_view(out).substr(0, 1 + kIdBytes), name, true);
   int n = 0;
   must(EVP_EncryptUpdate(context.get(), data + kHeaderBytes, &n, bytes(value), length(value)) == 1,
-       "seal");
+       "encrypt");
   int rest = 0;
-  must(EVP_EncryptFinal_ex(context.get(), data + kHeaderBytes + n, &rest) == 1, "seal");
+  must(EVP_EncryptFinal_ex(context.get(), data + kHeaderBytes + n, &rest) == 1, "encrypt");
   must(EVP_CIPHER_CTX_ctrl(context.get(), EVP_CTRL_GCM_GET_TAG, kTagBytes,
                            data + kHeaderBytes + value.size()) == 1,
-       "seal");
+       "encrypt");
   return out;
 }
 

@@ -76,7 +76,7 @@ function Changes({ changeLog, noise, named }: { changeLog: ChangeLog; noise: boo
     [changeLog, noise],
   );
   const close = () => (undoing.value = null);
-  const asked = undoing.value;
+  const pendingUndo = undoing.value;
   return (
     <div class="changes">
       {changes.map((c) => (
@@ -107,12 +107,12 @@ function Changes({ changeLog, noise, named }: { changeLog: ChangeLog; noise: boo
         </article>
       ))}
       {!changes.length && <Empty>No changes since revision {changeLog.compacted}, the oldest retained revision.</Empty>}
-      {asked && (
+      {pendingUndo && (
         <Undo
-          resource={resourceName(asked.change)}
-          name={asked.change.name}
-          namespace={asked.change.namespace}
-          revision={asked.revision}
+          resource={resourceName(pendingUndo.change)}
+          name={pendingUndo.change.name}
+          namespace={pendingUndo.change.namespace}
+          revision={pendingUndo.revision}
           close={close}
         />
       )}

@@ -248,11 +248,11 @@ export class ClusterMap {
   private drawTile(t: Tile): void {
     const c = this.context;
     const p = this.palette;
-    const trouble = t.node && (!t.node.ready || t.node.cordoned);
+    const unavailable = t.node && (!t.node.ready || t.node.cordoned);
     this.box({ x: t.x + 0.5, y: t.y + 0.5, w: t.w - 1, h: t.h - 1 }, 9);
     c.fillStyle = p.panel;
     c.fill();
-    c.strokeStyle = trouble ? p.tones[t.node!.ready ? "wait" : "bad"].dot : p.line;
+    c.strokeStyle = unavailable ? p.tones[t.node!.ready ? "wait" : "bad"].dot : p.line;
     c.setLineDash(t.node ? [] : [4, 4]);
     c.stroke();
     c.setLineDash([]);
@@ -263,7 +263,7 @@ export class ClusterMap {
     this.text(t.title, t.x + PAD + 1, t.y + (small ? 13 : 18), t.w - 2 * PAD - (small ? 0 : 40));
     if (small) return;
     c.font = `400 11.5px ${FONT}`;
-    c.fillStyle = trouble ? p.tones[t.node!.ready ? "wait" : "bad"].ink : p.dim;
+    c.fillStyle = unavailable ? p.tones[t.node!.ready ? "wait" : "bad"].ink : p.dim;
     c.textAlign = "right";
     c.fillText(t.note, t.x + t.w - PAD - 1, t.y + 18);
     c.textAlign = "left";

@@ -106,9 +106,9 @@ struct HealthCheck {
 class Backups {
  public:
   virtual ~Backups() = default;
-  // Takes a snapshot now. With `aside` (for downloads) it goes to a separate file that the caller
-  // must remove; otherwise it joins the retained snapshots.
-  virtual Task<Result<store::SnapshotInfo>> take(bool aside) = 0;
+  // Takes a snapshot now. With `temporary` (for downloads) it goes to a separate file that the
+  // caller must remove; otherwise it joins the retained snapshots.
+  virtual Task<Result<store::SnapshotInfo>> take(bool temporary) = 0;
   // Returns the retained snapshots and the schedule, as the endpoint's response body.
   virtual Task<Result<api::Value>> report() = 0;
 };

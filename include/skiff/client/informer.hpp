@@ -26,7 +26,7 @@ class Informer {
   Informer(Env env, Client& client, Ref ref, ListOptions options = {});
   ~Informer();
 
-  // Must be called before start().
+  // Also indexes the objects that are already cached. Does nothing if the name exists.
   void add_index(std::string name, IndexFunction function);
   // Handlers added after the first sync are called for every cached object. Handlers must outlive
   // the informer or the informer's task group's cancellation.

@@ -209,12 +209,12 @@ Task<void> Webhooks::call_into(WebhookCall* request, Result<void>* verdict) {
 }
 
 Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {
-  std::vector<WebhookCall> questions;
+  std::vector<WebhookCall> calls;
   for (const WebhookPtr& hook : rules_.validating())
-    questions.push_back({hook, request, false, 0, questions.size()});
-  std::vector<Result<void>> verdicts(questions.size());
+    calls.push_back({hook, request, false, 0, calls.size()});
+  std::vector<Result<void>> verdicts(calls.size());
   TaskGroup group(env_.executor);
-  for (WebhookCall& q : questions)
+  for (WebhookCall& q : calls)
     group.spawn("webhook " + q.hook->name, call_into(&q, &verdicts[q.index]));
   co_await group.join();
   for (const Result<void>& v : verdicts) {

@@ -60,10 +60,10 @@ struct AuditLogBackend::File {
   void rotate() {
     std::string time = format_micro_time(clock->wall());
     std::replace(time.begin(), time.end(), ':', '-');
-    fs::path aside = path;
-    aside.replace_filename(path.stem().string() + "-" + time + path.extension().string());
+    fs::path rotated = path;
+    rotated.replace_filename(path.stem().string() + "-" + time + path.extension().string());
     std::error_code ec;
-    fs::rename(path, aside, ec);
+    fs::rename(path, rotated, ec);
     ::close(fd);
     if (const auto opened = open(); !opened) {
       log::error("apiserver", "failed to open the audit log", {{"error", opened.error()}});

@@ -276,7 +276,7 @@ Result<std::string> install_files(const Found& found, const RestoreRequest& r,
   std::string kept;
   if (!found.pki.empty()) {
     if (fs::exists(pki, ec)) {
-      SKIFF_TRY(kept, set_aside(pki, now));
+      SKIFF_TRY(kept, move_to_backup(pki, now));
     }
     SKIFF_CHECK(files::rename_durably(found.pki, pki));
   }
@@ -284,7 +284,7 @@ Result<std::string> install_files(const Found& found, const RestoreRequest& r,
   fs::remove(pki + "/encryption.json", ec);
   // Auxiliary files of a lost database must not be applied to the restored one.
   const bool had_database = fs::exists(database, ec);
-  SKIFF_TRY(const std::string old, set_aside(database, now));
+  SKIFF_TRY(const std::string old, move_to_backup(database, now));
   if (had_database) {
     kept = old + (kept.empty() ? "" : " and " + kept);
   }

@@ -106,7 +106,7 @@ api::Value SnapshotUploader::report() const {
   api::Value out = api::Value::object({{"place", options_.place.to_string()}});
   out.set("keep", static_cast<std::int64_t>(options_.keep));
   if (!last_.empty()) out.set("last", last_);
-  if (!failure_.empty()) out.set("trouble", failure_);
+  if (!failure_.empty()) out.set("error", failure_);
   return out;
 }
 

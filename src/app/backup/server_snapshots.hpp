@@ -22,7 +22,9 @@ class ServerSnapshots final : public apiserver::Backups {
                                                        const Encryption& encryption,
                                                        store::Store& store);
 
-  Task<Result<store::SnapshotInfo>> take(bool aside) override { return snapshotter_.take(aside); }
+  Task<Result<store::SnapshotInfo>> take(bool temporary) override {
+    return snapshotter_.take(temporary);
+  }
   Task<Result<api::Value>> report() override;
   // Returns the current snapshot and upload errors, for `skiff status`.
   std::vector<std::string> failures() const;

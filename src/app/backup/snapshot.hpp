@@ -31,7 +31,7 @@ class SnapshotScheduler final : public apiserver::Backups {
   using Newest = std::function<store::Revision()>;
   SnapshotScheduler(Env env, SnapshotSchedulerOptions options, Save save, Newest newest);
 
-  Task<Result<store::SnapshotInfo>> take(bool aside) override;
+  Task<Result<store::SnapshotInfo>> take(bool temporary) override;
   Task<Result<api::Value>> report() override;
   const std::string& failure() const noexcept { return failure_; }  // last error, or ""
 
@@ -73,6 +73,6 @@ Task<Result<void>> build_database(Env env, store::SqliteOptions options,
 
 // Renames a database with its companion files, or a directory, to NAME.replaced-TIME and returns
 // that name. Blocks.
-Result<std::string> set_aside(const std::string& database, WallTime now);
+Result<std::string> move_to_backup(const std::string& database, WallTime now);
 
 }  // namespace skiff::app

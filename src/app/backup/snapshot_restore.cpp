@@ -33,7 +33,7 @@ Task<Result<void>> build_database(Env env, store::SqliteOptions options,
   co_return closed;
 }
 
-Result<std::string> set_aside(const std::string& database, WallTime now) {
+Result<std::string> move_to_backup(const std::string& database, WallTime now) {
   std::string suffix = ".replaced-" + format_time(now);
   std::erase(suffix, ':');
   std::error_code ec;

@@ -12,7 +12,7 @@ namespace fs = std::filesystem;
 using api::Value;
 using store::SnapshotInfo;
 
-constexpr std::string_view kAside = ".aside-";
+constexpr std::string_view kTemporaryPrefix = ".aside-";
 constexpr Duration kRetry = 10min;
 
 Result<void> make_directory(const std::string& path, bool first) {
@@ -23,7 +23,8 @@ Result<void> make_directory(const std::string& path, bool first) {
   if (!first) return {};
   // Remove temporary files left by a killed process.
   for (const auto& entry : fs::directory_iterator(path, ec)) {
-    if (entry.path().filename().string().starts_with(kAside)) fs::remove(entry.path(), ec);
+    if (entry.path().filename().string().starts_with(kTemporaryPrefix))
+      fs::remove(entry.path(), ec);
   }
   return {};
 }
@@ -132,7 +133,7 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bo
   const bool encrypted = kept && options_.encrypt;
   std::string plain = path;
   if (encrypted) {
-    plain = directory + "/" + std::string(kAside) + env_.random->uuid();
+    plain = directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid();
   }
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_(plain));
   if (!kept) co_return info;
@@ -158,7 +159,7 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bo
   co_return info;
 }
 
-Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool aside) {
+Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool temporary) {
   while (busy_) co_await idle_.wait();
   busy_ = true;
   // Freed however this ends, also by cancellation.
@@ -168,8 +169,8 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool aside) {
   };
   const std::unique_ptr<void, decltype(release)> held(this, release);
   std::string path =
-      options_.directory + "/" + std::string(kAside) + env_.random->uuid() + ".snapshot";
-  if (!aside) {
+      options_.directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid() + ".snapshot";
+  if (!temporary) {
     SnapshotName name;
     // Retention and restore order snapshots by name, which must hold with a clock in 1970 too.
     std::function<std::vector<std::string>()> list_files = [directory = options_.directory] {
@@ -185,8 +186,8 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool aside) {
     if (options_.encrypt) name.owner = options_.owner;
     path = path_of(name);
   }
-  Result<SnapshotInfo> done = co_await take_snapshot(std::move(path), !aside);
-  if (aside) co_return done;
+  Result<SnapshotInfo> done = co_await take_snapshot(std::move(path), !temporary);
+  if (temporary) co_return done;
   failure_ = done ? "" : done.error().message;
   if (told) told(failure_);
   co_return done;
@@ -204,7 +205,7 @@ Task<Result<Value>> SnapshotScheduler::report() {
   Value doc = Value::object({{"directory", options_.directory}, {"everySeconds", seconds}});
   doc.set("keep", static_cast<std::int64_t>(options_.keep));
   if (last_time_ != WallTime{}) doc.set("last", format_time(last_time_));
-  if (!failure_.empty()) doc.set("trouble", failure_);
+  if (!failure_.empty()) doc.set("error", failure_);
   doc.set("items", std::move(items));
   co_return doc;
 }

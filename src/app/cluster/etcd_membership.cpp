@@ -175,9 +175,9 @@ Task<api::Value> EtcdMembership::status() {
   out.set("quorum", all.has_value() && store.leader_role() != store::LeaderRole::nobody);
   if (store.leader_role() == store::LeaderRole::nobody) {
     const auto reason = co_await registry_->store().barrier();
-    if (!reason) out.set("trouble", reason.error().message);
+    if (!reason) out.set("error", reason.error().message);
   } else if (!all) {
-    out.set("trouble", all.error().message);
+    out.set("error", all.error().message);
   }
   out.set("servers", std::move(servers));
   co_return out;

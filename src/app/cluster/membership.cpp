@@ -35,7 +35,7 @@ class SingleServer final : public ClusterMembership {
                                             {"healthy", !registry_->store().failing().has_value()},
                                             {"lag", 0},
                                             {"version", kubernetes_version()}});
-    if (const auto error = registry_->store().failing()) server.set("trouble", error->message);
+    if (const auto error = registry_->store().failing()) server.set("error", error->message);
     api::Value out = api::Value::object();
     out.set("quorum", true);
     out.set("servers", api::Value::array({std::move(server)}));

@@ -408,7 +408,7 @@ api::Value RaftMembership::status() const {
               std::chrono::round<std::chrono::milliseconds>(*p.last_contact).count());
     }
     if (p.receiving_snapshot) one.set("receivingSnapshot", true);
-    if (!p.failure.empty()) one.set("trouble", p.failure);
+    if (!p.failure.empty()) one.set("error", p.failure);
     servers.push_back(std::move(one));
   }
   api::Value out = api::Value::object({{"state", s.state},
@@ -418,7 +418,7 @@ api::Value RaftMembership::status() const {
                                        {"committed", s.committed},
                                        {"applied", s.applied},
                                        {"entryBytes", s.entry_bytes}});
-  if (!s.failure.empty()) out.set("trouble", s.failure);
+  if (!s.failure.empty()) out.set("error", s.failure);
   out.set("servers", std::move(servers));
   return out;
 }

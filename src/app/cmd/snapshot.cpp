@@ -280,7 +280,7 @@ Task<Result<void>> list_bucket(Env env, SnapshotArguments requested) {
 }
 
 void print_failure(const char* what, const Value& about) {
-  const Value* failure = about.find("trouble");
+  const Value* failure = about.find("error");
   if (failure) std::printf("%s: %s\n", what, failure->as_string().c_str());
 }
 

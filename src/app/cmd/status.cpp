@@ -65,7 +65,7 @@ std::string lag_of(const api::Value& server) {
 }
 
 std::string health_of(const api::Value& server) {
-  const std::string& failure = server["trouble"].as_string();
+  const std::string& failure = server["error"].as_string();
   if (server["healthy"].as_bool()) return failure.empty() ? "ok" : failure;
   return failure.empty() ? "unreachable" : failure;
 }
@@ -92,7 +92,7 @@ void print_table(const api::Value& status) {
         "NO QUORUM: writes fail, reads may be stale. Restart the failed servers; if they are "
         "permanently lost, see skiff server --cluster-reset.\n");
   }
-  if (const std::string& failure = status["trouble"].as_string(); !failure.empty()) {
+  if (const std::string& failure = status["error"].as_string(); !failure.empty()) {
     std::printf("error: %s\n", failure.c_str());
   }
 }
@@ -187,8 +187,8 @@ Task<Result<std::vector<Peer>>> all_servers(Env env, StatusArguments requested) 
   SKIFF_CO_TRY(const api::Value status,
                co_await send_request(client.get(), http::Method::get, "/skiff/v1/status"));
   if (over_etcd(status) && !status["quorum"].as_bool()) {
-    co_return Error{Code::unavailable, "failed to list servers: etcd is unavailable: " +
-                                           status["trouble"].as_string()};
+    co_return Error{Code::unavailable,
+                    "failed to list servers: etcd is unavailable: " + status["error"].as_string()};
   }
   std::vector<Peer> out;
   const auto servers = status["servers"].items();
@@ -244,10 +244,10 @@ Task<Result<void>> encryption(Env env, StatusArguments requested) {
   // Distribute the key to all servers before any uses it. An unreachable server prevents the
   // rotation.
   const pki::EncryptionKeys key = pki::EncryptionKeys::generate(*env.random);
-  api::Value body = api::Value::object({{"key", key.to_text()}, {"seal", false}});
+  api::Value body = api::Value::object({{"key", key.to_text()}, {"encrypt", false}});
   std::string text = api::to_json(body);
   SKIFF_CO_CHECK(co_await broadcast(&servers, root + "/keys", std::move(text), false));
-  body.set("seal", true);
+  body.set("encrypt", true);
   text = api::to_json(body);
   co_return co_await broadcast(&servers, root + "/keys", std::move(text), true);
 }

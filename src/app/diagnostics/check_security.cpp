@@ -227,13 +227,13 @@ Task<Result<void>> check_rows(Env env, std::string data_dir) {
     const char* word = finding.verdict == CheckStatus::pass   ? "ok"
                        : finding.verdict == CheckStatus::fail ? "FAIL"
                        : finding.verdict == CheckStatus::none ? "-"
-                                                              : "look";
+                                                              : "CHECK";
     if (finding.verdict == CheckStatus::fail) ++failed;
     std::printf("%-5s %-17s %s: %s\n", word, row.id, row.title, finding.detail.c_str());
   }
   std::printf(
       "\nCIS Kubernetes Benchmark, sections 1 to 4. \"-\": not applicable or not configurable; "
-      "\"look\": needs manual review.\n");
+      "\"CHECK\": needs manual review.\n");
   if (failed == 0) co_return Result<void>();
   co_return Error{Code::invalid, std::to_string(failed) + " checks failed"};
 }

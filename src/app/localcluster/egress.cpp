@@ -48,7 +48,7 @@ EgressProxy::EgressProxy(Env env, const InitClient& inside)
     : env_(env),
       connections_(env.executor, tcp::v4(), inside.outbound()),
       tcp_queries_(env.executor, tcp::v4(), inside.dns_stream()),
-      questions_(env.executor, udp::v4(), inside.dns_packets()),
+      udp_queries_(env.executor, udp::v4(), inside.dns_packets()),
       gate_(env.executor, inside.syn_socket()),
       admitted_(env.executor),
       tasks_(env.executor) {}
@@ -58,8 +58,8 @@ void EgressProxy::start() {
   tasks_.spawn("handshakes", watch_handshakes());
   tasks_.spawn("expired handshakes", expire_handshakes());
   tasks_.spawn("connections out", accept(&connections_, false));
-  tasks_.spawn("long DNS questions", accept(&tcp_queries_, true));
-  tasks_.spawn("DNS questions", serve_dns());
+  tasks_.spawn("DNS over TCP", accept(&tcp_queries_, true));
+  tasks_.spawn("DNS over UDP", serve_dns());
 }
 
 Task<void> EgressProxy::stop() {
@@ -139,7 +139,7 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
   co_return std::nullopt;
 }
 
-Task<void> EgressProxy::accept(tcp::acceptor* listener, bool questions) {
+Task<void> EgressProxy::accept(tcp::acceptor* listener, bool is_dns) {
   for (;;) {
     boost::system::error_code ec;
     TcpSocket socket =
@@ -149,7 +149,7 @@ Task<void> EgressProxy::accept(tcp::acceptor* listener, bool questions) {
       co_await env_.clock->sleep_for(100ms);
       continue;
     }
-    if (questions) {
+    if (is_dns) {
       tasks_.spawn("DNS connection", forward_tcp_query(std::move(socket)));
       continue;
     }
@@ -187,12 +187,12 @@ Task<void> EgressProxy::serve_dns() {
   for (;;) {
     udp::endpoint from;
     boost::system::error_code ec;
-    const std::size_t n = co_await questions_.async_receive_from(
+    const std::size_t n = co_await udp_queries_.async_receive_from(
         asio::buffer(buffer), from, asio::redirect_error(asio::use_awaitable, ec));
     if (ec == asio::error::operation_aborted) co_return;
     if (ec) continue;
     if (const auto answer = dns::answer_for_host(buffer.substr(0, n), kHostName, kHostAddress)) {
-      questions_.send_to(asio::buffer(*answer), from, 0, ec);
+      udp_queries_.send_to(asio::buffer(*answer), from, 0, ec);
       continue;
     }
     if (tasks_.size() > kMaxQueries) continue;
@@ -220,7 +220,7 @@ Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from) {
     Task<std::string> waiting = response(&socket);
     const auto text = co_await race_for(std::move(waiting), env_.clock->sleep_for(kTimeout));
     if (!text || text->empty()) continue;
-    questions_.send_to(asio::buffer(*text), from, 0, ec);
+    udp_queries_.send_to(asio::buffer(*text), from, 0, ec);
     co_return;
   }
 }

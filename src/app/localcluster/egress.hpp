@@ -32,7 +32,7 @@ class EgressProxy {
   Task<void> complete_handshake(SynGate::Syn syn);
   Task<void> expire_handshakes();
   Task<std::optional<TcpSocket>> connect_outside(asio::ip::tcp::endpoint to);
-  Task<void> accept(asio::ip::tcp::acceptor* listener, bool questions);
+  Task<void> accept(asio::ip::tcp::acceptor* listener, bool is_dns);
   Task<void> forward_tcp_query(TcpSocket inside);
   Task<void> serve_dns();
   Task<void> forward_query(std::string query, asio::ip::udp::endpoint from);
@@ -41,7 +41,7 @@ class EgressProxy {
   bool stopping_ = false;
   asio::ip::tcp::acceptor connections_;
   asio::ip::tcp::acceptor tcp_queries_;
-  asio::ip::udp::socket questions_;
+  asio::ip::udp::socket udp_queries_;
   SynGate gate_;
   std::map<Flow, Handshake> handshakes_;
   Signal admitted_;

@@ -211,14 +211,14 @@ class NamespaceInit {
     SKIFF_CHECK(mount_inside());
     SKIFF_CHECK(make_bridge());
     const int out = tcp_listener(kBridgeAddress, 0, SOCK_STREAM);
-    const int questions = tcp_listener(kBridgeAddress, 53, SOCK_STREAM);
-    const int packets = tcp_listener(kBridgeAddress, 53, SOCK_DGRAM);
-    if (out < 0 || questions < 0 || packets < 0)
+    const int dns_tcp = tcp_listener(kBridgeAddress, 53, SOCK_STREAM);
+    const int dns_udp = tcp_listener(kBridgeAddress, 53, SOCK_DGRAM);
+    if (out < 0 || dns_tcp < 0 || dns_udp < 0)
       return errno_error(errno, "failed to listen in the cluster's network namespace");
     SKIFF_CHECK(send_outbound_to(port_of(out)));
     SKIFF_TRY(const UniqueFd gate, open_syn_socket(kBridge));
-    SKIFF_CHECK(send_init_message(control_, {{"ready"}, {out, questions, packets, gate.get()}}));
-    for (const int fd : {out, questions, packets}) ::close(fd);
+    SKIFF_CHECK(send_init_message(control_, {{"ready"}, {out, dns_tcp, dns_udp, gate.get()}}));
+    for (const int fd : {out, dns_tcp, dns_udp}) ::close(fd);
     return {};
   }
 
@@ -291,28 +291,28 @@ class NamespaceInit {
     return done;
   }
 
-  // One cable from the bridge to the machine's eth0.
+  // Creates a veth pair between the bridge and the node's eth0.
   static Result<void> attach_to_bridge(pid_t pid, int number) {
     const std::string path = "/proc/" + std::to_string(pid) + "/ns/net";
     const int netns = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
     if (netns < 0) return errno_error(errno, "failed to open " + path);
-    netlink::VethPair cable;
-    cable.name = "machine" + std::to_string(number);
-    cable.peer_name = "eth0";
-    cable.peer_netns = netns;
-    const auto plug = [&]() -> Result<void> {
+    netlink::VethPair veth;
+    veth.name = "machine" + std::to_string(number);
+    veth.peer_name = "eth0";
+    veth.peer_netns = netns;
+    const auto attach = [&]() -> Result<void> {
       SKIFF_TRY(auto route, netlink::Route::open());
       // The kernel removes the link of an earlier machine with this number only after a delay.
-      if (const auto old = route.link(cable.name)) SKIFF_CHECK(route.delete_link(old->index));
-      SKIFF_CHECK(route.add_veth(cable));
-      SKIFF_TRY(const auto port, route.link(cable.name));
+      if (const auto old = route.link(veth.name)) SKIFF_CHECK(route.delete_link(old->index));
+      SKIFF_CHECK(route.add_veth(veth));
+      SKIFF_TRY(const auto port, route.link(veth.name));
       SKIFF_TRY(const auto bridge, route.link(kBridge));
       netlink::LinkChange change;
       change.master = bridge.index;
       change.up = true;
       return route.change_link(port.index, change);
     };
-    const Result<void> done = plug();
+    const Result<void> done = attach();
     ::close(netns);
     return done;
   }

@@ -209,7 +209,7 @@ Task<ClusterApi::Response> ClusterApi::add_encryption_key(const http::Request* r
   const auto body = api::parse_json(request->body);
   if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
   std::string key = (*body)["key"].as_string();
-  const bool encrypt = (*body)["seal"].as_bool();
+  const bool encrypt = (*body)["encrypt"].as_bool();
   SKIFF_CO_CHECK(co_await encryption_.add_key(std::move(key), encrypt));
   co_return encryption_.status();
 }

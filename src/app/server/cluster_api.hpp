@@ -7,7 +7,7 @@
 //   GET    status              servers, roles, lag, health; ?local=true: this server's view
 //   DELETE servers/NAME        removes a server
 //   GET    encryption          key IDs and the progress of key rotation
-//   POST   encryption/keys     {"key": TEXT, "seal": BOOL}
+//   POST   encryption/keys     {"key": TEXT, "encrypt": BOOL}
 //   POST   encryption/reload   reloads the keys from their file or command
 //
 // All but the first three are authorized by the API server, as non-resource URLs.

@@ -222,8 +222,8 @@ Task<void> UserspaceProxy::State::lead(ListenerPtr listener, int fd) {
 // Assigns the virtual IPs in the Service network namespace.
 Task<void> UserspaceProxy::State::prepare(std::set<IpAddress> addresses,
                                           std::set<IpAddress> others) {
-  auto look = [] { return own_addresses(); };
-  auto found = co_await env.blocking->run(std::move(look));
+  auto inspect = [] { return own_addresses(); };
+  auto found = co_await env.blocking->run(std::move(inspect));
   if (found) own = std::move(*found);
   std::erase_if(addresses,
                 [&](const IpAddress& a) { return own.contains(a) || others.contains(a); });

@@ -223,8 +223,8 @@ Task<Result<void>> RuntimeImpl::recover() {
     return choose_netns_directory(wanted, fallback);
   };
   layout_.netns_dir = co_await env_.blocking->run(share);
-  auto look = [layout = layout_] { return find_all(layout); };
-  SKIFF_CO_TRY(Found found, co_await env_.blocking->run(look));
+  auto inspect = [layout = layout_] { return find_all(layout); };
+  SKIFF_CO_TRY(Found found, co_await env_.blocking->run(inspect));
   overlay_ = found.overlay;
   if (!overlay_) {
     log::warn("runtime",

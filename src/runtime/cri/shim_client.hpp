@@ -39,11 +39,11 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
                         std::function<void()> on_lost);
 
   std::uint64_t next_request() noexcept { return ++requests_; }
-  // Sends a request (a finished frame numbered `request`) and waits for its answer. A `failed`
-  // answer is an internal error with the shim's words; a lost connection is unavailable.
+  // Sends a request (a finished frame numbered `request`) and waits for its response. A `failed`
+  // response is an internal error with the shim's words; a lost connection is unavailable.
   Task<Result<ResponsePtr>> call(std::uint64_t request, std::string frame,
                                  std::vector<UniqueFd> descriptors = {});
-  // Sends without waiting; the answer is dropped.
+  // Sends without waiting; the response is dropped.
   void post(std::string frame, std::vector<UniqueFd> descriptors = {});
 
   // The exit status of an exec process.

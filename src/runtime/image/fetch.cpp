@@ -89,8 +89,8 @@ Task<Result<void>> from_registry(std::shared_ptr<Fetch> fetch, Descriptor layer,
   auto& state = *fetch->state;
   Duration wait = 500ms;
   for (int attempt = 1;; ++attempt) {
-    auto look = [path] { return size_of(path); };
-    const std::uint64_t have = co_await state.env.blocking->run(std::move(look));
+    auto inspect = [path] { return size_of(path); };
+    const std::uint64_t have = co_await state.env.blocking->run(std::move(inspect));
     if (layer.size != 0 && have == layer.size) co_return Result<void>{};
     const std::uint64_t offset = layer.size != 0 && have < layer.size ? have : 0;
     Result<void> done;
@@ -111,8 +111,8 @@ Task<Result<void>> from_registry(std::shared_ptr<Fetch> fetch, Descriptor layer,
 Task<Result<void>> from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer, LayerName name,
                               std::string path) {
   auto& state = *fetch->state;
-  auto look = [path] { return size_of(path); };
-  const std::uint64_t have = co_await state.env.blocking->run(std::move(look));
+  auto inspect = [path] { return size_of(path); };
+  const std::uint64_t have = co_await state.env.blocking->run(std::move(inspect));
   if (layer.size == 0 || have >= layer.size)
     co_return Error{Code::not_found, "no layer data to request from peers"};
   auto pending_call = state.peers(fetch->image, std::move(name), have);

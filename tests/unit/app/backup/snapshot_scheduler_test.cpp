@@ -118,7 +118,7 @@ TEST_CASE("snapshots are saved on schedule and pruned afterwards") {
   CHECK(b.kept().size() == 2);
   CHECK(b.kept().front() == first);  // nothing goes before something new is there
   const auto report = b.run(snapshotter.report()).value();
-  CHECK(report["trouble"].as_string() == "the disk is full");
+  CHECK(report["error"].as_string() == "the disk is full");
   CHECK(report["items"].size() == 2);
   b.failing = false;
   b.advance(15min);  // sooner than the schedule
@@ -222,7 +222,7 @@ TEST_CASE("a replaced database is kept") {
   const std::string path = b.directory.string() + "/state.db";
   std::ofstream(path) << "x";
   std::ofstream(path + "-wal") << "y";
-  const auto name = set_aside(path, b.clock.wall());
+  const auto name = move_to_backup(path, b.clock.wall());
   REQUIRE(name.has_value());
   CHECK(fs::exists(*name));
   CHECK(fs::exists(*name + "-wal"));
