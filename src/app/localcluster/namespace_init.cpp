@@ -6,7 +6,6 @@
 #include <netinet/in.h>
 #include <poll.h>
 #include <sched.h>
-#include <spawn.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
@@ -24,6 +23,7 @@
 #include "localcluster/user.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/nftables.hpp"
+#include "skiff/linux/program.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::app {
@@ -39,18 +39,6 @@ constexpr std::size_t kMaxDescriptors = 4;
 // --- users
 
 bool have_program(const char* path) { return ::access(path, X_OK) == 0; }
-
-int run_program(std::vector<std::string> words) {
-  std::vector<char*> argv;
-  for (std::string& w : words) argv.push_back(w.data());
-  argv.push_back(nullptr);
-  pid_t pid = 0;
-  if (::posix_spawn(&pid, argv[0], nullptr, nullptr, argv.data(), environ) != 0) return 127;
-  int status = 0;
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
-  return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
-}
 
 struct IdRange {
   std::int64_t first = 0;
@@ -76,15 +64,19 @@ Result<void> map_users(pid_t pid, const IdMappings& users) {
   const auto uid = std::to_string(::geteuid());
   const auto gid = std::to_string(::getegid());
   if (users.count > 0) {
-    const auto map = [&](const std::string& program, const std::string& own, std::int64_t first) {
-      return run_program({"/usr/bin/" + program, std::to_string(pid), "0", own, "1", "1",
-                          std::to_string(first), std::to_string(users.count)}) == 0;
+    const auto map = [&](const std::string& program, const std::string& own,
+                         std::int64_t first) -> Result<void> {
+      sys::Program helper;
+      helper.words = {"/usr/bin/" + program, std::to_string(pid),        "0", own, "1", "1",
+                      std::to_string(first), std::to_string(users.count)};
+      SKIFF_TRY(const sys::ProgramResult result, sys::run_program(helper));
+      if (result.status == 0) return {};
+      return Error{
+          Code::forbidden,
+          "failed to map this user's ranges from /etc/subuid and /etc/subgid: " + result.errors};
     };
-    if (!map("newuidmap", uid, users.first_uid))
-      return Error{Code::forbidden, "newuidmap rejected this user's range from /etc/subuid"};
-    if (!map("newgidmap", gid, users.first_gid))
-      return Error{Code::forbidden, "newgidmap rejected this user's range from /etc/subgid"};
-    return {};
+    SKIFF_CHECK(map("newuidmap", uid, users.first_uid));
+    return map("newgidmap", gid, users.first_gid);
   }
   sys::System& system = sys::real_system();
   int r = system.write_file((process + "/setgroups").c_str(), "deny");

@@ -67,8 +67,8 @@ Result<void> commit_upload(const std::string& path, const std::string& hex,
     ::unlink(path.c_str());
     return invalid("the uploaded blob has the digest sha256:" + actual);
   }
-  if (::fdatasync(fd.get()) == 0 && ::rename(path.c_str(), target.c_str()) == 0) return {};
-  return errno_error(errno, "failed to store " + target);
+  if (::fdatasync(fd.get()) != 0) return errno_error(errno, "failed to store " + target);
+  return files::rename_durably(path, target);
 }
 
 // Checks that everything that a manifest or an index refers to has been pushed.

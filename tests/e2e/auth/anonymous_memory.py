@@ -13,7 +13,6 @@ import ssl
 import struct
 import subprocess
 import sys
-import time
 
 from harness import Cluster, check, enter_namespace, fetch_kubectl, named, run_steps, text_of, wait_for
 
@@ -156,13 +155,9 @@ def main():
     def many_clients_authenticate_late():
         with contextlib.ExitStack() as stack:
             clients = [stack.enter_context(contextlib.closing(connect(API))) for _ in range(5000)]
-            connected = []
             for client in clients:
-                connected.append(time.monotonic())
                 client.connect()
-            for client, since in zip(clients, connected):
-                if time.monotonic() - since > 100:  # on a slow machine, the idle timeout of 120 s closes it
-                    continue
+            for client in clients:
                 client.request("GET", "/version", None, headers)
                 check(client.getresponse().status == 200, "a waiting client was not served")
 
