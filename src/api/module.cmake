@@ -4,14 +4,19 @@ set(schema_groups meta core apiregistration apps events authentication authoriza
     node discovery flowcontrol resource metrics)
 list(TRANSFORM schema_groups PREPEND ${CMAKE_SOURCE_DIR}/src/api/schema/ OUTPUT_VARIABLE schema_files)
 list(TRANSFORM schema_files APPEND .schema)
+set(unserved_groups admission config gateway)
+list(TRANSFORM unserved_groups REPLACE ".+" "${CMAKE_SOURCE_DIR}/src/api/schema/unserved/\\0.schema"
+    OUTPUT_VARIABLE unserved_files)
 
 set(schema_compiler_sources src/api/tool/schema_compiler.cpp src/api/tool/schema_parser.cpp
     src/api/tool/schema_generator.cpp src/api/tool/view_generator.cpp)
 set(schema_tables ${CMAKE_BINARY_DIR}/generated/api/schema_tables.cpp)
-set(views_dir ${CMAKE_BINARY_DIR}/generated/include/skiff/api/views)
-set(views ${schema_groups} autoscaling_v2)
-list(TRANSFORM views REPLACE ".+" "${views_dir}/\\0.hpp")
-file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api ${views_dir})
+set(views_dir ${CMAKE_BINARY_DIR}/generated/include/skiff/api)
+set(views)
+foreach(package ${schema_groups} autoscaling_v2 ${unserved_groups})
+  list(APPEND views ${views_dir}/views/${package}.hpp ${views_dir}/editors/${package}.hpp)
+endforeach()
+file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api ${views_dir}/views ${views_dir}/editors)
 if(CMAKE_CROSSCOMPILING)
   # When cross-compiling, the schema compiler must be built for the host.
   find_program(SKIFF_HOST_CXX NAMES c++ g++ REQUIRED)
@@ -26,8 +31,8 @@ else()
   set(schema_compiler skiff_schema_compiler)
 endif()
 add_custom_command(OUTPUT ${schema_tables} ${views}
-  COMMAND ${schema_compiler} ${schema_tables} ${views_dir} ${schema_files}
-  DEPENDS ${schema_compiler} ${schema_files}
+  COMMAND ${schema_compiler} ${schema_tables} ${views_dir} ${schema_files} --unserved ${unserved_files}
+  DEPENDS ${schema_compiler} ${schema_files} ${unserved_files}
   COMMENT "Compiling the API schema")
 add_custom_target(skiff_schema DEPENDS ${schema_tables})
 add_dependencies(skiff_api skiff_schema)

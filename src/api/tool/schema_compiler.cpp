@@ -1,7 +1,8 @@
-// The schema compiler runs at build time. It turns the schema files into C++ tables, and into one
-// header of typed views for each package.
+// The schema compiler runs at build time. It turns the schema files into C++ tables, and into
+// headers of typed views and editors for each package. Unserved packages get no tables.
 #include "schema_compiler.hpp"
 
+#include <algorithm>
 #include <cstdio>
 #include <fstream>
 
@@ -18,16 +19,25 @@ void write_file(const std::string& path, const std::string& text) {
 
 int main(int argc, char** argv) {
   using namespace skiff::api::tool;
-  if (argc < 4) {
-    std::fputs("usage: schema_compiler TABLES_FILE VIEWS_DIRECTORY SCHEMA...\n", stderr);
+  std::vector<std::string> files(argv + std::min(argc, 3), argv + argc);
+  const auto separator = std::ranges::find(files, "--unserved");
+  if (separator == files.end()) {
+    std::fputs("usage: schema_compiler TABLES_FILE HEADER_DIRECTORY SCHEMA... --unserved SCHEMA...\n",
+               stderr);
     return 1;
   }
   try {
-    Schema schema = parse({argv + 3, argv + argc});
-    expand(schema);
-    write_file(argv[1], generate(schema));
-    for (const auto& [name, package] : schema.packages) {
-      write_file(std::string(argv[2]) + "/" + name + ".hpp", generate_views(schema, name));
+    Schema served = parse({files.begin(), separator});
+    expand(served);
+    write_file(argv[1], generate(served));
+
+    files.erase(separator);
+    Schema all = parse(files);
+    expand(all);
+    const std::string directory = argv[2];
+    for (const auto& [name, package] : all.packages) {
+      write_file(directory + "/views/" + name + ".hpp", generate_views(all, name));
+      write_file(directory + "/editors/" + name + ".hpp", generate_editors(all, name));
     }
   } catch (const std::exception& e) {
     std::fprintf(stderr, "schema_compiler: %s\n", e.what());

@@ -103,6 +103,8 @@ void expand(Schema& schema);
 std::string generate(const Schema& schema);
 // The header with the typed views of one package.
 std::string generate_views(const Schema& schema, const std::string& package);
+// The header with the typed editors of one package.
+std::string generate_editors(const Schema& schema, const std::string& package);
 
 // Splits `a b(c d) "e f"` at spaces outside parentheses and quotes.
 std::vector<std::string> split_words(std::string_view text);

@@ -1,4 +1,4 @@
-// Generates the typed views of API objects that skiff/api/view.hpp describes.
+// Generates the typed views and editors that skiff/api/view.hpp and skiff/api/editor.hpp describe.
 #include <cctype>
 #include <set>
 
@@ -46,32 +46,22 @@ std::string constant_name(const std::string& value) {
   return out;
 }
 
-class ViewGenerator {
+// The names under which Go programs import these packages: corev1, metav1, autoscalingv2.
+std::string namespace_of(const Schema& schema, const std::string& package) {
+  const std::string& prefix = schema.packages.at(package).definition_prefix;
+  return package.substr(0, package.find('_')) + prefix.substr(prefix.rfind('.') + 1);
+}
+
+std::string accessor_name(const FieldDef& field) {
+  const std::string name = snake_case(field.name);
+  return name + (kReserved.contains(name) ? "_" : "");
+}
+
+// Maps field types to C++ types, and records the packages that they come from.
+class TypeNames {
  public:
-  ViewGenerator(const Schema& schema, std::string package)
+  TypeNames(const Schema& schema, std::string package)
       : schema_(schema), package_(std::move(package)) {}
-
-  std::string run() {
-    for (const auto& [name, values] : schema_.enums) {
-      if (name.starts_with(package_ + ".")) add_enum(name.substr(package_.size() + 1), values);
-    }
-    for (const TypeDef& type : schema_.types) {
-      if (type.package == package_) add_type(type);
-    }
-    std::string out =
-        "// Generated from src/api/schema. Do not edit.\n#pragma once\n\n#include "
-        "\"skiff/api/view.hpp\"\n";
-    for (const auto& other : imports_) out += "#include \"skiff/api/views/" + other + ".hpp\"\n";
-    return out + "\nnamespace skiff::api::" + namespace_of(package_) + " {\n\n" + declarations_ +
-           classes_ + "\n" + definitions_ + "\n}\n";
-  }
-
- private:
-  // The names under which Go programs import these packages: corev1, metav1, autoscalingv2.
-  std::string namespace_of(const std::string& package) const {
-    const std::string& prefix = schema_.packages.at(package).definition_prefix;
-    return package.substr(0, package.find('_')) + prefix.substr(prefix.rfind('.') + 1);
-  }
 
   std::string cpp_type(const FieldDef& field, const std::string& text) {
     if (text.starts_with("[]")) return "ListView<" + cpp_type(field, text.substr(2)) + ">";
@@ -81,12 +71,42 @@ class ViewGenerator {
     if (auto scalar = kScalars.find(text); scalar != kScalars.end()) return scalar->second;
     const std::string full = schema_.resolve(field.package, text, field.where);
     const std::string package = full.substr(0, full.find('.'));
-    std::string name = full.substr(package.size() + 1);
-    if (package == package_) return name;
-    imports_.insert(package);
-    return namespace_of(package) + "::" + name;
+    if (package != package_) imports_.insert(package);
+    return namespace_of(schema_, package) + "::" + full.substr(package.size() + 1);
   }
 
+  // The start of a header that includes `headers`, and the imported packages from `directory`.
+  std::string preamble(std::vector<std::string> headers, const std::string& directory) const {
+    for (const std::string& other : imports_) headers.push_back(directory + "/" + other);
+    std::string out = "// Generated from src/api/schema. Do not edit.\n#pragma once\n\n";
+    for (const std::string& header : headers) out += "#include \"skiff/api/" + header + ".hpp\"\n";
+    return out;
+  }
+
+ private:
+  const Schema& schema_;
+  std::string package_;
+  std::set<std::string> imports_;
+};
+
+class ViewGenerator {
+ public:
+  ViewGenerator(const Schema& schema, std::string package)
+      : schema_(schema), package_(std::move(package)), names_(schema, package_) {}
+
+  std::string run() {
+    for (const auto& [name, values] : schema_.enums) {
+      if (name.starts_with(package_ + ".")) add_enum(name.substr(package_.size() + 1), values);
+    }
+    for (const TypeDef& type : schema_.types) {
+      if (type.package == package_) add_type(type);
+    }
+    return names_.preamble({"view"}, "views") +
+           "\nnamespace skiff::api::" + namespace_of(schema_, package_) + " {\n\n" + declarations_ +
+           classes_ + "\n" + definitions_ + "\n}\n";
+  }
+
+ private:
   void add_enum(const std::string& name, const std::vector<std::string>& values) {
     classes_ += "\nstruct " + name + " : EnumView<" + name + "> {\n  using EnumView::EnumView;\n";
     for (const std::string& value : values) {
@@ -101,9 +121,9 @@ class ViewGenerator {
     classes_ += "\nstruct " + type.name + " : View {\n  using View::View;\n";
     for (const FieldDef& field : type.fields) {
       const std::string name = snake_case(field.name);
-      const std::string accessor = name + (kReserved.contains(name) ? "_" : "") + "() const";
+      const std::string accessor = accessor_name(field) + "() const";
       const std::string member = "json()[\"" + field.name + "\"]";
-      const std::string cpp = cpp_type(field, field.type);
+      const std::string cpp = names_.cpp_type(field, field.type);
       const bool by_reference = cpp == "Value" || cpp == "std::string";
       const std::string result = by_reference ? "const " + cpp + "&" : cpp;
       const std::string read =
@@ -119,16 +139,57 @@ class ViewGenerator {
 
   const Schema& schema_;
   std::string package_;
-  std::set<std::string> imports_;
+  TypeNames names_;
   std::string declarations_;
   std::string classes_;
   std::string definitions_;
 };
 
+// Setters and accessors are templates, so that the compiler only parses those that are not called.
+std::string editor_members(TypeNames& names, const Schema& schema, const FieldDef& field) {
+  const std::string name = snake_case(field.name);
+  const std::string key = '"' + field.name + '"';
+  const std::string cpp = names.cpp_type(field, field.type);
+  std::string out = "  Editor set_" + name + "(const FieldValue<" + cpp + "> auto& value) const { " +
+                    "json().set(" + key + ", to_field_value(value)); return *this; }\n" +
+                    "  void clear_" + name + "() const { json().erase(" + key + "); }\n";
+  const auto accessor = [&](const std::string& editor, const std::string& type,
+                            const std::string& arguments) {
+    return "  template <std::same_as<" + type + "> T = " + type + "> " + editor + "<T> " +
+           accessor_name(field) + "() const { return " + editor + "<T>(" + arguments + "); }\n";
+  };
+  if (field.type.starts_with("[]")) {
+    out += accessor("ListEditor", names.cpp_type(field, field.type.substr(2)), "json(), " + key);
+  } else if (field.type.starts_with("{")) {
+    const std::string element = field.type.substr(1, field.type.size() - 2);
+    out += accessor("MapEditor", names.cpp_type(field, element), "json(), " + key);
+  } else if (cpp != "Value" && !kScalars.contains(field.type) &&
+             schema.type_index.contains(schema.resolve(field.package, field.type, field.where))) {
+    out += accessor("api::Editor", cpp, "json().member(" + key + ")");
+  }
+  return out;
+}
+
 }  // namespace
 
 std::string generate_views(const Schema& schema, const std::string& package) {
   return ViewGenerator(schema, package).run();
+}
+
+std::string generate_editors(const Schema& schema, const std::string& package) {
+  TypeNames names(schema, package);
+  std::string classes;
+  for (const TypeDef& type : schema.types) {
+    if (type.package != package) continue;
+    const std::string view = namespace_of(schema, package) + "::" + type.name;
+    classes += "\ntemplate <>\nstruct Editor<" + view + "> : StructEditor {\n" +
+               "  using StructEditor::StructEditor;\n  " + view + " view() const { return " + view +
+               "(json()); }\n";
+    for (const FieldDef& field : type.fields) classes += editor_members(names, schema, field);
+    classes += "};\n";
+  }
+  return names.preamble({"editor", "views/" + package}, "editors") + "\nnamespace skiff::api {\n" +
+         classes + "\n}\n";
 }
 
 }  // namespace skiff::api::tool

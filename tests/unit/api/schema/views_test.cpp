@@ -1,5 +1,6 @@
 #include <catch2/catch_test_macros.hpp>
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/views/apps.hpp"
 
 using namespace skiff::api;
@@ -20,6 +21,18 @@ static_assert(Comparable<corev1::RestartPolicy, corev1::RestartPolicy::Constant>
 static_assert(!Comparable<corev1::RestartPolicy, corev1::PullPolicy::Constant>);
 static_assert(!Comparable<corev1::RestartPolicy, const char*>);
 static_assert(!std::is_constructible_v<corev1::Pod, Value>, "a view of a temporary would dangle");
+
+template <class T, class V>
+concept SetsPriority = requires(Editor<T> editor, V value) {
+  editor.set_priority(value);
+};
+static_assert(SetsPriority<corev1::PodSpec, int> && !SetsPriority<corev1::Pod, int>);
+static_assert(!SetsPriority<corev1::PodSpec, bool> && !SetsPriority<corev1::PodSpec, std::string>);
+static_assert(!SetsPriority<corev1::PodSpec, Value> && !FieldValue<const char*, bool>);
+static_assert(FieldValue<corev1::PullPolicy::Constant, corev1::PullPolicy>);
+static_assert(!FieldValue<corev1::RestartPolicy::Constant, corev1::PullPolicy>);
+static_assert(!FieldValue<std::string, corev1::PullPolicy>);
+static_assert(!FieldValue<corev1::Volume, corev1::VolumeMount>);
 
 }  // namespace
 
@@ -45,4 +58,25 @@ spec:
   std::string names;
   for (const auto container : spec.containers()) names += container.name();
   CHECK(names == "ab");
+}
+
+TEST_CASE("editors write fields, and create a list or map only for its first element") {
+  Value document;
+  const auto spec = edit<corev1::Pod>(document).spec();
+  spec.containers().add().set_name("a").set_args(std::vector<std::string>{"p"});
+  spec.containers().add(spec.view().containers()[0]);
+  for (const auto container : spec.containers().items()) {
+    container.set_image_pull_policy(corev1::PullPolicy::kAlways);
+  }
+  spec.containers().items()[1].set_name("b").clear_args();
+  CHECK(spec.init_containers().items().empty());
+  spec.set_priority(7).set_host_ipc(false).node_selector().set("zone", "east");
+  CHECK(to_json(document) == to_json(parse_yaml(R"(
+spec:
+  containers: [{name: a, args: [p], imagePullPolicy: Always}, {name: b, imagePullPolicy: Always}]
+  priority: 7
+  hostIPC: false
+  nodeSelector: {zone: east}
+)")
+                                         .value()));
 }
