@@ -1,10 +1,10 @@
 // Typed write access to API objects: `edit<corev1::Pod>(value).spec().set_priority(7)`. A wrong
 // field name, value type or enum constant does not compile.
 //
-// The schema compiler generates `Editor<VIEW>` for each view, in "skiff/api/editors/GROUP.hpp". Each
-// field has `set_FIELD(value)`, which can be chained, and `clear_FIELD()`. A struct, list or map
-// also has `FIELD()`, which returns its editor. That call creates an absent struct; an absent list
-// or map is created when the first element is added. Read through `view()`.
+// The schema compiler generates `Editor<VIEW>` for each view, in "skiff/api/editors/GROUP.hpp".
+// Each field has `set_FIELD(value)`, which can be chained, and `clear_FIELD()`. A struct, list or
+// map also has `FIELD()`, which returns its editor. That call creates an absent struct; an absent
+// list or map is created when the first element is added. Read through `view()`.
 //
 // An editor is passed by value and does not own the document. Adding or removing a field or an
 // element invalidates the editors and views of the other fields or elements of the same parent.
@@ -24,8 +24,9 @@ struct Editor;
 
 // Whether a `U` may be stored in a field that views read as `T`.
 template <class U, class T>
-concept FieldValue = std::same_as<U, T> || std::same_as<U, typename EnumView<T>::Constant> ||
-    (std::same_as<T, std::string> && std::convertible_to<const U&, std::string_view>) ||
+concept FieldValue =
+    std::same_as<U, T> || std::same_as<U, typename EnumView<T>::Constant> ||
+    (std::same_as<T, std::string>&& std::convertible_to<const U&, std::string_view>) ||
     (std::same_as<T, std::int64_t> && std::integral<U> && !std::same_as<U, bool>) ||
     (std::same_as<T, ListView<std::string>> && std::same_as<U, std::vector<std::string>>);
 

@@ -22,8 +22,9 @@ int main(int argc, char** argv) {
   std::vector<std::string> files(argv + std::min(argc, 3), argv + argc);
   const auto separator = std::ranges::find(files, "--unserved");
   if (separator == files.end()) {
-    std::fputs("usage: schema_compiler TABLES_FILE HEADER_DIRECTORY SCHEMA... --unserved SCHEMA...\n",
-               stderr);
+    std::fputs(
+        "usage: schema_compiler TABLES_FILE HEADER_DIRECTORY SCHEMA... --unserved SCHEMA...\n",
+        stderr);
     return 1;
   }
   try {

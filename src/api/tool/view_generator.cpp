@@ -150,9 +150,10 @@ std::string editor_members(TypeNames& names, const Schema& schema, const FieldDe
   const std::string name = snake_case(field.name);
   const std::string key = '"' + field.name + '"';
   const std::string cpp = names.cpp_type(field, field.type);
-  std::string out = "  Editor set_" + name + "(const FieldValue<" + cpp + "> auto& value) const { " +
-                    "json().set(" + key + ", to_field_value(value)); return *this; }\n" +
-                    "  void clear_" + name + "() const { json().erase(" + key + "); }\n";
+  std::string out = "  Editor set_" + name + "(const FieldValue<" + cpp +
+                    "> auto& value) const { " + "json().set(" + key +
+                    ", to_field_value(value)); return *this; }\n" + "  void clear_" + name +
+                    "() const { json().erase(" + key + "); }\n";
   const auto accessor = [&](const std::string& editor, const std::string& type,
                             const std::string& arguments) {
     return "  template <std::same_as<" + type + "> T = " + type + "> " + editor + "<T> " +
