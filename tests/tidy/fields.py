@@ -16,7 +16,6 @@ OTHERS = (
     "kubelet/volumes/csi_checkpoint.cpp", "kubelet/devices/device_plugins.cpp", "kubelet/devices/resource_claims_checkpoint.cpp",  # what a node writes down for its next start
     "controllers/network/gateway.", "registry/write/ingress_warnings.",  # the Gateway API
     "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
-    "registry/admission/settings.cpp",  # AdmissionConfiguration
     "simulated/rules.cpp",  # how simulated pods go
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
     "scheduler/extender.cpp",  # what scheduler extenders are asked and answer
@@ -37,6 +36,14 @@ NAMES = {
     "ignorePreferredTermsOfExistingPods", "ignoredResourceGroups", "ignoredResources", "requestedToCapacityRatio",
     "scoringStrategy", "shape", "utilization", "score",
 }
+
+# Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
+TYPED_ONLY = ("api/helpers/", "api/reference_grant.", "apiserver/authz/", "apiserver/admission/", "apiserver/access/webhooks.",
+              "apiserver/handlers/reviews.", "registry/admission/", "kubelet/server/auth.", "kubelet/pod/admission.",
+              "kubelet/pod/container_config.")
+# Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
+FIELD = r'"(?!(?:cpu|memory|storage)")[a-z][A-Za-z0-9]*"'
+STRING_KEY = re.compile(rf"\[{FIELD}\]|(?<!expressions)(?:\.|->)(?:set|member|has|erase|find)\({FIELD}|Value::object\(\{{\{{{FIELD}|scan::find")
 
 ACCESS = r'(?:\[|\.(?:member|has|erase)\()"([A-Za-z$][A-Za-z0-9]*)"[\])]'
 LINK = re.compile(ACCESS)
@@ -88,8 +95,17 @@ class Schema:
         return out or None
 
 
+def string_keys(path, text):
+    """Yields the lines of `text` that access a field by string key where only typed access is allowed."""
+    if not any(part in path for part in TYPED_ONLY) or path.startswith("tests/"):
+        return
+    for access in STRING_KEY.finditer(text):
+        yield text.count("\n", 0, access.start()) + 1, "field access by string key; use a typed view or editor"
+
+
 def problems(schema, path, text):
-    """Lines of `text` whose chains lead nowhere."""
+    """Yields the lines of `text` with a chain of keys that the schema does not have."""
+    yield from string_keys(path, text)
     below = path.removeprefix("src/")
     if below == path or not below.startswith(PLACES) or below.startswith(OTHERS):
         return
@@ -103,5 +119,5 @@ def problems(schema, path, text):
             if not kinds:
                 number = text.count("\n", 0, chain.start()) + 1
                 shown = re.sub(r"\s+", "", chain.group())
-                yield number, f'no type of the schema has {shown}: "{name}" leads nowhere'
+                yield number, f'no type of the schema has {shown}: "{name}" is not a field'
                 break

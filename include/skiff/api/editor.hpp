@@ -67,6 +67,8 @@ class ListEditor {
   void add(const FieldValue<T> auto& item) const {
     parent_->member(field_).push_back(to_field_value(item));
   }
+  // Sets the field to an empty list.
+  void reset() const { parent_->set(field_, Value::array()); }
   // Appends an empty struct.
   Editor<T> add() const { return Editor<T>(parent_->member(field_).push_back(Value())); }
   // The editors of the elements of a list of structs.

@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "skiff/api/object.hpp"
+#include "skiff/api/views/gateway.hpp"
 
 namespace skiff::api {
 
@@ -18,18 +19,17 @@ struct GrantedObject {
 
 // Whether the ReferenceGrant `grant` lets `from` refer to `to`.
 inline bool grants_reference(const Object& grant, GrantedObject from, GrantedObject to) {
-  const auto has_kind = [](const Value& entry, GrantedObject object) {
-    return entry["group"].as_string() == object.group && entry["kind"].as_string() == object.kind;
+  const auto is_source = [&](gatewayv1::ReferenceGrantFrom entry) {
+    return entry.group() == from.group && entry.kind() == from.kind &&
+           entry.namespace_() == from.ns;
   };
-  const auto is_source = [&](const Value& entry) {
-    return has_kind(entry, from) && entry["namespace"].as_string() == from.ns;
+  const auto is_target = [&](gatewayv1::ReferenceGrantTo entry) {
+    return entry.group() == to.group && entry.kind() == to.kind &&
+           (entry.name().empty() || entry.name() == to.name);
   };
-  const auto is_target = [&](const Value& entry) {
-    const std::string& name = entry["name"].as_string();
-    return has_kind(entry, to) && (name.empty() || name == to.name);
-  };
-  return grant.ns() == to.ns && std::ranges::any_of(grant["spec"]["from"].items(), is_source) &&
-         std::ranges::any_of(grant["spec"]["to"].items(), is_target);
+  const auto spec = gatewayv1::ReferenceGrant(grant.root()).spec();
+  return grant.ns() == to.ns && std::ranges::any_of(spec.from(), is_source) &&
+         std::ranges::any_of(spec.to(), is_target);
 }
 
 }  // namespace skiff::api

@@ -1,20 +1,20 @@
 // Helpers for status conditions.
 #include "skiff/api/helpers/conditions.hpp"
 
-#include "skiff/api/views/meta.hpp"
+#include "skiff/api/views/common.hpp"
 
 namespace skiff::api {
 
 const Value& find_condition(const Value& status, std::string_view type) {
   static const Value none;
-  for (const auto condition : ListView<metav1::Condition>(status["conditions"])) {
+  for (const auto condition : commonv1::Status(status).conditions()) {
     if (condition.type() == type) return condition.json();
   }
   return none;
 }
 
 bool is_condition_true(const Value& object, std::string_view type) {
-  return metav1::Condition(find_condition(object["status"], type)).status() == "True";
+  return metav1::Condition(find_condition(commonv1::Object(object).status().json(), type)).status() == "True";
 }
 
 bool is_ready(const Value& object) { return is_condition_true(object, "Ready"); }

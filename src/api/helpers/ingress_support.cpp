@@ -1,6 +1,7 @@
 // Determines which Ingress and Gateway API settings the built-in proxy supports.
 #include "skiff/api/ingress_support.hpp"
 
+#include "skiff/api/views/gateway.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 
@@ -92,17 +93,17 @@ bool selects_one_port(const Value& annotations, std::string_view key) {
          annotations[key].as_string() == "true" && entry_points != "web";
 }
 
-void add_unsupported_filters(const Value& filters, std::string_view implemented,
+void add_unsupported_filters(ListView<gatewayv1::RouteFilter> filters, std::string_view implemented,
                              UnsupportedSettings& out) {
-  for (const Value& filter : filters.items()) {
-    const std::string& type = filter["type"].as_string();
+  for (const auto filter : filters) {
+    const std::string& type = filter.type();
     if (type == "RequestHeaderModifier" || type == "ResponseHeaderModifier" ||
         matches_pattern_list(implemented, type)) {
       continue;
     }
     std::string name = "filter " + type;
-    if (const Value& ref = filter["extensionRef"]; !ref.is_null()) {
-      name += " " + ref["kind"].as_string() + "/" + ref["name"].as_string();
+    if (const auto ref = filter.extension_ref(); ref.is_set()) {
+      name += " " + ref.kind() + "/" + ref.name();
     }
     (type == "CORS" || type == "RequestMirror" ? out.ignored : out.restricting).insert(name);
   }
@@ -181,48 +182,49 @@ UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
 
 UnsupportedSettings unsupported_in_route_rule(const Value& rule) {
   UnsupportedSettings out;
-  add_unsupported_filters(rule["filters"], "RequestRedirect URLRewrite RequestMirror", out);
-  for (const Value& backend : rule["backendRefs"].items()) {
-    add_unsupported_filters(backend["filters"], "", out);
+  const gatewayv1::HTTPRouteRule view(rule);
+  add_unsupported_filters(view.filters(), "RequestRedirect URLRewrite RequestMirror", out);
+  for (const auto backend : view.backend_refs()) {
+    add_unsupported_filters(backend.filters(), "", out);
   }
-  for (const char* field : {"retry", "sessionPersistence"}) {
-    if (rule.has(field)) out.ignored.insert(field);
-  }
+  if (view.has_retry()) out.ignored.insert("retry");
+  if (view.has_session_persistence()) out.ignored.insert("sessionPersistence");
   return out;
 }
 
 UnsupportedSettings unsupported_in_http_route(const Value& route) {
   UnsupportedSettings out;
-  for (const Value& rule : route["spec"]["rules"].items()) {
-    merge_settings(out, unsupported_in_route_rule(rule));
+  for (const auto rule : gatewayv1::HTTPRoute(route).spec().rules()) {
+    merge_settings(out, unsupported_in_route_rule(rule.json()));
   }
   return out;
 }
 
 UnsupportedSettings unsupported_in_listener(const Value& gateway, const Value& listener) {
   UnsupportedSettings out;
-  if (listener["protocol"].as_string() != "HTTPS") return out;
-  const Value& frontend = gateway["spec"]["tls"]["frontend"];
-  const Value* tls = &frontend["default"];
-  for (const Value& entry : frontend["perPort"].items()) {
-    if (entry["port"] == listener["port"]) tls = &entry["tls"];
+  const gatewayv1::Listener view(listener);
+  if (view.protocol() != "HTTPS") return out;
+  const auto frontend = gatewayv1::Gateway(gateway).spec().tls().frontend();
+  gatewayv1::TLSConfig tls = frontend.default_();
+  for (const auto entry : frontend.per_port()) {
+    if (entry.port() == view.port()) tls = entry.tls();
   }
-  if (tls->has("validation")) out.restricting.insert("spec.tls.frontend validation");
-  if (listener["tls"].has("frontendValidation")) out.restricting.insert("tls.frontendValidation");
+  if (tls.has_validation()) out.restricting.insert("spec.tls.frontend validation");
+  if (view.tls().has_frontend_validation()) out.restricting.insert("tls.frontendValidation");
   // Some implementations require client certificates through these.
-  if (!listener["tls"]["options"].empty()) out.restricting.insert("tls.options");
+  if (!view.tls().options().empty()) out.restricting.insert("tls.options");
   return out;
 }
 
 UnsupportedSettings unsupported_in_gateway(const Value& gateway) {
   UnsupportedSettings out;
-  const Value& spec = gateway["spec"];
-  for (const Value& listener : spec["listeners"].items()) {
-    merge_settings(out, unsupported_in_listener(gateway, listener));
+  const auto spec = gatewayv1::Gateway(gateway).spec();
+  for (const auto listener : spec.listeners()) {
+    merge_settings(out, unsupported_in_listener(gateway, listener.json()));
   }
-  if (spec["tls"].has("backend")) out.ignored.insert("spec.tls.backend");
-  if (!spec["addresses"].empty()) out.ignored.insert("spec.addresses");
-  if (!spec["infrastructure"].empty()) out.ignored.insert("spec.infrastructure");
+  if (spec.tls().has_backend()) out.ignored.insert("spec.tls.backend");
+  if (!spec.addresses().empty()) out.ignored.insert("spec.addresses");
+  if (!spec.infrastructure().json().empty()) out.ignored.insert("spec.infrastructure");
   return out;
 }
 

@@ -1,6 +1,7 @@
 // Computes ResourceQuota usage.
 #include "skiff/api/quota.hpp"
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
@@ -116,18 +117,18 @@ bool crosses_namespaces(const Value& pod) {
   return any_crosses(affinity.pod_affinity()) || any_crosses(affinity.pod_anti_affinity());
 }
 
-// Whether one of `names` fulfils a scope that compares names; without names, whether none does.
+// Whether one of `names` matches a scope that compares names; without names, whether none does.
 bool selects(const Value& scope, std::string_view name, const std::vector<std::string>& names) {
-  Value expression = scope;
-  expression.set("key", name);
+  Value expression = scope;  // has an operator and values
+  edit<metav1::LabelSelectorRequirement>(expression).set_key(name);
   const auto requirement = LabelSelector::requirement(expression);
   if (!requirement) return false;
-  const auto fulfils = [&](const Value& labels) {
+  const auto matches = [&](const Value& labels) {
     return LabelSelector::matches(*requirement, labels);
   };
-  if (names.empty()) return fulfils(Value::object());
+  if (names.empty()) return matches(Value::object());
   return std::any_of(names.begin(), names.end(), [&](const std::string& n) {
-    return fulfils(Value::object({{name, Value(n)}}));
+    return matches(Value::object({{name, Value(n)}}));
   });
 }
 
@@ -168,7 +169,8 @@ bool in_scope(const GroupResource& kind, const Value& object, const Value& scope
 
 bool in_all_scopes(const GroupResource& kind, const Value& object, corev1::ResourceQuotaSpec spec) {
   for (const auto name : spec.scopes()) {
-    const Value scope = Value::object({{"scopeName", name.str()}, {"operator", "Exists"}});
+    Value scope;
+    edit<corev1::ScopedResourceSelectorRequirement>(scope).set_scope_name(name).set_operator("Exists");
     if (!in_scope(kind, object, scope)) return false;
   }
   return std::ranges::all_of(spec.scope_selector().match_expressions(),

@@ -3,10 +3,13 @@
 
 #include "access/state.hpp"
 #include "skiff/api/schedule.hpp"
+#include "skiff/api/views/config.hpp"
 #include "skiff/base/files.hpp"
 
 namespace skiff::apiserver {
 namespace {
+
+namespace configv1 = api::configv1;
 
 using api::Value;
 using Mode = Authorizer::Mode;
@@ -20,18 +23,17 @@ Result<Value> read_document(const std::string& path, const char* kind) {
   SKIFF_TRY(const std::string text, files::read(path));
   auto document = api::parse_yaml(text);
   if (!document) return annotate(document.error(), path);
-  const std::string& version = (*document)["apiVersion"].as_string();
-  const bool known = version.starts_with(kGroup) && (*document)["kind"].as_string() == kind;
+  const api::metav1::TypeMeta type(*document);
+  const bool known = type.api_version().starts_with(kGroup) && type.kind() == kind;
   if (!known) return wrong(path + ": expected a " + kind + " of apiserver.config.k8s.io/v1");
   return document;
 }
 
-// "5m", "1h30m", "2.5s", "500ms" as Go writes durations.
-Result<Duration> parse_duration(const Value& value, Duration fallback) {
-  if (value.is_null()) return fallback;
-  const auto parsed = api::parse_go_duration(value.as_string());
+// Parses a Go duration such as "1h30m" or "500ms", which must not be negative.
+Result<Duration> parse_duration(const std::string& text) {
+  const auto parsed = api::parse_go_duration(text);
   if (parsed && *parsed >= Duration{}) return parsed;
-  return wrong("\"" + value.as_string() + "\" is not a valid duration, such as 30s or 5m");
+  return wrong("\"" + text + "\" is not a valid duration, such as 30s or 5m");
 }
 
 Result<void> add_issuer(Access::State& state, const Value& entry,
@@ -44,30 +46,30 @@ Result<void> add_issuer(Access::State& state, const Value& entry,
   return {};
 }
 
-Result<AccessWebhookOptions> webhook_options(const Value& authorizer) {
-  const Value& w = authorizer["webhook"];
+Result<AccessWebhookOptions> webhook_options(configv1::AuthorizerConfiguration authorizer) {
+  const auto w = authorizer.webhook();
   AccessWebhookOptions out;
-  out.name = authorizer["name"].as_string();
-  out.version = w["subjectAccessReviewVersion"].as_string();
+  out.name = authorizer.name();
+  out.version = w.subject_access_review_version();
   if (out.version != "v1" && out.version != "v1beta1") {
     return wrong("subjectAccessReviewVersion: must be v1 or v1beta1");
   }
-  SKIFF_TRY(out.timeout, parse_duration(w["timeout"], Duration()));
+  SKIFF_TRY(out.timeout, parse_duration(w.has_timeout() ? w.timeout() : "0s"));
   if (out.timeout <= Duration() || out.timeout > 30s) {
     return wrong("timeout: must be more than 0s and at most 30s");
   }
-  SKIFF_TRY(out.authorized_ttl, parse_duration(w["authorizedTTL"], 5min));
-  SKIFF_TRY(out.unauthorized_ttl, parse_duration(w["unauthorizedTTL"], 30s));
-  if (!w["cacheAuthorizedRequests"].as_bool(true)) out.authorized_ttl = Duration();
-  if (!w["cacheUnauthorizedRequests"].as_bool(true)) out.unauthorized_ttl = Duration();
-  const std::string& policy = w["failurePolicy"].as_string();
-  if (policy != "NoOpinion" && policy != "Deny") {
+  SKIFF_TRY(out.authorized_ttl, parse_duration(w.has_authorized_ttl() ? w.authorized_ttl() : "5m"));
+  SKIFF_TRY(out.unauthorized_ttl, parse_duration(w.has_unauthorized_ttl() ? w.unauthorized_ttl() : "30s"));
+  if (w.has_cache_authorized_requests() && !w.cache_authorized_requests()) out.authorized_ttl = Duration();
+  if (w.has_cache_unauthorized_requests() && !w.cache_unauthorized_requests()) out.unauthorized_ttl = Duration();
+  using Policy = configv1::WebhookFailurePolicy;
+  const Policy policy = w.failure_policy();
+  if (policy != Policy::kNoOpinion && policy != Policy::kDeny) {
     return wrong("failurePolicy: must be NoOpinion or Deny");
   }
-  out.deny_on_error = policy == "Deny";
-  for (const Value& condition : w["matchConditions"].items()) {
-    const std::string& text = condition["expression"].as_string();
-    auto program = api::cel::Program::compile(text, {"request"});
+  out.deny_on_error = policy == Policy::kDeny;
+  for (const auto condition : w.match_conditions()) {
+    auto program = api::cel::Program::compile(condition.expression(), {"request"});
     if (!program) return wrong("matchConditions: " + program.error().message);
     out.conditions.push_back(std::move(*program));
   }
@@ -149,21 +151,20 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
   } else {
     SKIFF_CO_TRY(const Value document,
                  read_document(settings.config_file, "AuthorizationConfiguration"));
-    for (const Value& authorizer : document["authorizers"].items()) {
-      const std::string& type = authorizer["type"].as_string();
-      if (type != "Webhook") {
-        SKIFF_CO_TRY(const Mode builtin, builtin_mode(type));
+    for (const auto authorizer : configv1::AuthorizationConfiguration(document).authorizers()) {
+      if (authorizer.type() != configv1::AuthorizerType::kWebhook) {
+        SKIFF_CO_TRY(const Mode builtin, builtin_mode(authorizer.type().str()));
         state->authorizers.push_back({builtin, nullptr});
         continue;
       }
-      const Value& place = authorizer["webhook"]["connectionInfo"];
-      if (place["type"].as_string() != "KubeConfigFile") {
+      const auto connection = authorizer.webhook().connection_info();
+      if (connection.type() != configv1::WebhookConnectionType::kKubeConfigFile) {
         co_return wrong(settings.config_file +
                         ": connectionInfo.type: only KubeConfigFile is supported");
       }
       auto options = webhook_options(authorizer);
       if (!options) co_return annotate(options.error(), settings.config_file);
-      std::string kubeconfig = place["kubeConfigFile"].as_string();
+      std::string kubeconfig = connection.kube_config_file();
       const auto added = co_await add_webhook(state, std::move(kubeconfig), std::move(*options));
       if (!added) co_return annotate(added.error(), settings.config_file);
     }

@@ -1,5 +1,8 @@
 #include "access/webhooks.hpp"
 
+#include "authn/user_info.hpp"
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/editors/config.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/pki/keys.hpp"
@@ -7,22 +10,13 @@
 namespace skiff::apiserver {
 namespace {
 
+namespace authenticationv1 = api::authenticationv1;
+namespace authorizationv1 = api::authorizationv1;
+
 using api::Value;
 
 constexpr std::size_t kMaxResponse = 1U << 20U;
-constexpr std::size_t kMaxKey = 10'000;  // longer questions are not remembered
-
-std::vector<std::string> strings(const Value& list) {
-  std::vector<std::string> out;
-  for (const Value& v : list.items()) out.push_back(v.as_string());
-  return out;
-}
-
-Value list_of(const std::vector<std::string>& items) {
-  Value out = Value::array();
-  for (const std::string& i : items) out.push_back(i);
-  return out;
-}
+constexpr std::size_t kMaxKey = 10'000;  // decisions for longer requests are not cached
 
 // Posts `document` to the webhook, and retries once if there is no response.
 Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration timeout) {
@@ -47,52 +41,49 @@ Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration tim
 
 // Adds the selectors in parsed form (KEP-4601). What cannot be expressed is left out, which only
 // makes the request look broader.
-void add_selectors(const Attributes& a, Value& attributes) {
-  const auto add = [&](const char* selector, const std::string& key, const char* op,
-                       const std::vector<std::string>& values) {
-    Value requirement = Value::object({{"key", key}, {"operator", op}});
-    if (!values.empty()) requirement.set("values", list_of(values));
-    attributes.member(selector).member("requirements").push_back(std::move(requirement));
+void add_selectors(const Attributes& a, api::Editor<authorizationv1::ResourceAttributes> out) {
+  const auto add = [](auto selector, const std::string& key, auto op,
+                      const std::vector<std::string>& values) {
+    const auto requirement = selector.requirements().add().set_key(key).set_operator(op);
+    if (!values.empty()) requirement.set_values(values);
   };
   if (const auto fields = api::FieldSelector::parse(a.field_selector)) {
+    using Op = api::metav1::FieldSelectorOperator;
     for (const auto& [field, equal, value] : fields->requirements()) {
-      add("fieldSelector", field, equal ? "In" : "NotIn", {value});
+      add(out.field_selector(), field, equal ? Op::kIn : Op::kNotIn, {value});
     }
   }
   if (const auto labels = api::LabelSelector::parse(a.label_selector)) {
     using enum api::LabelSelector::Operator;
     for (const auto& [key, op, values] : labels->requirements()) {
-      if (op == in || op == not_in) add("labelSelector", key, op == in ? "In" : "NotIn", values);
-      if (op == exists) add("labelSelector", key, "Exists", {});
-      if (op == not_exists) add("labelSelector", key, "DoesNotExist", {});
+      if (op == in || op == not_in) add(out.label_selector(), key, op == in ? "In" : "NotIn", values);
+      if (op == exists) add(out.label_selector(), key, "Exists", {});
+      if (op == not_exists) add(out.label_selector(), key, "DoesNotExist", {});
     }
   }
 }
 
 Value review_request(const registry::User& user, const Attributes& a) {
-  Value spec = Value::object();
+  Value out;
+  const auto spec = api::edit<authorizationv1::SubjectAccessReviewSpec>(out);
   if (a.is_resource) {
-    Value r = Value::object();
-    const auto set = [&](const char* name, const std::string& value) {
-      if (!value.empty()) r.set(name, value);
-    };
-    set("namespace", a.ns);
-    set("verb", a.verb);
-    set("group", a.group);
-    r.set("version", "*");
-    set("resource", a.resource);
-    set("subresource", a.subresource);
-    set("name", a.name);
+    const auto r = spec.resource_attributes();
+    if (!a.ns.empty()) r.set_namespace(a.ns);
+    if (!a.verb.empty()) r.set_verb(a.verb);
+    if (!a.group.empty()) r.set_group(a.group);
+    r.set_version("*");
+    if (!a.resource.empty()) r.set_resource(a.resource);
+    if (!a.subresource.empty()) r.set_subresource(a.subresource);
+    if (!a.name.empty()) r.set_name(a.name);
     add_selectors(a, r);
-    spec.set("resourceAttributes", std::move(r));
   } else {
-    spec.set("nonResourceAttributes", Value::object({{"path", a.path}, {"verb", a.verb}}));
+    spec.non_resource_attributes().set_path(a.path).set_verb(a.verb);
   }
-  spec.set("user", user.name);
-  if (!user.groups.empty()) spec.set("groups", list_of(user.groups));
-  if (!user.uid.empty()) spec.set("uid", user.uid);
-  for (const auto& [key, values] : user.extra) spec.member("extra").set(key, list_of(values));
-  return spec;
+  spec.set_user(user.name);
+  if (!user.groups.empty()) spec.set_groups(user.groups);
+  if (!user.uid.empty()) spec.set_uid(user.uid);
+  for (const auto& [key, values] : user.extra) spec.extra().set(key, values);
+  return out;
 }
 
 }  // namespace
@@ -102,29 +93,21 @@ TokenWebhook::TokenWebhook(Env env, client::ClusterAccess access, std::string ve
     : env_(env), client_(env, std::move(access)), version_(std::move(version)), keep_(keep) {}
 
 Task<Result<registry::User>> TokenWebhook::authenticate(std::string token) {
-  const std::string key = pki::sha256(token);  // secrets are not kept
+  const std::string key = pki::sha256(token);  // the cache must not hold tokens
   if (const auto* known = known_.find(key, env_.clock->now())) co_return *known;
-  Value review = Value::object({{"kind", "TokenReview"}, {"metadata", Value::object()}});
-  review.set("apiVersion", "authentication.k8s.io/" + version_);
-  review.set("spec", Value::object({{"token", token}}));
+  Value review;
+  const auto request = api::edit<authenticationv1::TokenReview>(review);
+  request.set_kind("TokenReview").set_api_version("authentication.k8s.io/" + version_).metadata();
+  request.spec().set_token(token);
   const auto response = co_await post(&client_, std::move(review), 30s);
   if (!response) {
     log::warn("apiserver", "token authentication webhook request failed",
               {{"error", response.error()}});
     co_return Error{Code::unauthorized, "token authentication webhook request failed"};
   }
-  const Value& status = (*response)["status"];
-  if (!status["authenticated"].as_bool()) {
-    co_return Error{Code::unauthorized, status["error"].as_string()};
-  }
-  registry::User user;
-  const Value& info = status["user"];
-  user.name = info["username"].as_string();
-  user.uid = info["uid"].as_string();
-  user.groups = strings(info["groups"]);
-  for (const api::Member& m : info["extra"].members()) {
-    user.extra.emplace_back(m.name, strings(m.value));
-  }
+  const auto status = authenticationv1::TokenReview(*response).status();
+  if (!status.authenticated()) co_return Error{Code::unauthorized, status.error()};
+  registry::User user = user_of(status.user());
   if (keep_ > Duration::zero()) known_.add(key, env_.clock->now() + keep_, user);
   co_return user;
 }
@@ -147,13 +130,14 @@ std::optional<Decision> AccessWebhook::precheck(const Value& spec) const {
 }
 
 Task<Result<Value>> AccessWebhook::call_webhook(Value spec) {
-  if (options_.version == "v1beta1" && spec.has("groups")) {
-    spec.set("group", spec["groups"]);  // the field's name in v1beta1
-    spec.erase("groups");
+  const auto beta = api::edit<api::configv1::SubjectAccessReviewSpecV1beta1>(spec);
+  if (options_.version == "v1beta1" && beta.view().groups().is_set()) {
+    beta.set_group(beta.view().groups()).clear_groups();
   }
-  Value review = Value::object({{"kind", "SubjectAccessReview"}, {"metadata", Value::object()}});
-  review.set("apiVersion", "authorization.k8s.io/" + options_.version);
-  review.set("spec", std::move(spec));
+  Value review;
+  const auto request = api::edit<authorizationv1::SubjectAccessReview>(review);
+  request.set_kind("SubjectAccessReview").set_api_version("authorization.k8s.io/" + options_.version).metadata();
+  request.set_spec(authorizationv1::SubjectAccessReviewSpec(spec));
   return post(&client_, std::move(review), options_.timeout);
 }
 
@@ -176,10 +160,10 @@ Task<Authorization> AccessWebhook::call(const User* user, const Attributes* a) {
     if (options_.deny_on_error) result.decision = Decision::deny;
     co_return result;
   }
-  const Value& status = (*response)["status"];
-  if (status["allowed"].as_bool()) result.decision = Decision::allow;
-  if (status["denied"].as_bool()) result.decision = Decision::deny;
-  result.reason = status["reason"].as_string();
+  const auto status = authorizationv1::SubjectAccessReview(*response).status();
+  if (status.allowed()) result.decision = Decision::allow;
+  if (status.denied()) result.decision = Decision::deny;
+  result.reason = status.reason();
   const Duration keep = result.allowed() ? options_.authorized_ttl : options_.unauthorized_ttl;
   if (keep > Duration::zero() && key.size() <= kMaxKey) {
     known_.add(key, env_.clock->now() + keep, result);

@@ -4,6 +4,7 @@
 
 #include "admission/node_certificates.hpp"
 #include "authz/resource_claim_status.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/certificates.hpp"
 #include "skiff/base/text.hpp"
@@ -70,13 +71,15 @@ Result<void> restrict_subject(const AdmissionRequest& request) {
 // Updates to a role's garbage collection fields grant no permissions.
 bool only_for_collection(const AdmissionRequest& request) {
   const auto rest = [](Value doc) {
-    for (const char* field : {"ownerReferences", "finalizers"}) doc.member("metadata").erase(field);
+    const auto metadata = api::edit<metav1::PartialObjectMetadata>(doc).metadata();
+    metadata.clear_owner_references();
+    metadata.clear_finalizers();
     return doc;
   };
   return request.old && rest(*request.object) == rest(*request.old);
 }
 
-// Owners that would wait for this object, and did not before.
+// Returns the owner references on which this write sets blockOwnerDeletion.
 std::vector<metav1::OwnerReference> newly_blocked(const AdmissionRequest& request) {
   const auto before = api::object_meta(request.old).owner_references();
   std::vector<metav1::OwnerReference> out;

@@ -1,77 +1,72 @@
 #include "admission/admission_review.hpp"
+
+#include "authn/user_info.hpp"
 #include "skiff/api/codec.hpp"
-#include "skiff/api/views/meta.hpp"
+#include "skiff/api/editors/admission.hpp"
 
 namespace skiff::apiserver {
 namespace {
 
+namespace admissionv1 = api::admissionv1;
 namespace metav1 = api::metav1;
 
 using api::Value;
 using registry::AdmissionRequest;
 using registry::Operation;
 
-Value kind_of(std::string_view group, std::string_view version, std::string_view kind) {
-  return Value::object({{"group", group}, {"version", version}, {"kind", kind}});
+void set_resource(api::Editor<admissionv1::GroupVersionResource> out, const api::Resource& r) {
+  out.set_group(r.group).set_version(r.version).set_resource(r.plural);
 }
 
-Value resource_of(const api::Resource& r) {
-  return Value::object({{"group", r.group}, {"version", r.version}, {"resource", r.plural}});
-}
-
-// Returns the kind of the reviewed object: that of the resource or of its subresource.
-Value document_kind(const api::Resource& r, const std::string& subresource) {
+// Sets the kind of the reviewed object: that of the resource or of its subresource.
+void set_kind(api::Editor<admissionv1::GroupVersionKind> out, const api::Resource& r,
+              const std::string& subresource) {
   const api::Subresource* sub = r.subresource(subresource);
-  if (sub && !sub->version.empty()) return kind_of(sub->group, sub->version, sub->kind);
-  return kind_of(r.group, r.version, sub ? sub->kind : r.kind);
-}
-
-Value user_info(const User& user) {
-  Value out = Value::object({{"username", user.name}});
-  if (!user.uid.empty()) out.set("uid", user.uid);
-  Value groups = Value::array();
-  for (const std::string& g : user.groups) groups.push_back(g);
-  out.set("groups", std::move(groups));
-  for (const auto& [key, values] : user.extra) {
-    Value list = Value::array();
-    for (const std::string& v : values) list.push_back(v);
-    out.member("extra").set(key, std::move(list));
+  if (sub && !sub->version.empty()) {
+    out.set_group(sub->group).set_version(sub->version).set_kind(sub->kind);
+  } else {
+    out.set_group(r.group).set_version(r.version).set_kind(sub ? sub->kind : r.kind);
   }
-  return out;
 }
 
 struct OperationName {
-  std::string_view name;
+  admissionv1::Operation::Constant name;
   std::string_view options;
 };
 
 OperationName operation_name(Operation operation) {
   switch (operation) {
     case Operation::create:
-      return {"CREATE", "CreateOptions"};
+      return {admissionv1::Operation::kCREATE, "CreateOptions"};
     case Operation::update:
-      return {"UPDATE", "UpdateOptions"};
+      return {admissionv1::Operation::kUPDATE, "UpdateOptions"};
     case Operation::remove:
-      return {"DELETE", "DeleteOptions"};
+      return {admissionv1::Operation::kDELETE, "DeleteOptions"};
     case Operation::connect:
-      return {"CONNECT", ""};
+      return {admissionv1::Operation::kCONNECT, ""};
   }
   return {};
 }
 
 Value options_of(const AdmissionRequest& request, std::string_view kind) {
-  Value out = Value::object({{"kind", kind}, {"apiVersion", "meta.k8s.io/v1"}});
-  if (request.dry_run()) out.member("dryRun").push_back("All");
+  Value out;
+  // UpdateOptions has the same fields, and DeleteOptions all but fieldManager.
+  const auto options = api::edit<metav1::CreateOptions>(out);
+  options.set_kind(kind).set_api_version("meta.k8s.io/v1");
+  if (request.dry_run()) options.dry_run().add("All");
   const api::DeleteOptions* how = request.delete_options;
   if (!how) {
-    if (!request.context->manager.empty()) out.set("fieldManager", request.context->manager);
+    if (!request.context->manager.empty()) options.set_field_manager(request.context->manager);
     return out;
   }
-  if (how->grace_period_seconds) out.set("gracePeriodSeconds", *how->grace_period_seconds);
-  if (!how->propagation_policy.empty()) out.set("propagationPolicy", how->propagation_policy);
-  if (!how->uid.empty()) out.member("preconditions").set("uid", how->uid);
+  const auto deletion = api::edit<metav1::DeleteOptions>(out);
+  if (how->grace_period_seconds) deletion.set_grace_period_seconds(*how->grace_period_seconds);
+  if (!how->propagation_policy.empty()) {
+    deletion.set_propagation_policy(metav1::DeletionPropagation::Constant{how->propagation_policy});
+  }
+  if (!how->uid.empty()) deletion.preconditions().set_uid(how->uid);
   if (!how->resource_version.empty())
-    out.member("preconditions").set("resourceVersion", how->resource_version);
+    deletion.preconditions().set_resource_version(how->resource_version);
   return out;
 }
 
@@ -109,20 +104,24 @@ Value request_document(const api::Resource& requested, const AdmissionRequest& r
   const registry::Target& target = *request.target;
   const api::Resource& served = *target.resource;
   const auto [operation, options] = operation_name(request.operation);
-  Value out = Value::object({{"kind", document_kind(requested, target.subresource)}});
-  out.set("resource", resource_of(requested));
-  if (!target.subresource.empty()) out.set("subResource", target.subresource);
-  out.set("requestKind", document_kind(served, target.subresource));
-  out.set("requestResource", resource_of(served));
-  if (!target.subresource.empty()) out.set("requestSubResource", target.subresource);
-  if (!request.name().empty()) out.set("name", request.name());
-  if (!target.ns.empty()) out.set("namespace", target.ns);
-  if (served.group.empty() && served.kind == "Namespace") out.set("namespace", request.name());
-  out.set("operation", operation);
-  out.set("userInfo", user_info(*request.context->user));
-  out.set("dryRun", request.dry_run());
-  if (!options.empty()) out.set("options", options_of(request, options));
-  return out;
+  Value document;
+  const auto out = api::edit<admissionv1::AdmissionRequest>(document);
+  set_kind(out.kind(), requested, target.subresource);
+  set_resource(out.resource(), requested);
+  if (!target.subresource.empty()) out.set_sub_resource(target.subresource);
+  set_kind(out.request_kind(), served, target.subresource);
+  set_resource(out.request_resource(), served);
+  if (!target.subresource.empty()) out.set_request_sub_resource(target.subresource);
+  if (!request.name().empty()) out.set_name(request.name());
+  if (!target.ns.empty()) out.set_namespace(target.ns);
+  if (served.group.empty() && served.kind == "Namespace") out.set_namespace(request.name());
+  out.set_operation(operation);
+  const Value user = user_info(*request.context->user);
+  out.set_user_info(api::authenticationv1::UserInfo(user));
+  out.user_info().set_groups(request.context->user->groups);  // even if empty, for CEL
+  out.set_dry_run(request.dry_run());
+  if (!options.empty()) out.set_options(options_of(request, options));
+  return document;
 }
 
 api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest& request) {

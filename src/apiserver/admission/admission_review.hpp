@@ -4,30 +4,13 @@
 
 #include "authz/authorizer.hpp"
 #include "skiff/api/cel.hpp"
-#include "skiff/api/views/meta.hpp"
+#include "skiff/api/views/admission.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::apiserver {
 
-// Typed views of a webhook's reply. They are not generated, because admission.k8s.io is not served.
-class AdmissionResponse : public api::View {
- public:
-  using View::View;
-  const std::string& uid() const { return json()["uid"].as_string(); }
-  bool allowed() const { return json()["allowed"].as_bool(); }
-  api::metav1::Status status() const { return api::metav1::Status(json()["status"]); }
-  const std::string& patch() const { return json()["patch"].as_string(); }  // base64
-  const std::string& patch_type() const { return json()["patchType"].as_string(); }
-  auto warnings() const { return api::ListView<std::string>(json()["warnings"]); }
-  auto audit_annotations() const { return api::MapView<std::string>(json()["auditAnnotations"]); }
-};
-class AdmissionReview : public api::View {
- public:
-  using View::View;
-  const std::string& kind() const { return json()["kind"].as_string(); }
-  const std::string& api_version() const { return json()["apiVersion"].as_string(); }
-  AdmissionResponse response() const { return AdmissionResponse(json()["response"]); }
-};
+using api::admissionv1::AdmissionResponse;
+using api::admissionv1::AdmissionReview;
 
 // The objects of a write, converted to the version that a rule matched. Null if absent.
 struct VersionedAttributes {
@@ -64,7 +47,7 @@ class ReinvocationState {
 // `pods "web" is forbidden: WHY`, with `reason` as its cause.
 Error rejection(const registry::AdmissionRequest& request, Code code, const std::string& reason);
 
-// The AdmissionRequest without its objects. `asked` is the version that a rule wants it in.
+// The AdmissionRequest without its objects. `requested` is the version that a rule matched.
 api::Value request_document(const api::Resource& requested,
                             const registry::AdmissionRequest& request);
 // Returns the request's Namespace, or null for cluster-scoped objects.

@@ -3,6 +3,7 @@
 
 #include "admission/admission_review.hpp"
 #include "authz/node_authorizer.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/api/views/resource.hpp"
@@ -132,10 +133,13 @@ Result<void> admit_pod(const std::string& node, const AdmissionRequest& r) {
 Result<void> admit_storage(const AdmissionRequest& r) {
   if (!r.object || !r.old) return {};
   const auto rest = [&](Value doc) {
-    if (r.target->subresource.empty()) doc.member("metadata").erase("finalizers");
-    for (const char* field :
-         {"capacity", "conditions", "allocatedResources", "allocatedResourceStatuses"})
-      doc.member("status").erase(field);
+    const auto claim = api::edit<corev1::PersistentVolumeClaim>(doc);
+    if (r.target->subresource.empty()) claim.metadata().clear_finalizers();
+    const auto status = claim.status();
+    status.clear_capacity();
+    status.clear_conditions();
+    status.clear_allocated_resources();
+    status.clear_allocated_resource_statuses();
     return doc;
   };
   if (rest(*r.object) == rest(*r.old)) return {};

@@ -2,6 +2,7 @@
 
 #include "admission/admission_review.hpp"
 #include "skiff/api/apply.hpp"
+#include "skiff/api/editors/admission.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
@@ -46,15 +47,16 @@ Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_
     for (const Value& operation : change.items()) {
       const Result<void> done = api::json_patch(next, Value::array({operation}));
       // A failed test operation means that the patch does not apply to this object.
-      if (!done && operation["op"].as_string() == "test") return shown.object;
+      if (!done && api::admissionv1::PatchOperation(operation).op() == "test") return shown.object;
       if (!done) return annotate(done.error(), "JSON Patch");
     }
     return next;
   }
   if (!change.is_object())
     return Error{Code::invalid, "type mismatch: an apply configuration must be an Object"};
-  change.set("apiVersion", metav1::PartialObjectMetadata(next).api_version());
-  change.set("kind", metav1::PartialObjectMetadata(next).kind());
+  api::edit<metav1::PartialObjectMetadata>(change)
+      .set_api_version(metav1::PartialObjectMetadata(next).api_version())
+      .set_kind(metav1::PartialObjectMetadata(next).kind());
   api::FieldWrite write;
   write.type = shown.requested_resource->type;
   write.kind = metav1::PartialObjectMetadata(next).kind();
@@ -296,17 +298,19 @@ struct Policies::PolicyDecisions {
 
   void fail(const Bound& bound, std::size_t index, Code code, const std::string& reason) {
     using admissionregistrationv1::ValidationAction;
-    for (const auto action : api::ListView<ValidationAction>(bound.binding->actions)) {
+    const api::ListView<ValidationAction> actions(bound.binding->actions);
+    for (const auto action : actions) {
       if (action == ValidationAction::kDeny && verdict)
         verdict = bound.denial(request, code, reason);
       if (action == ValidationAction::kWarn)
         request.context->warn("Validation failed for " + bound.title() + ": " + reason);
       if (action != ValidationAction::kAudit) continue;
-      failures.push_back(Value::object({{"message", reason},
-                                        {"policy", bound.policy->name},
-                                        {"binding", bound.binding->name},
-                                        {"expressionIndex", index},
-                                        {"validationActions", bound.binding->actions}}));
+      api::edit<api::admissionv1::ValidationFailure>(failures.push_back(Value()))
+          .set_message(reason)
+          .set_policy(bound.policy->name)
+          .set_binding(bound.binding->name)
+          .set_expression_index(index)
+          .set_validation_actions(actions);
     }
   }
 

@@ -2,8 +2,8 @@
 
 #include <fmt/format.h>
 #include "admission/admission_review.hpp"
+#include "skiff/api/editors/admission.hpp"
 #include "skiff/api/patch.hpp"
-#include "skiff/api/views/meta.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/text.hpp"
 #include "status.hpp"
@@ -11,6 +11,7 @@
 namespace skiff::apiserver {
 namespace {
 
+namespace admissionv1 = api::admissionv1;
 namespace metav1 = api::metav1;
 
 using api::Value;
@@ -29,7 +30,7 @@ Code code_of(metav1::Status status) {
   return found.value_or(Code::bad_request);
 }
 
-// Clients show an invalid object by these, not by the message.
+// For an Invalid error, kubectl prints the details instead of the message.
 std::shared_ptr<const ErrorDetails> details_of(metav1::StatusDetails reported) {
   if (!reported.json().is_object()) return nullptr;
   auto out = std::make_shared<ErrorDetails>();
@@ -80,21 +81,21 @@ Result<Value> response_in(AdmissionReview review, const Webhook& hook, const std
   }
   if (response.patch().empty()) return response.json();
   if (!mutating) return wrong("validating webhook may not return response.patch");
-  const std::string& type = response.patch_type();
+  const admissionv1::PatchType type = response.patch_type();
   if (type.empty()) return wrong("webhook returned response.patch but not response.patchType");
-  if (type != "JSONPatch") return wrong("unsupported patch type \"" + type + '"');
+  if (type != admissionv1::PatchType::kJSONPatch) return wrong("unsupported patch type \"" + type.str() + '"');
   return response.json();
 }
 
 Value review_of(const Webhook& hook, const VersionedAttributes& shown,
                 const AdmissionRequest& request, const std::string& uid) {
-  Value out = request_document(*shown.requested_resource, request);
-  out.set("uid", uid);
-  out.set("object", shown.object);
-  out.set("oldObject", shown.old);
-  return Value::object({{"kind", kReview},
-                        {"apiVersion", "admission.k8s.io/" + hook.review_version},
-                        {"request", std::move(out)}});
+  Value out;
+  const auto review = api::edit<AdmissionReview>(out);
+  review.set_kind(kReview).set_api_version("admission.k8s.io/" + hook.review_version);
+  const Value attributes = request_document(*shown.requested_resource, request);
+  review.set_request(admissionv1::AdmissionRequest(attributes));
+  review.request().set_uid(uid).set_object(shown.object).set_old_object(shown.old);
+  return out;
 }
 
 }  // namespace
@@ -104,7 +105,7 @@ struct Webhooks::WebhookCall {
   const AdmissionRequest* request = nullptr;
   bool mutating = false;
   int round = 0;
-  std::size_t index = 0;  // among all webhooks of its sort
+  std::size_t index = 0;  // among all mutating or all validating webhooks
 
   bool called = false;
   VersionedAttributes shown;
@@ -116,8 +117,10 @@ struct Webhooks::WebhookCall {
         fmt::format("{}.webhook.admission.k8s.io/round_{}_index_{}", what, round, index),
         std::move(value));
   }
-  Value webhook_error() const {
-    return Value::object({{"configuration", hook->configuration}, {"webhook", hook->name}});
+  Value audit_annotation() const {
+    Value out;
+    api::edit<admissionv1::WebhookAuditAnnotation>(out).set_configuration(hook->configuration).set_webhook(hook->name);
+    return out;
   }
 };
 
@@ -170,9 +173,8 @@ Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* q) {
   Value next = before;
   SKIFF_CO_CHECK(api::json_patch(next, patch));
   SKIFF_CO_CHECK(q->shown.change(std::move(next)));
-  Value note = q->webhook_error();
-  note.set("patch", patch);
-  note.set("patchType", "JSONPatch");
+  Value note = q->audit_annotation();
+  api::edit<admissionv1::WebhookAuditAnnotation>(note).set_patch(patch).set_patch_type(admissionv1::PatchType::kJSONPatch);
   q->annotate("patch", api::to_json(note));
   if (q->shown.object == before) co_return Result<void>();
   SKIFF_CO_CHECK(co_await converter_.convert_back(std::move(q->shown), q->request));
@@ -193,8 +195,8 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
     }
     if (q.changed) rounds->record_change();
     if (q.called) {
-      Value note = q.webhook_error();
-      note.set("mutated", q.changed);
+      Value note = q.audit_annotation();
+      api::edit<admissionv1::WebhookAuditAnnotation>(note).set_mutated(q.changed);
       q.annotate("mutation", api::to_json(note));
       if (q.hook->reinvoked) rounds->should_reinvoke(who);
     }

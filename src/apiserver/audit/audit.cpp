@@ -1,5 +1,6 @@
 #include "audit/audit.hpp"
 
+#include "authn/user_info.hpp"
 #include "serializer/protobuf.hpp"
 
 namespace skiff::apiserver {
@@ -8,20 +9,6 @@ namespace {
 using api::Value;
 
 constexpr std::size_t kMaxAgent = 1024;
-
-Value list_of(const std::vector<std::string>& items) {
-  Value out = Value::array();
-  for (const std::string& i : items) out.push_back(i);
-  return out;
-}
-
-Value user_info(const registry::User& user) {
-  Value out = Value::object({{"username", user.name}});
-  if (!user.uid.empty()) out.set("uid", user.uid);
-  if (!user.groups.empty()) out.set("groups", list_of(user.groups));
-  for (const auto& [key, values] : user.extra) out.member("extra").set(key, list_of(values));
-  return out;
-}
 
 // Returns the unverified forwarding addresses from the headers, and the peer address.
 Value source_addresses(const http::Request& request) {

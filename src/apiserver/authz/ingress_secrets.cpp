@@ -4,6 +4,7 @@
 
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/api/reference_grant.hpp"
+#include "skiff/api/views/gateway.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/registry/registry.hpp"
 
@@ -31,22 +32,23 @@ bool is_served_ingress(const store::Store& store, const api::Object& ingress) {
   return api::is_builtin_ingress(ingress.root(), controller_of);
 }
 
-// The Gateway API consists of CRDs, which have no typed views.
 bool is_served_gateway(const store::Store& store, const api::Object& gateway) {
   const auto item = store.get("/gateway.networking.k8s.io/gatewayclasses/" +
-                              gateway["spec"]["gatewayClassName"].as_string());
-  return item && (*registry::object_of(*item))["spec"]["controllerName"].as_string() ==
-                     api::kGatewayController;
+                              api::gatewayv1::Gateway(gateway.root()).spec().gateway_class_name());
+  if (!item) return false;
+  const registry::ObjectPtr gateway_class = registry::object_of(*item);
+  return api::gatewayv1::GatewayClass(gateway_class->root()).spec().controller_name() ==
+         api::kGatewayController;
 }
 
 bool has_certificate_ref(const api::Object& gateway, const std::string& ns,
                          const std::string& secret) {
-  for (const api::Value& listener : gateway["spec"]["listeners"].items()) {
-    if (listener["protocol"].as_string() != "HTTPS") continue;
-    for (const api::Value& ref : listener["tls"]["certificateRefs"].items()) {
-      const std::string& other = ref["namespace"].as_string();
-      if (ref["group"].as_string().empty() && ref["kind"].as_string_or("Secret") == "Secret" &&
-          ref["name"].as_string() == secret && (other.empty() ? gateway.ns() : other) == ns) {
+  for (const auto listener : api::gatewayv1::Gateway(gateway.root()).spec().listeners()) {
+    if (listener.protocol() != "HTTPS") continue;
+    for (const auto ref : listener.tls().certificate_refs()) {
+      const std::string& other = ref.namespace_();
+      if (ref.group().empty() && (ref.kind().empty() || ref.kind() == "Secret") &&
+          ref.name() == secret && (other.empty() ? gateway.ns() : other) == ns) {
         return true;
       }
     }

@@ -1,12 +1,13 @@
 #include "handlers/reviews.hpp"
 
 #include "access/state.hpp"
+#include "authn/user_info.hpp"
 #include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/editors/authorization.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
-#include "skiff/api/views/authentication.hpp"
-#include "skiff/api/views/authorization.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -16,20 +17,6 @@ namespace authorizationv1 = api::authorizationv1;
 namespace metav1 = api::metav1;
 
 using api::Value;
-
-Value list_of(const std::vector<std::string>& items) {
-  Value out = Value::array();
-  for (const std::string& i : items) out.push_back(i);
-  return out;
-}
-
-Value user_info(const User& user) {
-  Value out = Value::object({{"username", user.name}});
-  if (!user.uid.empty()) out.set("uid", user.uid);
-  if (!user.groups.empty()) out.set("groups", list_of(user.groups));
-  for (const auto& [key, values] : user.extra) out.member("extra").set(key, list_of(values));
-  return out;
-}
 
 // A review gives a selector either as text or as requirements. Requirements that are left out only
 // make the request look broader.
@@ -90,16 +77,14 @@ Result<Attributes> attributes_of(authorizationv1::SubjectAccessReviewSpec spec,
   return a;
 }
 
-Value rule_value(const PolicyRule& rule) {
-  Value out = Value::object({{"verbs", list_of(rule.verbs)}});
+void add_rule(api::Editor<authorizationv1::SubjectRulesReviewStatus> status, const PolicyRule& rule) {
   if (!rule.urls.empty()) {
-    out.set("nonResourceURLs", list_of(rule.urls));
-    return out;
+    status.non_resource_rules().add().set_verbs(rule.verbs).set_non_resource_urls(rule.urls);
+    return;
   }
-  out.set("apiGroups", list_of(rule.groups));
-  out.set("resources", list_of(rule.resources));
-  if (!rule.names.empty()) out.set("resourceNames", list_of(rule.names));
-  return out;
+  const auto out = status.resource_rules().add().set_verbs(rule.verbs);
+  out.set_api_groups(rule.groups).set_resources(rule.resources);
+  if (!rule.names.empty()) out.set_resource_names(rule.names);
 }
 
 }  // namespace
@@ -122,16 +107,17 @@ Task<Result<Value>> ReviewHandler::token_review(Value doc) {
     // External tokens are validated only for this API server, not for other audiences.
     if (audiences.empty()) user = co_await access_->state().authenticate(token);
   }
-  Value status = Value::object();
-  if (user) {
-    status.set("authenticated", true);
-    status.set("user", user_info(**user));
-    if (!audiences.empty()) status.set("audiences", list_of(audiences));
-  } else {
-    status.set("user", Value::object());
-    status.set("error", "[invalid bearer token, " + user.error().message + "]");
+  const auto review = api::edit<authenticationv1::TokenReview>(doc);
+  review.clear_status();
+  const auto status = review.status();
+  const Value info = user ? user_info(**user) : Value::object();
+  if (user) status.set_authenticated(true);
+  status.set_user(authenticationv1::UserInfo(info));
+  if (!user) {
+    status.set_error("[invalid bearer token, " + user.error().message + "]");
+  } else if (!audiences.empty()) {
+    status.set_audiences(audiences);
   }
-  doc.set("status", std::move(status));
   co_return doc;
 }
 
@@ -159,28 +145,27 @@ Task<Result<Value>> ReviewHandler::access_review(const Context* context, Value d
     co_return problems.to_error(c.resource->group, kind, "");
   }
   const Authorization result = co_await authorizer_.authorize(&user, &a);
-  Value status = Value::object({{"allowed", result.allowed()}});
-  if (result.decision == Decision::deny) status.set("denied", true);
-  if (!result.reason.empty()) status.set("reason", result.reason);
-  doc.set("status", std::move(status));
+  const auto review = api::edit<authorizationv1::SubjectAccessReview>(doc);
+  review.clear_status();
+  const auto status = review.status().set_allowed(result.allowed());
+  if (result.decision == Decision::deny) status.set_denied(true);
+  if (!result.reason.empty()) status.set_reason(result.reason);
   co_return doc;
 }
 
 Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
   const std::string& ns = authorizationv1::SelfSubjectRulesReview(doc).spec().namespace_();
   if (ns.empty()) return Error{Code::bad_request, "no namespace on request"};
-  Value resources = Value::array();
-  Value urls = Value::array();
   const Authorizer::Rules found = authorizer_.rules_for(*c.user, ns);
-  for (const PolicyRule* rule : found.rules) {
-    (rule->urls.empty() ? resources : urls).push_back(rule_value(*rule));
-  }
-  Value status = Value::object({{"resourceRules", std::move(resources)}});
-  status.set("nonResourceRules", std::move(urls));
-  status.set("incomplete", found.incomplete);
+  const auto review = api::edit<authorizationv1::SelfSubjectRulesReview>(doc);
+  review.clear_status();
+  const auto status = review.status();
+  status.resource_rules().reset();
+  status.non_resource_rules().reset();
+  for (const PolicyRule* rule : found.rules) add_rule(status, *rule);
+  status.set_incomplete(found.incomplete);
   if (found.incomplete)
-    status.set("evaluationError", "the Webhook and Node authorizers cannot list their rules");
-  doc.set("status", std::move(status));
+    status.set_evaluation_error("the Webhook and Node authorizers cannot list their rules");
   return doc;
 }
 
@@ -200,18 +185,19 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
                        std::string(c.resource->kind) + ")");
   });
   SKIFF_CO_CHECK(co_await std::move(decoding));
-  doc.set("kind", c.resource->kind);
-  doc.set("apiVersion",
-          api::GroupVersion{std::string(c.resource->group), std::string(c.resource->version)}
-              .to_string());
-  if (!doc.has("metadata")) doc.set("metadata", Value::object({{"creationTimestamp", nullptr}}));
+  const auto object = api::edit<metav1::PartialObjectMetadata>(doc);
+  object.set_kind(c.resource->kind);
+  object.set_api_version(api::GroupVersion{std::string(c.resource->group), std::string(c.resource->version)}.to_string());
+  object.metadata();  // clients expect the field
   const std::string_view kind = c.resource->kind;
   Result<Value> with_status = Error{};
   if (kind == "TokenReview") {
     with_status = co_await token_review(std::move(doc));
   } else if (kind == "SelfSubjectReview") {
-    doc.member("metadata").set("creationTimestamp", format_time(env_.clock->wall()));
-    doc.set("status", Value::object({{"userInfo", user_info(*c.user)}}));
+    const auto review = api::edit<authenticationv1::SelfSubjectReview>(doc);
+    review.metadata().set_creation_timestamp(format_time(env_.clock->wall()));
+    const Value info = user_info(*c.user);
+    review.status().set_user_info(authenticationv1::UserInfo(info));
     with_status = std::move(doc);
   } else if (kind == "SelfSubjectRulesReview") {
     with_status = rules_review(c, std::move(doc));

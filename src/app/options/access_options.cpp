@@ -6,6 +6,7 @@
 
 #include "options/options.hpp"
 #include "options/yaml_file.hpp"
+#include "skiff/api/editors/config.hpp"
 #include "skiff/base/files.hpp"
 
 namespace skiff::app {
@@ -126,13 +127,12 @@ Result<Value> oidc_entry(const AccessOptions& o) {
 // A plugin's configuration may be in a separate file, relative to the one that names it.
 Result<Value> read_admission_config(const std::filesystem::path& file) {
   SKIFF_TRY(Value document, read_yaml_file(file));
-  Value* plugins = document.find("plugins");
-  if (!plugins) return document;
-  for (Value& plugin : plugins->mutable_items()) {
-    const std::string& path = plugin["path"].as_string();
+  if (!document.is_object()) return document;
+  for (const auto plugin : api::edit<api::configv1::AdmissionConfiguration>(document).plugins().items()) {
+    const std::string& path = plugin.view().path();
     if (path.empty()) continue;
-    SKIFF_TRY(Value configuration, read_yaml_file(file.parent_path() / path));
-    plugin.set("configuration", std::move(configuration));
+    SKIFF_TRY(const Value configuration, read_yaml_file(file.parent_path() / path));
+    plugin.set_configuration(configuration);
   }
   return document;
 }

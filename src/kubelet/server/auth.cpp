@@ -4,6 +4,9 @@
 
 #include "images/image_api.hpp"
 #include "server/streams.hpp"
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/editors/authorization.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::kubelet {
@@ -151,40 +154,32 @@ Task<Result<KubeletAuth::RequestAttributes>> KubeletAuth::who(const http::Reques
     out.groups.emplace_back("system:authenticated");
     co_return out;
   }
-  Value review =
-      Value::object({{"apiVersion", "authentication.k8s.io/v1"}, {"kind", "TokenReview"}});
-  review.member("spec").set("token", bearer_token(*request));
+  Value review;
+  const auto editor = api::edit<api::authenticationv1::TokenReview>(review);
+  editor.set_api_version("authentication.k8s.io/v1").set_kind("TokenReview");
+  editor.spec().set_token(bearer_token(*request));
   SKIFF_CO_TRY(const ObjectPtr response, co_await client_.create(kTokenReviews, std::move(review)));
-  const Value& status = response->root()["status"];
-  if (!status["authenticated"].as_bool()) co_return Error{Code::unauthorized, "Unauthorized"};
-  out.name = status["user"]["username"].as_string();
-  out.uid = status["user"]["uid"].as_string();
-  out.extra = status["user"]["extra"];
-  for (const Value& group : status["user"]["groups"].items())
-    out.groups.push_back(group.as_string());
+  const auto status = api::authenticationv1::TokenReview(response->root()).status();
+  if (!status.authenticated()) co_return Error{Code::unauthorized, "Unauthorized"};
+  out.name = status.user().username();
+  out.uid = status.user().uid();
+  out.extra = status.user().extra().json();
+  out.groups = api::to_vector(status.user().groups());
   co_return out;
 }
 
 Task<Result<bool>> KubeletAuth::may(RequestAttributes who, std::string verb,
                                     std::string subresource) {
-  Value groups = Value::array();
-  for (const std::string& group : who.groups) groups.push_back(group);
-  Value wanted = Value::object({{"verb", verb},
-                                {"version", "v1"},
-                                {"resource", "nodes"},
-                                {"subresource", subresource},
-                                {"name", options_.node_name}});
-  Value review =
-      Value::object({{"apiVersion", "authorization.k8s.io/v1"}, {"kind", "SubjectAccessReview"}});
-  Value& spec = review.member("spec");
-  spec.set("user", who.name);
-  if (!who.uid.empty()) spec.set("uid", who.uid);
-  if (who.extra.is_object()) spec.set("extra", who.extra);
-  spec.set("groups", std::move(groups));
-  spec.set("resourceAttributes", std::move(wanted));
+  Value review;
+  const auto editor = api::edit<api::authorizationv1::SubjectAccessReview>(review);
+  editor.set_api_version("authorization.k8s.io/v1").set_kind("SubjectAccessReview");
+  const auto spec = editor.spec().set_user(who.name).set_groups(who.groups);
+  if (!who.uid.empty()) spec.set_uid(who.uid);
+  if (who.extra.is_object()) spec.set_extra(api::MapView<api::ListView<std::string>>(who.extra));
+  spec.resource_attributes().set_verb(verb).set_version("v1").set_resource("nodes").set_subresource(subresource).set_name(options_.node_name);
   SKIFF_CO_TRY(const ObjectPtr response,
                co_await client_.create(kAccessReviews, std::move(review)));
-  co_return response->root()["status"]["allowed"].as_bool();
+  co_return api::authorizationv1::SubjectAccessReview(response->root()).status().allowed();
 }
 
 void KubeletAuth::remember(std::string key, const Result<void>& allowed) {

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "errors.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "strategy/strategy.hpp"
 
@@ -10,8 +11,6 @@ namespace skiff::registry::admission {
 namespace {
 
 namespace corev1 = api::corev1;
-
-constexpr const char* kLists[] = {"containers", "initContainers", "ephemeralContainers"};
 
 // Updates that add no images are exempt.
 bool adds_images(const Value& pod, const Value* old) {
@@ -32,16 +31,13 @@ bool adds_images(const Value& pod, const Value* old) {
 
 void pull_always(Value& pod, const Value* old) {
   if (!adds_images(pod, old)) return;
-  Value& spec = pod.member("spec");
-  for (const char* list : kLists) {
-    Value* containers = spec.find(list);
-    if (!containers) continue;
-    for (Value& c : containers->mutable_items()) c.set("imagePullPolicy", "Always");
-  }
-  Value* volumes = spec.find("volumes");
-  if (!volumes) return;
-  for (Value& v : volumes->mutable_items()) {
-    if (Value* image = v.find("image")) image->set("pullPolicy", "Always");
+  constexpr auto kAlways = corev1::PullPolicy::kAlways;
+  const auto spec = api::edit<corev1::Pod>(pod).spec();
+  for (const auto c : spec.containers().items()) c.set_image_pull_policy(kAlways);
+  for (const auto c : spec.init_containers().items()) c.set_image_pull_policy(kAlways);
+  for (const auto c : spec.ephemeral_containers().items()) c.set_image_pull_policy(kAlways);
+  for (const auto volume : spec.volumes().items()) {
+    if (volume.view().has_image()) volume.image().set_pull_policy(kAlways);
   }
 }
 

@@ -1,6 +1,7 @@
 // The LimitRanger admission plugin: defaults for containers, then the minima, maxima and ratios of
 // every LimitRange of the namespace.
 #include "errors.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/text.hpp"
@@ -16,30 +17,30 @@ using api::ResourceList;
 
 constexpr std::string_view kNote = "kubernetes.io/limit-ranger";
 
-// Adds the missing defaults to `resources[kind]` and returns their names.
-std::vector<std::string> fill(Value& container, std::string_view kind,
+// Adds the defaults that are absent from `current` to `target`, and returns their names.
+std::vector<std::string> fill(api::MapEditor<Value> target, api::MapView<Value> current,
                               api::MapView<Value> defaults) {
   std::vector<std::string> added;
   for (const api::Member& m : defaults.members()) {
-    if (corev1::Container(container).resources().json()[kind].has(m.name)) continue;
-    container.member("resources").member(kind).set(m.name, m.value);
-    added.push_back(m.name);
+    if (!current.contains(m.name)) added.push_back(m.name);
   }
+  for (const std::string& name : added) target.set(name, defaults[name]);
   std::sort(added.begin(), added.end());
   return added;
 }
 
 void apply_defaults_of(Value& pod, corev1::LimitRangeItem limit) {
+  if (limit.default_request().empty() && limit.default_().empty()) return;
   std::vector<std::string> notes;
-  Value& spec = pod.member("spec");
-  for (const auto& [list, word] :
-       {std::pair("containers", "container"), std::pair("initContainers", "init container")}) {
-    Value* containers = spec.find(list);
-    if (!containers) continue;
-    for (Value& c : containers->mutable_items()) {
-      const std::string name = corev1::Container(c).name();
-      const auto requests = fill(c, "requests", limit.default_request());
-      const auto limits = fill(c, "limits", limit.default_());
+  const auto spec = api::edit<corev1::Pod>(pod).spec();
+  for (const auto& [containers, word] : {std::pair(spec.containers(), "container"),
+                                         std::pair(spec.init_containers(), "init container")}) {
+    for (const auto c : containers.items()) {
+      const std::string name = c.view().name();
+      const auto resources = c.resources();
+      const auto requests =
+          fill(resources.requests(), resources.view().requests(), limit.default_request());
+      const auto limits = fill(resources.limits(), resources.view().limits(), limit.default_());
       if (!requests.empty()) {
         notes.push_back(join(requests, ", ") + " request for " + word + " " + name);
       }
@@ -47,9 +48,8 @@ void apply_defaults_of(Value& pod, corev1::LimitRangeItem limit) {
     }
   }
   if (notes.empty()) return;
-  pod.member("metadata")
-      .member("annotations")
-      .set(kNote, "LimitRanger plugin set: " + join(notes, "; "));
+  api::edit<corev1::Pod>(pod).metadata().annotations().set(
+      kNote, "LimitRanger plugin set: " + join(notes, "; "));
 }
 
 // Checks one set of requests and limits against one item of a LimitRange.

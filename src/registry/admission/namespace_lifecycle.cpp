@@ -1,7 +1,7 @@
 // The NamespaceLifecycle admission plugin: rejects creates in a missing or terminating namespace.
 #include "errors.hpp"
 #include "keys.hpp"
-#include "skiff/registry/scan.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
@@ -15,7 +15,9 @@ Result<void> namespace_usable(Core& core, const api::Resource& resource, std::st
     static const api::Resource* namespaces = api::find_resource("", "v1", "namespaces");
     return errors::not_found(*namespaces, ns);
   }
-  if (!lifecycle || scan::find(item->value, {"metadata", "deletionTimestamp"}).empty()) return {};
+  if (!lifecycle) return {};
+  const ObjectPtr object = object_of(item);
+  if (!api::object_meta(object->root()).has_deletion_timestamp()) return {};
   Error rejection = errors::forbidden(resource, name,
                                       "unable to create new content in namespace " +
                                           std::string(ns) + " because it is being terminated");

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "errors.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
@@ -52,6 +53,15 @@ std::string configured_selector(const Call& call, std::string_view name) {
   return at == all.end() ? "" : at->second;
 }
 
+Value no_schedule_toleration(std::string_view key) {
+  Value out;
+  api::edit<corev1::Toleration>(out)
+      .set_key(key)
+      .set_operator(corev1::TolerationOperator::kExists)
+      .set_effect(corev1::TaintEffect::kNoSchedule);
+  return out;
+}
+
 // An omitted operator means Equal, and an omitted effect matches all effects.
 std::string_view operator_of(corev1::Toleration toleration) {
   return toleration.operator_().json().as_string_or("Equal");
@@ -75,7 +85,7 @@ bool covers(const Value& wide_json, const Value& narrow_json) {
   return exists || same_value;
 }
 
-// Both lists in one, without those that another one covers.
+// Merges two lists of tolerations, and drops those that another toleration covers.
 Value merge(const Value& first, const Value& second) {
   std::vector<Value> all(first.items().begin(), first.items().end());
   all.insert(all.end(), second.items().begin(), second.items().end());
@@ -97,7 +107,7 @@ Value merge(const Value& first, const Value& second) {
   return merged;
 }
 
-// The list in a namespace's annotation, else the cluster's.
+// Returns the tolerations in the namespace's annotation `name`, or `fallback` if it is absent.
 Result<Value> tolerations_of(const Value& annotations, const char* name, const Value& fallback) {
   if (!annotations.has(name)) return fallback;
   const std::string& text = annotations[name].as_string();
@@ -112,14 +122,13 @@ Result<void> restrict_nodes(const Call& call, Value& pod) {
                                : configured_selector(call, kDefaultSelector);
   SKIFF_TRY(const Labels wanted, labels_of(text));
   SKIFF_TRY(const Labels allowed, labels_of(configured_selector(call, call.target.ns)));
-  Value& spec = pod.member("spec");
   for (const auto& [name, value] : wanted) {
     const auto own = corev1::Pod(pod).spec().node_selector();
     if (own.contains(name) && own[name] != value) {
       return forbid_pod(call, pod,
                         "pod node label selector conflicts with its namespace node label selector");
     }
-    spec.member("nodeSelector").set(name, value);
+    api::edit<corev1::Pod>(pod).spec().node_selector().set(name, value);
   }
   if (allowed.empty()) return {};
   for (const api::Member& m : corev1::Pod(pod).spec().node_selector().members()) {
@@ -140,13 +149,12 @@ Result<void> restrict_tolerations(const Call& call, Value& pod, bool created) {
               tolerations_of(annotations, kDefaultTolerations, settings.default_tolerations));
   }
   if (api::qos_class(pod) != "BestEffort") {
-    extra.push_back(Value::object({{"key", "node.kubernetes.io/memory-pressure"},
-                                   {"operator", "Exists"},
-                                   {"effect", "NoSchedule"}}));
+    extra.push_back(no_schedule_toleration("node.kubernetes.io/memory-pressure"));
   }
-  Value& spec = pod.member("spec");
-  if (!extra.empty())
-    spec.set("tolerations", merge(corev1::Pod(pod).spec().tolerations().json(), extra));
+  if (!extra.empty()) {
+    const Value merged = merge(corev1::Pod(pod).spec().tolerations().json(), extra);
+    api::edit<corev1::Pod>(pod).spec().set_tolerations(api::ListView<corev1::Toleration>(merged));
+  }
   SKIFF_TRY(const Value allowed,
             tolerations_of(annotations, kAllowedTolerations, settings.allowed_tolerations));
   if (allowed.empty()) return {};
@@ -171,7 +179,8 @@ bool is_extended(std::string_view resource) {
   return !own && !resource.starts_with("requests.");
 }
 
-// Nodes with rare devices are tainted with the device's name to keep others away.
+// Nodes with an extended resource can be tainted with its name, to reserve them for pods that
+// request it.
 void tolerate_devices(Value& pod) {
   std::set<std::string> devices;
   const auto spec = corev1::Pod(pod).spec();
@@ -182,14 +191,12 @@ void tolerate_devices(Value& pod) {
       }
     }
   }
-  const auto toleration = [](const std::string& device) {
-    return Value::object({{"key", device}, {"operator", "Exists"}, {"effect", "NoSchedule"}});
-  };
   for (const auto given : spec.tolerations()) {
-    if (given.json() == toleration(given.key())) devices.erase(given.key());
+    if (given.json() == no_schedule_toleration(given.key())) devices.erase(given.key());
   }
   for (const std::string& device : devices) {
-    pod.member("spec").member("tolerations").push_back(toleration(device));
+    const Value toleration = no_schedule_toleration(device);
+    api::edit<corev1::Pod>(pod).spec().tolerations().add(corev1::Toleration(toleration));
   }
 }
 
@@ -216,7 +223,7 @@ void copy_topology(const Core& core, std::string_view node, Value& pod) {
   const auto labels = api::object_meta(object->root()).labels();
   for (const std::string_view name : kTopology) {
     if (labels.contains(name)) {
-      pod.member("metadata").member("labels").set(name, labels[name]);
+      api::edit<corev1::Pod>(pod).metadata().labels().set(name, labels[name]);
     }
   }
 }

@@ -1,8 +1,8 @@
 // Admission plugins for new pods: ServiceAccount, Priority, DefaultTolerationSeconds.
 #include "errors.hpp"
-#include "keys.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/registry/scan.hpp"
+#include "skiff/api/views/scheduling.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
@@ -10,10 +10,12 @@ namespace {
 
 namespace corev1 = api::corev1;
 
+using api::schedulingv1::PriorityClass;
+
 constexpr std::string_view kTokenPath = "/var/run/secrets/kubernetes.io/serviceaccount";
 constexpr std::string_view kTokenVolume = "kube-api-access-";
 constexpr std::string_view kRootCertificates = "kube-root-ca.crt";
-// A bit more than an hour: kubelets renew at 80%, long before.
+// The value that upstream uses. The kubelet renews a token after 80% of its lifetime.
 constexpr std::int64_t kTokenSeconds = 3607;
 constexpr std::int64_t kTolerationSeconds = 300;
 constexpr std::int64_t kSharedMode = 0644;
@@ -29,26 +31,22 @@ bool mounts_token(corev1::Container container) {
                              [](auto mount) { return mount.mount_path() == kTokenPath; });
 }
 
-// The token, the cluster's root certificates and the namespace, projected into one directory
-// (KEP-1205).
-Value token_volume(std::string name) {
-  Value token = Value::object({{"expirationSeconds", kTokenSeconds}, {"path", "token"}});
-  Value ca_items = Value::array({Value::object({{"key", "ca.crt"}, {"path", "ca.crt"}})});
-  Value ca = Value::object({{"name", kRootCertificates}, {"items", std::move(ca_items)}});
-  Value field = Value::object({{"apiVersion", "v1"}, {"fieldPath", "metadata.namespace"}});
-  Value down_item = Value::object({{"path", "namespace"}, {"fieldRef", std::move(field)}});
-  Value down = Value::object({{"items", Value::array({std::move(down_item)})}});
-  Value sources = Value::array({Value::object({{"serviceAccountToken", std::move(token)}}),
-                                Value::object({{"configMap", std::move(ca)}}),
-                                Value::object({{"downwardAPI", std::move(down)}})});
-  Value projected = Value::object({{"sources", std::move(sources)}, {"defaultMode", kSharedMode}});
-  return Value::object({{"name", std::move(name)}, {"projected", std::move(projected)}});
+// Adds a volume that projects the token, the cluster's CA certificates and the namespace (KEP-1205).
+void add_token_volume(api::Editor<corev1::PodSpec> spec, const std::string& name) {
+  const auto projected = spec.volumes().add().set_name(name).projected();
+  const auto sources = projected.sources();
+  sources.add().service_account_token().set_expiration_seconds(kTokenSeconds).set_path("token");
+  const auto config_map = sources.add().config_map().set_name(kRootCertificates);
+  config_map.items().add().set_key("ca.crt").set_path("ca.crt");
+  const auto namespace_file = sources.add().downward_api().items().add().set_path("namespace");
+  namespace_file.field_ref().set_api_version("v1").set_field_path("metadata.namespace");
+  projected.set_default_mode(kSharedMode);
 }
 
 void mount_token(Call& call, Value& pod) {
-  Value& spec = pod.member("spec");
+  const auto spec = api::edit<corev1::Pod>(pod).spec();
   bool needed = false;
-  const corev1::PodSpec view(spec);
+  const corev1::PodSpec view = spec.view();
   for (const auto list : {view.init_containers(), view.containers()}) {
     for (const auto c : list) needed = needed || !mounts_token(c);
   }
@@ -61,151 +59,131 @@ void mount_token(Call& call, Value& pod) {
   }
   if (name.empty()) {
     name = std::string(kTokenVolume) + call.core.env.random->name_suffix(5);
-    spec.member("volumes").push_back(token_volume(name));
+    add_token_volume(spec, name);
   }
-  const Value mount =
-      Value::object({{"name", name}, {"readOnly", true}, {"mountPath", kTokenPath}});
-  for (const std::string_view list : {"initContainers", "containers"}) {
-    Value* containers = spec.find(list);
-    if (!containers) continue;
-    for (Value& c : containers->mutable_items()) {
-      if (!mounts_token(corev1::Container(c))) c.member("volumeMounts").push_back(mount);
+  for (const auto containers : {spec.init_containers(), spec.containers()}) {
+    for (const auto c : containers.items()) {
+      if (mounts_token(c.view())) continue;
+      c.volume_mounts().add().set_name(name).set_read_only(true).set_mount_path(kTokenPath);
     }
   }
 }
 
-struct Class {
-  std::string name;
-  std::int64_t value = 0;
-  std::string preemption = "PreemptLowerPriority";
-};
-
-Class class_of(const store::Item& item) {
-  Class out;
-  out.name = std::string(keys::name_of(item.key));
-  out.value = scan::integer(scan::find(item.value, {"value"}));
-  const std::string policy = scan::text(scan::find(item.value, {"preemptionPolicy"}));
-  if (!policy.empty()) out.preemption = policy;
-  return out;
-}
-
-Result<Class> class_for(Call& call, const Value& pod) {
+// Returns the pod's PriorityClass, else the global default with the lowest value, else null.
+Result<ObjectPtr> priority_class_for(Call& call, const Value& pod) {
   const std::string& name = corev1::Pod(pod).spec().priority_class_name();
   if (!name.empty()) {
     const ItemPtr item = call.core.find("scheduling.k8s.io", "priorityclasses", "", name);
-    if (item) return class_of(*item);
+    if (item) return object_of(item);
     return errors::forbidden(call.resource, pod_name(pod),
                              "no PriorityClass with name " + name + " was found");
   }
-  std::optional<Class> fallback;
+  ObjectPtr lowest;
   for (const ItemPtr& item : call.core.all("scheduling.k8s.io", "priorityclasses", "")) {
-    if (scan::find(item->value, {"globalDefault"}) != "true") continue;
-    Class c = class_of(*item);
-    if (!fallback || c.value < fallback->value) fallback = std::move(c);
+    const ObjectPtr object = object_of(item);
+    const PriorityClass candidate(object->root());
+    if (!candidate.global_default()) continue;
+    if (!lowest || candidate.value() < PriorityClass(lowest->root()).value()) lowest = object;
   }
-  return fallback.value_or(Class{});
+  return lowest;
 }
 
 }  // namespace
 
 Result<void> service_account(Call& call, Value& pod) {
   if (is_mirror(pod)) return {};
-  Value& spec = pod.member("spec");
-  const corev1::PodSpec view(spec);
+  const auto spec = api::edit<corev1::Pod>(pod).spec();
+  const corev1::PodSpec view = spec.view();
   std::string name = view.service_account_name();
   if (name.empty()) name = view.service_account();
   if (name.empty()) name = "default";
-  spec.set("serviceAccountName", name);
-  spec.set("serviceAccount", name);
+  spec.set_service_account_name(name).set_service_account(name);
   const std::string& ns = call.target.ns;
-  const ItemPtr account = call.core.find("", "serviceaccounts", ns, name);
-  if (!account) {
+  const ItemPtr item = call.core.find("", "serviceaccounts", ns, name);
+  if (!item) {
     return errors::forbidden(call.resource, pod_name(pod),
                              "error looking up service account " + ns + "/" + name +
                                  ": serviceaccount \"" + name + "\" not found");
   }
-  bool mount = scan::find(account->value, {"automountServiceAccountToken"}) != "false";
+  const ObjectPtr object = object_of(item);
+  const corev1::ServiceAccount account(object->root());
+  bool mount = !account.has_automount_service_account_token() || account.automount_service_account_token();
   if (view.has_automount_service_account_token()) mount = view.automount_service_account_token();
   if (mount) mount_token(call, pod);
-  const std::string_view secrets = scan::find(account->value, {"imagePullSecrets"});
-  if (!secrets.empty() && view.image_pull_secrets().empty()) {
-    SKIFF_TRY(Value parsed, api::parse_json(secrets));
-    spec.set("imagePullSecrets", std::move(parsed));
+  if (!account.image_pull_secrets().empty() && view.image_pull_secrets().empty()) {
+    spec.set_image_pull_secrets(account.image_pull_secrets());
   }
   return {};
 }
 
 Result<void> priority(Call& call, Value& pod) {
-  SKIFF_TRY(const Class chosen, class_for(call, pod));
-  Value& spec = pod.member("spec");
-  const corev1::PodSpec view(spec);
-  if (view.has_priority() && view.priority() != chosen.value) {
+  SKIFF_TRY(const ObjectPtr object, priority_class_for(call, pod));
+  const auto chosen = api::view_or_null<PriorityClass>(object ? &object->root() : nullptr);
+  const Value default_policy(corev1::PreemptionPolicy::kPreemptLowerPriority.text);
+  const corev1::PreemptionPolicy preemption = chosen.preemption_policy().empty() ? corev1::PreemptionPolicy(default_policy) : chosen.preemption_policy();
+  const auto spec = api::edit<corev1::Pod>(pod).spec();
+  const corev1::PodSpec view = spec.view();
+  if (view.has_priority() && view.priority() != chosen.value()) {
     return errors::forbidden(
         call.resource, pod_name(pod),
         "the integer value of priority (" + std::to_string(view.priority()) +
             ") must not be provided in pod spec; priority admission controller computed " +
-            std::to_string(chosen.value) + " from the given PriorityClass name");
+            std::to_string(chosen.value()) + " from the given PriorityClass name");
   }
   const std::string& policy = view.preemption_policy().str();
-  if (!policy.empty() && policy != chosen.preemption) {
+  if (!policy.empty() && policy != preemption.str()) {
     return errors::forbidden(
         call.resource, pod_name(pod),
         "the string value of PreemptionPolicy (" + policy +
             ") must not be provided in pod spec; priority admission controller computed " +
-            chosen.preemption + " from the given PriorityClass name");
+            preemption.str() + " from the given PriorityClass name");
   }
-  if (!chosen.name.empty()) spec.set("priorityClassName", chosen.name);
-  spec.set("priority", chosen.value);
-  spec.set("preemptionPolicy", chosen.preemption);
+  if (object) spec.set_priority_class_name(chosen.metadata().name());
+  spec.set_priority(chosen.value()).set_preemption_policy(preemption);
   return {};
 }
 
 void default_tolerations(Value& pod) {
-  Value& spec = pod.member("spec");
+  const auto spec = api::edit<corev1::Pod>(pod).spec();
   for (const std::string_view key :
        {"node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"}) {
     bool tolerated = false;
-    for (const auto t : corev1::PodSpec(spec).tolerations()) {
+    for (const auto t : spec.view().tolerations()) {
       const std::string& have = t.key();
       const auto effect = t.effect();
       tolerated = tolerated || ((have == key || have.empty()) &&
                                 (effect == corev1::TaintEffect::kNoExecute || effect.empty()));
     }
     if (tolerated) continue;
-    Value toleration = Value::object({{"key", key},
-                                      {"operator", "Exists"},
-                                      {"effect", "NoExecute"},
-                                      {"tolerationSeconds", kTolerationSeconds}});
-    spec.member("tolerations").push_back(std::move(toleration));
+    spec.tolerations()
+        .add()
+        .set_key(key)
+        .set_operator(corev1::TolerationOperator::kExists)
+        .set_effect(corev1::TaintEffect::kNoExecute)
+        .set_toleration_seconds(kTolerationSeconds);
   }
 }
 
 namespace {
 
-void add_missing(Value& doc, const Value& old, std::string_view member) {
-  if (!doc.has(member) && old.has(member)) doc.set(member, old[member]);
-}
-
-// The volume with the token, and where it is mounted.
-void keep_token(Value& spec, corev1::PodSpec old) {
+// Copies the ServiceAccount token volume and its mounts from `old`.
+void keep_token(api::Editor<corev1::PodSpec> spec, corev1::PodSpec old) {
   std::string name;
   for (const auto v : old.volumes()) {
     if (!v.name().starts_with(kTokenVolume)) continue;
-    const auto have = corev1::PodSpec(spec).volumes().json().items();
+    const auto have = spec.view().volumes().json().items();
     if (std::find(have.begin(), have.end(), v.json()) != have.end()) return;
     name = v.name();
-    spec.member("volumes").push_back(v.json());
+    spec.volumes().add(v);
   }
   if (name.empty()) return;
-  for (const auto& [list, before] : {std::pair("initContainers", old.init_containers()),
-                                     std::pair("containers", old.containers())}) {
-    Value* containers = spec.find(list);
-    if (!containers) continue;
-    for (std::size_t i = 0; i < containers->size(); ++i) {
-      Value& container = containers->mutable_items()[i];
+  for (const auto& [containers, before] :
+       {std::pair(spec.init_containers().items(), old.init_containers()),
+        std::pair(spec.containers().items(), old.containers())}) {
+    for (std::size_t i = 0; i < containers.size(); ++i) {
       for (const auto mount : before[i].volume_mounts()) {
-        if (mount.name() != name || mounts_token(corev1::Container(container))) continue;
-        container.member("volumeMounts").push_back(mount.json());
+        if (mount.name() != name || mounts_token(containers[i].view())) continue;
+        containers[i].volume_mounts().add(mount);
       }
     }
   }
@@ -214,14 +192,21 @@ void keep_token(Value& spec, corev1::PodSpec old) {
 }  // namespace
 
 void keep_added(const Core& core, Value& pod, const Value& old) {
-  Value& spec = pod.member("spec");
-  for (const std::string_view name :
-       {"serviceAccountName", "serviceAccount", "priority", "priorityClassName", "preemptionPolicy",
-        "imagePullSecrets"}) {
-    add_missing(spec, corev1::Pod(old).spec().json(), name);
-  }
+  const auto spec = api::edit<corev1::Pod>(pod).spec();
+  const corev1::PodSpec now = spec.view(), before = corev1::Pod(old).spec();
+  if (now.service_account_name().empty() && !before.service_account_name().empty())
+    spec.set_service_account_name(before.service_account_name());
+  if (now.service_account().empty() && !before.service_account().empty())
+    spec.set_service_account(before.service_account());
+  if (!now.has_priority() && before.has_priority()) spec.set_priority(before.priority());
+  if (now.priority_class_name().empty() && !before.priority_class_name().empty())
+    spec.set_priority_class_name(before.priority_class_name());
+  if (!now.has_preemption_policy() && before.has_preemption_policy())
+    spec.set_preemption_policy(before.preemption_policy());
+  if (!now.image_pull_secrets().is_set() && before.image_pull_secrets().is_set())
+    spec.set_image_pull_secrets(before.image_pull_secrets());
   if (core.has(Plugin::default_toleration_seconds)) default_tolerations(pod);
-  keep_token(spec, corev1::Pod(old).spec());
+  keep_token(spec, before);
 }
 
 }  // namespace skiff::registry::admission

@@ -29,7 +29,6 @@ class QuotaUsage {
  private:
   // One quota, as far as one kind is concerned.
   struct Account {
-    std::string spec_json;
     api::QuotaTally tally{api::Value()};
     // Usage reserved for writes that are not yet durable, by object key.
     std::map<std::string, api::ResourceList, std::less<>> promised;

@@ -3,7 +3,6 @@
 #include "errors.hpp"
 #include "keys.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/registry/scan.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry {
@@ -117,13 +116,13 @@ void QuotaUsage::update_accounts(Page& page, const std::vector<ItemPtr>& quotas)
   std::set<std::string_view> names;
   for (const ItemPtr& item : quotas) {
     const std::string_view name = *names.insert(keys::name_of(item->key)).first;
-    const std::string_view spec = scan::find(item->value, {"spec"});
+    const ObjectPtr quota = object_of(item);
+    const Value& spec = corev1::ResourceQuota(quota->root()).spec().json();
     auto at = page.accounts.find(name);
-    if (at != page.accounts.end() && at->second.spec_json == spec) continue;
+    if (at != page.accounts.end() && at->second.tally.spec() == spec) continue;
     if (at == page.accounts.end()) at = page.accounts.try_emplace(std::string(name)).first;
     Account& account = at->second;
-    account.spec_json = spec;
-    account.tally = api::QuotaTally(corev1::ResourceQuota(object_of(item)->root()).spec().json());
+    account.tally = api::QuotaTally(spec);
     if (account.tally.kinds().contains(page.kind)) recount(page, &account);
   }
   if (names.size() == page.accounts.size()) return;

@@ -1,6 +1,7 @@
 // RuntimeClass admission: copies a class's overhead and scheduling constraints to its pods
 // (KEP-585, KEP-688).
 #include "errors.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/node.hpp"
 #include "strategy/strategy.hpp"
@@ -26,26 +27,26 @@ Result<void> set_overhead(const Call& call, nodev1::RuntimeClass runtime, Value&
   if (!requested.empty() && requested.json() != fixed.json()) {
     return rejected(call, pod, "Pod's Overhead doesn't match RuntimeClass's defined Overhead");
   }
-  pod.member("spec").set("overhead", fixed.json());
+  api::edit<corev1::Pod>(pod).spec().set_overhead(fixed);
   return {};
 }
 
 Result<void> set_placement(const Call& call, nodev1::Scheduling scheduling, Value& pod) {
-  Value& spec = pod.member("spec");
+  const auto spec = api::edit<corev1::Pod>(pod).spec();
   for (const api::Member& m : scheduling.node_selector().members()) {
-    const Value& requested = corev1::Pod(pod).spec().node_selector().json()[m.name];
+    const Value& requested = spec.view().node_selector().json()[m.name];
     if (!requested.is_null() && !(requested == m.value)) {
       return rejected(call, pod,
                       "conflict: runtimeClass.scheduling.nodeSelector[" + std::string(m.name) +
                           "] = " + m.value.as_string() + "; pod.spec.nodeSelector[" +
                           std::string(m.name) + "] = " + requested.as_string());
     }
-    spec.member("nodeSelector").set(m.name, m.value);
+    spec.node_selector().set(m.name, m.value.as_string());
   }
   for (const auto t : scheduling.tolerations()) {
-    const auto have = corev1::Pod(pod).spec().tolerations().json().items();
+    const auto have = spec.view().tolerations().json().items();
     if (std::find(have.begin(), have.end(), t.json()) == have.end()) {
-      spec.member("tolerations").push_back(t.json());
+      spec.tolerations().add(t);
     }
   }
   return {};

@@ -1,4 +1,6 @@
 // Admission plugin selection and AdmissionConfiguration.
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/config.hpp"
 #include "skiff/registry/admission_settings.hpp"
 
 #include <algorithm>
@@ -8,6 +10,8 @@
 
 namespace skiff::registry {
 namespace {
+
+namespace configv1 = api::configv1;
 
 using api::Value;
 
@@ -55,9 +59,9 @@ constexpr std::array<Row, static_cast<std::size_t>(Plugin::count_)> kPlugins{{
     {"ValidatingAdmissionWebhook", true},
 }};
 
-// Upstream's for kinds and fields that v1.36 does not serve by default: naming them changes
-// nothing.
-constexpr std::string_view kIdle[] = {"ClusterTrustBundleAttest", "JobValidation",
+// Upstream's plugins for kinds and fields that v1.36 does not serve by default. Enabling or
+// disabling them has no effect.
+constexpr std::string_view kInactivePlugins[] = {"ClusterTrustBundleAttest", "JobValidation",
                                       "NodeDeclaredFeatureValidator", "PodGroupProtection",
                                       "PodGroupWorkloadExists"};
 
@@ -75,40 +79,34 @@ Result<std::size_t> index_of(std::string_view name, std::string_view flag) {
                      "; available plugins: " + all_names());
 }
 
-Result<void> turn(const std::vector<std::string>& names, bool on, std::string_view flag,
+Result<void> set_enabled(const std::vector<std::string>& names, bool on, std::string_view flag,
                   AdmissionSettings& out) {
   for (const std::string& name : names) {
-    if (std::find(std::begin(kIdle), std::end(kIdle), name) != std::end(kIdle)) continue;
+    if (std::find(std::begin(kInactivePlugins), std::end(kInactivePlugins), name) != std::end(kInactivePlugins)) continue;
     SKIFF_TRY(const std::size_t index, index_of(name, flag));
     out.plugins.set(index, on);
   }
   return {};
 }
 
-std::vector<std::string> texts(const Value& list) {
-  std::vector<std::string> out;
-  for (const Value& v : list.items()) out.push_back(v.as_string());
-  return out;
-}
-
-// Defaults are written as a namespace's labels are, without their prefix.
-Result<void> read_pod_security(const Value& c, AdmissionSettings& out) {
+// The keys of `defaults` are the Pod Security namespace labels without their prefix.
+Result<void> read_pod_security(configv1::PodSecurityConfiguration c, AdmissionSettings& out) {
   Value labels = Value::object();
-  for (const api::Member& m : c["defaults"].members()) {
+  for (const api::Member& m : c.defaults().members()) {
     labels.set("pod-security.kubernetes.io/" + std::string(m.name), m.value);
   }
   api::FieldErrors errors;
   out.pod_security = api::pod_security::policies_of(labels, &errors);
   if (!errors.empty()) return bad_request("defaults: " + errors.causes().front().message);
-  const Value& exemptions = c["exemptions"];
-  out.exempt_users = texts(exemptions["usernames"]);
-  out.exempt_namespaces = texts(exemptions["namespaces"]);
-  out.exempt_runtime_classes = texts(exemptions["runtimeClasses"]);
+  const auto exemptions = c.exemptions();
+  out.exempt_users = api::to_vector(exemptions.usernames());
+  out.exempt_namespaces = api::to_vector(exemptions.namespaces());
+  out.exempt_runtime_classes = api::to_vector(exemptions.runtime_classes());
   return {};
 }
 
-Result<void> read_node_selectors(const Value& c, AdmissionSettings& out) {
-  for (const api::Member& m : c["podNodeSelectorPluginConfig"].members()) {
+Result<void> read_node_selectors(configv1::PodNodeSelectorConfiguration c, AdmissionSettings& out) {
+  for (const api::Member& m : c.pod_node_selector_plugin_config().members()) {
     const auto selector = api::LabelSelector::parse(m.value.as_string());
     if (!selector) return annotate(selector.error(), m.name);
     out.node_selectors.insert_or_assign(std::string(m.name), m.value.as_string());
@@ -116,59 +114,60 @@ Result<void> read_node_selectors(const Value& c, AdmissionSettings& out) {
   return {};
 }
 
-Result<EventLimit> read_event_limit(const Value& c) {
+Result<EventLimit> read_event_limit(configv1::EventLimit c) {
   EventLimit out;
-  const std::string& type = c["type"].as_string();
-  if (type == "Server") {
+  using Type = configv1::EventLimitType;
+  const Type type = c.type();
+  if (type == Type::kServer) {
     out.type = EventLimit::Type::server;
-  } else if (type == "Namespace") {
+  } else if (type == Type::kNamespace) {
     out.type = EventLimit::Type::per_namespace;
-  } else if (type == "User") {
+  } else if (type == Type::kUser) {
     out.type = EventLimit::Type::per_user;
-  } else if (type == "SourceAndObject") {
+  } else if (type == Type::kSourceAndObject) {
     out.type = EventLimit::Type::per_source_and_object;
   } else {
-    return bad_request("limits: type \"" + type +
+    return bad_request("limits: type \"" + type.str() +
                        "\": expected Server, Namespace, User or SourceAndObject");
   }
-  out.per_second = c["qps"].as_double();
-  out.burst = c["burst"].as_double();
+  out.per_second = c.qps();
+  out.burst = c.burst();
   if (out.per_second <= 0 || out.burst <= 0)
     return bad_request("limits: qps and burst must be above 0");
-  const std::int64_t buckets = c["cacheSize"].as_int(4096);
+  const std::int64_t buckets = c.cache_size();
   if (buckets < 0) return bad_request("limits: cacheSize must not be below 0");
   if (buckets > 0) out.buckets = static_cast<std::size_t>(buckets);
   return out;
 }
 
-Result<void> read_event_limits(const Value& c, AdmissionSettings& out) {
-  if (c["limits"].empty()) return bad_request("limits: at least one is needed");
-  for (const Value& limit : c["limits"].items()) {
+Result<void> read_event_limits(configv1::EventRateLimitConfiguration c, AdmissionSettings& out) {
+  if (c.limits().empty()) return bad_request("limits: at least one is needed");
+  for (const auto limit : c.limits()) {
     SKIFF_TRY(out.event_limits.emplace_back(), read_event_limit(limit));
   }
   return {};
 }
 
-Result<void> read_tolerations(const Value& c, AdmissionSettings& out) {
-  out.default_tolerations = c["default"];
-  out.allowed_tolerations = c["whitelist"];
+Result<void> read_tolerations(configv1::PodTolerationRestrictionConfiguration c, AdmissionSettings& out) {
+  out.default_tolerations = c.default_().json();
+  out.allowed_tolerations = c.whitelist().json();
   return {};
 }
 
-Result<void> read_plugin(const Value& entry, AdmissionSettings& out) {
-  const std::string& name = entry["name"].as_string();
-  const Value& c = entry["configuration"];
+Result<void> read_plugin(configv1::AdmissionPluginConfiguration entry, AdmissionSettings& out) {
+  const std::string& name = entry.name();
+  const Value& c = entry.configuration();
   SKIFF_TRY(const std::size_t index, index_of(name, "plugins"));
   if (c.is_null()) return {};
   switch (static_cast<Plugin>(index)) {
     case Plugin::pod_security:
-      return read_pod_security(c, out);
+      return read_pod_security(configv1::PodSecurityConfiguration(c), out);
     case Plugin::pod_node_selector:
-      return read_node_selectors(c, out);
+      return read_node_selectors(configv1::PodNodeSelectorConfiguration(c), out);
     case Plugin::pod_toleration_restriction:
-      return read_tolerations(c, out);
+      return read_tolerations(configv1::PodTolerationRestrictionConfiguration(c), out);
     case Plugin::event_rate_limit:
-      return read_event_limits(c, out);
+      return read_event_limits(configv1::EventRateLimitConfiguration(c), out);
     default:
       return bad_request("takes no configuration");
   }
@@ -184,20 +183,21 @@ Result<AdmissionSettings> admission_settings(const std::vector<std::string>& ena
                                              const std::vector<std::string>& disable,
                                              const Value& configuration) {
   AdmissionSettings out;
-  SKIFF_CHECK(turn(disable, false, "--disable-admission-plugins", out));
-  SKIFF_CHECK(turn(enable, true, "--enable-admission-plugins", out));
+  SKIFF_CHECK(set_enabled(disable, false, "--disable-admission-plugins", out));
+  SKIFF_CHECK(set_enabled(enable, true, "--enable-admission-plugins", out));
   for (const std::string& name : enable) {
     if (std::find(disable.begin(), disable.end(), name) == disable.end()) continue;
     return bad_request("--enable-admission-plugins and --disable-admission-plugins both contain " +
                        name);
   }
-  if (!configuration.is_null() && configuration["kind"].as_string() != "AdmissionConfiguration") {
+  const configv1::AdmissionConfiguration document(configuration);
+  if (document.is_set() && document.kind() != "AdmissionConfiguration") {
     return bad_request(
         "expected a document of kind AdmissionConfiguration (apiserver.config.k8s.io/v1)");
   }
-  for (const Value& entry : configuration["plugins"].items()) {
+  for (const auto entry : document.plugins()) {
     const Result<void> read = read_plugin(entry, out);
-    if (!read) return annotate(read.error(), "plugin \"" + entry["name"].as_string() + "\"");
+    if (!read) return annotate(read.error(), "plugin \"" + entry.name() + "\"");
   }
   if (out.has(Plugin::event_rate_limit) && out.event_limits.empty()) {
     return bad_request(

@@ -11,6 +11,7 @@
 
 #include "shim/shim.hpp"
 #include "shim/step_runner.hpp"
+#include "skiff/base/atomic_file.hpp"
 
 namespace skiff::runtime::shim {
 namespace {
@@ -314,14 +315,9 @@ bool Shim::write_record(const Container& c, const char* name, bool ended) const 
     text += "\nmessage=" + c.message;
   }
   text += "\n";
-  std::string path = c.directory + "/" + name;
   // Not synced: the state directory describes processes and does not outlive a reboot.
-  std::string temporary = path + ".tmp";
-  UniqueFd fd(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
-  if (!fd) return false;
-  if (::write(fd.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size()))
-    return false;
-  return ::rename(temporary.c_str(), path.c_str()) == 0;
+  files::AtomicFile file(c.directory + "/" + name, ".tmp");
+  return file.open() && file.write(text) && file.commit();
 }
 
 }  // namespace skiff::runtime::shim
