@@ -78,6 +78,7 @@ std::unique_ptr<Controller> make_custom_resource_definition(Context context,
                                                             const Options& options);
 std::unique_ptr<Controller> make_attach_detach(Context context, const Options& options);
 std::unique_ptr<Controller> make_autoscaler(Context context, const Options& options);
+std::unique_ptr<Controller> make_bootstrap_signer(Context context, const Options& options);
 std::unique_ptr<Controller> make_cluster_dns(Context context, const Options& options);
 std::unique_ptr<Controller> make_certificate_approver(Context context, const Options& options);
 std::unique_ptr<Controller> make_certificate_signer(Context context, const Options& options);

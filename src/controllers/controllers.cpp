@@ -27,6 +27,7 @@ constexpr ControllerDescriptor kControllers[] = {
     {"apiservice-availability", "apiservice-controller", make_api_service_availability},
     {"apiservice-registration", "apiservice-controller", make_api_service_registration},
     {"attachdetach", "attachdetach-controller", make_attach_detach},
+    {"bootstrapsigner", "bootstrap-signer", make_bootstrap_signer},
     {"cluster-dns", "cluster-dns-controller", make_cluster_dns},
     {"clusterrole-aggregation", "clusterrole-aggregation-controller", make_cluster_role},
     {"cronjob", "cronjob-controller", make_cron_job},

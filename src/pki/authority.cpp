@@ -10,7 +10,6 @@ namespace {
 // An earlier time means that the clock is wrong, and certificates would expire once it is
 // corrected.
 constexpr WallTime kMinPlausibleTime{std::chrono::sys_days{std::chrono::year(2025) / 12 / 1}};
-constexpr Duration kBackdate = 1h;
 constexpr std::size_t kSerialBytes = 16;
 
 using ExtensionPtr = std::unique_ptr<X509_EXTENSION, OpensslFree<X509_EXTENSION_free>>;
@@ -79,11 +78,11 @@ void set_serial(X509* x509, Random& random) {
 
 WallTime clamp_time(WallTime clock) { return std::max(clock, kMinPlausibleTime); }
 
-void set_validity(X509* x509, WallTime clock, Duration lifetime, WallTime at_most) {
+void set_validity(X509* x509, WallTime clock, Duration backdate, Duration lifetime, WallTime at_most) {
   const auto micros = [](Duration d) {
     return std::chrono::duration_cast<std::chrono::microseconds>(d);
   };
-  const WallTime start = clock - micros(kBackdate);
+  const WallTime start = clock - micros(backdate);
   const WallTime end = std::min(clamp_time(clock) + micros(lifetime), at_most);
   ASN1_TIME_set(X509_getm_notBefore(x509), to_time_t(start));
   ASN1_TIME_set(X509_getm_notAfter(x509), to_time_t(end));
@@ -108,7 +107,7 @@ CertificateAuthority CertificateAuthority::self_signed(const Clock& clock, Rando
                                                        Duration lifetime) {
   X509Ptr x509 = blank(random);
   X509* x = x509.get();
-  set_validity(x, clock.wall(), lifetime, WallTime::max());
+  set_validity(x, clock.wall(), {}, lifetime, WallTime::max());
   ASN1_TIME_set(X509_getm_notBefore(x), 0);
   fill_name(X509_get_subject_name(x), {std::string(common_name), {}});
   X509_set_issuer_name(x, X509_get_subject_name(x));
@@ -180,7 +179,7 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
   const X509Ptr x509 = blank(random);
   X509* x = x509.get();
   X509* issuer = certificate_.impl().x509.get();
-  set_validity(x, clock.wall(), options.lifetime, certificate_.not_after());
+  set_validity(x, clock.wall(), options.backdate, options.lifetime, certificate_.not_after());
   // No earlier than a custom CA, so that the chain verifies at the start of the validity period.
   if (options.valid_from_epoch) X509_set1_notBefore(x, X509_get0_notBefore(issuer));
   fill_name(X509_get_subject_name(x), options.subject);

@@ -17,6 +17,7 @@ using ResourceList = std::map<std::string, Quantity, std::less<>>;
 
 // Parses a ResourceList, skipping members that are not quantities.
 ResourceList amounts_of(const Value& list);
+Value to_value(const ResourceList& amounts);
 void add(ResourceList& to, const ResourceList& more);
 void raise(ResourceList& to, const ResourceList& other);  // per-resource maximum
 

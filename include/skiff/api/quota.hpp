@@ -2,6 +2,7 @@
 // quota admission and the quota controller.
 #pragma once
 
+#include <functional>
 #include <optional>
 #include <set>
 #include <string>
@@ -19,6 +20,18 @@ std::optional<GroupResource> quota_kind(std::string_view resource);
 
 // Returns the quota usage of `object`, keyed like spec.hard.
 ResourceList quota_usage(const GroupResource& kind, const Value& object);
+
+// Returns true if `resource`, a key of spec.hard, limits an extended resource. Its usage is that of
+// the pods plus claimed_extended_resources().
+bool is_extended_quota(std::string_view resource);
+
+// Returns the devices in one namespace's ResourceClaims, keyed by the quota names of the extended
+// resources that their DeviceClasses provide (KEP-5004). Omits the devices that the scheduler has
+// claimed for a pod's own requests, which count for the pod. `find_pod` takes a name, and returns
+// null if there is no such pod.
+ResourceList claimed_extended_resources(const std::vector<ObjectPtr>& claims,
+                                        const std::vector<ObjectPtr>& device_classes,
+                                        const std::function<ObjectPtr(const std::string&)>& find_pod);
 
 // The total usage of one ResourceQuota in a namespace. Updated incrementally on each change,
 // without rescanning other objects.

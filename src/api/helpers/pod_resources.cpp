@@ -92,6 +92,12 @@ std::optional<Quantity> read_quantity(const Value& value) {
   return *parsed;
 }
 
+Value to_value(const ResourceList& amounts) {
+  Value out = Value::object();
+  for (const auto& [name, quantity] : amounts) out.set(name, quantity.to_string());
+  return out;
+}
+
 ResourceList amounts_of(const Value& list) {
   ResourceList out;
   for (const Member& m : list.members()) {

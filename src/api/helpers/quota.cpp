@@ -1,6 +1,7 @@
 // Computes ResourceQuota usage.
 #include "skiff/api/quota.hpp"
 
+#include "skiff/api/helpers/extended_resources.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
@@ -211,6 +212,46 @@ ResourceList quota_usage(const GroupResource& kind, const Value& object) {
   if (kind.resource == "services") add_service(corev1::Service(object), out);
   if (kind.resource == "persistentvolumeclaims")
     add_claim(corev1::PersistentVolumeClaim(object), out);
+  return out;
+}
+
+bool is_extended_quota(std::string_view resource) {
+  return resource.starts_with(kRequests) && resource.find('/') != std::string_view::npos &&
+         quota_kind(resource) == GroupResource{"", "pods"};
+}
+
+ResourceList claimed_extended_resources(const std::vector<ObjectPtr>& claims,
+                                        const std::vector<ObjectPtr>& device_classes,
+                                        const std::function<ObjectPtr(const std::string&)>& find_pod) {
+  std::multimap<std::string, std::string> names;  // the quota name of a class -> of its resources
+  for (const auto& [resource, device_class] : extended_resource_classes(device_classes)) {
+    names.emplace(device_class + std::string(kDevices), std::string(kRequests) + resource);
+  }
+  // Anyone can set the annotation, so a pod's claims are exempt only up to what the pod is charged.
+  std::map<std::string, ResourceList> exempt;  // by pod UID
+  ResourceList out;
+  for (const ObjectPtr& claim : claims) {
+    ResourceList none;
+    ResourceList* charged = &none;
+    if (const Value* reference = controller_of(claim->root());
+        reference != nullptr && claim->annotations().has(kExtendedResourceClaim)) {
+      const metav1::OwnerReference owner(*reference);
+      if (const ObjectPtr pod = find_pod(owner.name()); pod && pod->uid() == owner.uid()) {
+        const auto [entry, first] = exempt.try_emplace(pod->uid());
+        charged = &entry->second;
+        if (first) add_pod(pod->root(), *charged);
+      }
+    }
+    ResourceList devices;
+    add_devices(resourcev1::ResourceClaim(claim->root()), devices);
+    for (const auto& [device_class, count] : devices) {
+      for (auto [at, end] = names.equal_range(device_class); at != end; ++at) {
+        const Quantity covered = std::min(count, (*charged)[at->second]);
+        (*charged)[at->second] -= covered;
+        out[at->second] += count - covered;
+      }
+    }
+  }
   return out;
 }
 

@@ -14,18 +14,14 @@ namespace {
 using api::GroupResource;
 using api::QuotaTally;
 
-Value quantities(const api::ResourceList& amounts) {
-  Value out = Value::object();
-  for (const auto& [name, quantity] : amounts) out.set(name, quantity.to_string());
-  return out;
-}
-
 class ResourceQuotaController final : public LoopController {
  public:
   explicit ResourceQuotaController(Context context)
       : LoopController(context),
         quotas_(informer(resources::kResourceQuotas)),
-        definitions_(informer(resources::kCustomResourceDefinitions)) {
+        definitions_(informer(resources::kCustomResourceDefinitions)),
+        claims_(informer(kResourceClaims)),
+        device_classes_(informer({"resource.k8s.io", "v1", "deviceclasses"})) {
     // Others have a cache of these anyway. Those of further kinds start when a quota names them.
     for (const Ref& ref : {resources::kPods, resources::kServices, resources::kResourceQuotas}) {
       follow(informer(ref));
@@ -47,6 +43,13 @@ class ResourceQuotaController final : public LoopController {
     definitions_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
       crd_changed(previous, current);
     });
+    claims_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+      const std::string& ns = (current ? current : previous)->ns();
+      for (const ObjectPtr& quota : quotas_.in_namespace(ns)) queue_->add(quota->key());
+    });
+    device_classes_.add_handler([this](const ObjectPtr&, const ObjectPtr&) {
+      for (const auto& [key, tally] : tallies_) queue_->add(key);
+    });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
@@ -61,6 +64,7 @@ class ResourceQuotaController final : public LoopController {
   void close_source(const GroupResource& kind);
   void close_unused_sources();
   QuotaTally count(const std::string& ns, const Value& spec) const;
+  void add_claimed_devices(const std::string& ns, api::ResourceList& used) const;
 
   // The cache of a kind that no other controller watches. It is closed with the last quota that
   // names the kind, or with its CRD.
@@ -78,6 +82,8 @@ class ResourceQuotaController final : public LoopController {
 
   Informer& quotas_;
   Informer& definitions_;
+  Informer& claims_;
+  Informer& device_classes_;
   TaskGroup* group_ = nullptr;
   WorkQueue* queue_ = nullptr;
   std::map<GroupResource, Informer*> sources_;
@@ -196,6 +202,15 @@ QuotaTally ResourceQuotaController::count(const std::string& ns, const Value& sp
   return tally;
 }
 
+void ResourceQuotaController::add_claimed_devices(const std::string& ns, api::ResourceList& used) const {
+  if (std::ranges::none_of(used, [](const auto& entry) { return api::is_extended_quota(entry.first); })) return;
+  const auto find_pod = [&](const std::string& name) { return sources_.at({"", "pods"})->get(ns, name); };
+  for (const auto& [name, count] : api::claimed_extended_resources(
+           claims_.in_namespace(ns), device_classes_.in_namespace(""), find_pod)) {
+    if (const auto at = used.find(name); at != used.end()) at->second += count;
+  }
+}
+
 Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   Outcome outcome;
   ObjectPtr quota = quotas_.get(key);
@@ -222,9 +237,10 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   std::erase_if(used, [&](const auto& entry) {
     return !sources_.contains(api::quota_kind(entry.first).value_or(GroupResource()));
   });
+  add_claimed_devices(key.ns, used);
   Value status = Value::object();
   if (!(*quota)["spec"]["hard"].empty()) status.set("hard", (*quota)["spec"]["hard"]);
-  if (!used.empty()) status.set("used", quantities(used));
+  if (!used.empty()) status.set("used", api::to_value(used));
   if (status == (*quota)["status"]) co_return outcome;
   SKIFF_CO_TRY(const ObjectPtr written,
                co_await update_status(resources::kResourceQuotas, quota, std::move(status)));

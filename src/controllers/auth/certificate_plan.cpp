@@ -113,6 +113,7 @@ Result<pki::LeafOptions> certificate_for(const Value& request, const pki::Signin
   if (signer == kClient) {
     SKIFF_CHECK(check_client_usages(usages));
     leaf.client = true;
+    leaf.backdate = 5min;  // as upstream; node certificates tolerate more clock skew
   } else if (signer == kNodeClient) {
     SKIFF_CHECK(check_node_name(desired.subject));
     SKIFF_CHECK(check_usages(usages, "client auth"));

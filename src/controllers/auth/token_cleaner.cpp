@@ -1,19 +1,15 @@
 // The token cleaner: deletes expired bootstrap token Secrets ("Authenticating with Bootstrap
 // Tokens").
-#include "controller.hpp"
+#include "auth/bootstrap_tokens.hpp"
 #include "objects.hpp"
-#include "skiff/base/text.hpp"
-#include "skiff/pki/keys.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kBootstrapTokenType = "bootstrap.kubernetes.io/token";
-
 class TokenCleaner final : public LoopController {
  public:
   explicit TokenCleaner(Context context)
-      : LoopController(context), tokens_(context.informers->get(in_kube_system(), of_type())) {}
+      : LoopController(context), tokens_(bootstrap_token_informer(context)) {}
 
   std::string_view name() const override { return "tokencleaner"; }
 
@@ -27,10 +23,9 @@ class TokenCleaner final : public LoopController {
     Outcome outcome;
     const ObjectPtr token = tokens_.get(key);
     if (!token || token->deleting()) co_return outcome;
-    const std::string& data = (*token)["data"]["expiration"].as_string();
-    if (data.empty()) co_return outcome;  // no expiration
-    const auto text = base64_decode(data);
-    const auto end = text ? parse_time(*text) : text.error();
+    const std::string expiration = bootstrap_token_field(*token, "expiration");
+    if (expiration.empty()) co_return outcome;
+    const auto end = parse_time(expiration);
     // An unparsable expiration counts as expired, as in authentication.
     if (end && now() < *end) {
       outcome.requeue_after = *end - now();
@@ -42,12 +37,6 @@ class TokenCleaner final : public LoopController {
   }
 
  private:
-  static Ref in_kube_system() { return resources::kSecrets.in("kube-system"); }
-  static client::ListOptions of_type() {
-    client::ListOptions options;
-    options.field_selector = std::string("type=") + kBootstrapTokenType;
-    return options;
-  }
   Informer& tokens_;
 };
 

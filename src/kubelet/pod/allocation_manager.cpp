@@ -97,9 +97,10 @@ void AllocationManager::on_capacity(std::function<void(const std::string&)> call
   callback_ = std::move(callback);
 }
 
-void AllocationManager::wait_for_capacity(const std::string& uid, std::int64_t priority) {
+void AllocationManager::wait_for_capacity(const std::string& uid, std::int64_t priority, bool guaranteed) {
   const auto [place, fresh] = waiting_.try_emplace(uid);
   place->second.priority = priority;
+  place->second.guaranteed = guaranteed;
   if (fresh) place->second.since = ++arrivals_;
 }
 
@@ -108,6 +109,7 @@ void AllocationManager::wake() {
   std::vector<std::pair<std::string, PodAllocation>> order(waiting_.begin(), waiting_.end());
   std::sort(order.begin(), order.end(), [](const auto& a, const auto& b) {
     if (a.second.priority != b.second.priority) return a.second.priority > b.second.priority;
+    if (a.second.guaranteed != b.second.guaranteed) return a.second.guaranteed;
     return a.second.since < b.second.since;
   });
   // A granted resize may free other resources, which later waiters see in the same pass.

@@ -29,14 +29,15 @@ class AllocationManager {
   bool reserve_ports(const std::string& uid, const Value& pod);
   void release(const std::string& uid);
 
-  // `callback` notifies each waiting pod when resources are released, by priority and then by
-  // waiting time. The pod must check again, and wait again if necessary.
+  // `callback` notifies each waiting pod when resources are released, by priority, then
+  // Guaranteed pods first, then by waiting time. The pod must check again, and wait again if necessary.
   void on_capacity(std::function<void(const std::string& uid)> callback);
-  void wait_for_capacity(const std::string& uid, std::int64_t priority);
+  void wait_for_capacity(const std::string& uid, std::int64_t priority, bool guaranteed);
 
  private:
   struct PodAllocation {
     std::int64_t priority = 0;
+    bool guaranteed = false;
     std::uint64_t since = 0;
   };
   void wake();

@@ -4,6 +4,8 @@
 
 #include "pod/resources.hpp"
 #include "pod/worker.hpp"
+#include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/views/core.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -135,7 +137,10 @@ void PodWorker::allocate() {
   resize_.pending_reason = never ? "Infeasible" : "Deferred";
   resize_.pending_message = response.message;
   pod_ = with_resources(wanted_, given_);
-  if (!never) ctx_.allocations.wait_for_capacity(uid, (*wanted_)["spec"]["priority"].as_int());
+  if (!never) {
+    ctx_.allocations.wait_for_capacity(uid, api::corev1::Pod(wanted_->root()).spec().priority(),
+                                       api::qos_class(wanted_->root()) == "Guaranteed");
+  }
   if (before != resize_.pending_reason) {
     set_resize_status("Warning", never ? "ResizeInfeasible" : "ResizeDeferred",
                       "Pod resize " + resize_.pending_reason, response.message);

@@ -1,5 +1,6 @@
 #include "pod/status.hpp"
 
+#include "skiff/api/pod_resources.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/clock.hpp"
@@ -368,7 +369,8 @@ Value make_status(const Value& pod, const StatusInput& in) {
   status.set("containerStatuses", std::move(mains));
   if (!ephemerals.empty()) status.set("ephemeralContainerStatuses", std::move(ephemerals));
   if (const Value& of_pod = spec["resources"]; of_pod.is_object()) {
-    if (!of_pod["requests"].empty()) status.set("allocatedResources", of_pod["requests"]);
+    Value allocated = api::to_value(api::pod_requests(pod, {.use_status = false}));
+    if (!allocated.empty()) status.set("allocatedResources", std::move(allocated));
     const auto actual = in.resources.find("");
     status.set("resources", actual != in.resources.end() ? actual->second : of_pod);
   }

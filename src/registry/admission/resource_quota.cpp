@@ -56,17 +56,21 @@ void QuotaUsage::Account::release(std::string_view key) {
   promised.erase(at);
 }
 
-QuotaUsage::Page& QuotaUsage::page_of(const Call& call, const std::string& prefix) {
-  const auto at = pages_.find(prefix);
-  if (at != pages_.end()) return at->second;
-  // A good moment to forget namespaces that have no quotas any more.
-  std::erase_if(pages_, [&](const auto& entry) {
-    const std::string_view ns = keys::namespace_of(entry.first);
-    return call.core.all("", "resourcequotas", ns).empty();
-  });
+QuotaUsage::Page& QuotaUsage::page_of(const Call& call, const api::Resource& resource,
+                                      const std::vector<ItemPtr>& quotas) {
+  const std::string prefix = keys::of(resource, call.target.ns, "");
+  if (!pages_.contains(prefix)) {
+    // Forget the namespaces that no longer have quotas.
+    std::erase_if(pages_, [&](const auto& entry) {
+      const std::string_view ns = keys::namespace_of(entry.first);
+      return call.core.all("", "resourcequotas", ns).empty();
+    });
+    pages_[prefix].kind = {std::string(resource.group), std::string(resource.plural)};
+    pages_[prefix].range = store::Range::prefix(prefix);
+  }
   Page& page = pages_[prefix];
-  page.kind = {std::string(call.resource.group), std::string(call.resource.plural)};
-  page.range = store::Range::prefix(prefix);
+  follow(page);
+  update_accounts(page, quotas);
   return page;
 }
 
@@ -131,10 +135,10 @@ void QuotaUsage::update_accounts(Page& page, const std::vector<ItemPtr>& quotas)
 }
 
 Result<void> QuotaUsage::check(const Call& call, const std::string& quota, const Account& account,
-                               const Value& doc, const ResourceList& wanted) {
+                               const Value& doc, const ResourceList& wanted, ResourceList taken) {
   const ResourceList hard =
       api::amounts_of(corev1::ResourceQuotaSpec(account.tally.spec()).hard().json());
-  ResourceList taken = account.tally.used();
+  api::add(taken, account.tally.used());
   api::add(taken, account.total_reserved);
   ResourceList exceeded;
   for (const auto& [resource, quantity] : wanted) {
@@ -145,6 +149,43 @@ Result<void> QuotaUsage::check(const Call& call, const std::string& quota, const
                            "exceeded quota: " + quota + ", requested: " + list(wanted, exceeded) +
                                ", used: " + list(taken, exceeded) +
                                ", limited: " + list(hard, exceeded));
+}
+
+ResourceList QuotaUsage::extended_usage(const Call& call, const std::vector<ItemPtr>& quotas,
+                                        const std::string& quota, const Value& doc, ResourceList& wanted) {
+  constexpr std::string_view kGroup = "resource.k8s.io";
+  const bool claim = call.resource.is(kGroup, "resourceclaims");
+  const auto extended = [](const auto& entry) { return api::is_extended_quota(entry.first); };
+  if (!claim && std::ranges::none_of(wanted, extended)) return {};
+  const Account& of_pods = page_of(call, *api::storage_resource("", "pods"), quotas).accounts.at(quota);
+  if (std::ranges::none_of(of_pods.tally.used(), extended)) return {};
+  const auto objects = [&](std::string_view plural, std::string_view ns) {
+    std::vector<ObjectPtr> out;
+    for (const ItemPtr& item : call.core.all(kGroup, plural, ns)) out.push_back(object_of(item));
+    return out;
+  };
+  const auto find_pod = [&](const std::string& name) {
+    const ItemPtr item = call.core.find("", "pods", call.target.ns, name);
+    return item ? object_of(item) : nullptr;
+  };
+  const std::vector<ObjectPtr> classes = objects("deviceclasses", "");
+  std::vector<ObjectPtr> claims = objects("resourceclaims", call.target.ns);
+  ResourceList taken = api::claimed_extended_resources(claims, classes, find_pod);
+  if (claim) {
+    std::erase_if(claims, [&](const ObjectPtr& c) { return c->name() == api::object_meta(doc).name(); });
+    claims.push_back(api::Object::make(doc));
+    for (const auto& [name, count] : api::claimed_extended_resources(claims, classes, find_pod)) {
+      if (count > of(taken, name) && of_pods.tally.used().contains(name)) wanted[name] = count - of(taken, name);
+    }
+  }
+  const Account& other =
+      claim ? of_pods : page_of(call, *api::storage_resource(kGroup, "resourceclaims"), quotas).accounts.at(quota);
+  for (const ResourceList* amounts : {&other.tally.used(), &other.total_reserved}) {
+    for (const auto& entry : *amounts) {
+      if (extended(entry)) taken[entry.first] += entry.second;
+    }
+  }
+  return taken;
 }
 
 Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
@@ -167,9 +208,7 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   const std::vector<ItemPtr> quotas = call.core.all("", "resourcequotas", ns);
   if (quotas.empty()) return {};
   const std::string prefix = keys::of(resource, ns, "");
-  Page& page = page_of(call, prefix);
-  follow(page);
-  update_accounts(page, quotas);
+  Page& page = page_of(call, resource, quotas);
 
   const std::string key = prefix + api::object_meta(doc).name();
   std::vector<std::pair<Account*, ResourceList>> charges;
@@ -179,8 +218,9 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
       SKIFF_CHECK(check_specified(call, name, account.tally, doc));
     }
     ResourceList wanted = account.tally.increase(page.kind, old, &doc);
+    ResourceList elsewhere = extended_usage(call, quotas, name, doc, wanted);
     if (wanted.empty()) continue;
-    SKIFF_CHECK(check(call, name, account, doc, wanted));
+    SKIFF_CHECK(check(call, name, account, doc, wanted, std::move(elsewhere)));
     charges.emplace_back(&account, std::move(wanted));
   }
   if (charges.empty()) return {};

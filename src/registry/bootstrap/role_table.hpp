@@ -398,6 +398,10 @@ system:node
 system:controller:apiservice-controller
   create,delete,get,list,patch,update,watch apiregistration.k8s.io apiservices
   update apiregistration.k8s.io apiservices/status
+system:cluster-info-viewer in kube-public
+  get core configmaps cluster-info
+system:controller:bootstrap-signer in kube-public
+  create core configmaps
 system:controller:certificate-controller
   approve certificates.k8s.io signers kubernetes.io/kubelet-serving
 system:controller:cluster-dns-controller

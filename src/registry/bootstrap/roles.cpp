@@ -48,6 +48,7 @@ constexpr Binding kBindings[] = {
     {"system:volume-scheduler", "User", "system:kube-scheduler"},
     {"system:kube-controller-manager", "User", "system:kube-controller-manager"},
     {"system:kube-dns", "ServiceAccount", "kube-dns"},
+    {"system:cluster-info-viewer", "Group", "system:authenticated", "kube-public"},
     {kReader, "User", "system:kube-controller-manager", "kube-system", kReaderBinding},
     {kReader, "User", "system:kube-scheduler", "kube-system", kReaderBinding},
     {kManagerLock, "User", "system:kube-controller-manager", "kube-system"},

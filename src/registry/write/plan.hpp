@@ -37,6 +37,8 @@ struct Plan {
   // The name was generated, so another may be tried.
   bool generated = false;
   bool dry_run = false;
+  // A create names a resourceVersion. As upstream, that is rejected after admission.
+  bool creates_with_version = false;
 
   // From finish() on.
 

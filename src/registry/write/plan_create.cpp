@@ -113,9 +113,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   }
   if (!metadata["resourceVersion"].as_string().empty()) {
     // A dry run may submit an object exactly as it was read.
-    if (!context.dry_run) {
-      return bad_request("resourceVersion should not be set on objects to be created");
-    }
+    plan.creates_with_version = !context.dry_run;
     metadata.erase("resourceVersion");
   }
   SKIFF_CHECK(assign_name(core, target, metadata, plan));

@@ -238,6 +238,11 @@ Task<Result<void>> offload_halves(Half half, Core* core, Write* write, const Wri
                         [=] { return run_halves(half, *core, *write, *context, *plan); });
 }
 
+Result<void> check_no_version(const Plan& plan) {
+  if (!plan.creates_with_version) return {};
+  return bad_request("resourceVersion should not be set on objects to be created");
+}
+
 // Admits and validates the draft. Webhooks may write to the same object, so the locks are released
 // meanwhile; the commit detects concurrent changes.
 Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteContext* context,
@@ -264,6 +269,7 @@ Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteC
     SKIFF_CO_CHECK(co_await core->admission->permit(&request));
   }
   SKIFF_CO_CHECK(co_await core->admission->validate(request));
+  SKIFF_CO_CHECK(check_no_version(*plan));
   if (!keys.empty()) *guard = co_await core->locks.lock(std::move(keys));
   co_return Result<void>();
 }
@@ -277,9 +283,11 @@ Task<Result<void>> prepare_write(Core* core, Write* write, const WriteContext* c
     if (core->should_yield(bytes)) co_await yield();
     SKIFF_CO_CHECK(run_halves(Half::both, *core, *write, *context, *plan));
   }
-  if (!plan->needs_permit) co_return Result<void>();
-  const AdmissionRequest request = admission_request(*write, *context, *plan);
-  co_return co_await core->admission->permit(&request);
+  if (plan->needs_permit) {
+    const AdmissionRequest request = admission_request(*write, *context, *plan);
+    SKIFF_CO_CHECK(co_await core->admission->permit(&request));
+  }
+  co_return check_no_version(*plan);
 }
 
 // With several servers, reserves unique allocations before the object is written.

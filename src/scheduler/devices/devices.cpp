@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/extended_resources.hpp"
+
 namespace skiff::scheduler {
 namespace {
 
@@ -84,7 +86,7 @@ Devices::Devices(Env env, client::Client& client, client::InformerFactory& infor
       claims_changed_(env.executor) {
   claims_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) { on_claim(old, now); });
   claims_.add_index(kByPod, [](const api::Object& claim) {
-    const bool extended = claim.annotations().has("resource.kubernetes.io/extended-resource-claim");
+    const bool extended = claim.annotations().has(api::kExtendedResourceClaim);
     const Value* owner = extended ? api::controller_of(claim.root()) : nullptr;
     return owner != nullptr ? std::vector<std::string>{(*owner)["uid"].as_string()}
                             : std::vector<std::string>();
@@ -119,25 +121,7 @@ void Devices::on_claim(const ObjectPtr& old, const ObjectPtr& now) {
   changed_(old, now);
 }
 
-// Indexes DeviceClasses by implicit and explicit extended resource name. The newer class wins a
-// conflict.
-void Devices::list_resources() {
-  resources_.clear();
-  std::map<std::string, ObjectPtr> named;
-  for (const auto& [key, device_class] : classes_.all()) {
-    resources_.emplace("deviceclass.resource.kubernetes.io/" + key.name, key.name);
-    const std::string& resource = (*device_class)["spec"]["extendedResourceName"].as_string();
-    if (resource.empty()) continue;
-    ObjectPtr& known = named[resource];
-    const auto age = [](const ObjectPtr& c) {
-      return c->metadata()["creationTimestamp"].as_string();
-    };
-    if (!known || age(known) < age(device_class)) known = device_class;
-  }
-  for (const auto& [resource, device_class] : named) {
-    resources_.emplace(resource, device_class->name());
-  }
-}
+void Devices::list_resources() { resources_ = api::extended_resource_classes(classes_.in_namespace("")); }
 
 ResourceClasses Devices::extended_of(const PodInfo& pod) const {
   ResourceClasses out;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "skiff/api/helpers/extended_resources.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/quantity.hpp"
 
@@ -127,7 +128,7 @@ Value extended_claim(const api::Object& pod, Value requests) {
   Value& metadata = claim.member("metadata");
   metadata.set("generateName", pod.name() + "-extended-resources-");
   metadata.set("namespace", pod.ns());
-  metadata.member("annotations").set("resource.kubernetes.io/extended-resource-claim", "true");
+  metadata.member("annotations").set(api::kExtendedResourceClaim, "true");
   Value owner = Value::object({{"apiVersion", "v1"}, {"kind", "Pod"}});
   owner.set("name", pod.name());
   owner.set("uid", pod.uid());

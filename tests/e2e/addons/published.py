@@ -16,7 +16,7 @@ from harness import Cluster, check, wait_for
 PUBLISHED = {
     "prometheus operator": ("github.com/prometheus-operator/prometheus-operator@v0.93.0", "bundle.yaml"),
     "CloudNativePG": ("github.com/cloudnative-pg/cloudnative-pg@v1.30.2", "releases/cnpg-1.30.2.yaml"),
-    "Gatesnapshots": ("github.com/open-policy-agent/gatekeeper/v3@v3.23.1", "deploy/gatekeeper.yaml"),
+    "Gatekeeper": ("github.com/open-policy-agent/gatekeeper/v3@v3.23.1", "deploy/gatekeeper.yaml"),
     "Contour": ("github.com/projectcontour/contour@v1.33.8", "examples/render/contour.yaml"),
     "cert-manager": ("github.com/cert-manager/cert-manager@v1.21.3", "deploy/charts/cert-manager",
                      "crds.enabled=true,crds.keep=false,startupapicheck.enabled=false"),

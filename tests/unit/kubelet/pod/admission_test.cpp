@@ -72,11 +72,12 @@ TEST_CASE("node resources are not allocated twice") {
     notified += uid;
     if (uid == "c") state.reserve_resources("c", {900, 0});
   });
-  state.wait_for_capacity("b", 0);
-  state.wait_for_capacity("c", 10);
-  state.wait_for_capacity("d", 0);
+  state.wait_for_capacity("b", 0, false);
+  state.wait_for_capacity("c", 10, false);
+  state.wait_for_capacity("d", 0, false);
+  state.wait_for_capacity("e", 0, true);
   state.reserve_resources("a", {1000, 100});
-  CHECK(notified == "cbd");  // by priority, then in turn
+  CHECK(notified == "cebd");  // by priority, QoS class and waiting time
   state.release("a");
   CHECK(notified == "cbdbd");
 }
