@@ -78,7 +78,8 @@ void set_serial(X509* x509, Random& random) {
 
 WallTime clamp_time(WallTime clock) { return std::max(clock, kMinPlausibleTime); }
 
-void set_validity(X509* x509, WallTime clock, Duration backdate, Duration lifetime, WallTime at_most) {
+void set_validity(X509* x509, WallTime clock, Duration backdate, Duration lifetime,
+                  WallTime at_most) {
   const auto micros = [](Duration d) {
     return std::chrono::duration_cast<std::chrono::microseconds>(d);
   };

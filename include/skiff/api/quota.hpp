@@ -29,9 +29,9 @@ bool is_extended_quota(std::string_view resource);
 // resources that their DeviceClasses provide (KEP-5004). Omits the devices that the scheduler has
 // claimed for a pod's own requests, which count for the pod. `find_pod` takes a name, and returns
 // null if there is no such pod.
-ResourceList claimed_extended_resources(const std::vector<ObjectPtr>& claims,
-                                        const std::vector<ObjectPtr>& device_classes,
-                                        const std::function<ObjectPtr(const std::string&)>& find_pod);
+ResourceList claimed_extended_resources(
+    const std::vector<ObjectPtr>& claims, const std::vector<ObjectPtr>& device_classes,
+    const std::function<ObjectPtr(const std::string&)>& find_pod);
 
 // The total usage of one ResourceQuota in a namespace. Updated incrementally on each change,
 // without rescanning other objects.

@@ -220,9 +220,9 @@ bool is_extended_quota(std::string_view resource) {
          quota_kind(resource) == GroupResource{"", "pods"};
 }
 
-ResourceList claimed_extended_resources(const std::vector<ObjectPtr>& claims,
-                                        const std::vector<ObjectPtr>& device_classes,
-                                        const std::function<ObjectPtr(const std::string&)>& find_pod) {
+ResourceList claimed_extended_resources(
+    const std::vector<ObjectPtr>& claims, const std::vector<ObjectPtr>& device_classes,
+    const std::function<ObjectPtr(const std::string&)>& find_pod) {
   std::multimap<std::string, std::string> names;  // the quota name of a class -> of its resources
   for (const auto& [resource, device_class] : extended_resource_classes(device_classes)) {
     names.emplace(device_class + std::string(kDevices), std::string(kRequests) + resource);

@@ -202,9 +202,14 @@ QuotaTally ResourceQuotaController::count(const std::string& ns, const Value& sp
   return tally;
 }
 
-void ResourceQuotaController::add_claimed_devices(const std::string& ns, api::ResourceList& used) const {
-  if (std::ranges::none_of(used, [](const auto& entry) { return api::is_extended_quota(entry.first); })) return;
-  const auto find_pod = [&](const std::string& name) { return sources_.at({"", "pods"})->get(ns, name); };
+void ResourceQuotaController::add_claimed_devices(const std::string& ns,
+                                                  api::ResourceList& used) const {
+  if (std::ranges::none_of(used,
+                           [](const auto& entry) { return api::is_extended_quota(entry.first); }))
+    return;
+  const auto find_pod = [&](const std::string& name) {
+    return sources_.at({"", "pods"})->get(ns, name);
+  };
   for (const auto& [name, count] : api::claimed_extended_resources(
            claims_.in_namespace(ns), device_classes_.in_namespace(""), find_pod)) {
     if (const auto at = used.find(name); at != used.end()) at->second += count;

@@ -19,9 +19,12 @@ constexpr std::string_view kSignaturePrefix = "jws-kubeconfig-";
 constexpr std::string_view kGeneratedHash = "skiff.io/generated-kubeconfig";
 
 // Returns a JWS with detached content (RFC 7515, appendix F).
-std::string sign_kubeconfig(std::string_view kubeconfig, const std::string& id, std::string_view secret) {
-  const std::string header = base64url_encode(api::to_json(Value::object({{"alg", "HS256"}, {"kid", id}})));
-  return header + ".." + base64url_encode(pki::hmac(secret, header + "." + base64url_encode(kubeconfig)));
+std::string sign_kubeconfig(std::string_view kubeconfig, const std::string& id,
+                            std::string_view secret) {
+  const std::string header =
+      base64url_encode(api::to_json(Value::object({{"alg", "HS256"}, {"kid", id}})));
+  return header + ".." +
+         base64url_encode(pki::hmac(secret, header + "." + base64url_encode(kubeconfig)));
 }
 
 class BootstrapSigner final : public LoopController {
@@ -31,7 +34,8 @@ class BootstrapSigner final : public LoopController {
         ca_pem_(std::move(ca_pem)),
         tokens_(bootstrap_token_informer(context)),
         slices_(informer(resources::kEndpointSlices)),
-        config_maps_(context.informers->get(resources::kConfigMaps.in(kClusterInfo.ns), by_name())) {}
+        config_maps_(
+            context.informers->get(resources::kConfigMaps.in(kClusterInfo.ns), by_name())) {}
 
   std::string_view name() const override { return "bootstrapsigner"; }
 
@@ -71,21 +75,27 @@ class BootstrapSigner final : public LoopController {
     if (slice.ports().empty() || slice.endpoints().empty()) return "";
     const auto addresses = (*slice.endpoints().begin()).addresses();
     if (addresses.empty()) return "";
-    const std::string server = "https://" + client::host_and_port(*addresses.begin(), (*slice.ports().begin()).port());
-    Value cluster = Value::object({{"certificate-authority-data", base64_encode(ca_pem_)}, {"server", server}});
+    const std::string server =
+        "https://" + client::host_and_port(*addresses.begin(), (*slice.ports().begin()).port());
+    Value cluster =
+        Value::object({{"certificate-authority-data", base64_encode(ca_pem_)}, {"server", server}});
     Value entry = Value::object({{"cluster", std::move(cluster)}, {"name", ""}});
-    return api::to_yaml(Value::object({{"apiVersion", "v1"}, {"kind", "Config"}, {"clusters", Value::array({std::move(entry)})}}));
+    return api::to_yaml(Value::object({{"apiVersion", "v1"},
+                                       {"kind", "Config"},
+                                       {"clusters", Value::array({std::move(entry)})}}));
   }
 
   // Returns the ConfigMap as it should be, or null if there is nothing to publish yet.
   Value plan(const ObjectPtr& present) const {
-    Value map = present ? present->root() : Value::object({{"apiVersion", "v1"}, {"kind", "ConfigMap"}});
+    Value map =
+        present ? present->root() : Value::object({{"apiVersion", "v1"}, {"kind", "ConfigMap"}});
     Value data = Value::object();
     for (const auto& [name, text] : api::corev1::ConfigMap(map).data().members()) {
       if (!std::string_view(name).starts_with(kSignaturePrefix)) data.set(name, text);
     }
     std::string kubeconfig = data[kKubeconfigKey].as_string();
-    if (kubeconfig.empty() || present->annotations()[kGeneratedHash].as_string() == pki::sha256_hex(kubeconfig)) {
+    if (kubeconfig.empty() ||
+        present->annotations()[kGeneratedHash].as_string() == pki::sha256_hex(kubeconfig)) {
       kubeconfig = generate_kubeconfig();
       if (kubeconfig.empty()) return Value();
       data.set(kKubeconfigKey, kubeconfig);

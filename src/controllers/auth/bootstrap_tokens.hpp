@@ -15,7 +15,8 @@ inline Informer& bootstrap_token_informer(const Context& context) {
 
 // Returns the decoded value of `key`, or "" if there is none.
 inline std::string bootstrap_token_field(const api::Object& secret, std::string_view key) {
-  const auto text = base64_decode(api::corev1::Secret(secret.root()).data().json()[key].as_string());
+  const auto text =
+      base64_decode(api::corev1::Secret(secret.root()).data().json()[key].as_string());
   return text ? *text : std::string();
 }
 

@@ -97,7 +97,8 @@ void AllocationManager::on_capacity(std::function<void(const std::string&)> call
   callback_ = std::move(callback);
 }
 
-void AllocationManager::wait_for_capacity(const std::string& uid, std::int64_t priority, bool guaranteed) {
+void AllocationManager::wait_for_capacity(const std::string& uid, std::int64_t priority,
+                                          bool guaranteed) {
   const auto [place, fresh] = waiting_.try_emplace(uid);
   place->second.priority = priority;
   place->second.guaranteed = guaranteed;

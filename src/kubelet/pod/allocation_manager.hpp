@@ -30,7 +30,8 @@ class AllocationManager {
   void release(const std::string& uid);
 
   // `callback` notifies each waiting pod when resources are released, by priority, then
-  // Guaranteed pods first, then by waiting time. The pod must check again, and wait again if necessary.
+  // Guaranteed pods first, then by waiting time. The pod must check again, and wait again if
+  // necessary.
   void on_capacity(std::function<void(const std::string& uid)> callback);
   void wait_for_capacity(const std::string& uid, std::int64_t priority, bool guaranteed);
 

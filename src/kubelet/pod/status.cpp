@@ -1,8 +1,8 @@
 #include "pod/status.hpp"
 
-#include "skiff/api/pod_resources.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/pod_resources.hpp"
 #include "skiff/base/clock.hpp"
 
 namespace skiff::kubelet {

@@ -48,17 +48,19 @@ class QuotaUsage {
   };
 
   // Returns the page, brought up to date with the store and with `quotas`.
-  Page& page_of(const Call& call, const api::Resource& resource, const std::vector<store::ItemPtr>& quotas);
+  Page& page_of(const Call& call, const api::Resource& resource,
+                const std::vector<store::ItemPtr>& quotas);
   void update_accounts(Page& page, const std::vector<store::ItemPtr>& quotas);
-  // Extended resources are shared by pods and ResourceClaims. Adds to `wanted` what writing the claim
-  // `doc` would take, and returns the usage that the page of the written kind does not count.
+  // Extended resources are shared by pods and ResourceClaims. Adds to `wanted` what writing the
+  // claim `doc` would take, and returns the usage that the page of the written kind does not count.
   api::ResourceList extended_usage(const Call& call, const std::vector<store::ItemPtr>& quotas,
-                                   const std::string& quota, const api::Value& doc, api::ResourceList& wanted);
+                                   const std::string& quota, const api::Value& doc,
+                                   api::ResourceList& wanted);
   void follow(Page& page);
   void recount(Page& page, Account* only);
   static Result<void> check(const Call& call, const std::string& quota, const Account& account,
                             const api::Value& doc, const api::ResourceList& wanted,
- api::ResourceList taken);
+                            api::ResourceList taken);
 
   store::Store& store_;
   std::map<std::string, Page, std::less<>> pages_;  // by the prefix of their keys

@@ -152,12 +152,14 @@ Result<void> QuotaUsage::check(const Call& call, const std::string& quota, const
 }
 
 ResourceList QuotaUsage::extended_usage(const Call& call, const std::vector<ItemPtr>& quotas,
-                                        const std::string& quota, const Value& doc, ResourceList& wanted) {
+                                        const std::string& quota, const Value& doc,
+                                        ResourceList& wanted) {
   constexpr std::string_view kGroup = "resource.k8s.io";
   const bool claim = call.resource.is(kGroup, "resourceclaims");
   const auto extended = [](const auto& entry) { return api::is_extended_quota(entry.first); };
   if (!claim && std::ranges::none_of(wanted, extended)) return {};
-  const Account& of_pods = page_of(call, *api::storage_resource("", "pods"), quotas).accounts.at(quota);
+  const Account& of_pods =
+      page_of(call, *api::storage_resource("", "pods"), quotas).accounts.at(quota);
   if (std::ranges::none_of(of_pods.tally.used(), extended)) return {};
   const auto objects = [&](std::string_view plural, std::string_view ns) {
     std::vector<ObjectPtr> out;
@@ -172,14 +174,18 @@ ResourceList QuotaUsage::extended_usage(const Call& call, const std::vector<Item
   std::vector<ObjectPtr> claims = objects("resourceclaims", call.target.ns);
   ResourceList taken = api::claimed_extended_resources(claims, classes, find_pod);
   if (claim) {
-    std::erase_if(claims, [&](const ObjectPtr& c) { return c->name() == api::object_meta(doc).name(); });
+    std::erase_if(claims,
+                  [&](const ObjectPtr& c) { return c->name() == api::object_meta(doc).name(); });
     claims.push_back(api::Object::make(doc));
     for (const auto& [name, count] : api::claimed_extended_resources(claims, classes, find_pod)) {
-      if (count > of(taken, name) && of_pods.tally.used().contains(name)) wanted[name] = count - of(taken, name);
+      if (count > of(taken, name) && of_pods.tally.used().contains(name))
+        wanted[name] = count - of(taken, name);
     }
   }
   const Account& other =
-      claim ? of_pods : page_of(call, *api::storage_resource(kGroup, "resourceclaims"), quotas).accounts.at(quota);
+      claim ? of_pods
+            : page_of(call, *api::storage_resource(kGroup, "resourceclaims"), quotas)
+                  .accounts.at(quota);
   for (const ResourceList* amounts : {&other.tally.used(), &other.total_reserved}) {
     for (const auto& entry : *amounts) {
       if (extended(entry)) taken[entry.first] += entry.second;

@@ -121,7 +121,9 @@ void Devices::on_claim(const ObjectPtr& old, const ObjectPtr& now) {
   changed_(old, now);
 }
 
-void Devices::list_resources() { resources_ = api::extended_resource_classes(classes_.in_namespace("")); }
+void Devices::list_resources() {
+  resources_ = api::extended_resource_classes(classes_.in_namespace(""));
+}
 
 ResourceClasses Devices::extended_of(const PodInfo& pod) const {
   ResourceClasses out;

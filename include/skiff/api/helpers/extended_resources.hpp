@@ -10,10 +10,12 @@
 namespace skiff::api {
 
 // The annotation of the ResourceClaim that the scheduler creates for a pod's extended resources.
-inline constexpr const char* kExtendedResourceClaim = "resource.kubernetes.io/extended-resource-claim";
+inline constexpr const char* kExtendedResourceClaim =
+    "resource.kubernetes.io/extended-resource-claim";
 
 // Maps each implicit and explicit extended resource name to the name of its DeviceClass. Of classes
 // with the same explicit name, the newest wins, and among those the first in `device_classes`.
-std::map<std::string, std::string, std::less<>> extended_resource_classes(const std::vector<ObjectPtr>& device_classes);
+std::map<std::string, std::string, std::less<>> extended_resource_classes(
+    const std::vector<ObjectPtr>& device_classes);
 
 }  // namespace skiff::api
