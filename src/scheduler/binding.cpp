@@ -38,7 +38,8 @@ void Scheduler::Impl::finish_binding(const PodInfoPtr& pod, const std::string& n
                                      const Result<void>& result) {
   client::EventRecorder& events = *profile_state_of(pod->scheduler_name)->events;
   if (result) {
-    scheduled_.add();
+    scheduled_.count.add();
+    observe_scheduled(pod->uid);
     events.event(*pod->object, "Normal", "Scheduled",
                  "Successfully assigned " + pod->key.to_string() + " to " + node);
     queue_.done(pod->uid);
@@ -51,7 +52,7 @@ void Scheduler::Impl::finish_binding(const PodInfoPtr& pod, const std::string& n
     queue_.failed(pod->uid, code == Code::conflict);
     return;
   }
-  failed_.add();
+  count_failure(failed_, pod->uid);
   log::warn("scheduler", "binding failed",
             {{"pod", pod->key.to_string()}, {"error", result.error()}});
   events.event(*pod->object, "Warning", "FailedScheduling", result.error().message);
@@ -107,7 +108,7 @@ Task<void> Scheduler::Impl::bind_individually(ProfileState* profile, PodInfoPtr 
     co_return;
   }
   snapshot_.forget(pod->uid);
-  unschedulable_.add();
+  count_failure(unschedulable_, pod->uid);
   std::string message;
   for (const std::string& reason : status.reasons)
     message += (message.empty() ? "" : ", ") + reason;

@@ -93,9 +93,18 @@ std::vector<PodInfoPtr> SchedulingQueue::pop(std::size_t limit) {
     e.place = SubQueue::in_flight;
     e.woken = false;
     e.taken_at = changes_;
+    e.popped_at = env_.clock->now();
+    if (!e.first_popped_at) e.first_popped_at = e.popped_at;
     out.push_back(e.pod);
   }
   return out;
+}
+
+std::optional<SchedulingQueue::Elapsed> SchedulingQueue::elapsed(const std::string& uid) const {
+  const auto it = entries_.find(uid);
+  if (it == entries_.end() || it->second.place != SubQueue::in_flight) return std::nullopt;
+  const TimePoint now = env_.clock->now();
+  return Elapsed{now - it->second.popped_at, now - *it->second.first_popped_at};
 }
 
 void SchedulingQueue::done(const std::string& uid) {

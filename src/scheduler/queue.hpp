@@ -47,6 +47,13 @@ class SchedulingQueue {
   // Waits until pop() has something. Ends only by cancellation.
   Task<void> wait();
 
+  struct Elapsed {
+    Duration attempt;  // since the pod was last popped
+    Duration total;    // since it was first popped
+  };
+  // Returns nullopt unless the pod is in flight.
+  std::optional<Elapsed> elapsed(const std::string& uid) const;
+
   std::size_t waiting() const noexcept { return entries_.size(); }
   bool holds(const std::string& uid) const { return entries_.contains(uid); }
 
@@ -57,6 +64,8 @@ class SchedulingQueue {
     SubQueue place = SubQueue::active;
     int attempts = 0;
     TimePoint ready_at{};
+    TimePoint popped_at{};
+    std::optional<TimePoint> first_popped_at;
     std::uint64_t arrival = 0;
     Changes retry_on = 0;        // unschedulable: it stands in these lists of waiting_
     std::uint64_t taken_at = 0;  // in flight: number of the last change before it was taken

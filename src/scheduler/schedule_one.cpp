@@ -89,7 +89,7 @@ void Scheduler::Impl::decide(ProfileState& profile, const PodInfoPtr& pod, Place
     }
     return;
   }
-  unschedulable_.add();
+  count_failure(unschedulable_, pod->uid);
   if (devices_.concerns(*pod)) {
     if (auto write = devices_.deallocation_write(*pod, snapshot_)) batch.add(std::move(*write), {});
   }

@@ -64,6 +64,8 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
                                       {1e-5, 1e-4, 1e-3, 1e-2, 1e-1, 1})),
       pending_(
           env.metrics->gauge("scheduler_pending_pods", "Number of pods waiting to be scheduled.")),
+      time_to_schedule_(env.metrics->histogram("scheduler_pod_scheduling_sli_duration_seconds",
+          "Time in seconds from a pod's first scheduling attempt until it is bound.", {1e-3, 1e-2, 1e-1, 1, 10, 100, 1000})),
       scheduled_(attempts("scheduled")),
       unschedulable_(attempts("unschedulable")),
       failed_(attempts("error")) {
@@ -119,9 +121,26 @@ void Scheduler::Impl::add_handlers() {
   });
 }
 
-metrics::Counter& Scheduler::Impl::attempts(std::string result) {
-  return env_.metrics->counter("scheduler_schedule_attempts_total",
-                               "Scheduling attempts, by result.", {"result"}, {std::move(result)});
+Scheduler::Impl::AttemptMetrics Scheduler::Impl::attempts(const std::string& result) {
+  return {env_.metrics->counter("scheduler_schedule_attempts_total", "Scheduling attempts, by result.", {"result"}, {result}),
+          env_.metrics->histogram("scheduler_scheduling_attempt_duration_seconds",
+                                  "Duration of a scheduling attempt in seconds, including binding.",
+                                  {1e-4, 1e-3, 1e-2, 1e-1, 1, 10}, {"result"}, {result})};
+}
+
+void Scheduler::Impl::count_failure(AttemptMetrics& result, const std::string& uid) {
+  result.count.add();
+  if (const auto elapsed = queue_.elapsed(uid)) {
+    result.duration.observe(std::chrono::duration<double>(elapsed->attempt).count());
+  }
+}
+
+// Either the response to the binding or the informer's update can come first.
+void Scheduler::Impl::observe_scheduled(const std::string& uid) {
+  const auto elapsed = queue_.elapsed(uid);
+  if (!elapsed) return;
+  scheduled_.duration.observe(std::chrono::duration<double>(elapsed->attempt).count());
+  time_to_schedule_.observe(std::chrono::duration<double>(elapsed->total).count());
 }
 
 void Scheduler::Impl::on_node(const ObjectPtr& old, const ObjectPtr& now) {
@@ -199,6 +218,7 @@ void Scheduler::Impl::on_pod(const ObjectPtr& old, const ObjectPtr& now) {
   const bool pending = pod->node_name.empty() && !pod->terminal && !pod->deleting;
   if (pending && profile_state_of(pod->scheduler_name) != nullptr)
     return on_pending(old, std::move(pod));
+  if (!pod->node_name.empty()) observe_scheduled(pod->uid);
   queue_.remove(pod->uid);
   const bool was_placed = is_placed(old);
   const bool ended = pod->terminal && (!old || !api::is_pod_terminal(old->root()));
@@ -268,7 +288,7 @@ Task<void> Scheduler::Impl::run() {
         if (placement) {
           decide(*profile, pod, std::move(*placement), batch);
         } else {
-          failed_.add();
+          count_failure(failed_, pod->uid);
           profile->events->event(*pod->object, "Warning", "FailedScheduling",
                                  placement.error().message);
           queue_.failed(pod->uid, true);

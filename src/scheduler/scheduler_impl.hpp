@@ -48,7 +48,15 @@ class Scheduler::Impl {
 
   // scheduler.cpp
   void add_handlers();
-  metrics::Counter& attempts(std::string result);
+  // The metrics of the scheduling attempts with one result.
+  struct AttemptMetrics {
+    metrics::Counter& count;
+    metrics::Histogram& duration;
+  };
+  AttemptMetrics attempts(const std::string& result);
+  // Call before the pod leaves the queue or is requeued.
+  void count_failure(AttemptMetrics& result, const std::string& uid);
+  void observe_scheduled(const std::string& uid);
   void on_node(const api::ObjectPtr& old, const api::ObjectPtr& now);
   void on_namespace(const api::ObjectPtr& old, const api::ObjectPtr& now);
   void on_claim(const std::string& ns, const std::string& claim);
@@ -94,9 +102,10 @@ class Scheduler::Impl {
   TaskGroup* tasks_ = nullptr;
   metrics::Histogram& latency_;
   metrics::Gauge& pending_;
-  metrics::Counter& scheduled_;
-  metrics::Counter& unschedulable_;
-  metrics::Counter& failed_;
+  metrics::Histogram& time_to_schedule_;
+  AttemptMetrics scheduled_;
+  AttemptMetrics unschedulable_;
+  AttemptMetrics failed_;
 };
 
 }  // namespace skiff::scheduler

@@ -4,6 +4,7 @@
 #include "cluster/join.hpp"
 #include "cluster/shared_tokens.hpp"
 #include "process/data_dir.hpp"
+#include "cluster/renewal_metrics.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
 
@@ -131,6 +132,7 @@ Task<void> ServerConnection::rotate_certificates() {
   const auto needs_renewal = [&] {
     return moved || !identity_.valid_at(clock_.wall()) || identity_.renew_at() <= clock_.wall();
   };
+  count_renewal_errors(env_, 0);
   for (std::string last_failure;;) {
     if (!needs_renewal()) {
       auto due = race(clock_.sleep_until_wall(identity_.renew_at()), clock_.wait_for_wall_step());
@@ -140,6 +142,7 @@ Task<void> ServerConnection::rotate_certificates() {
     auto fresh = co_await renew_node_identity(env_, options_, identity_, false);
     if (fresh) fresh->ca_pem = identity_.ca_pem;  // it may have changed meanwhile
     const Result<void> used = fresh ? adopt(*fresh) : fresh.error();
+    if (!used) count_renewal_errors(env_, 1);
     if (used) {
       moved = false;
       last_failure.clear();

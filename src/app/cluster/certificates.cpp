@@ -5,6 +5,7 @@
 #include <set>
 
 #include "cluster/trust.hpp"
+#include "cluster/renewal_metrics.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/netlink.hpp"
@@ -185,6 +186,7 @@ Result<Identity> load_or_create_identity(const Env& env, const ServerOptions& op
 Task<void> rotate_identity(Env env, ServerOptions options, std::string service_ip,
                            WallTime renew_at, std::function<void(const Identity&)> renewed) {
   constexpr Duration kRetry = 10min;
+  count_renewal_errors(env, 0);
   for (;;) {
     co_await env.clock->sleep_until_wall(renew_at);
     const WallTime now = env.clock->wall();
@@ -193,6 +195,7 @@ Task<void> rotate_identity(Env env, ServerOptions options, std::string service_i
     if (!fresh || fresh->renew_at <= now) {
       const std::string reason =
           fresh ? "the CA certificate is about to expire" : fresh.error().message;
+      count_renewal_errors(env, 1);
       log::error("app", "failed to renew certificates; retrying", {{"error", reason}});
       co_await race(env.clock->sleep_for(kRetry), env.clock->wait_for_wall_step());
       continue;

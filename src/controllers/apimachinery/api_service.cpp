@@ -151,6 +151,18 @@ class ApiServiceAvailability final : public LoopController {
     if (at == behind_.end()) return;
     for (const std::string& name : at->second) queue.add({"", name});
   }
+  // `reason` is why the APIService is unavailable, or "" if it is available or deleted.
+  void record_availability(const std::string& name, const std::string& reason) const {
+    metrics::Registry* registry = context_.env.metrics;
+    if (registry == nullptr) return;
+    metrics::Gauge& unavailable = registry->gauge("aggregator_unavailable_apiservice",
+        "1 if the APIService is unavailable, else 0.", {"name"}, {name});
+    if (!reason.empty() && unavailable.value() == 0) {
+      registry->counter("aggregator_unavailable_apiservice_total",
+          "Number of times that an APIService became unavailable.", {"name", "reason"}, {name, reason}).add();
+    }
+    unavailable.set(reason.empty() ? 0 : 1);
+  }
   Task<Result<void>> probe(ObjectPtr api_service, std::vector<std::string> endpoints);
 
   std::function<http::TlsIdentity()> front_proxy_;
@@ -165,7 +177,7 @@ Task<Result<Outcome>> ApiServiceAvailability::reconcile(NamespacedName key) {
   Outcome outcome;
   const ObjectPtr api_service = api_services_.get(key);
   if (!api_service) {
-    retries_.erase(key.name);
+    if (retries_.erase(key.name) != 0) record_availability(key.name, "");
     co_return outcome;
   }
   const Value& reference = (*api_service)["spec"]["service"];
@@ -182,6 +194,9 @@ Task<Result<Outcome>> ApiServiceAvailability::reconcile(NamespacedName key) {
     }
   }
   const bool available = reach.condition["status"].as_string() == "True";
+  if (!reference.is_null() || retries_.erase(key.name) != 0) {
+    record_availability(key.name, available ? "" : reach.condition["reason"].as_string());
+  }
   Value status = (*api_service)["status"];
   set_condition(status, std::move(reach.condition));
   SKIFF_CO_CHECK(co_await store_status(api_services_, api_service, std::move(status), &outcome));
