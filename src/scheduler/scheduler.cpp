@@ -64,8 +64,10 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
                                       {1e-5, 1e-4, 1e-3, 1e-2, 1e-1, 1})),
       pending_(
           env.metrics->gauge("scheduler_pending_pods", "Number of pods waiting to be scheduled.")),
-      time_to_schedule_(env.metrics->histogram("scheduler_pod_scheduling_sli_duration_seconds",
-          "Time in seconds from a pod's first scheduling attempt until it is bound.", {1e-3, 1e-2, 1e-1, 1, 10, 100, 1000})),
+      time_to_schedule_(env.metrics->histogram(
+          "scheduler_pod_scheduling_sli_duration_seconds",
+          "Time in seconds from a pod's first scheduling attempt until it is bound.",
+          {1e-3, 1e-2, 1e-1, 1, 10, 100, 1000})),
       scheduled_(attempts("scheduled")),
       unschedulable_(attempts("unschedulable")),
       failed_(attempts("error")) {
@@ -122,7 +124,8 @@ void Scheduler::Impl::add_handlers() {
 }
 
 Scheduler::Impl::AttemptMetrics Scheduler::Impl::attempts(const std::string& result) {
-  return {env_.metrics->counter("scheduler_schedule_attempts_total", "Scheduling attempts, by result.", {"result"}, {result}),
+  return {env_.metrics->counter("scheduler_schedule_attempts_total",
+                                "Scheduling attempts, by result.", {"result"}, {result}),
           env_.metrics->histogram("scheduler_scheduling_attempt_duration_seconds",
                                   "Duration of a scheduling attempt in seconds, including binding.",
                                   {1e-4, 1e-3, 1e-2, 1e-1, 1, 10}, {"result"}, {result})};

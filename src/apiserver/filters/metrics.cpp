@@ -78,8 +78,11 @@ void RequestMetrics::record(const Context& c, int status, TimePoint begin) {
   }
   counter->add();
   if (status == 429 || status == 504) {
-    env_.metrics->counter("apiserver_request_terminations_total",
-                          "Number of requests that were rejected under load or timed out.", {"code"}, {std::to_string(status)}).add();
+    env_.metrics
+        ->counter("apiserver_request_terminations_total",
+                  "Number of requests that were rejected under load or timed out.", {"code"},
+                  {std::to_string(status)})
+        .add();
   }
   if (c.request.connection && c.request.connection->client_certificate) {
     const auto left = c.request.connection->client_certificate->not_after - env_.clock->wall();

@@ -2,9 +2,9 @@
 
 #include "cluster/certificates.hpp"
 #include "cluster/join.hpp"
+#include "cluster/renewal_metrics.hpp"
 #include "cluster/shared_tokens.hpp"
 #include "process/data_dir.hpp"
-#include "cluster/renewal_metrics.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
 

@@ -4,8 +4,8 @@
 #include <filesystem>
 #include <set>
 
-#include "cluster/trust.hpp"
 #include "cluster/renewal_metrics.hpp"
+#include "cluster/trust.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/netlink.hpp"

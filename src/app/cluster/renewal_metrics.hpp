@@ -9,8 +9,10 @@ namespace skiff::app {
 // `amount` of 0 creates the series, so that the first failure is an increase.
 inline void count_renewal_errors(const Env& env, double amount) {
   if (env.metrics == nullptr) return;
-  for (const char* name : {"kubelet_certificate_manager_client_expiration_renew_errors", "kubelet_server_expiration_renew_errors"}) {
-    env.metrics->counter(name, "Number of failed attempts to renew the node's certificates.").add(amount);
+  for (const char* name : {"kubelet_certificate_manager_client_expiration_renew_errors",
+                           "kubelet_server_expiration_renew_errors"}) {
+    env.metrics->counter(name, "Number of failed attempts to renew the node's certificates.")
+        .add(amount);
   }
 }
 

@@ -155,11 +155,15 @@ class ApiServiceAvailability final : public LoopController {
   void record_availability(const std::string& name, const std::string& reason) const {
     metrics::Registry* registry = context_.env.metrics;
     if (registry == nullptr) return;
-    metrics::Gauge& unavailable = registry->gauge("aggregator_unavailable_apiservice",
-        "1 if the APIService is unavailable, else 0.", {"name"}, {name});
+    metrics::Gauge& unavailable =
+        registry->gauge("aggregator_unavailable_apiservice",
+                        "1 if the APIService is unavailable, else 0.", {"name"}, {name});
     if (!reason.empty() && unavailable.value() == 0) {
-      registry->counter("aggregator_unavailable_apiservice_total",
-          "Number of times that an APIService became unavailable.", {"name", "reason"}, {name, reason}).add();
+      registry
+          ->counter("aggregator_unavailable_apiservice_total",
+                    "Number of times that an APIService became unavailable.", {"name", "reason"},
+                    {name, reason})
+          .add();
     }
     unavailable.set(reason.empty() ? 0 : 1);
   }
