@@ -21,6 +21,7 @@ constexpr StepDescription step_descriptions[] = {
     {Step::pivot, "failed to enter the root file system"},
     {Step::mount, "failed to mount"},
     {Step::place_bind, "failed to mount at"},
+    {Step::nest_bind, "failed to mount inside another volume at"},
     {Step::node, "failed to create the device"},
     {Step::symlink, "failed to create the symbolic link"},
     {Step::mask, "failed to mask"},

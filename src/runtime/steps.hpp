@@ -58,6 +58,7 @@ enum class Step : std::uint16_t {
   map_layer = 38,   // source, target: a directory as they see it, mounted there
   map_bind = 39,    // slot: the same for an opened bind
   join_users = 40,
+  nest_bind = 41,  // slot, target, directory: place_bind below a directory, following no links
 };
 
 enum BindFlags : std::uint64_t {

@@ -13,7 +13,6 @@
 #include "skiff/linux/users.hpp"
 #include "spec/mount_order.hpp"
 #include "spec/oci_config.hpp"
-#include "spec/root_steps.hpp"
 #include "spec/seccomp_json.hpp"
 
 namespace skiff::runtime {
@@ -196,18 +195,10 @@ std::string cgroup_path(const LaunchContext& context) {
   return directory.starts_with(mount) ? directory.substr(mount.size()) : directory;
 }
 
-Result<void> finalize_mounts(const ContainerStart& s, const LaunchContext& context,
-                             std::vector<Mount>& mounts) {
+Result<void> finalize_mounts(const ContainerStart& s, std::vector<Mount>& mounts) {
   // The built-in runtime checks each target by its descriptor when it mounts there.
   if (s.sandbox.runtime_handler.empty()) return resolve_targets(s.config.rootfs.lower_dirs, mounts);
-  SKIFF_CHECK(resolve_and_check_targets(s.config.rootfs.lower_dirs, mounts));
-  const auto& sources = context.canonical_sources;
-  for (Mount& mount : mounts) {
-    const auto it = std::ranges::find(sources, mount.host_path);
-    if (it == sources.end()) continue;
-    mount.host_path = staged_source(context, static_cast<std::size_t>(it - sources.begin()));
-  }
-  return {};
+  return resolve_and_check_targets(s.config.rootfs.lower_dirs, mounts);
 }
 
 Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::string& dir) {
@@ -231,7 +222,7 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::stri
   LaunchContext context = launch_context(s);
   SKIFF_TRY(in.mounts, resolve_mounts(s.config.mounts, context.canonical_sources));
   SKIFF_TRY(in.anonymous_volumes, make_anonymous_volumes(s, in.mounts));
-  in.finalize_mounts = [&](std::vector<Mount>& all) { return finalize_mounts(s, context, all); };
+  in.finalize_mounts = [&](std::vector<Mount>& all) { return finalize_mounts(s, all); };
   SKIFF_TRY(in.devices, devices(s.config));
   SKIFF_TRY(in.seccomp, seccomp_section(s));
   SKIFF_TRY(in.apparmor,

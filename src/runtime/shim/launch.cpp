@@ -37,27 +37,13 @@ bool make_pipe(Pipe& pipe, bool read_nonblocking) {
   return true;
 }
 
-// Enters a PID namespace for children only; the destructor returns to our own.
-class PidNamespaceScope {
- public:
-  explicit PidNamespaceScope(const std::string& path) {
-    if (path.empty()) return;
-    auto& system = sys::real_system();
-    own_ = UniqueFd(system.open_at(AT_FDCWD, "/proc/self/ns/pid", O_RDONLY, 0, 0));
-    UniqueFd other(system.open_at(AT_FDCWD, path.c_str(), O_RDONLY, 0, 0));
-    error_ = !own_ || !other ? -ESRCH : system.setns(other.get(), CLONE_NEWPID);
-  }
-  ~PidNamespaceScope() {
-    if (own_) sys::real_system().setns(own_.get(), CLONE_NEWPID);
-  }
-  PidNamespaceScope(const PidNamespaceScope&) = delete;
-  PidNamespaceScope& operator=(const PidNamespaceScope&) = delete;
-  int error() const noexcept { return error_; }
-
- private:
-  UniqueFd own_;
-  int error_ = 0;
-};
+// True for a pod with hostPID, and for the process of an external runtime.
+bool is_own_pid_namespace(const std::string& path) {
+  struct stat own {};
+  struct stat other {};
+  return ::stat("/proc/self/ns/pid", &own) == 0 && ::stat(path.c_str(), &other) == 0 &&
+         own.st_dev == other.st_dev && own.st_ino == other.st_ino;
+}
 
 bool oom_killed(const std::string& file) {
   std::string text;
@@ -68,7 +54,7 @@ bool oom_killed(const std::string& file) {
 
 }  // namespace
 
-pid_t Shim::fork_process(const Launch& launch, UniqueFd& report) {
+pid_t Shim::fork_process(const Launch& launch, UniqueFd& report, std::unique_ptr<LateFork>& late_fork) {
   int pair[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) < 0) return -errno;
   report = UniqueFd(pair[0]);
@@ -79,19 +65,32 @@ pid_t Shim::fork_process(const Launch& launch, UniqueFd& report) {
     cgroup = UniqueFd(system.open_at(AT_FDCWD, launch.cgroup_directory.c_str(), O_PATH, 0, 0));
     if (!cgroup) return -ENOENT;
   }
-  PidNamespaceScope scope(launch.pid_namespace);
-  if (scope.error() < 0) return scope.error();
+  if (!launch.pid_namespace.empty() && !is_own_pid_namespace(launch.pid_namespace)) {
+    late_fork = LateFork::create();
+    if (!late_fork) return -ENOMEM;
+  }
   pid_t pid = system.fork_into(launch.clone_flags, cgroup.get(), nullptr);
-  if (pid == 0) {
-    // Close-on-exec is too late: execve(2) would resolve /proc/self/fd/N/.. into the host's file
-    // system first (CVE-2024-21626).
-    cgroup.reset();
-    child(launch, far_end.get());
+  if (pid == 0) child(launch, far_end.get(), late_fork.get());
+  if (const int r = late_fork ? late_fork->hide_from_children() : 0; r < 0 && pid > 0) {
+    ::kill(pid, SIGKILL);
+    return r;
   }
   return pid;
 }
 
-void Shim::child(const Launch& launch, int report) {
+void Shim::follow_late_forks() {
+  const auto follow = [](auto& process, bool abandoned) {
+    const pid_t pid = process.late_fork ? process.late_fork->pid() : 0;
+    if (pid == 0) return;
+    process.pid = pid;
+    process.late_fork.reset();
+    if (abandoned) ::kill(pid, SIGKILL);  // the first signal may have reached only its creator
+  };
+  for (Container& c : containers_) follow(c, shutting_down_);
+  for (Exec& e : execs_) follow(e, shutting_down_ || e.client == nullptr);
+}
+
+void Shim::child(const Launch& launch, int report, LateFork* late_fork) {
   int null = -1;
   for (int i = 0; i < 3; ++i) {
     int fd = launch.stdio[i];
@@ -101,7 +100,12 @@ void Shim::child(const Launch& launch, int report) {
   StepRunner runner(sys::real_system());
   runner.set_report(report);
   runner.set_root(launch.root);
-  if (runner.run(launch.steps)) ::_exit(0);
+  const bool new_root = launch.root < 0;
+  if (runner.protect_null_streams() &&
+      (!late_fork || runner.use_pid_namespace(launch.pid_namespace, new_root, *late_fork)) &&
+      runner.run(launch.steps)) {
+    ::_exit(0);
+  }
   std::string text = "F" + runner.error();
   (void)::send(report, text.data(), std::min<std::size_t>(text.size(), 4000), MSG_NOSIGNAL);
   ::_exit(127);
@@ -146,7 +150,7 @@ void Shim::start(Client& client, const Message& m) {
   launch.stdio[1] = out.write.get();
   launch.stdio[2] = err.write.get();
   UniqueFd report;
-  c.pid = fork_process(launch, report);
+  c.pid = fork_process(launch, report, c.late_fork);
   if (c.pid < 0) {
     r = std::exchange(c.pid, 0);
     return launch_failed(&c, nullptr, std::string("clone3: ") + sys::error_text(r));
@@ -187,7 +191,7 @@ void Shim::exec(Client& client, const Message& m, std::vector<UniqueFd> descript
     launch.stdio[i] = descriptors[i].get();
   }
   UniqueFd report;
-  e.pid = fork_process(launch, report);
+  e.pid = fork_process(launch, report, e.late_fork);
   if (e.pid < 0) {
     int r = std::exchange(e.pid, 0);
     return launch_failed(nullptr, &e, std::string("clone3: ") + sys::error_text(r));
@@ -267,6 +271,7 @@ void Shim::ended(Exec& e, int status) {
 // Everything it wrote is in the pipes: the log is complete before its end is known.
 void Shim::finish(Container& c) {
   c.finished_at = wall_nanoseconds();
+  c.late_fork.reset();
   c.kill_at = 0;
   for (auto* stream : {c.out.get(), c.err.get()}) {
     if (!stream) continue;

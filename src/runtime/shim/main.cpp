@@ -1,18 +1,17 @@
 // The entry point of `skiff shim`.
 #include <fcntl.h>
 #include <poll.h>
-#include <sched.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <csignal>
 
+#include "shim/pause.hpp"
 #include "shim/shim.hpp"
 #include "shim/step_runner.hpp"
 #include "skiff/runtime/shim.hpp"
@@ -28,53 +27,6 @@ int report_error(const std::string& what) {
 
 std::string with_errno(std::string_view what) {
   return std::string(what) + ": " + sys::error_text(errno);
-}
-
-// PID 1 of a shared PID namespace, which only reaps zombies. Its root is empty, because a container
-// with CAP_SYS_PTRACE can inspect it.
-[[noreturn]] void run_pause(const std::string& directory, int alive) {
-  ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-  ::prctl(PR_SET_NAME, "pause");
-  std::string plan = StepWriter()
-                         .begin(Step::propagation)
-                         .text("/")
-                         .number((1UL << 14U) | (1UL << 18U))  // MS_REC | MS_PRIVATE
-                         .begin(Step::tmpfs_root)
-                         .text(directory + "/empty")
-                         .begin(Step::pivot)
-                         .text(directory + "/empty")
-                         .finish();
-  shim::StepRunner runner(sys::real_system());
-  bool ready = runner.run(plan);
-  (void)!::write(alive, ready ? "1" : "0", 1);
-  if (!ready) ::_exit(1);
-  ::close_range(0, ~0U, 0);
-  sigset_t wanted;
-  sigemptyset(&wanted);
-  sigaddset(&wanted, SIGCHLD);
-  ::sigprocmask(SIG_BLOCK, &wanted, nullptr);
-  while (true) {
-    int number = 0;
-    sigwait(&wanted, &number);
-    while (::waitpid(-1, nullptr, WNOHANG) > 0) {
-    }
-  }
-}
-
-// The pid, or a negative errno.
-pid_t start_pause(const std::string& directory) {
-  int pipe[2];
-  if (::pipe2(pipe, O_CLOEXEC) < 0) return -errno;
-  UniqueFd near(pipe[0]);
-  UniqueFd far(pipe[1]);
-  pid_t pid = sys::real_system().fork_into(CLONE_NEWPID | CLONE_NEWNS, -1, nullptr);
-  if (pid == 0) run_pause(directory, far.get());
-  if (pid < 0) return pid;
-  far.reset();
-  char response = '0';
-  if (::read(near.get(), &response, 1) == 1 && response == '1') return pid;
-  ::waitpid(pid, nullptr, 0);
-  return -EIO;
 }
 
 // Bound by a relative name: socket addresses are short, state directories may not be.
@@ -118,7 +70,7 @@ UniqueFd listen_in(const std::string& directory, std::string& error) {
   UniqueFd signals(::signalfd(-1, &wanted, SFD_CLOEXEC | SFD_NONBLOCK));
   pid_t pause = 0;
   if (share_pid) {
-    pause = start_pause(directory);
+    pause = shim::start_pause(directory);
     if (pause < 0) {
       report_error(std::string("failed to start the pause process: ") + sys::error_text(pause));
       ::_exit(1);

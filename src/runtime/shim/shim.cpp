@@ -125,6 +125,7 @@ void Shim::reap() {
   int status = 0;
   pid_t pid = 0;
   while ((pid = ::waitpid(-1, &status, WNOHANG)) > 0) {
+    follow_late_forks();
     if (pid == pause_) {
       // With the namespace's first process every container in it was killed.
       pause_ = 0;

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "protocol.hpp"
+#include "shim/late_fork.hpp"
 #include "shim/log_file.hpp"
 #include "shim/log_splitter.hpp"
 #include "skiff/base/unique_fd.hpp"
@@ -138,6 +139,7 @@ struct Container {
   std::unique_ptr<LogFile> log;
   std::unique_ptr<Output> out, err;
   std::unique_ptr<Report> report;
+  std::unique_ptr<LateFork> late_fork;  // until `pid` is that of the program
   UniqueFd input;     // the write end of its stdin
   UniqueFd terminal;  // master
   Client* starter = nullptr;
@@ -152,6 +154,7 @@ struct Exec {
   pid_t pid = 0;
   bool launched = false;
   std::unique_ptr<Report> report;
+  std::unique_ptr<LateFork> late_fork;  // until `pid` is that of the program
   UniqueFd terminal;
 };
 
@@ -159,7 +162,7 @@ struct Exec {
 struct Launch {
   std::uint64_t clone_flags = 0;
   std::string cgroup_directory;
-  std::string pid_namespace;
+  std::string pid_namespace;  // to join, as /proc/PID/ns/pid
   std::string_view steps;
   int root = -1;                // pidfd of the container that is entered
   int stdio[3] = {-1, -1, -1};  // -1: /dev/null
@@ -175,6 +178,8 @@ class Shim {
   void handle(Client& client, const protocol::Message& m, std::vector<UniqueFd> descriptors);
   void accept();
   void reap();
+  // Switches to the PIDs of the processes that late forks have created.
+  void follow_late_forks();
   void launched(Container* container, Exec* exec);
   void launch_failed(Container* container, Exec* exec, const std::string& reason);
 
@@ -204,8 +209,8 @@ class Shim {
   void shut_down(Client& client, const protocol::Message& m);
 
   // Forks and runs the steps in the child. The pid, or a negative errno.
-  pid_t fork_process(const Launch& launch, UniqueFd& report);
-  [[noreturn]] void child(const Launch& launch, int report);
+  pid_t fork_process(const Launch& launch, UniqueFd& report, std::unique_ptr<LateFork>& late_fork);
+  [[noreturn]] void child(const Launch& launch, int report, LateFork* late_fork);
   void watch_streams(Container& c, UniqueFd out, UniqueFd err);
   void ended(Container& c, int status);
   void ended(Exec& e, int status);

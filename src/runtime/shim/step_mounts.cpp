@@ -18,6 +18,7 @@
 #include <cerrno>
 
 #include "shim/step_runner.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::runtime::shim {
 namespace {
@@ -76,7 +77,9 @@ int StepRunner::apply_mount(Step step, StepFields& f) {
     case Step::mount:
       return mount_at(f);
     case Step::place_bind:
-      return place_bind(f);
+      return place_bind(f, Links::follow);
+    case Step::nest_bind:
+      return nest_bind(f);
     case Step::node:
       return make_node(f);
     case Step::symlink:
@@ -213,6 +216,12 @@ int StepRunner::mount_at(StepFields& f) {
   if (!f.ok()) return -EBADMSG;
   int fd = ensure(target, true, Links::reject);
   if (fd < 0) return fd;
+  // A new procfs would show the PID namespace of this process.
+  if (late_fork_ && std::string_view(type) == "proc") {
+    const int r = system_.move_mount(procfs_, "", fd, "", onto_descriptor);
+    system_.close(fd);
+    return r;
+  }
   // On ".", so that the target is the directory just resolved and no other.
   int r = system_.change_directory(fd);
   system_.close(fd);
@@ -240,16 +249,16 @@ int StepRunner::check_bind(int source, int target, const std::string& path) {
   return found.stx_mnt_id == other.stx_mnt_id ? refuse("it is inside /proc") : 0;
 }
 
-int StepRunner::place_bind(StepFields& f) {
+int StepRunner::place_bind(StepFields& f, Links links) {
   std::size_t slot = f.number();
   std::string target = f.text();
   if (!f.ok() || slot >= slots_.size()) return -EBADMSG;
   if (slots_[slot] < 0) return 0;  // optional and missing
   int directory = system_.is_directory(slots_[slot]);
   if (directory < 0) return directory;
-  int fd = ensure(target, directory == 1);
+  int fd = ensure(target, directory == 1, links);
   if (fd < 0) return fd;
-  int r = check_bind(slots_[slot], fd, target);
+  int r = links == Links::follow ? check_bind(slots_[slot], fd, target) : 0;
   if (r >= 0) r = system_.move_mount(slots_[slot], "", fd, "", onto_descriptor);
   if (r == -ENOTDIR) {
     error_ = "failed to mount at " + target +
@@ -260,6 +269,58 @@ int StepRunner::place_bind(StepFields& f) {
   system_.close(slots_[slot]);
   slots_[slot] = -1;
   return r;
+}
+
+// Targets are resolved with the working directory as their root.
+int StepRunner::nest_bind(StepFields& f) {
+  StepFields bind = f;
+  f.number();
+  f.text();
+  int r = system_.change_directory(f.text());
+  if (r >= 0) r = place_bind(bind, Links::reject);
+  const int back = system_.change_directory("/");
+  return r < 0 ? r : back;
+}
+
+// Returns a detached copy of the mount at /proc in another mount namespace, without its masks.
+int StepRunner::clone_procfs(const std::string& mount_namespace) {
+  constexpr ino_t procfs_root_inode = 1;
+  const UniqueFd own(system_.open_at(AT_FDCWD, "/proc/self/ns/mnt", O_RDONLY, 0, 0));
+  if (int r = join_namespace(mount_namespace.c_str(), CLONE_NEWNS); r < 0) return r;
+  const UniqueFd proc(resolve("/proc", Links::reject));
+  struct stat st {};
+  int tree = -ENOENT;
+  if (is_procfs(proc.get()) && ::fstat(proc.get(), &st) == 0 && st.st_ino == procfs_root_inode) {
+    tree = system_.open_tree(proc.get(), "", OPEN_TREE_CLONE | AT_EMPTY_PATH);
+  } else {
+    error_ = "failed to join the PID namespace: its container has no procfs at /proc";
+  }
+  if (int r = system_.setns(own.get(), CLONE_NEWNS); r < 0) return r;
+  if (tree < 0) return tree;
+  mount_attr attr = attributes(bind_nosuid | bind_nodev | bind_noexec);
+  attr.propagation = ms_private;
+  const int r = system_.mount_setattr(tree, "", AT_EMPTY_PATH, attr);
+  return r < 0 ? r : tree;
+}
+
+// Through a descriptor from a writable mount, a container could change the device's owner and mode.
+bool StepRunner::protect_null_streams() {
+  UniqueFd null;
+  for (int fd = 0; fd <= STDERR_FILENO; ++fd) {
+    if (!is_null_device(fd)) continue;
+    if (!null) {
+      const UniqueFd tree(system_.open_tree(AT_FDCWD, "/dev/null", OPEN_TREE_CLONE));
+      const std::string path = "/proc/self/fd/" + std::to_string(tree.get());
+      if (system_.mount_setattr(tree.get(), "", AT_EMPTY_PATH, attributes(bind_read_only)) >= 0) {
+        null = UniqueFd(system_.open_at(AT_FDCWD, path.c_str(), O_RDWR, 0, 0));
+      }
+    }
+    if (::dup2(null.get(), fd) < 0) {
+      error_ = "failed to open /dev/null on a read-only mount";
+      return false;
+    }
+  }
+  return true;
 }
 
 int StepRunner::make_node(StepFields& f) {

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <climits>
 #include <csignal>
@@ -29,7 +30,7 @@ bool StepRunner::run(std::string_view plan) {
     if (r >= 0) continue;
     if (!error_.empty()) return false;
     error_ = describe(step);
-    if (step == Step::place_bind || step == Step::open_bind) {
+    if (step == Step::place_bind || step == Step::nest_bind || step == Step::open_bind) {
       StepFields again(payload);
       again.number();
       error_.append(" ").append(again.view());
@@ -48,6 +49,18 @@ bool StepRunner::run(std::string_view plan) {
   if (!reader.damaged()) return true;
   error_ = "corrupt launch plan";
   return false;
+}
+
+bool StepRunner::use_pid_namespace(const std::string& path, bool new_root, LateFork& fork) {
+  late_fork_ = &fork;
+  groups_fixed_ = groups_are_fixed();
+  int r = fork.prepare();
+  if (r >= 0) r = join_namespace(path.c_str(), CLONE_NEWPID);  // for children only
+  if (r >= 0 && new_root) r = procfs_ = clone_procfs(path.substr(0, path.rfind('/')) + "/mnt");
+  if (r < 0 && error_.empty()) {
+    error_ = std::string("failed to join the PID namespace: ") + sys::error_text(r);
+  }
+  return r >= 0;
 }
 
 int StepRunner::apply(Step step, StepFields& f) {
@@ -198,8 +211,11 @@ int StepRunner::terminal(uid_t uid, bool console) {
     system_.close(target);
     if (r < 0) return r;
   }
-  ::setsid();
-  if (::ioctl(slave, TIOCSCTTY, 0) < 0) return -errno;
+  has_terminal_ = true;
+  if (!late_fork_) {
+    ::setsid();
+    if (::ioctl(slave, TIOCSCTTY, 0) < 0) return -errno;
+  }
   for (int fd = 0; fd < 3; ++fd) ::dup2(slave, fd);
   char kind = terminal_message;
   iovec part{&kind, 1};
@@ -235,7 +251,17 @@ int StepRunner::working_directory(const char* path) {
   return r;
 }
 
+// The shim's descriptors and unplaced mounts lead to the host through /proc/PID/fd. Close-on-exec
+// is too late: execve(2) resolves its path first (CVE-2024-21626).
+int StepRunner::close_descriptors() {
+  if (std::exchange(descriptors_closed_, true)) return 0;
+  const auto kept = static_cast<unsigned>(std::max(report_, STDERR_FILENO));
+  if (kept > 3 && ::close_range(3, kept - 1, 0) < 0) return -errno;
+  return ::close_range(kept + 1, ~0U, 0) < 0 ? -errno : 0;
+}
+
 bool StepRunner::groups_are_fixed() {
+  if (groups_fixed_) return true;
   std::string text;
   return system_.read_file("/proc/self/setgroups", text) >= 0 && text.starts_with("deny");
 }
@@ -249,10 +275,7 @@ int StepRunner::credentials(StepFields& f) {
   std::vector<gid_t> groups(count);
   for (gid_t& group : groups) group = static_cast<gid_t>(f.number());
   if (!f.ok()) return -EBADMSG;
-  // A mount that was not placed leads to the host through /proc/self/fd (CVE-2024-21626).
-  for (int& slot : slots_) {
-    if (slot >= 0) system_.close(std::exchange(slot, -1));
-  }
+  if (int r = close_descriptors(); r < 0) return r;
   for (unsigned cap = 0; cap < 64; ++cap) {
     if (((bounding >> cap) & 1U) != 0) continue;
     int r = system_.prctl(PR_CAPBSET_DROP, cap, 0);
@@ -285,9 +308,11 @@ int StepRunner::capabilities(StepFields& f) {
 int StepRunner::seccomp(StepFields& f) {
   auto flags = static_cast<unsigned>(f.number());
   auto program = f.view();
+  if (int r = close_descriptors(); r < 0) return r;  // the filter may deny it
   // The plan is packed; the kernel wants instructions aligned.
-  std::string aligned(program);
-  sock_fprog filter{static_cast<unsigned short>(program.size() / sizeof(sock_filter)),
+  std::string aligned = late_fork_ ? late_fork_->seccomp_prefix() : std::string();
+  aligned += program;
+  sock_fprog filter{static_cast<unsigned short>(aligned.size() / sizeof(sock_filter)),
                     reinterpret_cast<sock_filter*>(aligned.data())};
   return system_.load_seccomp(filter, flags);
 }
@@ -327,6 +352,11 @@ int StepRunner::find_program(const std::string& name, const char* search_path, s
 }
 
 int StepRunner::execute(StepFields& f) {
+  if (report_ >= 0) (void)::send(report_, &about_to_exec, 1, MSG_NOSIGNAL);
+  if (int r = late_fork_ ? late_fork_->enter(has_terminal_) : 0; r < 0) {
+    error_ = std::string("failed to start a process in the PID namespace: ") + sys::error_text(r);
+    return r;
+  }
   if (late_directory_) {
     if (int r = enter_directory(late_directory_); r < 0) {
       error_ = std::string("failed to change to the working directory ") + late_directory_ + ": " +
@@ -351,7 +381,6 @@ int StepRunner::execute(StepFields& f) {
   sigset_t none;
   sigemptyset(&none);
   ::sigprocmask(SIG_SETMASK, &none, nullptr);
-  if (report_ >= 0) (void)::send(report_, &about_to_exec, 1, MSG_NOSIGNAL);
   ::execve(program.c_str(), argv.data(), envp.data());
   int error = errno;
   // Use lower case, as Go and upstream's messages do.

@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 
+#include "shim/late_fork.hpp"
 #include "skiff/linux/system.hpp"
 #include "steps.hpp"
 
@@ -19,17 +20,26 @@ class StepRunner {
   void set_report(int fd) { report_ = fd; }
   // Sets the target of join_root. It is a pidfd, because the pid may differ in this namespace.
   void set_root(int pidfd) { root_ = pidfd; }
+  // Has the plan's program run in the existing PID namespace `path` (/proc/PID/ns/pid), which the
+  // steps before exec stay out of. `new_root`: the plan mounts /proc. Returns like run().
+  bool use_pid_namespace(const std::string& path, bool new_root, LateFork& fork);
+  // Replaces the standard streams that are the host's /dev/null. Returns like run().
+  bool protect_null_streams();
 
   // Carries out every step. True when all succeeded; an exec step does not return when it does.
   // After false, error() says what failed, in a sentence.
   bool run(std::string_view plan);
   const std::string& error() const noexcept { return error_; }
 
-  // The one-byte message that says the next thing is execve(2).
+  // The one-byte message that says the next thing is execve(2). A container may control the sender
+  // of any later message.
   static constexpr char about_to_exec = 'E';
   static constexpr char terminal_message = 'T';
 
  private:
+  // Symbolic links are followed inside the root, dangling ones too, or are an error.
+  enum class Links : std::uint8_t { follow, reject };
+
   // 0 or a negative errno. They set error_ themselves where the errno alone does not tell.
   int apply(Step step, StepFields& f);
   int apply_mount(Step step, StepFields& f);
@@ -43,7 +53,9 @@ class StepRunner {
   int root_directory(const char* path);
   int pivot(const char* path);
   int mount_at(StepFields& f);
-  int place_bind(StepFields& f);
+  int place_bind(StepFields& f, Links links);
+  int nest_bind(StepFields& f);
+  int clone_procfs(const std::string& mount_namespace);
   int check_bind(int source, int target, const std::string& path);
   int make_node(StepFields& f);
   int make_symlink(StepFields& f);
@@ -60,6 +72,7 @@ class StepRunner {
   int terminal(uid_t uid, bool console);
   int credentials(StepFields& f);
   bool groups_are_fixed();
+  int close_descriptors();
   int capabilities(StepFields& f);
   int seccomp(StepFields& f);
   int enter_directory(const char* path);
@@ -67,8 +80,6 @@ class StepRunner {
   int execute(StepFields& f);
   int find_program(const std::string& name, const char* search_path, std::string& out);
 
-  // Symbolic links are followed inside the root, dangling ones too, or are an error.
-  enum class Links : std::uint8_t { follow, reject };
   // An O_PATH descriptor of `path` inside the current root, made when missing (a directory, or an
   // empty file).
   int ensure(const std::string& path, bool directory, Links links = Links::follow, int depth = 0);
@@ -82,6 +93,11 @@ class StepRunner {
   std::array<int, 1024> slots_;
   int report_ = -1;
   int root_ = -1;
+  LateFork* late_fork_ = nullptr;
+  int procfs_ = -1;  // a detached mount of the joined PID namespace's /proc
+  bool has_terminal_ = false;
+  bool groups_fixed_ = false;  // known in advance with a late fork, which leaves no /proc/self
+  bool descriptors_closed_ = false;
   int users_ = -1;                        // the pod's user namespace, once it is used
   const char* late_directory_ = nullptr;  // the user may enter it, root may not
   std::string error_;

@@ -63,8 +63,10 @@ void Report::drain() {
     msghdr message{};
     message.msg_iov = &part;
     message.msg_iovlen = 1;
-    message.msg_control = control;
-    message.msg_controllen = sizeof control;
+    if (!about_to_exec_) {  // later, a container could pass off any descriptor as a terminal
+      message.msg_control = control;
+      message.msg_controllen = sizeof control;
+    }
     ssize_t n = ::recvmsg(fd_.get(), &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
     if (n < 0 && errno == EINTR) continue;
     if (n < 0 && errno == EAGAIN) return;
@@ -84,6 +86,7 @@ void Report::drain() {
   if (!fd_) return;
   shim_.loop().forget(fd_.get());
   fd_.reset();
+  shim_.follow_late_forks();
   // These destroy this object.
   if (failure_.empty() && about_to_exec_) return shim_.launched(container_, exec_);
   if (failure_.empty()) {

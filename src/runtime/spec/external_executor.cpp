@@ -8,12 +8,64 @@
 #include <algorithm>
 
 #include "skiff/api/value.hpp"
+#include "spec/mount_options.hpp"
+#include "spec/oci_config.hpp"
 #include "spec/root_steps.hpp"
 
 namespace skiff::runtime {
 namespace {
 
 using api::Value;
+
+// Its content goes away with the process.
+void mount_private_directory(StepWriter& steps, const std::string& path) {
+  steps.begin(Step::mount).text("tmpfs").text(path).text("tmpfs").number(0).text("mode=700");
+}
+
+void write_file(StepWriter& steps, const std::string& path, const Value& content) {
+  steps.begin(Step::node).text(path).number(S_IFREG | 0600).number(0).number(0);
+  steps.number(0).number(0);
+  steps.begin(Step::write).text(path).text(api::to_json(content));
+}
+
+// Runtimes mount by path, so they follow a link that a container swaps in for a subPath
+// (CVE-2021-25741) or for a mount point in a volume (CVE-2021-30465). The shim therefore mounts each
+// volume below `directory` by descriptor, together with the volumes nested in it. Returns the mounts
+// that are left to the runtime, whose targets no container can change.
+Value stage_mounts(StepWriter& steps, const Value& mounts, const LaunchContext& context,
+                   const std::string& directory) {
+  Value out = Value::array();
+  std::vector<std::pair<std::string, std::string>> staged;  // target and path; latest first
+  for (const Value& mount : mounts.items()) {
+    const MountOptions options = parse_mount_options(mount["options"].items());
+    if (!options.bind) {
+      out.push_back(mount);
+      continue;
+    }
+    const std::string& source = mount["source"].as_string();
+    const std::string& target = mount["destination"].as_string();
+    const bool canonical = std::ranges::count(context.canonical_sources, source) > 0;
+    steps.begin(Step::open_bind).number(0).text(source);
+    steps.number(options.bind_flags | (canonical ? std::uint64_t{bind_no_symlinks} : 0));
+    const auto outer =
+        std::ranges::find_if(staged, [&](const auto& s) { return is_within(target, s.first); });
+    if (outer != staged.end() && outer->first != target) {
+      steps.begin(Step::nest_bind).number(0).text(target.substr(outer->first.size()));
+      steps.text(outer->second);
+      continue;
+    }
+    const std::string path = directory + "/" + std::to_string(staged.size());
+    staged.emplace(staged.begin(), target, path);
+    steps.begin(Step::place_bind).number(0).text(path);
+    Value& left = out.push_back(mount);
+    left.set("source", path);
+    // Recursive read-only mode is already set, and must not extend to the nested volumes.
+    for (Value& option : left.member("options").mutable_items()) {
+      if (option.as_string() == "rro") option = Value("ro");
+    }
+  }
+  return out;
+}
 
 class ExternalExecutor final : public OciExecutor {
  public:
@@ -26,11 +78,13 @@ class ExternalExecutor final : public OciExecutor {
     begin(steps, config["process"], plan);
     add_cgroups(steps, context);
     add_root(steps, context.root);
-    for (std::size_t i = 0; i < context.canonical_sources.size(); ++i) {
-      steps.begin(Step::open_bind).number(0).text(context.canonical_sources[i]);
-      steps.number(bind_recursive | bind_no_symlinks);
-      steps.begin(Step::place_bind).number(0).text(staged_source(context, i));
-    }
+    const std::string directory = context.bundle + "/staging";
+    mount_private_directory(steps, directory);
+    Value staged = config;
+    staged.set("mounts", stage_mounts(steps, config["mounts"], context, directory));
+    write_file(steps, directory + "/config.json", staged);
+    steps.begin(Step::open_bind).number(0).text(directory + "/config.json").number(bind_private);
+    steps.begin(Step::place_bind).number(0).text(context.bundle + "/config.json");
     run(steps, context, {"run", "--bundle", context.bundle, context.container_id});
     plan.steps = steps.finish();
     return plan;
@@ -43,14 +97,11 @@ class ExternalExecutor final : public OciExecutor {
     StepWriter steps;
     begin(steps, process, plan);
     add_cgroups(steps, context);
-    // Given only a command, crun runs it as root and without the container's restrictions. The file
-    // is on a private mount, so it goes away with the process.
+    // Given only a command, crun runs it as root and without the container's restrictions.
     const std::string directory = context.bundle + "/exec";
     const std::string file = directory + "/process.json";
-    steps.begin(Step::mount).text("tmpfs").text(directory).text("tmpfs").number(0).text("mode=700");
-    steps.begin(Step::node).text(file).number(S_IFREG | 0600).number(0).number(0);
-    steps.number(0).number(0);
-    steps.begin(Step::write).text(file).text(api::to_json(process));
+    mount_private_directory(steps, directory);
+    write_file(steps, file, process);
     std::vector<std::string> words = {"exec", "--process", file};
     if (plan.tty) words.emplace_back("--tty");
     words.push_back(context.container_id);

@@ -1,9 +1,13 @@
 """One attempt for each class of published container runtime vulnerabilities, as root and rootless.
 
 A successful attack would only read or change the files in CANARY. hostile_images.py covers the masks of /proc and users."""
+import contextlib
 import ctypes
+import fcntl
 import json
 import os
+import shutil
+import signal
 import subprocess
 import tarfile
 import threading
@@ -31,11 +35,18 @@ def start():
     for path in CANARY.iterdir():
         os.chown(path, rootless.UID, rootless.UID)
     start.canary = canary_state()
+    # A runtime that loses the race: a mount point becomes a link after skiff has checked it.
+    swapping = SHARED / "swapping"
+    swapping.write_text(f'#!/bin/sh\ncd {SHARED}/swapped && rm -r d && ln -s /proc/sys d\nexec crun "$@"\n')
+    swapping.chmod(0o755)
+    as_root.flags += ["--runtime-handler", f"swapping={swapping}"]
+    signal.signal(signal.SIGIO, signal.SIG_IGN)  # announces that a lease blocks a process
     for testbed in (as_root, rootless):
         testbed.start()
         testbed.wait_for_service_account()
         testbed.load(name=IMAGE)
     as_root.add_runtime_class("crun")
+    as_root.add_runtime_class("swapping")
 
 
 def canary_state():
@@ -162,6 +173,77 @@ def runtime_executable(testbed):
     check(testbed.kubectl("logs", "spy", "-c", "c0").stdout == "ready\n", "a container inspected a process of the runtime")
 
 
+@contextlib.contextmanager
+def leased(path):
+    """Holds up the process that opens or executes the file. Yields a function that waits for one."""
+    with open(path, "rb") as file:
+        fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        yield lambda: wait_for(f"a process that opens {path}", lambda: fcntl.fcntl(file, fcntl.F_GETLEASE) != fcntl.F_WRLCK, 60)
+
+
+def exec_with_terminal(testbed, *arguments):
+    primary, terminal = os.openpty()
+    with open(primary, "rb"), open(terminal, "rb") as stdin:
+        return subprocess.run([harness.tools_dir() / "kubectl", "--kubeconfig", testbed.kubeconfig, "exec", "-it", *arguments],
+                              stdin=stdin, capture_output=True, text=True, timeout=60)
+
+
+def tracing_the_runtime(testbed):
+    """CVE-2016-9962. SYS_PTRACE controls each process in the PID namespace, so none may have more than the container."""
+    script = f"""status() {{ busybox awk "/^$1:/ {{print \\$2}}" $2/status; }}
+        for p in /proc/[0-9]*; do
+          test -e $p/root/ || continue
+          test $((0x$(status CapPrm $p) & ~0x$(status CapPrm /proc/self))) = 0 || echo $p has more capabilities
+          test $(status Seccomp $p) = 2 || echo $p has no seccomp filter
+          test $p = /proc/$$ || test $(ls $p/fd | busybox wc -l) -le 4 || ls -l $p/fd/
+          cat $p/root{CANARY}/file $p/cwd{CANARY}/file
+        done 2>/dev/null; ls /proc/1/root/ /proc/1/root/.. /proc/1/cwd/.. | busybox grep proc$; echo checked"""
+
+    def check_processes():
+        output = testbed.kubectl("exec", "tracer", "-c", "tracer", "--", "sh", "-c", script).stdout
+        check(output == "checked\n", output)
+    volume = SHARED / str(next(testbed.numbers))
+    volume.mkdir()
+    program = shutil.copy(shutil.which("busybox"), volume / "true")
+    command, mounts = ["sleep", f"{os.getpid()}2{volume.name}"], [{"name": "v", "mountPath": "/v"}]
+    tracer = {"name": "tracer", "image": IMAGE, "command": command, "volumeMounts": mounts, "securityContext": {"capabilities": {"add": ["SYS_PTRACE"]}}}
+    with leased(program) as wait:  # a container that joins
+        testbed.create_pod("tracer", shareProcessNamespace=True, restartPolicy="Never", volumes=[{"name": "v", "hostPath": {"path": str(volume)}}],
+                           containers=[tracer, {"name": "late", "image": IMAGE, "command": ["/v/true"], "volumeMounts": mounts}])
+        wait()
+        check_processes()
+    wait_for("its end", lambda: "terminated" in json.dumps(testbed.json("get", "pod", "tracer")["status"]["containerStatuses"]))
+    ptmx = f"/proc/{process_with(*command)}/root/dev/ptmx"
+    testbed.kubectl("exec", "tracer", "-c", "tracer", "--", "sh", "-c", "busybox rm /dev/ptmx; echo > /dev/ptmx")
+    for path in program, ptmx:  # exec, at its end and while it is still privileged
+        client = threading.Thread(target=exec_with_terminal if path == ptmx else lambda t, *a: t.kubectl("exec", *a),
+                                  args=(testbed, "tracer", "-c", "tracer", "--", "/v/true"))
+        with leased(path) as wait:
+            client.start()
+            wait()
+            check_processes()
+        client.join()
+
+
+def shared_pid_namespace(testbed):
+    """The processes that join it get its /proc with the usual masks, a session and a terminal; orphans are reaped."""
+    script = ("(true &); cat /proc/1/comm; test -c /proc/keys && echo masked; busybox grep -c ' /proc/sys proc ro' /proc/mounts; "
+              "read -r line < /proc/self/stat; echo $line | busybox awk '{print ($6 == $1) ($7 != 0)}'; "
+              "while busybox grep -qs 'State:.Z' /proc/[0-9]*/status; do sleep 0.1; done")
+    for tty in False, True:
+        testbed.expect(f"pause masked 1 1{int(tty)}", IMAGE, script, spec={"shareProcessNamespace": True}, tty=tty)
+    debug = {"name": "debug", "image": IMAGE, "targetContainerName": "c", "command": ["sh", "-c", "test -c /proc/keys && cat /proc/1/comm"]}
+    testbed.kubectl("patch", "pod", "exec", "--subresource=ephemeralcontainers", "-p", json.dumps({"spec": {"ephemeralContainers": [debug]}}))
+    wait_for("the debug container", lambda: testbed.kubectl("logs", "exec", "-c", "debug", ok=False).stdout == "sleep\n")
+
+
+def null_device_of_the_host(testbed):
+    """The class of CVE-2025-31133. Sets the mode that the device already has."""
+    script = f"test -c /dev/stdin && cat && busybox chmod {os.stat('/dev/null').st_mode & 0o777:o} /proc/self/fd/0 2>&1; true"
+    for output in testbed.run(IMAGE, script), testbed.kubectl("exec", "exec", "-c", "c", "--", "sh", "-c", script).stdout:
+        check("Read-only file system" in output, f"a container changed the host's /dev/null: {output}")
+
+
 def hostile_layers(testbed):
     """CVE-2021-32760, CVE-2022-23648, CVE-2024-5154, CVE-2025-47290"""
     up = "../" * 8
@@ -199,6 +281,35 @@ def external_runtime():
     sub_path_race(as_root, **crun)
 
 
+def external_runtime_and_nested_volumes():
+    """CVE-2021-30465, CVE-2025-52881"""
+    (SHARED / "swapped/d").mkdir(parents=True)
+    mounts = {"/v": {"hostPath": {"path": str(SHARED / "swapped")}}, "/v/d/kernel": {"emptyDir": {}}}
+    script = "busybox grep -c ' /proc/sys[^ ]* [^p]' /proc/mounts"
+    as_root.expect("0", IMAGE, script, mounts, {"runtimeClassName": "swapping"})
+    (SHARED / "outer/a").mkdir(parents=True)
+    volumes = [{"name": "outer", "hostPath": {"path": str(SHARED / "outer")}}, {"name": "empty", "emptyDir": {}}]
+    mounts = [{"name": "outer", "mountPath": "/v", "readOnly": True, "recursiveReadOnly": "Enabled"}, {"name": "empty", "mountPath": "/v/a"},
+              {"name": "outer", "mountPath": "/v/a/b/c", "readOnly": True}, {"name": "empty", "mountPath": "/dev/shm/d"}]
+    script = "for d in /v /v/a /v/a/b/c /dev/shm/d; do (echo -n x >> $d/file) 2>/dev/null && cat $d/file; echo .; done; ls /v/a/b/c"
+    for spec in {}, {"runtimeClassName": "crun"}:
+        as_root.expect(". x. . xx. a", IMAGE, script, spec={**spec, "volumes": volumes}, volumeMounts=mounts)
+
+
+def exec_with_a_strict_seccomp_profile():
+    """The runtime forks and creates a session under the container's filter, which need not allow that."""
+    profile = as_root.data / "kubelet/seccomp/no-fork.json"
+    profile.parent.mkdir(exist_ok=True)
+    profile.write_text(json.dumps({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [
+        {"names": ["clone", "clone3", "fork", "vfork", "setsid", "ioctl", "close_range"], "action": "SCMP_ACT_ERRNO"}]}))
+    for name, escalation in ("strict", True), ("stricter", False):
+        as_root.create_pod(name, shareProcessNamespace=True, containers=[{"name": "c", "image": IMAGE, "command": ["sleep", "1000"], "securityContext": {
+            "allowPrivilegeEscalation": escalation, "seccompProfile": {"type": "Localhost", "localhostProfile": profile.name}}}])
+        as_root.wait_until_ready(name)
+        output = exec_with_terminal(as_root, name, "--", "sh", "-c", "echo started; (true); true").stdout
+        check("started" in output and "can't fork" in output, output)
+
+
 def exec_keeps_restrictions():
     security = {"runAsUser": 1000, "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
     script = "busybox grep -E '^(Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp:)' /proc/$0/status"
@@ -208,10 +319,7 @@ def exec_keeps_restrictions():
         first = wait_for("exec", lambda: as_root.kubectl("exec", name, "--", "sh", "-c", script, "1", ok=False).stdout)
         second = as_root.kubectl("exec", name, "--", "sh", "-c", script, "self").stdout
         check(first == second, f"{name}: the container has\n{first}and exec has\n{second}")
-        primary, terminal = os.openpty()
-        with open(primary, "rb"), open(terminal, "rb") as stdin:
-            output = subprocess.run([harness.tools_dir() / "kubectl", "--kubeconfig", as_root.kubeconfig, "exec", "-it", name, "--",
-                                     "sh", "-c", "test -t 0 && id -u"], stdin=stdin, capture_output=True, text=True, timeout=60)
+        output = exec_with_terminal(as_root, name, "--", "sh", "-c", "test -t 0 && id -u")
         check(output.stdout.split() == ["1000"], f"{name}: with a terminal: {output}")
         check(as_root.kubectl("exec", name, "--", "--user=0", "id", "-u", ok=False).returncode != 0, "a command was taken for an option")
 
@@ -265,8 +373,10 @@ def unpacking_is_confined():
 
 
 STEPS = [start]
-for step in (sub_path_race, mount_target_race, fs_group_race, leaked_descriptors, runtime_executable, hostile_layers, credentials):
+for step in (sub_path_race, mount_target_race, fs_group_race, leaked_descriptors, runtime_executable, tracing_the_runtime,
+             shared_pid_namespace, null_device_of_the_host, hostile_layers, credentials):
     STEPS += [named(f"{step.__name__} {label}", lambda step=step, testbed=testbed: step(testbed))
               for label, testbed in (("as root", as_root), ("rootless", rootless))]
-STEPS += [external_runtime, exec_keeps_restrictions, sysctl_injection, memory_exhaustion, local_users, unpacking_is_confined]
+STEPS += [external_runtime, external_runtime_and_nested_volumes, exec_keeps_restrictions, exec_with_a_strict_seccomp_profile,
+          sysctl_injection, memory_exhaustion, local_users, unpacking_is_confined]
 raise SystemExit(harness.run_steps("runtime_advisories", STEPS, Testbeds([as_root, rootless])))

@@ -1,0 +1,89 @@
+// A container with CAP_SYS_PTRACE can take over the pause process, so it is left with an empty root,
+// no descriptors, no capabilities and almost no system calls.
+#include "shim/pause.hpp"
+
+#include <fcntl.h>
+#include <linux/filter.h>
+#include <linux/mount.h>
+#include <poll.h>
+#include <sched.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+
+#include "shim/step_runner.hpp"
+#include "skiff/base/unique_fd.hpp"
+#include "skiff/linux/security.hpp"
+
+namespace skiff::runtime::shim {
+namespace {
+
+// The root becomes a detached mount, from which ".." does not lead to the unmasked /proc.
+int enter_empty_root(sys::System& system, const std::string& mount_point) {
+  constexpr unsigned long restricted = MS_NOSUID | MS_NODEV | MS_NOEXEC;
+  constexpr int detach = 2;  // MNT_DETACH
+  int r = system.mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr);
+  if (r >= 0) r = system.mount("tmpfs", mount_point.c_str(), "tmpfs", restricted, "size=4k");
+  if (r >= 0) r = system.change_directory(mount_point.c_str());
+  if (r >= 0) r = system.make_directory("proc", 0555);
+  if (r >= 0) r = system.make_directory("empty", 0555);
+  if (r >= 0) r = system.mount("proc", "proc", "proc", restricted, nullptr);
+  if (r < 0) return r;
+  StepWriter steps;
+  steps.begin(Step::pivot).text(".").begin(Step::tmpfs_root).text("/empty");
+  if (!StepRunner(system).run(steps.finish())) return -EIO;
+  r = system.change_directory("/empty");
+  if (r >= 0) r = system.unmount("/empty", detach);
+  if (r >= 0 && ::chroot(".") < 0) r = -errno;
+  return r;
+}
+
+int confine_pause(sys::System& system, const std::string& directory, int ready) {
+  sys::SeccompProfile profile;
+  profile.rules.push_back({{"ppoll", "write", "close", "exit_group"}, "SCMP_ACT_ALLOW", {}, {}});
+  const auto program = sys::compile_seccomp(profile);
+  if (!program) return -EINVAL;
+  std::vector<std::uint64_t> instructions = **program;
+  const sock_fprog filter{static_cast<unsigned short>(instructions.size()),
+                          reinterpret_cast<sock_filter*>(instructions.data())};
+  int r = enter_empty_root(system, directory + "/empty");
+  if (r < 0) return r;
+  const auto kept = static_cast<unsigned>(ready);
+  if (::close_range(0, kept - 1, 0) < 0 || ::close_range(kept + 1, ~0U, 0) < 0) return -errno;
+  r = system.set_capabilities(0, 0, 0);
+  if (r >= 0) r = system.prctl(PR_SET_NO_NEW_PRIVS, 1, 0);
+  return r < 0 ? r : system.load_seccomp(filter, 0);
+}
+
+[[noreturn]] void run_pause(const std::string& directory, int ready) {
+  ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+  ::prctl(PR_SET_NAME, "pause");
+  ::signal(SIGCHLD, SIG_IGN);  // the kernel then reaps the orphans
+  const int r = confine_pause(sys::real_system(), directory, ready);
+  (void)!::write(ready, &r, sizeof r);
+  if (r < 0) ::_exit(1);
+  ::close(ready);
+  for (;;) ::ppoll(nullptr, 0, nullptr, nullptr);
+}
+
+}  // namespace
+
+pid_t start_pause(const std::string& directory) {
+  int pipe[2];
+  if (::pipe2(pipe, O_CLOEXEC) < 0) return -errno;
+  UniqueFd near(pipe[0]);
+  UniqueFd far(pipe[1]);
+  const pid_t pid = sys::real_system().fork_into(CLONE_NEWPID | CLONE_NEWNS, -1, nullptr);
+  if (pid == 0) run_pause(directory, far.get());
+  if (pid < 0) return pid;
+  far.reset();
+  int result = -EIO;
+  if (::read(near.get(), &result, sizeof result) == sizeof result && result >= 0) return pid;
+  ::waitpid(pid, nullptr, 0);
+  return result;
+}
+
+}  // namespace skiff::runtime::shim
