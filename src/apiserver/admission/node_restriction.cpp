@@ -76,6 +76,14 @@ Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool
                    corev1::Node(*r.object).spec().taints().json()) {
     return refused(r, "a node may not change its taints");
   }
+  // The other nodes would route the traffic for that range to it.
+  const auto has_cidr = [](const Value& object) {
+    const auto spec = corev1::Node(object).spec();
+    return !spec.pod_cidr().empty() || !spec.pod_cidrs().empty();
+  };
+  if (has_cidr(*r.object) && !(r.old && has_cidr(*r.old))) {  // immutable once it is set
+    return refused(r, "a node may not choose its pod CIDR");
+  }
   // A dangling owner reference would let a node have itself deleted and so shed its taints.
   const auto owners = api::object_meta(r.old).owner_references();
   const auto wanted = api::object_meta(*r.object).owner_references();

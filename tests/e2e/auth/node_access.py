@@ -123,6 +123,29 @@ def storage_objects():
         as_node(status, "DELETE", slices + query)
 
 
+def selectors_do_not_authorize_named_objects():
+    create("/apis/resource.k8s.io/v1/resourceslices", "foreign", spec={"nodeName": "two", "driver": "a.example.com",
+                                                                       "pool": {"name": "a", "resourceSliceCount": 1}})
+    for method, path in (("GET", "/api/v1/namespaces/other/pods/foreign?fieldSelector=spec.nodeName=one"),
+                         ("DELETE", "/api/v1/namespaces/other/pods/foreign?fieldSelector=spec.nodeName=one"),
+                         ("DELETE", "/apis/resource.k8s.io/v1/resourceslices/foreign?fieldSelector=spec.nodeName=one"),
+                         ("PUT", "/api/v1/persistentvolumes/disk?labelSelector=skiff.io/node=one"),
+                         ("GET", CORE + "/secrets/unused?fieldSelector=metadata.name=skiff")):
+        as_node(403, method, path)
+
+
+def pod_cidr_is_not_chosen_by_the_node():
+    """The other nodes would route another node's pod traffic to it."""
+    claims = {"podCIDR": "10.42.0.0/24"}, {"podCIDRs": ["10.42.0.0/24"]}
+    for spec in claims:
+        as_node(403, "POST", "/api/v1/nodes", {"metadata": {"name": "one"}, "spec": spec})
+    as_node(201, "POST", "/api/v1/nodes", {"metadata": {"name": "one"}})
+    for spec in claims:
+        as_node(403, "PATCH", "/api/v1/nodes/one", {"spec": spec})
+    cluster.expect(200, "PATCH", "/api/v1/nodes/one", {"spec": claims[0]})
+    as_node(200, "PATCH", "/api/v1/nodes/one", {"metadata": {"labels": {"a": "b"}}})
+
+
 def additional_rights_are_documented():
     table = (ROOT / "src/registry/bootstrap/role_table.hpp").read_text()
     page = (ROOT / "docs/reference/default-roles.md").read_text()
@@ -132,4 +155,5 @@ def additional_rights_are_documented():
 
 
 sys.exit(run_steps("node_access", [start, ingress_secrets, gateway_secrets, volume_secrets, token_audiences, pods_of_other_nodes,
-                                   storage_objects, additional_rights_are_documented], cluster))
+                                   storage_objects, selectors_do_not_authorize_named_objects, pod_cidr_is_not_chosen_by_the_node,
+                                   additional_rights_are_documented], cluster))
