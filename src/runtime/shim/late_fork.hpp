@@ -13,8 +13,8 @@
 
 namespace skiff::runtime::shim {
 
-// The shim creates it before it forks, and the child uses its copy. Functions that return int return
-// 0 or a negative errno.
+// The shim creates it before it forks, and the child uses its copy. Functions that return int
+// return 0 or a negative errno.
 class LateFork {
  public:
   // Null if memory is short.
@@ -32,8 +32,8 @@ class LateFork {
   int prepare();
   // Instructions that go before the container's filter, so that it need not allow enter().
   std::string seccomp_prefix() const;
-  // Returns in a new child of the shim, which leads a session; the caller exits. `terminal`: standard
-  // input becomes the controlling terminal.
+  // Returns in a new child of the shim, which leads a session; the caller exits. `terminal`:
+  // standard input becomes the controlling terminal.
   int enter(bool terminal);
 
  private:

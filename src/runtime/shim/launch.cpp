@@ -54,7 +54,8 @@ bool oom_killed(const std::string& file) {
 
 }  // namespace
 
-pid_t Shim::fork_process(const Launch& launch, UniqueFd& report, std::unique_ptr<LateFork>& late_fork) {
+pid_t Shim::fork_process(const Launch& launch, UniqueFd& report,
+                         std::unique_ptr<LateFork>& late_fork) {
   int pair[2];
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) < 0) return -errno;
   report = UniqueFd(pair[0]);

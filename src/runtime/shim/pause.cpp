@@ -1,5 +1,5 @@
-// A container with CAP_SYS_PTRACE can take over the pause process, so it is left with an empty root,
-// no descriptors, no capabilities and almost no system calls.
+// A container with CAP_SYS_PTRACE can take over the pause process, so it is left with an empty
+// root, no descriptors, no capabilities and almost no system calls.
 #include "shim/pause.hpp"
 
 #include <fcntl.h>

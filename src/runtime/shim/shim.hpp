@@ -140,8 +140,8 @@ struct Container {
   std::unique_ptr<Output> out, err;
   std::unique_ptr<Report> report;
   std::unique_ptr<LateFork> late_fork;  // until `pid` is that of the program
-  UniqueFd input;     // the write end of its stdin
-  UniqueFd terminal;  // master
+  UniqueFd input;                       // the write end of its stdin
+  UniqueFd terminal;                    // master
   Client* starter = nullptr;
   std::uint64_t start_request = 0;
 };

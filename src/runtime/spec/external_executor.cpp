@@ -29,9 +29,9 @@ void write_file(StepWriter& steps, const std::string& path, const Value& content
 }
 
 // Runtimes mount by path, so they follow a link that a container swaps in for a subPath
-// (CVE-2021-25741) or for a mount point in a volume (CVE-2021-30465). The shim therefore mounts each
-// volume below `directory` by descriptor, together with the volumes nested in it. Returns the mounts
-// that are left to the runtime, whose targets no container can change.
+// (CVE-2021-25741) or for a mount point in a volume (CVE-2021-30465). The shim therefore mounts
+// each volume below `directory` by descriptor, together with the volumes nested in it. Returns the
+// mounts that are left to the runtime, whose targets no container can change.
 Value stage_mounts(StepWriter& steps, const Value& mounts, const LaunchContext& context,
                    const std::string& directory) {
   Value out = Value::array();
