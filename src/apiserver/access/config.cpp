@@ -59,9 +59,12 @@ Result<AccessWebhookOptions> webhook_options(configv1::AuthorizerConfiguration a
     return wrong("timeout: must be more than 0s and at most 30s");
   }
   SKIFF_TRY(out.authorized_ttl, parse_duration(w.has_authorized_ttl() ? w.authorized_ttl() : "5m"));
-  SKIFF_TRY(out.unauthorized_ttl, parse_duration(w.has_unauthorized_ttl() ? w.unauthorized_ttl() : "30s"));
-  if (w.has_cache_authorized_requests() && !w.cache_authorized_requests()) out.authorized_ttl = Duration();
-  if (w.has_cache_unauthorized_requests() && !w.cache_unauthorized_requests()) out.unauthorized_ttl = Duration();
+  SKIFF_TRY(out.unauthorized_ttl,
+            parse_duration(w.has_unauthorized_ttl() ? w.unauthorized_ttl() : "30s"));
+  if (w.has_cache_authorized_requests() && !w.cache_authorized_requests())
+    out.authorized_ttl = Duration();
+  if (w.has_cache_unauthorized_requests() && !w.cache_unauthorized_requests())
+    out.unauthorized_ttl = Duration();
   using Policy = configv1::WebhookFailurePolicy;
   const Policy policy = w.failure_policy();
   if (policy != Policy::kNoOpinion && policy != Policy::kDeny) {

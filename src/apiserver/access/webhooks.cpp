@@ -56,7 +56,8 @@ void add_selectors(const Attributes& a, api::Editor<authorizationv1::ResourceAtt
   if (const auto labels = api::LabelSelector::parse(a.label_selector)) {
     using enum api::LabelSelector::Operator;
     for (const auto& [key, op, values] : labels->requirements()) {
-      if (op == in || op == not_in) add(out.label_selector(), key, op == in ? "In" : "NotIn", values);
+      if (op == in || op == not_in)
+        add(out.label_selector(), key, op == in ? "In" : "NotIn", values);
       if (op == exists) add(out.label_selector(), key, "Exists", {});
       if (op == not_exists) add(out.label_selector(), key, "DoesNotExist", {});
     }
@@ -136,7 +137,9 @@ Task<Result<Value>> AccessWebhook::call_webhook(Value spec) {
   }
   Value review;
   const auto request = api::edit<authorizationv1::SubjectAccessReview>(review);
-  request.set_kind("SubjectAccessReview").set_api_version("authorization.k8s.io/" + options_.version).metadata();
+  request.set_kind("SubjectAccessReview")
+      .set_api_version("authorization.k8s.io/" + options_.version)
+      .metadata();
   request.set_spec(authorizationv1::SubjectAccessReviewSpec(spec));
   return post(&client_, std::move(review), options_.timeout);
 }

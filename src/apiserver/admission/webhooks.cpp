@@ -83,7 +83,8 @@ Result<Value> response_in(AdmissionReview review, const Webhook& hook, const std
   if (!mutating) return wrong("validating webhook may not return response.patch");
   const admissionv1::PatchType type = response.patch_type();
   if (type.empty()) return wrong("webhook returned response.patch but not response.patchType");
-  if (type != admissionv1::PatchType::kJSONPatch) return wrong("unsupported patch type \"" + type.str() + '"');
+  if (type != admissionv1::PatchType::kJSONPatch)
+    return wrong("unsupported patch type \"" + type.str() + '"');
   return response.json();
 }
 
@@ -119,7 +120,9 @@ struct Webhooks::WebhookCall {
   }
   Value audit_annotation() const {
     Value out;
-    api::edit<admissionv1::WebhookAuditAnnotation>(out).set_configuration(hook->configuration).set_webhook(hook->name);
+    api::edit<admissionv1::WebhookAuditAnnotation>(out)
+        .set_configuration(hook->configuration)
+        .set_webhook(hook->name);
     return out;
   }
 };
@@ -174,7 +177,8 @@ Task<Result<void>> Webhooks::apply_response_patch(WebhookCall* q) {
   SKIFF_CO_CHECK(api::json_patch(next, patch));
   SKIFF_CO_CHECK(q->shown.change(std::move(next)));
   Value note = q->audit_annotation();
-  api::edit<admissionv1::WebhookAuditAnnotation>(note).set_patch(patch).set_patch_type(admissionv1::PatchType::kJSONPatch);
+  api::edit<admissionv1::WebhookAuditAnnotation>(note).set_patch(patch).set_patch_type(
+      admissionv1::PatchType::kJSONPatch);
   q->annotate("patch", api::to_json(note));
   if (q->shown.object == before) co_return Result<void>();
   SKIFF_CO_CHECK(co_await converter_.convert_back(std::move(q->shown), q->request));

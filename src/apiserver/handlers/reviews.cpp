@@ -77,7 +77,8 @@ Result<Attributes> attributes_of(authorizationv1::SubjectAccessReviewSpec spec,
   return a;
 }
 
-void add_rule(api::Editor<authorizationv1::SubjectRulesReviewStatus> status, const PolicyRule& rule) {
+void add_rule(api::Editor<authorizationv1::SubjectRulesReviewStatus> status,
+              const PolicyRule& rule) {
   if (!rule.urls.empty()) {
     status.non_resource_rules().add().set_verbs(rule.verbs).set_non_resource_urls(rule.urls);
     return;
@@ -187,7 +188,9 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   SKIFF_CO_CHECK(co_await std::move(decoding));
   const auto object = api::edit<metav1::PartialObjectMetadata>(doc);
   object.set_kind(c.resource->kind);
-  object.set_api_version(api::GroupVersion{std::string(c.resource->group), std::string(c.resource->version)}.to_string());
+  object.set_api_version(
+      api::GroupVersion{std::string(c.resource->group), std::string(c.resource->version)}
+          .to_string());
   object.metadata();  // clients expect the field
   const std::string_view kind = c.resource->kind;
   Result<Value> with_status = Error{};

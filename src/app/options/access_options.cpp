@@ -128,7 +128,8 @@ Result<Value> oidc_entry(const AccessOptions& o) {
 Result<Value> read_admission_config(const std::filesystem::path& file) {
   SKIFF_TRY(Value document, read_yaml_file(file));
   if (!document.is_object()) return document;
-  for (const auto plugin : api::edit<api::configv1::AdmissionConfiguration>(document).plugins().items()) {
+  for (const auto plugin :
+       api::edit<api::configv1::AdmissionConfiguration>(document).plugins().items()) {
     const std::string& path = plugin.view().path();
     if (path.empty()) continue;
     SKIFF_TRY(const Value configuration, read_yaml_file(file.parent_path() / path));

@@ -176,7 +176,12 @@ Task<Result<bool>> KubeletAuth::may(RequestAttributes who, std::string verb,
   const auto spec = editor.spec().set_user(who.name).set_groups(who.groups);
   if (!who.uid.empty()) spec.set_uid(who.uid);
   if (who.extra.is_object()) spec.set_extra(api::MapView<api::ListView<std::string>>(who.extra));
-  spec.resource_attributes().set_verb(verb).set_version("v1").set_resource("nodes").set_subresource(subresource).set_name(options_.node_name);
+  spec.resource_attributes()
+      .set_verb(verb)
+      .set_version("v1")
+      .set_resource("nodes")
+      .set_subresource(subresource)
+      .set_name(options_.node_name);
   SKIFF_CO_TRY(const ObjectPtr response,
                co_await client_.create(kAccessReviews, std::move(review)));
   co_return api::authorizationv1::SubjectAccessReview(response->root()).status().allowed();

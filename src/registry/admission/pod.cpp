@@ -31,7 +31,8 @@ bool mounts_token(corev1::Container container) {
                              [](auto mount) { return mount.mount_path() == kTokenPath; });
 }
 
-// Adds a volume that projects the token, the cluster's CA certificates and the namespace (KEP-1205).
+// Adds a volume that projects the token, the cluster's CA certificates and the namespace
+// (KEP-1205).
 void add_token_volume(api::Editor<corev1::PodSpec> spec, const std::string& name) {
   const auto projected = spec.volumes().add().set_name(name).projected();
   const auto sources = projected.sources();
@@ -107,7 +108,8 @@ Result<void> service_account(Call& call, Value& pod) {
   }
   const ObjectPtr object = object_of(item);
   const corev1::ServiceAccount account(object->root());
-  bool mount = !account.has_automount_service_account_token() || account.automount_service_account_token();
+  bool mount =
+      !account.has_automount_service_account_token() || account.automount_service_account_token();
   if (view.has_automount_service_account_token()) mount = view.automount_service_account_token();
   if (mount) mount_token(call, pod);
   if (!account.image_pull_secrets().empty() && view.image_pull_secrets().empty()) {
@@ -120,7 +122,9 @@ Result<void> priority(Call& call, Value& pod) {
   SKIFF_TRY(const ObjectPtr object, priority_class_for(call, pod));
   const auto chosen = api::view_or_null<PriorityClass>(object ? &object->root() : nullptr);
   const Value default_policy(corev1::PreemptionPolicy::kPreemptLowerPriority.text);
-  const corev1::PreemptionPolicy preemption = chosen.preemption_policy().empty() ? corev1::PreemptionPolicy(default_policy) : chosen.preemption_policy();
+  const corev1::PreemptionPolicy preemption = chosen.preemption_policy().empty()
+                                                  ? corev1::PreemptionPolicy(default_policy)
+                                                  : chosen.preemption_policy();
   const auto spec = api::edit<corev1::Pod>(pod).spec();
   const corev1::PodSpec view = spec.view();
   if (view.has_priority() && view.priority() != chosen.value()) {

@@ -62,8 +62,8 @@ constexpr std::array<Row, static_cast<std::size_t>(Plugin::count_)> kPlugins{{
 // Upstream's plugins for kinds and fields that v1.36 does not serve by default. Enabling or
 // disabling them has no effect.
 constexpr std::string_view kInactivePlugins[] = {"ClusterTrustBundleAttest", "JobValidation",
-                                      "NodeDeclaredFeatureValidator", "PodGroupProtection",
-                                      "PodGroupWorkloadExists"};
+                                                 "NodeDeclaredFeatureValidator",
+                                                 "PodGroupProtection", "PodGroupWorkloadExists"};
 
 std::string all_names() {
   std::string out;
@@ -80,9 +80,11 @@ Result<std::size_t> index_of(std::string_view name, std::string_view flag) {
 }
 
 Result<void> set_enabled(const std::vector<std::string>& names, bool on, std::string_view flag,
-                  AdmissionSettings& out) {
+                         AdmissionSettings& out) {
   for (const std::string& name : names) {
-    if (std::find(std::begin(kInactivePlugins), std::end(kInactivePlugins), name) != std::end(kInactivePlugins)) continue;
+    if (std::find(std::begin(kInactivePlugins), std::end(kInactivePlugins), name) !=
+        std::end(kInactivePlugins))
+      continue;
     SKIFF_TRY(const std::size_t index, index_of(name, flag));
     out.plugins.set(index, on);
   }
@@ -148,7 +150,8 @@ Result<void> read_event_limits(configv1::EventRateLimitConfiguration c, Admissio
   return {};
 }
 
-Result<void> read_tolerations(configv1::PodTolerationRestrictionConfiguration c, AdmissionSettings& out) {
+Result<void> read_tolerations(configv1::PodTolerationRestrictionConfiguration c,
+                              AdmissionSettings& out) {
   out.default_tolerations = c.default_().json();
   out.allowed_tolerations = c.whitelist().json();
   return {};
