@@ -50,7 +50,7 @@ http::Response json(int status, const Value& document) {
   return http::Response::make(status, "application/json", std::move(body));
 }
 
-// In the form of the API's own refusals, so that the page reads one kind of them.
+// Formats the error as a Status, so that the dashboard handles one error format.
 http::Response rejection(const Error& e) {
   const int status = status_of(e);
   return json(status, Value::object({{"kind", "Status"},

@@ -7,8 +7,8 @@ namespace {
 
 const Error kMalformed{Code::bad_request, "a malformed DNS message"};
 
-// Where record data holds names, which the wire may compress (RFC 1035, and RFC 3597 section 4 for
-// the later ones): so many bytes, so many names, so many bytes.
+// The position of compressible names in record data (RFC 1035; RFC 3597 section 4 for later types):
+// leading bytes, then names, then trailing bytes.
 struct Layout {
   std::uint16_t type;
   std::size_t before, names, after;

@@ -41,7 +41,7 @@ class LineReader {
 class GatewayMetrics {
  public:
   explicit GatewayMetrics(metrics::Registry& registry);
-  // Of one kind of request: "txn", "range", "watch".
+  // Metrics for one kind of request: "txn", "range" or "watch".
   struct Kind {
     metrics::Counter& requests;
     metrics::Counter& failures;

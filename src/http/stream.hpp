@@ -73,7 +73,7 @@ class Stream {
   // Code::timeout: interrupted; Code::unavailable: the connection broke.
   Task<Result<void>> handshake();
 
-  // Whether read_now may give something although the socket has nothing.
+  // Whether read_now may return data although the socket is not readable.
   bool has_buffered() const noexcept;
   IoResult read_now(std::span<char> into);
   // At least one byte, or interrupted, closed or failed.

@@ -10,7 +10,7 @@ namespace skiff::ingress {
 
 class Gateways {
  public:
-  // `services` outlives this. `changed`: plan() may give something else.
+  // `services` must outlive this. `changed` is called when the result of plan() may have changed.
   Gateways(Env env, client::Client& client, client::Informer& services,
            std::function<void()> changed);
 

@@ -24,7 +24,7 @@ struct HeaderChanges {
   bool operator==(const HeaderChanges&) const = default;
 };
 
-// Where requests go: endpoints of one port of a Service, by the name the pool has in Pools.
+// A backend: the endpoints of one Service port, identified by their name in Pools.
 struct WeightedBackend {
   std::string pool;
   std::uint32_t weight = 1;

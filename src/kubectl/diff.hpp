@@ -14,8 +14,8 @@ struct Difference {
   const api::Value* after = nullptr;   // null: it was removed
 };
 
-// In document order. List elements are told apart by their name (or key, port, ...) where all have
-// one of their own, else by position. The values point into the documents.
+// Returns the differences in document order. List elements are matched by name (or key, port, ...)
+// if it is unique, else by position. The values point into the documents.
 std::vector<Difference> differences(const api::Value& before, const api::Value& after);
 std::vector<Difference> differences(const api::Value&& before, const api::Value& after) = delete;
 std::vector<Difference> differences(const api::Value& before, const api::Value&& after) = delete;

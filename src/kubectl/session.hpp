@@ -41,7 +41,7 @@ class Options {
 struct Request {
   std::string verb;
   std::vector<std::string> words;         // positional arguments
-  std::vector<std::string> after_dashes;  // what follows "--"
+  std::vector<std::string> after_dashes;  // arguments after "--"
   bool dashes = false;
   Options options;
   std::string kubeconfig;
@@ -113,7 +113,7 @@ Result<std::vector<api::Value>> read_manifests(const std::vector<std::string>& f
 // The documents of the files the request names, of kinds the server has.
 Task<Result<std::vector<api::Value>>> find_manifests(Session* session);
 const api::Resource* resource_of(const api::Value& object);
-// Where `object` is, or is to be: its own namespace, else the session's.
+// Returns a reference to `object` in its own namespace, or else in the session's.
 client::Ref ref_for(const Session& session, const api::Resource& resource,
                     const api::Value& object);
 
@@ -135,7 +135,7 @@ Task<Result<void>> patch_and_print(Session* session, Target target, api::PatchTy
                                    api::Value patch, std::string done);
 // Creates, honoring --dry-run, and prints the result.
 Task<Result<void>> create_and_print(Session* session, api::Value object, std::string done);
-// What became of one document that was applied: created, configured, unchanged.
+// The result of applying one document: created, configured or unchanged.
 struct Applied {
   std::string what;
   api::Value object;

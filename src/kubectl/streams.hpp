@@ -27,7 +27,7 @@ class Input {
   bool plain_ = false;
 };
 
-// Where the command's standard output goes; ours, when `text` is empty.
+// The destination of the command's standard output; this process's if `text` is empty.
 struct Output {
   std::function<Result<void>(std::string_view)> text;
   bool quiet = false;  // do not print the exit status

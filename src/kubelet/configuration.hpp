@@ -8,7 +8,7 @@
 
 namespace skiff::kubelet {
 
-// As Go writes durations: "1m30s", "250ms". bad_request, with the field's name, for anything else.
+// Parses a Go duration such as "1m30s" or "250ms". Fails with bad_request, naming the field.
 Result<Duration> parse_duration(std::string_view field, std::string_view text);
 
 }  // namespace skiff::kubelet

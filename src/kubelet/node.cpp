@@ -254,7 +254,7 @@ Task<void> NodeReporter::register_node() {
                                 {"kubernetes.io/hostname", Value(options_.node_name)},
                                 {"kubernetes.io/os", "linux"}});
   for (const auto& [k, v] : options_.node_labels) labels.set(k, v);
-  // Where the provisioner of local-path may put volumes.
+  // Publishes the directory in which the local-path provisioner creates volumes.
   Value notes = Value::object({{"skiff.io/local-path", Value(options_.storage_dir)}});
   Value changed = notes;  // on an existing Node, an empty value removes the entry
   for (const auto& [k, v] : options_.node_annotations) {

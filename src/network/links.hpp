@@ -42,7 +42,7 @@ Result<void> delete_unmasqueraded_flows(const Options& options, const Ranges& po
 
 struct VethConfig {
   Owner owner;
-  std::vector<IpAddress> gateways;  // of the bridge, one a family
+  std::vector<IpAddress> gateways;  // the bridge's addresses, one per IP family
   std::string host_interface;
   std::string netns_path;
   int bridge = 0;

@@ -20,7 +20,7 @@ std::optional<std::uint8_t> protocol_of(const Value& value) {
   return std::nullopt;
 }
 
-// One that makes no sense selects nothing, as an absent one does.
+// An invalid selector matches nothing, like an absent one.
 LabelSelector selector_of(const Value& document) {
   const auto selector = LabelSelector::from(document);
   return selector ? *selector : LabelSelector::from(Value()).value();

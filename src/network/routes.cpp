@@ -179,7 +179,7 @@ struct RouteController::State {
     co_return true;
   }
 
-  // In this node's Node, where the others find it.
+  // Publishes the public key in this node's Node object, for the other nodes.
   Task<Result<void>> publish_key() {
     const ObjectPtr own = nodes.get("", options.node_name);
     const std::string& key = wireguard.public_key();

@@ -83,7 +83,7 @@ SlicePorts index_ports(const std::vector<const api::Value*>& slices);
 std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& slices,
                                    const NodeTopology& place);
 
-// Where traffic goes under the policies of a service port.
+// The endpoints of a Service port under its traffic policies.
 struct Backends {
   std::vector<Target> cluster;  // policy Cluster
   std::vector<Target> local;    // policy Local

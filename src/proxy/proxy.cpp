@@ -159,7 +159,7 @@ struct Proxy::State {
   nft::RulesetWatcher watcher;
   std::optional<nft::Check> due_check;
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
-  std::unique_ptr<UserspaceProxy> balancer;  // in the kernel's stead
+  std::unique_ptr<UserspaceProxy> balancer;  // used instead of nftables
   client::Informer* nodes = nullptr;         // all of them, for the balancer
   std::set<NamespacedName> dirty, dirty_pods;
   bool rebuild = true;

@@ -114,7 +114,7 @@ Result<CoreMessage> decode_core(std::string_view payload) {
     if (entry.kind == Entry::Kind::servers) SKIFF_CHECK(decode_servers(*entry.data));
     out.entries.push_back(std::move(entry));
   }
-  // A snapshot never comes as one message: it is put together from parts.
+  // Snapshots are transferred in chunks, never as a single message.
   if (!in.done() || m.type < 1 || m.type > SKIFF_TIMEOUT_NOW || m.type == SKIFF_SNAPSHOT) {
     return bad_request("a message is corrupt");
   }

@@ -150,7 +150,7 @@ Index RaftLogImpl::min_match_index() const {
   return minimum;
 }
 
-// How many entries up to `index` are worth keeping.
+// Returns how many entries up to `index` to retain.
 unsigned RaftLogImpl::trailing_entries(Index index) {
   const Index known = min_match_index();
   const int again = peers_.repeated_snapshots(

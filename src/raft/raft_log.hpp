@@ -194,7 +194,7 @@ class RaftLogImpl final : public RaftLog {
   bool removed_ = false;
   bool changing_ = false;  // a membership change is in progress
   TimePoint next_address_check_{};
-  struct PublishedState {  // what settle() made known last
+  struct PublishedState {  // last published by settle()
     Id leader = 0;
     Term term = 0;
     store::LeaderRole leader_role = store::LeaderRole::nobody;

@@ -5,7 +5,7 @@
 namespace skiff::registry {
 namespace {
 
-constexpr Duration kGather = 30s;  // so that one wake-up removes many
+constexpr Duration kGather = 30s;  // batches deletions
 constexpr std::size_t kMaxPerCommit = 1000;
 
 }  // namespace

@@ -16,7 +16,7 @@ class File {
   // Opens for writing at offset `from`, with mode 0600. With 0, the file is recreated.
   Result<void> resume(const std::string& path, std::uint64_t from);
   std::uint64_t size() const noexcept { return size_; }  // when it was opened
-  // So many bytes, or an error: the file may not change meanwhile.
+  // Reads exactly `bytes` bytes or fails. The file must not change meanwhile.
   Result<std::string> read(std::uint64_t from, std::size_t bytes) const;
   Result<void> append(std::string_view bytes);
   Result<void> sync();

@@ -204,7 +204,7 @@ std::vector<std::int64_t> Cycle::totals(const std::vector<NodeInfo*>& nodes) {
 }
 
 Placement Cycle::place(std::uint64_t tie_breaker) {
-  // Where others went away for it.
+  // The nominated node, on which pods were preempted for this one.
   NodeInfo* own = pod_->nominated_node.empty() ? nullptr : snapshot_.find(pod_->nominated_node);
   if (own != nullptr && own->position != NodeInfo::kNoDomain && filter(*own).fits) {
     return {own, {}, {}};

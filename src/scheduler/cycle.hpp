@@ -76,7 +76,7 @@ class Cycle {
   Filters uncached_filters_;           // the other filters that are not skipped
   std::vector<Rejection> rejections_;  // distinct rejections
 
-  // By NodeInfo::position; empty until a second pod comes.
+  // Indexed by NodeInfo::position. Empty until the second pod.
   std::vector<FilterResult> filter_results_;
   std::vector<std::uint8_t> scored_;
   std::vector<std::vector<std::int64_t>> scores_;  // an array for each scorer, not normalized

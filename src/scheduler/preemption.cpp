@@ -28,7 +28,7 @@ struct Eviction {
   std::vector<PodInfoPtr> victims = {};  // most important first
   // Compared one after another; less is better.
   std::tuple<std::int64_t, std::int64_t, std::int64_t, std::size_t> cost = {};
-  // How long the most important victims have run: the youngest go first.
+  // The earliest start of the highest-priority victims. Later starts are preempted first.
   std::string oldest_start = {};
 
   // `violations`: of disruption budgets.

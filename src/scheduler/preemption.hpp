@@ -11,7 +11,7 @@
 
 namespace skiff::scheduler {
 
-// What a PodDisruptionBudget still allows.
+// The disruptions that a PodDisruptionBudget still allows.
 struct Budget {
   api::LabelSelector selector;
   std::int64_t allowed = 0;

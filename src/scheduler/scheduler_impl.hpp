@@ -15,7 +15,7 @@ namespace skiff::scheduler {
 
 // An instantiated profile.
 struct ProfileState {
-  std::string name;  // of the scheduler that its pods ask for
+  std::string name;  // the schedulerName of its pods
   Framework framework;
   std::unique_ptr<client::EventRecorder> events;
   std::unique_ptr<Templates> templates = {};
@@ -29,7 +29,7 @@ class Scheduler::Impl {
   Result<Explanation> explain(const api::NamespacedName& key);
 
  private:
-  // What a write of a batch is about.
+  // The scheduling attempt that a write in a batch belongs to.
   struct Attempt {
     enum class Action : std::uint8_t { binding, rejection, preemption, note };
     Action what = Action::note;

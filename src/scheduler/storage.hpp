@@ -13,7 +13,7 @@
 
 namespace skiff::scheduler {
 
-// What a pod's claims ask for.
+// The storage that a pod's PVCs request.
 struct StorageDemand {
   std::string missing;                    // why it can run nowhere yet; "" otherwise
   std::vector<api::ObjectPtr> volumes;    // bound to its claims

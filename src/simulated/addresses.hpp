@@ -13,7 +13,7 @@ class Addresses {
  public:
   // Returns a free address. There are 2^28, more than the pods that fit in memory.
   std::string take();
-  // Notes that one is in use, or free again; others than ours are left alone.
+  // Marks an address as used or free. Addresses outside the range are ignored.
   void set(std::string_view address, bool used);
 
  private:

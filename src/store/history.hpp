@@ -12,7 +12,7 @@ namespace skiff::store {
 // One published Op.
 struct Change {
   ItemPtr item;
-  Slot replaced;  // what the key held before; item null: nothing
+  Slot replaced;  // previous value; its item is null for a new key
   bool erase = false;
   bool is_volatile = false;
   WallTime time{};

@@ -28,7 +28,7 @@ class Index {
 
   // Null when the key was never there or is forgotten. Valid until the next change.
   const Slot* find(std::string_view key) const;
-  // Puts `slot` under its item's key and returns what was there (item null: nothing).
+  // Stores `slot` under its item's key and returns the previous slot (with a null item if none).
   Slot replace(Slot slot);
   void remove(std::string_view key);
 

@@ -121,7 +121,7 @@ class WatchDispatcher : public std::enable_shared_from_this<WatchDispatcher> {
   void fail(Watcher& watcher, Error error);
   void finish(Watcher& watcher, Error error);
   void catch_up(Watcher& watcher);
-  void enter(Watcher& watcher);  // where its options say
+  void enter(Watcher& watcher);  // registers it according to its options
   void join(Watcher& watcher, WatchGroup& group, Watcher::Registration place);
   void leave(Watcher& watcher);
 

@@ -36,7 +36,7 @@ struct Turns {
   Turns operator-(const Turns& o) const { return {ran - o.ran, queued - o.queued}; }
 };
 
-// Of the log: who writes, and who merges and reads beside it.
+// The log's writer thread, and its compaction and reader thread.
 struct Threads {
   pid_t writer = 0;
   pid_t side = 0;
@@ -51,7 +51,7 @@ struct AllTurns {
   }
 };
 
-// What one append waited for, in ms.
+// The wait times of one append, in ms.
 struct Wait {
   TimePoint begin;
   TimePoint end;
@@ -88,8 +88,8 @@ void print_times(const char* what, std::vector<double> ms) {
               ms[ms.size() - 3], ms.size());
 }
 
-// What the disk does to whoever waits for it, with nobody else there: the bound of what a log on it
-// can promise. The file has its size from the start, so that no sync has to note a new one.
+// Measures the sync latency of an otherwise idle disk, which is the lower bound for the log. The
+// file is preallocated, so that no sync has to update its size.
 void time_disk(const std::string& directory, double seconds) {
   const std::string path = directory + "/alone";
   const int fd = ::open(path.c_str(), O_CREAT | O_RDWR | O_TRUNC, 0600);
@@ -143,7 +143,7 @@ Task<void> compact_log(Log* log, Revision to, std::string path, bool* done) {
   *done = true;
 }
 
-// One writer, all the time, until `*done` or for so many seconds.
+// Appends continuously from one writer, until `*done` or the time limit.
 Task<void> time_appends(Log* log, Threads threads, Revision* next, const bool* done, double seconds,
                         std::vector<Wait>* out) {
   const TimePoint start = wall_clock.now();
@@ -219,7 +219,7 @@ void attribute(std::vector<Wait>& waits, const std::vector<DiskCall>& calls, pid
       begin = std::max(call.begin, wait.begin);
       wait.sync = ms_between(begin, std::min(call.end, wait.end));
     }
-    // In the order of their ends: one that began early may come late.
+    // Calls are sorted by end time, so one that began early may appear late.
     for (std::size_t i = next; i < calls.size() && calls[i].begin < wait.end + 1s; ++i) {
       if (calls[i].thread == writer) continue;
       wait.beside += overlap(calls[i].begin, calls[i].end, begin, wait.end);

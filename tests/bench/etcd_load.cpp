@@ -82,7 +82,7 @@ void put(Connection& c, std::size_t number) {
   }
 }
 
-// A whole answer: its head and as many bytes as that says.
+// Whether the response is complete: the header and Content-Length bytes.
 bool whole(const std::string& response) {
   const std::size_t head = response.find("\r\n\r\n");
   if (head == std::string::npos) return false;

@@ -219,7 +219,7 @@ void join_under_load(Member* members, std::size_t writers, Put put) {
               took);
 }
 
-// Ends the program: nobody stops the servers one by one.
+// Exits the process without shutting down the servers.
 [[noreturn]] void skiff_against(double etcd, const fs::path& directory, int seconds,
                                 std::size_t writers, std::size_t objects) {
   static Member members[4];

@@ -46,7 +46,7 @@ std::string deployment(std::int64_t pods, const char* spec) {
 
 double processor_seconds() { return static_cast<double>(std::clock()) / CLOCKS_PER_SEC; }
 
-// Who is ready, without looking at all objects again.
+// Readiness counts, maintained incrementally.
 struct Counts {
   explicit Counts(app::Cluster& of)
       : cluster(of), informers(of.env(), of.client()), tasks(of.env().executor) {
@@ -122,7 +122,7 @@ Measured measure(std::int64_t nodes, std::int64_t pods, const Kind& kind) {
   app::ClusterOptions options;
   options.nodes = nodes;
   options.real_time = true;
-  options.controllers.node_grace = 1s;  // so that nobody waits for silence to be noticed
+  options.controllers.node_grace = 1s;  // detect failed nodes quickly
   app::Cluster cluster(std::move(options));
   Counts counts(cluster);
   cluster.run_until([&] { return counts.nodes == nodes; }, kTimeout);

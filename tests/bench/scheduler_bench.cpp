@@ -59,7 +59,7 @@ Write node(std::int64_t i) {
                                      i, i % 3)));
 }
 
-// A new node's taint is tolerated: there is nobody who would take it away.
+// Tolerates the not-ready taint, because no controller runs to remove it.
 Write pod(const std::string& name, std::string spec, std::int64_t i, const char* cpu) {
   if (const std::size_t at = spec.find("GROUP"); at != std::string::npos) {
     spec.replace(at, 5, "g" + std::to_string(i % 10));
@@ -110,7 +110,7 @@ class Cluster {
                               parsed("{metadata: {name: default}}")));
     for (std::int64_t i = 0; i < nodes; ++i) writes.push_back(node(i));
     co_await write(std::exchange(writes, {}));
-    // So many that each pod to come needs the place of one.
+    // Fills each node, so that every new pod must preempt another.
     constexpr std::int64_t kFull = 4;
     for (std::int64_t i = 0; load->preempts && i < nodes * kFull; ++i) {
       const std::string on = "nodeName: n" + std::to_string(i / kFull);

@@ -57,8 +57,7 @@ double resident_mb() {
   return static_cast<double>(resident * ::sysconf(_SC_PAGESIZE)) / 1e6;
 }
 
-// In a process of its own, so that none finds another's memory, or its pages on their way to the
-// disk.
+// Runs in a separate process, so that earlier benchmarks' memory and dirty pages do not interfere.
 template <class F>
 void apart(F part) {
   ::sync();

@@ -32,7 +32,7 @@ class TimedVfs {
   ~TimedVfs();
 
   void forget() { noted_ = 0; }
-  // By `end`. What is being noted meanwhile may be missing.
+  // Sorted by `end`. Calls in progress may be missing.
   std::vector<DiskCall> calls() const;
 
  private:

@@ -35,7 +35,7 @@ struct Connection {
   bool ended = false;
 };
 
-// What every event begins with, and nothing else does.
+// The prefix of every watch event, which occurs nowhere else.
 constexpr std::string_view kPattern = R"({"type":")";
 
 // An event of type ERROR is the end of the watch, though not of its connection.

@@ -1,4 +1,4 @@
-// What a node reads that others wrote: gRPC messages, files in volumes, settings.
+// Fuzzes the kubelet's external inputs: gRPC messages, files in volumes and settings.
 #include "devices/cdi.hpp"
 #include "eviction/pressure.hpp"
 #include "fuzz.hpp"

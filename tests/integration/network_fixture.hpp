@@ -73,12 +73,12 @@ class UdpClient {
   int fd_ = -1;
 };
 
-// How often each server answered.
+// Returns the number of responses from each server.
 std::map<std::string, int> spread(const Namespace& from, const std::string& address,
                                   std::uint16_t port, int times);
 
-// A loop with everything real on it. While its thread waits for answers in send_request(), it goes
-// on: what is tested may be what answers.
+// An event loop with the real components. It keeps running while send_request() waits, because the
+// code under test may serve the request.
 struct World {
   World();
   World(const World&) = delete;

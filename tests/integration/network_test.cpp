@@ -482,7 +482,7 @@ TEST_CASE("host ports", "[services]") {
             "[{{ports: [{{containerPort: 8080, {}}}]}}]}}, status: {{phase: Running, podIP: {}}}}}",
             name, port, c.addresses[static_cast<std::size_t>(number)])));
   };
-  // One number, three pods: told apart by address and protocol.
+  // Three pods share a port number and differ in address or protocol.
   put_pod(0, "hostPort: 5000, hostIP: 127.0.0.1");
   put_pod(1, "hostPort: 5000, hostIP: 10.42.0.1");
   put_pod(2, "hostPort: 5000, protocol: UDP");

@@ -93,7 +93,7 @@ struct Guarded : lab::Node {
   bool reaches(std::string_view from, std::string_view to, std::uint16_t port = 80) const {
     return lab::send_request(pod(from).space, pod(to).address, port, 150).number == 0;
   }
-  // Who is let in by each pod: "a: abcd, b: ab, ...".
+  // Returns the clients that each pod accepts: "a: abcd, b: ab, ...".
   std::string table() const {
     std::string out;
     for (const Pod& to : pods) {

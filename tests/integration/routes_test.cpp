@@ -76,7 +76,7 @@ TEST_CASE("routes to other nodes' pods are created and repaired") {
     REQUIRE(api.create_now(client::resources::kNodes.at("", name), std::move(object)).has_value());
   };
   const std::string others = "10.42.8.0/24>192.0.2.8 ";
-  CHECK(become(others) == others);  // what a former run left is gone
+  CHECK(become(others) == others);  // stale routes were removed
   put("me", "10.42.0.0/24", "192.0.2.1");
   put("a", "10.42.1.0/24", "192.0.2.2");
   put("far", "10.42.2.0/24", "198.51.100.2");

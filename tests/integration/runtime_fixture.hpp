@@ -57,7 +57,7 @@ class RuntimeFixture {
   // Runs a script to its end in a new container of `sandbox_id`; its output.
   std::string sh(const std::string& sandbox_id, const std::string& script);
 
-  // What is left on the machine that only this fixture can have made.
+  // Returns the host resources that this fixture has leaked.
   std::vector<std::string> leftovers() const;
 
   runtime::Runtime& runtime() { return *runtime_; }

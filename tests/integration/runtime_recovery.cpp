@@ -29,7 +29,7 @@ TEST_CASE("a restarted runtime adopts running containers and collects exit statu
   auto only_created = f.must(f.runtime().create_container(pod, f.shell("exit 6")));
   auto before = *f.runtime().container_status(running);
   f.close();
-  ::usleep(600'000);  // one ends while nobody looks
+  ::usleep(600'000);  // one container exits while the runtime is down
   f.open();
   auto after = *f.runtime().container_status(running);
   CHECK(after.state == ContainerState::running);
@@ -102,7 +102,7 @@ TEST_CASE("kill -9 of skiff leaves containers running") {
   auto short_lived = *f.runtime().container_status(second);
   CHECK(short_lived.state == ContainerState::exited);
   CHECK(short_lived.exit_code == 42);
-  // In order, and nothing missing.
+  // The output is complete and in order.
   std::istringstream numbers(f.output(container));
   int expected = 0;
   for (int n = 0; numbers >> n; ++expected) REQUIRE(n == expected);

@@ -217,7 +217,7 @@ void Checker::check_key(const std::string& key, std::vector<Seen>& seen) {
   std::stable_sort(seen.begin(), seen.end(), [](const Seen& a, const Seen& b) {
     return a.revision != b.revision ? a.revision < b.revision : a.write && !b.write;
   });
-  Duration created{};  // of the version at hand: it cannot have been made earlier
+  Duration created{};  // earliest creation time of the current version
   Duration latest{};
   Revision current = 0;
   for (const Seen& s : seen) {

@@ -19,11 +19,11 @@ class Checker {
  public:
   explicit Checker(World& world) : world_(world) {}
 
-  // --- Told by servers.
+  // --- Events reported by servers.
   void decided(int host, const store::Record& record);
   void published(int host, const store::Event& event);
 
-  // --- Told by clients. A call begins with floor(): what was acknowledged before it.
+  // --- Events reported by clients. A call begins with floor(), the last acknowledged revision.
   store::Revision floor() const { return floor_; }
   struct Begun {
     store::Revision floor = 0;

@@ -13,7 +13,7 @@
 
 namespace skiff::sim {
 
-// What clients share.
+// State shared by all clients.
 struct Field {
   World& world;
   Net& net;
@@ -27,7 +27,7 @@ class Client {
   Client(Field& field, int host);
   Task<void> run();
 
-  // One call to one server. Empty: no answer in time.
+  // Makes one call to one server. Returns nothing on timeout.
   Task<std::optional<Answer>> call(Node& node, std::function<void(Node&, Reply)> request);
 
  private:
@@ -56,7 +56,7 @@ class Watcher {
  public:
   Watcher(Field& field, int host);
   Task<void> run();
-  void end();  // what is left to be judged
+  void end();  // runs the final checks
 
  private:
   Task<bool> list();

@@ -107,7 +107,7 @@ Task<Result<Recovered>> DiskLog::replay(std::function<void(Record)> each) {
   co_return at;
 }
 
-// What must be written for these records: with `all`, whatever was held back, too.
+// Returns the write for these records. With `all`, it includes deferred records.
 LogWrite DiskLog::gather(const store::Records& records, bool all) {
   auto out = std::make_shared<std::vector<Record>>();
   std::map<std::string_view, const Record*> lazy;
@@ -247,7 +247,7 @@ Task<Result<void>> DiskLog::replace(Recovered at, std::vector<Record> state) {
   write.records = std::make_shared<const std::vector<Record>>(std::move(state));
   const LogWrite whole = write;
   auto outcome = co_await put(std::move(write));
-  if (!outcome) co_return outcome;  // as if nothing had been: what a transaction is
+  if (!outcome) co_return outcome;  // a failed transaction has no effect
   held_.clear();
   last_ = at.revision;
   apply(view_, whole);

@@ -14,7 +14,7 @@
 
 namespace skiff::sim {
 
-// What the log's file says.
+// The contents of the log file.
 struct LogState {
   std::map<store::Revision, store::Record> records;  // retained, by revision
   store::Revision compacted = 0;
@@ -42,7 +42,7 @@ struct LogFile {
   LogState stable;
   std::deque<LogWrite> cache;    // written, not synced
   std::optional<LogWrite> torn;  // an append that failed but may be there all the same
-  // Told of records that will be there after a crash though nobody was told so before.
+  // Called for records that survive a crash although they were never acknowledged.
   std::function<void(const store::Record&)> survived;
 
   void crash(World& world, Dice& dice, int host);

@@ -3,7 +3,7 @@
 namespace skiff::sim {
 namespace {
 
-// Longer than any run: nobody wakes from it.
+// Longer than any run, so the timer never fires.
 constexpr Duration kForever = std::chrono::hours(10'000);
 
 Error dead_error() { return {Code::unavailable, "the process was killed"}; }

@@ -130,7 +130,7 @@ Task<void> Node::open(ProcessPtr p, raft::Start start) {
   p->raft = p->raft_opening;
   p->shown = p->loaded = p->store->revision();
   world_.note("open", host_, p->store->revision(), p->store->compacted());
-  // What was there before anybody watched.
+  // The keys that existed before the first watch.
   const auto all = p->store->range(Range{});
   if (all) {
     checker_.read({0, host_, Range{}, all->revision, all->items, false}, {});

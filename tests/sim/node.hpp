@@ -74,7 +74,7 @@ struct Stream {
 using StreamPtr = std::shared_ptr<Stream>;
 
 struct Answer {
-  std::optional<Error> error;  // of the whole call; unavailable: not known what happened
+  std::optional<Error> error;  // for the whole call; unavailable means that the outcome is unknown
   bool refused = false;        // with `error`: certainly nothing happened
   std::vector<Result<store::ItemPtr>> verdicts;
   store::Page page;
@@ -102,7 +102,7 @@ class Node {
   store::Store* store() const;
   raft::Server address() const;
   int host() const { return host_; }
-  std::string describe() const;  // for whoever reads a trace
+  std::string describe() const;  // for traces
   // Runs `task` as part of the process; it is cancelled when that dies.
   void run(std::string name, Task<void> task);
   void receive(std::string frame);

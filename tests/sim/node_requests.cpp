@@ -104,8 +104,7 @@ void Node::push(const ProcessPtr& p, int client, const StreamPtr& stream, Stream
   world_.after(at - world_.clock.now(),
                [this, stream, client, broken, life = p->life, message = std::move(message)] {
                  --stream->travelling;
-                 // What was under way when the server died may have arrived or not; nothing after
-                 // it does.
+                 // Events in flight when the server crashed may be delivered; later ones are not.
                  if (stream->over) return;
                  if (!life->alive || net_.cut(host_, client)) return broken();
                  stream->arrived.push_back(message);
@@ -153,7 +152,7 @@ Task<void> Node::serve_watch(ProcessPtr p, int client, store::WatchOptions optio
       auto events = co_await watch->next();
       if (stream->abandoned || stream->over || !p->life->alive) co_return;
       if (!events) {
-        // Told in order, after what is still under way.
+        // The error is delivered after the events in flight.
         const Error reason = events.error();
         const Duration wait = std::max(stream->last_arrival - world_.clock.now(), Duration{});
         co_await world_.sleep(wait + 1ms);

@@ -100,7 +100,7 @@ bool Run::wait_for(Duration limit, const std::function<bool()>& ready) {
   return true;
 }
 
-// What an administrator does: servers that are not members become members.
+// Acts as an administrator: adds the servers that are not members.
 Task<void> Run::admin() {
   for (;;) {
     co_await world_.sleep(500ms);
@@ -164,7 +164,7 @@ void Run::sweep(Node& first) {
   }
 }
 
-// One leader a term, whoever is asked.
+// Checks that there is at most one leader per term.
 Task<void> Run::observe() {
   for (;;) {
     co_await world_.sleep(25ms);
@@ -260,7 +260,7 @@ Outcome run_seed(RunOptions options) {
   auto run = std::make_unique<Run>(std::move(options));
   run->go();
   Outcome outcome = run->outcome();
-  // What does not end cannot be taken down either.
+  // A run that does not finish cannot be destroyed safely.
   if (!run->at_rest()) (void)run.release();
   return outcome;
 }

@@ -37,7 +37,7 @@ class Dice {
   SeededRandom random_;
 };
 
-// What happened in a run, counted for the report.
+// Event counters for the report.
 enum class Count : std::uint8_t {
   writes,       // acknowledged
   rejections,   // verdicts other than success

@@ -140,8 +140,8 @@ inline std::string difference(const std::string& a, const std::string& b) {
   return "..." + a.substr(from, 160) + "... | ..." + b.substr(from, 160) + "...";
 }
 
-// What holds for any input: nothing crashes; what decodes encodes to the same again; defaulting
-// twice changes nothing more; every cause names a field. Returns "" or what does not hold.
+// Checks for any input that nothing crashes, that decoding and encoding round-trip, that defaulting
+// is idempotent and that every cause names a field. Returns "" or the violated property.
 inline std::string check_one(std::span<const std::uint8_t> bytes) {
   Choices choices(bytes);
   const Resource& r = resources()[choices.below(resources().size())];

@@ -31,7 +31,7 @@ struct Loop {
   }
 };
 
-// What a store would know: keys and values as they were delivered.
+// Records the keys and values that the log delivers, as a store would.
 class Mirror final : public store::LogListener {
  public:
   explicit Mirror(Executor executor) : changed(std::move(executor)) {}

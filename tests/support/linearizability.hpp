@@ -11,8 +11,8 @@
 
 namespace skiff::test {
 
-// What a client did to one key. Values are versions: every write that happens makes a new one, and
-// 0 is "not there".
+// A client operation on one key. Values are versions: each successful write creates a new one, and
+// 0 means absent.
 struct Operation {
   enum class Kind : std::uint8_t {
     read,   // saw `value`

@@ -13,14 +13,14 @@ OTHERS = (
     "controllers/addons/helm_",  # k3s' HelmChart
     "kubelet/images/credential_",  # credential provider configuration, requests and responses
     "kubelet/devices/cdi.cpp",  # specifications of the Container Device Interface
-    "kubelet/volumes/csi_checkpoint.cpp", "kubelet/devices/device_plugins.cpp", "kubelet/devices/resource_claims_checkpoint.cpp",  # what a node writes down for its next start
+    "kubelet/volumes/csi_checkpoint.cpp", "kubelet/devices/device_plugins.cpp", "kubelet/devices/resource_claims_checkpoint.cpp",  # node checkpoints
     "controllers/network/gateway.", "registry/write/ingress_warnings.",  # the Gateway API
     "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
-    "simulated/rules.cpp",  # how simulated pods go
+    "simulated/rules.cpp",  # rules for simulated pods
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
-    "scheduler/extender.cpp",  # what scheduler extenders are asked and answer
+    "scheduler/extender.cpp",  # scheduler extender requests and responses
     "network/cni",  # the Container Network Interface
-    "dns/settings.cpp",  # what a ConfigMap holds
+    "dns/settings.cpp",  # settings in a ConfigMap
 )
 NAMES = {
     "$patch", "$retainKeys",  # directives of strategic merge patches

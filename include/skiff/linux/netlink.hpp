@@ -120,7 +120,7 @@ struct Reply {
   std::vector<KernelError> rejections;
 };
 
-// What ends an exchange.
+// The reply that completes a request.
 enum class Until : std::uint8_t {
   ack,   // the kernel's acknowledgement of the last message (sent with NLM_F_ACK)
   done,  // the end of a dump

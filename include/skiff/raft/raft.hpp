@@ -25,7 +25,7 @@ namespace skiff::raft {
 
 using Id = std::uint64_t;     // server ID: random, nonzero, never reused
 using Term = std::uint64_t;   // counts elections; 0: before the first
-using Index = std::uint64_t;  // of an entry, from 1; 0: none
+using Index = std::uint64_t;  // log index, starting at 1; 0 means none
 
 enum class Role : std::uint8_t {
   voter,    // replicates entries, votes and counts toward quorum

@@ -126,7 +126,7 @@ struct SecurityContext {
   std::optional<std::vector<std::string>> readonly_paths;
 };
 
-// Where a container's file system comes from: unpacked layers, lowest first (Image::layers).
+// A container's root file system: unpacked layers, lowest first (Image::layers).
 struct RootFs {
   std::vector<std::string> lower_dirs;
 };

@@ -152,7 +152,7 @@ void merge(Value& live, const Value& config, const Shape& shape) {
     live = config;
     return;
   }
-  if (config.empty()) return;  // nothing to add; what there is belongs to others
+  if (config.empty()) return;  // existing fields belong to other managers
   if (shape.kind == Kind::list) {
     live = ListMerger(live, config, shape).run();
     return;

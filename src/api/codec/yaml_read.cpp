@@ -106,7 +106,7 @@ Reader::Reader(std::string_view text, ParseLimits limits, std::vector<std::strin
                                text.size());
 }
 
-// go-yaml counts lines from what the parser knew: scanner errors are one off the others.
+// Matches go-yaml's line numbers, which differ by one between scanner and parser errors.
 Error Reader::parser_error() const {
   std::size_t line = 0;
   if (parser_.problem_mark.line != 0) {

@@ -72,7 +72,7 @@ bool is_base60(std::string_view s) noexcept {
   return i == s.size();
 }
 
-// Whole numbers as JSON has them, others as Go's %g.
+// Formats integers as JSON does, and other numbers as Go's %g.
 std::string float_text(double v) {
   if (!std::isfinite(v)) return "null";
   const bool whole = v == std::trunc(v) && std::fabs(v) < 1e21;

@@ -91,9 +91,8 @@ Result<void> check_maps(std::span<const Value> list, std::string_view merge_key)
   return {};
 }
 
-// The elements of `merged` that `wanted` names, in its order, interleaved with the others, which
-// keep the order of `live`: each of the others stands before the first wanted one that came after
-// it there.
+// Returns the elements of `merged` that `wanted` names, in that order. The other elements keep
+// their order in `live`: each precedes the first named element that followed it there.
 Result<Value> arrange(std::vector<Value> merged, const Order& wanted, const Order& live,
                       std::string_view merge_key) {
   if (!merge_key.empty()) SKIFF_CHECK(check_maps(merged, merge_key));

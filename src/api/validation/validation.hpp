@@ -68,7 +68,7 @@ void validate_claim_spec(FieldErrors& errors, const Path& path, const Value& spe
 
 // The context of a pod spec, on which some rules depend.
 struct PodContext {
-  bool is_pod = false;  // else a template
+  bool is_pod = false;  // false for a pod template
   bool create = true;
 };
 void validate_containers(FieldErrors& errors, const Path& path, const Value& spec,

@@ -36,7 +36,7 @@ WebhookPtr compile(admissionregistrationv1::MutatingWebhook hook,
   for (const auto c : hook.match_conditions()) {
     auto program = api::cel::Program::compile(c.expression(),
                                               {"object", "oldObject", "request", "authorizer"});
-    if (program) out->conditions.push_back(std::move(*program));  // else it was never stored
+    if (program) out->conditions.push_back(std::move(*program));  // validation rejects invalid ones
   }
   return out;
 }

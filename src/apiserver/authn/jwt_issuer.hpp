@@ -31,14 +31,14 @@ struct ParsedToken {
   api::Value header;
   api::Value claims;
   std::string signature;
-  std::string_view message;  // what was signed; points into the token
+  std::string_view message;  // signed part; points into the token
   static Result<ParsedToken> parse(std::string_view token);
 };
 
 // The claim validation and mapping rules of one `jwt` entry in an AuthenticationConfiguration.
 class ClaimRules {
  public:
-  // bad_request says what is wrong with the entry.
+  // Fails with bad_request if the entry is invalid.
   static Result<ClaimRules> parse(const api::Value& document);
   // unauthorized, with the reason, when a rule refuses the claims. Groups do not yet have
   // system:authenticated.

@@ -275,7 +275,7 @@ Result<void> NodeBindings::check_serving_names(const std::string& node,
       hosts.push_back(canonical_host(host));
     }
   }
-  // What other nodes report must not keep a node from getting a certificate for its own name.
+  // Addresses reported by other nodes must not block a certificate for the node's own name.
   std::erase(hosts, node);
   SKIFF_TRY(const store::Page page, registry_.store().range(store::Range::prefix(kNodePrefix)));
   for (const store::ItemPtr& item : page.items) {

@@ -54,7 +54,7 @@ class FairQueues {
   std::vector<Queue> queues_;
   std::int64_t now_ = 0;  // virtual time: seats served per queue
   std::size_t size_ = 0;
-  std::size_t last_ = 0;  // served last: the others go first when all else is equal
+  std::size_t last_ = 0;  // served last, for round-robin among equal queues
 };
 
 }  // namespace skiff::apiserver

@@ -37,7 +37,7 @@ class WatchThrottle {
   TimePoint began_{};
   std::uint32_t slice_ = 1;
   std::uint32_t active_ = 0;  // watches that have sent in this slice
-  std::uint32_t before_ = 0;  // in the one before
+  std::uint32_t before_ = 0;  // in the previous window
 };
 
 }  // namespace skiff::apiserver

@@ -35,7 +35,7 @@ struct Row {
 
 struct Message {
   std::span<const Row> rows;
-  std::uint32_t extensions = 0;  // where members called x-... go
+  std::uint32_t extensions = 0;  // field number of the x-... extensions
 };
 
 extern const Message kSchema;

@@ -69,7 +69,7 @@ Value shape(Dialect dialect, Kind kind, const Field& f) {
   }
 }
 
-// In v3 nothing may stand beside a $ref: it is wrapped.
+// OpenAPI v3 ignores the siblings of a $ref, so the reference is wrapped.
 Value wrapped(Dialect dialect, Value schema) {
   if (dialect == Dialect::v2 || !schema.has("$ref")) return schema;
   return Value::object({{"allOf", Value::array({std::move(schema)})}});

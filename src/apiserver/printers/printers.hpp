@@ -18,7 +18,7 @@ using Printer = Cells (*)(const api::Value& object, WallTime now);
 std::span<const api::Column> columns_of(const api::Resource& resource);
 // A Scale, which is shown but belongs to no resource of its own.
 api::ResourcePtr scale_kind();
-// What fills the columns.
+// Returns the cells of the object's table row.
 Cells cells_of(const api::Resource& resource, const api::Value& object, WallTime now);
 
 namespace print {

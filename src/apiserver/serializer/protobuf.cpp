@@ -55,7 +55,7 @@ Result<Value> text_value(std::string_view text) {
   return Value(text);
 }
 
-// Go's syntax for durations knows nanoseconds, and nothing smaller is sent.
+// Go durations have nanosecond resolution.
 Result<Value> duration(std::string_view message) {
   SKIFF_TRY(const Token t, member(message, 1));
   const auto nanos = static_cast<std::int64_t>(t.integer);
@@ -267,7 +267,7 @@ Result<void> read_fields(const Type& type, std::string_view bytes, Path path, in
       Path inner = path;
       inner[depth] = static_cast<std::uint8_t>(t.number);
       SKIFF_CHECK(read_fields(type, t.bytes, inner, level, into));
-    }  // else: a field of a newer version, passed over
+    }  // unknown fields are skipped
   }
   return {};
 }

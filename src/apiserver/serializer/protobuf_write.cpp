@@ -111,7 +111,7 @@ class DocumentWriter {
     if (nanos.count() != 0) out_.integer(2, static_cast<std::uint64_t>(nanos.count()));
   }
 
-  // Where a schema, or something else, may stand.
+  // Writes a field that holds either a schema or a value of another type.
   void one_of(const Field& f, const Value& v) {
     const Union form = union_of(f);
     const std::uint32_t schema = form == Union::or_bool ? 2 : 1;

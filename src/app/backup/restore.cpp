@@ -93,7 +93,7 @@ bool has_keys(const RestoreRequest& r, const std::string& pki) {
 Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   const std::string path = r.data_dir + "/state.db";
   std::error_code ec;
-  // An emptied database would open as a new one, whose revision says nothing about the lost one.
+  // An empty file would open as a new database, whose revision is unrelated to the lost one.
   if (fs::file_size(path, ec) == 0 || ec) co_return kRevisionBump;
   SKIFF_CO_TRY(const ServerOptions options, options_of(r, r.data_dir));
   store::SqliteOptions sqlite;

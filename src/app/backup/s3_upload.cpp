@@ -75,7 +75,7 @@ Task<Result<void>> SnapshotUploader::reconcile() {
     last_ = name;
     log::info("app", "snapshot uploaded", {{"to", options_.place.to_string()}, {"file", name}});
   }
-  // Old ones go only now that the new ones are there.
+  // Old snapshots are deleted only after the new ones are uploaded.
   for (const std::string& name : plan.remove) {
     std::string key = prefix + name;
     SKIFF_CO_CHECK(co_await bucket_.remove(std::move(key)));

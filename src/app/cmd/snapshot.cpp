@@ -116,7 +116,7 @@ Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments requested) {
   co_return saved;
 }
 
-// By the running server, or without one from its database.
+// Saves a snapshot through the running server, or from its database if it is stopped.
 Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments requested) {
   Result<SnapshotInfo> saved = co_await save_online(env, requested);
   std::error_code ec;

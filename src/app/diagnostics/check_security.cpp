@@ -146,7 +146,7 @@ Task<Finding> secrets_encrypted(const Probe* p) {
       good, good ? kinds + " encrypted at rest, AES-256-GCM" : "Secrets are stored unencrypted");
 }
 
-// In a namespace that is not there nothing can be made; in one that is, a pod gets its account.
+// Objects cannot be created in a missing namespace, and a pod needs its ServiceAccount.
 Task<Finding> pod_security_enforced(const Probe* p) {
   const client::Ref at{"", "v1", "configmaps", "skiff-check-security-nowhere"};
   Value document = Value::object({{"metadata", Value::object({{"name", "a"}})}});

@@ -19,7 +19,7 @@ struct Health {
 };
 inline constexpr std::size_t kMaxWarnings = 20;
 
-// From what the server says about itself (/skiff/v1/status) and the lists of objects. Pure.
+// Computes the health from the server's status (/skiff/v1/status) and the object lists. Pure.
 Health cluster_health(const api::Value& server, const api::Value& nodes,
                       const Workloads& workloads);
 

@@ -16,7 +16,7 @@ struct AccessOptions {
   std::vector<std::string> disabled_admission;
   std::string admission_config;  // a file: AdmissionConfiguration
 
-  apiserver::AccessSettings access;  // what is not given as text below
+  apiserver::AccessSettings access;  // settings that need no parsing
   std::string token_file;            // static token file (token_file.hpp); "": none
   std::string oidc_issuer;
   std::string oidc_client;

@@ -17,7 +17,7 @@ struct SnapshotTargets {
 };
 
 void add_s3_flags(kubectl::Flags& flags, s3::Settings& settings);
-// Of `skiff server`.
+// Adds the snapshot flags of `skiff server`.
 void add_snapshot_flags(kubectl::Flags& flags, SnapshotTargets& places);
 // Checks that the options are consistent. `scheduled` is true if scheduled snapshots are enabled.
 Result<void> check_snapshot_places(const SnapshotTargets& places, bool scheduled);

@@ -22,7 +22,7 @@ class CrashHistory {
   // Counts the previous process's crash, if it left a report, and renames the report after `now`.
   // Returns the report's path, or "". Call once at startup.
   std::string archive_latest(WallTime now) const;
-  // What has crashed this build repeatedly.
+  // Returns the subjects that have crashed this build repeatedly.
   std::vector<Subject> quarantined() const;
   Result<void> forget(const Subject& subject) const;
 

@@ -186,7 +186,7 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   out.set("servedBy", options_.node_name);
   const auto turn = std::chrono::duration_cast<std::chrono::milliseconds>(LoopLatency::longest());
   out.set("longestTurnMs", static_cast<std::int64_t>(turn.count()));
-  // How far behind the others are only the leader knows.
+  // Only the leader knows the replication lag of the followers.
   const std::string leader = local ? "" : membership_.leader_address();
   if (leader.empty()) co_return out;
   http::ClientOptions o;

@@ -51,7 +51,7 @@ struct Cluster::State {
         node_tasks(env.executor),
         own_tasks(env.executor) {}
 
-  // One thing. Virtual time moves on when nothing is left to do in the present.
+  // Runs one handler. Virtual time advances when no handler is ready.
   void step() {
     io.restart();
     if (io.poll_one() != 0) return;

@@ -51,7 +51,7 @@ class ManifestController {
   Task<Result<void>> prune(std::vector<ManifestObject> objects, const std::set<std::string>* kept);
   Task<Result<void>> remove_object(ManifestObject object);
   Task<Result<void>> note(const ManifestFile* file, Outcome outcome);
-  // With the namespace that the kind wants: "default" or none.
+  // Sets the namespace to "default" or clears it, according to the kind's scope.
   ManifestObject placed(ManifestObject object) const;
   std::vector<ManifestObject> objects_of(const std::string& addon) const;
   std::set<std::string> wanted_by_others(const std::string& addon) const;

@@ -25,7 +25,7 @@ struct SimScenario {
   std::vector<SimEvent> events;  // by time
 };
 
-// Manifests are read from beside the file. bad_request: what is wrong, on one line.
+// Manifest paths are relative to the file. Fails with a one-line bad_request.
 Result<SimScenario> read_scenario(const std::string& path);
 
 }  // namespace skiff::app

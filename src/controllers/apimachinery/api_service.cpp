@@ -216,7 +216,7 @@ Task<Result<Outcome>> ApiServiceAvailability::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-// One answer from one endpoint is enough.
+// A response from any endpoint makes the APIService available.
 Task<Result<void>> ApiServiceAvailability::probe(ObjectPtr api_service,
                                                  std::vector<std::string> endpoints) {
   const Value& spec = (*api_service)["spec"];

@@ -23,7 +23,7 @@ Registration plan_registration(const Value* present, const Value& desired, bool 
 // Whether an APIService's backend can be probed.
 struct Availability {
   Value condition;                     // Available, as far as the cluster's objects tell
-  std::vector<std::string> endpoints;  // "10.42.0.7:8443": one of these has to answer; empty: none
+  std::vector<std::string> endpoints;  // "10.42.0.7:8443"; at least one must respond
 };
 // `service` may be null: it does not exist. `slices` are its EndpointSlices.
 Availability plan_availability(const Value& api_service, const Value* service,

@@ -71,7 +71,7 @@ Value daemon_pod(const api::Object& set, const std::string& hash, const std::str
   const Value& generation = set.annotations()["deprecated.daemonset.template.generation"];
   if (!generation.is_null()) labels.set("pod-template-generation", generation);
   Value spec = daemon_spec(pod["spec"]);
-  // In place of the template's own terms: the node was found to satisfy them.
+  // Replaces the template's own terms, which the node is known to satisfy.
   const Value this_node = Value::object(
       {{"key", kNodeName}, {"operator", "In"}, {"values", Value::array({Value(node)})}});
   const Value term = Value::object({{"matchFields", Value::array({this_node})}});

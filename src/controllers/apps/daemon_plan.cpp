@@ -126,7 +126,7 @@ void DaemonPlanner::sync_node(const NodePods& place) {
       running.push_back(pod);
     }
   }
-  // With a surge the next pod need not wait until the last one is gone.
+  // With maxSurge, the new pod need not wait for the old one's deletion.
   if (running.empty() && run && !failed && surge() > 0) {
     return plan_.create_on.push_back(place.node);
   }

@@ -14,7 +14,7 @@ namespace {
 constexpr Duration kCpuInitPeriod = 5min;
 constexpr Duration kInitialReadinessDelay = 30s;
 constexpr std::int64_t kPercent = 100;
-// So many pods may always be added at once, however few there are.
+// A scale-up to this many pods is always allowed, whatever the current count.
 constexpr std::int64_t kFirstPods = 4;
 
 struct Groups {

@@ -19,7 +19,7 @@ struct Tolerance {
   bool allows(double ratio) const { return ratio >= 1.0 - down && ratio <= 1.0 + up; }
 };
 
-// What one pod used, over `window` until `at`.
+// One pod's usage during the `window` that ends at `at`.
 struct Sample {
   std::int64_t value = 0;
   WallTime at{};

@@ -104,7 +104,7 @@ Task<void> measure_pods(MetricQuery q, Measured* out) {
   out->current.member("current").set("averageValue", milli(out->proposal->average));
 }
 
-// From one number for all pods.
+// Computes the replica count from a single value for all pods.
 void weigh(const MetricQuery& q, std::int64_t value, Measured& out) {
   const Value& goal = (*q.source)["target"];
   const ScaleTarget& target = *q.target;

@@ -460,7 +460,7 @@ Value JobPlanner::new_indexed_pod(std::int64_t index) const {
   return pod;
 }
 
-// Notes finished pods in the status and lets them go.
+// Records finished pods in the status and removes their finalizers.
 void JobPlanner::collect() {
   for (const ObjectPtr& pod : pods_) {
     if (!has_job_finalizer(pod->root()) || !collectable(pod)) continue;

@@ -22,7 +22,7 @@ std::optional<std::string> resource_claim_name(const api::Object& pod, const Val
 bool resource_claim_fits(const api::Object& pod, const Value& entry, const api::Object& claim);
 bool reserved_for(const api::Object& claim, const std::string& pod_uid);
 
-// What a pod's claims need.
+// The actions that a pod's ResourceClaims require.
 struct PodClaimsPlan {
   struct Missing {
     std::string entry;  // its name in the pod's spec

@@ -9,7 +9,7 @@
 
 namespace skiff::controllers {
 
-// What was found in a namespace that is being deleted.
+// The objects that remain in a terminating namespace.
 struct RemainingContent {
   std::map<std::string, std::int64_t> instances;   // "pods." -> how many
   std::map<std::string, std::int64_t> finalizers;  // finalizer -> how many objects have it

@@ -27,7 +27,7 @@ class GatewayController final : public Controller, public client::Reconciler {
 
   void start(TaskGroup& group) override { group.spawn("gateway", begin(&group)); }
 
-  // Everything hangs together, and there are few of them: one key stands for all.
+  // These objects depend on each other and are few, so they share one queue key.
   void watch(WorkQueue& queue) override {
     const auto enqueue = [this, &queue](const ObjectPtr& before, const ObjectPtr& now) {
       if (!now) unsupported_.forget(*before);

@@ -88,7 +88,7 @@ class NodeIpamController final : public LoopController {
   static std::string key_of(std::size_t family, std::uint32_t number) {
     return std::to_string(family) + "/" + std::to_string(number);
   }
-  // None for pods that have none of their own.
+  // Empty for pods without their own IP addresses.
   static std::vector<std::string> addresses_of(const api::Object& pod) {
     std::vector<std::string> out;
     if (pod["spec"]["hostNetwork"].as_bool() || api::is_pod_terminal(pod.root())) return out;

@@ -75,7 +75,7 @@ class CidrAllocator {
   Cidr cluster_;
   std::uint8_t length_;
   unsigned bits_;  // of the ranges' numbers
-  // By number; more than one is a conflict.
+  // By CIDR index. More than one owner is a conflict.
   std::map<std::uint32_t, std::vector<ObjectPtr>> owners_;
   std::map<std::string, std::vector<std::uint32_t>> numbers_of_;  // by node
 };

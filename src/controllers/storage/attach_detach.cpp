@@ -139,7 +139,7 @@ class AttachDetachController final : public LoopController {
     return out;
   }
 
-  // One that only one node may have is still another's.
+  // Whether a single-node volume is still attached to another node.
   bool elsewhere(const Attachable& volume, const std::string& node) const {
     if (!volume.exclusive) return false;
     const auto all = attachments_.by_index(kByVolume, volume.volume);

@@ -55,7 +55,7 @@ AttachmentPlan plan_attachments(const std::string& node, std::span<const Attacha
                                    [&](const ObjectPtr& a) { return a->name() == name; });
     if (!there) out.attach.push_back(volume);
   }
-  // By name: the PersistentVolume may be gone by now.
+  // Holds names, because the PersistentVolume may already be deleted.
   std::set<std::string> held;
   constexpr std::string_view kPrefix = "kubernetes.io/csi/";
   for (const std::string& used : in_use) {

@@ -18,7 +18,7 @@ struct Attachable {
   std::string volume;  // the PersistentVolume's name
   std::string driver;
   std::string handle;
-  bool exclusive = false;  // for one node at a time
+  bool exclusive = false;  // attachable to only one node at a time
 
   // The volume's name in the Node's status.volumesInUse and volumesAttached.
   std::string unique_name() const { return "kubernetes.io/csi/" + driver + "^" + handle; }

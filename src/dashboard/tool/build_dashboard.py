@@ -14,7 +14,7 @@ import sys
 TYPES = {".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8",
          ".svg": "image/svg+xml", ".woff2": "font/woff2", ".png": "image/png"}
 TRIES = 3
-SECONDS = 150  # for one try; a registry that says nothing is given up
+SECONDS = 150  # timeout of one attempt
 
 
 def install(web):

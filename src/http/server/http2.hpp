@@ -45,7 +45,7 @@ class Http2 final : public Protocol {
   Signal& progress() noexcept { return progress_; }  // a body made progress
 
  private:
-  struct Callbacks;  // what nghttp2 calls
+  struct Callbacks;  // nghttp2's callbacks
 
   void take(std::span<const char> bytes);
   void update_charge() {

@@ -4,7 +4,7 @@
 namespace skiff::http {
 namespace {
 
-// How long a side may go on speaking when the other one has ended.
+// How long one direction stays open after the other has closed.
 constexpr Duration kHalfCloseTimeout = 5s;
 
 Task<void> pass_on(ByteStream* from, ByteStream* to, bool* one_ended, Clock* clock) {

@@ -285,7 +285,7 @@ std::string Encoder::ping(std::uint32_t number) {
 std::string Encoder::go_away(std::uint32_t last_stream) {
   std::string out = control_head(FrameType::go_away, 0, 8);
   put32(out, last_stream);
-  put32(out, 0);  // nothing is wrong
+  put32(out, 0);  // status OK
   return out;
 }
 

@@ -14,7 +14,7 @@ struct z_stream_s;
 namespace skiff::http::spdy {
 
 enum class FrameType : std::uint16_t {
-  data = 0,  // not a number of the protocol's: data frames have none
+  data = 0,  // internal value: SPDY data frames have no type
   syn_stream = 1,
   syn_reply = 2,
   rst_stream = 3,

@@ -17,7 +17,7 @@ class Forwarder final : public http::BodyHandler {
   // upgraded connections are exempted from the server's memory budget.
   Forwarder(Env env, TaskGroup& group, std::size_t tunnels);
 
-  // For requests that come from now on.
+  // Applies to new requests only.
   void set_routes(std::vector<Route> routes) {
     router_ = std::make_shared<const Router>(std::move(routes));
   }

@@ -11,7 +11,7 @@ namespace skiff::ingress {
 http::Headers request_headers(const http::Request& request, const Route& route,
                               const WeightedBackend& share);
 
-// For the client.
+// Returns the response headers to send to the client.
 http::Headers response_headers(const http::Headers& response, const Route& route,
                                const WeightedBackend& share);
 

@@ -114,7 +114,7 @@ void print_diffs(const History& h, const Request& r) {
   std::size_t hidden = 0;
   std::int64_t printed = 0;
   std::vector<std::string> blocks;
-  // In a whole namespace, what controllers do in response would crowd out what people did.
+  // For a whole namespace, changes by controllers would outnumber changes by users.
   const bool people_only =
       !r.show_all && r.words.empty() && !std::ranges::all_of(h.changes, by_component);
   for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {

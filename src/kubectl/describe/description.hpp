@@ -23,7 +23,7 @@ class Description {
   // "key=value" below each other, sorted; "<none>" for none.
   void labels(int level, std::string_view label, const api::Value& map);
   void annotations(int level, std::string_view label, const api::Value& map);
-  // What was added so far is aligned without regard to what follows.
+  // Aligns the rows added so far independently of later ones.
   void end_section();
   std::string take();
 

@@ -12,7 +12,7 @@
 
 namespace skiff::kubelet {
 
-// What a device adds to a container.
+// The changes that a device makes to a container's configuration.
 struct DeviceEdits {
   std::vector<std::pair<std::string, std::string>> env;
   std::vector<runtime::Mount> mounts;

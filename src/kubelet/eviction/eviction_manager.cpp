@@ -245,7 +245,7 @@ Task<void> EvictionManager::collect_images(DiskUsage disk) {
     if (available >= target) break;
     const std::string id = image.id;
     const Result<void> removed = co_await images_.remove(id);
-    if (!removed) continue;  // in use after all
+    if (!removed) continue;  // the image is in use again
     used_.erase(id);
     available += image.size;
     log::info("kubelet", "removed image to free disk space",

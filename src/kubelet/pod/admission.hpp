@@ -28,7 +28,7 @@ std::optional<Rejection> check_node_affinity(const Value& pod, const api::Object
 std::optional<Rejection> check_under_pressure(const Value& pod,
                                               const std::set<std::string>& pressures);
 
-// The container's AppArmor profile as sys::apparmor_profile takes it; "" when nobody asks for one.
+// Returns the container's AppArmor profile for sys::apparmor_profile, or "" if none is requested.
 std::string apparmor_of(const Value& pod, const Value& container);
 
 // "kernel/shm_rmid_forced" and "kernel.shm_rmid_forced" are one (sysctl.d(5)): the first separator

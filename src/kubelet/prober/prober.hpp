@@ -43,7 +43,7 @@ class Prober {
 
   Task<void> run(WatchedPtr watched, Kind kind);
   void evaluate(const WatchedPtr& watched, Kind kind, bool good, int count);
-  // Success, or what went wrong as upstream words it.
+  // Runs the probe once. Errors use upstream's wording.
   Task<Result<void>> probe_once(WatchedPtr watched, const Value* probe);
   Task<Result<void>> probe_http(WatchedPtr watched, const Value* probe, Duration timeout);
   Task<Result<void>> probe_tcp(WatchedPtr watched, const Value* probe, Duration timeout);

@@ -7,7 +7,7 @@ namespace {
 
 using api::Value;
 
-// As Go writes durations: "1m30s".
+// Formats a duration as Go does: "1m30s".
 std::string go_duration(Duration d) {
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(d).count();
   const auto hours = seconds / 3600, minutes = seconds % 3600 / 60;

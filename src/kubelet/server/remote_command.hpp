@@ -66,7 +66,7 @@ class RemoteCommand {
     Output(Executor executor, int fd, std::optional<std::uint32_t> c)
         : descriptor(std::move(executor), fd), channel(c) {}
     Descriptor descriptor;
-    std::optional<std::uint32_t> channel;  // absent: nobody wants it
+    std::optional<std::uint32_t> channel;  // unset if not requested
   };
 
   Task<void> listen();

@@ -13,7 +13,7 @@ using http::Subprotocol;
 
 namespace {
 
-constexpr Duration kStreamCreationTimeout = 30s;  // for a client to open those that it wants
+constexpr Duration kStreamCreationTimeout = 30s;  // for the client to open its streams
 constexpr std::string_view kSpdy = "SPDY/3.1";
 constexpr std::string_view kVersionHeader = "X-Stream-Protocol-Version";
 

@@ -37,7 +37,7 @@ struct CsiUse {
 struct CsiVolume {
   std::string handle;
   CsiUse use;
-  Strings publish_context;  // from whoever attached it
+  Strings publish_context;  // from the VolumeAttachment
   Strings volume_context;
 };
 

@@ -48,7 +48,7 @@ struct CsiVolumes::Mount {
   bool limit_can_change = false;  // the driver sets nodeAllocatableUpdatePeriodSeconds
   std::string group_policy = "ReadWriteOnceWithFSType";
   Value token_requests;
-  bool tokens_are_secrets = false;  // else they go into the volume's context
+  bool tokens_are_secrets = false;  // otherwise in the volume context
   Strings tokens;
   Value stage_secret;
   Value publish_secret;

@@ -28,7 +28,7 @@ inline constexpr std::uint32_t kMasqueradeNode = 2;  // the node itself
 
 netlink::Bytes word(std::uint32_t v);
 
-// What the rules keep in registers. An IPv6 address takes four of them, an IPv4 address one.
+// Register assignments. An IPv6 address takes four registers, an IPv4 address one.
 inline constexpr Reg kKey{0};       // frontend map key: up to six registers
 inline constexpr Reg kFrontend{5};  // that map's value: an unused word (see look_up_frontend),
 inline constexpr Reg kPool{6};      //   the pool,

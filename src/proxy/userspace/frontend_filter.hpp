@@ -11,7 +11,7 @@
 
 namespace skiff::proxy {
 
-// Where the node's own packets come from, on a link of their own.
+// The dedicated link and source addresses of traffic that originates on the node.
 struct LocalLink {
   netlink::Ranges cluster;  // pods' addresses
   netlink::Ranges node;     // as the services' namespace sees the node

@@ -18,7 +18,7 @@ Target target_of(const SocketAddress& address);  // IPv4 in IPv6 as IPv4
 // before any client can connect. Frontends may share a port. Fails with Code::conflict if another
 // program uses it.
 Result<int> open_frontend(const FrontendKey& key, const std::vector<sock_filter>& filter);
-// Replaces the filter; an empty one lets everybody in.
+// Replaces the filter. An empty filter accepts all packets.
 Result<void> set_filter(int fd, const std::vector<sock_filter>& filter);
 
 }  // namespace skiff::proxy

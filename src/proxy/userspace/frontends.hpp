@@ -25,7 +25,7 @@ struct FrontendKey {
 
 struct Frontend {
   Pool inside;   // for the node itself and the cluster's pods
-  Pool outside;  // for everybody else; the same but under externalTrafficPolicy Local
+  Pool outside;  // for external clients; differs only with externalTrafficPolicy Local
   std::uint32_t affinity_seconds = 0;          // 0: no affinity
   std::optional<std::vector<Prefix>> sources;  // allowed source ranges; the node is always allowed
   bool operator==(const Frontend&) const = default;

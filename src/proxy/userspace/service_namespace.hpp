@@ -31,7 +31,7 @@ class ServiceNamespace {
   bool passes() const;
   // For netlink::in_netns.
   std::string path() const;
-  // Where the node's own packets come from, seen from inside.
+  // The source addresses of the node's own packets, as seen inside the namespace.
   static netlink::Ranges node();
 
  private:

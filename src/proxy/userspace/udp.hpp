@@ -17,7 +17,7 @@ using Descriptor = asio::posix::stream_descriptor;
 
 class UdpProxy {
  public:
-  // Where a client goes; empty: nowhere.
+  // Selects the endpoint for a client; empty if there is none.
   using Choose = std::function<std::optional<Target>(const IpAddress& client)>;
 
   UdpProxy(Env env, TaskGroup& tasks) : env_(env), tasks_(tasks) {}

@@ -19,7 +19,7 @@ class DiskQueue {
 
   explicit DiskQueue(Executor executor) : request_signal_(executor), written_signal_(executor) {}
 
-  // What the disk has at the start.
+  // Records the state that was on disk at startup.
   void loaded(HardState state, SnapshotMark snapshot);
 
   // Includes pending writes.

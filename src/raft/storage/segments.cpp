@@ -207,7 +207,7 @@ Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t& 
     at += kRecordHeader + padded(payload->size());
   }
   if (must != 0 ? at != must : any_record_after(file, at, *header)) return bad;
-  // Not even its first record is whole: nothing in it was acknowledged.
+  // The first record is incomplete, so nothing in this segment was acknowledged.
   if (newest && at == kFileHeader) return false;
   segment.end = at;
   return true;

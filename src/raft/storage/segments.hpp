@@ -21,7 +21,7 @@ bool apply_batch(Entries::Loaded& loaded, Entries::Batch batch);
 
 class Segments {
  public:
-  // Told of every write and sync.
+  // Observes every write and sync.
   struct Meter {
     std::function<void(std::size_t)> wrote = [](std::size_t) {};
     std::function<void()> synced = [] {};

@@ -21,7 +21,7 @@ using rules::Policy;
 
 constexpr std::string_view kLabels = "pod-security.kubernetes.io/";
 
-// Where a kind keeps the pod it makes others of; null for kinds without one.
+// Returns the pod template of a workload, or null for kinds without one.
 const Value* template_of(const api::Resource& resource, const Value& doc) {
   const std::string_view kind = resource.kind;
   const bool apps = resource.group == "apps" && kind != "ControllerRevision";
@@ -83,7 +83,7 @@ Result<void> check(const Call& call, const Policies& policies, const Value& pod,
   return {};
 }
 
-// "web (and 2 other pods): privileged, hostPort", for each thing that is wrong.
+// Warns once per set of violations: "web (and 2 other pods): privileged, hostPort".
 void warn_about_pods(const Call& call, const std::string& ns, const Policy& policy) {
   std::map<std::string, std::vector<std::string>> names;
   for (const ItemPtr& item : call.core.all("", "pods", ns)) {

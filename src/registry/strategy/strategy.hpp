@@ -32,8 +32,8 @@ struct Strategy {
   bool expires = false;
   // If false, the garbage collector's finalizers are ignored (Events).
   bool collected = true;
-  // What status a new object has, as JSON; empty: none is set and a given one is dropped if the
-  // kind has a status subresource.
+  // The initial status of a new object, as JSON. If empty, none is set, and a given status is
+  // dropped if the kind has a status subresource.
   std::string_view initial_status = "";
   // A new object keeps the status it came with (Node).
   bool keeps_status = false;

@@ -48,7 +48,7 @@ void append_metadata(Encoded& out, const Value& metadata, std::string_view manag
   out.json += '}';
 }
 
-// Where the text of metadata.resourceVersion stands in `json`.
+// Returns the position of the value of metadata.resourceVersion in `json`.
 std::pair<std::size_t, std::size_t> revision_at(std::string_view json) {
   const std::string_view raw = scan::find(json, {"metadata", kRevision});
   if (raw.size() < 2) return {0, 0};

@@ -43,7 +43,8 @@ class KeyLocks {
   Task<Guard> lock(std::vector<std::string> keys);
 
  private:
-  using Held = std::unordered_map<std::string, std::shared_ptr<Signal>>;  // null: nobody waits
+  // Null if there are no waiters.
+  using Held = std::unordered_map<std::string, std::shared_ptr<Signal>>;
   void unlock(const std::string& key);
   Executor executor_;
   Held held_;

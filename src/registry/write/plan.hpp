@@ -67,7 +67,7 @@ AdmissionRequest admission_request(const Write& write, const WriteContext& conte
 
 // The first half by file; each sets plan.finish.
 Result<void> draft_create(Core& core, Write& write, const WriteContext& context, Plan& plan);
-// The same with plan.document: also what an apply or a PUT makes where nothing was.
+// Like the above, from plan.document. Also used when an apply or PUT creates the object.
 Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan);
 Result<void> draft_update(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, Plan& plan);
@@ -114,7 +114,7 @@ store::Op put_op(const api::Resource& resource, std::string key, const Value& do
 store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc);
 store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last);
 
-// {"kind":"Status","status":"Success"}, for subresources that answer with nothing else.
+// Returns {"kind":"Status","status":"Success"}, for subresources without another response.
 ItemPtr success_status(const Target& target, const ItemPtr& item);
 
 }  // namespace skiff::registry

@@ -130,7 +130,7 @@ class RuntimeImpl final : public Runtime {
   Task<void> sweep();
   Task<void> remove_incomplete(std::string id);
   void load_container(SandboxPtr sandbox, const std::string& id);
-  // What a shim says of a container, in an event or an entry of its list.
+  // Records a container's state from a shim event or list entry.
   void record_exit(const SandboxPtr& sandbox, const protocol::Message& m);
   void record_entry(const protocol::Message& m);
   void shim_lost(const SandboxPtr& sandbox);
@@ -163,12 +163,12 @@ class RuntimeImpl final : public Runtime {
   Layout layout_;
   std::unique_ptr<sys::Cgroups> cgroups_;
   std::unique_ptr<OciExecutor> executor_;
-  // Of sandboxes with a runtime_handler: by handler, made when first needed.
+  // Executors for sandboxes with a runtime_handler, by handler. Created on first use.
   mutable std::map<std::string, std::unique_ptr<OciExecutor>> external_;
   bool overlay_ = true;
   bool recovered_ = false;
   std::map<std::string, SandboxPtr> sandboxes_;
-  std::set<std::int64_t> user_ranges_;  // of sandboxes that are being made
+  std::set<std::int64_t> user_ranges_;  // reserved by sandboxes under creation
   std::map<std::string, ContainerPtr> containers_;
   Channel<RuntimeEvent> events_;
   bool events_lost_ = false;

@@ -29,7 +29,7 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   explicit ShimClient(Executor executor);
   ~ShimClient();
 
-  // Connects to DIRECTORY/shim.sock: not_found or unavailable when nobody listens.
+  // Connects to DIRECTORY/shim.sock. Fails with not_found or unavailable if no shim is listening.
   Result<void> connect(const std::string& directory);
 
   // Reads until the shim is gone or close() is called. `on_exit` gets every `exited` event of a

@@ -23,7 +23,7 @@ struct NewLayer {
 // Which packed layers are kept.
 struct PackedRule {
   std::int64_t oldest = 0;    // when they may have been written: seconds since 1970
-  unsigned free_percent = 0;  // of the disk; below it none
+  unsigned free_percent = 0;  // minimum free disk space
 };
 
 class ImageDisk {

@@ -14,7 +14,7 @@
 
 namespace skiff::runtime {
 
-// What a WWW-Authenticate header asks for (RFC 9110 section 11.6.1). Pure.
+// A parsed WWW-Authenticate challenge (RFC 9110 section 11.6.1).
 struct Challenge {
   std::string scheme;  // lower case: "bearer", "basic"
   std::vector<std::pair<std::string, std::string>> parameters;

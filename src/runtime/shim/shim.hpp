@@ -158,7 +158,7 @@ struct Exec {
   UniqueFd terminal;
 };
 
-// What fork needs to know.
+// The parameters for forking a container process.
 struct Launch {
   std::uint64_t clone_flags = 0;
   std::string cgroup_directory;

@@ -31,8 +31,8 @@ class StepRunner {
   bool run(std::string_view plan);
   const std::string& error() const noexcept { return error_; }
 
-  // The one-byte message that says the next thing is execve(2). A container may control the sender
-  // of any later message.
+  // The one-byte message sent just before execve(2). A container may control the sender of any
+  // later message.
   static constexpr char about_to_exec = 'E';
   static constexpr char terminal_message = 'T';
 

@@ -15,7 +15,7 @@ struct MountOptions {
   unsigned long flags = 0;       // MS_*
   std::uint64_t bind_flags = 0;  // steps.hpp's
   bool bind = false;
-  std::string data;  // what is the file system's own, comma-separated
+  std::string data;  // file system options, comma-separated
 };
 
 MountOptions parse_mount_options(std::span<const api::Value> words);

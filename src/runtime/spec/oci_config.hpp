@@ -22,7 +22,7 @@ struct HostDevice {
   std::string access = "rwm";
 };
 
-// What the configuration needs to know about the machine and the pod.
+// The machine and pod properties that the configuration depends on.
 struct OciInputs {
   const SandboxConfig* sandbox = nullptr;
   const ContainerConfig* container = nullptr;

@@ -18,7 +18,7 @@ class AllocatedDevices {
   bool taken(const std::string& device) const;
   // Returns true if the device is allocated, exclusively or shared.
   bool used(const std::string& device) const { return uses_.contains(device); }
-  // What shares of the device add up to.
+  // Returns the total capacity that the allocations of a shared device consume.
   const Amounts& consumed(const std::string& device) const;
 
  private:

@@ -226,7 +226,7 @@ struct DeviceSearch {
     std::unordered_set<const Device*> failed;
     for (std::size_t i = first; i < candidates.size(); ++i) {
       const Candidate& candidate = candidates[i];
-      // Where a device led nowhere, one just like it leads nowhere either.
+      // If a device yielded no allocation, an identical one will not either.
       const Device* kind = &candidate.slice->devices[candidate.device->like];
       const bool alike = !request_spec.admin && !candidate.device->shared;
       if (alike && failed.contains(kind)) continue;

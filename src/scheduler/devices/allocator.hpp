@@ -13,8 +13,7 @@ namespace skiff::scheduler {
 
 using FindClass = std::function<api::ObjectPtr(const std::string& device_class)>;
 
-// How many devices the search may try before it gives up: combinations grow exponentially, and the
-// loop serves others too.
+// Bounds the search, which is exponential and runs on the shared event loop.
 inline constexpr std::size_t kMaxTries = 10'000;        // for one node
 inline constexpr std::size_t kMaxTriesOfPod = 100'000;  // for all nodes together
 

@@ -17,7 +17,7 @@ namespace skiff::scheduler {
 
 inline const client::Ref kResourceClaims{"resource.k8s.io", "v1", "resourceclaims"};
 
-// What a pod's claims ask for.
+// The devices that a pod's ResourceClaims request.
 struct DeviceDemand {
   // An allocated claim.
   struct Held {

@@ -12,8 +12,8 @@ class DynamicResources final : public GatePlugin,
                                public ScorePlugin,
                                public BindPlugin {
  public:
-  // From DynamicResourcesArgs: bindingTimeout, 10 minutes when there is none. filterTimeout means
-  // nothing: the search has limits of its own.
+  // Returns DynamicResourcesArgs.bindingTimeout (default 10 minutes). filterTimeout is ignored,
+  // because the search has its own limits.
   static Result<Duration> wait_timeout(const api::Value& args);
 
   explicit DynamicResources(Devices& devices) : devices_(devices) {}
@@ -35,7 +35,7 @@ class DynamicResources final : public GatePlugin,
   void finished(const PodInfo&, const std::string& node, bool bound) override;
 
  private:
-  // What was found for a pod, by node.
+  // The search results for a pod, by node.
   struct Search {
     std::string pod;  // its uid
     std::string problem;

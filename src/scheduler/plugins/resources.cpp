@@ -245,7 +245,7 @@ std::int64_t NodeResourcesBalancedAllocation::score(const CycleState&, const Pod
     after.add(r.of(node.requested) + wanted, capacity);
   }
   if (!asks) return 0;  // a best-effort pod cannot unbalance a node
-  // By how much the pod makes it better: 75 when nothing changes.
+  // Scores the improvement in balance that the pod causes; no change scores 75.
   return kMaxNodeScore / 2 + (kMaxNodeScore / 2 + after.score() - before.score()) / 2;
 }
 

@@ -20,7 +20,7 @@ struct Counted {
         pods(snapshot, constraint.topology_key),
         eligible(snapshot.nodes().size()) {}
 
-  // Where there are too few domains, those that are missing would be empty ones.
+  // With fewer than minDomains domains, the missing ones count as empty.
   std::int64_t minimum() const {
     return levels.empty() || domains < constraint.min_domains ? 0 : levels.begin()->first;
   }

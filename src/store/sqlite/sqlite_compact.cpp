@@ -16,10 +16,10 @@ constexpr std::size_t kRoundBytes = 4U << 20U;
 constexpr std::size_t kStepRows = 48;
 constexpr std::size_t kMaxStepRows = 4096;
 constexpr std::size_t kStepBytes = 512U << 10U;
-constexpr std::int64_t kTrimBlocks = 2;  // a step drops at most so many, and makes one
+constexpr std::int64_t kTrimBlocks = 2;  // maximum blocks dropped per step
 // A bound of some kilobytes would never let a large state be read.
 constexpr std::int64_t kMinHeld = 256 << 20;
-// Dropped on request only when it gives back so much.
+// A requested drop is done only if it frees at least this many bytes.
 constexpr std::int64_t kDropThreshold = 256 << 10;
 // Free pages are given back when they are many: they would be used again soon enough otherwise.
 constexpr std::int64_t kFreePages = 1024;

@@ -66,7 +66,8 @@ class SqliteFile final : private Connection {
   // Superseded versions should be moved or dropped: there are enough to be worth the writing.
   bool step_due(WallTime now) const noexcept;
   // One bounded step of that, on disk with the next append.
-  enum class Left { nothing, space, versions };  // to be given back; to be moved or dropped
+  // Remaining work: free space; move or drop versions.
+  enum class Left { nothing, space, versions };
   Result<Left> step(WallTime now);
 
   int wal_pages() const noexcept { return wal_pages_; }
@@ -90,7 +91,7 @@ class SqliteFile final : private Connection {
     Revision on_disk = 0;  // the key's version on disk; 0: none
     bool touched = false;  // superseded another one since the last flush
   };
-  // What a transaction does to `held_` once it succeeds; empty: no longer held.
+  // A transaction's changes to `held_`, applied when it commits. An empty value removes the key.
   using HeldChanges = std::unordered_map<std::string_view, std::optional<Held>>;
   struct Row {
     const Record* record;

@@ -20,7 +20,7 @@ spec:
     image: {tag: one}
 """
 
-# What an image for HelmCharts is given: its arguments, its environment and the values.
+# Prints the arguments, environment and values that a HelmChart job receives.
 TELL = 'echo "args $0 $@"; echo "chart $CHART in $TARGET_NAMESPACE"; cat /config/*.yaml'
 
 

@@ -58,7 +58,7 @@ class Installation:
     def run(self):
         if self.values is None:
             self.cluster.kubectl("apply", "--server-side", "-f", self.path)
-            self.cluster.kubectl("diff", "--server-side", "-f", self.path)  # what was applied is what there is
+            self.cluster.kubectl("diff", "--server-side", "-f", self.path)  # live objects match the manifest
         else:
             self.helm("install", self.name, self.path, "--create-namespace", "--set", self.values)
         definitions = self.cluster.json("get", "crds")["items"]
@@ -70,7 +70,7 @@ class Installation:
         self.remove()
 
     def remove(self):
-        # Nobody answers its webhooks here, and some must be asked before anything may go.
+        # The add-on's webhooks have no backend here, and some of them would block deletions.
         self.cluster.kubectl("delete", "validatingwebhookconfigurations,mutatingwebhookconfigurations", "--all")
         if self.values is None:
             self.cluster.kubectl("delete", "--ignore-not-found", "-f", self.path, "--timeout=60s")

@@ -18,7 +18,7 @@ def main():
         harness.skip("needs Go, to fetch k8s.io/api with")
     if not TESTS.exists():
         harness.skip(f"needs {TESTS}")
-    # The version that the clients in Go use: what `go mod download` tells does not need their Go to be new enough.
+    # Uses the version that the Go clients require. `go mod download` works with an older Go too.
     required = (harness.ROOT / "tests" / "e2e" / "apimachinery" / "clients" / "go" / "go.mod").read_text().split("k8s.io/api ")[1].split()[0]
     done = subprocess.run(["go", "mod", "download", "-json", f"k8s.io/api@{required}"], capture_output=True, text=True, cwd="/",
                           env=dict(os.environ, GOTOOLCHAIN="local"))

@@ -131,7 +131,7 @@ def two_families():
     check("10.43.0.1" in ranges, ranges)
 
 
-# What a job's steps say in GitHub's and in GitLab's files.
+# Matches the commands of job steps in GitHub Actions and GitLab CI files.
 STEP = re.compile(r"^( *)(?:- )?run: (?:\|\n((?:\1  .*\n)+)|(.*)\n)|^  - (.*)\n", re.M)
 
 

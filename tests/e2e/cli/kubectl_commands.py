@@ -15,7 +15,7 @@ import harness
 from harness import Cluster, check, wait_for
 
 RELEASES = ("1.30", "1.36")
-# What speaks with nobody, or only with files of its own.
+# Commands that do not contact the API server.
 LOCAL = {"completion", "plugin", "kuberc"}
 FILES = {
     "editor": "#!/bin/sh\nsed -i -E 's/^(  a:).*/\\1 \"3\"/' $1\n",

@@ -51,8 +51,8 @@ spec:
 """ for kind, name in (("DaemonSet", "each"), ("StatefulSet", "row")))
 BOAT = "apiVersion: example.com/v1\nkind: Boat\nmetadata: {name: ark}\nspec: {crew: 8}\n"
 
-# What is described has one key: older kubectls show several in any order.
-# One a line, in order: what one does, the next ones see. A line "stdin:NAME" goes before a command that reads it.
+# Described objects have one key, because older kubectl versions print keys in random order. Commands run in order,
+# one per line, and share state. A line "stdin:NAME" sets the next command's input.
 COMMANDS = r"""
 get deployments
 get deploy web -o wide
@@ -197,7 +197,7 @@ get deploy
 frobnicate
 """
 
-# What is not the same on purpose, and why.
+# Intended differences, with their reasons.
 DIFFERENT = {
     "get cm settings -o nonsense": "skiff has fewer formats, and names those",
     "create deployment d --image=a --image=b/c:2 --dry-run=client -o json": "the same members, in another order",
@@ -216,7 +216,7 @@ def normal(text, namespace):
     text = re.sub(r"/tmp/(LIVE|MERGED)-\w+", r"\1", text)
     text = re.sub(r"\b(\d+m)?\d+s\b", "AGE", text)
     text = re.sub(r"10\.43\.\d+\.\d+", "IP", text)
-    # What is said of a rollout on its way depends on when one looks.
+    # Rollout progress messages depend on timing.
     text = re.sub(r"(Waiting for [^\n]*\n)+", "", text)
     text = re.sub(r" +", " ", text)  # columns are as wide as the ages in them
     if harness.KUBECTL < "1.34":  # older ones print an empty member, and do not say what they delete from

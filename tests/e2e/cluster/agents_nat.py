@@ -58,7 +58,7 @@ def nodes_join():
     a.start()
     token = testbed.command("token", "create", "--agent").stdout.strip()
     for agent in (b, c):
-        # The first of the addresses is nobody's.
+        # The first address is unreachable.
         agent.begin("--server", f"https://10.77.0.99:6443,https://{a.ip}:6443", "--token", token)
     wait_for("three nodes", all_ready, 60)
     archive = testbed.directory / "busybox.tar"

@@ -103,7 +103,7 @@ def others_join():
     table = testbed.command("status").stdout
     check(table.count("voter") == 2 and "leader" in table, table)
     b.stop()
-    b.start()  # knows who it is
+    b.start()  # uses its stored identity
     b.stop()
     b.start("--server", f"https://{a.ip}:6443", "--token", token)  # a unit file says so for ever
     testbed.whole()
@@ -323,7 +323,7 @@ def cluster_reset_on_the_last_server():
     write(a, "after-reset")
     check([s["name"] for s in testbed.status()["servers"]] == ["a"], "others are still there")
     nothing_lost()
-    b.begin()  # comes back with what it had: must change nothing
+    b.begin()  # rejoins with stale data, which must have no effect
     time.sleep(3)
     write(a, "after-return")
     check([s["name"] for s in testbed.status()["servers"]] == ["a"], "an old server came in")

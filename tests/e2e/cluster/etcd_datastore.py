@@ -24,7 +24,7 @@ harness.enter_namespace()
 MAPS = "/api/v1/namespaces/default/configmaps"
 WEB = str(harness.ROOT / "configs" / "examples" / "web.yaml")
 WORK = pathlib.Path(tempfile.mkdtemp(prefix="skiff-etcd-"))
-TAKE_OVER = 15.0  # what docs/guides/external-etcd.md promises: another leads
+TAKE_OVER = 15.0  # failover time stated in docs/guides/external-etcd.md
 HANGS = 15.0  # a silent etcd is noticed
 
 
@@ -406,7 +406,7 @@ def compaction_ends_watches_and_nothing_else():
     watch = Watch(b, old)
     wait_for("the watch", lambda: watch.link and watch.link.sock, 5)
     time.sleep(0.3)
-    # b is away while etcd forgets: its watch of etcd breaks, and what it missed is gone.
+    # etcd compacts while b is stopped, so b's watch fails and the missed events are unavailable.
     b.process.send_signal(signal.SIGSTOP)
     try:
         etcd.kill()

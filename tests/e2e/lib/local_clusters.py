@@ -26,7 +26,7 @@ class LocalCluster:
         self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-home-"))
         self.uid = uid
         self.env = {"HOME": str(self.home), "XDG_DATA_HOME": str(self.home / "data"), "PATH": os.environ["PATH"]}
-        if uid == 0:  # whoever runs this may have clusters of their own
+        if uid == 0:  # the user may have other local clusters
             self.env["SKIFF_CLUSTERS"] = str(self.home / "data/skiff/clusters")
         self.skiff = self.home / "skiff"  # users may not read the checkout
         shutil.copy(os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"), self.skiff)

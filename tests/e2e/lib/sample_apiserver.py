@@ -114,7 +114,7 @@ class SampleApiServer:
                             line = json.dumps(event).encode() + b"\n"
                             self.wfile.write(b"%x\r\n%s\r\n" % (len(line), line))
                     self.wfile.write(b"0\r\n\r\n")
-                except OSError:  # whoever watched has gone
+                except OSError:  # the watch client disconnected
                     self.close_connection = True
 
             def echo(self):

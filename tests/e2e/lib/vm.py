@@ -15,7 +15,7 @@ import tempfile
 import harness
 
 KERNEL = harness.ROOT / "build" / "tools" / "kernel"
-FIRST_MODULES = ["virtio_pci", "9pnet_virtio", "9p", "overlay"]  # what it takes to reach the others
+FIRST_MODULES = ["virtio_pci", "9pnet_virtio", "9p", "overlay"]  # needed to load the other modules
 
 INIT = """#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done

@@ -11,7 +11,7 @@ from harness import check, wait_for
 from node_network import EXTERNAL, NODE, Node, service, sh
 
 harness.fetch_kubectl()
-harness.enter_namespace()  # of mounts too
+harness.enter_namespace()  # also a mount namespace
 scratch = tempfile.mkdtemp(prefix="skiff-firewalls-")
 sh(f"mount -t tmpfs tmpfs {scratch} && mkdir {scratch}/upper {scratch}/work && mount -t tmpfs tmpfs /run && mkdir /run/dbus /run/lock"
    f" && mount -t overlay overlay -o lowerdir=/etc,upperdir={scratch}/upper,workdir={scratch}/work /etc && umount -l {scratch} && rmdir {scratch}")

@@ -18,7 +18,7 @@ from node_network import EXTERNAL, NODE, Node, sh
 from s3_server import S3
 
 harness.fetch_kubectl()
-harness.enter_namespace()  # of mounts too
+harness.enter_namespace()  # also a mount namespace
 scratch = tempfile.TemporaryDirectory(prefix="skiff-proxy-")
 home = pathlib.Path(scratch.name)
 PROXY = f"http://ali:open%2Dsesame@{EXTERNAL}:3128"

@@ -18,7 +18,7 @@ testbed = TestCluster(agents="b", behind_nat="c", flags=["--cluster-cidr", "10.4
 a, b, c = (testbed.servers[name] for name in "abc")
 SECRET = "for-your-eyes-only"
 JOIN = ["--server", f"https://{a.ip}:6443"]
-pods = {}  # by node: its pod's addresses, as they stand in URLs
+pods = {}  # each node's pod addresses, in URL form
 
 
 def reaches(node, other):

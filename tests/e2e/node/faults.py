@@ -72,7 +72,7 @@ def start():
     archive = cluster.data / "busybox.tar"
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
     cluster.image("import", str(archive))
-    # The cluster's own first pod makes what stays: the bridge, the directories.
+    # The first pod creates the persistent host resources: the bridge and the directories.
     apply(pod("first", "true", "Never"))
     cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/first", "--timeout=60s")
     cluster.kubectl("delete", "pod", "first")
@@ -114,7 +114,7 @@ def a_server_is_killed_while_pods_come_and_go():
     cluster.kill()  # some are being made
     cluster.start()
     cluster.kubectl("wait", "--for=condition=Ready", *[f"pod/p{i}" for i in range(4)], "--timeout=60s")
-    os.kill(shim_of("p0")[1], signal.SIGKILL)  # ends while nobody looks
+    os.kill(shim_of("p0")[1], signal.SIGKILL)  # exits while the server is down
     cluster.kubectl("delete", "pod", "p1", "--wait=false")
     cluster.kill()  # one is being ended
     check(any(children_of(s) for s in cluster.shims()), "pods do not run without a server")

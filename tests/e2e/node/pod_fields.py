@@ -36,7 +36,7 @@ def status_of(word):
     return f"grep {word} /proc/self/status"
 
 
-# What it is called, the pod's spec, and what its main container's log has to match, line by line (or as one text).
+# Test name, pod spec, and patterns for the main container's log, per line or for the whole text.
 SEEN_INSIDE = [
     ("command, args and expansion", pod({"name": "main", "image": IMAGE, "command": ["echo", "$(A)"],
                                          "args": ["$(B)", "$$(A)", "$(NONE)"],
@@ -155,7 +155,7 @@ def reason(p):
 
 ON_42 = [{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}]
 MESSAGE = {"terminationMessagePath": "/tmp/said"}
-# What it is called, the pod's spec, and what its status comes to.
+# Test name, pod spec and expected status.
 SEEN_IN_STATUS = [
     ("probes by tcp and http", pod(sh("httpd -f -p 8000 -h /www", startupProbe={
         "tcpSocket": {"port": 8000}, "periodSeconds": 1, "initialDelaySeconds": 1}, readinessProbe={
@@ -215,7 +215,7 @@ if ONLY:
     SEEN_IN_STATUS = [row for row in SEEN_IN_STATUS if any(word in row[0] for word in ONLY)]
 
 
-# Says that the machine is being shut down, once it is told to.
+# A fake systemctl that reports a system shutdown on demand.
 SYSTEMCTL = """#!/bin/sh
 test -e "$0.down" && echo stopping || echo running
 """

@@ -12,7 +12,7 @@ from harness import check, wait_for
 from machines import SKIFF, systemctl
 
 harness.fetch_kubectl()
-harness.enter_namespace()  # of mounts too
+harness.enter_namespace()  # also a mount namespace
 
 home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-install-"))
 data = home / "data"

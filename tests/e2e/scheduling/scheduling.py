@@ -132,7 +132,7 @@ def an_extender_affects_placement():
     run("licensed", resources="{requests: {example.com/licence: 1}, limits: {example.com/licence: 1}}")
     wait_for("the reason", lambda: "no licence is left" in complaint_of("licensed"))
     Licences.left = 1
-    # Nothing in the cluster says that a licence has come: the next change does.
+    # The new licence causes no cluster event, so a pod update triggers the retry.
     cluster.kubectl("label", "pod", "licensed", "try=again")
     wait_for("the licensed pod's node", lambda: node_of("licensed"))
 

@@ -11,7 +11,7 @@
 
 namespace skiff::sim {
 
-// What the storage system knows about a disk.
+// The storage backend's state of a disk.
 struct Disk {
   std::string node;  // to which it is attached, or ""
   bool staged = false;

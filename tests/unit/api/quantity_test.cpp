@@ -11,7 +11,7 @@ TEST_CASE("quantities take their canonical form") {
   struct Row {
     std::string_view in;
     std::string_view canonical;
-    std::string_view kept = "";  // what a document keeps, where it differs
+    std::string_view kept = "";  // stored form, if different
   };
   const Row rows[] = {
       {"0", "0"},

@@ -87,7 +87,7 @@ class Clients {
 
 using Story = Task<void> (*)(Client* client, std::string* notified);
 
-// What `story` tells in process; over HTTP it must be the same, word for word.
+// Runs `story` in process and over HTTP, and checks that both transcripts are identical.
 std::string told_by_both(const registry::User& user, Story prepare, Story story) {
   std::string notified[2];
   for (int i = 0; i < 2; ++i) {

@@ -112,7 +112,7 @@ class Cluster {
   store::Store& store() { return *store_; }
 
  private:
-  // One handler, or time moves to whoever sleeps first.
+  // Runs one handler, or advances time to the next timer.
   void step() {
     io_.restart();
     if (io_.poll_one() == 0) clock_.advance_to_next();

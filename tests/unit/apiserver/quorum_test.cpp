@@ -118,7 +118,7 @@ TEST_CASE("reads continue without a quorum, with a warning") {
     CHECK(response.status == 200);
     CHECK(response.headers.get("Warning").starts_with("299 - \"this response may be stale"));
   }
-  // Who asked for any state at all gets it without a word, and without being made to wait.
+  // A request that accepts any revision is served at once, without a warning.
   l.store.barriers = 0;
   CHECK_FALSE(l.send_request("GET", kMaps, "resourceVersion=0").headers.has("Warning"));
   CHECK(l.store.barriers == 0);

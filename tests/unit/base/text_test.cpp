@@ -53,7 +53,7 @@ TEST_CASE("base64 round trip") {
   }
 }
 
-// What Go's encoding/base64 says of the same texts.
+// The expected results come from Go's encoding/base64.
 TEST_CASE("base64 is refused where Go refuses it") {
   for (const std::string_view good : {"Zm\n9v\r\n", "\nZg=\n=\n", "Zh=="}) {
     INFO(good);

@@ -15,7 +15,7 @@ using client::WatchEvent;
 
 namespace {
 
-// Notes what was asked and answers what the test has laid out.
+// Records requests and returns canned responses.
 class Canned final : public http::Handler {
  public:
   struct Response {

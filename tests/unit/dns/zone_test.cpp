@@ -145,7 +145,7 @@ TEST_CASE("cluster DNS names") {
       // Pods by their address
       {"10-42-3-4.shop.pod.cluster.local", type::a, "10.42.3.4"},
       {"192-0-2-1.shop.pod.cluster.local", type::a, "no such name"},
-      // What has names below it exists itself.
+      // A name that has children exists (an empty non-terminal).
       {"svc.cluster.local", type::a, ""},
       {"shop.svc.cluster.local", type::a, ""},
       {"elsewhere.svc.cluster.local", type::a, "no such name"},

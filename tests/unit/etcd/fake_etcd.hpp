@@ -73,7 +73,7 @@ class FakeEtcd final : public http::Handler {
   store::Revision revision_ = 1;
   store::Revision compacted_ = 0;
   std::int64_t leases_ = 0;
-  int generation_ = 0;  // of watches: those of an older one end
+  int generation_ = 0;  // watches of an older generation end
   Signal changed_;
 };
 

@@ -1,4 +1,4 @@
-// What history shows and what undo writes, as tables.
+// Table-driven tests of the output of history and the writes of undo.
 #include <catch2/catch_test_macros.hpp>
 
 #include "diff.hpp"

@@ -87,7 +87,7 @@ TEST_CASE("ConfigMap and Secret volumes are updated atomically") {
   CHECK(fs::status(d.path / "v/dir/b").permissions() == fs::perms(0600));
   const fs::path first = fs::read_symlink(d.path / "v/..data");
 
-  // Nothing new: nothing is written.
+  // Unchanged content is not rewritten.
   REQUIRE(write_atomically(root, VolumeFiles{{"a", {"1", 0644}}, {"dir/b", {"2", 0600}}}, -1)
               .has_value());
   CHECK(fs::read_symlink(d.path / "v/..data") == first);

@@ -16,7 +16,7 @@ class FakeSystem final : public System {
   std::map<std::string, std::string> files;
   std::set<std::string> directories;
   std::vector<std::string> calls;                        // "write PATH VALUE", "mkdir PATH", ...
-  std::map<std::string, std::vector<int>> write_errors;  // of a path: what its next writes return
+  std::map<std::string, std::vector<int>> write_errors;  // per path, the results of its next writes
   // Files that appear in every new directory, as in a cgroup file system.
   std::vector<std::pair<std::string, std::string>> new_directory_files;
 

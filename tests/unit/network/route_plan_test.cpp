@@ -158,7 +158,7 @@ TEST_CASE("routes follow the nodes") {
        "-10.42.1.0/24>192.0.2.2%3 +10.42.1.0/24>192.0.2.2%2 "},
       // Gone.
       {"", {route(to, "192.0.2.2", 2, kRouteProtocol)}, "-10.42.1.0/24>192.0.2.2%2 "},
-      // Others' routes are theirs.
+      // Routes that skiff did not create are left alone.
       {"", {route(to, "192.0.2.2", 2, 0), route("10.42.2.0/24", "192.0.2.2", 2, 2)}, ""},
       {"a=10.42.1.0/24@192.0.2.2", {route(to, "192.0.2.9", 2, 0)}, ""},
       {"a=10.42.1.0/24@192.0.2.2",

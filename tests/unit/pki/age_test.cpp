@@ -12,7 +12,7 @@
 namespace skiff::pki {
 namespace {
 
-constexpr int kLight = 4;  // of a passphrase that nobody guesses at
+constexpr int kLight = 4;  // low scrypt work factor, for speed
 
 std::string encrypt(std::string_view text, std::size_t step = 10'000) {
   SeededRandom random(7);

@@ -335,13 +335,13 @@ struct Cluster {
     Node& node = nodes[id];
     if (!node.log) return;
     auto after = std::make_shared<Disk>(*node.disk);
-    std::swap(*node.disk, *after);  // the running server writes to what nobody reads again
+    std::swap(*node.disk, *after);  // the old process writes to a discarded copy
     const auto before = wires.cut;
     wires.isolate(id, ids());
     wires.receivers.erase(id);
     auto dead = node.disk;
     node.disk = std::make_shared<Disk>(*after);
-    if (power_cuts) {  // of what the inner log was not asked to sync, only a beginning remains
+    if (power_cuts) {  // only a prefix of the inner log's unsynced data survives
       const std::size_t kept = node.disk->records.size() - node.disk->synced;
       node.disk->records.resize(node.disk->synced + loop.random.below(kept + 1));
     }

@@ -235,7 +235,7 @@ TEST_CASE("three stores over SQLite, TLS and files", "[raft][http][stores]") {
     INFO((verdicts.front() ? "" : verdicts.front().error().message));
     REQUIRE(verdicts.front().has_value());
   };
-  // What a single server had reaches those that join.
+  // Data written to a single server is replicated to those that join.
   for (int i = 0; i < 50; ++i) put(0, "before" + std::to_string(i), "1");
   for (Id id = 2; id <= 3; ++id) {
     Peer& next = f.start(id, Start::join, true);

@@ -26,7 +26,7 @@ bool asserts(F breaks) {
   const pid_t child = ::fork();
   if (child == 0) {
     ::close(2);
-    std::signal(SIGABRT, SIG_DFL);  // not the tests' own report
+    std::signal(SIGABRT, SIG_DFL);  // disables Catch2's signal handler
     breaks();
     ::_exit(0);
   }
@@ -201,13 +201,13 @@ TEST_CASE_METHOD(Parts, "nothing later is applied before an append has gone on")
   const auto mark_submitted = start(appends.all_submitted());
   CHECK((*first && *mark_submitted && one));
   appends.fail(6, {Code::unavailable, "another leads"});
-  CHECK(appends.failing());  // told, not yet running
+  CHECK(appends.failing());  // notified, but not yet resumed
   loop.run();
   CHECK((*third && !three && !appends.failing()));
   CHECK_FALSE(*second);
   CHECK(appends.bytes() == 100);
 
-  // Who is cancelled is not told: its entry is applied like another server's.
+  // A cancelled caller gets no result; its entry is applied like another server's.
   tasks.group.cancel();
   loop.run();
   CHECK_FALSE(appends.waiting_for(5));
@@ -240,7 +240,7 @@ TEST_CASE_METHOD(Parts, "an answer reaches who asked, once") {
   CHECK(seen.first_time(2, 5));
   CHECK_FALSE(seen.first_time(1, 5));
   for (std::uint64_t i = 0; i < SeenRequests::kRemembered; ++i) seen.first_time(3, i);
-  CHECK(seen.first_time(1, 5));  // so long ago that it is forgotten
+  CHECK(seen.first_time(1, 5));  // too old to be in the window
 }
 
 TEST_CASE_METHOD(Parts, "a read waits for a round that began after it") {

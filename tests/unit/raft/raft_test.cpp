@@ -208,7 +208,7 @@ TEST_CASE("entries discarded before they were acknowledged leave no gap", "[raft
   c.make(3);
   REQUIRE(write_one(c, 0).has_value());
   c.loop.run(100ms);
-  c.wires.cut = {{3, 1}};  // what it answers is lost
+  c.wires.cut = {{3, 1}};  // its replies are dropped
   const Index notified = c.nodes[1].log->status().last;
   SECTION("with more to come") {
     for (int i = 0; i < 60; ++i) REQUIRE(write_one(c, i).has_value());

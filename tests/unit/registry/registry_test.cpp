@@ -21,7 +21,7 @@ client::Write write(client::Write::Type type, client::Ref ref, Value object = {}
   return w;
 }
 
-// Events a watch has told so far, as "ADDED a", one a line.
+// Collects the events of a watch, one per line: "ADDED a".
 class Listener {
  public:
   Listener(Fixture& f, client::Ref ref, client::ListOptions options)
@@ -206,7 +206,7 @@ TEST_CASE("a watch list ends its initial events with a bookmark") {
   CHECK(mark->annotations()["k8s.io/initial-events-end"].as_string() == "true");
   CHECK(mark->resource_version() == std::to_string(f.store->revision()));
   CHECK((*watcher)->bookmark() == nullptr);
-  // Something else happened: worth a bookmark.
+  // An unrelated write advances the revision, which causes a bookmark.
   f.create(kNamespaces, R"({"metadata":{"name":"n"}})").value();
   f.settle();
   const auto later = (*watcher)->bookmark();

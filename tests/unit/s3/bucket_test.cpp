@@ -62,7 +62,7 @@ class FakeS3 final : public http::Handler {
   std::string refuse_body;
   std::string list_response;  // instead of what there is
   std::string complete_response;
-  int breaks = 0;  // so many downloads break off half way
+  int breaks = 0;  // downloads that are cut off halfway
 
  private:
   // Two objects a page.

@@ -34,7 +34,7 @@ std::string names(const std::vector<PluginUse>& uses) {
   return out;
 }
 
-// Of two nodes, one empty and one half full: where the first profile puts a pod.
+// Returns the node that the first profile chooses, of one empty and one half-full node.
 std::string choice(const std::string& rest) {
   const Profile profile = parse(rest).value().profiles.front();
   const Framework framework = Framework::make(profile, nullptr, {}).value();

@@ -35,7 +35,7 @@ const ObjectPtr& any_class() {
   return all;
 }
 
-// A world with few devices of few sorts, some of them taken, and claims that want some.
+// A small random set of devices, some already allocated, and claims that request them.
 struct World {
   Inventory inventory;
   AllocatedDevices allocated;

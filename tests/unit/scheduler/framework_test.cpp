@@ -25,7 +25,7 @@ struct Cluster {
     snapshot.set_pod(std::move(p));
     return *this;
   }
-  // Where the pod goes, or why it goes nowhere.
+  // Returns the chosen node, or the reason why the pod is unschedulable.
   std::string place(const PodInfoPtr& p, std::uint64_t tie_breaker = 0) const {
     const Placement placement = framework.place(*p, snapshot, tie_breaker);
     return placement.node != nullptr ? placement.node->name : placement.message;

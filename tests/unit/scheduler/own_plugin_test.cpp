@@ -39,7 +39,7 @@ class Colour final : public scheduler::FilterPlugin, public scheduler::ScorePlug
   std::string label_;
 };
 
-// Nobody is bound before two are there.
+// Delays binding until two pods are waiting.
 class Pairs final : public scheduler::BindPlugin {
  public:
   Pairs(Env env, int* undone) : both_(env.executor), undone_(undone) {}
@@ -61,7 +61,7 @@ class Pairs final : public scheduler::BindPlugin {
   int* undone_;
 };
 
-// The last in the alphabet goes first, and whoever is left over is promised a node to come.
+// Sorts pods in reverse alphabetical order, and nominates a future node for unschedulable pods.
 class Usher final : public scheduler::QueueSortPlugin, public scheduler::PostFilterPlugin {
  public:
   std::string_view name() const override { return "Usher"; }

@@ -85,7 +85,7 @@ TEST_CASE("an unschedulable pod is reported once and bound when a node is added"
   CHECK(message == "no nodes available to schedule pods");
   const auto writes = f.api.writes;
   f.loop.run(1h);
-  CHECK(f.api.writes == writes);  // nothing changed: nothing is tried, nothing is written
+  CHECK(f.api.writes == writes);  // without changes there are no retries or writes
 
   f.add_node("n1");
   f.loop.run(1ms);

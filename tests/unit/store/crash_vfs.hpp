@@ -150,7 +150,7 @@ class CrashVfs {
     h.file->unsynced.push_back({static_cast<std::size_t>(size), "", true});
     return SQLITE_OK;
   }
-  // One that fails lets go of what it could not write: the next will not try again.
+  // A failed sync discards the unwritten data, so the next sync does not retry it.
   static int sync(sqlite3_file* f, int) {
     Handle& h = handle(f);
     const int code = h.vfs->count(SQLITE_IOERR_FSYNC);

@@ -18,7 +18,7 @@ class FakeLog final : public Log {
  public:
   struct Control {
     explicit Control(Executor executor) : released(std::move(executor)) {}
-    std::optional<Error> failure;  // what appends end with
+    std::optional<Error> failure;  // error returned by appends
     bool held = false;             // appends wait
     Signal released;
     std::vector<std::size_t> appends;  // how many records each had

@@ -11,7 +11,7 @@ namespace skiff::store::testing {
 
 class SharedLog;
 
-// What the servers agree on.
+// The replicated state.
 struct SharedState {
   explicit SharedState(Executor executor) : released(std::move(executor)) {}
 
@@ -22,7 +22,7 @@ struct SharedState {
   std::map<int, SharedLog*> servers;
 
   bool held = false;                // appends wait
-  std::optional<std::string> lost;  // what waiting appends end with; their records stay in limbo
+  std::optional<std::string> lost;  // error for pending appends, whose outcome stays undecided
   std::vector<Record> limbo;
   Signal released;
   int reads = 0;  // history() and state() asked
@@ -41,7 +41,7 @@ struct SharedState {
     return state;
   }
   Revision newest() const { return records.empty() ? 0 : records.back().item->modified; }
-  // Appended by `by` (0: by nobody who is waiting); everybody else hears of it.
+  // Commits records appended by server `by` (0: no waiting server) and delivers them to the others.
   void commit(std::vector<Record> more, int by);
 };
 

@@ -61,8 +61,8 @@ class Workload {
     file_.reset();
   }
 
-  // What is there now against what was acknowledged, with or without the one append of which
-  // nobody knows.
+  // Compares the recovered state with the acknowledged writes, with or without the one append whose
+  // outcome is unknown.
   void check() {
     INFO(error_);
     State durable;

@@ -91,7 +91,7 @@ TEST_CASE("history beyond the limit is not loaded into memory") {
   machine.loop.settle();
   CHECK(far->poll().error().code == Code::expired);
   CHECK(machine.store->window() == machine.store->revision());
-  // From nearer it goes.
+  // A more recent revision is still available.
   const Revision near = machine.store->revision() - 100;
   auto watch = std::move(*machine.store->watch({.range = Range::prefix("/"), .after = near}));
   machine.loop.settle();

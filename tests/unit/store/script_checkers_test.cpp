@@ -67,7 +67,7 @@ TEST_CASE("the linearizability checker on hand-written histories") {
   CHECK(check({known(Kind::cas, 1, 5, 7, 0), known(Kind::cas, 2, 6, 8, 0)}) == Verdict::no);
   CHECK(check({known(Kind::cas, 1, 5, 7, 0), known(Kind::fail, 2, 6, 0, 0)}) == Verdict::yes);
   CHECK(check({known(Kind::fail, 1, 2, 0, 0), known(Kind::cas, 3, 5, 7, 0)}) == Verdict::no);
-  // What is not known may have happened late, or never; not before it was asked for.
+  // A write with an unknown outcome may take effect late or never, but not before it began.
   CHECK(check({unknown(Kind::write, 1, 5), known(Kind::read, 20, 21, 0),
                known(Kind::read, 30, 31, 5)}) == Verdict::yes);
   CHECK(check({unknown(Kind::write, 1, 5), known(Kind::read, 20, 21, 0)}) == Verdict::yes);

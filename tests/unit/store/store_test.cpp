@@ -168,7 +168,7 @@ TEST_CASE("prefix ranges end where the prefix ends") {
 
 namespace {
 
-// What the store should say, kept the slow way.
+// A simple reference model of the store.
 struct Model {
   struct Version {
     std::string value;
@@ -218,7 +218,7 @@ struct Replica {
   }
 };
 
-// What a successful Op does to the model.
+// Applies a successful Op to the model.
 void apply(Model& model, const Op& op, const Item& item) {
   Model::State state = model.find(item.modified);
   const auto it = state.find(op.key);

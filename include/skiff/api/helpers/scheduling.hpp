@@ -56,7 +56,7 @@ struct NodeAffinityTerms {
   std::int64_t weight_of(const Value& node_labels, const std::string& node_name) const;
 };
 
-// What a PodSpec says about nodes: nodeSelector and affinity.nodeAffinity.
+// A PodSpec's node constraints: nodeSelector and affinity.nodeAffinity.
 struct PodNodeAffinity {
   LabelSelector node_selector;
   NodeAffinityTerms terms;

@@ -110,7 +110,7 @@ FieldSet owned(const Managers& managers, std::string_view name, bool applies) {
   return {};
 }
 
-// Nobody owns what is not there.
+// Checks that every owned field exists.
 void check_owned_exists(const World& world) {
   FieldSet there = fields_of(world.live, kShape);
   add_parents(there, kShape);
@@ -137,8 +137,8 @@ void apply(World& world, std::string_view manager, const Value& config, bool for
   Value again = world.live;
   merge(again, config, kShape);
   CHECK(again == world.live);
-  // What others applied and nobody forced is as it was. (Fields that were merely updated go with
-  // the list item they are in, when all who have the item let it go.)
+  // Fields applied by other managers are unchanged unless forced. (Fields owned through Update are
+  // removed with their list item once no manager owns the item.)
   const Difference difference = compare(old, world.live, kShape);
   for (const Manager& m : before) {
     if (m.name == manager || !m.applies) continue;

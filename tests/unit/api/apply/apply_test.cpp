@@ -214,7 +214,7 @@ spec: {ports: [{port: 80, nodePort: 30080}, {port: 53, protocol: UDP, name: dns}
         R"([{"name":"web","protocol":"TCP","port":80,"targetPort":80,"nodePort":30080},)"
         R"({"name":"tls","protocol":"TCP","port":443,"targetPort":443},)"
         R"({"name":"dns","protocol":"UDP","port":53,"targetPort":53}])");
-  // What both have stays when one lets go, with what the other set in it.
+  // A shared item remains when one manager releases it, with the other manager's fields.
   f.must_apply("a", "spec: {externalIPs: [2.2.2.2]}");
   CHECK(to_json(f.live()["metadata"]["finalizers"]) == R"(["x/b","x/c"])");
   CHECK(to_json(f.live()["spec"]["externalIPs"]) == R"(["2.2.2.2"])");

@@ -10,7 +10,7 @@ namespace rules = api::pod_security;
 
 namespace {
 
-// What is wrong with a pod with this spec, e.g. under "restricted:v1.24".
+// Returns the violations of a pod with this spec, e.g. under "restricted:v1.24".
 std::string evaluate(std::string_view level, int minor, std::string_view spec,
                      std::string_view metadata = "{}") {
   rules::Policy policy{.minor = minor};

@@ -196,7 +196,7 @@ TEST_CASE("pods stuck in Terminating stop using compute quota but count as objec
   CHECK(text(tally.used()) == "count/pods=0 pods=0 ");
 }
 
-// Whatever happens in whatever order, the running total is what counting anew would give.
+// After any sequence of changes, the running total equals a recount.
 TEST_CASE("a running total never drifts") {
   SeededRandom random(7);
   const auto below = [&](std::uint8_t n) {

@@ -123,7 +123,7 @@ TEST_CASE("strategic merge: lists of objects") {
       {R"({"items":[{"name":"a","value":"1"},{"name":"b","value":"2"}]})",
        R"({"items":[{"name":"b","value":"3"}]})",
        R"({"items":[{"name":"a","value":"1"},{"name":"b","value":"3"}]})"},
-      // What is new comes first, unless an order is given.
+      // New items come first, unless an order is given.
       {R"({"items":[{"name":"a"}]})", R"({"items":[{"name":"b"}]})",
        R"({"items":[{"name":"b"},{"name":"a"}]})"},
       {R"({"items":[{"name":"a"},{"name":"b"},{"name":"c"}]})",

@@ -126,7 +126,7 @@ TEST_CASE("OIDC claims map to users") {
              "[{expression: \"user.username != '17'\", message: not him}]") == "oidc: not him");
   CHECK(user("claimMappings: {username: {claim: nothing, prefix: ''}}")
             .starts_with("oidc: claim nothing"));
-  // An address that nobody has verified is anybody's.
+  // An unverified email address does not identify a user.
   CHECK(user("claimMappings: {username: {expression: claims.email}}").starts_with("bad: "));
   CHECK(user("claimMappings: {username: {claim: sub}}").starts_with("bad: "));
   CHECK(user("claimMappings: {username: {claim: sub, prefix: '', expression: claims.sub}}")

@@ -8,7 +8,7 @@ namespace {
 
 using std::chrono::milliseconds;
 
-// What the last of `watches` is told when each sends once, all at `now`.
+// Each of `watches` sends once at `now`. Returns the delay given to the last one.
 Duration all_send(WatchThrottle& pace, std::vector<std::uint32_t>& slices, TimePoint now) {
   Duration pause{};
   for (std::uint32_t& slice : slices) pause = pace.sent(now, slice);
@@ -34,7 +34,7 @@ TEST_CASE("watch batching grows with the number of watchers") {
     std::vector<std::uint32_t> slices(row.watches);
     TimePoint now{std::chrono::seconds(5)};
     CHECK(all_send(pace, slices, now) == row.pause);
-    // Who sends again is not another watch.
+    // A watch that sends again is counted once.
     CHECK(all_send(pace, slices, now + milliseconds(30)) == row.pause);
   }
 }

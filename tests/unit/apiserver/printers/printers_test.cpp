@@ -1,4 +1,4 @@
-// What `kubectl get` shows, cell by cell.
+// Checks each cell of the tables that `kubectl get` prints.
 #include "printers/printers.hpp"
 
 #include <catch2/catch_test_macros.hpp>

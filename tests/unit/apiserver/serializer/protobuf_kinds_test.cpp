@@ -28,7 +28,7 @@ class Filler {
     if (open == 2) return out;
     ++open;
     for (const Field& f : type.fields) {
-      // Protobuf says neither of what lies inside an object; the envelope says them of the whole.
+      // Protobuf carries kind and apiVersion only in the envelope, not in nested objects.
       if (f.number == 0 && (f.name == "kind" || f.name == "apiVersion")) continue;
       out.set(f.name, field(f));
     }

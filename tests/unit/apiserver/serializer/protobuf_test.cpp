@@ -104,7 +104,7 @@ TEST_CASE("invalid protobuf is rejected") {
 TEST_CASE("every kind round-trips through protobuf") {
   std::mt19937 random(1);
   for (const api::Resource& r : api::resources()) {
-    // What a schema may be in place of a schema has its own test.
+    // The JSONSchemaProps union types of CRDs have their own test.
     if (!protobuf::is_spoken_of(r) || r.plural == "customresourcedefinitions") continue;
     for (int round = 0; round < 8; ++round) {
       std::vector<std::uint8_t> bytes(4000);

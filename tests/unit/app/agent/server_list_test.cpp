@@ -28,7 +28,7 @@ class NoBattery final : public Clock {
   TimePoint begin_ = real_.now();
 };
 
-// Says what every server of the cluster says to everybody.
+// Serves the unauthenticated responses that all servers of a cluster have in common.
 class Words final : public http::Handler {
  public:
   explicit Words(std::string ca) : ca_(std::move(ca)) {}

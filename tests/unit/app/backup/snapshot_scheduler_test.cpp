@@ -116,7 +116,7 @@ TEST_CASE("snapshots are saved on schedule and pruned afterwards") {
   b.failing = true;
   b.advance(1h);
   CHECK(b.kept().size() == 2);
-  CHECK(b.kept().front() == first);  // nothing goes before something new is there
+  CHECK(b.kept().front() == first);  // pruning waits for a new snapshot
   const auto report = b.run(snapshotter.report()).value();
   CHECK(report["error"].as_string() == "the disk is full");
   CHECK(report["items"].size() == 2);
@@ -210,7 +210,7 @@ TEST_CASE("a restored database continues above all known revisions") {
     CHECK((*found)->modified == r.item->modified);
   }
   CHECK(b.store->range(store::Range{})->items.size() == 3);
-  // Whoever knew the other history has to list again.
+  // Clients of the replaced history must relist.
   store::WatchOptions watch;
   watch.after = 1000;
   CHECK_FALSE(b.store->watch(watch).has_value());

@@ -98,7 +98,7 @@ TEST_CASE("keys are read from a command, with a timeout") {
   CHECK(output_of("printf 'a\\nb\\n'", 10s).value() == "a\nb\n");
   CHECK(output_of("echo no >&2; exit 3", 10s).error().message.ends_with(" failed"));
   CHECK(output_of("sleep 60", 50ms).error().message == "\"sleep 60\" timed out");
-  // What the shell started ends too: its end of this pipe closes.
+  // The shell's children exit too, which closes their end of this pipe.
   int ends[2];
   REQUIRE(::pipe(ends) == 0);
   const std::string holder = "sleep 60 3>&" + std::to_string(ends[1]) + "; true";

@@ -17,7 +17,7 @@ class World {
  public:
   World() : file_(directory_.path + "/pod-range") {}
 
-  // A server that starts; what it opens is told by opened().
+  // A starting server. opened() returns what it has opened.
   struct Start {
     explicit Start(World& w)
         : informers(w.loop.env, w.api),

@@ -70,7 +70,7 @@ struct World {
     }
   }
 
-  // What the controller does when it looks at the Deployment once.
+  // Runs one reconciliation of the Deployment.
   void step() {
     const Rollout before = view();
     if (scaling_event(before)) return scale(before, plan_proportional(before));

@@ -83,7 +83,7 @@ struct World {
   }
 };
 
-// What holds for every plan, whatever the state.
+// Checks the invariants that hold for every plan.
 void check(const World& w, const StatefulPlan& plan) {
   std::int64_t away = 0;
   for (std::int64_t i = w.start; i < w.start + w.replicas; ++i) away += w.healthy(i) ? 0 : 1;

@@ -96,7 +96,7 @@ TEST_CASE("HPA scaling policies limit the rate of change") {
   history.added.push_back({kNow, 4});
   CHECK(limit_scaling(ruled, 6, 50, history, kNow + 5s).replicas == 6);
   CHECK(limit_scaling(ruled, 6, 50, history, kNow + 16s).replicas == 12);
-  // Down only when nobody has asked for more in five minutes.
+  // Scales down only if no recommendation of the last five minutes was higher.
   CHECK(limit_scaling(ruled, 12, 1, history, kNow + 1min).replicas == 12);
   CHECK(limit_scaling(ruled, 12, 1, history, kNow + 10min).replicas == 2);
 
@@ -111,7 +111,7 @@ TEST_CASE("HPA scaling policies limit the rate of change") {
   CHECK(limit_scaling(slow, 10, 20, fresh, kNow).replicas == 10);
 }
 
-// Whatever is asked for: within the bounds, and never away from what is wanted.
+// The result is within the bounds and never moves away from the desired count.
 TEST_CASE("HPA limits never reverse the direction of scaling") {
   SeededRandom random(5);
   const auto below = [&](std::uint64_t n) { return static_cast<std::int64_t>(random.next() % n); };

@@ -75,7 +75,7 @@ TEST_CASE("pod CIDRs are allocated to nodes") {
       {"", 0, "0"},
       {"a", 0, "a=10.42.0.0/24 1"},
       {"b a c", 0, "b=10.42.0.0/24 a=10.42.1.0/24 c=10.42.2.0/24 3"},
-      // What is there stands, also of nodes that are younger.
+      // Existing allocations are kept, including those of newer nodes.
       {"a b=10.42.0.0/24", 0, "a=10.42.1.0/24 2"},
       {"a=10.42.1.0/24 b c", 0, "b=10.42.0.0/24 c=10.42.2.0/24 3"},
       // Larger and smaller ones count for all they touch; those elsewhere for nothing.
@@ -97,7 +97,7 @@ TEST_CASE("pod CIDRs are allocated to nodes") {
       {"-+10.42.0.7 a", 0, "a=10.42.1.0/24 2"},
       {"-+10.42.0.7 a b+10.42.0.7", 0, "b=10.42.0.0/24 a=10.42.1.0/24 2"},
       {"a=10.42.0.0/24 -+10.42.0.7 b", 0, "b=10.42.1.0/24 2"},
-      // Two with one range: told of the younger.
+      // Two nodes have the same CIDR: the conflict is reported on the newer one.
       {"a=10.42.0.0/24 b=10.42.0.0/24 c", 0, "c=10.42.1.0/24 b~a 2"},
   };
   for (const Row& row : rows) {

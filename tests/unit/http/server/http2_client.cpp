@@ -148,7 +148,7 @@ Task<void> Http2Client::send_raw(std::string bytes) {
 }
 
 Task<Result<void>> Http2Client::turn() {
-  // Whoever waits for this may give up in the middle: what is unsent stays.
+  // The caller may cancel at any point; unsent data stays buffered.
   for (;;) {
     while (stream_.write_now(unsent_) == IoStatus::would_block) co_await stream_.writable();
     unsent_ = Outgoing();

@@ -31,7 +31,7 @@ class Http2Client {
   // Announces a body and never sends it.
   std::int32_t query_halfway(std::string_view path);
   void reset(std::int32_t stream);
-  void consume(std::int32_t stream);  // what has come of the body: more may follow
+  void consume(std::int32_t stream);  // consumes the body received so far
   Reply& answer(std::int32_t stream) { return answers_[stream]; }
   nghttp2_session* session() noexcept { return session_; }
 

@@ -77,7 +77,7 @@ TEST_CASE("keep-alive, pipelining, HEAD, 100-continue and HTTP/1.0") {
                         "GET /hello HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n" + kGet);
     const std::string all = co_await piped.read_all();
     CHECK(piped.ended());
-    CHECK(handler.handled == 4);  // what follows "close" is not read
+    CHECK(handler.handled == 4);  // requests after "close" are not read
     CHECK(all.find("X-Method: POST") != std::string::npos);
     CHECK(all.ends_with("Connection: close\r\n\r\nhello\n"));
     const std::size_t head = all.find("abcHTTP/1.1 200 OK");

@@ -94,7 +94,7 @@ TEST_CASE("headers that decompress beyond the limit are rejected") {
 
 namespace {
 
-// Serves one SPDY connection: what comes on a stream goes back in capitals.
+// Serves one SPDY connection and echoes each stream in upper case.
 class Shouter final : public Handler {
  public:
   explicit Shouter(Env env) : env_(env) {}

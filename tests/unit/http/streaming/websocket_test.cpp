@@ -13,7 +13,7 @@ namespace ws = boost::beast::websocket;
 
 namespace {
 
-// Tells what it hears, one line an event, and repeats data on the next channel.
+// Logs one line per event, and echoes data on the next channel.
 class Parrot final : public Handler {
  public:
   Parrot(Env env, Subprotocol form) : env_(env), form_(form) {}

@@ -36,7 +36,7 @@ class Reviewer final : public client::Client {
     co_return api::Object::make(std::move(review));
   }
 
-  // Nothing else is asked.
+  // No other call is expected.
   Task<Result<api::ObjectPtr>> get(client::Ref) override { co_return other(); }
   Task<Result<client::List>> list(client::Ref, client::ListOptions) override { co_return other(); }
   Task<Result<std::unique_ptr<client::WatchStream>>> watch(client::Ref,

@@ -16,7 +16,7 @@ namespace {
 
 using Event = http::Channels::Event;
 
-// A client that says what `events` holds, and what it heard as one text.
+// A client that sends `events` and records everything that it receives.
 class Client final : public http::Channels {
  public:
   explicit Client(Executor executor) : events(std::move(executor), 100) {}

@@ -306,7 +306,7 @@ TEST_CASE("killing repeats until the cgroup is empty") {
 
 namespace {
 
-// Runs a device program as the kernel would: what it says to one request.
+// Interprets a device program as the kernel would, and returns its verdict for one request.
 bool allowed(const std::vector<std::uint64_t>& program, std::uint32_t type, std::uint32_t access,
              std::uint32_t major, std::uint32_t minor) {
   const std::uint32_t context[3] = {type | access << 16U, major, minor};

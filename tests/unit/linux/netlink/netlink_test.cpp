@@ -10,7 +10,7 @@ using namespace skiff::netlink;
 
 namespace {
 
-// Stands in for the kernel: keeps what it is sent, answers what it was told to.
+// A fake kernel socket that records requests and returns scripted replies.
 class FakeSocket final : public Socket {
  public:
   explicit FakeSocket(std::vector<Bytes>& sent) : sent_(sent) {}

@@ -20,7 +20,7 @@ struct Pair {
   BlockingPool blocking{0};
   Env env{io.get_executor(), &clock, &random, &metrics, &blocking};
   TaskGroup group{io.get_executor()};
-  TaskGroup first{io.get_executor()};  // what the first server does by itself
+  TaskGroup first{io.get_executor()};  // background tasks of the first server
   std::unique_ptr<store::Store> store;
   std::vector<std::unique_ptr<registry::Registry>> servers;
   std::vector<int> ports;
@@ -94,7 +94,7 @@ TEST_CASE("two servers never allocate the same node port") {
   CAPTURE(pair.rejections);
   CHECK(pair.rejections.size() == 1);
   CHECK(pair.ports.size() == 11);
-  // Keys stand for what is in use, and for nothing else: ten ports, and eleven addresses.
+  // There is exactly one key per allocation: ten ports and eleven addresses.
   const auto keys = pair.store->range(store::Range::prefix("/skiff/allocations/"));
   REQUIRE(keys.has_value());
   CHECK(keys->items.size() == 21);

@@ -81,7 +81,7 @@ TEST_CASE("configurations round-trip through files") {
   CHECK(c2.env == c.env);
   CHECK(c2.mounts[0].propagation == Propagation::bidirectional);
   CHECK(c2.log_max_bytes == c.log_max_bytes);
-  // What another version wrote, or nobody.
+  // Records from another version, and absent records.
   CHECK(sandbox_config(api::Value()).qos_class == "besteffort");
   CHECK(container_config(*api::parse_json(R"({"name": "x", "future": {"y": [1]}})")).name == "x");
 }

@@ -144,7 +144,7 @@ TEST_CASE("whiteouts take overlayfs's form") {
   CHECK(::getxattr((to.path / "b").c_str(), "trusted.overlay.opaque", value, sizeof value) == 1);
   CHECK(value[0] == 'y');
   CHECK(fs::exists(to.path / "b/kept"));
-  // Removed and made anew in one layer: what was below stays hidden.
+  // A directory removed and recreated in one layer hides the lower layers' content.
   CHECK(fs::is_directory(to.path / "c/back"));
   CHECK(::getxattr((to.path / "c/back").c_str(), "trusted.overlay.opaque", value, sizeof value) ==
         1);

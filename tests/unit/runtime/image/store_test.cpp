@@ -132,7 +132,7 @@ class FakeRegistry final : public http::Handler {
   bool tokens = false;
   bool damaged = false;  // the layer's bytes are not what the digest says
   bool redirects = false;
-  int broken_blobs = 0;  // so many first answers for the layer are 503
+  int broken_blobs = 0;  // initial layer requests that get 503
   std::map<std::string, int> requests;
   std::vector<std::string> ranges;
 
@@ -205,7 +205,7 @@ class FakeRegistry final : public http::Handler {
   http::Server server_;
 };
 
-// What another node answers: the packed layer, or rubbish of the same size.
+// A peer's response: the compressed layer, or garbage of the same size.
 class Lent final : public http::ResponseStream {
  public:
   Lent(int fd, std::uint64_t offset, bool honest) : status_(offset == 0 ? 200 : 206) {
@@ -405,7 +405,7 @@ TEST_CASE("pulling images") {
     CHECK(fs::exists(image->layers[0] + "/hello"));
     CHECK(fs::is_empty(dir.path / "ingest"));
     CHECK(world.run(store->resolve(image->digests[0]))->id == image->id);
-    // What is here is not fetched again.
+    // Cached content is not fetched again.
     REQUIRE(world.run(store->pull(ref)).has_value());
     CHECK(registry.ranges.size() == 1);
   }

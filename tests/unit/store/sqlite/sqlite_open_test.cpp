@@ -11,7 +11,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// What a crash after `writes` commits leaves, in `machine`'s directory.
+// Leaves `machine`'s directory as a crash after `writes` commits would.
 void crash_after(Machine& machine, int writes) {
   REQUIRE(machine.start().has_value());
   for (int i = 0; i < writes; ++i) {

@@ -130,7 +130,7 @@ TEST_CASE(
     CHECK(machine.store->get("/a").has_value());
     CHECK(machine.store->get("/lease").error().code == Code::not_found);
     CHECK(machine.store->revision() > 4);
-    // Who has seen what is lost must list again.
+    // A client that has seen lost revisions must relist.
     CHECK(machine.store->watch({.range = Range::prefix("/"), .after = 4}).error().code ==
           Code::expired);
     CHECK(machine.store->watch({.range = Range::prefix("/"), .after = machine.store->revision()})
@@ -251,7 +251,7 @@ TEST_CASE("overwriting for long keeps file and memory bounded") {
   machine.options.history_bytes = 1U << 20U;
   REQUIRE(machine.start().has_value());
   overwrite(machine, 300);
-  // Another thread forgets what is old; on a busy machine it comes to that a moment later.
+  // Another thread compacts old revisions, which can be delayed on a busy machine.
   const auto behind = [&] {
     return machine.store->compacted() <= 20'000 ||
            fs::file_size(machine.options.path) >= 16'000'000;
