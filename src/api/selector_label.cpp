@@ -176,7 +176,7 @@ class Parser {
     return r;
   }
 
-  // The one value of `=`, `!=`, `>` and `<`; nothing stands for "".
+  // Parses the single value of `=`, `!=`, `>` and `<`. A missing value means "".
   Result<void> exact_value(std::vector<std::string>& values) {
     if (next_.token == Token::end || next_.token == Token::comma) {
       values.emplace_back();

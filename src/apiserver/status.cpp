@@ -7,7 +7,7 @@ namespace {
 
 using api::Value;
 
-// How the registry hands over a token that leads on where an expired one ended.
+// The cause in which the registry returns the replacement for an expired continue token.
 constexpr std::string_view kContinueCause = "Continue";
 
 Value details_of(const ErrorDetails& d) {

@@ -150,7 +150,7 @@ class Writer {
     out_.push_back('\0');
   }
 
-  // How many of them fit.
+  // Writes the records that fit and returns their number.
   std::uint16_t records(const std::vector<Record>& records) {
     std::uint16_t written = 0;
     for (const Record& r : records) {

@@ -33,7 +33,7 @@ bool answers(const Message& m, const QueryKey& requested, std::uint16_t id) {
          same_name(m.question.name, requested.question.name);
 }
 
-// A socket for each question: its port is one more thing a forger has to guess (RFC 5452).
+// Each query uses a new socket, so that its source port is unpredictable (RFC 5452).
 Task<Result<Message>> query_udp(Executor executor, Peer peer, std::string packet,
                                 QueryKey requested, std::uint16_t id) {
   asio::ip::udp::socket socket(executor);

@@ -21,8 +21,8 @@ class LineReader {
   // `received` counts bytes and outlives this.
   LineReader(Clock& clock, std::unique_ptr<http::ResponseStream> stream, metrics::Counter& received)
       : clock_(clock), stream_(std::move(stream)), received_(received) {}
-  // The next line without its end. Code::timeout when nothing came for `idle`: reading may go on.
-  // Code::unavailable at the end of the stream.
+  // Returns the next line without its terminator. Fails with Code::timeout after `idle` without
+  // data, which can be retried, and with Code::unavailable at the end of the stream.
   Task<Result<std::string>> next(Duration idle);
 
  private:

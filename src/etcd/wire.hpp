@@ -83,7 +83,7 @@ struct WatchResponse {
   std::string reason;
   std::vector<WatchEvent> events;
 };
-// One line of a watch's response; the error of an `{"error":...}` line is what rpc_error_of() says.
+// Parses one line of a watch response. An `{"error":...}` line yields the error of rpc_error_of().
 Result<WatchResponse> read_watch(std::string_view line);
 
 struct RpcError {
@@ -94,7 +94,7 @@ struct RpcError {
 RpcError rpc_error_of(int http_status, std::string_view body);
 // The same for gRPC's status code and text.
 RpcError rpc_error_of_status(std::int64_t grpc_code, std::string_view message);
-// Whether one of those says that etcd's database is full.
+// Whether the error means that etcd's database is full.
 bool is_no_space(const Error& error);
 
 // A member that holds a 64-bit number, as string or number; absent: 0. invalid otherwise.

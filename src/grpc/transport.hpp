@@ -1,4 +1,4 @@
-// An HTTP/2 connection over a stream socket: nghttp2 says what the bytes mean, this moves them.
+// An HTTP/2 connection over a stream socket. nghttp2 implements the protocol; this does the I/O.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -59,8 +59,8 @@ class Transport {
 
 // "compressed: no, size, message".
 std::string frame_message(std::string_view message);
-// Takes one whole message off `input`; empty when more is to come. bad_request: compressed, or
-// longer than kMaxMessage.
+// Removes one complete message from `input`; empty if it is incomplete. Fails with bad_request if
+// it is compressed or longer than kMaxMessage.
 Result<std::optional<std::string>> take_message(std::string& input);
 
 }  // namespace skiff::grpc

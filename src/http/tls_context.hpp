@@ -30,7 +30,7 @@ class TlsContext {
   TlsContext(const TlsContext&) = delete;
   TlsContext& operator=(const TlsContext&) = delete;
 
-  // The one for clients that ask for `name`; null when it is this one.
+  // Returns the context for the SNI name `name`, or null to use this one.
   const TlsContext* for_name(std::string_view name) const;
   // Switches a session to this context's certificate during its handshake.
   void take_over(ssl_st* session) const;

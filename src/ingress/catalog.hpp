@@ -45,7 +45,7 @@ class Catalog {
   struct Certificate {
     CertificateUse use;
     std::vector<std::uint16_t> ports;
-    bool for_all = false;  // also for clients that ask for another name, or none
+    bool for_all = false;  // also the default for other or missing SNI names
   };
 
   void refresh_routes(TaskGroup& group);

@@ -16,7 +16,7 @@ bool covers(std::string_view prefix, std::string_view path) {
   return path.starts_with(prefix) && (path.size() == prefix.size() || path[prefix.size()] == '/');
 }
 
-// Of the path as its author wrote it: otherwise the pattern for "/" would outrank "/admin".
+// Uses the length of the original path; otherwise the pattern for "/" would outrank "/admin".
 std::size_t path_length(const Route& route) {
   const bool wrapped =
       route.pattern && route.path.starts_with(kPatternStart) && route.path.ends_with(kPatternEnd);

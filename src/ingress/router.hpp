@@ -22,7 +22,7 @@ std::string host_name(std::string_view authority);
 
 class Router {
  public:
-  // Of routes that are alike a refused one wins, otherwise the first.
+  // Among equivalent routes, a refused one takes precedence, otherwise the first.
   explicit Router(std::vector<Route> routes);
   ~Router();
   Router(const Router&) = delete;

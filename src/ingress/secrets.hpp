@@ -12,7 +12,7 @@ namespace skiff::ingress {
 
 class Secrets {
  public:
-  // `changed` is called when one of them has come, changed or gone.
+  // `changed` is called when one of the Secrets is created, updated or deleted.
   Secrets(Env env, client::Client& client, std::function<void()> changed);
   ~Secrets();
 

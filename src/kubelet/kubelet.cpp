@@ -23,7 +23,7 @@ namespace resources = client::resources;
 namespace {
 
 constexpr Duration kNetworkTimeout = 5s;
-constexpr Duration kApiTimeout = 3s;  // for each startup step that can go on without the API
+constexpr Duration kApiTimeout = 3s;  // for startup steps that can proceed without the API
 
 client::ListOptions on_node(const std::string& node) {
   client::ListOptions options;

@@ -25,7 +25,8 @@ class LeadershipRounds {
   // Starts a round, or returns false if no read is waiting. `voters` have already confirmed (this
   // server).
   bool begin(TimePoint now, std::set<Id> voters);
-  // A voter says that it knows of no later leader. True when that made the majority.
+  // Records a voter's confirmation that it knows no newer leader. Returns true if that completes
+  // the majority.
   bool confirm(std::uint64_t round, Id voter, std::size_t voters);
   // Abandons a round that is still open after `timeout`, as when a message was lost. Returns true
   // if it did.

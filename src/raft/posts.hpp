@@ -28,7 +28,7 @@ std::string encode_frames(const std::vector<std::string>& frames);
 std::string encode_piece(const Piece& piece);
 Result<Post> decode_post(std::string_view body);
 
-// Puts frames together again. Pieces come in order, one frame at a time from each sender.
+// Reassembles frames. Each sender's fragments arrive in order, one frame at a time.
 class Assembly {
  public:
   // The whole frame with its last piece. too_large: more than `max_bytes`.

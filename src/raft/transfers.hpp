@@ -52,7 +52,7 @@ class OutgoingSnapshot {
 // A partially received snapshot from the leader.
 class IncomingSnapshot {
  public:
-  // `first` is part 0, which says what the state is.
+  // `first` is part 0, which describes the snapshot.
   IncomingSnapshot(Id from, const SnapshotPart& first);
 
   bool is(Id from, std::uint64_t transfer) const { return from == from_ && transfer == transfer_; }

@@ -22,7 +22,7 @@ void Catalog::apply(const store::Item& item, bool erased) {
   if (!erased) {
     auto parsed = api::parse_json(item.value, {.max_bytes = SIZE_MAX});
     if (parsed && is_established(*parsed)) {
-      // Where there is a newer version already, its event follows at once.
+      // If a newer version exists, its event follows immediately.
       const auto newest = store_.get(item.key);
       api::ObjectPtr definition;
       if (newest) definition = api::Object::wrap(*newest, (*newest)->value);

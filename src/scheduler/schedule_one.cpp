@@ -65,7 +65,7 @@ Task<Result<Placement>> Scheduler::Impl::preempt_with_extenders(ProfileState* pr
   VictimsByNode ways = preemption_candidates(profile->templates->cycle_for(pod), none.crowded,
                                              budgets_, env_.random->next());
   if (ways.empty()) co_return none;
-  none.crowded.clear();  // nodes may go while the extenders think
+  none.crowded.clear();  // nodes may be deleted during the extender call
   for (const auto& extender : extenders_) {
     SKIFF_CO_TRY(ways, co_await extender->preempt(pod, std::move(ways), &snapshot_));
   }

@@ -11,7 +11,7 @@
 
 namespace skiff::store {
 
-// A record's columns where they stand, not looked at yet. Valid as long as what they point into.
+// A record's unparsed columns. Valid as long as the buffer that they point into.
 struct RawRecord {
   Revision revision = 0;
   Revision previous = 0;
@@ -24,7 +24,7 @@ struct RawRecord {
   std::int64_t time = 0;
   std::string_view author;
 };
-// Of all its other columns, as they stand in the file.
+// Returns the checksum of the record's other columns, as stored in the file.
 std::uint64_t checksum_of(const RawRecord& record);
 
 class BlockWriter {
@@ -48,7 +48,7 @@ class BlockWriter {
   std::int64_t until_ = 0;
 };
 
-// One record of a block, by what can be asked for.
+// The searchable fields of one record of a block.
 struct BlockEntry {
   std::string key;
   Revision revision = 0;

@@ -38,7 +38,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const std::size_t space = first.find(' ');
   if (space == std::string_view::npos || space + 1 == first.size()) return 0;
   const std::string_view target = first.substr(space + 1);
-  // What the HTTP parser refuses does not get here; watches and followed logs have no end.
+  // Skips what the HTTP parser rejects, and watches and followed logs, which never end.
   const std::size_t question = std::min(target.find('?'), target.size());
   if (!target.starts_with('/') || !http::percent_decode(target.substr(0, question))) return 0;
   if (question < target.size() && !http::Query::parse(target.substr(question + 1))) return 0;

@@ -63,7 +63,7 @@ struct Program {
   }
 };
 
-// Each frame is "type, flags, stream, length" in a byte each, and so much of what follows.
+// Each frame is one byte each of type, flags, stream and length, followed by the payload.
 std::string frames_of(std::string_view text) {
   std::string out;
   while (text.size() >= 4) {

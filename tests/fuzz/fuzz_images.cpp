@@ -85,7 +85,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
 }
 
 std::span<const std::string_view> fuzz_seeds() {
-  // Three tar headers by hand: a file that climbs, a link and what goes through it.
+  // Three handwritten tar headers: a path traversal, a link, and a path through that link.
   static const std::string tar = [] {
     const auto entry = [](std::string name, char type, std::string link, std::string body) {
       std::string h(512, '\0');

@@ -83,7 +83,7 @@ class Mutator {
 
 const std::string* current = nullptr;
 
-// A broken promise ends the process: say with what, so that it can be kept as a seed.
+// A failed check aborts the process. Prints the input, so that it can be kept as a seed.
 void show_input(int signal) {
   std::fputs("the input was: \"", stderr);
   for (const char c : *current) {

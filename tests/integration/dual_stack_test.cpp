@@ -122,7 +122,7 @@ struct World {
     REQUIRE(proxy.failure().empty());
   }
 
-  // Who is reached from a pod: "abcd", by their addresses of a family.
+  // Returns the pods that are reachable from a pod over one IP family, such as "abcd".
   std::string reached(std::size_t from, bool v6) const {
     std::string out;
     for (const Pod& to : pods) {
@@ -187,7 +187,7 @@ TEST_CASE("dual-stack Services", "[services]") {
       }
       CHECK(lab::spread(w.pods[3].space, gateway, 30080, 60).size() == 3);
       CHECK(lab::UdpClient(w.pods[3].space).send_request(ip, 80).number == 0);
-      // The pod that is asked sees who asks; another port is refused.
+      // The server pod sees the client's address. Other ports are refused.
       CHECK(lab::send_request(w.pods[3].space, ip, 80).client ==
             lab::seen_as(w.pods[3].ip(v6), gateway));
       CHECK(lab::send_request(w.pods[3].space, ip, 81).number == ECONNREFUSED);

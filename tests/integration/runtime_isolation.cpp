@@ -248,7 +248,7 @@ TEST_CASE("pods can share the host's namespaces or a pod-wide one") {
     CHECK(f.sh(pod, "ls -l /proc/self/ns/net").find(link) != std::string::npos);
     std::string script = "test -d /proc/" + std::to_string(::getpid()) + " && echo seen";
     CHECK(f.sh(pod, script) == "seen\n");
-    // What it leaves running dies with it, though no namespace does.
+    // Its background processes are killed with it, although no namespace is destroyed.
     std::string nap = std::to_string(100'000 + ::getpid());
     CHECK(f.sh(pod, "sleep " + nap + " & echo started") == "started\n");
     f.wait_for([&] { return test::processes_matching(nap).empty(); }, "leftovers to be ended");

@@ -168,8 +168,8 @@ void Checker::check_read(const Read& read, const std::map<std::string, const Ver
   }
 }
 
-// Somewhere between what was acknowledged before the call and what existed when it was answered,
-// the key must have been as the refusal says.
+// The key must have had the state that the rejection implies at some revision between the last one
+// acknowledged before the call and the latest one at its response.
 void Checker::check_rejection(const Rejection& rejection) {
   const auto suits = [&](const Version* version) {
     const bool exists = version != nullptr && !version->erase;

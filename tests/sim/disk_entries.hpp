@@ -9,7 +9,7 @@
 
 namespace skiff::sim {
 
-// What is on the disk. A crash in the middle of a write, or one that fails, leaves some of it.
+// The contents of the disk. An interrupted or failed write is partly applied.
 struct EntriesFile {
   raft::Entries::Loaded stable;
   std::optional<raft::Entries::Batch> torn;  // being written

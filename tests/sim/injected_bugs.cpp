@@ -73,8 +73,8 @@ class EarlyAck final : public Wrapper {
   TaskGroup writes_;
 };
 
-// After a restart numbering goes on from the newest key that exists: a last Op that erased one, or
-// that was only held in memory, is forgotten.
+// After a restart, revisions continue from the newest existing key, which loses a final delete or a
+// write that was only in memory.
 class ReuseRevision final : public Wrapper {
  public:
   using Wrapper::Wrapper;

@@ -206,7 +206,8 @@ Task<void> Nemesis::remove_and_return(Node& node) {
   node.leaving = true;
   world.note("remove", node.host(), static_cast<std::int64_t>(id));
   world.count(Count::memberships);
-  // Gone only when a leader that still leads says so: a voter's disk must not be exchanged early.
+  // Removal counts only when a current leader confirms it: a voter's disk must not be replaced
+  // early.
   const auto removed = std::make_shared<bool>(false);
   const auto task = [](raft::RaftLog* log, raft::Id who, std::shared_ptr<bool> done) -> Task<void> {
     const auto outcome = co_await log->remove(who);

@@ -27,7 +27,7 @@ class Net {
   };
   Manners manners;
 
-  // One way. The frame may come not at all, twice, late, or altered.
+  // Sends one frame, which may be lost, duplicated, delayed or corrupted.
   void datagram(int from, int to, std::string frame, std::function<void(std::string)> deliver);
   // In time or late; false: cannot get there now.
   bool message(int from, int to, std::function<void()> deliver);

@@ -114,7 +114,7 @@ std::unique_ptr<store::Log> Node::make_log(const ProcessPtr& p, raft::Start star
   return plant_in(tuning_.plant, std::move(*log), world_, true);
 }
 
-// A server that cannot open its files says so and is started again by whoever supervises it.
+// A server that cannot open its files reports the error and is restarted by its supervisor.
 Task<void> Node::open(ProcessPtr p, raft::Start start) {
   while (p->life->alive) {
     auto opened = co_await Store::open(p->env, make_log(p, start), tuning_.store);

@@ -34,7 +34,7 @@ enum class Plant : std::uint8_t {
 std::string_view name_of(Plant plant);
 Result<Plant> parse_plant(std::string_view text);
 
-// Wrappers with the bug inside, or the thing itself.
+// Returns a wrapper with the injected bug, or the unmodified object.
 std::unique_ptr<store::Log> plant_in(Plant plant, std::unique_ptr<store::Log> log, World& world,
                                      bool shared);
 std::unique_ptr<raft::Entries> plant_in(Plant plant, std::unique_ptr<raft::Entries> entries,

@@ -25,7 +25,7 @@ Watcher::Watcher(Field& field, int host)
   if (dice_.chance(0.25)) attribute_ = {"owner", "n" + std::to_string(dice_.below(3))};
 }
 
-// Where to watch from: the revision of a list that is not older than anything acknowledged.
+// Gets the watch's start revision from a list that is at least as new as every acknowledged write.
 Task<bool> Watcher::list() {
   Node& node = *dice_.pick(field_.servers);
   const Checker::Begun begun{field_.checker.floor(), field_.world.now()};

@@ -132,7 +132,7 @@ class ObjectMaker {
   bool wild_;  // also makes what does not decode
 };
 
-// Where two texts begin to differ.
+// Describes the first difference between two texts.
 inline std::string difference(const std::string& a, const std::string& b) {
   std::size_t i = 0;
   while (i < a.size() && i < b.size() && a[i] == b[i]) ++i;

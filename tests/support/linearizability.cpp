@@ -77,7 +77,7 @@ bool Search::fits(const Operation& o) const {
   return false;
 }
 
-// The first end among those not placed: whatever begins after it cannot come before it.
+// Returns the earliest end of an unplaced operation. No operation that begins later can precede it.
 std::int64_t Search::deadline() {
   while (first_ < operations_.size() && placed(first_)) ++first_;
   std::int64_t end = kNever;

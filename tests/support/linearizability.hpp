@@ -36,7 +36,8 @@ struct Operation {
 struct LinearizabilityResult {
   enum class Verdict : std::uint8_t { yes, no, gave_up };  // gave_up: `bound` was reached
   Verdict verdict = Verdict::yes;
-  // no: the longest prefix that could be ordered, and who could not come next.
+  // If not linearizable: the longest prefix that could be ordered, and the operations that could
+  // not follow.
   std::string explanation;
   std::size_t tried = 0;  // states
 };

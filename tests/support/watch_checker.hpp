@@ -21,9 +21,9 @@ struct WatchedChange {
 };
 std::string describe(const WatchedChange& change);
 
-// Everything that was committed, as the checker learns of it, in any order: from acknowledgements
-// and from what watches show. Two different changes with one revision are a violation, reported to
-// whoever brings the second.
+// All committed changes, collected in any order from acknowledgements and watch events. Two
+// different changes with one revision are a violation, which is reported to the caller that adds
+// the second.
 class CommittedChanges {
  public:
   // A sentence when it contradicts what is known; else empty.

@@ -24,7 +24,7 @@ OTHERS = (
 )
 NAMES = {
     "$patch", "$retainKeys",  # directives of strategic merge patches
-    "cpu", "memory",  # quantities go by the name of what they measure
+    "cpu", "memory",  # resource names
     "metricName", "targetAverageUtilization",  # metrics as autoscaling/v1 keeps them in annotations
     "windowSeconds",  # custom.metrics.k8s.io
     "password",  # a key that Secrets of one type must have

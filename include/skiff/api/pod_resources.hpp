@@ -25,7 +25,7 @@ void raise(ResourceList& to, const ResourceList& other);  // per-resource maximu
 std::optional<Quantity> read_quantity(const Value& value);
 
 struct ResourceOptions {
-  // Count what the status says that containers still hold during an in-place resize.
+  // Include the resources that the status reports as still allocated during an in-place resize.
   bool use_status = true;
   // Assumed for each container that does not name the resource.
   ResourceList container_defaults;

@@ -35,10 +35,9 @@ class Admission {
  public:
   virtual ~Admission() = default;
 
-  // Whether `user` may do this at all; `verb` is one of the API's ("get", "deletecollection", ...).
-  // Asked for whoever speaks in the server's process (DirectClient); a request that came by HTTP
-  // was asked about when it arrived. `options` is null except for list and watch. The arguments
-  // outlive the call.
+  // Checks whether `user` may perform `verb`, an API verb ("get", "deletecollection", ...). Called
+  // for in-process clients (DirectClient); HTTP requests are authorized on arrival. `options` is
+  // null except for list and watch. The arguments must outlive the call.
   virtual Task<Result<void>> authorize(const User* user, std::string_view verb,
                                        const Target* target, const ListOptions* options) = 0;
 

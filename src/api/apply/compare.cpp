@@ -19,7 +19,7 @@ const Value* implied(const Field& f) {
   if (f.kind == Kind::object) return &kEmptyObject;
   if (f.kind == Kind::quantity) return &kZeroQuantity;
   if (f.kind == Kind::int_or_string) return &kZero;
-  // Go writes an unset time as null, but for this one.
+  // Go encodes an unset time as null, except for this field.
   const bool is_time = f.kind == Kind::time || f.kind == Kind::micro_time;
   if (is_time) return f.name == "creationTimestamp" ? nullptr : &kNull;
   if (!f.always) return nullptr;
@@ -78,7 +78,7 @@ std::vector<const Member*> sorted_members(const Value* v) {
 
 bool is_hollow(const Value* v) { return !v || v->size() == 0; }
 
-// How one place differs: it may be changed or removed itself, and parts of it too.
+// The difference at one path: the node itself may be changed or removed, and so may its children.
 struct Mark {
   bool changed = false;
   bool removed = false;
@@ -183,7 +183,7 @@ Mark differ(const Value* before, const Value* after, const Shape& shape) {
   if (before && after && *before == *after) return mark;
   const auto may_be_object = [](const Value* v) { return !v || v->is_null() || v->is_object(); };
   const bool mixed = shape.kind == Kind::any && !(may_be_object(before) && may_be_object(after));
-  // Two empty things are compared as leaves: `{}` is not null.
+  // Two empty containers are compared as leaves, because `{}` differs from null.
   if (!shape.has_parts() || mixed || (is_hollow(before) && is_hollow(after))) {
     mark.changed = after != nullptr;
     mark.removed = after == nullptr;

@@ -407,7 +407,7 @@ constexpr char kHostname[] = "hostname";
 constexpr char kPort[] = "port";
 constexpr char kUrlPath[] = "path";
 
-// As a map of lists, since a name may come several times.
+// Returns a map of lists, because a name may be repeated.
 Result<Data> url_query(Scope&, Arguments a) {
   const Opaque* t = opaque_of(a[0], Opaque::Kind::url);
   if (!t) return no_overload();

@@ -13,7 +13,7 @@ namespace {
 using Arguments = std::span<const Data>;
 using Text = const std::string*;
 
-// Where each character begins; and the end.
+// Returns the byte offset of each character, followed by the text's size.
 std::vector<std::size_t> characters(std::string_view text) {
   std::vector<std::size_t> out;
   for (std::size_t i = 0; i < text.size(); ++i) {

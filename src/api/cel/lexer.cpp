@@ -148,7 +148,7 @@ class Lexer {
     return {};
   }
 
-  // How many letters (r, b) stand before a quote here; npos: this is no string.
+  // Returns the number of prefix letters (r, b) before a quote, or npos if no string starts here.
   std::size_t string_prefix() const {
     for (std::size_t i = 0; i <= 2; ++i) {
       const char c = peek(i);

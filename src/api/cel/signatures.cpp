@@ -329,7 +329,7 @@ bool accepts(const TypePtr& wanted, const TypePtr& given, Parameters& parameters
     return accepts(known, given, parameters);
   }
   if (wanted->kind == Kind::dyn || given->kind == Kind::dyn) return true;
-  // Things that can be absent may be compared with null.
+  // Nullable types may be compared with null.
   const auto nullable = [](const Type& t) {
     return t.kind == Kind::object || t.kind == Kind::duration || t.kind == Kind::timestamp ||
            t.kind == Kind::null || t.kind == Kind::optional;

@@ -321,9 +321,8 @@ Result<Value> read(std::string_view text, std::size_t max_depth,
   constexpr unsigned kFlags = rapidjson::kParseIterativeFlag | rapidjson::kParseInsituFlag |
                               rapidjson::kParseValidateEncodingFlag |
                               rapidjson::kParseNumbersAsStringsFlag;
-  // RapidJSON wants a zero at the end and decodes strings where they stand, so it gets a copy: on
-  // the stack, as one large allocation among the many small ones of a document slows all of them
-  // down.
+  // RapidJSON needs a NUL terminator and decodes strings in place, so it gets a copy. The copy is
+  // on the stack, because one large allocation slows down the document's many small ones.
   char usual[kTypicalBytes];  // NOLINT: filled before it is read
   std::string large;
   char* copy = usual;

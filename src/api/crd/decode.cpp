@@ -23,7 +23,7 @@ class Pruner {
  public:
   explicit Pruner(std::vector<std::string>* unknown) : unknown_(unknown) {}
 
-  // `schema` may be null: then nothing is known and everything goes.
+  // With a null `schema`, no field is known and all are pruned.
   Result<void> prune(Value& value, const Value* schema, bool root) {
     if (value.is_object()) return object(value, schema, root);
     if (!value.is_array()) return {};

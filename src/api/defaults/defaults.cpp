@@ -84,7 +84,7 @@ bool absent(const Field& f, const Value* v) {
 Value& set_field(const Type& type, Value& object, std::string_view name, Value v) {
   if (Value* existing = object.find(name)) return *existing = std::move(v);
   auto& members = object.mutable_members();
-  // Members stand in the order of the fields: go along both until the new one's place.
+  // Members are in schema order: walk both lists to find the insertion point.
   std::size_t at = 0;
   for (const Field& f : type.fields) {
     if (f.name == name) break;

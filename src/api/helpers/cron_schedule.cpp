@@ -121,7 +121,7 @@ Result<Schedule> Schedule::parse(std::string_view text) {
   if (text.empty()) return bad_request("empty spec string");
   if (text.starts_with("@every ")) {
     SKIFF_TRY(const Duration every, parse_go_duration(text.substr(7)));
-    // Whole seconds, and one at least.
+    // Rounds down to whole seconds, with a minimum of one.
     out.every_ = std::max<Duration>(std::chrono::floor<std::chrono::seconds>(every), 1s);
     return out;
   }

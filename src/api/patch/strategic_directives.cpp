@@ -5,7 +5,7 @@
 namespace skiff::api::strategic {
 namespace {
 
-// The one field of the API whose patch strategy is "replace" in so many words.
+// The only field of the API with the explicit patch strategy "replace".
 bool replaces(const Type& type, std::string_view member) {
   return member == "selector" && type.name == "io.k8s.api.policy.v1.PodDisruptionBudgetSpec";
 }

@@ -30,7 +30,7 @@ struct Strategy {
 // A field of `type` (null: of a map, or of something without schema). Unknown fields are an error.
 Result<Strategy> strategy_of(const Type* type, std::string_view member);
 
-// What the elements of lists are; a mix, and lists of lists, are errors.
+// The element type of a list. Mixed types and nested lists are errors.
 enum class Elements : std::uint8_t { none, maps, scalars };
 Result<Elements> elements_of(std::span<const Value> a, std::span<const Value> b);
 
@@ -44,7 +44,7 @@ Error missing_merge_key(const Value& element, std::string_view merge_key);
 class Order {
  public:
   Order(std::span<const Value> list, std::string_view merge_key);
-  // Of identities, for elements that were merged under `merge_key`.
+  // Orders by identity, for elements that were merged under `merge_key`.
   Order(std::vector<std::string> identities, std::string_view merge_key);
   static constexpr std::size_t npos = static_cast<std::size_t>(-1);
   std::size_t index(const Value& element) const;

@@ -7,7 +7,7 @@ import pathlib
 import struct
 import sys
 
-SINCE = 1_704_067_200  # 2024-01-01: nothing asks for times before
+SINCE = 1_704_067_200  # 2024-01-01; earlier transitions are not needed
 HEADER = struct.Struct(">4sc15x6L")  # counts: is UTC, is standard, leap seconds, transitions, types, letters
 
 

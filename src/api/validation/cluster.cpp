@@ -93,7 +93,7 @@ void check_event(const Subject& s) {
   const std::string& ns = about["namespace"].as_string();
   const std::string& own = s.doc["metadata"]["namespace"].as_string();
   const Path path = child(core ? "involvedObject" : "regarding", "namespace");
-  // Events about things without a namespace live in `default`.
+  // Events about cluster-scoped objects are stored in `default`.
   bool fits = ns.empty() ? own.empty() || own == "default" : own == ns;
   // events.k8s.io allows any namespace for an Event about a namespaced object.
   if (!s.doc["eventTime"].is_null()) fits = fits || !ns.empty() || own == "kube-system";

@@ -38,7 +38,7 @@ inline std::string name_of(const Value& item) { return item["name"].as_string();
 
 void check_driver(FieldErrors& errors, const Path& path, const Value& name);
 void check_pool_name(FieldErrors& errors, const Path& path, const Value& name);
-// Of an attribute or a capacity: "cores", "gpu.example.com/cores".
+// Validates an attribute or capacity name: "cores", "gpu.example.com/cores".
 void check_qualified_name(FieldErrors& errors, const Path& path, std::string_view name);
 // bindingConditions and bindingFailureConditions of `device`.
 void check_binding_conditions(FieldErrors& errors, const Path& path, const Value& device);

@@ -403,7 +403,7 @@ constexpr KindRule kPodRules[] = {
     {"io.k8s.api.core.v1.Binding", check_binding},
 };
 
-// Scheduler and quotas go by the pod's own amounts: its containers must fit into them.
+// The scheduler and quotas use the pod-level resources, so the containers must fit within them.
 void validate_pod_resources(FieldErrors& errors, const Path& path, const Value& spec) {
   const Value& own = spec["resources"];
   validate_resources(errors, path, own);

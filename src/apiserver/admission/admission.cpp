@@ -49,7 +49,7 @@ Error reject(const AdmissionRequest& request, const std::string& reason) {
   return rejection(request, Code::forbidden, reason);
 }
 
-// A client certificate with one of these groups would be an administrator's, whatever RBAC says.
+// A client certificate with one of these groups would bypass RBAC.
 Result<void> restrict_subject(const AdmissionRequest& request) {
   constexpr std::string_view kSigner = "kubernetes.io/kube-apiserver-client";
   constexpr const char* kMasters = "system:masters";

@@ -22,7 +22,7 @@ struct Attributes {
   std::string ns;
   std::string name;
   std::string path;
-  // Of a list, watch or deletecollection: its selectors, and the node that they limit it to.
+  // For list, watch and deletecollection: the selectors, and the node that they restrict it to.
   std::string label_selector;
   std::string field_selector;
   std::string node_name;

@@ -26,8 +26,7 @@ struct PolicyRule {
 
   static std::vector<PolicyRule> parse(api::ListView<api::rbacv1::PolicyRule> rules);
   bool allows(const Attributes& a) const;
-  // Whether every single thing `other` allows is allowed by one of `owned`.
-  // Also false if `comparisons` is exceeded.
+  // Whether `owned` allows everything that `other` does. Also false if `comparisons` is exceeded.
   static bool covered(const PolicyRule& other, const std::vector<const PolicyRule*>& owned,
                       Budget& comparisons);
 };

@@ -49,7 +49,7 @@ struct ProxyTarget {
   }
 };
 
-// Where a pod on `node` is reached.
+// Returns the URL for reaching a pod on `node`.
 std::string url_of(const KubeletClient& kubelets, const ProxyTarget& to, const std::string& address,
                    const std::string& node) {
   const std::string port = !to.port.empty() ? to.port : to.scheme == "https" ? "443" : "80";

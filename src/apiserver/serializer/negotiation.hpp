@@ -16,7 +16,7 @@ struct Form {
   Encoding encoding = Encoding::json;
   Shape shape = Shape::object;
   bool pretty = false;
-  // Of Tables and PartialObjectMetadata: meta.k8s.io/v1, or v1beta1, which is the same.
+  // The version of Table and PartialObjectMetadata: meta.k8s.io/v1, or the identical v1beta1.
   std::string_view meta_version = "meta.k8s.io/v1";
   std::string_view content_type() const noexcept;
 };

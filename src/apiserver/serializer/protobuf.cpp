@@ -201,7 +201,7 @@ Result<void> read_entry(const Field& f, const Token& t, int level, Value& map) {
   return {};
 }
 
-// Numbers may come packed into one field.
+// Repeated numbers may be packed into one field.
 Result<void> read_element(const Field& f, const Token& t, int level, Value& list) {
   const Wire wire = wire_of(f.element_kind);
   if (t.wire == Wire::bytes && wire == Wire::varint) {

@@ -32,7 +32,7 @@ class DocumentWriter {
         if (v && !v->is_null()) member(f, *v);
         continue;
       }
-      // Fields of one embedded struct stand together.
+      // The fields of an embedded struct are adjacent.
       std::size_t end = i + 1;
       while (end < fields.size() && fields[end].embedded_in[level] == inside) ++end;
       const auto embedded = fields.subspan(i, end - i);

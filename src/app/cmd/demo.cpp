@@ -205,7 +205,7 @@ Task<void> serve(Program* program, Settings settings, int* exit_code) {
   std::printf("stopping\n");
   std::fflush(stdout);
   demo.mark_unready();
-  // Connections still come in until every node knows that this pod is leaving.
+  // Connections still arrive until every node has removed this endpoint.
   co_await program->clock.sleep_for(kDrain);
   co_await server.stop(5s);
 }

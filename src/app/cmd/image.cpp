@@ -313,8 +313,7 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
                       "; set --kubelet-port, or run this command in its network namespace"};
 }
 
-// Every tag that an import gave; of a pulled image, which may have others, the one that was asked
-// for.
+// Returns all tags of an imported image, but only the requested tag of a pulled one.
 std::vector<std::string> names_to_report(const Arguments& args, const api::Value& image) {
   std::vector<std::string> names;
   for (const api::Value& tag : image["tags"].items()) names.push_back(tag.as_string());

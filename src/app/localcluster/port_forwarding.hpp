@@ -25,8 +25,8 @@ class PortForwarder {
   // Opens the ports that are known from the settings. Fails if the API server's port or a published
   // port is unavailable.
   Result<void> start(const LocalClusterSettings& settings);
-  // From now on opens and closes ports as objects come and go. Call again when nodes were added.
-  // `client` outlives this.
+  // Opens and closes ports as objects change. Call it again after adding nodes. `client` must
+  // outlive this.
   void watch(client::Client& client, std::int64_t nodes);
   // Ends all connections; before the destructor.
   Task<void> stop();

@@ -23,7 +23,7 @@ void mark_as_roots(Value& own, const std::string& name) {
   }
 }
 
-// What was current in the file `path` before skiff added contexts to it.
+// Returns the context that was current in the file `path` before skiff added its own.
 std::string context_before(const std::string& path, const Value& config) {
   const std::string& current = config["current-context"].as_string();
   const std::optional<LocalCluster> cluster = LocalCluster::current(config);

@@ -12,7 +12,7 @@
 namespace skiff::app {
 namespace {
 
-// proc(5): what stands in /proc/self/stat after the name, from the third field on.
+// The fields of /proc/self/stat after the command name, starting with the third (proc(5)).
 struct Stat {
   double cpu_seconds = 0;
   double start_ticks = 0;

@@ -5,11 +5,11 @@
 
 namespace skiff::app {
 
-// Until cancelled: pods that are bound to a node become Running and Ready, pods that are being
-// deleted go at once. Nothing else of nodes is imitated. `client` outlives this.
+// Until cancelled, marks bound pods Running and Ready and removes terminating pods immediately. No
+// other node behavior is simulated. `client` must outlive this.
 Task<void> simulate_kubelets(Env env, client::Client* client);
 
-// What a kubelet would report of `pod` once everything in it runs; a merge patch.
+// Returns a merge patch with the status that a kubelet would report for `pod` once it is running.
 api::Value running_status(const api::Value& pod, WallTime now);
 
 }  // namespace skiff::app

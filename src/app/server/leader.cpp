@@ -139,7 +139,7 @@ Names all_except(const Names& some) {
   return out;
 }
 
-// Upstream's API server does some things by itself that are controllers here.
+// The controllers whose work upstream does inside kube-apiserver.
 Names api_servers_own() {
   return {"apiservice-availability", "apiservice-registration", "customresourcedefinition",
           "flowcontrol"};

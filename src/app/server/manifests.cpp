@@ -52,8 +52,8 @@ spec:
             x-kubernetes-preserve-unknown-fields: true
 )";
 
-// Whether one of its fields is there because a manifest says so. Objects as components see them
-// come without their managedFields.
+// Whether a manifest owns one of the object's fields. Takes the stored item, because components
+// receive objects without managedFields.
 bool is_applied_by_us(const registry::ItemPtr& item) {
   namespace scan = registry::scan;
   bool found = false;

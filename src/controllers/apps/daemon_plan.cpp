@@ -201,8 +201,8 @@ void DaemonPlanner::update_within_unavailable() {
                        candidates.begin() + static_cast<std::ptrdiff_t>(allowed));
 }
 
-// Makes successors beside old pods; an old one goes when its successor is available, which
-// sync_node() sees to.
+// Creates new pods next to the old ones. sync_node() deletes an old pod once its replacement is
+// available.
 void DaemonPlanner::update_with_surge() {
   std::int64_t surging = 0;
   std::int64_t now_available = 0;

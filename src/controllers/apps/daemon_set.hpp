@@ -57,7 +57,7 @@ DaemonPlan plan_daemon_set(const DaemonView& view, WallTime now);
 
 // Builds a pod that the scheduler can place only on this node.
 Value daemon_pod(const api::Object& set, const std::string& hash, const std::string& node);
-// Where a pod runs or is meant to; "" when it does not say.
+// Returns the node that a pod is bound to or targets, or "".
 std::string daemon_node(const Value& pod);
 
 }  // namespace skiff::controllers

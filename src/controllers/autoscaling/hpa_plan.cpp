@@ -86,7 +86,7 @@ Result<std::int64_t> request_of(const api::Object& pod, const PodTarget& target)
   return Error{Code::invalid, "container " + target.container + " not found in Pod " + pod.name()};
 }
 
-// How far the pods are from the target: 2.0 is twice as much.
+// The ratio of the pods' usage to the target.
 struct Ratio {
   double value = 0;
   std::int64_t average = 0;

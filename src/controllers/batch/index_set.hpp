@@ -19,7 +19,7 @@ class IndexSet {
   bool contains(std::int64_t index) const;
   std::int64_t size() const;
   bool empty() const noexcept { return intervals_.empty(); }
-  // How many indexes both have.
+  // Returns the size of the intersection.
   std::int64_t common(const IndexSet& other) const;
   // The lowest `count` indexes below `end` that are not here.
   std::vector<std::int64_t> missing(std::size_t count, std::int64_t end) const;

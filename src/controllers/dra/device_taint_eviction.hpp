@@ -9,7 +9,7 @@
 
 namespace skiff::controllers {
 
-// Of a device: {key, value, effect, timeAdded}.
+// Returns a device's taints: {key, value, effect, timeAdded}.
 using DeviceTaints = std::function<std::vector<Value>(
     const std::string& driver, const std::string& pool, const std::string& device)>;
 

@@ -56,7 +56,7 @@ class OwnerGraph {
 
   const GraphNode* find(const std::string& uid) const;
   std::vector<const GraphNode*> dependents(const std::string& uid) const;  // by UID
-  // Of those, the ones that keep a foreground deletion from ending.
+  // Returns the dependents that block a foreground deletion.
   std::vector<const GraphNode*> blocking(const std::string& uid) const;
 
   // Records that the API confirmed the owner's existence, so its dependents need no recheck until

@@ -99,7 +99,7 @@ Task<Result<void>> GatewayController::install(Value definition) const {
   co_return Result<void>();
 }
 
-// Admission may refuse a CRD for good. Other errors are temporary.
+// A rejection by admission is permanent. Other errors are temporary.
 bool is_rejection(const Error& error) {
   return error.code == Code::forbidden || error.code == Code::invalid ||
          error.code == Code::bad_request;

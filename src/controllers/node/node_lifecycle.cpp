@@ -158,7 +158,7 @@ void NodeLifecycleController::cancel_eviction(const std::string& node) {
   if (zone.waiting.erase(node) > 0 && first) wake_first(zone);
 }
 
-// How long the node may still be silent; nothing when that time is over.
+// Returns the rest of the node's grace period, or nothing if it has expired.
 std::optional<Duration> NodeLifecycleController::time_left(const api::Object& node,
                                                            const Health& health) const {
   const Duration grace = node_readiness(node.root()).empty() ? kStartupGrace : grace_;

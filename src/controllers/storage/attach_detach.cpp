@@ -15,7 +15,7 @@ const Ref kDrivers{"storage.k8s.io", "v1", "csidrivers"};
 constexpr const char* kByNode = "attachment-node";
 constexpr const char* kByVolume = "attachment-volume";
 constexpr const char* kAttachPodsByClaim = "attach-claim";
-constexpr Duration kBlocked = 2s;  // until it is looked whether another node has let go
+constexpr Duration kBlocked = 2s;  // retry interval while attached to another node
 
 bool ended(const api::Object& pod) { return api::is_pod_terminal(pod.root()); }
 

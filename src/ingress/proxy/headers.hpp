@@ -18,7 +18,7 @@ http::Headers response_headers(const http::Headers& response, const Route& route
 // Path and query for the backend.
 std::string target_for(const http::Request& request, const Route& route);
 
-// Where the client is sent instead.
+// Returns the target URL of a redirect.
 std::string redirect_url(const http::Request& request, const Route& route);
 
 }  // namespace skiff::ingress

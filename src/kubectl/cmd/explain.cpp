@@ -148,7 +148,7 @@ Task<Result<int>> run_explain(Session* s) {
   std::istringstream parts(s->request.words[0]);
   for (std::string part; std::getline(parts, part, '.');) path.push_back(part);
   const auto names = co_await find_name(s, path[0]);
-  if (!names) {  // without "error: ", as kubectl says this one
+  if (!names) {  // kubectl prints this one without "error: "
     std::fprintf(stderr, "%s\n", names.error().message.c_str());
     co_return 1;
   }

@@ -15,7 +15,7 @@ using client::resources::kReplicaSets;
 constexpr const char* kRevision = "deployment.kubernetes.io/revision";
 constexpr const char* kChangeCause = "kubernetes.io/change-cause";
 
-// Where a rollout stands, as kubectl words it; done once finished.
+// The status of a rollout in kubectl's wording, and whether it has finished.
 struct Progress {
   std::string text;
   bool done = false;

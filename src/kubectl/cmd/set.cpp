@@ -8,7 +8,7 @@ namespace {
 
 using api::Value;
 
-// Where the pod's specification stands in an object of this kind.
+// Returns the path of the pod spec in an object of this kind.
 std::vector<std::string> path_to_pod(const Value& object) {
   const std::string& kind = object["kind"].as_string();
   if (kind == "Pod") return {"spec"};
@@ -30,7 +30,7 @@ Value patch_of(const Value& object, Value pod) {
   return patch;
 }
 
-// The words that name things, and the NAME=VALUE (or NAME-) that follow.
+// The arguments that name resources, and the NAME=VALUE (or NAME-) arguments that follow.
 struct Words {
   std::vector<std::string> names;
   std::vector<std::string> changes;

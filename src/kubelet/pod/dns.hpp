@@ -10,7 +10,7 @@ namespace skiff::kubelet {
 
 struct PodDns {
   runtime::DnsConfig config;
-  // What had to be left out, for an Event; "" when everything fits.
+  // A message about omitted entries, for an Event; "" if all fit.
   std::string omitted;
 };
 

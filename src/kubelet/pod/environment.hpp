@@ -19,7 +19,7 @@ namespace skiff::kubelet {
 // accepts at most 6 MiB for all of them together.
 inline constexpr std::size_t kMaxExpandedBytes = 8U << 20U;
 
-// Where the values that are not in the spec come from.
+// The sources of values that are not in the pod spec.
 struct EnvironmentSources {
   std::string pod_ip, second_pod_ip;  // the second: of the other family, or ""
   std::string host_ip, second_host_ip;

@@ -39,7 +39,7 @@ struct StatusInput {
   std::string pod_ip, second_pod_ip;
   WallTime now;
   std::string start_time;  // RFC 3339; "" to keep the pod's or take `now`
-  // The pod is deleted or terminal and nothing of it runs any more: its phase says how it ended.
+  // The pod is deleted or terminal and all its containers have stopped, so its phase is final.
   bool ended = false;
   // Set if the pod failed for an external reason: DeadlineExceeded, Evicted, ...
   std::string failed_reason;

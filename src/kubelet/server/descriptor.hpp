@@ -25,7 +25,7 @@ class Descriptor {
   Task<bool> write(std::string bytes);
 
   void wake();
-  // Of a socket: the other end reads the end of the stream.
+  // For a socket, shuts down writing, so that the peer reads EOF.
   void finish() noexcept;
   void close();
 

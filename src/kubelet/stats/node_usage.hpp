@@ -51,7 +51,7 @@ struct DiskUsage {
   std::uint64_t inodes_free = 0;
   std::uint64_t used = 0;  // bytes
 };
-// Of the file system that `path` is on; zeros when there is none. Blocking.
+// Returns the usage of the file system that contains `path`, or zeros on failure. Blocks.
 DiskUsage read_disk_usage(const std::string& path);
 
 }  // namespace skiff::kubelet

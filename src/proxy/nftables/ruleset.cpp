@@ -66,7 +66,7 @@ class Writer {
     return slot;
   }
 
-  // Where an address or node port leads: to a pool, by way of the picker for its size.
+  // Maps an address or node port to a pool, through the selection chain for the pool's size.
   void lead(FrontendKind front, Slot slot, const Pool& pool, std::uint32_t flags) {
     const auto count = static_cast<std::uint32_t>(pool.targets.size());
     const PoolShape shape{count, count == 0 ? 0 : port_.affinity_seconds};

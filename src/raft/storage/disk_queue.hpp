@@ -40,7 +40,7 @@ class DiskQueue {
 
   // --- Writing, by one task.
 
-  Task<Write> take();  // waits until something was asked for
+  Task<Write> take();  // waits for a pending write
   void written(std::uint64_t number);
   // Records a failed write, which will be retried. Returns true for the first failure in a row.
   bool failed(const Error& error);

@@ -89,7 +89,7 @@ bool covers(const Value& wide_json, const Value& narrow_json) {
 Value merge(const Value& first, const Value& second) {
   std::vector<Value> all(first.items().begin(), first.items().end());
   all.insert(all.end(), second.items().begin(), second.items().end());
-  // Validation rejects so many, and comparing them all would take too long.
+  // Validation rejects a list of this size, and comparing all pairs would take too long.
   constexpr std::size_t kMaxCompared = 1000;
   if (all.size() > kMaxCompared) return Value::array(std::move(all));
   Value merged = Value::array();

@@ -24,7 +24,7 @@ struct Binding {
   std::string_view subject_kind;  // "User", "Group" or "ServiceAccount" (of kube-system)
   std::string_view subject;
   std::string_view ns = "";    // set for a Role
-  std::string_view name = "";  // where it is not the role's
+  std::string_view name = "";  // if different from the role's
 };
 
 constexpr std::string_view kReader = "extension-apiserver-authentication-reader";

@@ -46,7 +46,7 @@ Error bad_options(std::string_view field, const Value& value, std::string_view r
 
 Error too_old() { return errors::expired("The resourceVersion for the provided list is too old."); }
 
-// Where in the store's history a list reads.
+// The revision at which a list is read.
 struct ReadPoint {
   Revision at = 0;  // 0: newest
   std::string after;

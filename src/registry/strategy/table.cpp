@@ -16,8 +16,8 @@ constexpr std::string_view kDaemonSetStatus =
 constexpr std::string_view kBudgetStatus =
     R"({"currentHealthy":0,"desiredHealthy":0,"disruptionsAllowed":0,"expectedPods":0})";
 
-// How often a DaemonSet's template was changed: once a field of it, today an annotation that
-// clients still read.
+// The generation of a DaemonSet's template: a former field that clients still read from this
+// annotation.
 constexpr const char* kTemplateGeneration = "deprecated.daemonset.template.generation";
 
 void set_template_generation(Value& doc, std::int64_t generation) {

@@ -59,7 +59,7 @@ Result<ItemPtr> find_pod(const Core& core, const Target& target, const std::stri
   return item;
 }
 
-// Whether the budget lets this Pod go without being charged for it.
+// Whether this Pod can be evicted without consuming the disruption budget.
 bool is_free(const Value& budget, const Value& pod) {
   if (api::is_ready(pod)) return false;
   if (budget["spec"]["unhealthyPodEvictionPolicy"].as_string() == "AlwaysAllow") return true;

@@ -71,7 +71,7 @@ Result<void> bind_token(const Core& core, const Target& target, const Value& ref
   return {};
 }
 
-// Where the object behind a Scale has its number.
+// Returns the path of the replica count in the object behind a Scale.
 const std::vector<std::string>& replicas_path(const api::Resource& resource) {
   static const std::vector<std::string> kTypical = {"spec", "replicas"};
   return resource.custom ? resource.custom->spec_replicas : kTypical;

@@ -133,7 +133,7 @@ Task<void> make_namespace(Core* core, std::string name) {
   write.type = Write::Type::create;
   write.target.resource = core->catalog.find("", "v1", "namespaces");
   write.object = Value::object({{"metadata", Value::object({{"name", name}})}});
-  // Where it fails, the object is refused for want of a namespace.
+  // If this fails, the object is rejected because its namespace is missing.
   WriteContext nobody;
   co_await write_one(core, std::move(write), std::move(nobody));
 }

@@ -349,7 +349,7 @@ Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resou
   co_return co_await save_container(c);
 }
 
-// So that a restarted skiff reports the resources that were set last.
+// Persists the container, so that its latest resources are reported after a restart.
 Task<Result<void>> RuntimeImpl::save_container(ContainerPtr c) {
   std::string path = layout_.container(c->status.sandbox_id, c->status.id) + "/container.json";
   auto work = [path, config = c->status.config]() -> Result<void> {

@@ -19,7 +19,7 @@ namespace {
 
 using api::Value;
 
-// A shim is small; it is to be the last thing the kernel kills for memory.
+// A shim uses little memory and should be the OOM killer's last choice.
 constexpr std::int64_t shim_oom_score_adj = -998;
 constexpr mode_t private_mode = 0700;
 

@@ -32,8 +32,8 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   // Connects to DIRECTORY/shim.sock. Fails with not_found or unavailable if no shim is listening.
   Result<void> connect(const std::string& directory);
 
-  // Reads until the shim is gone or close() is called. `on_exit` gets every `exited` event of a
-  // container. To be spawned once, by whoever joins it.
+  // Reads until the shim exits or close() is called. `on_exit` receives every `exited` event of a
+  // container. The caller must spawn it once and join it.
   static Task<void> run(std::shared_ptr<ShimClient> self,
                         std::function<void(const protocol::Message&)> on_exit,
                         std::function<void()> on_lost);

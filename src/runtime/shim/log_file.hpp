@@ -19,7 +19,8 @@ class LogFile {
   // 0 or a negative errno.
   int open();
   int reopen();
-  // Whole lines. What the disk does not take is lost: a container is never held up by its log.
+  // Writes complete lines. Lines that cannot be written are dropped, so that logging never blocks a
+  // container.
   void write(std::string_view lines, std::int64_t now);
 
  private:

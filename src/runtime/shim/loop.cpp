@@ -13,8 +13,8 @@
 namespace skiff::runtime::shim {
 namespace {
 
-// How long nothing must have happened before the program's pages are given back: starting a
-// container reads code all over a large program, and waiting needs little of it.
+// The idle time after which the binary's pages are released. Starting a container touches much of
+// the binary, whereas waiting needs little of it.
 constexpr int quiet_milliseconds = 500;
 
 std::int64_t read_clock(clockid_t id) noexcept {

@@ -16,7 +16,8 @@ class StepRunner {
  public:
   explicit StepRunner(sys::System& system) : system_(system) { slots_.fill(-1); }
 
-  // Where a terminal's master goes and where `about to execute` is announced; -1: nowhere.
+  // Sets the descriptor that receives the terminal's master and the `about to execute` message; -1
+  // for none.
   void set_report(int fd) { report_ = fd; }
   // Sets the target of join_root. It is a pidfd, because the pid may differ in this namespace.
   void set_root(int pidfd) { root_ = pidfd; }

@@ -81,7 +81,7 @@ void add_new(const Value& from, const char* field, Value& term) {
   }
 }
 
-// Where all of the devices can be used; null: everywhere.
+// Returns the selector of the nodes on which all the devices are available, or null for all nodes.
 Value node_selector(const std::vector<Chosen>& chosen, const std::string& node) {
   Value term = Value::object();
   for (const Chosen& one : chosen) {

@@ -41,7 +41,7 @@ struct Candidate {
 
 }  // namespace
 
-// One search on one node. Devices that were chosen for earlier requests stand in `choice`.
+// One search on one node. `choice` holds the devices chosen for earlier requests.
 struct DeviceSearch {
   DeviceSearch(const Inventory& inventory, const AllocatedDevices& allocated_,
                const std::vector<ClaimRequests>& claims_, const NodeInfo& node_, std::size_t tries_)

@@ -21,7 +21,7 @@ constexpr std::uint64_t kUnsynced = 256U << 10U;
 // The pause between background steps that free disk space. It leaves the CPUs mostly to other work
 // and lets one truncation finish before the next.
 constexpr Duration kRest = 500us;
-constexpr std::size_t kSlice = 500;  // records looked up in one go
+constexpr std::size_t kSlice = 500;  // records per lookup
 
 // Writing happens on one thread, in the order it was asked for; reading, and merging the
 // write-ahead log, on another beside it. Members are used on the writer's thread unless marked.

@@ -155,7 +155,7 @@ def hostile(cluster, page):
         check(page.ask(path, Authorization=token)[0] == 403, "a pod's page below the page's own address: " + path)
     for path in ("/nothing", "/page/nothing"):
         check(page.ask(path, Authorization=token)[0] in (400, 404), path)
-    # Whatever an answer holds, a browser shows none of it as a page.
+    # The headers prevent a browser from rendering any response as a page.
     _, headers, _ = page.ask(nodes, Authorization=token)
     check(headers["X-Content-Type-Options"] == "nosniff" and "sandbox" in headers["Content-Security-Policy"], str(headers))
 

@@ -34,7 +34,7 @@ def go(program):
     target.unlink(missing_ok=True)
     if shutil.which("go") is None:
         raise Missing("needs Go")
-    # Whatever Go this machine has: it may not fetch another.
+    # Uses the installed Go, without downloading another toolchain.
     env = dict(os.environ, GOTOOLCHAIN="local", GOFLAGS="-mod=readonly")
     wanted = re.search(r"^go (\d+)\.(\d+)", (SOURCES / "go" / "go.mod").read_text(), re.M)
     found = re.match(r"go(\d+)\.(\d+)", run(["go", "env", "GOVERSION"], env=env)[1])

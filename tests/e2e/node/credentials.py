@@ -36,7 +36,7 @@ providers:
     cacheType: ServiceAccount
     requiredServiceAccountAnnotationKeys: [cave.test/entry]
 """
-# Writes down what it was asked.
+# A plugin that records its requests.
 PLUGIN = """#!/bin/sh
 cat >> "$0.log"; echo >> "$0.log"
 printf '{"kind":"CredentialProviderResponse","apiVersion":"credentialprovider.kubelet.k8s.io/v1","cacheKeyType":"Registry",'

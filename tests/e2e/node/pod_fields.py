@@ -189,7 +189,7 @@ SEEN_IN_STATUS = [
      lambda p: state(p).get("waiting", {}).get("reason") == "ErrImageNeverPull"),
 ]
 
-# Where the kernel has AppArmor.
+# Used if the kernel has AppArmor.
 PROFILE = """profile skiff-test flags=(attach_disconnected, mediate_deleted) { file, network, capability, signal, deny /www/** r, }"""
 APPARMOR = shutil.which("apparmor_parser") and "Y" in harness.text_of("/sys/module/apparmor/parameters/enabled")
 if APPARMOR:
@@ -220,7 +220,7 @@ SYSTEMCTL = """#!/bin/sh
 test -e "$0.down" && echo stopping || echo running
 """
 
-# Stands in for the real one: there is no NFS server here.
+# A fake mount.nfs, because there is no NFS server here.
 MOUNT_NFS = """#!/bin/sh
 test "$1" = files.test:/export || { echo "mount.nfs: access denied by server while mounting $1" >&2; exit 32; }
 echo "$*" >> "$0.log"

@@ -29,7 +29,7 @@
 
 namespace skiff::test {
 
-// Runs the script; returns what it should say, which equals its text when all went as expected.
+// Runs the script and returns its transcript, which equals `text` if all expectations hold.
 std::string run_script(const std::string& text);
 
 }  // namespace skiff::test

@@ -16,7 +16,7 @@ namespace skiff::etcd::test {
 
 class FakeEtcd final : public http::Handler {
  public:
-  // What becomes of the next transactions, in order; afterwards all is well.
+  // Faults for the next transactions, in order. Later transactions succeed.
   struct Fault {
     bool happens = true;     // it is done
     bool responded = false;  // and the answer arrives, or `status` with `body` does

@@ -35,7 +35,7 @@ struct Bench {
     const auto begun = co_await server->begin();
     REQUIRE(begun.has_value());
   }
-  // A transaction that is done (or not), and whose answer does not come.
+  // Drops the response to a transaction, which is either applied or not.
   void lose(bool happens, std::function<void()> meanwhile = {}) {
     FakeEtcd::Fault fault;
     fault.happens = happens;

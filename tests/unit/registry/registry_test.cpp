@@ -164,7 +164,7 @@ TEST_CASE("a watch applies its selectors") {
   CHECK(listener.take() == "MODIFIED a;");
   patch("a", R"({"metadata":{"labels":{"x":"2"}}})");
   CHECK(listener.take() == "DELETED a;");
-  // What is shown is the last state that matched, at the revision it left.
+  // The event has the last matching state, with the revision at which it stopped matching.
   CHECK(listener.last->labels()["x"].as_string() == "1");
   CHECK(listener.last->resource_version() ==
         f.get(kMaps.at("default", "a")).value()->resource_version());

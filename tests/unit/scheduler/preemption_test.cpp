@@ -112,8 +112,8 @@ TEST_CASE("preemption removes pods that violate anti-affinity") {
   CHECK(c.select_victims(pod("p", 5, "100m")) == "n1: a1");  // nothing was left behind
 }
 
-// On random clusters: the pod fits once the victims are gone, none of them could have stayed, all
-// are less important, and looking has changed nothing.
+// On random clusters: the pod fits without the victims, every victim is necessary and has a lower
+// priority, and the search has no side effects.
 TEST_CASE("the set of victims is sufficient and minimal") {
   SeededRandom random(11);
   const auto below = [&](std::uint64_t n) { return static_cast<int>(random.next() % n); };

@@ -60,7 +60,7 @@ class CrashVfs {
 
   bool powered() const { return fail_from == 0 || operations < fail_from; }
 
-  // The power goes and comes back.
+  // Simulates a power failure.
   void crash(Random& random) {
     for (auto& [path, file] : files) {
       for (const Write& write : file->unsynced) apply_torn(file->durable, write, random);

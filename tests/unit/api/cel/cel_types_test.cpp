@@ -78,8 +78,8 @@ TEST_CASE("types and costs of expressions") {
   }
 }
 
-// What upstream's estimate says of the same rules: a definition must be taken here if and only if
-// it is taken there. MAX stands for a limit that is left out in the first column.
+// Expected results from upstream's cost estimator: a CRD must be accepted if and only if upstream
+// accepts it. MAX means that the limit in the first column is omitted.
 TEST_CASE("CEL rule costs match upstream") {
   struct Row {
     const char* schema;

@@ -43,7 +43,7 @@ TEST_CASE("defaulted documents") {
       CHECK(unknown.empty());
       apply_defaults(r, doc);
       CHECK(to_yaml(doc) == to_yaml(docs[i + 1]));
-      // Members stand in the order Go encodes them, so decoding changes nothing.
+      // Members are in Go's encoding order, so decoding changes nothing.
       std::string json = to_json(doc);
       REQUIRE(decode(*r.type, doc, nullptr).has_value());
       CHECK(to_json(doc) == json);

@@ -14,8 +14,7 @@ Value pod_template(int version) {
                           "}}");
 }
 
-// A Deployment with its ReplicaSets, whose controller does at once what it is told and takes pods
-// that are not available first.
+// A Deployment and its ReplicaSets, which scale immediately and delete unavailable pods first.
 struct World {
   struct Set {
     int version;

@@ -11,7 +11,7 @@ namespace {
 
 const WallTime kNow = parse_time("2026-01-01T12:00:00Z").value();
 
-// Ready pods "a", "b", ... that ask for a core each; "P" makes one pending.
+// Ready pods "a", "b", ... that request one CPU each; "P" makes one pending.
 std::vector<ObjectPtr> pods(std::string_view kinds) {
   std::vector<ObjectPtr> out;
   char name = 'a';
@@ -55,7 +55,7 @@ TEST_CASE("the HPA computes replicas from the load") {
   CHECK(proposed("RR", {540, 540}, 50) == 2);  // within the tolerance
   CHECK(proposed("RR", {1000, 1000}, 50) == 4);
   CHECK(proposed("RRRR", {100, 100, 100, 100}, 50) == 1);
-  // Pods that say nothing hold the change back, whichever way it goes.
+  // Pods without metrics dampen the change in both directions.
   CHECK(proposed("RRR", {1000, 1000}, 50) == 4);
   CHECK(proposed("RRR", {100, 100}, 50) == 3);
   CHECK(proposed("RRP", {1000, 1000}, 50) == 4);

@@ -74,7 +74,8 @@ TEST_CASE("two servers never allocate the same node port") {
   pair.run(5s);
   CHECK(pair.rejections.empty());
   CHECK(std::set<int>(pair.ports.begin(), pair.ports.end()).size() == 10);
-  // The range is used up on both, and says so; what a server gives back the other can have.
+  // Both servers report that the range is exhausted. A value released on one is available on the
+  // other.
   pair.group.spawn("make", pair.make(0, 10));
   pair.run(5s);
   CHECK(pair.rejections.size() == 1);

@@ -141,8 +141,8 @@ TEST_CASE(
 
 namespace {
 
-// Random Ops of both sorts on few keys, compactions and flushes; closed cleanly it must come back
-// the same, and once all is compacted hold nothing but what is alive.
+// Runs random Ops of both kinds on a few keys, with compactions and flushes. After a clean close
+// the store must reopen unchanged, and after full compaction hold only live keys.
 void random_volatile_run(std::uint64_t seed) {
   SeededRandom random(seed);
   Directory directory;
