@@ -33,10 +33,14 @@ class ServiceCidrController final : public LoopController {
         if (range->deleting()) queue.add(key);
       }
     };
-    ranges_.add_handler([&queue, inspect_leaving](const ObjectPtr&, const ObjectPtr& current) {
-      if (current) queue.add(current->key());
-      inspect_leaving();
-    });
+    ranges_.add_handler(
+        [this, &queue, inspect_leaving](const ObjectPtr& previous, const ObjectPtr& current) {
+          if (previous && (!current || current->uid() != previous->uid())) {
+            deleting_since_.erase(previous->uid());
+          }
+          if (current) queue.add(current->key());
+          inspect_leaving();
+        });
     addresses_.add_handler([inspect_leaving](const ObjectPtr& previous, const ObjectPtr& current) {
       if (!previous || !current) inspect_leaving();
     });
@@ -83,8 +87,10 @@ class ServiceCidrController final : public LoopController {
                                 "There are still IPAddresses referencing the ServiceCIDR, please "
                                 "remove them or create a new ServiceCIDR");
     }
-    const auto since = time_of(range->metadata()["deletionTimestamp"]);
-    const Duration left = since ? Duration(*since + kSettleDelay - now()) : Duration::zero();
+    // Not from deletionTimestamp, which is in the future if the clock has been set back since.
+    const TimePoint current = context_.env.clock->now();
+    const TimePoint since = deleting_since_.try_emplace(range->uid(), current).first->second;
+    const Duration left = since + kSettleDelay - current;
     if (left > Duration::zero()) {
       outcome.requeue_after = left;
       co_return outcome;
@@ -100,6 +106,7 @@ class ServiceCidrController final : public LoopController {
 
   Informer& ranges_;
   Informer& addresses_;
+  std::map<std::string, TimePoint> deleting_since_;  // by UID
 };
 
 }  // namespace

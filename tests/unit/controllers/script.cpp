@@ -98,6 +98,7 @@ class World {
     if (command == "lease") return lease(words.at(1));
     if (command == "refuse") return check_admission(words);
     if (command == "run") return advance(duration_of(words.at(1)));
+    if (command == "set-clock-back") return set_clock_back(duration_of(words.at(1)));
     if (command == "show") return show(words);
     if (command == "events") return events();
     if (command == "writes") return writes();
@@ -122,6 +123,11 @@ class World {
 
   std::string advance(Duration d) {
     loop_.run(d);
+    return "";
+  }
+
+  std::string set_clock_back(Duration d) {
+    loop_.clock.jump_wall(-d);
     return "";
   }
 

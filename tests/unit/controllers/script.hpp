@@ -20,6 +20,7 @@
 //   lease NODE                     the node's kubelet renews its Lease
 //   refuse VERB RESOURCE MESSAGE   such writes fail from now on; `refuse none` ends it
 //   run DURATION                   lets time pass
+//   set-clock-back DURATION        steps the calendar time
 //   show RESOURCE [FIELD...]       one line per object
 //   events                         reasons and messages recorded since the last time
 //   writes                         accepted writes and batches since the last time
