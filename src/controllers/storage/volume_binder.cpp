@@ -1,8 +1,8 @@
 // The PersistentVolume controller: binds each PersistentVolumeClaim (PVC) to a volume or requests
 // dynamic provisioning, and updates volumes whose PVC was deleted.
 #include "controller.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/api/volume_match.hpp"
-#include "skiff/base/text.hpp"
 #include "storage/volume_plan.hpp"
 
 namespace skiff::controllers {
@@ -12,10 +12,11 @@ const Ref kClasses{"storage.k8s.io", "v1", "storageclasses"};
 constexpr const char* kByClass = "class";
 constexpr const char* kByClaim = "claim";
 constexpr const char* kNoProvisioner = "kubernetes.io/no-provisioner";
+constexpr Duration kClaimCacheRecheck = 5s;
 
-std::string claim_of(const api::Object& volume) {
+std::vector<std::string> claim_of(const api::Object& volume) {
   const Value& ref = volume["spec"]["claimRef"];
-  return ref["namespace"].as_string() + "/" + ref["name"].as_string();
+  return {ref["namespace"].as_string() + "/" + ref["name"].as_string()};
 }
 
 bool delayed(const ObjectPtr& storage_class) {
@@ -34,8 +35,7 @@ class PvcBinder final : public LoopController {
     volumes_.add_index(kByClass, [](const api::Object& v) {
       return std::vector<std::string>{api::storage_class_of(v.root())};
     });
-    volumes_.add_index(kByClaim,
-                       [](const api::Object& v) { return std::vector<std::string>{claim_of(v)}; });
+    volumes_.add_index(kByClaim, claim_of);
     claims_.add_index(kByClass, [](const api::Object& c) {
       const bool waits = c["spec"]["volumeName"].as_string().empty();
       return waits ? std::vector<std::string>{api::storage_class_of(c.root())}
@@ -195,7 +195,9 @@ class PersistentVolumeController final : public LoopController {
   explicit PersistentVolumeController(Context context)
       : LoopController(context),
         claims_(informer(resources::kPersistentVolumeClaims)),
-        volumes_(informer(resources::kPersistentVolumes)) {}
+        volumes_(informer(resources::kPersistentVolumes)) {
+    volumes_.add_index(kByClaim, claim_of);
+  }
 
   std::string_view name() const override { return "persistentvolume-lifecycle"; }
 
@@ -203,10 +205,10 @@ class PersistentVolumeController final : public LoopController {
     volumes_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
       if (current) queue.add(current->key());
     });
-    claims_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const api::Object& claim = current ? *current : *previous;
-      const std::string& volume = claim["spec"]["volumeName"].as_string();
-      if (!volume.empty()) queue.add({"", volume});
+    // A volume is bound before its claim is, so the claim may be deleted without ever naming it.
+    claims_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const std::string claim = (current ? current : previous)->key().to_string();
+      for (const ObjectPtr& volume : volumes_.by_index(kByClaim, claim)) queue.add(volume->key());
     });
   }
 
@@ -214,7 +216,7 @@ class PersistentVolumeController final : public LoopController {
     Outcome outcome;
     const ObjectPtr volume = volumes_.get(key);
     if (!volume) co_return outcome;
-    const std::string phase = phase_of(*volume);
+    SKIFF_CO_TRY(const std::string phase, co_await phase_of(volume, &outcome));
     if ((*volume)["status"]["phase"].as_string() != phase) {
       Value status = (*volume)["status"];
       status.set("phase", phase);
@@ -227,21 +229,22 @@ class PersistentVolumeController final : public LoopController {
   }
 
  private:
-  std::string phase_of(const api::Object& volume) const {
-    const Value& ref = volume["spec"]["claimRef"];
-    if (ref["uid"].as_string().empty()) return "Available";
-    const ObjectPtr claim = claims_.get(ref["namespace"].as_string(), ref["name"].as_string());
-    if (!claim) {
-      // The PVC cache may not have caught up with a newly created volume.
-      const bool never_bound = volume["status"]["phase"].as_string() == "Pending" &&
-                               !claims_.reached(revision_of_claim(ref));
-      return never_bound ? "Pending" : "Released";
-    }
-    return claim->uid() == ref["uid"].as_string() ? "Bound" : "Released";
-  }
-
-  static std::int64_t revision_of_claim(const Value& ref) {
-    return parse_integer(ref["resourceVersion"].as_string()).value_or(0);
+  Task<Result<std::string>> phase_of(ObjectPtr volume, Outcome* outcome) {
+    const api::corev1::PersistentVolume view(volume->root());
+    const auto ref = view.spec().claim_ref();
+    if (ref.uid().empty()) co_return std::string("Available");
+    const ObjectPtr cached = claims_.get(ref.namespace_(), ref.name());
+    if (cached && cached->uid() == ref.uid()) co_return std::string("Bound");
+    if (view.status().phase() == "Released") co_return std::string("Released");
+    // A released volume may be deleted, so the cache is not enough: it may lack a new claim.
+    const Ref at = resources::kPersistentVolumeClaims.at(ref.namespace_(), ref.name());
+    if (at.ns.empty() || at.name.empty()) co_return std::string("Released");
+    const Result<ObjectPtr> live = co_await context_.client->get(at);
+    if (!live && live.error().code != Code::not_found) co_return live.error();
+    if (!live || (*live)->uid() != ref.uid()) co_return std::string("Released");
+    // No event follows if the claim is deleted before the cache has listed it.
+    outcome->requeue_after = kClaimCacheRecheck;
+    co_return std::string("Bound");
   }
 
   Informer& claims_;
