@@ -1,6 +1,10 @@
 // The attach/detach controller: creates a VolumeAttachment for each CSI volume that a node's pods
 // use, and deletes it once the node has released the volume. The driver's external-attacher does
 // the rest.
+//
+// The Node orders detaching and mounting. The controller first removes a volume from
+// status.volumesAttached, on the condition that the Node has not changed since it was seen not to
+// use the volume. The kubelet mounts only if the Node lists the volume as both in use and attached.
 #include "node/node_plan.hpp"
 #include "objects.hpp"
 #include "skiff/api/helpers/pod.hpp"
@@ -76,7 +80,8 @@ class AttachDetachController final : public LoopController {
     nodes_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
       const bool same =
           previous && current &&
-          (*previous)["status"]["volumesInUse"] == (*current)["status"]["volumesInUse"];
+          (*previous)["status"]["volumesInUse"] == (*current)["status"]["volumesInUse"] &&
+          (*previous)["status"]["volumesAttached"] == (*current)["status"]["volumesAttached"];
       if (!same) queue.add((current ? current : previous)->key());
     });
     // attachRequired changes when a CSIDriver is created or deleted.
@@ -103,20 +108,14 @@ class AttachDetachController final : public LoopController {
       if (!created && created.error().code != Code::already_exists) co_return created.error();
       if (created) outcome.wrote(attachments_, **created);
     }
-    const Ref node_ref = resources::kNodes.at(key);
+    if (node || !plan.detach.empty()) {
+      SKIFF_CO_CHECK(co_await update_node_status(key, present, plan.detach, &outcome));
+    }
     for (const ObjectPtr& old : plan.detach) {
-      // The caches may not show yet that a new pod on this node has mounted the volume.
-      const Result<ObjectPtr> live = co_await context_.client->get(node_ref);
-      if (!live && live.error().code != Code::not_found) co_return live.error();
-      if (live && plan_attachments(key.name, {}, {&old, 1}, volumes_in_use(*live)).detach.empty()) {
-        outcome.requeue_after = kBlocked;
-        continue;
-      }
       const auto gone = co_await remove(kAttachments, old);
       if (!gone && gone.error().code != Code::not_found) co_return gone.error();
       if (gone) outcome.removed(attachments_, *old);
     }
-    if (node) SKIFF_CO_CHECK(co_await update_node_status(node, present, &outcome));
     co_return outcome;
   }
 
@@ -160,11 +159,24 @@ class AttachDetachController final : public LoopController {
     return true;
   }
 
-  // Node.status.volumesAttached, which kubectl describe shows.
-  Task<Result<void>> update_node_status(ObjectPtr node, std::vector<ObjectPtr> present,
-                                        Outcome* outcome) {
+  // Sets Node.status.volumesAttached. If this succeeds, the node cannot mount any of `detach`.
+  Task<Result<void>> update_node_status(NamespacedName key, std::vector<ObjectPtr> present,
+                                        std::vector<ObjectPtr> detach, Outcome* outcome) {
+    const Ref ref = resources::kNodes.at(key);
+    ObjectPtr node = nodes_.get(key);
+    if (!detach.empty()) {
+      // The caches may not show yet that a new pod on this node uses the volume.
+      const Result<ObjectPtr> live = co_await context_.client->get(ref);
+      if (!live && live.error().code != Code::not_found) co_return live.error();
+      node = live ? *live : nullptr;
+      if (plan_attachments(key.name, {}, detach, volumes_in_use(node)).detach != detach) {
+        co_return Error{Code::conflict, "the node has started to use the volume again"};
+      }
+    }
+    if (!node) co_return Result<void>();
     Value attached = Value::array();
     for (const ObjectPtr& a : present) {
+      if (a->deleting() || std::ranges::count(detach, a) > 0) continue;
       const std::string& source = (*a)["spec"]["source"]["persistentVolumeName"].as_string();
       const ObjectPtr volume = volumes_.get("", source);
       const auto known = volume ? attachable(*volume) : std::nullopt;
@@ -175,10 +187,11 @@ class AttachDetachController final : public LoopController {
     if (attached == before || (attached.empty() && before.empty())) co_return Result<void>();
     Value patch = Value::object();
     patch.member("status").set("volumesAttached", std::move(attached));
-    const Ref ref = resources::kNodes.at(node->key()).sub("status");
+    if (!detach.empty()) patch.member("metadata").set("resourceVersion", node->resource_version());
+    const Ref status = ref.sub("status");
     const client::WriteOptions options;
     const auto written =
-        co_await context_.client->patch(ref, api::PatchType::merge, std::move(patch), options);
+        co_await context_.client->patch(status, api::PatchType::merge, std::move(patch), options);
     if (written) outcome->wrote(nodes_, **written);
     if (!written && written.error().code != Code::not_found) co_return written.error();
     co_return Result<void>();

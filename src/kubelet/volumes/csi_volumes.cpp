@@ -31,6 +31,15 @@ Strings strings_in(const Value& map) {
   return out;
 }
 
+// From then on, the attach/detach controller does not detach the volume.
+bool is_attached_and_in_use(const api::Object& node, const std::string& key) {
+  const std::string name = "kubernetes.io/csi/" + key;
+  const auto status = api::corev1::Node(node.root()).status();
+  return std::ranges::count(status.volumes_in_use(), name) > 0 &&
+         std::ranges::any_of(status.volumes_attached(),
+                             [&](const auto& volume) { return volume.name() == name; });
+}
+
 }  // namespace
 
 bool exceeds_attach_limit(const Error& error) {
@@ -211,6 +220,9 @@ Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
   mount->record.attachment = name;
   const client::Ref ref = kAttachments.at("", name);
   objects_.use(r.uid, ref);
+  // The Node is read first: the controller can list a volume again whose attachment it has deleted.
+  const client::Ref node_ref = client::resources::kNodes.at("", options_.node_name);
+  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(node_ref));
   const auto attachment = co_await client_.get(ref);
   if (!attachment && attachment.error().code != Code::not_found) co_return attachment.error();
   if (!attachment || (*attachment)->deleting() || !(**attachment)["status"]["attached"].as_bool()) {
@@ -223,6 +235,11 @@ Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
         attachment ? (**attachment)["status"]["attachError"]["message"].as_string() : "";
     co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet" +
                                            (reason.empty() ? "" : ": " + reason)};
+  }
+  if (!is_attached_and_in_use(*node, mount->key())) {
+    objects_.use(r.uid, node_ref);
+    co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet: " +
+                                           "waiting for the Node's status to list it"};
   }
   mount->volume.publish_context = strings_in((**attachment)["status"]["attachmentMetadata"]);
   co_return Result<void>();
