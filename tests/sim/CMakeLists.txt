@@ -34,7 +34,8 @@ target_include_directories(control PRIVATE ${CMAKE_SOURCE_DIR}/src/app)
 target_link_libraries(control PRIVATE skiff_app)
 target_compile_options(control PRIVATE ${SKIFF_COLD_OPTIONS})
 target_precompile_headers(control REUSE_FROM skiff_cold_pch)
-foreach(symbol mkdir rename symlink chmod remove mount _ZN5skiff12BlockingPoolC1Em)
+foreach(symbol mkdir rename symlink chmod remove mount _ZN5skiff12BlockingPoolC1Em
+    socket bind connect getsockname getpeername RAND_bytes_ex RAND_priv_bytes_ex d2i_X509)
   target_link_options(control PRIVATE LINKER:--wrap=${symbol})
 endforeach()
 

@@ -1,11 +1,9 @@
 #include "cluster.hpp"
 
-#include <filesystem>
-#include <fstream>
-
+#include "cluster/join.hpp"
+#include "https_server.hpp"
 #include "process/process.hpp"
 #include "skiff/controllers/controllers.hpp"
-#include "skiff/kubelet/kubelet.hpp"
 #include "skiff/registry/direct_client.hpp"
 #include "skiff/scheduler/scheduler.hpp"
 #include "skiff/simulated/nodes.hpp"
@@ -13,35 +11,13 @@
 namespace skiff::sim {
 namespace {
 
-namespace fs = std::filesystem;
 using api::Value;
 
-constexpr const char* kServiceIp = "10.96.0.1";
 constexpr std::uint32_t kMachines = 2;
-
-app::ServerOptions server_options(const std::string& directory) {
-  app::ServerOptions options;
-  options.data_dir = directory;
-  options.node_name = "server";
-  options.node_ip = "192.0.2.1";
-  return options;
-}
-
-runtime::ImageOptions image_options(const std::string& directory) {
-  runtime::ImageOptions options;
-  options.root = directory + "/images";
-  return options;
-}
 
 Env with_clock(Env env, Clock& clock) {
   env.clock = &clock;
   return env;
-}
-
-client::Client& connect(SimCluster& cluster, Process& process, registry::User user) {
-  const std::string name = user.name;
-  return process.api_faults.connect(
-      name, std::make_unique<registry::DirectClient>(*cluster.registry, std::move(user)));
 }
 
 // The metrics API: every pod uses 100m of CPU.
@@ -75,9 +51,8 @@ class ApiServerProcess final : public Process {
     cluster_.registry = std::make_unique<registry::Registry>(env, *cluster_.store, options);
     const Result<void> started = co_await cluster_.registry->start(tasks_);
     started.value();
-    server_ = std::make_unique<apiserver::ApiServer>(env, *cluster_.registry, cluster_.tokens.get(),
-                                                     apiserver::Options());
-    server_->start(tasks_);
+    server_ = std::make_unique<HttpsServer>(env, cluster_, tasks_);
+    cluster_.https = server_.get();
     cluster_.admin = std::make_unique<registry::DirectClient>(*cluster_.registry,
                                                               registry::master_user("admin"));
     informers_ = std::make_unique<client::InformerFactory>(host_env, *cluster_.admin);
@@ -91,6 +66,8 @@ class ApiServerProcess final : public Process {
   }
 
   Task<void> stop() override {
+    cluster_.https = nullptr;
+    co_await server_->stop();
     co_await app::stop_all(&tasks_, cluster_.env.clock);
     nodes_.reset();
     informers_.reset();
@@ -101,7 +78,7 @@ class ApiServerProcess final : public Process {
 
  private:
   SimCluster& cluster_;
-  std::unique_ptr<apiserver::ApiServer> server_;
+  std::unique_ptr<HttpsServer> server_;
   std::unique_ptr<client::InformerFactory> informers_;
   std::unique_ptr<simulated::Nodes> nodes_;
 };
@@ -110,21 +87,26 @@ class ApiServerProcess final : public Process {
 class ControllerProcess final : public Process {
  public:
   explicit ControllerProcess(SimCluster& cluster)
-      : Process(cluster.timeline, cluster.env, "controllers", 1s), cluster_(cluster) {}
+      : Process(cluster.timeline, cluster.env, "controllers", 1s),
+        cluster_(cluster),
+        authority_(pki::CertificateAuthority::load(
+                       pki::load_key_pair(cluster.directory + "/pki", "ca").value())
+                       .value()) {}
 
   Task<void> start() override {
     controllers::Options options;
     options.ca_pem = "CA";
+    options.authority = authority_;
     options.cluster_cidr = "10.42.0.0/16";
     options.cluster_dns = "10.96.0.10";
     options.read_api = [this](std::string path, controllers::ApiQuery) {
       return read_metrics(&cluster_, std::move(path));
     };
     const auto component = [this](const char* name) -> client::Client& {
-      return connect(cluster_, *this, registry::component_user(name));
+      return connect(*cluster_.registry, registry::component_user(name));
     };
     const auto controller = [this](const std::string& account) -> client::Client& {
-      return connect(cluster_, *this, registry::controller_user(account));
+      return connect(*cluster_.registry, registry::controller_user(account));
     };
     informers_ =
         std::make_unique<client::InformerFactory>(env, component("system:kube-controller-manager"));
@@ -147,6 +129,7 @@ class ControllerProcess final : public Process {
 
  private:
   SimCluster& cluster_;
+  pki::CertificateAuthority authority_;
   std::unique_ptr<client::InformerFactory> informers_;
   std::unique_ptr<controllers::Controllers> controllers_;
   std::unique_ptr<scheduler::Scheduler> scheduler_;
@@ -154,11 +137,11 @@ class ControllerProcess final : public Process {
 
 }  // namespace
 
-app::Identity make_identity(const std::string& directory) {
-  VirtualClock clock;
-  SeededRandom random(1);
-  const Env env{Executor(), &clock, &random};
-  return app::load_or_create_identity(env, server_options(directory), kServiceIp).value();
+http::TlsClientOptions client_tls(const app::Identity& identity, const pki::KeyPair& pair) {
+  http::TlsClientOptions tls;
+  tls.ca_pem = identity.ca_pem;
+  tls.identity = app::tls_identity(pair);
+  return tls;
 }
 
 Process::Process(Timeline& timeline, Env shared, const std::string& name, Duration lag)
@@ -169,73 +152,10 @@ Process::Process(Timeline& timeline, Env shared, const std::string& name, Durati
       api_faults(host_clock, shared.random->next()),
       tasks_(shared.executor) {}
 
-struct Machine::Components {
-  Components(Machine& machine, client::Client& client, kubelet::Options options)
-      : informers(machine.env, client),
-        kubelet(machine.env, client, informers, machine.containers, machine.images,
-                &machine.network, std::move(options)) {}
-  client::InformerFactory informers;
-  kubelet::Kubelet kubelet;
-};
-
-Machine::Machine(SimCluster& cluster, std::uint32_t number)
-    : Process(cluster.timeline, cluster.env, "node-" + std::to_string(number), 0s),
-      directory(cluster.directory + "/" + clock.name()),
-      runtime_faults(host_clock, cluster.random.next()),
-      csi_faults(host_clock, cluster.random.next()),
-      containers(host_env, cluster.monitor, runtime_faults, cluster.random.next()),
-      network(runtime_faults, number),
-      images(env, image_options(directory)),
-      cluster_(cluster),
-      csi_(host_env, clock.name(), cluster.disks, cluster.monitor, csi_faults) {
-  fs::create_directories(directory + "/kubelet/plugins_registry");
-  csi_.listen(directory + "/kubelet/plugins_registry/disks.sock");
-  std::ofstream(directory + "/program") << "never run";
-  images.register_builtin("app:1", directory + "/program", {});
-  cluster.run(images.open()).value();
-}
-
-Machine::~Machine() = default;
-
-Task<void> Machine::start() {
-  (void)co_await containers.recover();
-  network.recover(containers);
-  kubelet::Options options;
-  options.node_name = clock.name();
-  options.node_ip = "192.0.2.1" + clock.name().substr(clock.name().size() - 1);
-  options.node_labels["kubelet"] = "real";
-  options.root_dir = directory + "/kubelet";
-  options.storage_dir = directory + "/storage";
-  options.memory_dir = directory + "/memory";
-  options.log_dir = directory + "/logs";
-  options.cluster_dns = "10.96.0.10";
-  // The run must not depend on the real machine's free memory and disk space.
-  options.eviction_hard.clear();
-  options.image_gc_high = 100;
-  options.bind_address = "127.0.0.1";
-  options.port = 0;
-  options.tls.identity = app::tls_identity(cluster_.identity.kubelet);
-  client::Client& client = connect(cluster_, *this, registry::node_user(clock.name()));
-  components_ = std::make_unique<Components>(*this, client, std::move(options));
-  components_->informers.start(tasks_);
-  const Result<void> started = co_await components_->kubelet.start(tasks_);
-  started.value();
-}
-
-Task<void> Machine::stop() {
-  co_await components_->kubelet.stop();
-  co_await app::stop_all(&tasks_, cluster_.env.clock);
-  components_.reset();
-}
-
-void Machine::reboot() {
-  containers.reboot();
-  std::error_code ec;
-  fs::remove_all(directory + "/memory", ec);
-  for (auto& [handle, disk] : cluster_.disks) {
-    if (disk.node == clock.name()) disk = Disk{disk.node};
-  }
-  cluster_.monitor.node_rebooted(clock.name());
+client::Client& Process::connect(registry::Registry& registry, registry::User user) {
+  const std::string name = user.name;
+  return api_faults.connect(name,
+                            std::make_unique<registry::DirectClient>(registry, std::move(user)));
 }
 
 SimCluster::SimCluster(std::uint64_t seed, std::string root, app::Identity initial, bool trace)
@@ -244,7 +164,7 @@ SimCluster::SimCluster(std::uint64_t seed, std::string root, app::Identity initi
       monitor(timeline.clock(), trace),
       directory(std::move(root)),
       identity(std::move(initial)),
-      rotation_(env.executor) {
+      requests(env.executor) {
   store = std::move(run(store::Store::open(env, store::make_memory_log(), {})).value());
   monitor.follow(*store);
   tokens = std::make_unique<apiserver::ServiceAccountTokens>(
@@ -255,10 +175,11 @@ SimCluster::SimCluster(std::uint64_t seed, std::string root, app::Identity initi
   for (std::uint32_t i = 0; i < kMachines; ++i) {
     machines.push_back(std::make_unique<Machine>(*this, i));
   }
-  rotation_.spawn("certificates",
-                  app::rotate_identity(api_server->env, server_options(directory), kServiceIp,
-                                       identity.renew_at,
-                                       [this](const app::Identity& fresh) { identity = fresh; }));
+  start(*api_server);
+  const app::JoinToken token = app::make_join_token(random, identity.cluster_id);
+  join_token = token.to_string();
+  const Value secret = app::token_secret(token, env.clock->wall() + 30s, "", app::JoinRole::agent);
+  run(admin->create(client::resources::kSecrets.in("kube-system"), secret)).value();
   start_all();
 }
 

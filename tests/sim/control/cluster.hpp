@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "agent/identity.hpp"
 #include "cluster/certificates.hpp"
 #include "csi.hpp"
 #include "faults.hpp"
@@ -19,8 +20,16 @@ namespace skiff::sim {
 // Objects without a namespace are applied to this one.
 inline constexpr const char* kNamespace = "work";
 
+inline constexpr const char* kServerAddress = "192.0.2.1";
+inline constexpr std::uint16_t kServerPort = 6443;
+// Every pod responds on this port with the name of its node.
+inline constexpr std::uint16_t kPodPort = 8080;
+
 // Creates the server's certificates in `directory`. That is slow, so all seeds start from a copy.
 app::Identity make_identity(const std::string& directory);
+
+// For a client that trusts the cluster's CA and presents `pair`.
+http::TlsClientOptions client_tls(const app::Identity& identity, const pki::KeyPair& pair);
 
 // A part of the cluster that can be stopped and started.
 class Process {
@@ -39,22 +48,35 @@ class Process {
   bool running = false;
 
  protected:
+  // Returns a client that bypasses HTTP and is subject to `api_faults`.
+  client::Client& connect(registry::Registry& registry, registry::User user);
+
   TaskGroup tasks_;
 };
 
+class HttpsServer;
 class SimCluster;
 
-// A host with a real kubelet.
+// How a node is connected to the server. Only with `direct` can the server connect to the node.
+enum class Link : std::uint8_t { direct, firewall, nat };
+
+// A host with a real agent: its connection to the server, and its kubelet.
 class Machine final : public Process {
  public:
-  Machine(SimCluster& cluster, std::uint32_t number);
+  Machine(SimCluster& cluster, std::uint32_t index);
   ~Machine() override;
   Task<void> start() override;
   Task<void> stop() override;
   // Loses what a reboot loses. Call while the kubelet is stopped.
   void reboot();
+  // Applies `link`. If that or `partitioned` changes, the node's TCP connections are reset.
+  void set_routes(bool partitioned);
+  // Null until the agent has joined the cluster or loaded its certificates.
+  const app::NodeIdentity* identity() const;
 
   const std::string directory;
+  const std::string number;
+  Link link = Link::direct;
   ServiceFaults runtime_faults;  // also of the network
   ServiceFaults csi_faults;
   TimePoint disk_failing_until{};
@@ -64,8 +86,14 @@ class Machine final : public Process {
 
  private:
   struct Components;
+  struct Pods;
+  Task<void> start_agent();
+  Task<void> start_kubelet();
+
   SimCluster& cluster_;
   CsiNodePlugin csi_;
+  std::unique_ptr<Pods> pods_;
+  TaskGroup starting_;
   std::unique_ptr<Components> components_;
 };
 
@@ -108,11 +136,14 @@ class SimCluster {
   Monitor monitor;
   const std::string directory;
   app::Identity identity;
+  std::string join_token;
   Disks disks;
   std::unique_ptr<store::Store> store;
   std::unique_ptr<apiserver::ServiceAccountTokens> tokens;
   std::unique_ptr<registry::Registry> registry;  // null while the API server is stopped
   std::unique_ptr<client::Client> admin;
+  HttpsServer* https = nullptr;  // null while the API server is stopped
+  TaskGroup requests;            // of users, in the background
   std::unique_ptr<Process> api_server;
   std::unique_ptr<Process> controllers;  // and the scheduler
   std::vector<std::unique_ptr<Machine>> machines;
@@ -122,7 +153,6 @@ class SimCluster {
   static Task<void> keep(Task<T> task, std::optional<T>* out) {
     out->emplace(co_await std::move(task));
   }
-  TaskGroup rotation_;
 };
 
 }  // namespace skiff::sim

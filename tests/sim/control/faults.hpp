@@ -29,6 +29,7 @@ class ApiFaults {
   void cancel_crash() { victim_.clear(); }
   // The requests of a crashed process are never answered.
   bool crashed() const noexcept { return crashed_; }
+  bool partitioned() const { return clock_.now() < partitioned_until; }
   std::int64_t open_watches() const noexcept { return open_watches_; }
 
  private:
@@ -36,7 +37,6 @@ class ApiFaults {
   friend class FaultyWatch;
   enum class Fate : std::uint8_t { good, request_lost, response_lost, crash };
   Fate next_write(const std::string& who);
-  bool partitioned() const { return clock_.now() < partitioned_until; }
   bool loses(std::uint64_t percent) { return lossy_requests && chance_.percent(percent); }
 
   Clock& clock_;

@@ -28,7 +28,7 @@ void Monitor::poll() {
       fmt::print("{} {} {} {}\n", format_micro_time(clock_.wall()), removed ? "DELETE" : "PUT", key,
                  event.item->value);
     }
-    if (is("/events/")) continue;
+    if (is("/events/") || (removed && is("/certificatesigningrequests/"))) continue;
     ++writes_;
     last_write_ = key;
     last_write_time_ = clock_.now();

@@ -33,7 +33,7 @@ class Monitor {
 
   bool was_orphaned(const std::string& workload) const { return orphaned_.contains(workload); }
 
-  // Leases and Events do not count as writes.
+  // Leases, Events and the expiry of certificate requests do not count as writes.
   TimePoint last_write_time() const noexcept { return last_write_time_; }
   const std::string& last_write() const noexcept { return last_write_; }
   std::int64_t writes() const noexcept { return writes_; }

@@ -4,11 +4,12 @@
 
 #include <filesystem>
 
+#include "access.hpp"
 #include "invariants.hpp"
 #include "process.hpp"
-#include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
+#include "sockets.hpp"
 #include "user.hpp"
 
 namespace skiff::sim {
@@ -16,7 +17,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// After a fault, a node has this long to renew its tokens.
+// After a fault, a node has this long to renew its credentials and its tunnels.
 constexpr Duration kRecovery = 2min;
 
 enum class Fault : std::uint8_t {
@@ -31,6 +32,9 @@ enum class Fault : std::uint8_t {
   csi_errors,
   disk_errors,
   clock_step,
+  node_clock_step,
+  long_suspend,
+  move_node,
 };
 constexpr const char* kFaultNames[] = {"crash_controllers",
                                        "partition_controllers",
@@ -42,7 +46,10 @@ constexpr const char* kFaultNames[] = {"crash_controllers",
                                        "runtime_errors",
                                        "csi_errors",
                                        "disk_errors",
-                                       "clock_step"};
+                                       "clock_step",
+                                       "node_clock_step",
+                                       "long_suspend",
+                                       "move_node"};
 
 // Counts that must return to their first values when the cluster is empty again.
 using Inventory = std::map<std::string, std::int64_t>;
@@ -53,12 +60,17 @@ class Run {
       : options_(options),
         chance_(options.seed),
         cluster_(chance_.seed(), options.directory, options.identity, options.trace),
-        user_(cluster_, chance_.seed()) {}
+        user_(cluster_, chance_.seed()),
+        access_(cluster_, chance_.seed()) {}
 
   RunResult play() {
     log::set_clock(cluster_.env.clock);
     cluster_.run_for(1min);
-    const Inventory empty = inventory();
+    Inventory empty = inventory();
+    std::erase_if(
+        empty, [](const auto& item) { return item.first.find("/node-csr-") != std::string::npos; });
+    access_.check_credentials();
+    for (const auto& machine : cluster_.machines) first_links_.push_back(machine->link);
     idle_wake_ups_ = count_wake_ups();
     start_faults();
     user_.begin();
@@ -71,6 +83,8 @@ class Run {
     // Broken workloads outlive their tokens.
     pass_coalesced(8);
     check_wake_ups(40);
+    access_.check_nodes_respond();
+    if (options_.year || long_suspends_ > 0) access_.check_renewed();
     user_.repair();
     converge();
     check_wake_ups(15);
@@ -117,12 +131,18 @@ class Run {
       machine->runtime_faults.failing_until = machine->csi_faults.failing_until = {};
       machine->disk_failing_until = {};
     }
+    // Wake-ups and connections are compared with those at the start, and depend on the links.
+    for (std::size_t i = 0; i < first_links_.size(); ++i) {
+      cluster_.machines[i]->link = first_links_[i];
+      cluster_.machines[i]->set_routes(false);
+    }
     restart_stopped(100);
     disturbed_until_ = std::min(disturbed_until_, cluster_.now());
   }
 
   void disturb() {
     user_.change();
+    if (chance_.percent(5)) access_.use_tunnels(1 + chance_.below(6));
     cluster_.run_for(chance_.up_to(300ms));
     if (faults_.empty() || !chance_.percent(40)) return;
     ++faults_injected_;
@@ -151,8 +171,7 @@ class Run {
         cluster_.stop(machine);
         return machine.reboot();
       case Fault::partition_node:
-        machine.api_faults.partitioned_until = until;
-        return;
+        return partition(machine, until);
       case Fault::kill_sandbox:
         return machine.containers.kill_a_sandbox();
       case Fault::runtime_errors:
@@ -166,7 +185,38 @@ class Run {
         return;
       case Fault::clock_step:
         return step_clock();
+      case Fault::node_clock_step:
+        return step_clock_of(machine);
+      case Fault::long_suspend:
+        return suspend();
+      case Fault::move_node:
+        machine.link = static_cast<Link>(chance_.below(3));
+        return machine.set_routes(machine.api_faults.partitioned());
     }
+  }
+
+  void partition(Machine& machine, TimePoint until) {
+    machine.api_faults.partitioned_until = until;
+    machine.set_routes(true);
+    cluster_.requests.spawn("end of a partition", reconnect(&machine, until));
+  }
+
+  static Task<void> reconnect(Machine* machine, TimePoint when) {
+    co_await machine->host_clock.sleep_until(when);
+    machine->set_routes(machine->api_faults.partitioned());
+  }
+
+  // The clock is corrected, goes back by up to three days, or restarts in 1970.
+  void step_clock_of(Machine& machine) {
+    const Duration errors[] = {0s, -chance_.up_to(72h),
+                               -cluster_.env.clock->wall().time_since_epoch() + 2h};
+    machine.clock.set_error(errors[chance_.below(std::size(errors))]);
+  }
+
+  // Makes all certificates due for renewal, or lets them expire. The CA's must not.
+  void suspend() {
+    if (++long_suspends_ > 3) return;
+    cluster_.timeline.clock().jump_wall(24h * (chance_.percent(30) ? 300 : 400));
   }
 
   // A suspend of up to three days, or a new error of up to 25 minutes in either direction.
@@ -226,38 +276,16 @@ class Run {
     });
     // Tokens have expired in the last gap.
     disturbed_until_ = std::max(disturbed_until_, cluster_.now());
-    if (cluster_.identity.server.certificate_pem == options_.identity.server.certificate_pem) {
-      abandon_run("credentials: the certificates were not renewed within a year");
-    }
   }
 
   void check_safety() {
     require_none(cluster_.monitor.violations());
     if (cluster_.now() < disturbed_until_ + kRecovery) return;
-    for (const auto& machine : cluster_.machines) check_tokens(*machine);
-    const std::string& pem = cluster_.identity.server.certificate_pem;
-    if (pem != certificate_pem_) certificate_ = pki::Certificate::from_pem(pem).value();
-    certificate_pem_ = pem;
-    const WallTime now = cluster_.env.clock->wall();
-    if (now < certificate_->not_before() || now > certificate_->not_after()) {
-      abandon_run("credentials: the API server's certificate is not valid");
-    }
-  }
-
-  void check_tokens(Machine& machine) {
-    for (const runtime::ContainerStatus& c : machine.containers.list_containers()) {
-      if (c.state != runtime::ContainerState::running) continue;
-      for (const runtime::Mount& mount : c.config.mounts) {
-        if (mount.container_path != "/token" && !mount.container_path.ends_with("serviceaccount"))
-          continue;
-        const runtime::SandboxConfig pod = machine.containers.sandbox_status(c.sandbox_id)->config;
-        if (cluster_.monitor.is_deleted(pod.uid)) continue;
-        const Result<std::string> token = files::read(mount.host_path + "/token");
-        const auto verified = cluster_.tokens->verify(token ? *token : "", {});
-        if (!verified)
-          abandon_run("credentials: pod " + pod.name + ": " + verified.error().message);
-      }
-    }
+    access_.check_credentials();
+    // TLS handshakes are expensive, so this is only a sample, and only after something has
+    // happened.
+    if (std::exchange(checked_after_, disturbed_until_) != disturbed_until_)
+      access_.check_nodes_respond();
   }
 
   // Wake-ups in two minutes of exact time, by process.
@@ -326,6 +354,10 @@ class Run {
     }
     const fs::directory_iterator descriptors("/proc/self/fd");
     out["descriptors"] = std::distance(begin(descriptors), end(descriptors));
+    for (const TcpSocket& socket : tcp_sockets()) {
+      --out["descriptors"];  // connections come and go
+      if (socket.listening) ++out["listeners on " + socket.address];
+    }
     return out;
   }
 
@@ -334,6 +366,7 @@ class Run {
     std::map<std::string, std::map<std::uintptr_t, std::int64_t>> out;
     const std::vector<Process*> all = cluster_.processes();
     for (auto it = all.rbegin(); it != all.rend(); ++it) {
+      if (*it == cluster_.api_server.get()) access_.check_tunnels_close();
       cluster_.monitor.poll();
       out[(*it)->clock.name()] = count_freed_blocks([&] { cluster_.stop(**it); });
     }
@@ -387,13 +420,15 @@ class Run {
   Chance chance_;
   SimCluster cluster_;
   User user_;
+  AccessChecker access_;
+  std::vector<Link> first_links_;
+  int long_suspends_ = 0;
+  TimePoint checked_after_{};
   std::vector<Fault> faults_;
   std::int64_t faults_injected_ = 0;
   TimePoint disturbed_until_{};
   Duration clock_error_{};
   Inventory idle_wake_ups_;
-  std::string certificate_pem_;
-  std::optional<pki::Certificate> certificate_;
 };
 
 }  // namespace

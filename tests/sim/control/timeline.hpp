@@ -38,9 +38,15 @@ class ProcessClock final : public Clock {
       : timeline_(timeline), name_(std::move(name)), lag_(lag) {}
 
   TimePoint now() const noexcept override;
-  WallTime wall() const noexcept override { return timeline_.clock().wall(); }
+  WallTime wall() const noexcept override { return timeline_.clock().wall() + error_; }
   Task<void> sleep_until(TimePoint when) override;
   Task<void> wait_for_wall_step() override { return timeline_.clock().wait_for_wall_step(); }
+
+  // Steps this process's calendar time so that it is off by `error`.
+  void set_error(Duration error) {
+    error_ = std::chrono::duration_cast<WallTime::duration>(error);
+    timeline_.clock().jump_wall({});  // wakes the tasks that wait for a step
+  }
 
   const std::string& name() const noexcept { return name_; }
   std::int64_t wake_ups() const noexcept { return wake_ups_; }
@@ -49,6 +55,7 @@ class ProcessClock final : public Clock {
   Timeline& timeline_;
   std::string name_;
   Duration lag_;
+  WallTime::duration error_{};
   std::int64_t wake_ups_ = 0;
   mutable TimePoint last_read_{};
   mutable std::int64_t reads_ = 0;  // of that instant

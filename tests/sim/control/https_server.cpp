@@ -1,0 +1,84 @@
+#include "https_server.hpp"
+
+namespace skiff::sim {
+namespace {
+
+constexpr const char* kServiceIp = "10.96.0.1";
+
+app::ServerOptions server_options(const std::string& directory) {
+  app::ServerOptions options;
+  options.data_dir = directory;
+  options.node_name = "server";
+  options.node_ip = kServerAddress;
+  return options;
+}
+
+http::TlsServerOptions serving_tls(const app::Identity& identity) {
+  http::TlsServerOptions tls;
+  tls.identity = app::tls_identity(identity.server);
+  tls.client_ca_pem = identity.client_ca_pem;
+  return tls;
+}
+
+}  // namespace
+
+app::Identity make_identity(const std::string& directory) {
+  VirtualClock clock;
+  SeededRandom random(1);
+  const Env env{Executor(), &clock, &random};
+  return app::load_or_create_identity(env, server_options(directory), kServiceIp).value();
+}
+
+HttpsServer::HttpsServer(Env env, SimCluster& cluster, TaskGroup& tasks)
+    : identity_(cluster.identity),
+      options_(server_options(cluster.directory)),
+      encryption_(std::move(app::Encryption::open(env, options_).value())),
+      snapshots_(std::move(
+          app::ServerSnapshots::make(env, options_, identity_, *encryption_, *cluster.store)
+              .value())),
+      membership_(app::make_membership(env, options_)),
+      cluster_api_(env, options_, identity_, *cluster.registry, *encryption_, *snapshots_,
+                   *membership_),
+      tunnels_(env, *cluster.registry),
+      api_(env, *cluster.registry, cluster.tokens.get(), api_options()),
+      server_(env, mux_, http_options()) {
+  for (const std::string_view path : app::ClusterApi::kBootstrapPaths) {
+    mux_.mount(std::string(path), &cluster_api_);
+  }
+  api_.mount(app::kTunnelPath, &tunnels_);
+  mux_.mount("/", &api_);
+  api_.start(tasks);
+  server_.listen().value();
+  tasks.spawn("certificates", app::rotate_identity(env, options_, kServiceIp, identity_.renew_at,
+                                                   [this](const auto& fresh) { adopt(fresh); }));
+}
+
+Task<void> HttpsServer::stop() {
+  co_await tunnels_.stop();
+  co_await server_.stop(2s);
+}
+
+apiserver::Options HttpsServer::api_options() {
+  apiserver::Options options;
+  options.way = [this](const std::string& node, const std::string& target) {
+    return tunnels_.way(node, target);
+  };
+  options.kubelet_tls = client_tls(identity_, identity_.node_api_user);
+  return options;
+}
+
+http::ServerOptions HttpsServer::http_options() const {
+  http::ServerOptions options;
+  options.address = kServerAddress;
+  options.port = kServerPort;
+  options.tls = serving_tls(identity_);
+  return options;
+}
+
+void HttpsServer::adopt(const app::Identity& fresh) {
+  identity_ = fresh;
+  server_.set_tls(serving_tls(fresh)).value();
+  api_.set_kubelet_tls(client_tls(fresh, fresh.node_api_user));
+}
+
+}  // namespace skiff::sim
