@@ -132,23 +132,27 @@ PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_cla
   for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
     const auto name = resource_claim_name(pod, entry);
     if (!name) continue;
+    const std::string& entry_name = entry["name"].as_string();
+    const auto is_for_entry = [&](const ObjectPtr& c) {
+      return c->annotations()[kEntryAnnotation].as_string() == entry_name && !c->deleting();
+    };
     const ObjectPtr claim = name->empty() ? nullptr : find_claim(*name);
     if (claim && resource_claim_fits(pod, entry, *claim)) {
       const bool allocated = (*claim)["status"]["allocation"].is_object();
       if (bound && allocated && !reserved_for(*claim, pod.uid())) plan.reserve.push_back(claim);
+      for (const ObjectPtr& other : owned) {
+        if (other->uid() != claim->uid() && is_for_entry(other)) plan.duplicates.push_back(other);
+      }
       continue;
     }
     const std::string& pattern_name = entry["resourceClaimTemplateName"].as_string();
     if (pattern_name.empty()) continue;  // its user makes it
-    const std::string& entry_name = entry["name"].as_string();
     // The claim may already exist without being recorded in the pod's status.
-    const auto created = std::ranges::find_if(owned, [&](const ObjectPtr& c) {
-      return c->annotations()[kEntryAnnotation].as_string() == entry_name && !c->deleting();
-    });
+    const auto created = std::ranges::find_if(owned, is_for_entry);
     if (created != owned.end()) {
       plan.found.emplace_back(entry_name, (*created)->name());
     } else if (const ObjectPtr pattern = find_template(pattern_name)) {
-      plan.create.push_back({entry_name, claim_from(pod, entry_name, *pattern)});
+      plan.create.push_back({entry_name, claim_from(pod, entry_name, *pattern), *name});
     } else {
       plan.no_template.emplace_back(entry_name, pattern_name);
     }
@@ -220,6 +224,8 @@ class PodClaimController final : public LoopController {
       for (const ObjectPtr& pod : pods_.by_index(kPodsByClaim, claim.key().to_string())) {
         queue.add(pod->key());
       }
+      const Value* owner = previous ? nullptr : owning_pod(claim);
+      if (owner != nullptr) queue.add({claim.ns(), (*owner)["name"].as_string()});
     });
     templates_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
       if (!current) return;
@@ -259,6 +265,21 @@ Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
                  "resource claim template \"" + pattern +
                      "\": resourceclaimtemplate.resource.k8s.io \"" + pattern + "\" not found");
   }
+  for (const PodClaimsPlan::Missing& missing : plan.create) {
+    if (missing.replaces.empty()) continue;
+    // The pod may be using a claim that the cache does not have yet.
+    const Ref at = kResourceClaims.at(key.ns, missing.replaces);
+    const Result<ObjectPtr> live = co_await context_.client->get(at);
+    if (!live && live.error().code != Code::not_found) co_return live.error();
+    if (live && controlled_by((*live)->root(), pod->uid())) {
+      co_return Error{Code::conflict, "the cache lacks the ResourceClaim " + missing.replaces};
+    }
+  }
+  for (const ObjectPtr& claim : plan.duplicates) {
+    const Result<ObjectPtr> removed = co_await remove(kResourceClaims, claim);
+    if (removed) outcome.removed(claims_, *claim);
+    if (!removed && removed.error().code != Code::not_found) outcome.retry = removed.error();
+  }
   for (PodClaimsPlan::Missing& missing : plan.create) {
     Ref at = kResourceClaims.in(key.ns);
     const auto created = co_await create(std::move(at), std::move(missing.claim));
@@ -289,6 +310,8 @@ Task<Result<void>> PodClaimController::report(
     Outcome* outcome) const {
   Value patch = Value::object();
   patch.member("metadata").set("uid", pod->uid());
+  // With an outdated pod, this could replace a claim that is already in use.
+  patch.member("metadata").set("resourceVersion", pod->resource_version());
   Value& statuses = patch.member("status").member("resourceClaimStatuses");
   for (const auto& [entry, claim] : claims) {
     statuses.push_back(

@@ -25,14 +25,17 @@ bool reserved_for(const api::Object& claim, const std::string& pod_uid);
 // What a pod's claims need.
 struct PodClaimsPlan {
   struct Missing {
-    std::string entry;  // its name in the pod's spec
-    Value claim;        // to be created
+    std::string entry;     // its name in the pod's spec
+    Value claim;           // to be created
+    std::string replaces;  // the claim that the pod's status names, or ""
   };
   std::vector<Missing> create;
   // Entry -> claim, for those not yet in the pod's status.
   std::vector<std::pair<std::string, std::string>> found;
   // Allocated claims to reserve for a pod that was bound without the scheduler reserving them.
   std::vector<ObjectPtr> reserve;
+  // Claims for an entry that has another one. They are created again if a response is lost.
+  std::vector<ObjectPtr> duplicates;
   // Entry -> template that does not exist.
   std::vector<std::pair<std::string, std::string>> no_template;
 };
