@@ -214,14 +214,14 @@ Task<void> EtcdLog::retain() {
 Task<Result<void>> EtcdLog::retain_from(Revision target) {
   const std::string& key = codec_.keys.compaction;
   const RangeRequest request{key};
-  const auto noted = co_await gateway_.range(request);
-  if (!noted) co_return noted.error();
+  const auto stored_marker = co_await gateway_.range(request);
+  if (!stored_marker) co_return stored_marker.error();
   Revision expect = 0;
-  if (!noted->kvs.empty()) {
-    const std::string& text = noted->kvs[0].value;
+  if (!stored_marker->kvs.empty()) {
+    const std::string& text = stored_marker->kvs[0].value;
     Revision done = 0;
     std::from_chars(text.data(), text.data() + text.size(), done);
-    expect = noted->kvs[0].modified;
+    expect = stored_marker->kvs[0].modified;
     compacted_ = std::max(compacted_, std::min(done, next_ - 1));
     if (done >= target) co_return Result<void>();
   }

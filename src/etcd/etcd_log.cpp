@@ -29,7 +29,7 @@ EtcdLog::EtcdLog(Env env, EtcdOptions options)
       tasks_(env.executor) {}
 
 store::LeaderRole EtcdLog::leader_role() const {
-  return online_ && !closed_ ? store::LeaderRole::elsewhere : store::LeaderRole::nobody;
+  return online_ && !closed_ ? store::LeaderRole::elsewhere : store::LeaderRole::none;
 }
 
 Error EtcdLog::offline_error() const {
@@ -83,7 +83,7 @@ Task<Result<void>> EtcdLog::compact(Revision revision) {
 
 // Barriers that arrive during a read share the next read, which starts after them.
 Task<Result<Revision>> EtcdLog::barrier() {
-  if (leader_role() == store::LeaderRole::nobody) co_return offline_error();
+  if (leader_role() == store::LeaderRole::none) co_return offline_error();
   if (!next_round_) next_round_ = std::make_shared<Round>(env_.executor);
   const std::shared_ptr<Round> round = next_round_;
   if (!reading_) {

@@ -115,10 +115,10 @@ Task<Result<bool>> EtcdLog::readable(Revision at) {
 // etcd does not report its compacted revision, so probe which revisions are readable.
 Task<Result<void>> EtcdLog::find_compacted(Revision newest) {
   const RangeRequest request{codec_.keys.compaction};
-  const auto noted = co_await gateway_.range(request);
-  if (!noted) co_return noted.error();
+  const auto stored_marker = co_await gateway_.range(request);
+  if (!stored_marker) co_return stored_marker.error();
   Revision low = compacted_;
-  if (!noted->kvs.empty()) low = std::max(low, to_revision(noted->kvs[0].value));
+  if (!stored_marker->kvs.empty()) low = std::max(low, to_revision(stored_marker->kvs[0].value));
   low = std::clamp<Revision>(low, 1, newest);
   auto fits = co_await readable(low);
   if (!fits) co_return fits.error();

@@ -34,7 +34,7 @@ Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
   std::optional<Error> refused;
   std::size_t bytes = 0;
   for (const Op& op : ops) bytes += cost(op);
-  if (leader_role() == store::LeaderRole::nobody) {
+  if (leader_role() == store::LeaderRole::none) {
     refused = offline_error();
   } else if (queued_jobs_ + ops.size() > kMaxJobs || queued_bytes_ + bytes > kMaxBytes) {
     refused =
@@ -136,10 +136,10 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
                     quoted(op) + ": empty key, or revision slot beyond the value"};
   }
   const bool erase = op.type == Op::Type::erase;
-  const bool looks = erase || !op.expect;
+  const bool needs_read = erase || !op.expect;
   for (int tries = 0; tries < kMaxAttempts; ++tries) {
     KeyState known;
-    if (looks) {
+    if (needs_read) {
       const bool with_value = erase && (op.value.empty() || op.attributes.empty());
       auto seen = co_await inspect(op.key, with_value);
       if (!seen) co_return seen.error();
@@ -154,7 +154,7 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
     if (written->revision != 0) co_return written->revision;
     const KeyState& found = written->found;
     if (auto no = rejection(op, found.exists, found.modified)) co_return *no;
-    if (!looks) {
+    if (!needs_read) {
       co_return Error{Code::conflict, quoted(op) + " was modified concurrently"};
     }
   }

@@ -20,8 +20,10 @@ http::ClientOptions client_options(const EtcdOptions& options) {
 
 RpcError unreachable(const Error& error) {
   if (error.code == Code::too_large) return {error};
-  const bool tells = error.code == Code::unauthorized;  // a certificate: trying again is no use
-  return {Error{tells ? Code::unauthorized : Code::unavailable, error.message}, !tells};
+  const bool is_auth_error =
+      error.code == Code::unauthorized;  // a certificate: trying again is no use
+  return {Error{is_auth_error ? Code::unauthorized : Code::unavailable, error.message},
+          !is_auth_error};
 }
 
 double seconds_of(Duration d) { return std::chrono::duration<double>(d).count(); }
@@ -160,10 +162,10 @@ Task<Result<void>> Gateway::authenticate() {
     }
   };
   const Busy busy(*this);
-  api::Value ask = api::Value::object();
-  ask.set("name", options_.user);
-  ask.set("password", options_.password);
-  http::ClientRequest request = request_to("/v3/auth/authenticate", api::to_json(ask));
+  api::Value login = api::Value::object();
+  login.set("name", options_.user);
+  login.set("password", options_.password);
+  http::ClientRequest request = request_to("/v3/auth/authenticate", api::to_json(login));
   request.headers.erase("Authorization");
   request.timeout = options_.request_timeout;
   auto response = co_await client_.request(std::move(request));

@@ -85,7 +85,7 @@ class ClientCall final : public Stream, private StreamEvents {
       SKIFF_CO_TRY(const bool more, co_await link_.receive());
       if (!more && !over_) {
         over_ = true;
-        if (status_ < 0) why_ = "the connection was closed";
+        if (status_ < 0) failure_reason_ = "the connection was closed";
       }
     }
   }
@@ -94,7 +94,8 @@ class ClientCall final : public Stream, private StreamEvents {
   Result<std::optional<std::string>> end() const {
     if (status_ == 0) return std::optional<std::string>();
     if (status_ > 0) return error_of(status_, message_);
-    if (http_status_ == "200" || http_status_.empty()) return error_of(kUnavailable, why_);
+    if (http_status_ == "200" || http_status_.empty())
+      return error_of(kUnavailable, failure_reason_);
     return error_of(kUnknown, "unexpected HTTP status code received from server: " + http_status_);
   }
 
@@ -113,7 +114,8 @@ class ClientCall final : public Stream, private StreamEvents {
   void on_end(std::int32_t /*stream*/) override { over_ = true; }
   void on_close(std::int32_t /*stream*/, std::uint32_t error) override {
     over_ = true;
-    if (error != 0) why_ = "the stream was reset: " + std::string(nghttp2_http2_strerror(error));
+    if (error != 0)
+      failure_reason_ = "the stream was reset: " + std::string(nghttp2_http2_strerror(error));
   }
 
   std::string request_;
@@ -121,7 +123,7 @@ class ClientCall final : public Stream, private StreamEvents {
   std::string http_status_;
   int status_ = -1;
   std::string message_;
-  std::string why_ = "no gRPC status received";
+  std::string failure_reason_ = "no gRPC status received";
   bool over_ = false;
   Transport link_;
 };

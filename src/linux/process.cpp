@@ -71,7 +71,7 @@ int open_self_read_only() {
   return fd;
 }
 
-[[noreturn]] void become(int exe, char* const* argv, char* const* envp, const int (&stdio)[3]) {
+[[noreturn]] void exec_child(int exe, char* const* argv, char* const* envp, const int (&stdio)[3]) {
   ::setsid();
   sigset_t none;
   sigemptyset(&none);
@@ -92,11 +92,11 @@ int open_self_read_only() {
                                   const int (&stdio)[3]) {
   if (group < 0) {
     pid_t pid = ::vfork();
-    if (pid == 0) become(exe, argv, envp, stdio);
+    if (pid == 0) exec_child(exe, argv, envp, stdio);
     return pid < 0 ? -errno : pid;
   }
   pid_t pid = real_system().fork_into(0, group, nullptr);
-  if (pid == 0) become(exe, argv, envp, stdio);
+  if (pid == 0) exec_child(exe, argv, envp, stdio);
   return pid;
 }
 

@@ -25,8 +25,9 @@ skiff_engine* skiff_engine_new(uint64_t id, const char* address, unsigned seed,
   raft_set_election_timeout(&e->raft, election_ms);
   raft_set_pre_vote(&e->raft, true);
   raft_set_max_inflight_entries(&e->raft, 64);
-  /* The caller sends until one is in place. Asking again in between, the core would move the mark
-   * that a snapshot has to reach, and one that takes longer than that would never do. */
+  /* The caller keeps sending until a snapshot is installed. If the core requested another
+   * meanwhile, it would raise the index that the snapshot must reach, and a slow transfer would
+   * never succeed. */
   raft_set_install_snapshot_timeout(&e->raft, 24U * 3600 * 1000);
   raft_set_max_catch_up_rounds(&e->raft, 20);
   raft_set_max_catch_up_round_duration(&e->raft, 60000);
@@ -50,8 +51,8 @@ void skiff_engine_free(skiff_engine* e) {
   free(e);
 }
 
-/* The core frees the first entry's batch when it does not want the entries, and leaves it to us
- * when it does. The bytes themselves always are the caller's: the batch is a token. */
+/* The core frees the first entry's batch if it rejects the entries, and otherwise leaves that to
+ * us. The bytes always belong to the caller, so the batch is only a placeholder. */
 static struct raft_entry* to_raft(skiff_engine* e, const struct skiff_entry* entries, unsigned n) {
   if (n == 0) return NULL;
   e->entries = calloc(n, sizeof *e->entries);
@@ -121,10 +122,10 @@ static void copy_message(const struct raft_message* m, struct skiff_message* out
   }
 }
 
-/* The core lets the only voter lead without an election, and so in the term it has. It may have led
- * in that term before it was started again, and standbys may have entries of then that its own disk
- * never had: it would write others of the same term and index, and nobody could tell them apart.
- * Each leadership has a term of its own. */
+/* The core makes a sole voter the leader without an election, in its current term. It may have led
+ * in that term before a restart, and standbys may hold entries that never reached its disk. It
+ * would then write different entries with the same term and index. Every leadership therefore
+ * starts a new term. */
 static void lead_anew(skiff_engine* e, struct raft_update* update, struct skiff_update* out) {
   ++e->raft.current_term;
   e->raft.voted_for = e->raft.id;
@@ -141,7 +142,7 @@ static int step(skiff_engine* e, uint64_t now, struct raft_event* event, struct 
   event->capacity = UINT16_MAX;
   const bool followed = e->raft.state != RAFT_CANDIDATE && e->raft.state != RAFT_LEADER;
   int rv = raft_step(&e->raft, event, &update);
-  /* A failed step may have changed the term, and what it wants persisted must be all the same. */
+  /* A failed step may have changed the term, so its update must still be persisted. */
   out->hard_state = (update.flags & (RAFT_UPDATE_CURRENT_TERM)) != 0 ||
                     (update.flags & (RAFT_UPDATE_VOTED_FOR)) != 0;
   out->state = (update.flags & (RAFT_UPDATE_STATE)) != 0;
@@ -213,10 +214,10 @@ static uint64_t matched(const skiff_engine* e, uint64_t id) {
   return index;
 }
 
-/* Whether the core may see an APPEND: what it would otherwise assert. */
+/* Checks the conditions on an APPEND that the core would otherwise assert. */
 static bool append_makes_sense(const skiff_engine* e, const struct skiff_message* m) {
   if (e->raft.state == RAFT_LEADER && m->term <= e->raft.current_term) {
-    /* An older leader is answered by the core; a second one of this term cannot be. */
+    /* The core rejects an older leader, but cannot handle a second leader in this term. */
     if (m->term == e->raft.current_term) return false;
   }
   if ((m->index == 0) != (m->log_term == 0) || m->log_term > m->term) return false;
@@ -225,7 +226,7 @@ static bool append_makes_sense(const skiff_engine* e, const struct skiff_message
     const struct skiff_entry* entry = &m->entries[i];
     if (entry->term == 0 || entry->term < term || entry->term > m->term) return false;
     if (entry->kind < RAFT_COMMAND || entry->kind > RAFT_CHANGE) return false;
-    /* The core files a configuration under the first index of the message. */
+    /* The core records a configuration under the first index of the message. */
     if (i > 0 && entry->kind == RAFT_CHANGE) return false;
     term = entry->term;
   }
@@ -331,17 +332,17 @@ static struct raft_server* own_place(skiff_engine* e) {
   return NULL;
 }
 
-/* Whose votes count the candidate knows (dissertation, 4.1: votes are granted without looking into
- * one's own list of servers). A standby may have been promoted by an entry that it has not received
- * yet, and its vote may be the one that is missing; the core would refuse it. */
+/* The candidate decides whose votes count (dissertation, 4.1: votes are granted without consulting
+ * the voter's own configuration). A standby may have been promoted by an entry that it has not
+ * received yet, and its vote may be needed for the majority; the core would refuse to vote. */
 static int vote(skiff_engine* e, uint64_t now, struct raft_event* event, struct skiff_update* out) {
   struct raft_server* own = own_place(e);
   const int role = own == NULL ? RAFT_VOTER : own->role;
   if (role != RAFT_VOTER) own->role = RAFT_VOTER;
   const int rv = step(e, now, event, out);
   if (role != RAFT_VOTER) own->role = role; /* a vote does not change the list */
-  /* The core answers a pre-vote with the term it was asked for, a refusal, too. Whoever asks for
-   * one that is over would go on doing so: it must hear of the newer one. */
+  /* The core replies to a pre-vote with the requested term, even when it refuses. A candidate with
+   * a stale term would keep retrying, so it must be sent the newer term. */
   for (uint32_t i = 0; i < out->n_messages; ++i) {
     struct skiff_message* answer = &out->messages[i];
     if (answer->type != SKIFF_VOTE_RESULT || !answer->pre_vote || answer->granted) continue;
@@ -350,10 +351,10 @@ static int vote(skiff_engine* e, uint64_t now, struct raft_event* event, struct 
   return rv;
 }
 
-/* An APPEND may begin with entries that were forgotten here since, because the leader was never
- * told that they had come. The core would take them for new or, without any, say that it lacks
- * them: the leader could do neither without them nor with them. What was forgotten is committed, so
- * the leader of this or a later term has the same; what is new in the message begins behind it. */
+/* An APPEND may begin with entries that were already compacted here, if the leader never received
+ * their acknowledgement. The core would treat them as new, or report them as missing, and
+ * replication would stall. Compacted entries are committed, so the leader of this or a later term
+ * has the same ones, and the new part of the message begins after them. */
 static bool leave_out_forgotten(const skiff_engine* e, struct skiff_message* m) {
   const struct raft_trail* trail = &e->raft.trail;
   if (m->index > trail->offset || m->index >= trail->snapshot.index) return true;
@@ -367,7 +368,7 @@ static bool leave_out_forgotten(const skiff_engine* e, struct skiff_message* m) 
   m->n_entries = left;
   m->index = trail->snapshot.index;
   m->log_term = trail->snapshot.term;
-  /* Nothing is known of what this server has behind them. */
+  /* The entries after them on this server are not known to match. */
   if (m->commit > m->index + left) m->commit = m->index + left;
   return true;
 }
@@ -390,8 +391,8 @@ int skiff_engine_receive(skiff_engine* e, uint64_t now, const struct skiff_messa
   event.receive.message = &m;
   if (message->type == SKIFF_VOTE) return vote(e, now, &event, out);
   rv = step(e, now, &event, out);
-  /* To a leader of an older term the core does not say what it has: there stands what was in memory
-   * before, and that is nobody's business. */
+  /* In a reply to the leader of an older term, the core leaves the log position uninitialized. That
+   * memory must not be sent. */
   for (uint32_t i = 0; i < out->n_messages && message->term < e->raft.current_term; ++i) {
     struct skiff_message* answer = &out->messages[i];
     if (answer->type == SKIFF_APPEND_RESULT) answer->index = raft_last_index(&e->raft);
@@ -468,8 +469,8 @@ int skiff_engine_timeout(skiff_engine* e, uint64_t now, struct skiff_update* out
   event.type = RAFT_TIMEOUT;
   const uint64_t heard = e->raft.election_timer_start;
   const int rv = step(e, now, &event, out);
-  /* A standby that hears nothing calls no election: its timer begins again. But neither is there a
-   * leader any more, for the sake of whom it would refuse its vote. */
+  /* A standby starts no election when its timer expires; the timer only restarts. It must also
+   * forget the leader, or it would keep refusing votes. */
   const struct raft_server* own = own_place(e);
   if (rv == 0 && e->raft.state == RAFT_FOLLOWER && own != NULL && own->role != RAFT_VOTER &&
       e->raft.election_timer_start != heard) {

@@ -43,7 +43,7 @@ Result<Frame> parse_frame(std::string_view bytes) {
   if (get_fixed(bytes.data() + 6, 8) != store::checksum(bytes.substr(kFixed), type)) {
     return bad_request("a frame is corrupt");
   }
-  if (type < 1 || type > static_cast<unsigned>(FrameType::stranger)) {
+  if (type < 1 || type > static_cast<unsigned>(FrameType::not_a_member)) {
     return bad_request("a frame is of an unknown type");
   }
   WireReader in(bytes.substr(kFixed));

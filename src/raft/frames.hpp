@@ -18,7 +18,7 @@ enum class FrameType : std::uint8_t {
   changed = 9,        // request, outcome
   snapshot = 10,      // one snapshot chunk
   snapshot_ack = 11,  // transfer, parts received in order
-  stranger = 12,      // the recipient is not a member
+  not_a_member = 12,  // the recipient is not a member
 };
 
 struct FrameHeader {

@@ -19,7 +19,7 @@ struct Peer {
 
 class Peers {
  public:
-  void heard(Id from, const std::string& address, TimePoint now) {
+  void record_contact(Id from, const std::string& address, TimePoint now) {
     peers_[from].contact = now;
     if (!is_address(address)) return;
     // Servers that still exist repeat their address with their next message.

@@ -253,17 +253,17 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
 }
 
 LeaderRole RaftLogImpl::leader_role() const {
-  if (!started_ || closing_ || !broken_.empty() || removed_) return LeaderRole::nobody;
+  if (!started_ || closing_ || !broken_.empty() || removed_) return LeaderRole::none;
   if (leading()) {
     const bool ready = applied_ >= term_first_ && !appends_.failing() && core_.transferee() == 0 &&
                        disk_.failure().empty();
-    return ready ? LeaderRole::here : LeaderRole::nobody;
+    return ready ? LeaderRole::here : LeaderRole::none;
   }
   const Id leader = core_.leader();
-  if (leader == 0 || leader == options_.id || !leader_contact_) return LeaderRole::nobody;
+  if (leader == 0 || leader == options_.id || !leader_contact_) return LeaderRole::none;
   // A server outside the configuration would otherwise never forget a dead leader.
   const bool recent = env_.clock->now() - *leader_contact_ < 2 * options_.election_timeout;
-  return recent ? LeaderRole::elsewhere : LeaderRole::nobody;
+  return recent ? LeaderRole::elsewhere : LeaderRole::none;
 }
 
 // --- Reads delegated to the inner log.

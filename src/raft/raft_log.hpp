@@ -197,7 +197,7 @@ class RaftLogImpl final : public RaftLog {
   struct PublishedState {  // last published by settle()
     Id leader = 0;
     Term term = 0;
-    store::LeaderRole leader_role = store::LeaderRole::nobody;
+    store::LeaderRole leader_role = store::LeaderRole::none;
     bool operator==(const PublishedState&) const = default;
   } published_;
 

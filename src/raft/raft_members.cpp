@@ -217,7 +217,7 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
   if (outcome) {
     std::string sent_notice;
     put_number(sent_notice, core_.term());
-    send_frame_to(FrameType::stranger, gone, sent_notice);
+    send_frame_to(FrameType::not_a_member, gone, sent_notice);
   }
   co_return outcome;
 }
@@ -393,7 +393,7 @@ RaftStatus RaftLogImpl::status() const {
   out.snapshot = core_.snapshot_index();
   out.revision = applied_revision_;
   out.entry_bytes = entries_.bytes();
-  out.quorum = leader_role() != LeaderRole::nobody;
+  out.quorum = leader_role() != LeaderRole::none;
   out.failure = !broken_.empty()           ? broken_
                 : !disk_.failure().empty() ? disk_.failure()
                                            : inner_.failure();

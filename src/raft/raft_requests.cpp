@@ -168,7 +168,7 @@ Task<void> RaftLogImpl::handle_read(FrameHeader header, std::uint64_t request) {
 Task<Result<Revision>> RaftLogImpl::barrier() {
   if (leader_role() == LeaderRole::here) co_return co_await confirm_leadership();
   const auto response = co_await pending_batch(FrameType::read, {});
-  if (leader_role() == LeaderRole::nobody) {
+  if (leader_role() == LeaderRole::none) {
     co_return Error{Code::unavailable,
                     "a majority of the servers cannot be reached: reads may be stale"};
   }

@@ -292,7 +292,7 @@ void RaftLogImpl::receive(std::string bytes) {
     return;
   }
   if (!accept(frame->header)) return;
-  peers_.heard(frame->header.from, frame->header.address, env_.clock->now());
+  peers_.record_contact(frame->header.from, frame->header.address, env_.clock->now());
   receive_frame(frame->header, frame->payload);
   settle();
 }
@@ -317,7 +317,7 @@ void RaftLogImpl::receive_frame(const FrameHeader& header, std::string_view payl
       return receive_part(header, payload);
     case FrameType::snapshot_ack:
       return receive_ack(header, payload);
-    case FrameType::stranger:
+    case FrameType::not_a_member:
       return receive_non_member(header, payload);
   }
 }
@@ -335,7 +335,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
       peer.notified_non_member = now;
       std::string sent_notice;
       put_number(sent_notice, core_.term());
-      send_frame(FrameType::stranger, header.from, sent_notice);
+      send_frame(FrameType::not_a_member, header.from, sent_notice);
     }
     return;
   }

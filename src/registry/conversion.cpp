@@ -164,7 +164,7 @@ Value take_annotation(Value& doc, std::string_view name) {
 }
 
 void autoscaler_from_v1(Value& doc) {
-  const Value noted = take_annotation(doc, kMetricsAnnotation);
+  const Value annotation_value = take_annotation(doc, kMetricsAnnotation);
   Value behavior = take_annotation(doc, kBehaviorAnnotation);
   Value conditions = take_annotation(doc, kConditionsAnnotation);
   Value& spec = doc.member("spec");
@@ -177,7 +177,7 @@ void autoscaler_from_v1(Value& doc) {
     metric.set("resource", std::move(resource));
   }
   spec.erase("targetCPUUtilizationPercentage");
-  for (const Value& metric : noted.items()) metrics.push_back(metric_from_v1(metric));
+  for (const Value& metric : annotation_value.items()) metrics.push_back(metric_from_v1(metric));
   if (!metrics.empty()) spec.set("metrics", std::move(metrics));
   if (behavior.is_object()) spec.set("behavior", std::move(behavior));
   if (Value* status = doc.find("status")) {

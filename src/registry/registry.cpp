@@ -64,7 +64,7 @@ void adopt_events(Core& core, Duration at_least = Duration::zero()) {
 Task<void> write_bootstrap_later(Core* core) {
   constexpr Duration kRetry = 1s;
   for (;;) {
-    while (core->store.leader_role() == store::LeaderRole::nobody) {
+    while (core->store.leader_role() == store::LeaderRole::none) {
       co_await core->store.leader_changed();
     }
     const Result<void> written = co_await write_bootstrap(core);

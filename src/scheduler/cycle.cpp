@@ -15,7 +15,7 @@ Cycle::Cycle(const Framework& framework, const PodInfo& pod, const Snapshot& sna
 
 void Cycle::next(const PodInfo& pod) {
   pod_ = &pod;
-  promised_ = snapshot_.promised_to(pod.uid);
+  promised_ = snapshot_.nominated_node_of(pod.uid);
   for (std::size_t slot = 0; slot < framework_.plugins_.size(); ++slot) {
     const Plugin& plugin = *framework_.plugins_[slot];
     if (plugin.sharing() != Sharing::nothing) continue;

@@ -196,7 +196,7 @@ void Snapshot::nominate(PodInfoPtr pod, const std::string& node) {
   touched(info);
 }
 
-const NodeInfo* Snapshot::promised_to(const std::string& uid) const {
+const NodeInfo* Snapshot::nominated_node_of(const std::string& uid) const {
   const auto at = nominated_.find(uid);
   return at != nominated_.end() ? find(at->second) : nullptr;
 }

@@ -237,7 +237,7 @@ std::optional<Error> MvccStore::not_leader_error() const {
       return std::nullopt;
     case LeaderRole::elsewhere:
       return Error{Code::unavailable, "another server has become the leader: nothing was written"};
-    case LeaderRole::nobody:
+    case LeaderRole::none:
       break;
   }
   return Error{Code::unavailable,

@@ -186,7 +186,7 @@ Task<Result<Revision>> MvccStore::barrier() {
 Task<Result<void>> MvccStore::wait_visible(Revision revision) {
   while (revision_ < revision) {
     if (closed_) co_return Error{Code::unavailable, "the store is closed"};
-    if (log_->leader_role() == LeaderRole::nobody) {
+    if (log_->leader_role() == LeaderRole::none) {
       co_return Error{Code::unavailable, "the connection to the other servers was lost"};
     }
     std::shared_ptr<Signal>& signal = until_[revision];

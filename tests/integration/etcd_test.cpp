@@ -122,7 +122,7 @@ TEST_CASE("a watch resumes without gaps or duplicates after etcd restarts") {
         acknowledged.push_back(*done);
       }
       lab.etcd.kill();
-      while (a.log->leader_role() != store::LeaderRole::nobody) co_await a.mirror.changed.wait();
+      while (a.log->leader_role() != store::LeaderRole::none) co_await a.mirror.changed.wait();
       const auto refused = co_await a.write(put("/x", "y"));
       CHECK(refused.error().code == Code::unavailable);
       CHECK(refused.error().message.find("nothing was sent") != std::string::npos);

@@ -106,7 +106,7 @@ class TwoLeaders final : public Wrapper {
   using Wrapper::Wrapper;
   store::LeaderRole leader_role() const override {
     const store::LeaderRole real = log_->leader_role();
-    return real == store::LeaderRole::nobody ? store::LeaderRole::here : real;
+    return real == store::LeaderRole::none ? store::LeaderRole::here : real;
   }
   Task<Result<void>> append(Records records) override {
     if (log_->leader_role() == store::LeaderRole::here) co_return co_await log_->append(records);

@@ -194,7 +194,7 @@ bool Run::recovered() {
     if (at == 0) at = node->store()->revision();
     if (node->store()->revision() != at) return false;
     if (!options_.shared) continue;
-    if (node->store()->leader_role() == store::LeaderRole::nobody) return false;
+    if (node->store()->leader_role() == store::LeaderRole::none) return false;
   }
   return true;
 }

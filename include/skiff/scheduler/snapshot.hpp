@@ -86,7 +86,7 @@ class Snapshot {
   // Nominates a pending pod to `node`, reserving resources until withdrawn or the pod is scheduled.
   void nominate(PodInfoPtr pod, const std::string& node);
   void clear_nomination(const std::string& uid);
-  const NodeInfo* promised_to(const std::string& uid) const;  // null: none
+  const NodeInfo* nominated_node_of(const std::string& uid) const;  // null: none
   bool nominates_anti_affinity() const noexcept { return !repelling_.empty(); }
   // Marks a preemption victim as terminating before the caches show it. unmark_victim() reverts
   // this.

@@ -126,7 +126,7 @@ class Store {
   // With a shared log, Ops are forwarded, and this returns once their outcome, even a rejection, is
   // visible in this store, so later reads are at least as new. If the leader or datastore is lost
   // meanwhile, the result is unavailable, and the outcome is unknown unless the message says that
-  // nothing was written. With LeaderRole::nobody, fails immediately with unavailable.
+  // nothing was written. With LeaderRole::none, fails immediately with unavailable.
   virtual Task<std::vector<Result<ItemPtr>>> commit(std::vector<Op> ops) = 0;
 
   // Returns the last append's error, if it failed. For readiness checks.

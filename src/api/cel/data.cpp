@@ -163,7 +163,7 @@ Data make_map(std::vector<Entry> entries) {
   return Data(Map{std::make_shared<const std::vector<Entry>>(std::move(entries))});
 }
 Data make_optional(Data value) { return Data(Optional{share(std::move(value))}); }
-Data make_thing(Opaque item) { return Data(std::make_shared<const Opaque>(std::move(item))); }
+Data make_opaque(Opaque item) { return Data(std::make_shared<const Opaque>(std::move(item))); }
 
 const Opaque* opaque_of(const Data& data, Opaque::Kind kind) {
   const auto* t = data.get<std::shared_ptr<const Opaque>>();

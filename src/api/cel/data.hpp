@@ -88,7 +88,7 @@ Value to_json_value(const Data& data);
 Data make_list(std::vector<Data> items);
 Data make_map(std::vector<Entry> entries);
 Data make_optional(Data value);
-Data make_thing(Opaque item);
+Data make_opaque(Opaque item);
 const Opaque* opaque_of(const Data& data, Opaque::Kind kind);
 
 // Lists and maps of either sort.

@@ -54,7 +54,7 @@ const cel::Variables& variables() {
 }
 
 Data opaque(cel::Opaque::Kind kind, const std::string& text) {
-  return cel::make_thing({kind, text, {}});
+  return cel::make_opaque({kind, text, {}});
 }
 
 Data attribute_value(const Value& attribute) {

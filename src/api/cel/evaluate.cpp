@@ -139,7 +139,7 @@ class Evaluator {
       return value ? make_optional(from_json(*value, scope_.bindings.schema)) : Data(Optional{});
     }
     if (text == "authorizer" && scope_.bindings.authorizer) {
-      return make_thing({Opaque::Kind::authorizer, "", {}});
+      return make_opaque({Opaque::Kind::authorizer, "", {}});
     }
     return Data(TypeName{text});
   }
@@ -182,13 +182,13 @@ class Evaluator {
     }
     if (opaque_of(from, Opaque::Kind::authorizer) && n.text == "requestResource") {
       const AccessRequest& r = scope_.bindings.request;
-      return make_thing({Opaque::Kind::authorizer,
-                         "",
-                         {{"group", r.group},
-                          {"resource", r.resource},
-                          {"subresource", r.subresource},
-                          {"namespace", r.ns},
-                          {"name", r.name}}});
+      return make_opaque({Opaque::Kind::authorizer,
+                          "",
+                          {{"group", r.group},
+                           {"resource", r.resource},
+                           {"subresource", r.subresource},
+                           {"namespace", r.ns},
+                           {"name", r.name}}});
     }
     if (!is_map(from) && !from.is_null()) return no_overload();
     const auto found = or_default(lookup_field(from, n.text), from);

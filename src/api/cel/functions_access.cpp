@@ -15,7 +15,7 @@ Result<Data> with(Scope&, Arguments a) {
   if (!requested || !text) return no_overload();
   Opaque next = *requested;
   next.parts[part] = *text;
-  return make_thing(std::move(next));
+  return make_opaque(std::move(next));
 }
 
 constexpr char kGroup[] = "group";
@@ -34,7 +34,7 @@ Result<Data> service_account(Scope&, Arguments a) {
   if (!requested || !ns || !name) return no_overload();
   Opaque next = *requested;
   next.parts["user"] = "system:serviceaccount:" + *ns + ":" + *name;
-  return make_thing(std::move(next));
+  return make_opaque(std::move(next));
 }
 
 Result<Data> check_access(Scope& scope, Arguments a) {
@@ -60,7 +60,7 @@ Result<Data> check_access(Scope& scope, Arguments a) {
   request.label_selector = part(kLabels);
   request.user = part("user");
   const bool allowed = scope.bindings.authorizer(request);
-  return make_thing({Opaque::Kind::decision, allowed ? "allowed" : "denied", {}});
+  return make_opaque({Opaque::Kind::decision, allowed ? "allowed" : "denied", {}});
 }
 
 Result<Data> allowed(Scope&, Arguments a) {

@@ -21,7 +21,7 @@ Result<Quantity> amount(const Data& d) {
   return Quantity::parse(t->text);
 }
 Data quantity_of(const Quantity& q) {
-  return make_thing({Opaque::Kind::quantity, q.to_string(), {}});
+  return make_opaque({Opaque::Kind::quantity, q.to_string(), {}});
 }
 
 Result<Data> quantity(Scope&, Arguments a) {
@@ -151,7 +151,7 @@ Result<std::string> version_text(Arguments a) {
 Result<Data> semver(Scope&, Arguments a) {
   SKIFF_TRY(std::string text, version_text(a));
   if (!parse_version(text)) return failed("invalid semantic version \"" + text + "\"");
-  return make_thing({Opaque::Kind::semver, std::move(text), {}});
+  return make_opaque({Opaque::Kind::semver, std::move(text), {}});
 }
 
 Result<Data> is_semver(Scope&, Arguments a) {
@@ -240,14 +240,14 @@ bool covers(const std::pair<Address, int>& range, const Address& a) {
 
 Result<Data> ip(Scope&, Arguments a) {
   if (const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr)) {
-    return make_thing({Opaque::Kind::ip, range->text.substr(0, range->text.find('/')), {}});
+    return make_opaque({Opaque::Kind::ip, range->text.substr(0, range->text.find('/')), {}});
   }
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   const auto address = parse_address(*s);
   if (!address)
     return failed("IP Address \"" + *s + "\" parse error during conversion from string");
-  return make_thing({Opaque::Kind::ip, address_text(*address), {}});
+  return make_opaque({Opaque::Kind::ip, address_text(*address), {}});
 }
 
 Result<Data> is_ip(Scope&, Arguments a) {
@@ -305,7 +305,7 @@ Result<Data> cidr(Scope&, Arguments a) {
   if (!s) return no_overload();
   if (!parse_range(*s))
     return failed("network address parse error during conversion from string: " + *s);
-  return make_thing({Opaque::Kind::cidr, *s, {}});
+  return make_opaque({Opaque::Kind::cidr, *s, {}});
 }
 
 Result<Data> is_cidr(Scope&, Arguments a) {
@@ -349,7 +349,8 @@ Result<Data> masked(Scope&, Arguments a) {
     address.bytes[bit / 8] &=
         static_cast<unsigned char>(~(0x80U >> static_cast<unsigned>(bit % 8)));
   }
-  return make_thing({Opaque::Kind::cidr, address_text(address) + "/" + std::to_string(length), {}});
+  return make_opaque(
+      {Opaque::Kind::cidr, address_text(address) + "/" + std::to_string(length), {}});
 }
 
 // URLs
@@ -385,7 +386,7 @@ Result<Data> url(Scope&, Arguments a) {
   if (!s) return no_overload();
   auto parsed = parse_url(*s);
   if (!parsed) return failed("URL parse error during conversion from string: " + *s);
-  return make_thing(std::move(*parsed));
+  return make_opaque(std::move(*parsed));
 }
 
 Result<Data> is_url(Scope&, Arguments a) {

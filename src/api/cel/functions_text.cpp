@@ -363,14 +363,14 @@ constexpr NamedFormat kFormats[] = {
 
 template <std::size_t index>
 Result<Data> named_format(Scope&, Arguments) {
-  return make_thing({Opaque::Kind::format, std::string(kFormats[index].name), {}});
+  return make_opaque({Opaque::Kind::format, std::string(kFormats[index].name), {}});
 }
 
 Result<Data> format_named(Scope&, Arguments a) {
   const Text s = a[0].get<std::string>();
   if (!s) return no_overload();
   for (const NamedFormat& f : kFormats) {
-    if (f.name == *s) return make_optional(make_thing({Opaque::Kind::format, *s, {}}));
+    if (f.name == *s) return make_optional(make_opaque({Opaque::Kind::format, *s, {}}));
   }
   return Data(Optional{});
 }

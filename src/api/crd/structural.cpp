@@ -115,10 +115,10 @@ class Checker {
       errors_.invalid(keeps_path, keeps, "must be true or undefined");
     }
     if (is_int_or_string(schema)) {
-      constexpr const char* kWhy = "must be false if x-kubernetes-int-or-string is true";
-      if (keeps_unknown(schema)) errors_.invalid(keeps_path, true, kWhy);
+      constexpr const char* kMessage = "must be false if x-kubernetes-int-or-string is true";
+      if (keeps_unknown(schema)) errors_.invalid(keeps_path, true, kMessage);
       if (is_embedded(schema)) {
-        errors_.invalid(child(path, "x-kubernetes-embedded-resource"), true, kWhy);
+        errors_.invalid(child(path, "x-kubernetes-embedded-resource"), true, kMessage);
       }
     }
     pattern(path, schema);

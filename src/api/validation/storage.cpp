@@ -25,18 +25,18 @@ void validate_positive(FieldErrors& errors, const Path& path, const Value& quant
 void check_claim_update(const Subject& s) {
   Value munged = s.doc["spec"];
   const Value& before = s.before()["spec"];
-  auto put_back = [&](Value& to, const Value& from, std::string_view name) {
+  auto restore_field = [&](Value& to, const Value& from, std::string_view name) {
     if (const Value* v = from.find(name))
       to.set(name, *v);
     else
       to.erase(name);
   };
-  if (before["volumeName"].as_string().empty()) put_back(munged, before, "volumeName");
-  if (before["storageClassName"].is_null()) put_back(munged, before, "storageClassName");
+  if (before["volumeName"].as_string().empty()) restore_field(munged, before, "volumeName");
+  if (before["storageClassName"].is_null()) restore_field(munged, before, "storageClassName");
   auto now = Quantity::parse(s.doc["spec"]["resources"]["requests"]["storage"].as_string());
   auto was = Quantity::parse(before["resources"]["requests"]["storage"].as_string());
   bool bound = s.before()["status"]["phase"].as_string() == "Bound";
-  if (bound) put_back(munged, before, "volumeAttributesClassName");
+  if (bound) restore_field(munged, before, "volumeAttributesClassName");
   if (bound && now && was) {
     // After a failed expansion, the request may be lowered while it exceeds the capacity
     // (KEP-1790).

@@ -186,11 +186,11 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
 
 Task<Result<registry::UserPtr>> Access::State::authenticate(std::string token) {
   constexpr Duration kKeep = 10s;  // same as for ServiceAccount tokens
-  const Error nobody{Code::unauthorized, "Unauthorized"};
+  const Error unauthorized_error{Code::unauthorized, "Unauthorized"};
   if (const auto* known = known_tokens.find(token, env.clock->now())) co_return *known;
   const auto parsed = ParsedToken::parse(token);
   const std::string issuer = parsed ? parsed->claims["iss"].as_string() : "";
-  Result<registry::User> user = nobody;
+  Result<registry::User> user = unauthorized_error;
   for (const auto& one : issuers) {
     if (!parsed || one->url() != issuer) continue;
     std::string copy = token;
@@ -201,7 +201,7 @@ Task<Result<registry::UserPtr>> Access::State::authenticate(std::string token) {
     std::string copy = token;
     user = co_await tokens->authenticate(std::move(copy));
   }
-  if (!user || user->name.empty()) co_return nobody;
+  if (!user || user->name.empty()) co_return unauthorized_error;
   user->groups.emplace_back("system:authenticated");
   registry::UserPtr out = std::make_shared<const registry::User>(std::move(*user));
   known_tokens.add(token, env.clock->now() + kKeep, out);

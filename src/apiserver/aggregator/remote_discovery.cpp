@@ -144,7 +144,7 @@ Task<void> RemoteDiscovery::send_request(ApiServicePtr service) {
   const std::uint64_t fetched_from = aggregator_.generation();
   auto found = co_await fetch(service);
   const std::string reason = found ? "" : found.error().message;
-  if (std::exchange(by_name_[service->name].told, reason) != reason && !found) {
+  if (std::exchange(by_name_[service->name].logged_error, reason) != reason && !found) {
     log::warn("apiserver", "discovery failed for aggregated APIService",
               {{"apiservice", service->name}, {"error", reason}});
   }

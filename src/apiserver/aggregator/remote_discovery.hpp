@@ -28,7 +28,7 @@ class RemoteDiscovery {
     api::Value version;  // null if never fetched
     std::string openapi_hash;
     bool current = false;
-    std::string told;                // last logged error, to avoid repeats
+    std::string logged_error;        // last logged error, to avoid repeats
     std::uint64_t fetched_from = 0;  // generation of the aggregator
     TimePoint until{};               // expiry time
   };

@@ -148,8 +148,8 @@ Audit::Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLogBackend> log,
 }
 
 std::unique_ptr<AuditEntry> Audit::begin(const AuditedRequest& about) {
-  static const registry::User nobody;
-  const auto verdict = policy_.evaluate(about.user ? *about.user : nobody, *about.info);
+  static const registry::User anonymous;
+  const auto verdict = policy_.evaluate(about.user ? *about.user : anonymous, *about.info);
   if (verdict.level == AuditLevel::none) return nullptr;
   return std::make_unique<AuditEntry>(*this, verdict, about);
 }

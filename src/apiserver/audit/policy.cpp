@@ -58,7 +58,7 @@ kind: Policy
 omitStages: [RequestReceived]
 omitManagedFields: true
 rules:
-# What the cluster's own parts do all the time, and what says how it is.
+# Routine requests of system components, and health checks.
 - level: None
   resources:
   - {group: "", resources: [events]}
@@ -69,7 +69,7 @@ rules:
   verbs: [get, list, watch, update, patch]
   resources:
   - {group: "", resources: [nodes, nodes/status, pods, pods/status, configmaps, secrets]}
-# Who has read what is secret, and who has entered pods.
+# Reads of sensitive objects, and access to pods.
 - level: Metadata
   resources:
   - {group: "", resources: [secrets, serviceaccounts/token]}
@@ -79,7 +79,7 @@ rules:
   - {group: "", resources: [pods/exec, pods/attach, pods/portforward, pods/proxy,
       pods/ephemeralcontainers]}
   - {group: "", resources: [services/proxy, nodes/proxy]}
-# Who has changed what.
+# Writes.
 - level: Metadata
   verbs: [create, update, patch, delete, deletecollection]
   resources: [{group: "*"}]

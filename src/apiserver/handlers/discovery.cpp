@@ -278,10 +278,11 @@ void Discovery::refresh() {
   const std::vector<api::ResourcePtr> resources = catalog_.all();
   std::vector<Group> all;
   for (const api::ResourcePtr& r : resources) {
-    const ApiServicePtr says = aggregator_.find(r->group, r->version);
-    if (says && says->client) continue;
+    const ApiServicePtr api_service = aggregator_.find(r->group, r->version);
+    if (api_service && api_service->client) continue;
     const auto priority =
-        says ? std::pair(says->group_priority, says->version_priority) : default_priority(*r);
+        api_service ? std::pair(api_service->group_priority, api_service->version_priority)
+                    : default_priority(*r);
     version_of(all, r->group, r->version, priority).resources.push_back(r.get());
   }
   for (const ApiServicePtr& other : aggregator_.remotes()) {

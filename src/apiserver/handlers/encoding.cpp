@@ -85,7 +85,7 @@ Result<api::Value> parse_body(const http::Request& request, std::string_view kin
 
 Result<ResponseFormat> response_format(const Context& c, WallTime now) {
   ResponseFormat p;
-  SKIFF_TRY(p.form, negotiate(c.request, true, protobuf::is_spoken_of(*c.resource)));
+  SKIFF_TRY(p.form, negotiate(c.request, true, protobuf::supports_resource(*c.resource)));
   SKIFF_TRY(p.include, parse_include(c.request.query.get("includeObject")));
   p.resource = c.resource;
   if (const api::Subresource* sub = c.resource->subresource(c.info.subresource)) {

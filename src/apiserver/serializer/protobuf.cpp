@@ -298,7 +298,7 @@ const Type* type_of(std::string_view api_version, std::string_view kind) {
   return nullptr;
 }
 
-bool is_spoken_of(const api::Resource& resource) {
+bool supports_resource(const api::Resource& resource) {
   const Field* metadata = resource.type ? resource.type->field("metadata") : nullptr;
   return metadata && metadata->number != 0;
 }

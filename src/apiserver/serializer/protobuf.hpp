@@ -33,7 +33,7 @@ std::string write_event(std::string_view type, std::string_view body);
 const api::Type* type_of(std::string_view api_version, std::string_view kind);
 
 // Returns true if the kind supports protobuf. Custom resources do not.
-bool is_spoken_of(const api::Resource& resource);
+bool supports_resource(const api::Resource& resource);
 
 constexpr std::string_view kMagic("k8s\0", 4);
 

@@ -42,11 +42,11 @@ std::string folder_prefix(const s3::ServiceRef& place) {
 }
 
 SnapshotUploader::SnapshotUploader(Env env, s3::Settings settings, Options options,
-                                   std::function<void(const std::string& failure)> told)
+                                   std::function<void(const std::string& failure)> on_result)
     : env_(env),
       options_(std::move(options)),
       bucket_(env, options_.place.bucket, std::move(settings)),
-      on_result_(std::move(told)),
+      on_result_(std::move(on_result)),
       changed_(env.executor) {}
 
 void SnapshotUploader::trigger() {

@@ -75,7 +75,7 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(Env env,
         env, std::move(settings), std::move(copies),
         [self](const std::string& failure) { self->notify(kRemote, failure); });
   }
-  out->snapshotter_.told = [self](const std::string& failure) {
+  out->snapshotter_.on_result = [self](const std::string& failure) {
     self->notify(kLocal, failure);
     if (failure.empty() && self->copies_) self->copies_->trigger();
   };

@@ -36,7 +36,7 @@ class SnapshotScheduler final : public apiserver::Backups {
   const std::string& failure() const noexcept { return failure_; }  // last error, or ""
 
   // Called on the event loop with the error of each attempt at a retained snapshot; "" on success.
-  std::function<void(const std::string& failure)> told;
+  std::function<void(const std::string& failure)> on_result;
 
   // Runs the schedule until cancelled, resuming from the times of existing files. Skips snapshots
   // while nothing changes. Retries after a failure (a full disk), keeping all older snapshots.

@@ -189,7 +189,7 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool temporary) {
   Result<SnapshotInfo> done = co_await take_snapshot(std::move(path), !temporary);
   if (temporary) co_return done;
   failure_ = done ? "" : done.error().message;
-  if (told) told(failure_);
+  if (on_result) on_result(failure_);
   co_return done;
 }
 

@@ -245,8 +245,8 @@ Result<std::string> output_of(const std::string& command, Duration limit) {
   }
   if (!end) return end.error();
   if (end->status == 0) return std::move(end->output);
-  const std::string says = end->errors.empty() ? "" : " printed \"" + end->errors + "\" and";
-  return Error{Code::unavailable, what + says + " failed"};
+  const std::string output_note = end->errors.empty() ? "" : " printed \"" + end->errors + "\" and";
+  return Error{Code::unavailable, what + output_note + " failed"};
 }
 
 }  // namespace skiff::app

@@ -172,8 +172,8 @@ Task<api::Value> EtcdMembership::status() {
     servers.push_back(describe(self));
   }
   api::Value out = api::Value::object();
-  out.set("quorum", all.has_value() && store.leader_role() != store::LeaderRole::nobody);
-  if (store.leader_role() == store::LeaderRole::nobody) {
+  out.set("quorum", all.has_value() && store.leader_role() != store::LeaderRole::none);
+  if (store.leader_role() == store::LeaderRole::none) {
     const auto reason = co_await registry_->store().barrier();
     if (!reason) out.set("error", reason.error().message);
   } else if (!all) {

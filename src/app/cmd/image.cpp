@@ -113,15 +113,16 @@ Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, ht
   auto showing = show_pull(env, &http, std::move(pulls), std::move(pulled));
   auto ended = co_await race_for(std::move(pending_call), std::move(showing));
   Result<http::ClientResponse> response = std::move(*ended);
-  const auto nobody = [&] {
+  const auto node_unavailable = [&] {
     return !response && response.error().message.find("refused") != std::string::npos;
   };
   // Right after a start the API answers a moment before the node does.
-  for (int i = 0; nobody() && i < kNodeAttempts && co_await is_reachable(env, &access); ++i) {
+  for (int i = 0; node_unavailable() && i < kNodeAttempts && co_await is_reachable(env, &access);
+       ++i) {
     co_await env.clock->sleep_for(kNodeWait);
     response = co_await http.request(request);
   }
-  if (nobody()) co_return std::optional<api::Value>();
+  if (node_unavailable()) co_return std::optional<api::Value>();
   if (!response) co_return response.error();
   if (response->status != 200) {
     std::string text = response->body;

@@ -19,14 +19,14 @@ Result<void> ImageSpool::create(std::string directory) {
   std::error_code ec;
   struct stat owner {};
   if (!directory.empty()) std::filesystem::create_directories(directory, ec);
-  const bool give = ::geteuid() == 0 && ::stat(directory.c_str(), &owner) == 0;
+  const bool change_owner = ::geteuid() == 0 && ::stat(directory.c_str(), &owner) == 0;
   if (directory.empty()) directory = variable("TMPDIR").empty() ? "/var/tmp" : variable("TMPDIR");
   std::string path = std::filesystem::absolute(directory, ec) / "skiff-import-XXXXXX";
   file_.reset(::mkostemp(path.data(), O_CLOEXEC));
   if (!file_) return errno_error(errno, "failed to create a file in " + directory);
   path_ = path;
   // Under sudo, the reader may be a rootless cluster.
-  if (!give || ::fchown(file_.get(), owner.st_uid, owner.st_gid) == 0) return {};
+  if (!change_owner || ::fchown(file_.get(), owner.st_uid, owner.st_gid) == 0) return {};
   return errno_error(errno, "failed to change the owner of " + path);
 }
 

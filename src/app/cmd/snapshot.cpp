@@ -185,9 +185,9 @@ std::string encrypted_name(Env env, const SnapshotInfo& info) {
 
 Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
   SKIFF_CO_TRY(const std::string passphrase, read_passphrase(requested.passphrase_file, true));
-  const bool away = s3::ServiceRef::is_one(requested.path);
+  const bool is_remote = s3::ServiceRef::is_one(requested.path);
   s3::ServiceRef place;
-  if (away) {
+  if (is_remote) {
     SKIFF_CO_TRY(place, s3::ServiceRef::parse(requested.path));
     SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
   }
@@ -196,12 +196,12 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
   plain.path = state.path;
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_state(env, plain));
   SKIFF_CO_TRY(const ClusterKeys keys, co_await find_keys(env, requested));
-  const TempFile encrypted{away ? state.path + ".age" : ""};
+  const TempFile encrypted{is_remote ? state.path + ".age" : ""};
   std::string path = requested.path.empty() ? encrypted_name(env, info) : requested.path;
-  if (away) path = encrypted.path;
+  if (is_remote) path = encrypted.path;
   SKIFF_CO_CHECK(encrypt_snapshot(*env.random, passphrase, keys, state.path, path));
   info.bytes = fs::file_size(path);
-  if (away) {
+  if (is_remote) {
     if (!names_file(place)) place.key = folder_prefix(place) + encrypted_name(env, info);
     s3::Bucket bucket(env, place.bucket, requested.s3);
     std::string key = place.key;

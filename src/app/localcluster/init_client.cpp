@@ -57,8 +57,8 @@ Task<void> InitClient::listen() {
 }
 
 Task<Result<TcpSocket>> InitClient::connect(std::string address, std::uint16_t port) {
-  const InitMessage ask{{"socket", "tcp"}, {}};
-  SKIFF_CO_CHECK(send_init_message(init_.control, ask));
+  const InitMessage socket_request{{"socket", "tcp"}, {}};
+  SKIFF_CO_CHECK(send_init_message(init_.control, socket_request));
   const auto fd = co_await sockets_.pop();
   if (!fd) co_return Error{Code::unavailable, "the cluster has stopped"};
   TcpSocket socket(env_.executor, asio::ip::tcp::v4(), *fd);
@@ -71,8 +71,8 @@ Task<Result<TcpSocket>> InitClient::connect(std::string address, std::uint16_t p
 
 Task<Result<asio::ip::udp::socket>> InitClient::connect_udp(std::string address,
                                                             std::uint16_t port) {
-  const InitMessage ask{{"socket", "udp"}, {}};
-  SKIFF_CO_CHECK(send_init_message(init_.control, ask));
+  const InitMessage socket_request{{"socket", "udp"}, {}};
+  SKIFF_CO_CHECK(send_init_message(init_.control, socket_request));
   const auto fd = co_await udp_sockets_.pop();
   if (!fd) co_return Error{Code::unavailable, "the cluster has stopped"};
   asio::ip::udp::socket socket(env_.executor, asio::ip::udp::v4(), *fd);

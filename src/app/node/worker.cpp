@@ -237,8 +237,8 @@ void Worker::create_kubelet() {
 
 Task<void> Worker::kill_pods() {
   if (!kubelet_) co_return;
-  auto ask = [] { return host_shutting_down(); };
-  const bool down = co_await env_.blocking->run(std::move(ask));
+  auto check_shutdown = [] { return host_shutting_down(); };
+  const bool down = co_await env_.blocking->run(std::move(check_shutdown));
   if (down) co_await kubelet_->kill_pods();
 }
 

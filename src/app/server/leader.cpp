@@ -140,14 +140,14 @@ Names all_except(const Names& some) {
 }
 
 // The controllers whose work upstream does inside kube-apiserver.
-Names api_servers_own() {
+Names apiserver_controllers() {
   return {"apiservice-availability", "apiservice-registration", "customresourcedefinition",
           "flowcontrol"};
 }
 
 // The controllers that still run alongside an external kube-controller-manager.
 Names no_controller_managers() {
-  Names out = api_servers_own();
+  Names out = apiserver_controllers();
   out.insert({"cluster-dns", "gateway", "ingress", "local-path", "runtimeclass",
               "service-ip-address", "service-lb"});
   return out;
@@ -170,7 +170,7 @@ controllers::Options Leader::controller_options() const {
   if (fork_) o.disabled = {"nodelifecycle", "taint-eviction"};
   if (!run_controllers_) o.disabled = all_except(no_controller_managers());
   if (api_only_) {
-    Names own = api_servers_own();
+    Names own = apiserver_controllers();
     own.insert("serviceaccount");  // pods require their ServiceAccount
     o.disabled = all_except(own);
   }

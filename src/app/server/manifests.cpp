@@ -248,10 +248,10 @@ Task<bool> ManifestController::apply(const ManifestFile* file) {
     outcome.message = documents.error().message;
   }
   const bool settled = !outcome.may_recover;
-  const Result<void> noted = co_await note(file, std::move(outcome));
-  if (!noted) {
+  const Result<void> recorded = co_await note(file, std::move(outcome));
+  if (!recorded) {
     log::warn("app", "failed to update Addon status",
-              {{"file", file->path}, {"error", noted.error()}});
+              {{"file", file->path}, {"error", recorded.error()}});
     co_return false;
   }
   std::erase_if(settled_, [&](const std::string& s) { return s.starts_with(file->name + " "); });

@@ -330,7 +330,7 @@ class Server {
     const std::string none = membership_->outage_cause() + ": reads may be stale, writes fail";
     check.check = [store, none]() -> Result<void> {
       if (const auto error = store->failing()) return *error;
-      if (store->leader_role() != store::LeaderRole::nobody) return {};
+      if (store->leader_role() != store::LeaderRole::none) return {};
       return Error{Code::unavailable, none};
     };
     return check;

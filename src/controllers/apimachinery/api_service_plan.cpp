@@ -32,19 +32,19 @@ Registration plan_registration(const Value* present, const Value& desired, bool 
 Availability plan_availability(const Value& api_service, const Value* service,
                                std::span<const ObjectPtr> slices, WallTime now) {
   const Value& reference = api_service["spec"]["service"];
-  const auto says = [&](bool good, std::string_view reason, const std::string& message) {
+  const auto result_of = [&](bool good, std::string_view reason, const std::string& message) {
     return Availability{make_condition("Available", good ? "True" : "False", reason, message, now),
                         {}};
   };
   if (reference.is_null()) {
-    return says(true, "Local", "Local APIServices are always available");
+    return result_of(true, "Local", "Local APIServices are always available");
   }
   const std::string& ns = reference["namespace"].as_string();
   const std::string& name = reference["name"].as_string();
   const std::int64_t port = reference["port"].as_int();
   const std::string which = "service/" + name + " in \"" + ns + "\"";
-  if (!service) return says(false, "ServiceNotFound", which + " is not present");
-  Availability out = says(true, "Passed", "all checks passed");
+  if (!service) return result_of(false, "ServiceNotFound", which + " is not present");
+  Availability out = result_of(true, "Passed", "all checks passed");
   if ((*service)["spec"]["type"].as_string() == "ExternalName") {
     out.endpoints.push_back(
         client::host_and_port((*service)["spec"]["externalName"].as_string(), port));
@@ -52,17 +52,17 @@ Availability plan_availability(const Value& api_service, const Value* service,
   }
   const auto port_name = client::port_name(*service, port);
   if (!port_name) {
-    return says(false, "ServicePortError",
-                which + " is not listening on port " + std::to_string(port));
+    return result_of(false, "ServicePortError",
+                     which + " is not listening on port " + std::to_string(port));
   }
   if (slices.empty()) {
-    return says(false, "EndpointsNotFound", "cannot find endpointslices for " + which);
+    return result_of(false, "EndpointsNotFound", "cannot find endpointslices for " + which);
   }
   for (const ObjectPtr& slice : slices) {
     client::append_ready(slice->root(), *port_name, out.endpoints);
   }
   if (!out.endpoints.empty()) return out;
-  return says(
+  return result_of(
       false, "MissingEndpoints",
       "endpointslices for " + which + " have no addresses with port name \"" + *port_name + "\"");
 }

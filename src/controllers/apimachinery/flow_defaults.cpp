@@ -139,8 +139,8 @@ Value schema(const Schema& s) {
 
 // Without the annotation, an object that a user has modified is not updated automatically.
 bool follows(const Value& present) {
-  const std::string& says = present["metadata"]["annotations"][kAutoUpdate].as_string();
-  if (says == "true" || says == "false") return says == "true";
+  const std::string& annotation = present["metadata"]["annotations"][kAutoUpdate].as_string();
+  if (annotation == "true" || annotation == "false") return annotation == "true";
   return present["metadata"]["generation"].as_int() == 1;
 }
 
@@ -160,12 +160,13 @@ const std::vector<FlowDefault>& flow_defaults() {
 Value revised(const FlowDefault& desired, const Value* present) {
   if (!present) return desired.document;
   const bool follow = desired.mandatory || follows(*present);
-  const char* says = follow ? "true" : "false";
-  const bool annotated = (*present)["metadata"]["annotations"][kAutoUpdate].as_string() == says;
+  const char* annotation = follow ? "true" : "false";
+  const bool annotated =
+      (*present)["metadata"]["annotations"][kAutoUpdate].as_string() == annotation;
   const bool same = !follow || (*present)["spec"] == desired.document["spec"];
   if (annotated && same) return {};
   Value out = *present;
-  out.member("metadata").member("annotations").set(kAutoUpdate, says);
+  out.member("metadata").member("annotations").set(kAutoUpdate, annotation);
   if (!same) out.set("spec", desired.document["spec"]);
   return out;
 }

@@ -333,9 +333,9 @@ Task<Result<void>> DeploymentController::scale(SyncContext* work, std::vector<Sc
     write.ref = resources::kReplicaSets.at(set.object->key());
     write.object = set.object->root();
     write.object.member("spec").set("replicas", change.to);
-    Value& noted = write.object.member("metadata").member("annotations");
-    noted.set(kDesiredReplicas, desired);
-    noted.set(kMaxReplicas, limit);
+    Value& new_annotations = write.object.member("metadata").member("annotations");
+    new_annotations.set(kDesiredReplicas, desired);
+    new_annotations.set(kMaxReplicas, limit);
     writes.push_back(std::move(write));
     written.push_back(change);
   }

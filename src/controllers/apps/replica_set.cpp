@@ -109,8 +109,9 @@ Task<Result<void>> ReplicaSetController::manage_replicas(ObjectPtr owner,
   }
   std::vector<ObjectPtr> victims;
   if (missing < 0) {
-    const std::map<std::string, int> crowded = pods_per_node(*owner, active);
-    victims = pods_to_delete(std::move(active), static_cast<std::size_t>(count), crowded, now());
+    const std::map<std::string, int> pods_on_node = pods_per_node(*owner, active);
+    victims =
+        pods_to_delete(std::move(active), static_cast<std::size_t>(count), pods_on_node, now());
   }
   for (std::int64_t at = 0; at < count; at += limit) {
     const std::int64_t burst = std::min(limit, count - at);

@@ -135,7 +135,8 @@ class StatefulPlanner {
   }
 
   StatefulPlan run() {
-    if (!set_.deleting() && ensure_replicas() == Next::go_on && remove_condemned() == Next::go_on) {
+    if (!set_.deleting() && ensure_replicas() == Next::proceed &&
+        remove_condemned() == Next::proceed) {
       update();
     }
     write_status();
@@ -144,7 +145,7 @@ class StatefulPlanner {
   }
 
  private:
-  enum class Next : std::uint8_t { go_on, stop };
+  enum class Next : std::uint8_t { proceed, stop };
 
   std::int64_t wanted() const { return spec_["replicas"].as_int(1); }
   bool in_range(std::int64_t ordinal) const {
@@ -194,7 +195,7 @@ StatefulPlanner::Next StatefulPlanner::ensure_replicas() {
       if (ordered_) return Next::stop;
       if (full()) break;
     }
-    return Next::go_on;
+    return Next::proceed;
   };
   for (auto& [ordinal, pod] : replicas_) {
     if (make_below(ordinal) == Next::stop) return Next::stop;
@@ -215,7 +216,7 @@ StatefulPlanner::Next StatefulPlanner::keep(ObjectPtr& pod, std::int64_t ordinal
   if (ordered_ && !available(pod)) return Next::stop;
   correct_claims(*pod, ordinal);
   correct_labels(*pod, ordinal);
-  return Next::go_on;
+  return Next::proceed;
 }
 
 // Waits while one of the pod's PVCs is terminating.
@@ -272,9 +273,9 @@ StatefulPlanner::Next StatefulPlanner::remove_condemned() {
     for (const auto& [ordinal, pod] : condemned_) {
       if (!pod->deleting()) plan_.removed_pods.push_back(pod);
     }
-    return Next::go_on;
+    return Next::proceed;
   }
-  if (condemned_.empty()) return Next::go_on;
+  if (condemned_.empty()) return Next::proceed;
   const ObjectPtr& last = condemned_.front().second;
   if (last->deleting()) return Next::stop;
   const auto sick = std::ranges::find_if(condemned_.rbegin(), condemned_.rend(),

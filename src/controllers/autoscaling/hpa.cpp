@@ -163,7 +163,7 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
   std::string decisive;
   std::size_t failures = 0;
   std::string first_reason;
-  std::string first_why;
+  std::string first_cause;
   std::string error_message;
   Value current = Value::array();
   for (const Value& metric : metrics.items()) {
@@ -176,7 +176,7 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
       event(*state->autoscaler, "Warning", reason, cause);
       if (failures++ > 0) continue;
       first_reason = reason;
-      first_why = cause;
+      first_cause = cause;
       error_message = "failed to get " + measured.value + ": " + cause;
     } else if (!limit || measured.proposal->replicas > *limit) {
       limit = measured.proposal->replicas;
@@ -189,7 +189,7 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
                     std::to_string(metrics.size()) + "), first error is: " + error_message;
     event(*state->autoscaler, "Warning", "FailedComputeMetricsReplicas", error_message);
     report(*state, "ScalingActive", false, first_reason,
-           "the HPA was unable to compute the replica count: " + first_why);
+           "the HPA was unable to compute the replica count: " + first_cause);
     co_return Error{Code::unavailable, std::move(error_message)};
   }
   report(*state, "ScalingActive", true, "ValidMetricFound",

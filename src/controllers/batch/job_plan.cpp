@@ -176,10 +176,10 @@ void JobPlanner::flush_uncounted() {
   for (const ObjectPtr& pod : pods_) {
     if (has_job_finalizer(pod->root())) held.insert(pod->uid());
   }
-  const Value& noted = status_["uncountedTerminatedPods"];
+  const Value& uncounted_pods = status_["uncountedTerminatedPods"];
   const auto settle = [&](const char* field, Value& keep) {
     std::int64_t settled = 0;
-    for (const std::string& uid : uids(noted[field])) {
+    for (const std::string& uid : uids(uncounted_pods[field])) {
       if (held.contains(uid)) {
         keep.push_back(uid);
         known_.insert(uid);
@@ -331,8 +331,8 @@ void JobPlanner::manage_replicas() {
     plan_.uncounted = std::move(surplus);
     return;
   }
-  const std::int64_t away = replaces_failed_only_ ? terminating_ : 0;
-  const std::int64_t missing = desired - std::ssize(active_) - away;
+  const std::int64_t awaiting_termination = replaces_failed_only_ ? terminating_ : 0;
+  const std::int64_t missing = desired - std::ssize(active_) - awaiting_termination;
   if (missing <= 0) return;
   const std::int64_t headroom = unscheduled_headroom(job_.root(), active_);
   plan_.waits_for_scheduler = headroom == 0;

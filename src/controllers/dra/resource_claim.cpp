@@ -427,7 +427,7 @@ Task<Result<void>> ResourceClaimController::remove_finalizer(ObjectPtr claim,
   for (const Value& f : document["metadata"]["finalizers"].items()) {
     if (f.as_string() != kResourceClaimFinalizer) left.push_back(f);
   }
-  const bool goes = left.empty() && claim->deleting();
+  const bool can_delete = left.empty() && claim->deleting();
   Value& metadata = document.member("metadata");
   if (left.empty()) {
     metadata.erase("finalizers");
@@ -438,7 +438,7 @@ Task<Result<void>> ResourceClaimController::remove_finalizer(ObjectPtr claim,
   const auto written = co_await update(std::move(at), std::move(document));
   if (!written) {
     if (written.error().code != Code::not_found) co_return written.error();
-  } else if (goes) {
+  } else if (can_delete) {
     outcome->removed(claims_, *claim);
   } else {
     outcome->wrote(claims_, **written);

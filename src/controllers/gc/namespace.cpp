@@ -246,45 +246,46 @@ std::vector<ContentResource> namespace_content() {
 Value namespace_status(const Value& ns, const RemainingContent& remains, WallTime now) {
   Value status = ns["status"];
   status.set("phase", "Terminating");
-  const auto say = [&](std::string_view type, bool yes, std::string_view reason,
-                       std::string_view message) {
+  const auto add_condition = [&](std::string_view type, bool yes, std::string_view reason,
+                                 std::string_view message) {
     set_condition(status, make_condition(type, yes ? "True" : "False", reason, message, now));
   };
   if (remains.unknown.empty()) {
-    say("NamespaceDeletionDiscoveryFailure", false, "ResourcesDiscovered",
-        "All resources successfully discovered");
+    add_condition("NamespaceDeletionDiscoveryFailure", false, "ResourcesDiscovered",
+                  "All resources successfully discovered");
   } else {
     std::string which;
     for (const std::string& version : remains.unknown) {
       which += (which.empty() ? "" : ", ") + version + ": stale GroupVersion discovery: " + version;
     }
-    say("NamespaceDeletionDiscoveryFailure", true, "DiscoveryFailed",
-        "Discovery failed for some groups, " + std::to_string(remains.unknown.size()) +
-            " failing: unable to retrieve the complete list of server APIs: " + which);
+    add_condition("NamespaceDeletionDiscoveryFailure", true, "DiscoveryFailed",
+                  "Discovery failed for some groups, " + std::to_string(remains.unknown.size()) +
+                      " failing: unable to retrieve the complete list of server APIs: " + which);
   }
-  say("NamespaceDeletionGroupVersionParsingFailure", false, "ParsedGroupVersions",
-      "All legacy kube types successfully parsed");
+  add_condition("NamespaceDeletionGroupVersionParsingFailure", false, "ParsedGroupVersions",
+                "All legacy kube types successfully parsed");
   if (remains.failure.empty()) {
-    say("NamespaceDeletionContentFailure", false, "ContentDeleted",
-        "All content successfully deleted, may be waiting on finalization");
+    add_condition("NamespaceDeletionContentFailure", false, "ContentDeleted",
+                  "All content successfully deleted, may be waiting on finalization");
   } else {
-    say("NamespaceDeletionContentFailure", true, "ContentDeletionFailed",
-        "Failed to delete all resource types, 1 remaining: " + remains.failure);
+    add_condition("NamespaceDeletionContentFailure", true, "ContentDeletionFailed",
+                  "Failed to delete all resource types, 1 remaining: " + remains.failure);
   }
   if (remains.instances.empty()) {
-    say("NamespaceContentRemaining", false, "ContentRemoved", "All content successfully removed");
+    add_condition("NamespaceContentRemaining", false, "ContentRemoved",
+                  "All content successfully removed");
   } else {
-    say("NamespaceContentRemaining", true, "SomeResourcesRemain",
-        "Some resources are remaining: " +
-            join_counts(remains.instances, " has ", " resource instances"));
+    add_condition("NamespaceContentRemaining", true, "SomeResourcesRemain",
+                  "Some resources are remaining: " +
+                      join_counts(remains.instances, " has ", " resource instances"));
   }
   if (remains.finalizers.empty()) {
-    say("NamespaceFinalizersRemaining", false, "ContentHasNoFinalizers",
-        "All content-preserving finalizers finished");
+    add_condition("NamespaceFinalizersRemaining", false, "ContentHasNoFinalizers",
+                  "All content-preserving finalizers finished");
   } else {
-    say("NamespaceFinalizersRemaining", true, "SomeFinalizersRemain",
-        "Some content in the namespace has finalizers remaining: " +
-            join_counts(remains.finalizers, " in ", " resource instances"));
+    add_condition("NamespaceFinalizersRemaining", true, "SomeFinalizersRemain",
+                  "Some content in the namespace has finalizers remaining: " +
+                      join_counts(remains.finalizers, " in ", " resource instances"));
   }
   return status;
 }

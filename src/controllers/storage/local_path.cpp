@@ -97,8 +97,9 @@ class LocalPathProvisioner final : public LoopController {
   Task<Result<Outcome>> reclaim(ObjectPtr volume) {
     Outcome outcome;
     const bool released = (*volume)["status"]["phase"].as_string() == "Released";
-    const bool goes = (*volume)["spec"]["persistentVolumeReclaimPolicy"].as_string() == "Delete";
-    if (!released || !goes || !is_ours(*volume)) co_return outcome;
+    const bool should_delete =
+        (*volume)["spec"]["persistentVolumeReclaimPolicy"].as_string() == "Delete";
+    if (!released || !should_delete || !is_ours(*volume)) co_return outcome;
     // The phase is stale if the volume was just assigned to another PVC.
     const Value& ref = (*volume)["spec"]["claimRef"];
     const ObjectPtr claim = claims_.get(ref["namespace"].as_string(), ref["name"].as_string());

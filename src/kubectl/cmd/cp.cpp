@@ -20,7 +20,7 @@ struct FileSpec {
   std::string path;
 };
 
-FileSpec parse_place(const std::string& text) {
+FileSpec parse_file_spec(const std::string& text) {
   FileSpec out;
   const std::size_t colon = text.find(':');
   if (colon == std::string::npos || text.starts_with('/') || text.starts_with('.')) {
@@ -110,8 +110,8 @@ Task<Result<int>> copy_out(Session* s, FileSpec from, std::string to) {
 
 Task<Result<int>> run_cp(Session* s) {
   if (s->request.words.size() != 2) co_return bad_request("source and destination are required");
-  const FileSpec from = parse_place(s->request.words[0]);
-  const FileSpec to = parse_place(s->request.words[1]);
+  const FileSpec from = parse_file_spec(s->request.words[0]);
+  const FileSpec to = parse_file_spec(s->request.words[1]);
   if (from.pod.empty() == to.pod.empty()) {
     co_return bad_request("one of src or dest must be a local file specification");
   }

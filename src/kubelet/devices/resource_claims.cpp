@@ -120,7 +120,7 @@ Task<Result<void>> DraManager::add(Plugin driver) {
     std::vector<Endpoint>& endpoints = drivers_[driver.name];
     std::erase_if(endpoints, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
     endpoints.push_back({driver.endpoint, std::string(service)});
-    away_.erase(driver.name);
+    unregistered_since_.erase(driver.name);
     health_.follow(driver.name, driver.endpoint);
     log::info("kubelet", "DRA driver registered",
               {{"driver", driver.name}, {"socket", driver.endpoint}});
@@ -141,7 +141,7 @@ void DraManager::remove(const Plugin& driver) {
   std::erase_if(known->second, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
   if (!known->second.empty()) return;
   log::info("kubelet", "DRA driver unregistered", {{"driver", driver.name}});
-  away_.emplace(driver.name, env_.clock->now());
+  unregistered_since_.emplace(driver.name, env_.clock->now());
 }
 
 Result<DraManager::Endpoint> DraManager::endpoint_of(const std::string& driver) const {
@@ -421,15 +421,15 @@ Task<void> DraManager::run() {
       const bool there = co_await driver_responds(driver);
       const TimePoint now = env_.clock->now();
       if (there) {
-        away_.erase(driver);
+        unregistered_since_.erase(driver);
         continue;
       }
-      const auto since = away_.emplace(driver, now).first->second;
+      const auto since = unregistered_since_.emplace(driver, now).first->second;
       if (now - since < kDriverGracePeriod) continue;
       const Result<void> deleted = co_await delete_slices(driver);
       if (deleted && drivers_[driver].empty()) {
         drivers_.erase(driver);
-        away_.erase(driver);
+        unregistered_since_.erase(driver);
       }
     }
   }

@@ -99,9 +99,10 @@ class DraManager {
   client::Client& client_;
   const Options& options_;
   std::map<std::string, std::vector<Endpoint>> drivers_;  // the latest last
-  std::map<std::string, TimePoint> away_;  // disconnect times of drivers not yet cleaned up
-  std::map<std::string, Claim> claims_;    // by uid
-  std::set<std::string> busy_;             // claims with a driver call in progress
+  std::map<std::string, TimePoint>
+      unregistered_since_;               // disconnect times of drivers not yet cleaned up
+  std::map<std::string, Claim> claims_;  // by uid
+  std::set<std::string> busy_;           // claims with a driver call in progress
   Signal done_;
   DeviceHealth health_;
   bool started_ = false;

@@ -27,13 +27,13 @@ AllocationManager::AdmitResult AllocationManager::try_allocate(const std::string
     const auto q = api::Quantity::parse(it != allocatable_.end() ? it->second : "");
     return q ? *q : api::Quantity();
   };
-  const auto own = promised_.find(uid);
-  const Amounts has = own != promised_.end() ? own->second : Amounts{};
+  const auto own = allocated_.find(uid);
+  const Amounts has = own != allocated_.end() ? own->second : Amounts{};
   const struct {
     const char* name;
     std::int64_t wanted, has, total, capacity;
   } rows[] = {
-      {"pods", 1, own != promised_.end() ? 1 : 0, static_cast<std::int64_t>(promised_.size()),
+      {"pods", 1, own != allocated_.end() ? 1 : 0, static_cast<std::int64_t>(allocated_.size()),
        of("pods").value()},
       {"cpu", wanted.cpu_milli, has.cpu_milli, total_.cpu_milli, of("cpu").milli_value()},
       {"memory", wanted.memory_bytes, has.memory_bytes, total_.memory_bytes, of("memory").value()},
@@ -48,7 +48,7 @@ AllocationManager::AdmitResult AllocationManager::try_allocate(const std::string
 }
 
 void AllocationManager::reserve_resources(const std::string& uid, const Amounts& amounts) {
-  Amounts& has = promised_[uid];
+  Amounts& has = allocated_[uid];
   const bool less = amounts.cpu_milli < has.cpu_milli || amounts.memory_bytes < has.memory_bytes;
   total_.cpu_milli += amounts.cpu_milli - has.cpu_milli;
   total_.memory_bytes += amounts.memory_bytes - has.memory_bytes;
@@ -85,11 +85,11 @@ bool AllocationManager::reserve_ports(const std::string& uid, const Value& pod) 
 void AllocationManager::release(const std::string& uid) {
   waiting_.erase(uid);
   std::erase_if(ports_, [&](const auto& p) { return p.second.uid == uid; });
-  const auto it = promised_.find(uid);
-  if (it == promised_.end()) return;
+  const auto it = allocated_.find(uid);
+  if (it == allocated_.end()) return;
   total_.cpu_milli -= it->second.cpu_milli;
   total_.memory_bytes -= it->second.memory_bytes;
-  promised_.erase(it);
+  allocated_.erase(it);
   wake();
 }
 

@@ -49,7 +49,7 @@ class AllocationManager {
     std::string uid;
   };
   std::multimap<std::pair<std::string, std::int64_t>, HostPort> ports_;  // by protocol and port
-  std::map<std::string, Amounts> promised_;
+  std::map<std::string, Amounts> allocated_;
   Amounts total_;
   std::map<std::string, PodAllocation> waiting_;
   std::uint64_t arrivals_ = 0;

@@ -500,8 +500,8 @@ Task<Result<std::vector<runtime::Mount>>> PodWorker::extra_mounts(std::string na
     }
     return false;
   };
-  const bool is_hosts_own = is_host_network(root) && root["spec"]["hostAliases"].empty();
-  const bool managed = !is_hosts_own && !has_mount("/etc/hosts");
+  const bool uses_host_file = is_host_network(root) && root["spec"]["hostAliases"].empty();
+  const bool managed = !uses_host_file && !has_mount("/etc/hosts");
   if (managed) {
     runtime::Mount m;
     m.container_path = "/etc/hosts";

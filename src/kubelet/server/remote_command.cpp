@@ -11,7 +11,7 @@ namespace {
 
 // How long to wait for output after exit. Terminals deliver it late, and child processes may keep
 // the pipe open indefinitely.
-constexpr Duration kLastWords = 100ms;
+constexpr Duration kOutputDrainTimeout = 100ms;
 constexpr std::size_t kMaxSize = 1024;
 
 Value status_of(std::string_view status) {
@@ -71,7 +71,7 @@ RemoteCommand::RemoteCommand(Env env, RemoteChannels channels, Mode mode)
     : env_(env),
       channels_(std::move(channels)),
       mode_(mode),
-      spoken_(env.executor),
+      output_done_(env.executor),
       tasks_(env.executor) {}
 
 Task<void> RemoteCommand::run(Start start) {
@@ -83,7 +83,7 @@ Task<void> RemoteCommand::run(Start start) {
     err_.emplace(env_.executor, process_->take_stderr(), channels_.of(Role::err));
     for (Output* output : {&*out_, &*err_}) {
       if (!output->descriptor.is_open()) continue;
-      ++speaking_;
+      ++open_outputs_;
       tasks_.spawn("remote output", pass_on(output));
     }
     tasks_.spawn("remote end", wait_for_exit());
@@ -133,7 +133,7 @@ Task<void> RemoteCommand::pass_on(Output* output) {
     } else if (silent) {
       break;
     } else if (over_) {
-      co_await race(output->descriptor.readable(), env_.clock->sleep_for(kLastWords));
+      co_await race(output->descriptor.readable(), env_.clock->sleep_for(kOutputDrainTimeout));
       silent = true;
     } else {
       co_await output->descriptor.readable();
@@ -141,8 +141,8 @@ Task<void> RemoteCommand::pass_on(Output* output) {
   }
   // A process that keeps writing gets EPIPE.
   output->descriptor.close();
-  --speaking_;
-  spoken_.notify_all();
+  --open_outputs_;
+  output_done_.notify_all();
 }
 
 Task<void> RemoteCommand::wait_for_exit() {
@@ -156,7 +156,7 @@ Task<void> RemoteCommand::finish(Value status) {
   if (std::exchange(over_, true)) co_return;
   out_->descriptor.wake();
   err_->descriptor.wake();
-  while (speaking_ > 0) co_await spoken_.wait();
+  while (open_outputs_ > 0) co_await output_done_.wait();
   co_await report(std::move(status));
 }
 

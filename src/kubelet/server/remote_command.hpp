@@ -82,9 +82,9 @@ class RemoteCommand {
   std::optional<Descriptor> input_;
   std::optional<Output> out_;
   std::optional<Output> err_;
-  bool over_ = false;  // the process has ended: what it wrote is there
-  int speaking_ = 0;   // outputs that have not reached EOF
-  Signal spoken_;
+  bool over_ = false;     // the process has ended: what it wrote is there
+  int open_outputs_ = 0;  // outputs that have not reached EOF
+  Signal output_done_;
   SizeReader sizes_;
   TaskGroup tasks_;
 };

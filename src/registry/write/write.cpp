@@ -310,7 +310,7 @@ Task<void> settle_allocations(Core* core, Plan* plan, Result<ItemPtr> verdict) {
 }  // namespace
 
 Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
-  if (core->store.leader_role() == store::LeaderRole::nobody) co_return no_quorum();
+  if (core->store.leader_role() == store::LeaderRole::none) co_return no_quorum();
   if (lacks_namespace(*core, write)) co_await make_namespace(core, write.target.ns);
   if (waits_for_service_account(*core, write)) co_await wait_for_service_account(core, &write);
   const bool asks = needs_external_admission(*core, write);
@@ -453,7 +453,7 @@ Task<std::vector<Result<Written>>> write_with_async_admission(Core* core, std::v
 Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> writes,
                                               WriteContext context) {
   std::vector<Result<Written>> results(writes.size(), Error{Code::internal, "not written"});
-  if (core->store.leader_role() == store::LeaderRole::nobody) {
+  if (core->store.leader_role() == store::LeaderRole::none) {
     std::fill(results.begin(), results.end(), no_quorum());
     co_return results;
   }

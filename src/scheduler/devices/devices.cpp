@@ -111,11 +111,11 @@ void Devices::on_claim(const ObjectPtr& old, const ObjectPtr& now) {
   // Forget an assumed allocation once the claim shows it.
   for (const ObjectPtr& claim : {old, now}) {
     if (!claim) continue;
-    const auto promise = promises_.find(claim->uid());
+    const auto promise = reservations_.find(claim->uid());
     const bool gone = !now || now->uid() != claim->uid();
-    if (promise == promises_.end() || !(gone || allocated(*now))) continue;
+    if (promise == reservations_.end() || !(gone || allocated(*now))) continue;
     allocated_.remove(promise->second.allocation);
-    promises_.erase(promise);
+    reservations_.erase(promise);
   }
   claims_changed_.notify_all();
   changed_(old, now);
@@ -182,7 +182,7 @@ DeviceDemand Devices::demand_of(const PodInfo& pod) const {
     } else if (!own && (owner == nullptr || (*owner)["uid"].as_string() != pod.uid)) {
       out.missing = "ResourceClaim " + claim->key().to_string() + " was not created for Pod " +
                     pod.key.to_string() + " (Pod is not owner)";
-    } else if (!allocated(*claim) && promises_.contains(claim->uid())) {
+    } else if (!allocated(*claim) && reservations_.contains(claim->uid())) {
       out.missing =
           "resource claim " + claim->key().to_string() + " is in the process of being allocated";
     }
@@ -235,20 +235,20 @@ void Devices::reserve(const PodInfo& pod, const std::string& node, const Allocat
       promise.claim = claim.claim->root();
       promise.claim.member("metadata").erase("uid");
     }
-    promises_.insert_or_assign(claim.claim->uid(), std::move(promise));
+    reservations_.insert_or_assign(claim.claim->uid(), std::move(promise));
   }
 }
 
 void Devices::settle(const PodInfo& pod) {
   bool freed = false;
-  for (auto at = promises_.begin(); at != promises_.end();) {
+  for (auto at = reservations_.begin(); at != reservations_.end();) {
     // A written allocation stays assumed until the informer shows it.
     if (at->second.pod != pod.uid || at->second.written) {
       ++at;
       continue;
     }
     allocated_.remove(at->second.allocation);
-    at = promises_.erase(at);
+    at = reservations_.erase(at);
     freed = true;
   }
   if (freed) changed_(nullptr, nullptr);
@@ -256,7 +256,7 @@ void Devices::settle(const PodInfo& pod) {
 
 // Creates the ResourceClaim for extended resources and records it in the pod's status.
 Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
-  auto promise = promises_.extract(extended_uid(pod->uid));
+  auto promise = reservations_.extract(extended_uid(pod->uid));
   Value claim = promise.mapped().claim;
   Value allocation = promise.mapped().allocation;
   const Value requests = claim["spec"]["devices"]["requests"];
@@ -267,7 +267,7 @@ Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
     co_return annotate(created.error(), "create claim for extended resources");
   }
   promise.key() = (*created)->uid();
-  promises_.insert(std::move(promise));
+  reservations_.insert(std::move(promise));
   const auto stored = co_await store(pod, *created, std::move(allocation));
   if (!stored) {
     client::Ref unused = kResourceClaims.at((*created)->key());
@@ -294,15 +294,15 @@ Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
 }
 
 Task<Result<void>> Devices::bind(PodInfoPtr pod) {
-  if (promises_.contains(extended_uid(pod->uid))) {
+  if (reservations_.contains(extended_uid(pod->uid))) {
     SKIFF_CO_CHECK(co_await create_extended(pod));
   }
   for (const std::string& name : claims_of(*pod->object)) {
     const ObjectPtr claim = claims_.get(pod->key.ns, name);
     if (!claim) co_return Error{Code::conflict, "resourceclaim \"" + name + "\" was deleted"};
     if (is_reserved(*claim, pod->uid)) continue;
-    const auto promise = promises_.find(claim->uid());
-    Value allocation = promise != promises_.end() ? promise->second.allocation : Value();
+    const auto promise = reservations_.find(claim->uid());
+    Value allocation = promise != reservations_.end() ? promise->second.allocation : Value();
     SKIFF_CO_CHECK(co_await store(pod, claim, std::move(allocation)));
   }
   co_return co_await wait_ready(pod);
@@ -353,8 +353,8 @@ Task<Result<void>> Devices::store(PodInfoPtr pod, ObjectPtr claim, Value allocat
         written.error().code == Code::not_found ? Code::conflict : written.error().code;
     co_return Error{code, where + ": " + written.error().message};
   }
-  const auto promise = promises_.find(claim->uid());
-  if (promise != promises_.end()) promise->second.written = true;
+  const auto promise = reservations_.find(claim->uid());
+  if (promise != reservations_.end()) promise->second.written = true;
   co_return Result<void>{};
 }
 
@@ -365,7 +365,7 @@ Task<Result<void>> Devices::wait_ready(PodInfoPtr pod) {
     for (const std::string& name : claims_of(*pod->object)) {
       const ObjectPtr claim = claims_.get(pod->key.ns, name);
       // The cache may be behind what store() has just written.
-      const bool behind = claim && promises_.contains(claim->uid());
+      const bool behind = claim && reservations_.contains(claim->uid());
       std::string reason;
       const Readiness state = claim && !behind ? readiness(*claim, reason) : Readiness::waiting;
       if (state == Readiness::failed) {

@@ -100,7 +100,7 @@ class Devices {
   ResourceClasses resources_;
   Inventory inventory_;
   AllocatedDevices allocated_;
-  std::map<std::string, Reservation> promises_;  // by the claim's uid
+  std::map<std::string, Reservation> reservations_;  // by the claim's uid
   Signal claims_changed_;
 };
 

@@ -43,7 +43,7 @@ class Cut final : public store::Store {
     co_return inner_.revision();
   }
   store::LeaderRole leader_role() const override {
-    return cut ? store::LeaderRole::nobody : store::LeaderRole::here;
+    return cut ? store::LeaderRole::none : store::LeaderRole::here;
   }
   Task<void> leader_changed() override { return inner_.leader_changed(); }
   Task<std::vector<Result<store::ItemPtr>>> commit(std::vector<store::Op> ops) override {

@@ -248,7 +248,7 @@ TEST_CASE("broken watches resume, and compacted state is reloaded") {
     CHECK(b.mirror.replaced == 0);
     bench.etcd.down = true;
     bench.etcd.break_watches();
-    while (b.log->leader_role() != store::LeaderRole::nobody) co_await b.mirror.changed.wait();
+    while (b.log->leader_role() != store::LeaderRole::none) co_await b.mirror.changed.wait();
     bench.write_elsewhere("/x/missed", "v");
     bench.etcd.compact(bench.etcd.revision() + 1);
     bench.etcd.put("/elsewhere", "");
@@ -296,7 +296,7 @@ TEST_CASE("a wiped etcd is detected even after new writes") {
       co_await server.mirror.reach(*created);
       bench.etcd.down = true;
       fill(times);
-      while (server.log->leader_role() != store::LeaderRole::nobody) {
+      while (server.log->leader_role() != store::LeaderRole::none) {
         co_await server.mirror.changed.wait();
       }
       bench.etcd.down = false;
@@ -309,7 +309,7 @@ TEST_CASE("a wiped etcd is detected even after new writes") {
       CHECK(server.mirror.items["/x/a"]->value == "v");
       fill(200);  // it stays so
       for (int i = 0; i < 10; ++i) co_await bench.loop.clock.sleep_for(5ms);
-      CHECK(server.log->leader_role() == store::LeaderRole::nobody);
+      CHECK(server.log->leader_role() == store::LeaderRole::none);
       CHECK(server.mirror.replaced == 0);
       bench.etcd.wipe();
     }

@@ -331,8 +331,8 @@ TEST_CASE_METHOD(Parts, "a snapshot that comes has no hole, and is put in place 
 TEST_CASE("last contact times and advertised addresses of unknown peers") {
   Peers peers;
   const TimePoint now{};
-  peers.heard(2, "https://b:1", now);
-  peers.heard(3, "no address", now);
+  peers.record_contact(2, "https://b:1", now);
+  peers.record_contact(3, "no address", now);
   CHECK(peers.contacted_within(2, now + 9s, 10s));
   CHECK_FALSE(peers.contacted_within(2, now + 10s, 10s));
   CHECK(*peers.reported_address(2) == "https://b:1");

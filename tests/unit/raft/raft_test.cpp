@@ -378,7 +378,7 @@ TEST_CASE("entries delayed by a full disk are written before new ones", "[raft]"
   group.spawn("second", write(one.user.get(), "second"));
   c.loop.run(10ms);
   CHECK(group.size() == 0);
-  CHECK(one.log->leader_role() == store::LeaderRole::nobody);
+  CHECK(one.log->leader_role() == store::LeaderRole::none);
   one.disk->full = false;
   REQUIRE(c.wait_leader() == 1);
   CHECK(one.user->values.count("first") == 1);

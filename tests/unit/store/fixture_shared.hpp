@@ -110,7 +110,7 @@ class SharedLog final : public Log {
 
   void attach(LogListener& user) override { user_ = &user; }
   LeaderRole leader_role() const override {
-    if (cut || state_->leader == 0) return LeaderRole::nobody;
+    if (cut || state_->leader == 0) return LeaderRole::none;
     return state_->leader == number_ ? LeaderRole::here : LeaderRole::elsewhere;
   }
   Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops) override {
@@ -122,7 +122,7 @@ class SharedLog final : public Log {
     co_return co_await leader->second->user_->decide(std::move(ops));
   }
   Task<Result<Revision>> barrier() override {
-    if (leader_role() == LeaderRole::nobody) co_return Error{Code::unavailable, "no leader"};
+    if (leader_role() == LeaderRole::none) co_return Error{Code::unavailable, "no leader"};
     co_return state_->newest();
   }
 

@@ -206,7 +206,7 @@ class Script {
         return "here\n";
       case LeaderRole::elsewhere:
         return "elsewhere\n";
-      case LeaderRole::nobody:
+      case LeaderRole::none:
         break;
     }
     return "nobody\n";

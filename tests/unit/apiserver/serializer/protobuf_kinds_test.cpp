@@ -116,7 +116,7 @@ std::string read(const std::filesystem::path& path) {
 TEST_CASE("fully populated objects round-trip through protobuf") {
   int kinds = 0;
   for (const api::Resource& r : api::resources()) {
-    if (!protobuf::is_spoken_of(r)) continue;
+    if (!protobuf::supports_resource(r)) continue;
     Value doc = Filler().object(*r.type);
     doc.set("kind", r.kind);
     doc.set("apiVersion",

@@ -105,7 +105,7 @@ TEST_CASE("every kind round-trips through protobuf") {
   std::mt19937 random(1);
   for (const api::Resource& r : api::resources()) {
     // The JSONSchemaProps union types of CRDs have their own test.
-    if (!protobuf::is_spoken_of(r) || r.plural == "customresourcedefinitions") continue;
+    if (!protobuf::supports_resource(r) || r.plural == "customresourcedefinitions") continue;
     for (int round = 0; round < 8; ++round) {
       std::vector<std::uint8_t> bytes(4000);
       for (std::uint8_t& b : bytes) b = static_cast<std::uint8_t>(random());
