@@ -220,9 +220,7 @@ std::optional<Step> next_step(const api::Object& pod, const Rule& rule, const st
     const Duration after = left_of(back_off(restarted), last["finishedAt"], now);
     return Step{after, false, running(pod, address, restarted + 1, text_of(now, after))};
   }
-  const bool ready = std::ranges::any_of(status["conditions"].items(), [](const Value& c) {
-    return c["type"].as_string() == "Ready" && c["status"].as_string() == "True";
-  });
+  const bool ready = api::has_true_condition(status, "Ready");
   // A gate was opened or closed.
   if (ready != gates_open(pod)) {
     Value next = status;

@@ -13,9 +13,12 @@ const Value& find_condition(const Value& status, std::string_view type) {
   return none;
 }
 
+bool has_true_condition(const Value& status, std::string_view type) {
+  return metav1::Condition(find_condition(status, type)).status() == "True";
+}
+
 bool is_condition_true(const Value& object, std::string_view type) {
-  return metav1::Condition(find_condition(commonv1::Object(object).status().json(), type))
-             .status() == "True";
+  return has_true_condition(commonv1::Object(object).status().json(), type);
 }
 
 bool is_ready(const Value& object) { return is_condition_true(object, "Ready"); }

@@ -6,6 +6,7 @@
 #include <optional>
 #include <set>
 
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/time_zone.hpp"
@@ -251,13 +252,8 @@ void check_job_update(const Subject& s) {
   if (!elastic)
     check_immutable(s.errors, "spec.completions", spec["completions"], before["completions"]);
   const Value& status = s.before()["status"];
-  const auto conditions = status["conditions"].items();
-  const bool has_matching_condition =
-      std::any_of(conditions.begin(), conditions.end(), [](const Value& c) {
-        return c["type"].as_string() == "Suspended" && c["status"].as_string() == "True";
-      });
   const bool waits = before["suspend"].as_bool() && status["active"].as_int() == 0 &&
-                     (has_matching_condition || status["startTime"].is_null());
+                     (has_true_condition(status, "Suspended") || status["startTime"].is_null());
   check_immutable(
       s.errors, "spec.template", spec["template"],
       waits ? with_choices_of(before["template"], spec["template"]) : before["template"]);
@@ -299,17 +295,11 @@ void check_job_status(const Subject& s) {
   for (const char* field : {"active", "succeeded", "failed", "ready", "terminating"})
     if (status[field].as_int() < 0)
       s.errors.invalid(child("status", field), status[field], std::string(kNotNegative));
-  const auto is_true = [](const Value& of, std::string_view type) {
-    const auto conditions = of["conditions"].items();
-    return std::any_of(conditions.begin(), conditions.end(), [&](const Value& c) {
-      return c["type"].as_string() == type && c["status"].as_string() == "True";
-    });
-  };
   const Value conditions = Value();
-  if (is_true(status, "Complete") && is_true(status, "Failed"))
+  if (has_true_condition(status, "Complete") && has_true_condition(status, "Failed"))
     s.errors.invalid("status.conditions", conditions,
                      "cannot set Complete=True and Failed=true conditions");
-  if (status.has("completionTime") && !is_true(status, "Complete"))
+  if (status.has("completionTime") && !has_true_condition(status, "Complete"))
     s.errors.invalid("status.completionTime", status["completionTime"],
                      "cannot set completionTime when there is no Complete=True condition");
   if (status.has("completedIndexes") && s.doc["spec"]["completionMode"].as_string() != "Indexed")
@@ -320,7 +310,7 @@ void check_job_status(const Subject& s) {
   if (!s.old) return;
   const Value& before = s.before()["status"];
   for (const char* type : {"Failed", "Complete", "FailureTarget"})
-    if (is_true(before, type) && !is_true(status, type))
+    if (has_true_condition(before, type) && !has_true_condition(status, type))
       s.errors.invalid("status.conditions", conditions,
                        std::string("cannot disable the terminal ") + type + "=True condition");
 }

@@ -17,15 +17,13 @@ using Mode = Authorizer::Mode;
 constexpr std::size_t kMaxIssuers = 64;
 constexpr std::string_view kGroup = "apiserver.config.k8s.io/";
 
-Error wrong(const std::string& reason) { return {Code::bad_request, reason}; }
-
 Result<Value> read_document(const std::string& path, const char* kind) {
   SKIFF_TRY(const std::string text, files::read(path));
   auto document = api::parse_yaml(text);
   if (!document) return annotate(document.error(), path);
   const api::metav1::TypeMeta type(*document);
   const bool known = type.api_version().starts_with(kGroup) && type.kind() == kind;
-  if (!known) return wrong(path + ": expected a " + kind + " of apiserver.config.k8s.io/v1");
+  if (!known) return bad_request(path + ": expected a " + kind + " of apiserver.config.k8s.io/v1");
   return document;
 }
 
@@ -33,14 +31,15 @@ Result<Value> read_document(const std::string& path, const char* kind) {
 Result<Duration> parse_duration(const std::string& text) {
   const auto parsed = api::parse_go_duration(text);
   if (parsed && *parsed >= Duration{}) return parsed;
-  return wrong("\"" + text + "\" is not a valid duration, such as 30s or 5m");
+  return bad_request("\"" + text + "\" is not a valid duration, such as 30s or 5m");
 }
 
 Result<void> add_issuer(Access::State& state, const Value& entry,
                         std::vector<std::string> algorithms) {
   SKIFF_TRY(auto issuer, JwtIssuer::make(state.env, entry, std::move(algorithms)));
   for (const auto& other : state.issuers) {
-    if (other->url() == issuer->url()) return wrong("issuer " + issuer->url() + " is duplicated");
+    if (other->url() == issuer->url())
+      return bad_request("issuer " + issuer->url() + " is duplicated");
   }
   state.issuers.push_back(std::move(issuer));
   return {};
@@ -52,11 +51,11 @@ Result<AccessWebhookOptions> webhook_options(configv1::AuthorizerConfiguration a
   out.name = authorizer.name();
   out.version = w.subject_access_review_version();
   if (out.version != "v1" && out.version != "v1beta1") {
-    return wrong("subjectAccessReviewVersion: must be v1 or v1beta1");
+    return bad_request("subjectAccessReviewVersion: must be v1 or v1beta1");
   }
   SKIFF_TRY(out.timeout, parse_duration(w.has_timeout() ? w.timeout() : "0s"));
   if (out.timeout <= Duration() || out.timeout > 30s) {
-    return wrong("timeout: must be more than 0s and at most 30s");
+    return bad_request("timeout: must be more than 0s and at most 30s");
   }
   SKIFF_TRY(out.authorized_ttl, parse_duration(w.has_authorized_ttl() ? w.authorized_ttl() : "5m"));
   SKIFF_TRY(out.unauthorized_ttl,
@@ -68,12 +67,12 @@ Result<AccessWebhookOptions> webhook_options(configv1::AuthorizerConfiguration a
   using Policy = configv1::WebhookFailurePolicy;
   const Policy policy = w.failure_policy();
   if (policy != Policy::kNoOpinion && policy != Policy::kDeny) {
-    return wrong("failurePolicy: must be NoOpinion or Deny");
+    return bad_request("failurePolicy: must be NoOpinion or Deny");
   }
   out.deny_on_error = policy == Policy::kDeny;
   for (const auto condition : w.match_conditions()) {
     auto program = api::cel::Program::compile(condition.expression(), {"request"});
-    if (!program) return wrong("matchConditions: " + program.error().message);
+    if (!program) return bad_request("matchConditions: " + program.error().message);
     out.conditions.push_back(std::move(*program));
   }
   return out;
@@ -84,8 +83,8 @@ Result<Mode> builtin_mode(const std::string& type) {
   if (type == "RBAC") return Mode::rbac;
   if (type == "AlwaysAllow") return Mode::always_allow;
   if (type == "AlwaysDeny") return Mode::always_deny;
-  return wrong("authorization mode \"" + type +
-               "\" is not supported: use Node, RBAC, Webhook, AlwaysAllow or AlwaysDeny");
+  return bad_request("authorization mode \"" + type +
+                     "\" is not supported: use Node, RBAC, Webhook, AlwaysAllow or AlwaysDeny");
 }
 
 Task<Result<void>> add_webhook(Access::State* state, std::string kubeconfig,
@@ -107,16 +106,17 @@ Task<Result<void>> read_authentication(Access::State* state, AuthenticationSetti
   }
   if (!settings.config_file.empty()) {
     if (!settings.jwt.is_null()) {
-      co_return wrong("--authentication-config and --oidc-... flags are mutually exclusive");
+      co_return bad_request("--authentication-config and --oidc-... flags are mutually exclusive");
     }
     SKIFF_CO_TRY(const Value document,
                  read_document(settings.config_file, "AuthenticationConfiguration"));
     const Value& entries = document["jwt"];
-    if (entries.size() > kMaxIssuers) co_return wrong("more than 64 issuers");
+    if (entries.size() > kMaxIssuers) co_return bad_request("more than 64 issuers");
     if (!document["anonymous"].is_null()) {
-      co_return wrong(settings.config_file +
-                      ": anonymous is not supported: only /healthz, /livez, /readyz and /version "
-                      "are served without credentials");
+      co_return bad_request(
+          settings.config_file +
+          ": anonymous is not supported: only /healthz, /livez, /readyz and /version "
+          "are served without credentials");
     }
     for (std::size_t i = 0; i < entries.size(); ++i) {
       const auto added = add_issuer(
@@ -162,8 +162,8 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
       }
       const auto connection = authorizer.webhook().connection_info();
       if (connection.type() != configv1::WebhookConnectionType::kKubeConfigFile) {
-        co_return wrong(settings.config_file +
-                        ": connectionInfo.type: only KubeConfigFile is supported");
+        co_return bad_request(settings.config_file +
+                              ": connectionInfo.type: only KubeConfigFile is supported");
       }
       auto options = webhook_options(authorizer);
       if (!options) co_return annotate(options.error(), settings.config_file);
@@ -171,9 +171,10 @@ Task<Result<void>> read_authorization(Access::State* state, AuthorizationSetting
       const auto added = co_await add_webhook(state, std::move(kubeconfig), std::move(*options));
       if (!added) co_return annotate(added.error(), settings.config_file);
     }
-    if (state->authorizers.empty()) co_return wrong(settings.config_file + ": no authorizers");
+    if (state->authorizers.empty())
+      co_return bad_request(settings.config_file + ": no authorizers");
   }
-  if (state->authorizers.empty()) co_return wrong("--authorization-mode: no authorizers");
+  if (state->authorizers.empty()) co_return bad_request("--authorization-mode: no authorizers");
   if (!state->uses(Mode::always_allow) && !(state->uses(Mode::node) && state->uses(Mode::rbac))) {
     log::warn(
         "apiserver",

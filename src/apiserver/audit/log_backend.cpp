@@ -7,6 +7,7 @@
 #include <filesystem>
 #include <vector>
 
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::apiserver {
@@ -17,15 +18,6 @@ namespace fs = std::filesystem;
 constexpr std::size_t kMaxUnwritten = 64U << 20U;
 constexpr std::size_t kMegabyte = 1U << 20U;
 
-void write_all(int fd, std::string_view bytes) {
-  while (!bytes.empty()) {
-    const ssize_t n = ::write(fd, bytes.data(), bytes.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return;  // the disk is full: events are lost, requests go on
-    bytes.remove_prefix(static_cast<std::size_t>(n));
-  }
-}
-
 }  // namespace
 
 // Belongs to the writing thread once it is open.
@@ -33,16 +25,13 @@ struct AuditLogBackend::File {
   fs::path path;
   AuditSettings settings;
   const Clock* clock = nullptr;
-  int fd = -1;
+  UniqueFd fd;
   std::size_t size = 0;
-
-  ~File() {
-    if (fd > STDERR_FILENO) ::close(fd);
-  }
+  bool failing = false;
 
   Result<void> open() {
-    fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-    if (fd < 0) return errno_error(errno, "--audit-log-path " + path.string());
+    fd.reset(::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));
+    if (!fd) return errno_error(errno, "--audit-log-path " + path.string());
     std::error_code ec;
     size = fs::file_size(path, ec);
     if (ec) size = 0;
@@ -52,7 +41,12 @@ struct AuditLogBackend::File {
   void write(std::string_view lines) {
     const auto limit = static_cast<std::size_t>(settings.max_size) * kMegabyte;
     if (limit != 0 && size != 0 && size + lines.size() > limit) rotate();
-    write_all(fd, lines);
+    // If the disk is full, events are dropped and requests continue.
+    const Result<void> written = files::write_all(fd.get(), lines, "the audit log");
+    if (!written && !failing) {
+      log::error("apiserver", "dropping audit events", {{"error", written.error()}});
+    }
+    failing = !written;
     size += lines.size();
   }
 
@@ -64,7 +58,7 @@ struct AuditLogBackend::File {
     rotated.replace_filename(path.stem().string() + "-" + time + path.extension().string());
     std::error_code ec;
     fs::rename(path, rotated, ec);
-    ::close(fd);
+    fd.reset();
     if (const auto opened = open(); !opened) {
       log::error("apiserver", "failed to open the audit log", {{"error", opened.error()}});
     }
@@ -104,7 +98,8 @@ Result<std::unique_ptr<AuditLogBackend>> AuditLogBackend::open(Env env,
   file->settings = settings;
   file->clock = env.clock;
   if (settings.log_path == "-") {
-    file->fd = STDOUT_FILENO;
+    file->fd.reset(::fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0));
+    if (!file->fd) return errno_error(errno, "--audit-log-path -");
     file->settings.max_size = 0;
   } else {
     file->path = fs::absolute(settings.log_path);

@@ -1,6 +1,7 @@
 // Table cells for cluster administration kinds.
 #include "printers/printers.hpp"
 #include "skiff/api/age.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::apiserver::print {
@@ -8,10 +9,8 @@ namespace {
 
 std::string node_status(const Value& o) {
   std::string status = "Unknown";
-  for (const Value& c : o["status"]["conditions"].items()) {
-    if (c["type"].as_string() != "Ready") continue;
-    status = c["status"].as_string() == "True" ? "Ready" : "NotReady";
-  }
+  if (!api::find_condition(o["status"], "Ready").is_null())
+    status = api::is_ready(o) ? "Ready" : "NotReady";
   if (o["spec"]["unschedulable"].as_bool()) status += ",SchedulingDisabled";
   return status;
 }

@@ -101,10 +101,8 @@ Summary summarize(const Value& pod) {
   const std::string& phase = status["phase"].as_string();
   Summary s;
   s.reason = status["reason"].as_string().empty() ? phase : status["reason"].as_string();
-  for (const Value& c : status["conditions"].items()) {
-    if (c["type"].as_string() == "PodScheduled" && c["reason"].as_string() == "SchedulingGated") {
-      s.reason = "SchedulingGated";
-    }
+  if (api::find_condition(status, "PodScheduled")["reason"].as_string() == "SchedulingGated") {
+    s.reason = "SchedulingGated";
   }
   bool initializing = false;
   const auto inits = status["initContainerStatuses"].items();

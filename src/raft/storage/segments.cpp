@@ -103,18 +103,13 @@ Result<std::unique_ptr<Segments>> Segments::open(EntriesOptions options, Meter m
   }
   std::unique_ptr<Segments> out(new Segments(std::move(options), std::move(meter)));
   const std::string lock = out->options_.directory + "/lock";
-  out->lock_ = ::open(lock.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-  if (out->lock_ < 0) return errno_error(errno, lock);
-  if (::flock(out->lock_, LOCK_EX | LOCK_NB) != 0) {
+  out->lock_.reset(::open(lock.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+  if (!out->lock_) return errno_error(errno, lock);
+  if (::flock(out->lock_.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno != EWOULDBLOCK) return errno_error(errno, lock + " cannot be locked");
     return Error{Code::conflict, out->options_.directory + " is in use by another skiff"};
   }
   return out;
-}
-
-Segments::~Segments() {
-  if (file_ >= 0) ::close(file_);
-  if (lock_ >= 0) ::close(lock_);
 }
 
 std::string Segments::path(std::uint64_t seq) const {
@@ -236,10 +231,10 @@ Result<Entries::Loaded> Segments::load() {
   }
   if (!segments_.empty()) {
     const std::string name = path(segments_.back().seq);
-    file_ = ::open(name.c_str(), O_RDWR | O_CLOEXEC);
-    if (file_ < 0) return errno_error(errno, name);
+    file_.reset(::open(name.c_str(), O_RDWR | O_CLOEXEC));
+    if (!file_) return errno_error(errno, name);
     struct stat info {};
-    if (::fstat(file_, &info) == 0) capacity_ = static_cast<std::size_t>(info.st_size);
+    if (::fstat(file_.get(), &info) == 0) capacity_ = static_cast<std::size_t>(info.st_size);
   }
   if (loaded.entries.empty()) loaded.first = loaded.snapshot.index + 1;
   state_ = loaded.state;
@@ -265,15 +260,15 @@ Result<void> Segments::write(const Entries::Batch& batch) {
 Result<void> Segments::put(std::string_view bytes, std::size_t at) {
   const std::string name = path(segments_.back().seq);
   for (std::size_t done = 0; done < bytes.size();) {
-    const ssize_t n =
-        ::pwrite(file_, bytes.data() + done, bytes.size() - done, static_cast<off_t>(at + done));
+    const ssize_t n = ::pwrite(file_.get(), bytes.data() + done, bytes.size() - done,
+                               static_cast<off_t>(at + done));
     if (n < 0 && errno == EINTR) continue;
     if (n <= 0) return disk_error(n < 0 ? errno : EIO, name);
     done += static_cast<std::size_t>(n);
   }
   meter_.wrote(bytes.size());
   if (options_.durability == store::Durability::full) {
-    if (::fdatasync(file_) != 0) {
+    if (::fdatasync(file_.get()) != 0) {
       // The kernel may have dropped the failed pages, so never write to this file again.
       finished_ = true;
       return disk_error(errno, name);
@@ -332,25 +327,21 @@ Result<void> Segments::begin_segment(std::size_t min_bytes) {
     capacity_ = old_capacity;
     return disk_error(number, path(seq));
   }
-  const int old_file = file_;
+  UniqueFd old_file = std::move(file_);
   const bool was_finished = finished_;
   const std::size_t previous_end = segments_.empty() ? 0 : segments_.back().end;
   Segment segment;
   segment.seq = seq;
   segment.end = used;
   segments_.push_back(segment);
-  file_ = fd;
+  file_.reset(fd);
   finished_ = false;
   Result<void> outcome = put(encode_header({kFormat, seq, previous_end}) + record(seq, payload), 0);
   if (outcome) outcome = sync_directory();
-  if (outcome) {
-    if (old_file >= 0) ::close(old_file);
-    return {};
-  }
+  if (outcome) return {};
   ::unlink(path(seq).c_str());
-  ::close(fd);
   segments_.pop_back();
-  file_ = old_file;
+  file_ = std::move(old_file);
   finished_ = was_finished;
   capacity_ = old_capacity;
   return outcome;

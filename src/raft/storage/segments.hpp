@@ -11,6 +11,7 @@
 #include <functional>
 
 #include "records.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::raft {
 
@@ -29,7 +30,6 @@ class Segments {
   static Result<std::unique_ptr<Segments>> open(EntriesOptions options, Meter meter);
   Segments(const Segments&) = delete;
   Segments& operator=(const Segments&) = delete;
-  ~Segments();
 
   Result<Entries::Loaded> load();
   Result<void> write(const Entries::Batch& batch);
@@ -56,8 +56,8 @@ class Segments {
 
   EntriesOptions options_;
   Meter meter_;
-  int lock_ = -1;
-  int file_ = -1;  // of segments_.back()
+  UniqueFd lock_;
+  UniqueFd file_;  // of segments_.back()
   std::size_t capacity_ = 0;
   bool finished_ = false;  // `file_` takes no more: a sync failed
   std::deque<Segment> segments_;

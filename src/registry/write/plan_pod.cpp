@@ -67,17 +67,14 @@ bool is_free(const Value& budget, const Value& pod) {
   return desired > 0 && budget["status"]["currentHealthy"].as_int() >= desired;
 }
 
-// Why a budget with no disruption left refuses, in the words that its status allows.
+// Explains from its status why a PodDisruptionBudget allows no disruption.
 std::string rejection(const std::string& name, const Value& status) {
   const std::string budget = "The disruption budget " + name;
-  const Value* refused = nullptr;
-  for (const Value& c : status["conditions"].items()) {
-    const bool no =
-        c["type"].as_string() == "DisruptionAllowed" && c["status"].as_string() == "False";
-    if (no && !c["message"].as_string().empty()) refused = &c;
-  }
-  const std::string reason = refused ? (*refused)["reason"].as_string() : "";
-  const std::string cause = refused ? (*refused)["message"].as_string() : "";
+  const Value& allowed = api::find_condition(status, "DisruptionAllowed");
+  const bool refused =
+      allowed["status"].as_string() == "False" && !allowed["message"].as_string().empty();
+  const std::string reason = refused ? allowed["reason"].as_string() : "";
+  const std::string cause = refused ? allowed["message"].as_string() : "";
   // The counts of a PDB whose last sync failed are unreliable.
   if (reason == "SyncFailed") {
     return budget + " does not allow evicting pods currently because it failed sync: " + cause;

@@ -15,27 +15,22 @@ namespace skiff::runtime::shim {
 LogFile::LogFile(std::string path, std::uint64_t max_bytes, unsigned max_files)
     : path_(std::move(path)), max_bytes_(max_bytes), max_files_(std::max(max_files, 2U)) {}
 
-LogFile::~LogFile() {
-  if (fd_ >= 0) ::close(fd_);
-}
-
 int LogFile::open() {
   if (path_.empty()) return 0;
-  fd_ = ::open(path_.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640);
-  if (fd_ < 0) return -errno;
+  fd_.reset(::open(path_.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640));
+  if (!fd_) return -errno;
   struct stat st;
-  size_ = ::fstat(fd_, &st) == 0 ? static_cast<std::uint64_t>(st.st_size) : 0;
+  size_ = ::fstat(fd_.get(), &st) == 0 ? static_cast<std::uint64_t>(st.st_size) : 0;
   return 0;
 }
 
 int LogFile::reopen() {
-  if (fd_ >= 0) ::close(fd_);
-  fd_ = -1;
+  fd_.reset();
   return open();
 }
 
 void LogFile::write(std::string_view lines, std::int64_t now) {
-  if (fd_ < 0 && (path_.empty() || open() < 0)) return;
+  if (!fd_ && (path_.empty() || open() < 0)) return;
   while (!lines.empty()) {
     std::size_t size = lines.size();
     if (max_bytes_ > 0 && size_ + size > max_bytes_) {
@@ -47,7 +42,7 @@ void LogFile::write(std::string_view lines, std::int64_t now) {
       }
       if (size == 0) size = std::min(lines.find('\n'), lines.size() - 1) + 1;
     }
-    const ssize_t n = ::write(fd_, lines.data(), size);
+    const ssize_t n = ::write(fd_.get(), lines.data(), size);
     if (n < 0 && errno == EINTR) continue;
     if (n < 0) return;
     size_ += static_cast<std::uint64_t>(n);

@@ -6,13 +6,14 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/base/unique_fd.hpp"
+
 namespace skiff::runtime::shim {
 
 class LogFile {
  public:
-  // An empty path throws everything away. max_bytes 0: never rotated.
+  // An empty path discards all output. With max_bytes 0, the file is never rotated.
   LogFile(std::string path, std::uint64_t max_bytes, unsigned max_files);
-  ~LogFile();
   LogFile(const LogFile&) = delete;
   LogFile& operator=(const LogFile&) = delete;
 
@@ -32,7 +33,7 @@ class LogFile {
   unsigned max_files_;
   std::uint64_t size_ = 0;
   std::int64_t rotated_at_ = 0;  // the time in the newest rotated name, in nanoseconds
-  int fd_ = -1;
+  UniqueFd fd_;
 };
 
 // "20261123-181548", UTC.

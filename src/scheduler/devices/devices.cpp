@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/extended_resources.hpp"
 
 namespace skiff::scheduler {
@@ -43,9 +44,7 @@ enum class Readiness : std::uint8_t { ready, waiting, failed };
 Readiness readiness(const api::Object& claim, std::string& reason) {
   const Value& status = claim["status"];
   const auto is_true = [](const Value& device, const Value& type) {
-    return std::ranges::any_of(device["conditions"].items(), [&](const Value& c) {
-      return c["type"] == type && c["status"].as_string() == "True";
-    });
+    return api::has_true_condition(device, type.as_string());
   };
   for (const Value& result : status["allocation"]["devices"]["results"].items()) {
     if (result["bindingConditions"].empty()) continue;
