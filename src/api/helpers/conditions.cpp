@@ -14,11 +14,15 @@ const Value& find_condition(const Value& status, std::string_view type) {
 }
 
 bool has_true_condition(const Value& status, std::string_view type) {
-  return metav1::Condition(find_condition(status, type)).status() == "True";
+  for (const auto condition : commonv1::Status(status).conditions()) {
+    if (condition.type() == type && condition.status() == "True") return true;
+  }
+  return false;
 }
 
 bool is_condition_true(const Value& object, std::string_view type) {
-  return has_true_condition(commonv1::Object(object).status().json(), type);
+  const Value& status = commonv1::Object(object).status().json();
+  return metav1::Condition(find_condition(status, type)).status() == "True";
 }
 
 bool is_ready(const Value& object) { return is_condition_true(object, "Ready"); }

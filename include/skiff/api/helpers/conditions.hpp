@@ -10,9 +10,9 @@ namespace skiff::api {
 
 // The condition of this type in an object's status, or null.
 const Value& find_condition(const Value& status, std::string_view type);
-// False for a condition that is False, Unknown or absent.
+// Whether any condition of this type is True. Some kinds, such as Job, allow duplicate types.
 bool has_true_condition(const Value& status, std::string_view type);
-// The same for the status of `object`.
+// Checks the first condition of this type. False if it is False, Unknown or absent.
 bool is_condition_true(const Value& object, std::string_view type);
 // The Ready condition of a Pod or Node.
 bool is_ready(const Value& object);
