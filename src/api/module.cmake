@@ -39,7 +39,7 @@ add_dependencies(skiff_api skiff_schema)
 target_sources(skiff_api PRIVATE ${schema_tables} ${views})
 target_include_directories(skiff_api PUBLIC ${CMAKE_BINARY_DIR}/generated/include)
 
-# One binary on any machine: the time zones of CronJobs are built in.
+# The time zones of CronJobs are built in, so that the binary does not depend on the host's tzdata.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 set(time_zones ${CMAKE_BINARY_DIR}/generated/api/time_zones.cpp)
 add_custom_command(OUTPUT ${time_zones}
@@ -48,8 +48,8 @@ add_custom_command(OUTPUT ${time_zones}
   COMMENT "Compiling the time zones")
 target_sources(skiff_api PRIVATE ${time_zones})
 
-# RapidJSON is templates all the way down: inlined generously it reads a tenth faster. The precompiled header
-# was made for the other level and cannot serve here.
+# RapidJSON parses about 10% faster with more inlining. The precompiled header is built for another optimization
+# level and cannot be used here.
 set_source_files_properties(src/api/codec/json_read.cpp PROPERTIES
   COMPILE_OPTIONS $<$<CONFIG:Release>:-O3> SKIP_PRECOMPILE_HEADERS ON)
 list(APPEND separate codec/json_read.cpp)

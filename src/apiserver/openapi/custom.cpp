@@ -28,7 +28,7 @@ void add_header(Dialect dialect, Value& properties, std::string_view metadata) {
       "apiVersion",
       text_property(
           "APIVersion defines which schema this object follows: a group and its version."));
-  properties.set("kind", text_property("Kind says what sort of object this is, in CamelCase."));
+  properties.set("kind", text_property("The kind of this object, in CamelCase."));
   properties.set("metadata",
                  described_reference(dialect, metadata,
                                      "Standard object's metadata: name, labels and the like."));
