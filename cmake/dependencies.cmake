@@ -59,6 +59,7 @@ skiff_dependency(asio LIBS Threads::Threads
               BOOST_ALL_NO_LIB)
 skiff_dependency(fmt)
 skiff_dependency(tls LIBS ssl crypto)
+skiff_dependency(crypt LIBS crypt)
 skiff_dependency(http2 LIBS nghttp2)
 skiff_dependency(zlib LIBS z)
 skiff_dependency(seccomp LIBS seccomp)

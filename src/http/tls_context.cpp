@@ -227,6 +227,11 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClient
   return std::shared_ptr<const TlsContext>(std::move(self));
 }
 
+void offer_http2(ssl_st& ssl) noexcept {
+  static constexpr unsigned char kHttp2[] = "\x02h2";
+  SSL_set_alpn_protos(&ssl, kHttp2, sizeof kHttp2 - 1);
+}
+
 bool speaks_http2(const ssl_st& ssl) noexcept {
   const unsigned char* name = nullptr;
   unsigned size = 0;
@@ -263,6 +268,7 @@ Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host)
 void TlsContext::describe(const ssl_st& ssl, WallTime now, ConnectionInfo& info) const {
   info.tls_version = SSL_get_version(&ssl);
   info.tls_cipher = SSL_get_cipher_name(&ssl);
+  if (!certificate_requests_.empty()) return describe_requested_certificate(ssl, info);
   X509* peer = SSL_get0_peer_certificate(&ssl);
   if (peer == nullptr) return;
   auto failure = static_cast<long>(

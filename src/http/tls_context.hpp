@@ -32,6 +32,8 @@ class TlsContext {
 
   // The one for clients that ask for `name`; null when it is this one.
   const TlsContext* for_name(std::string_view name) const;
+  // Makes a session ask for a client certificate if the options say so for `name`.
+  void request_certificate(ssl_st* session, std::string_view name) const;
   // Switches a session to this context's certificate during its handshake.
   void take_over(ssl_st* session) const;
 
@@ -48,15 +50,20 @@ class TlsContext {
   explicit TlsContext(ssl_ctx_st* context) : context_(context) {}
   WallTime check_time(WallTime now) const { return now < known_past_ ? known_past_ : now; }
 
+  struct CaNames;
   Result<void> add_names(const TlsServerOptions& options);
+  void describe_requested_certificate(const ssl_st& ssl, ConnectionInfo& info) const;
 
   ssl_ctx_st* context_;
   std::map<std::string, std::shared_ptr<const TlsContext>, std::less<>> by_name_;
+  std::map<std::string, std::shared_ptr<const CaNames>, std::less<>> certificate_requests_;
   WallTime known_past_{};  // our own certificate's start
   std::string expected_name_;
   bool verify_ = true;
 };
 
+// Before the handshake: makes a client offer only HTTP/2.
+void offer_http2(ssl_st& ssl) noexcept;
 // After the handshake: both sides have chosen HTTP/2 (ALPN, RFC 7301).
 bool speaks_http2(const ssl_st& ssl) noexcept;
 

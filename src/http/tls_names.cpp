@@ -1,13 +1,37 @@
-// Selects the server certificate by SNI (RFC 6066 section 3).
+// Selects the server certificate, and whether to ask for the client's, by SNI (RFC 6066 section 3).
+#include <openssl/pem.h>
 #include <openssl/ssl.h>
 
 #include <algorithm>
 #include <cctype>
 
+#include "pem.hpp"
 #include "skiff/base/text.hpp"
 #include "tls_context.hpp"
 
 namespace skiff::http {
+
+struct TlsContext::CaNames {
+  ~CaNames() { sk_X509_NAME_pop_free(list, X509_NAME_free); }
+  STACK_OF(X509_NAME) * list = sk_X509_NAME_new_null();
+};
+
+static std::string canonical_server_name(std::string_view name) {
+  if (name.ends_with('.')) name.remove_suffix(1);
+  return lower(name);
+}
+
+// The entry for `name`, or else for the wildcard that covers it; null if there is none.
+template <class Map>
+static auto find_by_server_name(const Map& map, std::string_view name) {
+  const std::string wanted = canonical_server_name(name);
+  auto found = map.find(wanted);
+  const std::size_t dot = wanted.find('.');
+  if (found == map.end() && dot != std::string::npos && dot > 0) {
+    found = map.find("*" + wanted.substr(dot));
+  }
+  return found == map.end() ? nullptr : found->second.get();
+}
 
 // OpenSSL calls this before it chooses a certificate. The session goes on with the other context,
 // which differs in nothing but its identity.
@@ -17,6 +41,7 @@ static int choose_identity(SSL* ssl, int* /*alert*/, void* argument) {
   const auto* context = static_cast<const TlsContext*>(argument);
   const TlsContext* other = context->for_name(name);
   if (other != nullptr) other->take_over(ssl);
+  context->request_certificate(ssl, name);
   return SSL_TLSEXT_ERR_OK;
 }
 
@@ -36,7 +61,18 @@ Result<void> TlsContext::add_names(const TlsServerOptions& options) {
     if (!context) return annotate(context.error(), name);
     by_name_.emplace(name, std::move(*context));
   }
-  if (by_name_.empty()) return {};
+  for (const auto& [name, ca_pem] : options.request_certificate_for) {
+    // The list is only a hint, and must fit into the handshake message.
+    constexpr std::size_t kMaxListedCaBytes = 32 * 1024;
+    const auto names = std::make_shared<CaNames>();
+    certificate_requests_.emplace(name, names);
+    if (ca_pem.size() > kMaxListedCaBytes) continue;
+    SKIFF_TRY(const std::vector<X509Ptr> roots, read_certificates(ca_pem));
+    for (const X509Ptr& root : roots) {
+      sk_X509_NAME_push(names->list, X509_NAME_dup(X509_get_subject_name(root.get())));
+    }
+  }
+  if (by_name_.empty() && certificate_requests_.empty()) return {};
   // The caller keeps this object alive until the handshake completes.
   SSL_CTX_set_tlsext_servername_callback(context_, choose_identity);
   SSL_CTX_set_tlsext_servername_arg(context_, this);
@@ -46,14 +82,36 @@ Result<void> TlsContext::add_names(const TlsServerOptions& options) {
 void TlsContext::take_over(ssl_st* session) const { SSL_set_SSL_CTX(session, context_); }
 
 const TlsContext* TlsContext::for_name(std::string_view name) const {
-  std::string wanted = lower(name);
-  if (wanted.ends_with('.')) wanted.pop_back();
-  auto found = by_name_.find(wanted);
-  const std::size_t dot = wanted.find('.');
-  if (found == by_name_.end() && dot != std::string::npos && dot > 0) {
-    found = by_name_.find("*" + wanted.substr(dot));
+  return find_by_server_name(by_name_, name);
+}
+
+void TlsContext::request_certificate(ssl_st* session, std::string_view name) const {
+  constexpr long kMaxChainBytes = 32 * 1024;
+  const CaNames* names = find_by_server_name(certificate_requests_, name);
+  if (names == nullptr) return;
+  SSL_set_verify(session, SSL_VERIFY_PEER, [](int, X509_STORE_CTX*) { return 1; });
+  SSL_set_client_CA_list(session, SSL_dup_CA_list(names->list));
+  SSL_set_max_cert_list(session, kMaxChainBytes);
+  // A ticket does not keep the intermediate certificates.
+  SSL_set_options(session, SSL_OP_NO_TICKET);
+  SSL_set_num_tickets(session, 0);
+}
+
+void TlsContext::describe_requested_certificate(const ssl_st& ssl, ConnectionInfo& info) const {
+  const char* name = SSL_get_servername(&ssl, TLSEXT_NAMETYPE_host_name);
+  if (name == nullptr || find_by_server_name(certificate_requests_, name) == nullptr) return;
+  info.server_name = canonical_server_name(name);
+  X509* leaf = SSL_get0_peer_certificate(&ssl);
+  if (leaf == nullptr) return;
+  const std::unique_ptr<BIO, OpensslFree<BIO_free_all>> pem(BIO_new(BIO_s_mem()));
+  PEM_write_bio_X509(pem.get(), leaf);
+  const STACK_OF(X509)* intermediates = SSL_get_peer_cert_chain(&ssl);
+  for (int i = 0; i < sk_X509_num(intermediates); ++i) {
+    PEM_write_bio_X509(pem.get(), sk_X509_value(intermediates, i));
   }
-  return found == by_name_.end() ? nullptr : found->second.get();
+  char* text = nullptr;
+  const long size = BIO_get_mem_data(pem.get(), &text);
+  info.unverified_chain_pem.assign(text, static_cast<std::size_t>(size));
 }
 
 }  // namespace skiff::http

@@ -160,6 +160,20 @@ Subject Certificate::subject() const {
   return subject_of(X509_get_subject_name(impl_->x509.get()));
 }
 
+static std::string distinguished_name(const X509_NAME* name) {
+  const BioPtr out = memory_bio();
+  X509_NAME_print_ex(out.get(), name, 0, XN_FLAG_RFC2253);
+  return text_of(out.get());
+}
+
+std::string Certificate::subject_dn() const {
+  return distinguished_name(X509_get_subject_name(impl_->x509.get()));
+}
+
+std::string Certificate::issuer_dn() const {
+  return distinguished_name(X509_get_issuer_name(impl_->x509.get()));
+}
+
 std::string Certificate::issuer_name() const {
   return common_name_of(X509_get_issuer_name(impl_->x509.get()));
 }
@@ -227,7 +241,7 @@ Result<SigningRequest> SigningRequest::from_pem(std::string_view pem) {
 }
 
 Result<void> verify_chain(std::string_view chain_pem, std::string_view ca_pem, WallTime when,
-                          Purpose purpose) {
+                          Purpose purpose, int max_depth) {
   std::vector<X509Ptr> chain = read_all(chain_pem);
   const std::vector<X509Ptr> roots = read_all(ca_pem);
   if (chain.empty()) return no_certificate("the chain");
@@ -244,6 +258,7 @@ Result<void> verify_chain(std::string_view chain_pem, std::string_view ca_pem, W
   X509_VERIFY_PARAM* param = X509_STORE_CTX_get0_param(context.get());
   X509_VERIFY_PARAM_set_time(param, to_time_t(when));
   X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN);
+  X509_VERIFY_PARAM_set_depth(param, max_depth);
   if (purpose != Purpose::any) X509_VERIFY_PARAM_set_purpose(param, purpose_number(purpose));
   const bool good = X509_verify_cert(context.get()) == 1;
   ERR_clear_error();

@@ -1,5 +1,6 @@
-// Cleartext HTTP/2 (h2c) client (RFC 9113 section 3.3), for gRPC servers behind a proxy. Requests
-// to one server share a connection, up to its stream limit. Use only on the event loop.
+// HTTP/2 client for gRPC servers behind a proxy: cleartext (h2c, RFC 9113 section 3.3) for http
+// URLs, TLS for https. Requests to one server share a connection, up to its stream limit. Use only
+// on the event loop.
 #pragma once
 
 #include "skiff/http/bodies.hpp"
@@ -11,8 +12,8 @@ inline constexpr std::uint32_t kH2cWindowBytes = 256 * 1024;
 
 class H2cClient {
  public:
-  // Connections run in `group`, which must be joined before this object is destroyed. Only the
-  // timeouts and `max_header_bytes` of `options` are used.
+  // Connections run in `group` until they are idle; streams must not outlive this object. Only the
+  // timeouts, `tls` and `max_header_bytes` of `options` are used.
   H2cClient(Env env, TaskGroup& group, ClientOptions options);
   ~H2cClient();
 
@@ -23,7 +24,7 @@ class H2cClient {
 
  private:
   struct State;
-  std::unique_ptr<State> state_;
+  std::shared_ptr<State> state_;
 };
 
 }  // namespace skiff::http

@@ -129,6 +129,10 @@ struct ConnectionInfo {
   // Why a presented client certificate was rejected. The client may still authenticate by other
   // means.
   std::string client_certificate_error;
+  // Set only for the names in TlsServerOptions::request_certificate_for: the SNI name, and the
+  // client's certificates as PEM, leaf first. The client has the leaf's key; nothing else is known.
+  std::string server_name;
+  std::string unverified_chain_pem;
 };
 
 struct Request {

@@ -43,6 +43,9 @@ class Certificate {
   std::string der() const;
   Subject subject() const;
   std::string issuer_name() const;  // common name
+  // Distinguished names as in RFC 2253: "CN=client,O=example".
+  std::string subject_dn() const;
+  std::string issuer_dn() const;
   std::vector<std::string> dns_names() const;
   std::vector<std::string> ip_addresses() const;  // numeric text
   WallTime not_before() const;
@@ -128,9 +131,9 @@ class CertificateAuthority {
 
 enum class Purpose : std::uint8_t { any, server, client };
 // Verifies that the first certificate in `chain_pem` chains to a CA in `ca_pem` at time `when`.
-// Fails with Code::unauthorized and the reason.
+// Fails with Code::unauthorized and the reason. `max_depth` limits the number of intermediate CAs.
 Result<void> verify_chain(std::string_view chain_pem, std::string_view ca_pem, WallTime when,
-                          Purpose purpose = Purpose::any);
+                          Purpose purpose = Purpose::any, int max_depth = 100);
 
 // Returns `clock`, unless it is earlier than a time known to have passed: the start of one of our
 // own certificates (whose not_before is already backdated by an hour).

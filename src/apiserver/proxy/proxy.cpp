@@ -6,6 +6,7 @@
 #include "proxy/headers.hpp"
 #include "proxy/upgrade.hpp"
 #include "skiff/apiserver/bodies.hpp"
+#include "skiff/http/addresses.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::apiserver {
@@ -59,14 +60,7 @@ std::string url_of(const KubeletClient& kubelets, const ProxyTarget& to, const s
 
 // Rejects proxy targets that should be reachable only from this host.
 Result<void> check_address(const std::string& text) {
-  boost::system::error_code bad;
-  const auto address = asio::ip::make_address(text, bad);
-  const bool local =
-      !bad &&
-      (address.is_loopback() || address.is_unspecified() || address.is_multicast() ||
-       (address.is_v4() && address.to_v4().to_uint() >> 16U == 0xa9fe) ||
-       (address.is_v6() && (address.to_v6().is_link_local() || address.to_v6().is_v4_mapped())));
-  if (bad || local) return Error{Code::bad_request, "address not allowed"};
+  if (!http::is_allowed_destination(text)) return Error{Code::bad_request, "address not allowed"};
   return {};
 }
 

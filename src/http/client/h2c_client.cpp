@@ -1,4 +1,4 @@
-// The cleartext HTTP/2 (h2c) client.
+// The HTTP/2 client.
 #include "skiff/http/h2c_client.hpp"
 
 #include <netinet/in.h>
@@ -65,6 +65,7 @@ class Link {
     pending_output_.notify_all();
   }
 
+  void set_tls(SslPtr session) { stream_.set_tls(std::move(session)); }
   // Until it breaks or has not been used for a while.
   Task<void> run();
   void close();
@@ -201,6 +202,10 @@ Task<void> Link::run() {
   const TimePoint limit = env_.clock->now() + options_.connect_timeout;
   co_await race(stream_.writable(), env_.clock->sleep_until(limit));
   if (env_.clock->now() >= limit || connect_error(stream_.native()) != 0) co_return;
+  if (stream_.tls() != nullptr) {
+    const auto shaken = co_await race_for(stream_.handshake(), env_.clock->sleep_until(limit));
+    if (!shaken || !*shaken || !speaks_http2(*stream_.tls())) co_return;
+  }
   co_await race(race(read(), write()), unused());
 }
 
@@ -315,7 +320,7 @@ OutgoingFields request_fields(const Url& url, const ClientRequest& request,
   OutgoingFields out;
   out.add(":method",
           request.method == Method::other ? request.method_name : name_of(request.method));
-  out.add(":scheme", "http");
+  out.add(":scheme", url.tls ? "https" : "http");
   const std::string* host = request.headers.find("Host");
   out.add(":authority", host != nullptr ? *host : url.authority());
   out.add(":path", url.target);
@@ -329,23 +334,37 @@ OutgoingFields request_fields(const Url& url, const ClientRequest& request,
 
 }  // namespace
 
-struct H2cClient::State {
-  using Links = std::multimap<std::string, std::shared_ptr<Link>>;  // by host and port
+struct H2cClient::State : std::enable_shared_from_this<State> {
+  using Links = std::multimap<std::string, std::shared_ptr<Link>>;  // by origin
 
   Result<std::shared_ptr<Link>> link_to(const Url& url) {
-    for (auto [at, end] = links.equal_range(url.authority()); at != end; ++at) {
+    const std::string origin = (url.tls ? "https://" : "http://") + url.authority();
+    for (auto [at, end] = links.equal_range(origin); at != end; ++at) {
       if (at->second->has_capacity()) return at->second;
     }
     if (!is_numeric(url.host))
       return Error{Code::bad_request, url.host + " is not a valid IP address"};
     SKIFF_TRY(const auto endpoints, resolve(url.host, url.port));
+    SKIFF_TRY(SslPtr session, tls_session(url));
     SKIFF_TRY(const int fd, start_connect(endpoints.front()));
     auto link = std::make_shared<Link>(env, options, fd, scratch);
-    group.spawn("h2c connection", run(links.emplace(url.authority(), link)));
+    if (session) link->set_tls(std::move(session));
+    group.spawn("h2c connection", run(shared_from_this(), links.emplace(origin, link)));
     return link;
   }
 
-  Task<void> run(Links::iterator at) {
+  // Null for cleartext.
+  Result<SslPtr> tls_session(const Url& url) {
+    if (!url.tls) return SslPtr();
+    if (!tls) {
+      SKIFF_TRY(tls, TlsContext::for_client(options.tls));
+    }
+    SKIFF_TRY(SslPtr session, tls->client_session(env.clock->wall(), url.host));
+    offer_http2(*session);
+    return session;
+  }
+
+  static Task<void> run(std::shared_ptr<State> self, Links::iterator at) {
     struct End {
       Links& links;
       Links::iterator at;
@@ -353,7 +372,7 @@ struct H2cClient::State {
         at->second->close();
         links.erase(at);
       }
-    } const end{links, at};
+    } const end{self->links, at};
     co_await at->second->run();
   }
 
@@ -361,11 +380,12 @@ struct H2cClient::State {
   TaskGroup& group;
   ClientOptions options;
   Scratch scratch = {};
+  std::shared_ptr<const TlsContext> tls = nullptr;  // until the first https request
   Links links = {};
 };
 
 H2cClient::H2cClient(Env env, TaskGroup& group, ClientOptions options)
-    : state_(std::make_unique<State>(State{std::move(env), group, std::move(options)})) {}
+    : state_(std::make_shared<State>(State{{}, std::move(env), group, std::move(options)})) {}
 
 H2cClient::~H2cClient() = default;
 

@@ -1,0 +1,103 @@
+#include <re2/re2.h>
+
+#include <algorithm>
+
+#include "nginx/sections.hpp"
+#include "skiff/api/ingress_support.hpp"
+#include "skiff/api/views/networking.hpp"
+
+namespace skiff::api::nginx {
+namespace {
+
+constexpr std::uint64_t kDefaultMaxBodyBytes = 1024 * 1024;
+constexpr std::size_t kMaxRegexPaths = 1000;
+
+bool has_nginx_prefix(const Member& annotation) { return annotation.name.starts_with(kPrefix); }
+
+void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& settings) {
+  const char* regex_cause = settings.use_regex ? "use-regex" : "rewrite-target";
+  std::size_t regex_paths = 0;
+  bool any_host = spec.rules().empty(), wildcard = false;
+  for (const auto rule : spec.rules()) {
+    any_host = any_host || rule.host().empty();
+    wildcard = wildcard || rule.host().starts_with('*');
+    for (const auto path : rule.http().paths()) {
+      if (!settings.is_regex(path.path()) || path.json()["pathType"] == "Exact") continue;
+      if (++regex_paths > kMaxRegexPaths) {
+        in.reject(regex_cause, "allows at most " + std::to_string(kMaxRegexPaths) + " paths");
+      } else if (!is_valid_pattern(path.path())) {
+        in.reject(regex_cause, "requires paths in RE2 syntax, unlike " + path.path().substr(0, 80));
+      }
+    }
+  }
+  // A certificate is requested by SNI name.
+  if (settings.client_auth && any_host) in.reject("auth-tls-secret", "requires rules with hosts");
+  if (settings.external_auth && settings.external_auth->host.empty() && (any_host || wildcard)) {
+    in.reject("auth-url", "may use $host only if every rule has a host without a wildcard");
+  }
+}
+
+}  // namespace
+
+bool Annotations::restricts_access() const {
+  return !allowed_sources.empty() || !denied_sources.empty() || basic_auth || external_auth ||
+         client_auth;
+}
+
+// A target that equals the path, usually "/", rewrites nothing.
+bool Annotations::is_regex(std::string_view path) const {
+  return use_regex || (!rewrite_target.empty() && rewrite_target != path);
+}
+
+std::set<std::string> Annotations::secrets() const {
+  std::set<std::string> names{backend.secret};
+  if (basic_auth) names.insert(basic_auth->secret);
+  if (client_auth) names.insert(client_auth->secret);
+  names.erase("");
+  return names;
+}
+
+Annotations parse_annotations(const Value& ingress) {
+  Annotations out;
+  const bool nginx_class = ingress_class_of(ingress) == "nginx";
+  const auto annotations = networkingv1::Ingress(ingress).metadata().annotations();
+  out.in_use = nginx_class || std::ranges::any_of(annotations.members(), has_nginx_prefix);
+  if (!out.in_use) return out;
+  Reader in(ingress, out);
+  out.canary = read_canary(in);
+  if (out.canary) return out;
+  read_access(in, out);
+  read_routing(in, out);
+  out.max_body_bytes = in.bytes("proxy-body-size", nginx_class ? kDefaultMaxBodyBytes : 0);
+  return out;
+}
+
+Annotations parse_and_check_annotations(const Value& ingress) {
+  Annotations out = parse_annotations(ingress);
+  Reader in(ingress, out);
+  check_rules(networkingv1::Ingress(ingress).spec(), in, out);
+  return out;
+}
+
+Value annotation_source(const Value& ingress) {
+  const auto metadata = networkingv1::Ingress(ingress).metadata();
+  Value out;
+  out.member("spec").set("ingressClassName", ingress_class_of(ingress));
+  out.member("metadata").set("namespace", metadata.namespace_());
+  for (const Member& annotation : metadata.annotations().members()) {
+    if (!has_nginx_prefix(annotation)) continue;
+    out.member("metadata").member("annotations").set(annotation.name, annotation.value);
+  }
+  return out;
+}
+
+bool is_valid_pattern(std::string_view pattern) {
+  constexpr std::int64_t kMaxProgramBytes = 128 * 1024;
+  re2::RE2::Options options(re2::RE2::Latin1);
+  options.set_log_errors(false);
+  options.set_max_mem(kMaxProgramBytes);
+  // The router embeds paths in a group.
+  return re2::RE2("(?i)(?:" + std::string(pattern) + ")", options).ok();
+}
+
+}  // namespace skiff::api::nginx
