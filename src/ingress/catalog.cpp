@@ -16,8 +16,6 @@ namespace resources = client::resources;
 
 const client::Ref kIngresses{"networking.k8s.io", "v1", "ingresses"};
 const client::Ref kClasses{"networking.k8s.io", "v1", "ingressclasses"};
-constexpr const char* kByService = "ingress-service";
-constexpr const char* kServiceName = "kubernetes.io/service-name";
 
 // Writing its status changes nothing about an Ingress.
 bool affects_routes(const ObjectPtr& before, const ObjectPtr& now) {
@@ -25,26 +23,50 @@ bool affects_routes(const ObjectPtr& before, const ObjectPtr& now) {
          before->annotations() != now->annotations();
 }
 
-NamespacedName service_of(const api::Object& slice) {
-  return {slice.ns(), slice.labels()[kServiceName].as_string()};
+// Adds a frame {key: {name: value}} for the entries that differ from `sent`, and updates `sent`.
+// Entries that are gone go into a frame in `removals`, with null values.
+template <class T>
+void add_differences(const char* key, const std::map<std::string, T>& wanted,
+                     std::map<std::string, T>& sent, std::vector<Value>& updates,
+                     std::vector<Value>& removals) {
+  Value fresh = Value::object(), gone = Value::object();
+  for (const auto& [name, entry] : wanted) {
+    const auto previous = sent.find(name);
+    if (previous != sent.end() && previous->second == entry) continue;
+    fresh.set(name, to_value(entry));
+    sent.insert_or_assign(name, entry);
+  }
+  std::erase_if(sent, [&](const auto& entry) {
+    if (wanted.contains(entry.first)) return false;
+    gone.set(entry.first, Value());
+    return true;
+  });
+  if (!fresh.empty()) updates.push_back(Value::object({{key, std::move(fresh)}}));
+  if (!gone.empty()) removals.push_back(Value::object({{key, std::move(gone)}}));
 }
 
-std::string text_of(const api::Object& secret, const char* key) {
-  auto text = base64_decode(secret["data"][key].as_string());
-  return text ? std::move(*text) : std::string();
+std::set<std::string> pools_of(const std::vector<Route>& routes) {
+  std::set<std::string> names;
+  for (const Route& route : routes) {
+    for (const WeightedBackend& share : route.shares) names.insert(share.pool);
+    for (const Mirror& mirror : route.mirrors) names.insert(mirror.pool);
+    names.insert({route.auth_pool, route.canary_pool});
+  }
+  names.erase("");
+  return names;
 }
 
 }  // namespace
 
 Catalog::Catalog(Env env, client::Client& client, client::InformerFactory& informers,
-                 WebPorts ports, std::function<void()> moved)
+                 WebPorts ports, std::string cluster_domain, std::function<void()> moved)
     : env_(env),
       web_(ports),
       moved_(std::move(moved)),
       ingresses_(informers.get(kIngresses)),
       classes_(informers.get(kClasses)),
       services_(informers.get(resources::kServices)),
-      slices_(informers.get(resources::kEndpointSlices)),
+      pools_(env, informers, std::move(cluster_domain), moved_),
       secrets_(env, client,
                [this] {
                  identities_stale_ = true;
@@ -54,9 +76,6 @@ Catalog::Catalog(Env env, client::Client& client, client::InformerFactory& infor
         routes_stale_ = true;
         moved_();
       }) {
-  slices_.add_index(kByService, [](const api::Object& slice) {
-    return std::vector<std::string>{service_of(slice).to_string()};
-  });
   const auto routes = [this](const ObjectPtr& before, const ObjectPtr& now) {
     if (!affects_routes(before, now)) return;
     routes_stale_ = true;
@@ -64,25 +83,11 @@ Catalog::Catalog(Env env, client::Client& client, client::InformerFactory& infor
   };
   ingresses_.add_handler(routes);
   classes_.add_handler(routes);
-  services_.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-    record_service((now ? now : before)->key());
-  });
-  slices_.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-    record_service(service_of(now ? *now : *before));
-  });
 }
 
 Task<void> Catalog::wait_synced() {
-  for (client::Informer* informer : {&ingresses_, &classes_, &services_, &slices_}) {
-    co_await informer->wait_synced();
-  }
-}
-
-void Catalog::record_service(const NamespacedName& service) {
-  const auto found = pools_of_.find(service);
-  if (found == pools_of_.end()) return;
-  pools_stale_.insert(found->second.begin(), found->second.end());
-  moved_();
+  for (client::Informer* informer : {&ingresses_, &classes_}) co_await informer->wait_synced();
+  co_await pools_.wait_synced();
 }
 
 // Sorted by age, because the oldest Ingress wins a host and path conflict.
@@ -104,38 +109,37 @@ std::vector<ObjectPtr> Catalog::served_ingresses() const {
 
 void Catalog::refresh(TaskGroup& group) {
   if (std::exchange(routes_stale_, false)) refresh_routes(group);
-  if (std::exchange(identities_stale_, false)) refresh_identities();
-  refresh_pools();
+  if (std::exchange(identities_stale_, false)) {
+    refresh_identities();
+    refresh_policies();
+  }
+  pools_.refresh();
 }
 
-void Catalog::refuse_restricted_hosts() {
-  const std::set<std::string> logged = std::exchange(refused_hosts_, {});
-  std::vector<Route> refusals;
-  for (const ObjectPtr& ingress : served_ingresses()) {
-    for (Route& route : host_refusals_of(*ingress, web_)) {
-      if (!refused_hosts_.insert(route.host).second) continue;
-      if (!logged.contains(route.host)) {
-        log::warn("ingress",
-                  "refusing all Ingresses of a host: a host-wide restriction is not implemented",
-                  {{"host", route.host}, {"ingress", ingress->key().to_string()}});
-      }
-      refusals.push_back(std::move(route));
-    }
+void Catalog::log_refused_hosts(const std::map<std::string, std::string>& hosts) {
+  for (const auto& [host, route] : hosts) {
+    if (refused_hosts_.contains(host)) continue;
+    log::warn("ingress",
+              "refusing all Ingresses of a host: a host-wide restriction is invalid or not "
+              "implemented",
+              {{"host", host}, {"route", route}});
   }
-  std::erase_if(routes_, [this](const Route& r) { return refused_hosts_.contains(r.host); });
-  std::ranges::move(refusals, std::back_inserter(routes_));
+  refused_hosts_ = hosts;
 }
 
 void Catalog::refresh_routes(TaskGroup& group) {
-  routes_.clear();
+  const std::vector<ObjectPtr> ingresses = served_ingresses();
+  IngressPlan served = plan_ingresses(ingresses, web_);
+  routes_ = std::move(served.routes);
+  policy_ingresses_ = std::move(served.policies);
+  client_auth_hosts_ = std::move(served.client_auth_hosts);
+  log_refused_hosts(served.refused_hosts);
   certificates_.clear();
-  for (const ObjectPtr& ingress : served_ingresses()) {
-    std::ranges::move(routes_of(*ingress, web_), std::back_inserter(routes_));
+  for (const ObjectPtr& ingress : ingresses) {
     for (CertificateUse& use : certificates_of(*ingress)) {
       certificates_.push_back({std::move(use), {web_.https}, false});
     }
   }
-  refuse_restricted_hosts();
   ports_.clear();
   if (!routes_.empty()) ports_ = {{web_.http, false}, {web_.https, true}};
   GatewayPlan plan = gateways_.plan(web_);
@@ -147,34 +151,31 @@ void Catalog::refresh_routes(TaskGroup& group) {
   ports_.merge(plan.ports);
   std::set<NamespacedName> secrets;
   for (const Certificate& c : certificates_) secrets.insert(c.use.secret);
-  secrets_.follow(secrets, group);
-  identities_stale_ = true;
-  pools_of_.clear();
-  for (const Route& route : routes_) {
-    for (const WeightedBackend& share : route.shares) {
-      pools_of_[PoolSource::parse(share.pool).service].insert(share.pool);
-    }
-    for (const Mirror& mirror : route.mirrors) {
-      pools_of_[PoolSource::parse(mirror.pool).service].insert(mirror.pool);
+  for (const auto& [policy, ingress] : policy_ingresses_) {
+    for (const std::string& name : api::nginx::parse_annotations(ingress->root()).secrets()) {
+      secrets.insert({ingress->ns(), name});
     }
   }
-  // A pool may have lost its last route, or have won its first.
-  for (const auto& [name, endpoints] : pools_) pools_stale_.insert(name);
-  for (const auto& [service, names] : pools_of_) pools_stale_.insert(names.begin(), names.end());
+  secrets_.follow(secrets, group);
+  identities_stale_ = true;
+  pools_.follow(pools_of(routes_));
 }
 
-void Catalog::refresh_pools() {
-  for (const std::string& name : std::exchange(pools_stale_, {})) {
-    const PoolSource source = PoolSource::parse(name);
-    const auto used = pools_of_.find(source.service);
-    if (used == pools_of_.end() || !used->second.contains(name)) {
-      pools_.erase(name);
-      continue;
-    }
-    const ObjectPtr service = services_.get(source.service);
-    pools_[name] = service ? endpoints_of(source, service->root(),
-                                          slices_.by_index(kByService, source.service.to_string()))
-                           : std::vector<std::string>();
+void Catalog::refresh_policies() {
+  policies_.clear();
+  for (const auto& [name, ingress] : policy_ingresses_) {
+    const auto secret_named = [this, &ns = ingress->ns()](const std::string& secret) {
+      return secrets_.get({ns, secret}, nullptr);
+    };
+    std::map<std::string, std::string> problems;  // the Ingress controller reports them
+    policies_[name] = {
+        api::nginx::annotation_source(ingress->root()),
+        load_credentials(api::nginx::parse_annotations(ingress->root()), secret_named, problems)};
+  }
+  certificate_requests_.clear();
+  for (const auto& [host, policy] : client_auth_hosts_) {
+    const std::string& ca_pem = policies_.at(policy).credentials.client_ca_pem;
+    if (!ca_pem.empty()) certificate_requests_[host] = ca_pem;
   }
 }
 
@@ -187,8 +188,8 @@ std::optional<Identity> Catalog::identity_for(const Certificate& certificate) {
   if (!secret) {
     problem = known ? "Secret not found" : "";
   } else {
-    identity = {certificate.ports, use.hosts, text_of(*secret, "tls.crt"),
-                text_of(*secret, "tls.key")};
+    identity = {certificate.ports, use.hosts, secret_value(*secret, "tls.crt"),
+                secret_value(*secret, "tls.key")};
     const auto usable = http::check_identity({identity.certificate_pem, identity.key_pem});
     if (!usable) problem = usable.error().message;
   }
@@ -231,33 +232,25 @@ Identity Catalog::default_identity() const {
 }
 
 std::vector<Value> Catalog::take() {
-  std::vector<Value> frames;
-  if (sent_identities_ != identities_) {
-    Value list = Value::array();
+  std::vector<Value> frames, removals;
+  if (sent_identities_ != identities_ || sent_certificate_requests_ != certificate_requests_) {
+    Value list = Value::array(), requests = Value::object();
     for (const Identity& i : identities_) list.push_back(to_value(i));
-    frames.push_back(Value::object({{"identities", std::move(list)}}));
+    for (const auto& [host, ca_pem] : certificate_requests_) requests.set(host, ca_pem);
+    frames.push_back(Value::object(
+        {{"identities", std::move(list)}, {"certificateRequests", std::move(requests)}}));
     sent_identities_ = identities_;
+    sent_certificate_requests_ = certificate_requests_;
   }
-  Value fresh = Value::object(), gone = Value::object();
-  for (const auto& [name, endpoints] : pools_) {
-    const auto previous = sent_pools_.find(name);
-    if (previous != sent_pools_.end() && previous->second == endpoints) continue;
-    Value list = Value::array();
-    for (const std::string& endpoint : endpoints) list.push_back(endpoint);
-    fresh.set(name, std::move(list));
-  }
-  for (const auto& [name, endpoints] : sent_pools_) {
-    if (!pools_.contains(name)) gone.set(name, Value());
-  }
-  sent_pools_ = pools_;
-  if (!fresh.empty()) frames.push_back(Value::object({{"pools", std::move(fresh)}}));
+  add_differences("pools", pools_.pools(), sent_pools_, frames, removals);
+  add_differences("policies", policies_, sent_policies_, frames, removals);
   if (sent_routes_ != routes_) {
     Value list = Value::array();
     for (const Route& r : routes_) list.push_back(to_value(r));
     frames.push_back(Value::object({{"routes", std::move(list)}}));
     sent_routes_ = routes_;
   }
-  if (!gone.empty()) frames.push_back(Value::object({{"pools", std::move(gone)}}));
+  std::ranges::move(removals, std::back_inserter(frames));
   return frames;
 }
 
@@ -265,6 +258,7 @@ void Catalog::forget_taken() {
   sent_routes_.reset();
   sent_identities_.reset();
   sent_pools_.clear();
+  sent_policies_.clear();
 }
 
 }  // namespace skiff::ingress

@@ -10,6 +10,7 @@
 
 #include "gateways.hpp"
 #include "plan.hpp"
+#include "pool_tracker.hpp"
 #include "secrets.hpp"
 #include "skiff/client/informer.hpp"
 
@@ -19,11 +20,12 @@ class Catalog {
  public:
   // `moved` is called when changed() may have become true.
   Catalog(Env env, client::Client& client, client::InformerFactory& informers, WebPorts ports,
+          std::string cluster_domain,
           std::function<void()> moved);
 
   Task<void> wait_synced();
   bool changed() const noexcept {
-    return routes_stale_ || identities_stale_ || !pools_stale_.empty();
+    return routes_stale_ || identities_stale_ || pools_.changed();
   }
   // Processes changes, and watches the required Secrets in `group`.
   void refresh(TaskGroup& group);
@@ -33,6 +35,8 @@ class Catalog {
   const std::map<std::uint16_t, bool>& ports() const noexcept { return ports_; }
   // Follows the Gateway API from when the cluster has it; runs until cancelled.
   Task<void> watch_gateways(TaskGroup* group) { return gateways_.run(group); }
+  // Looks up the names of external backends; runs until cancelled.
+  Task<void> resolve_names() { return pools_.resolve_names(); }
 
   // Returns the frames (frames.hpp) for changes since the last call, ordered so that every request
   // stays routable.
@@ -50,10 +54,9 @@ class Catalog {
 
   void refresh_routes(TaskGroup& group);
   void refresh_identities();
-  void refuse_restricted_hosts();
-  void refresh_pools();
+  void refresh_policies();
+  void log_refused_hosts(const std::map<std::string, std::string>& hosts);
   Identity default_identity() const;
-  void record_service(const NamespacedName& service);
   std::vector<api::ObjectPtr> served_ingresses() const;
   std::optional<Identity> identity_for(const Certificate& certificate);
 
@@ -63,27 +66,30 @@ class Catalog {
   client::Informer& ingresses_;
   client::Informer& classes_;
   client::Informer& services_;
-  client::Informer& slices_;
+  PoolTracker pools_;
   Secrets secrets_;
   Gateways gateways_;
   Identity default_;  // used when no certificate matches the SNI name
 
   bool routes_stale_ = true;
-  bool identities_stale_ = true;
-  std::set<std::string> pools_stale_;
+  bool identities_stale_ = true;  // and the policies, which also depend on Secrets
 
   std::vector<Route> routes_;
-  std::set<std::string> refused_hosts_;  // already logged
+  std::map<std::string, std::string> refused_hosts_;  // already logged
+  std::map<std::string, std::string> client_auth_hosts_;
+  std::map<std::string, api::ObjectPtr> policy_ingresses_;
+  std::map<std::string, PolicySource> policies_;
+  CertificateRequests certificate_requests_;
   std::vector<Certificate> certificates_;
   std::map<std::uint16_t, bool> ports_;
   std::vector<Identity> identities_;
-  Pools pools_;
-  std::map<NamespacedName, std::set<std::string>> pools_of_;  // by Service
   std::map<NamespacedName, std::string> error_messages_;      // Secret errors already logged
 
   std::optional<std::vector<Route>> sent_routes_;
   std::optional<std::vector<Identity>> sent_identities_;
+  CertificateRequests sent_certificate_requests_;
   Pools sent_pools_;
+  std::map<std::string, PolicySource> sent_policies_;
 };
 
 }  // namespace skiff::ingress

@@ -1,8 +1,9 @@
 // The control protocol from the node process to the ingress proxy: documents over a socket pair,
 // each with an optional file descriptor. The proxy sends nothing; the node only detects its exit.
 //
-//   {"identities": [...]}      all certificates (route.hpp)
-//   {"pools": {NAME: [...]}}   endpoints of the pools named here; null: the pool is gone
+//   {"identities": [...], "certificateRequests": {...}}   all TLS settings (route.hpp)
+//   {"pools": {NAME: {...}}}   endpoints of the pools named here; null: the pool is gone
+//   {"policies": {NAME: {...}}}   the same for the annotations and credentials of Ingresses
 //   {"routes": [...]}          all routes
 //   {"listen": 443, "tls": true}   with a socket that listens there
 //   {"close": 443}             no new connections on that port

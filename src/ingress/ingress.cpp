@@ -39,6 +39,7 @@ struct Ingress::State {
         options(std::move(o)),
         moved(env.executor),
         catalog(env, client, informers, {options.http_port, options.https_port},
+ options.cluster_domain,
                 [this] { moved.notify_all(); }),
         listeners(options.address) {}
 
@@ -46,6 +47,7 @@ struct Ingress::State {
     group = tasks;
     co_await catalog.wait_synced();
     group->spawn("gateways", catalog.watch_gateways(group));
+    group->spawn("external names", catalog.resolve_names());
     for (;;) {
       catalog.refresh(*group);
       const Result<void> reported = co_await report();

@@ -17,6 +17,7 @@ struct WebPorts {
 };
 
 // A pool's name says where its endpoints come from: "default/web:80" or "default/web:http".
+// Without a namespace, as in "/auth.example:443", the name is a host name or an IP address.
 struct PoolSource {
   NamespacedName service;
   std::string port;  // a number or a name of the Service's ports
@@ -25,16 +26,23 @@ struct PoolSource {
   static PoolSource parse(const std::string& name);
 };
 
+// "10.42.0.7:80", "[fd00::7]:80".
+std::string authority_of(const std::string& address, std::string_view port);
+
 // Returns a pool's ready endpoints or, if there are none, those that are terminating but still
-// serving.
+// serving. Addresses that are not http::is_allowed_destination() are left out.
 std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
                                       const std::vector<api::ObjectPtr>& slices);
 
-std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports);
-
-// Some restrictions, such as nginx's client certificates, cover every Ingress of a host. Returns a
-// refused route for all paths of each host that `ingress` restricts in this way.
-std::vector<Route> host_refusals_of(const api::Object& ingress, const WebPorts& ports);
+struct IngressPlan {
+  std::vector<Route> routes;
+  std::map<std::string, api::ObjectPtr> policies;  // the Ingress of each policy that routes name
+  // Some restrictions cover every Ingress of a host. These give the name of the responsible route.
+  std::map<std::string, std::string> client_auth_hosts;
+  std::map<std::string, std::string> refused_hosts;  // the restriction is not implemented
+};
+// `ingresses` are those that skiff serves, oldest first.
+IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports);
 
 // A Secret with a certificate, and the hosts it is meant for; none: those it names itself.
 struct CertificateUse {

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "skiff/api/value.hpp"
+#include "skiff/ingress/credentials.hpp"
 
 namespace skiff::ingress {
 
@@ -55,7 +56,7 @@ struct Redirect {
 };
 
 // Around an Ingress path, makes a pattern that matches the start of a path in any case.
-inline constexpr std::string_view kPatternStart = "(?i)", kPatternEnd = ".*";
+inline constexpr std::string_view kPatternStart = "(?i)(?:", kPatternEnd = ").*";
 
 struct Route {
   std::string name;                  // the source object, for the log: "ingress/default/web"
@@ -78,12 +79,36 @@ struct Route {
   std::uint32_t timeout = 0;        // response timeout in milliseconds; 0: none
   bool is_default_backend = false;  // default backend, used if no other route matches
   bool refused = false;  // answers 403: it has access restrictions that are not implemented
+  // Only for Ingresses that use ingress-nginx annotations. Policies are named like their routes.
+  std::string policy;
+  bool restricted = false;         // a policy decides who may use this route
+  std::string client_auth_policy;  // the one that requires client certificates for the host
+  std::string auth_pool;           // the server of the policy's auth-url
+  std::string canary_policy, canary_pool;
+  std::string redirect_template;  // api::nginx::Template; answers with `redirect->status`
+  std::string rewrite_template;   // the same; may refer to the groups of a pattern
   bool operator==(const Route&) const = default;
 };
 
-// Endpoints ("10.42.0.7:80", "[fd00::7]:80") by pool name, prefixed with kH2c if they use h2c.
-inline constexpr std::string_view kH2c = "h2c://";
-using Pools = std::map<std::string, std::vector<std::string>>;
+// What the proxy builds an Ingress's Policy from.
+struct PolicySource {
+  Value ingress;  // api::nginx::annotation_source()
+  Credentials credentials;
+  bool operator==(const PolicySource&) const = default;
+};
+
+// Host names whose TLS clients are asked for a certificate, and the CAs to name (PEM).
+using CertificateRequests = std::map<std::string, std::string>;
+
+inline constexpr std::string_view kH2c = "h2c://", kHttps = "https://";
+struct Pool {
+  // "10.42.0.7:80" or "[fd00::7]:80", after kH2c or kHttps if the Service asks for that protocol.
+  std::vector<std::string> endpoints;
+  std::string server_name;  // for TLS
+  bool external = false;    // not the endpoints of a Service, so possibly this proxy itself
+  bool operator==(const Pool&) const = default;
+};
+using Pools = std::map<std::string, Pool>;
 
 // A certificate and its SNI names. Without names, it is the default for these ports.
 struct Identity {
@@ -95,6 +120,10 @@ struct Identity {
 
 Value to_value(const Route& route);
 Route route_from(const Value& value);
+Value to_value(const Pool& pool);
+Pool pool_from(const Value& value);
+Value to_value(const PolicySource& source);
+PolicySource policy_source_from(const Value& value);
 Value to_value(const Identity& identity);
 Identity identity_from(const Value& value);
 

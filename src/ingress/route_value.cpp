@@ -1,6 +1,8 @@
 // Serializes routes for transfer to the proxy process.
 #include "route.hpp"
 
+#include "skiff/base/text.hpp"
+
 namespace skiff::ingress {
 namespace {
 
@@ -83,6 +85,23 @@ Redirect redirect_from(const Value& value) {
           static_cast<int>(value["status"].as_int())};
 }
 
+constexpr std::pair<const char*, std::string Route::*> kPolicyFields[] = {
+    {"policy", &Route::policy},
+    {"clientAuthPolicy", &Route::client_auth_policy},
+    {"authPool", &Route::auth_pool},
+    {"canaryPolicy", &Route::canary_policy},
+    {"canaryPool", &Route::canary_pool},
+    {"redirectTemplate", &Route::redirect_template},
+    {"rewriteTemplate", &Route::rewrite_template}};
+
+// Base64, because Secrets need not hold valid UTF-8.
+constexpr std::pair<const char*, std::string Credentials::*> kCredentialFields[] = {
+    {"htpasswd", &Credentials::htpasswd},
+    {"clientCA", &Credentials::client_ca_pem},
+    {"backendCA", &Credentials::backend_ca_pem},
+    {"backendCertificate", &Credentials::backend_certificate_pem},
+    {"backendKey", &Credentials::backend_key_pem}};
+
 }  // namespace
 
 Value to_value(const Route& route) {
@@ -104,7 +123,9 @@ Value to_value(const Route& route) {
                              {"newHost", route.new_host},
                              {"timeout", route.timeout},
                              {"refused", route.refused},
+{"restricted", route.restricted},
                              {"lastResort", route.is_default_backend}});
+  for (const auto& [key, field] : kPolicyFields) out.set(key, route.*field);
   Value shares = Value::array();
   for (const WeightedBackend& share : route.shares) shares.push_back(to_value(share));
   out.set("shares", std::move(shares));
@@ -143,8 +164,37 @@ Route route_from(const Value& value) {
   route.new_host = value["newHost"].as_string();
   route.timeout = static_cast<std::uint32_t>(value["timeout"].as_int());
   route.refused = value["refused"].as_bool();
+  route.restricted = value["restricted"].as_bool();
+  for (const auto& [key, field] : kPolicyFields) route.*field = value[key].as_string();
   route.is_default_backend = value["lastResort"].as_bool();
   return route;
+}
+
+Value to_value(const Pool& pool) {
+  return Value::object({{"endpoints", list_of(pool.endpoints)},
+                        {"serverName", pool.server_name},
+                        {"external", pool.external}});
+}
+
+Pool pool_from(const Value& value) {
+  return {strings_from(value["endpoints"]), value["serverName"].as_string(),
+          value["external"].as_bool()};
+}
+
+Value to_value(const PolicySource& source) {
+  Value out = Value::object({{"ingress", source.ingress}});
+  for (const auto& [key, field] : kCredentialFields) {
+    out.set(key, base64_encode(source.credentials.*field));
+  }
+  return out;
+}
+
+PolicySource policy_source_from(const Value& value) {
+  PolicySource out{value["ingress"], {}};
+  for (const auto& [key, field] : kCredentialFields) {
+    if (auto text = base64_decode(value[key].as_string())) out.credentials.*field = *text;
+  }
+  return out;
 }
 
 Value to_value(const Identity& identity) {

@@ -16,11 +16,15 @@ bool covers(std::string_view prefix, std::string_view path) {
   return path.starts_with(prefix) && (path.size() == prefix.size() || path[prefix.size()] == '/');
 }
 
+bool is_ingress_pattern(const Route& route) {
+  return route.pattern && route.path.starts_with(kPatternStart) &&
+         route.path.ends_with(kPatternEnd);
+}
+
 // Of the path as its author wrote it: otherwise the pattern for "/" would outrank "/admin".
 std::size_t path_length(const Route& route) {
-  const bool wrapped =
-      route.pattern && route.path.starts_with(kPatternStart) && route.path.ends_with(kPatternEnd);
-  return route.path.size() - (wrapped ? kPatternStart.size() + kPatternEnd.size() : 0);
+  const std::size_t added = kPatternStart.size() + kPatternEnd.size();
+  return route.path.size() - (is_ingress_pattern(route) ? added : 0);
 }
 
 // The path as some backends read it: it ends at a NUL, a backslash separates segments, and
@@ -83,10 +87,11 @@ struct Router::Patterns {
   std::vector<std::pair<std::string, Pattern>> headers, query;
 
   // Returns null for an invalid pattern, which then matches nothing.
-  static Pattern compile(const std::string& text) {
+  static Pattern compile(const std::string& text, bool match_bytes = false) {
     constexpr std::int64_t kMemory = 1 << 20;
     re2::RE2::Options options;
     options.set_dot_nl(true);  // a decoded path may contain line breaks
+    if (match_bytes) options.set_encoding(re2::RE2::Options::EncodingLatin1);
     options.set_log_errors(false);
     options.set_max_mem(kMemory);
     auto created = std::make_unique<const re2::RE2>(text, options);
@@ -103,7 +108,8 @@ Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
   for (const Route& route : routes_) {
     if (!route.pattern && route.header_patterns.empty() && route.query_patterns.empty()) continue;
     auto patterns = std::make_unique<Patterns>();
-    if (route.pattern) patterns->path = Patterns::compile(route.path);
+    // As in nginx, the pattern of an Ingress also matches paths that are not valid UTF-8.
+    if (route.pattern) patterns->path = Patterns::compile(route.path, is_ingress_pattern(route));
     for (const auto& [name, text] : route.header_patterns) {
       patterns->headers.emplace_back(name, Patterns::compile(text));
     }
@@ -129,8 +135,8 @@ bool Router::matches(const Route& route, std::string_view path,
   const auto known = patterns_.find(&route);
   const Patterns* patterns = known == patterns_.end() ? nullptr : known->second.get();
   if (route.pattern) {
-    // No pattern matches invalid UTF-8, which must not be a way around a refusal.
-    const bool undecidable = route.refused && !api::is_utf8(path);
+    // No other pattern matches invalid UTF-8, which must not be a way around a refusal.
+    const bool undecidable = route.refused && !is_ingress_pattern(route) && !api::is_utf8(path);
     if (!undecidable && !Patterns::covers(patterns->path, path)) return false;
   } else if (route.exact ? route.path != path : !covers(route.path, path)) {
     return false;
@@ -174,7 +180,22 @@ const Route* Router::find(std::uint16_t number, const http::Request& request) co
   }
   // The request must be routable in both readings, unless the route names this very path.
   const Route* other = find_path(port->second, lenient_path(path), request);
-  return route->path != path && (other == nullptr || other->refused) ? other : route;
+  if (route->path == path) return route;
+  if (other == nullptr || other->refused) return other;
+  return other->restricted && other->name != route->name ? nullptr : route;
+}
+
+std::vector<std::string> Router::groups(const Route& route, std::string_view path) const {
+  const auto known = patterns_.find(&route);
+  if (known == patterns_.end() || !known->second->path) return {};
+  const re2::RE2& pattern = *known->second->path;
+  constexpr int kMaxGroups = 9;
+  re2::StringPiece found[kMaxGroups + 1];
+  const int count = std::min(pattern.NumberOfCapturingGroups(), kMaxGroups) + 1;
+  pattern.Match({path.data(), path.size()}, 0, path.size(), re2::RE2::ANCHOR_BOTH, found, count);
+  std::vector<std::string> out;
+  for (int i = 0; i < count; ++i) out.emplace_back(found[i].begin(), found[i].end());
+  return out;
 }
 
 const Route* Router::find_path(const Port& port, std::string_view path,

@@ -31,6 +31,8 @@ class Router {
   // Returns null if no route matches. Precedence: the most specific host, then an exact path, the
   // longest prefix, a method, the most headers, the most query parameters.
   const Route* find(std::uint16_t port, const http::Request& request) const;
+  // What the groups $0 to $9 of the route's pattern match in `path`, a plain_path().
+  std::vector<std::string> groups(const Route& route, std::string_view path) const;
 
  private:
   using Hosts = std::map<std::string, std::vector<const Route*>, std::less<>>;

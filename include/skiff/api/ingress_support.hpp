@@ -4,6 +4,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <set>
 #include <string>
 #include <string_view>
@@ -19,15 +20,8 @@ inline constexpr const char* kIngressClass = "skiff";
 // spec.controllerName of the GatewayClasses served here.
 inline constexpr const char* kGatewayController = "skiff.io/gateway";
 
-// The annotations that are implemented.
-inline constexpr const char* kRewriteTarget = "nginx.ingress.kubernetes.io/rewrite-target";
-inline constexpr const char* kUseRegex = "nginx.ingress.kubernetes.io/use-regex";
-inline constexpr const char* kForceSslRedirect = "nginx.ingress.kubernetes.io/force-ssl-redirect";
-
-// The only use of capture groups in kRewriteTarget that is implemented: a path that ends with
-// kPathRemainder and a target that ends with "$2".
-inline constexpr std::string_view kPathRemainder = "(/|$)(.*)";
-bool is_prefix_rewrite(std::string_view path, std::string_view target);
+// spec.ingressClassName, or else the legacy class annotation.
+std::string_view ingress_class_of(const Value& ingress);
 
 // spec.controller of the IngressClass `name`; "" when there is no such class.
 using ControllerOf = std::function<std::string_view(std::string_view name)>;
@@ -41,14 +35,17 @@ bool is_builtin_ingress(const Value& ingress, const ControllerOf& controller_of)
 struct UnsupportedSettings {
   std::set<std::string> restricting;  // may restrict access, so the traffic is refused
   std::set<std::string> ignored;
+  std::map<std::string, std::string> invalid;  // with the reason; the traffic is refused
 
+  bool refuses() const { return !restricting.empty() || !invalid.empty(); }
   // Messages that name them; "" if there are none.
   std::string rejection_message() const;
   std::string ignored_message() const;
   std::vector<std::string> warnings() const;  // those that are not empty
 };
 
-// An annotation of ingress-nginx or Traefik is restricting unless it is known not to be.
+// An unimplemented annotation of ingress-nginx or Traefik is restricting unless it is known not to
+// be. The implemented ones are in nginx_annotations.hpp.
 UnsupportedSettings unsupported_in_ingress(const Value& ingress);
 UnsupportedSettings unsupported_in_route_rule(const Value& rule);
 UnsupportedSettings unsupported_in_http_route(const Value& route);  // all rules

@@ -4,7 +4,7 @@
 // ImplementationSpecific paths, default backends, and certificates from Secrets.
 //
 // The proxy is a separate process of the same executable. It runs unprivileged, with few system
-// calls allowed, and receives no Secrets except its serving certificates. It starts with the first
+// calls allowed, and receives only the Secrets that routes refer to. It starts with the first
 // Ingress; until then nothing listens. The ports are opened here and passed to it, so they stay
 // open if it exits.
 //
@@ -25,6 +25,7 @@ struct Options {
   std::string address = "0.0.0.0";  // IP address
   std::uint16_t http_port = 80;
   std::uint16_t https_port = 443;
+  std::string cluster_domain = "cluster.local";
   // The access log, one line per request; "" disables it. Rotated to FILE.1 at 64 MiB.
   std::string log_file;
 };

@@ -1,6 +1,7 @@
 // Determines which Ingress and Gateway API settings the built-in proxy supports.
 #include "skiff/api/ingress_support.hpp"
 
+#include "skiff/api/nginx_annotations.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 
@@ -15,7 +16,8 @@ constexpr std::string_view kReplacedControllers =
     "*.traefik.io";
 // Their annotations that do not decide who may reach a backend.
 constexpr std::string_view kNonRestrictingAnnotations =
-    "affinity* app-root backend-protocol canary* client-body-buffer-size client-max-body-size "
+    "affinity* app-root auth-cache-* auth-keepalive* "
+    "backend-protocol canary* client-body-buffer-size client-max-body-size "
     "connection-proxy-header cors-* enable-cors custom-headers custom-http-errors default-backend "
     "enable-access-log enable-rewrite-log enable-opentelemetry enable-opentracing opentelemetry-* "
     "opentracing-* fastcgi-* from-to-www-redirect force-ssl-redirect global-rate-limit* hsts* "
@@ -72,18 +74,8 @@ bool annotation_may_restrict(std::string_view name, std::string_view value) {
   return !matches_pattern_list(kNonRestrictingAnnotations, name);
 }
 
-bool implements_rewrite(const Value& ingress, std::string_view target) {
-  if (target.find('$') == std::string_view::npos) return true;
-  for (const auto rule : networkingv1::Ingress(ingress).spec().rules()) {
-    for (const auto path : rule.http().paths()) {
-      if (!is_prefix_rewrite(path.path(), target)) return false;
-    }
-  }
-  return true;
-}
-
 // Whether the annotation only limits the Ingress to the HTTP or the HTTPS port, which
-// ingress::routes_of() implements.
+// ingress::plan_ingresses() implements.
 bool selects_one_port(const Value& annotations, std::string_view key) {
   constexpr std::string_view kEntryPoints = "traefik.ingress.kubernetes.io/router.entrypoints";
   const std::string& entry_points = annotations[kEntryPoints].as_string();
@@ -120,22 +112,27 @@ std::string list_settings(const char* introduction, const std::set<std::string>&
 
 }  // namespace
 
-bool is_builtin_ingress(const Value& ingress, const ControllerOf& controller_of) {
+std::string_view ingress_class_of(const Value& ingress) {
   const networkingv1::Ingress view(ingress);
-  std::string_view name = view.spec().ingress_class_name();
-  if (name.empty()) name = view.metadata().annotations()["kubernetes.io/ingress.class"];
+  const std::string& name = view.spec().ingress_class_name();
+  return name.empty() ? view.metadata().annotations()["kubernetes.io/ingress.class"] : name;
+}
+
+bool is_builtin_ingress(const Value& ingress, const ControllerOf& controller_of) {
+  const std::string_view name = ingress_class_of(ingress);
   if (name.empty()) return false;
   const std::string_view controller = controller_of(name);
   if (!controller.empty()) return controller == kIngressController;
   return name == kIngressClass || name == "traefik" || name == "nginx";
 }
 
-bool is_prefix_rewrite(std::string_view path, std::string_view target) {
-  return path.ends_with(kPathRemainder) && target.ends_with("$2");
-}
-
 std::string UnsupportedSettings::rejection_message() const {
-  if (restricting.empty()) return "";
+  if (restricting.empty()) {
+    std::set<std::string> problems;
+    for (const auto& [key, reason] : invalid) problems.insert(key + " (" + reason + ")");
+    return list_settings("skiff's ingress proxy refuses this traffic because of invalid values: ",
+                         problems);
+  }
   return list_settings(
              "skiff's ingress proxy refuses this traffic because it does not implement settings "
              "that may restrict access: ",
@@ -156,19 +153,19 @@ std::vector<std::string> UnsupportedSettings::warnings() const {
 
 UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
   UnsupportedSettings out;
+  const nginx::Annotations parsed = nginx::parse_and_check_annotations(ingress);
+  out.invalid = parsed.invalid;
   const auto annotations = networkingv1::Ingress(ingress).metadata().annotations();
   for (const Member& annotation : annotations.members()) {
     const std::string key(annotation.name);
     const std::string& value = annotation.value.as_string();
-    if (key == kUseRegex || (key == kForceSslRedirect && (value == "true" || value == "false")) ||
-        (key == kRewriteTarget && implements_rewrite(ingress, value)) ||
-        selects_one_port(annotations.json(), key)) {
-      continue;
-    }
+    if (parsed.implemented.contains(key) || selects_one_port(annotations.json(), key)) continue;
     const std::string lowered = lower(key);  // Traefik ignores case
     std::string_view name = lowered;
     const std::string_view prefix = next_token(name, '/');
-    if (matches_pattern_list(kReplacedControllers, prefix)) {
+    if (parsed.canary && key.starts_with(nginx::kPrefix)) {
+      out.ignored.insert(key);  // a canary inherits the settings of the main Ingress
+    } else if (matches_pattern_list(kReplacedControllers, prefix)) {
       (annotation_may_restrict(name, value) ? out.restricting : out.ignored).insert(key);
     } else if (matches_pattern_list(kOtherControllers, prefix)) {
       (matches_pattern_list(kRestrictingWords, name) ? out.restricting : out.ignored).insert(key);

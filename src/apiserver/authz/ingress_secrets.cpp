@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/api/nginx_annotations.hpp"
 #include "skiff/api/reference_grant.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/registry/registry.hpp"
@@ -56,12 +57,13 @@ bool has_certificate_ref(const api::Object& gateway, const std::string& ns,
 
 }  // namespace
 
-bool is_served_certificate(const store::Store& store, const std::string& ns,
+bool is_needed_by_ingress(const store::Store& store, const std::string& ns,
                            const std::string& secret) {
   if (ns.empty() || secret.empty()) return false;
   const auto ingress_uses_it = [&](const api::Object& ingress) {
-    return std::ranges::any_of(api::networkingv1::Ingress(ingress.root()).spec().tls(),
-                               [&](auto tls) { return tls.secret_name() == secret; }) &&
+    const auto tls = api::networkingv1::Ingress(ingress.root()).spec().tls();
+    return (std::ranges::any_of(tls, [&](auto one) { return one.secret_name() == secret; }) ||
+            api::nginx::parse_annotations(ingress.root()).secrets().contains(secret)) &&
            is_served_ingress(store, ingress);
   };
   const auto gateway_uses_it = [&](const api::Object& gateway) {

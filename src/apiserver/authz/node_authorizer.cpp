@@ -154,7 +154,7 @@ bool NodeAuthorizer::applies_to_core(const std::string& node, const Attributes& 
   if (kind == "persistentvolumes") return own_volume(node, a);
   if (kind == "secrets") {
     return uses(node, kind, a.ns, a.name) || volumes_secret(node, a.ns, a.name) ||
-           is_served_certificate(store_, a.ns, a.name);
+           is_needed_by_ingress(store_, a.ns, a.name);
   }
   // Configures each node's DNS server.
   if (kind == "configmaps" && a.ns == "kube-system" && a.name == "kube-dns") return reads(a);

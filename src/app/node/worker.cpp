@@ -289,6 +289,7 @@ void Worker::make_ingress() {
   ingress::Options o;
   o.address = options_.bind_address;
   std::tie(o.http_port, o.https_port) = *ports;
+  o.cluster_domain = options_.cluster_domain;
   o.log_file = options_.ingress_log;
   if (o.log_file.empty()) o.log_file = options_.data_dir + "/logs/ingress.log";
   if (o.log_file == "none") o.log_file.clear();

@@ -4,6 +4,7 @@
 #include "network/network.hpp"
 #include "network/unsupported_reporter.hpp"
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/ingress/credentials.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -11,6 +12,8 @@ namespace {
 const Ref kIngresses{"networking.k8s.io", "v1", "ingresses"};
 const Ref kClasses{"networking.k8s.io", "v1", "ingressclasses"};
 constexpr const char* kDefault = "ingressclass.kubernetes.io/is-default-class";
+// Secrets are read, not watched: there may be many, and few belong to Ingresses.
+constexpr Duration kSecretCheckPeriod = 30s;
 
 Value class_document() {
   Value meta = Value::object({{"name", api::kIngressClass}});
@@ -64,7 +67,7 @@ class IngressController final : public LoopController {
       return (*known)["spec"]["controller"].as_string();
     };
     if (!api::is_builtin_ingress(ingress->root(), controller_of)) co_return outcome;
-    unsupported_.report(*ingress, api::unsupported_in_ingress(ingress->root()));
+    SKIFF_CO_CHECK(co_await report_problems(ingress, &outcome));
     Value status = (*ingress)["status"];
     status.set("loadBalancer", addresses());
     const Result<void> stored =
@@ -74,6 +77,24 @@ class IngressController final : public LoopController {
   }
 
  private:
+  Task<Result<void>> report_problems(ObjectPtr ingress, Outcome* outcome) {
+    const auto annotations = api::nginx::parse_annotations(ingress->root());
+    std::map<std::string, ObjectPtr> secrets;
+    for (const std::string& name : annotations.secrets()) {
+      const NamespacedName key{ingress->ns(), name};
+      const auto secret = co_await client().get(resources::kSecrets.at(key));
+      if (!secret && secret.error().code != Code::not_found) co_return secret.error();
+      if (secret) secrets[name] = *secret;
+      outcome->requeue_after = kSecretCheckPeriod;
+    }
+    api::UnsupportedSettings settings = api::unsupported_in_ingress(ingress->root());
+    const auto secret_named = [&](const std::string& name) { return secrets[name]; };
+    ingress::load_credentials(annotations, secret_named, settings.invalid);
+    // It may have been deleted meanwhile, and would then never be forgotten.
+    if (ingresses_.get(ingress->key())) unsupported_.report(*ingress, settings);
+    co_return Result<void>();
+  }
+
   Task<Result<Outcome>> ensure_class() {
     Outcome outcome;
     if (classes_.get("", api::kIngressClass)) co_return outcome;

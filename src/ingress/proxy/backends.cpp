@@ -3,11 +3,20 @@
 #include <algorithm>
 
 #include "route.hpp"
+#include "skiff/pki/keys.hpp"
 
 namespace skiff::ingress {
 namespace {
 
 constexpr Duration kEjectionTime = 5s;
+
+EndpointPtr make_endpoint(const std::string& authority) {
+  constexpr std::size_t kIdDigits = 32;
+  auto endpoint = std::make_shared<Endpoint>();
+  endpoint->authority = authority;
+  endpoint->id = pki::sha256_hex(authority).substr(0, kIdDigits);
+  return endpoint;
+}
 
 }  // namespace
 
@@ -20,12 +29,15 @@ void Backends::update(const api::Value& pools) {
     // Keep the state of endpoints that remain in the pool.
     std::vector<EndpointPtr>& known = pools_[pool.name];
     std::vector<EndpointPtr> now;
-    for (const api::Value& item : pool.value.items()) {
-      const bool h2c = item.as_string().starts_with(kH2c);
-      const std::string authority = item.as_string().substr(h2c ? kH2c.size() : 0);
+    const Pool wanted = pool_from(pool.value);
+    for (const std::string& item : wanted.endpoints) {
+      const std::string authority = item.substr(item.rfind('/') + 1);
       const auto same = std::ranges::find(known, authority, &Endpoint::authority);
-      now.push_back(same == known.end() ? std::make_shared<Endpoint>(Endpoint{authority}) : *same);
-      now.back()->h2c = h2c;
+      now.push_back(same == known.end() ? make_endpoint(authority) : *same);
+      now.back()->h2c = item.starts_with(kH2c);
+      now.back()->tls = item.starts_with(kHttps);
+      now.back()->server_name = wanted.server_name;
+      now.back()->external = wanted.external;
     }
     known = std::move(now);
   }
@@ -45,6 +57,18 @@ EndpointPtr Backends::pick(const std::string& pool, const std::set<std::string>&
   const EndpointPtr& one = *list[env_.random->below(list.size())];
   const EndpointPtr& other = *list[env_.random->below(list.size())];
   return other->active < one->active ? other : one;
+}
+
+EndpointPtr Backends::find(const std::string& pool, std::string_view id) const {
+  if (!has_endpoints(pool)) return nullptr;
+  const std::vector<EndpointPtr>& endpoints = pools_.at(pool);
+  const auto found = std::ranges::find(endpoints, id, &Endpoint::id);
+  return found == endpoints.end() || (*found)->shunned > env_.clock->now() ? nullptr : *found;
+}
+
+bool Backends::has_endpoints(const std::string& pool) const {
+  const auto found = pools_.find(pool);
+  return found != pools_.end() && !found->second.empty();
 }
 
 void Backends::eject(Endpoint& endpoint) const {

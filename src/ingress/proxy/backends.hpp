@@ -16,7 +16,10 @@ struct Endpoint {
   std::string authority;   // "10.42.0.7:80"
   std::size_t active = 0;  // requests in flight
   TimePoint shunned{};     // after a connect failure, deprioritized until this time
-  bool h2c = false;
+  bool h2c = false, tls = false;
+  std::string id;           // for affinity cookies; the same on every node
+  std::string server_name;  // of its Pool
+  bool external = false;    // the same
 };
 using EndpointPtr = std::shared_ptr<Endpoint>;
 
@@ -29,6 +32,9 @@ class Backends {
 
   // Picks the less loaded of two random endpoints. Returns null if all were already tried.
   EndpointPtr pick(const std::string& pool, const std::set<std::string>& tried) const;
+  // The endpoint with this `id`, unless it has just failed; else null.
+  EndpointPtr find(const std::string& pool, std::string_view id) const;
+  bool has_endpoints(const std::string& pool) const;
   void eject(Endpoint& endpoint) const;
 
  private:

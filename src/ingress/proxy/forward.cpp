@@ -4,6 +4,8 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/redirect_error.hpp>
 
+#include "policy/traffic_split.hpp"
+#include "policy/variables.hpp"
 #include "proxy/capacity.hpp"
 #include "proxy/headers.hpp"
 #include "skiff/base/text.hpp"
@@ -13,25 +15,11 @@ namespace skiff::ingress {
 namespace {
 
 constexpr std::size_t kMaxTried = 4;  // endpoints for one request
-constexpr Duration kConnect = 3s;     // beyond: another endpoint
 constexpr Duration kTimeout = 120s;   // time to first response byte
 // Requests and responses below this size are buffered instead of streamed.
 constexpr std::size_t kWhole = 64 * 1024;
 constexpr Duration kEndpointCheckPeriod =
     3s;  // whether the endpoint that lets one wait is still there
-
-http::ClientOptions client_options() {
-  http::ClientOptions o;
-  o.connect_timeout = kConnect;
-  o.keep = 30s;  // less than servers keep them
-  o.max_idle_per_host = 256;
-  o.user_agent.clear();
-  return o;
-}
-
-std::optional<std::size_t> length_of(const http::Headers& headers) {
-  return parse_integer<std::size_t>(headers.get("Content-Length"));
-}
 
 Duration timeout_of(const Route& route) {
   return route.timeout == 0 ? kTimeout : Duration(std::chrono::milliseconds(route.timeout));
@@ -50,6 +38,39 @@ Task<bool> accepts_connections(Executor executor, asio::ip::tcp::endpoint to) {
   co_return !ec;
 }
 
+// The responses that need neither a policy nor a backend.
+Verdict answer_from_route(const http::Request& request, const Route* route) {
+  if (route == nullptr) {
+    return DirectResponse{404, "No Ingress or Gateway serves this host and path."};
+  }
+  if (route->refused) {
+    return DirectResponse{403, "The route has invalid or unimplemented settings; see its Events."};
+  }
+  if (is_looping(request)) return DirectResponse{508, "The route leads back to this proxy."};
+  if (!route->redirect) return {};
+  const std::string& url = route->redirect_template;
+  return DirectResponse::redirect(route->redirect->status, url.empty() ? redirect_url(request, *route) : expand_for(url, request, *route));
+}
+
+// Null if all weights are 0.
+const WeightedBackend* draw_share(const Route& route, Random& random) {
+  std::uint64_t all = 0;
+  for (const WeightedBackend& share : route.shares) all += share.weight;
+  std::uint64_t drawn = all == 0 ? 0 : random.below(all);
+  for (const WeightedBackend& share : route.shares) {
+    if (drawn < share.weight) return &share;
+    drawn -= share.weight;
+  }
+  return nullptr;
+}
+
+// 0 seconds: no limit, and no timer.
+template <class T>
+Task<Result<T>> within_seconds(Clock& clock, std::uint32_t seconds, Task<Result<T>> task) {
+  if (seconds == 0) return task;
+  return with_timeout(clock, std::chrono::seconds(seconds), "backend", std::move(task));
+}
+
 }  // namespace
 
 // One request on its way.
@@ -58,21 +79,43 @@ struct Forwarder::RequestState {
   const Route* route = nullptr;
   const WeightedBackend* share = nullptr;
   http::Request request;
+  Admission admission;
+  std::string target;  // for the backend
+  const std::string* pool = nullptr;
+  EndpointPtr endpoint;  // of the current attempt
+  TransportPtr transport;
   http::Exchange* exchange = nullptr;
   AccessLogEntry visit;
   http::BodyReader* body = nullptr;  // the rest of the request; null: all of it is here
   bool responded = false;
   bool h2c = false;              // towards the endpoint
   bool allows_trailers = false;  // trailers may follow the response body
+
+  const Policy* policy() const { return admission.policy.get(); }
+  const nginx::Backend& backend() const {
+    static const nginx::Backend defaults;
+    return admission.policy ? admission.policy->settings.backend : defaults;
+  }
+  bool uses_tls(const Endpoint& to) const { return to.tls || backend().tls; }
+
+  http::Headers headers_for_client(const http::ResponseStream& response) const {
+    http::Headers headers = response_headers(response.headers(), *route, *share);
+    apply_changes(admission.to_client, headers);
+    if (response.status() < 400) apply_changes(admission.on_success, headers);
+    std::string cookie = affinity_cookie(admission, *endpoint);
+    if (!cookie.empty()) headers.add("Set-Cookie", std::move(cookie));
+    return headers;
+  }
 };
 
-Forwarder::Forwarder(Env env, TaskGroup& group, std::size_t tunnels)
+Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, std::size_t tunnels)
     : env_(env),
       group_(group),
       free_tunnel_slots_(tunnels),
-      client_(env, client_options()),
-      h2c_(env, group, client_options()),
+      transports_(env, group),
       backends_(env),
+      policies_(env),
+      access_(env, hashing, policies_, backends_, transports_),
       log_(env) {
   set_routes({});
 }
@@ -82,13 +125,23 @@ bool Forwarder::reads_body(const http::Request& header) {
   return !length || *length > kWhole;
 }
 
-void Forwarder::reject(RequestState* work, int status, std::string_view reason) {
-  std::string text = std::to_string(status) + " " + std::string(http::reason_of(status));
-  text += "\n" + std::string(reason) + "\n";
-  work->visit.status = status;
+void Forwarder::reject(RequestState* work, int status, std::string reason) {
+  respond(work, {status, std::move(reason)});
+}
+
+void Forwarder::respond(RequestState* work, DirectResponse direct) {
+  std::string text;
+  if (!direct.reason.empty()) {
+    text = std::to_string(direct.status) + " " + std::string(http::reason_of(direct.status));
+    text += "\n" + direct.reason + "\n";
+  }
+  work->visit.status = direct.status;
   work->visit.bytes = text.size();
   work->responded = true;
-  work->exchange->respond(http::Response::text(status, std::move(text)));
+  http::Response response = http::Response::text(direct.status, std::move(text));
+  for (auto& [name, value] : direct.headers) response.headers.add(name, std::move(value));
+  apply_changes(work->admission.to_client, response.headers);
+  work->exchange->respond(std::move(response));
 }
 
 Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
@@ -118,47 +171,55 @@ Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
 
 Task<void> Forwarder::forward(RequestState* work) {
   const Route* route = work->route;
-  if (route == nullptr) {
-    reject(work, 404, "No Ingress or Gateway serves this host and path.");
-    co_return;
+  if (route != nullptr) work->visit.route = route->name;
+  work->admission.request = &work->request;
+  work->admission.route = route;
+  Verdict verdict = answer_from_route(work->request, route);
+  if (!verdict && (route->restricted || !route->policy.empty())) {
+    verdict = co_await access_.admit(&work->admission);
   }
-  work->visit.route = route->name;
-  if (route->refused) {
-    reject(work, 403,
-           "The route has access restrictions that this proxy does not implement; see its Events.");
-    co_return;
-  }
-  if (route->redirect) {
-    http::Response response = http::Response::text(route->redirect->status, "");
-    response.headers.set("Location", redirect_url(work->request, *route));
-    work->visit.status = response.status;
-    work->exchange->respond(std::move(response));
-    co_return;
-  }
-  std::uint64_t all = 0;
-  for (const WeightedBackend& share : route->shares) all += share.weight;
-  if (all == 0) {
-    reject(work, 500, "The route has no backend.");
-    co_return;
-  }
-  std::uint64_t drawn = env_.random->below(all);
-  for (const WeightedBackend& share : route->shares) {
-    work->share = &share;
-    if (drawn < share.weight) break;
-    drawn -= share.weight;
-  }
-  if (work->share->pool.empty()) {
-    reject(work, 500, "The route's backend is invalid; see the route's status.");
-    co_return;
-  }
+  if (!verdict) verdict = choose_destination(*work);
+  if (verdict) co_return respond(work, std::move(*verdict));
   mirror(*work);
+  co_await try_endpoints(work);
+}
+
+// Sets the share, the pool and the target.
+Verdict Forwarder::choose_destination(RequestState& work) {
+  const Route& route = *work.route;
+  if (route.rewrite_template.empty()) {
+    work.target = target_for(work.request, route);
+  } else {
+    const auto groups = work.router->groups(route, plain_path(work.request.path));
+    const auto target = rewritten_target(work.request, route, groups);
+    if (!target) return DirectResponse{400, "The rewritten path is not allowed."};
+    if (is_absolute_url(route.rewrite_template)) return DirectResponse::redirect(302, *target);
+    work.target = *target;
+  }
+  work.share = draw_share(route, *env_.random);
+  if (work.share == nullptr) return DirectResponse{500, "The route has no backend."};
+  if (work.share->pool.empty()) {
+    return DirectResponse{500, "The route's backend is invalid; see the route's status."};
+  }
+  const PolicyPtr canary = policies_.find(route.canary_policy);
+  const bool to_canary = canary && goes_to_canary(work.admission, *canary, backends_, *env_.random);
+  work.pool = to_canary ? &route.canary_pool : &work.share->pool;
+  if (to_canary) work.visit.route = route.canary_policy;
+  return {};
+}
+
+Task<void> Forwarder::try_endpoints(RequestState* work) {
   std::set<std::string> tried;
   while (!work->responded && tried.size() < kMaxTried) {
-    EndpointPtr endpoint = backends_.pick(work->share->pool, tried);
+    EndpointPtr endpoint;
+    if (tried.empty()) endpoint = pinned_endpoint(work->admission, backends_, *work->pool);
+    if (!endpoint) endpoint = backends_.pick(*work->pool, tried);
     if (!endpoint) break;
     tried.insert(endpoint->authority);
-    work->h2c =
-        (endpoint->h2c || is_grpc(work->request)) && !http::is_upgrade_request(work->request);
+    work->endpoint = endpoint;
+    work->transport = transports_.get(work->policy(), *endpoint, work->uses_tls(*endpoint));
+    work->h2c = (endpoint->h2c || work->backend().http2 || is_grpc(work->request)) &&
+                !http::is_upgrade_request(work->request);
     if (work->body != nullptr || work->h2c) {
       co_await pass_through(work, std::move(endpoint));
     } else {
@@ -181,17 +242,18 @@ void Forwarder::mirror(const RequestState& work) {
     if (!endpoint) continue;
     http::ClientRequest request = request_for(work, *endpoint);
     request.body = work.request.body;
-    group_.spawn("copy of a request", send_mirror(std::move(request)));
+    TransportPtr transport = transports_.get(nullptr, *endpoint, endpoint->tls);
+    group_.spawn("copy of a request", send_mirror(std::move(transport), std::move(request)));
   }
 }
 
-Task<void> Forwarder::send_mirror(http::ClientRequest request) {
+Task<void> Forwarder::send_mirror(TransportPtr transport, http::ClientRequest request) {
   struct Count {
     std::size_t& copies;
     explicit Count(std::size_t& c) : copies(c) { ++copies; }
     ~Count() { --copies; }
   } const count(copies_);
-  (void)co_await client_.request(std::move(request));
+  (void)co_await transport->http1.request(std::move(request));
 }
 
 http::ClientRequest Forwarder::request_for(const RequestState& work,
@@ -199,8 +261,10 @@ http::ClientRequest Forwarder::request_for(const RequestState& work,
   http::ClientRequest request;
   request.method = work.request.method;
   request.method_name = work.request.method_name;
-  request.url = "http://" + endpoint.authority + target_for(work.request, *work.route);
+  request.url = (work.uses_tls(endpoint) ? "https://" : "http://") + endpoint.authority + work.target;
   request.headers = request_headers(work.request, *work.route, *work.share);
+  apply_changes(work.admission.to_backend, request.headers);
+  if (endpoint.external) count_hop(work.request, request.headers);
   request.timeout = timeout_of(*work.route);
   return request;
 }
@@ -242,7 +306,7 @@ Task<void> Forwarder::send_request(RequestState* work, EndpointPtr endpoint) {
   const TimePoint limit = env_.clock->now() + request.timeout;
   if (safe) request.timeout = {};
   Task<Result<std::unique_ptr<http::ResponseStream>>> pending_call =
-      client_.stream(std::move(request));
+      work->transport->http1.stream(std::move(request));
   Result<std::unique_ptr<http::ResponseStream>> response =
       Error{Code::unavailable, "the backend is unavailable"};
   if (safe) {
@@ -278,7 +342,7 @@ Task<void> Forwarder::watch(EndpointPtr endpoint, TimePoint limit) const {
     co_await env_.clock->sleep_until(std::min(limit, env_.clock->now() + kEndpointCheckPeriod));
     if (env_.clock->now() >= limit) co_return;
     const auto there =
-        co_await race_for(accepts_connections(env_.executor, to), env_.clock->sleep_for(kConnect));
+        co_await race_for(accepts_connections(env_.executor, to), env_.clock->sleep_for(kConnectTimeout));
     if (!there || !*there) co_return;
   }
 }
@@ -299,8 +363,8 @@ Task<void> Forwarder::pass_through(RequestState* work, EndpointPtr endpoint) {
   http::ClientRequest request = request_for(*work, *endpoint);
   request.sent = &sent;
   const auto length = work->body ? length_of(work->request.headers) : work->request.body.size();
-  auto beginning = work->h2c ? h2c_.begin(std::move(request), length)
-                             : http::begin_request(&client_, std::move(request), length);
+  auto beginning = work->h2c ? work->transport->http2.begin(std::move(request), length)
+                             : http::begin_request(&work->transport->http1, std::move(request), length);
   auto stream = co_await std::move(beginning);
   if (!stream && !sent) {
     backends_.eject(*endpoint);
@@ -321,16 +385,25 @@ Task<void> Forwarder::pass_through(RequestState* work, EndpointPtr endpoint) {
 // Returns only if the client aborts or no response arrives. Otherwise, the end of the response ends
 // the exchange.
 Task<void> Forwarder::upload(RequestState* work, http::RequestStream* to) {
-  for (;;) {
+  for (std::uint64_t bytes = 0;;) {
     Result<std::string> part = std::exchange(work->request.body, std::string());
     if (part->empty() && work->body != nullptr) part = co_await work->body->read_body();
     if (!part) {
       if (!work->responded) reject(work, 400, "The request body is incomplete.");
       co_return;
     }
+    bytes += part->size();
+    if (Verdict too_large = check_body_size(work->policy(), bytes)) {
+      if (work->responded) co_return work->exchange->abort();
+      co_return respond(work, std::move(*too_large));
+    }
     const bool last = part->empty();
     Task<Result<void>> sending = last ? to->finish() : to->write(std::move(*part));
-    const Result<void> taken = co_await std::move(sending);
+    auto limited = within_seconds(*env_.clock, work->backend().send_timeout, std::move(sending));
+    const Result<void> taken = co_await std::move(limited);
+    if (!taken && taken.error().code == Code::timeout && !work->responded) {
+      co_return give_up(work, taken.error());
+    }
     if (last || !taken) break;  // a backend may respond before reading everything
   }
   co_await enforce_timeout(work);
@@ -370,7 +443,7 @@ Task<void> Forwarder::relay(RequestState* work, http::ResponseStream* reply) {
   }
   http::Response response;
   response.status = reply->status();
-  response.headers = response_headers(reply->headers(), *work->route, *work->share);
+  response.headers = work->headers_for_client(*reply);
   response.compressible = false;
   work->visit.status = response.status;
   response.length = length_of(reply->headers());
@@ -379,8 +452,10 @@ Task<void> Forwarder::relay(RequestState* work, http::ResponseStream* reply) {
   // gRPC reports its status in trailers, or in a header that ends the stream.
   const bool whole =
       work->h2c ? !work->allows_trailers : response.length && *response.length <= kWhole;
+  const std::uint32_t read_timeout = work->backend().read_timeout;
   if (bodiless || whole) {
-    auto body = co_await reply->read_all(kWhole);
+    auto reading = within_seconds(*env_.clock, read_timeout, reply->read_all(kWhole));
+    auto body = co_await std::move(reading);
     if (!body) {
       reject(work, 502, "The service sent an incomplete response.");
       co_return;
@@ -393,7 +468,8 @@ Task<void> Forwarder::relay(RequestState* work, http::ResponseStream* reply) {
   if (work->h2c) work->exchange->set_read_ahead(http::kH2cWindowBytes);
   Result<void> taken = co_await work->exchange->start(std::move(response));
   while (taken) {
-    auto part = co_await reply->read();
+    auto reading = within_seconds(*env_.clock, read_timeout, reply->read());
+    auto part = co_await std::move(reading);
     if (!part) work->exchange->abort();
     if (!part || part->empty()) co_return;
     work->visit.bytes += part->size();
@@ -405,7 +481,7 @@ Task<void> Forwarder::relay(RequestState* work, http::ResponseStream* reply) {
 
 // Relays an upgraded connection, such as a WebSocket, in both directions.
 Task<void> Forwarder::proxy_upgrade(RequestState* work, http::ResponseStream* response) {
-  http::Headers headers = response_headers(response->headers(), *work->route, *work->share);
+  http::Headers headers = work->headers_for_client(*response);
   headers.add("Upgrade", std::string(response->headers().get("Upgrade")));
   work->visit.status = 101;
   auto client = co_await work->exchange->upgrade(std::move(headers));

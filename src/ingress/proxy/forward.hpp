@@ -4,24 +4,25 @@
 
 #include <memory>
 
+#include "policy/access_control.hpp"
 #include "proxy/access_log.hpp"
 #include "proxy/backends.hpp"
 #include "router.hpp"
-#include "skiff/http/h2c_client.hpp"
 
 namespace skiff::ingress {
 
 class Forwarder final : public http::BodyHandler {
  public:
   // `group` runs work that continues after a response. *this must outlive it. Up to `tunnels`
-  // upgraded connections are exempted from the server's memory budget.
-  Forwarder(Env env, TaskGroup& group, std::size_t tunnels);
+  // upgraded connections are exempted from the server's memory budget. Password hashes run on `hashing`.
+  Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, std::size_t tunnels);
 
   // For requests that come from now on.
   void set_routes(std::vector<Route> routes) {
     router_ = std::make_shared<const Router>(std::move(routes));
   }
   Backends& backends() noexcept { return backends_; }
+  Policies& policies() noexcept { return policies_; }
   AccessLog& log() noexcept { return log_; }
 
   // Short bodies are buffered to allow retries; longer ones are streamed.
@@ -31,8 +32,10 @@ class Forwarder final : public http::BodyHandler {
  private:
   struct RequestState;
   Task<void> forward(RequestState* work);
+  Verdict choose_destination(RequestState& work);
+  Task<void> try_endpoints(RequestState* work);
   void mirror(const RequestState& work);
-  Task<void> send_mirror(http::ClientRequest request);
+  Task<void> send_mirror(TransportPtr transport, http::ClientRequest request);
   http::ClientRequest request_for(const RequestState& work, const Endpoint& endpoint) const;
   Task<void> send_request(RequestState* work, EndpointPtr endpoint);
   Task<void> watch(EndpointPtr endpoint, TimePoint limit) const;
@@ -43,15 +46,17 @@ class Forwarder final : public http::BodyHandler {
   void give_up(RequestState* work, const Error& error);
   Task<void> relay(RequestState* work, http::ResponseStream* response);
   Task<void> proxy_upgrade(RequestState* work, http::ResponseStream* response);
-  void reject(RequestState* work, int status, std::string_view reason);
+  void reject(RequestState* work, int status, std::string reason);
+  void respond(RequestState* work, DirectResponse direct);
 
   Env env_;
   TaskGroup& group_;
   std::size_t free_tunnel_slots_;
   std::size_t copies_ = 0;  // mirrored requests in flight
-  http::Client client_;
-  http::H2cClient h2c_;
+  Transports transports_;
   Backends backends_;
+  Policies policies_;
+  AccessControl access_;
   AccessLog log_;
   std::shared_ptr<const Router> router_;
 };

@@ -16,13 +16,15 @@ constexpr std::array<std::string_view, 7> kUntrustedHeaders = {
     "x-forwarded-for",    "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto",
     "x-forwarded-scheme", "x-real-ip",        "forwarded"};
 
-void apply(const HeaderChanges& changes, http::Headers& headers) {
-  for (const std::string& name : changes.remove) headers.erase(name);
-  for (const auto& [name, value] : changes.set) headers.set(name, value);
-  for (const auto& [name, value] : changes.add) headers.add(name, value);
-}
+constexpr std::string_view kLoopHeader = "CDN-Loop", kLoopName = "skiff";
 
-bool over_tls(const http::Request& request) { return !request.connection->tls_version.empty(); }
+std::size_t hops_of(const http::Request& request) {
+  std::size_t hops = 0;
+  for (const std::string_view list : request.headers.all(kLoopHeader)) {
+    hops += static_cast<std::size_t>(std::ranges::count(split_nonempty(list, ", "), kLoopName));
+  }
+  return hops;
+}
 
 // The rest of `path` behind a matched prefix, put behind another one.
 std::string changed(std::string_view path, const Route& route, const PathChange& change) {
@@ -41,8 +43,6 @@ std::string_view query_of(std::string_view target) {
   const std::size_t request = target.find('?');
   return request == std::string_view::npos ? std::string_view{} : target.substr(request);
 }
-
-constexpr std::string_view kKeptInPaths = "/:@!$&'()*+,;=";
 
 // The path that was matched. The client's percent-encoding is kept where that cannot change which
 // route the path belongs to, because backends distinguish "a%2Fb" from "a/b" and verify signatures.
@@ -64,6 +64,40 @@ std::string matched_path(const http::Request& request, const Route& route) {
 
 }  // namespace
 
+bool over_tls(const http::Request& request) { return !request.connection->tls_version.empty(); }
+
+std::optional<std::size_t> length_of(const http::Headers& headers) {
+  return parse_integer<std::size_t>(headers.get("Content-Length"));
+}
+
+void apply_changes(const HeaderChanges& changes, http::Headers& headers) {
+  for (const std::string& name : changes.remove) headers.erase(name);
+  for (const auto& [name, value] : changes.set) headers.set(name, value);
+  for (const auto& [name, value] : changes.add) headers.add(name, value);
+}
+
+void remove_client_header(const http::Request& request, std::string_view name,
+                          HeaderChanges& changes) {
+  const auto fold = [](unsigned char c) { return c == '_' ? '-' : std::tolower(c); };
+  for (const http::Headers::Field& field : request.headers) {
+    if (std::ranges::equal(field.name, name, {}, fold, fold)) changes.remove.push_back(field.name);
+  }
+}
+
+// The count is taken from the request as it arrived, whatever the route has removed since.
+void count_hop(const http::Request& request, http::Headers& outgoing) {
+  outgoing.erase(kLoopHeader);
+  for (const std::string_view list : request.headers.all(kLoopHeader)) {
+    outgoing.add(std::string(kLoopHeader), std::string(list));
+  }
+  outgoing.add(std::string(kLoopHeader), std::string(kLoopName));
+}
+
+bool is_looping(const http::Request& request) {
+  constexpr std::size_t kMaxHops = 3;
+  return hops_of(request) > kMaxHops;
+}
+
 http::Headers request_headers(const http::Request& request, const Route& route,
                               const WeightedBackend& share) {
   http::Headers out = http::end_to_end_headers(request.headers);
@@ -79,8 +113,8 @@ http::Headers request_headers(const http::Request& request, const Route& route,
   if (http::is_upgrade_request(request)) {
     out.add("Upgrade", std::string(request.headers.get("Upgrade")));
   }
-  apply(route.request, out);
-  apply(share.request, out);
+  apply_changes(route.request, out);
+  apply_changes(share.request, out);
   return out;
 }
 
@@ -88,9 +122,13 @@ http::Headers response_headers(const http::Headers& response, const Route& route
                                const WeightedBackend& share) {
   http::Headers out = http::end_to_end_headers(response);
   out.erase("Date");  // the server writes its own
-  apply(route.response, out);
-  apply(share.response, out);
+  apply_changes(route.response, out);
+  apply_changes(share.response, out);
   return out;
+}
+
+std::string matched_target(const http::Request& request, const Route& route) {
+  return matched_path(request, route) + std::string(query_of(request.target));
 }
 
 std::string target_for(const http::Request& request, const Route& route) {
@@ -99,7 +137,7 @@ std::string target_for(const http::Request& request, const Route& route) {
     const std::string path = changed(plain_path(request.path), route, *route.rewrite);
     return http::percent_encode(path, kKeptInPaths) + std::string(query_of(target));
   }
-  return matched_path(request, route) + std::string(query_of(target));
+  return matched_target(request, route);
 }
 
 std::string redirect_url(const http::Request& request, const Route& route) {

@@ -6,6 +6,24 @@
 
 namespace skiff::ingress {
 
+// Besides unreserved characters, those that need no percent-encoding in a path.
+inline constexpr std::string_view kKeptInPaths = "/:@!$&'()*+,;=";
+
+bool over_tls(const http::Request& request);
+std::optional<std::size_t> length_of(const http::Headers& headers);  // Content-Length
+
+// Removes, then sets, then adds.
+void apply_changes(const HeaderChanges& changes, http::Headers& headers);
+// Makes `changes` remove the client's header `name`, and those that differ from it in "_" for "-":
+// CGI and WSGI backends cannot tell them apart.
+void remove_client_header(const http::Request& request, std::string_view name,
+                          HeaderChanges& changes);
+
+// An external backend or authentication service may be this proxy again. count_hop() records in
+// CDN-Loop (RFC 8586) that `request` has passed it once more.
+void count_hop(const http::Request& request, http::Headers& outgoing);
+bool is_looping(const http::Request& request);
+
 // Returns the headers for the backend: removes hop-by-hop and spoofable ones, and adds
 // X-Forwarded-For, -Host, -Port, -Proto and X-Real-IP.
 http::Headers request_headers(const http::Request& request, const Route& route,
@@ -15,7 +33,9 @@ http::Headers request_headers(const http::Request& request, const Route& route,
 http::Headers response_headers(const http::Headers& response, const Route& route,
                                const WeightedBackend& share);
 
-// Path and query for the backend.
+// The path as it was matched, and the query.
+std::string matched_target(const http::Request& request, const Route& route);
+// The same after the route's PathChange, for the backend.
 std::string target_for(const http::Request& request, const Route& route);
 
 // Where the client is sent instead.

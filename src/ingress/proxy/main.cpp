@@ -25,13 +25,13 @@ constexpr std::size_t kMemoryBudgetBytes = 64 * 1024 * 1024;
 
 class Proxy {
  public:
-  Proxy(asio::io_context& io, std::size_t tunnels)
-      // No threads: nothing here has to wait for a disk, and the jail allows none.
+  Proxy(asio::io_context& io, BlockingPool& hashing, std::size_t tunnels)
+      // No threads: nothing here has to wait for a disk.
       : blocking_(0),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         node_(env_.executor, STDIN_FILENO),
         tasks_(env_.executor),
-        forwarder_(env_, tasks_, tunnels) {}
+        forwarder_(env_, tasks_, hashing, tunnels) {}
 
   Task<void> run() {
     tasks_.spawn("access log", forwarder_.log().run());
@@ -57,11 +57,17 @@ class Proxy {
     if (v.has("identities")) {
       identities_.clear();
       for (const api::Value& i : v["identities"].items()) identities_.push_back(identity_from(i));
+      certificate_requests_.clear();
+      for (const api::Member& host : v["certificateRequests"].members()) {
+        certificate_requests_.emplace(host.name, host.value.as_string());
+      }
       for (auto& [port, listener] : listeners_) {
         if (listener.tls) log_listen_result(port, listener.server->set_tls(tls_for(port)));
       }
     } else if (v.has("pools")) {
       forwarder_.backends().update(v["pools"]);
+    } else if (v.has("policies")) {
+      forwarder_.policies().update(v["policies"]);
     } else if (v.has("routes")) {
       std::vector<Route> routes;
       for (const api::Value& r : v["routes"].items()) routes.push_back(route_from(r));
@@ -81,6 +87,7 @@ class Proxy {
 
   http::TlsServerOptions tls_for(std::uint16_t port) const {
     http::TlsServerOptions tls;
+    tls.request_certificate_for = certificate_requests_;
     for (const Identity& i : identities_) {
       if (std::find(i.ports.begin(), i.ports.end(), port) == i.ports.end()) continue;
       const http::TlsIdentity identity{i.certificate_pem, i.key_pem};
@@ -120,6 +127,7 @@ class Proxy {
   Forwarder forwarder_;
   std::shared_ptr<http::MemoryBudget> budget_ = http::make_memory_budget(kMemoryBudgetBytes);
   std::vector<Identity> identities_;
+  CertificateRequests certificate_requests_;
   std::map<std::uint16_t, Listener> listeners_;
 };
 
@@ -129,13 +137,14 @@ int proxy_main() {
   // The sandbox allows no files to be opened, so the limit is read once.
   MemoryMonitor memory([limit = sys::MemoryLimitReader()()] { return limit; });
   const std::size_t tunnels = tunnel_slots();
-  if (const auto jailed = enter_sandbox(); !jailed) {
+  std::optional<BlockingPool> hashing;  // for passwords
+  if (const auto jailed = enter_sandbox([&] { hashing.emplace(1); }); !jailed) {
     log::error("ingress", "failed to sandbox the ingress proxy; exiting",
                {{"error", jailed.error()}});
     return 1;
   }
   asio::io_context io(1);
-  Proxy proxy(io, tunnels);
+  Proxy proxy(io, *hashing, tunnels);
   run_to_completion(io, proxy.run());
   return 0;
 }

@@ -70,7 +70,7 @@ Result<void> done(int result, const char* what) {
 
 }  // namespace
 
-Result<void> enter_sandbox() {
+Result<void> enter_sandbox(const std::function<void()>& start_threads) {
   sys::System& system = sys::real_system();
   // Compiling the filter takes files; being ruled by it needs none.
   SKIFF_TRY(const sys::SeccompProgram program, sys::compile_seccomp(profile()));
@@ -82,10 +82,11 @@ Result<void> enter_sandbox() {
   SKIFF_CHECK(done(system.set_capabilities(0, 0, 0), "failed to drop capabilities"));
   SKIFF_CHECK(done(system.prctl(PR_SET_NO_NEW_PRIVS, 1, 0), "PR_SET_NO_NEW_PRIVS"));
   SKIFF_CHECK(done(system.prctl(PR_SET_DUMPABLE, 0, 0), "PR_SET_DUMPABLE"));
+  start_threads();
   sock_fprog filter{};
   filter.len = static_cast<unsigned short>(program->size());
   filter.filter = reinterpret_cast<sock_filter*>(const_cast<std::uint64_t*>(program->data()));
-  return done(system.load_seccomp(filter, 0), "failed to load the seccomp filter");
+  return done(system.load_seccomp(filter, SECCOMP_FILTER_FLAG_TSYNC), "failed to load the seccomp filter");
 }
 
 }  // namespace skiff::ingress

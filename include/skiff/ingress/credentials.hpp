@@ -1,0 +1,33 @@
+// Reads the Secrets that an Ingress's annotations refer to. The nodes pass the result to the proxy,
+// and the Ingress controller reports the problems. Pure.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+
+#include "skiff/api/nginx_annotations.hpp"
+#include "skiff/api/object.hpp"
+
+namespace skiff::ingress {
+
+// A field is empty if its Secret is missing or invalid. The proxy then refuses what needs it.
+struct Credentials {
+  std::string htpasswd;  // lines of "USER:HASH"
+  std::string client_ca_pem;
+  std::string backend_ca_pem, backend_certificate_pem, backend_key_pem;
+  bool operator==(const Credentials&) const = default;
+};
+
+// Returns the Secret of this name in the Ingress's namespace, or null.
+using SecretLookup = std::function<api::ObjectPtr(const std::string& name)>;
+
+// Adds a reason to `problems`, by annotation key, for each Secret that cannot be used. The reasons
+// contain nothing of a Secret's data.
+Credentials load_credentials(const api::nginx::Annotations& annotations, const SecretLookup& lookup,
+                             std::map<std::string, std::string>& problems);
+
+// The decoded value of `key`; "" if there is none.
+std::string secret_value(const api::Object& secret, std::string_view key);
+
+}  // namespace skiff::ingress

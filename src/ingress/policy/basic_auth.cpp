@@ -1,0 +1,71 @@
+#include "policy/basic_auth.hpp"
+
+#include "skiff/base/text.hpp"
+#include "skiff/pki/kdf.hpp"
+#include "skiff/pki/password.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+constexpr std::size_t kMaxWaitingForHash = 128;
+
+DirectResponse basic_challenge(std::string_view realm) {
+  std::string value = "Basic realm=\"";
+  for (const char c : realm) value.append(c == '"' || c == '\\' ? "\\" : "").push_back(c);
+  return {401, "A user name and password are required.", {{"WWW-Authenticate", value + "\""}}};
+}
+
+}  // namespace
+
+BasicAuthenticator::BasicAuthenticator(Env env, std::string_view htpasswd)
+    : mac_key_(env.random->uuid()), hashed_(env.executor) {
+  for (std::string_view line : split_nonempty(htpasswd, "\n")) {
+    const std::string_view name = next_token(line, ':');
+    users_.emplace(name, User{std::string(line), ""});
+  }
+}
+
+Task<Verdict> BasicAuthenticator::check(std::string authorization, std::string realm,
+                                        BlockingPool* hashing) {
+  if (users_.empty()) co_return DirectResponse::missing_secret();
+  std::string_view encoded = authorization;
+  if (!iequals(next_token(encoded, ' '), "Basic")) co_return basic_challenge(realm);
+  const auto decoded = base64_decode(trim(encoded));
+  if (!decoded) co_return basic_challenge(realm);
+  std::string_view password = *decoded;
+  const auto user = users_.find(next_token(password, ':'));
+  if (user == users_.end()) co_return basic_challenge(realm);
+  std::string mac = pki::hmac(mac_key_, password);
+  if (mac == user->second.verified) co_return std::nullopt;
+  if (waiting_ >= kMaxWaitingForHash) {
+    co_return DirectResponse{503, "Too many passwords are waiting to be verified."};
+  }
+  Task<bool> verifying = verify(&user->second, std::string(password), std::move(mac), hashing);
+  const bool matches = co_await std::move(verifying);
+  if (matches) co_return std::nullopt;
+  co_return basic_challenge(realm);
+}
+
+Task<bool> BasicAuthenticator::verify(User* user, std::string password, std::string mac,
+                                      BlockingPool* hashing) {
+  struct Turn {
+    BasicAuthenticator& owner;
+    bool taken = false;
+    ~Turn() {
+      --owner.waiting_;
+      if (!taken) return;
+      owner.hashing_ = false;
+      owner.hashed_.notify_all();
+    }
+  } turn{*this};
+  ++waiting_;
+  while (hashing_ && mac != user->verified) co_await hashed_.wait();
+  if (mac == user->verified) co_return true;  // by a concurrent request
+  hashing_ = turn.taken = true;
+  auto work = [password, hash = user->hash] { return pki::verify_password(password, hash); };
+  const bool matches = co_await hashing->run(std::move(work));
+  if (matches) user->verified = mac;
+  co_return matches;
+}
+
+}  // namespace skiff::ingress

@@ -1,0 +1,14 @@
+// Cross-origin resource sharing (the Fetch standard's CORS protocol), as ingress-nginx does it. Pure.
+#pragma once
+
+#include "policy/verdict.hpp"
+#include "skiff/http/message.hpp"
+
+namespace skiff::ingress {
+
+// Adds the headers for an allowed origin to `response`, and answers its OPTIONS requests. Requests
+// from other origins are forwarded as they are; the browser enforces the policy.
+Verdict apply_cors(const api::nginx::Cors& cors, const http::Request& request,
+                   HeaderChanges& response);
+
+}  // namespace skiff::ingress
