@@ -101,6 +101,21 @@ parentReference: &parentReference
     name: *name
     sectionName: *section
     port: *port
+routeStatus: &routeStatus
+  type: object
+  required: [parents]
+  properties:
+    parents:
+      type: array
+      maxItems: 32
+      x-kubernetes-list-type: atomic
+      items:
+        type: object
+        required: [controllerName, parentRef]
+        properties:
+          parentRef: *parentReference
+          controllerName: *controller
+          conditions: *conditions
 match: &match
   type: object
   properties:
@@ -114,7 +129,7 @@ match: &match
       - {rule: "self.type in ['Exact','PathPrefix'] ? self.value.startsWith('/') : true",
          message: "value must be an absolute path and start with '/' when type one of
            ['Exact', 'PathPrefix']"}
-    headers:
+    headers: &headerMatches
       type: array
       maxItems: 16
       x-kubernetes-list-type: map
@@ -151,7 +166,7 @@ filters: &filters
              RequestRedirect, URLRewrite, ExtensionRef]}
       requestHeaderModifier: *headerChanges
       responseHeaderModifier: *headerChanges
-      requestMirror:
+      requestMirror: &mirror
         type: object
         required: [backendRef]
         properties:
@@ -172,7 +187,7 @@ filters: &filters
           port: *port
           statusCode: {type: integer, default: 302, enum: [301, 302, 303, 307, 308]}
       urlRewrite: {type: object, properties: {hostname: *exactHost, path: *pathChange}}
-      extensionRef:
+      extensionRef: &extension
         type: object
         required: [group, kind, name]
         properties: {group: *group, kind: *kind, name: *name}
@@ -377,21 +392,72 @@ spec:
         - {rule: "!has(self.backendRefs) || size(self.backendRefs) == 0 || !has(self.filters) ||
              self.filters.all(f, !has(f.requestRedirect))",
            message: RequestRedirect filter must not be used together with backendRefs}
-status:
+status: *routeStatus
+)yaml";
+
+constexpr const char* kGrpcRoute = R"yaml(
+names: {kind: GRPCRoute, plural: grpcroutes, singular: grpcroute}
+scope: Namespaced
+versions: [v1]
+columns:
+- {name: Hostnames, type: string, jsonPath: .spec.hostnames}
+- {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+required: [spec]
+grpcFilters: &grpcFilters
+  <<: *filters
+  items:
+    type: object
+    required: [type]
+    properties:
+      type: {type: string,
+             enum: [RequestHeaderModifier, ResponseHeaderModifier, RequestMirror, ExtensionRef]}
+      requestHeaderModifier: *headerChanges
+      responseHeaderModifier: *headerChanges
+      requestMirror: *mirror
+      extensionRef: *extension
+spec:
   type: object
-  required: [parents]
   properties:
-    parents:
+    parentRefs: {type: array, maxItems: 32, x-kubernetes-list-type: atomic, items: *parentReference}
+    hostnames: {type: array, maxItems: 16, x-kubernetes-list-type: atomic, items: *host}
+    rules:
       type: array
-      maxItems: 32
+      maxItems: 16
       x-kubernetes-list-type: atomic
       items:
         type: object
-        required: [controllerName, parentRef]
         properties:
-          parentRef: *parentReference
-          controllerName: *controller
-          conditions: *conditions
+          name: *section
+          matches:
+            type: array
+            maxItems: 64
+            x-kubernetes-list-type: atomic
+            items:
+              type: object
+              properties:
+                headers: *headerMatches
+                method:
+                  type: object
+                  properties:
+                    type: {type: string, default: Exact, enum: [Exact, RegularExpression]}
+                    service: {type: string, maxLength: 1024}
+                    method: {type: string, maxLength: 1024}
+                  x-kubernetes-validations:
+                  - {rule: has(self.service) || has(self.method),
+                     message: service or method must be specified}
+          filters: *grpcFilters
+          backendRefs:
+            type: array
+            maxItems: 16
+            x-kubernetes-list-type: atomic
+            items:
+              type: object
+              required: [name]
+              properties:
+                <<: *backendReference
+                weight: {type: integer, format: int32, default: 1, minimum: 0, maximum: 1000000}
+                filters: *grpcFilters
+status: *routeStatus
 )yaml";
 
 constexpr const char* kGrant = R"yaml(
@@ -476,7 +542,7 @@ api::Value definition_of(const char* text) {
 
 std::vector<api::Value> gateway_definitions() {
   std::vector<api::Value> out;
-  for (const char* text : {kClassDefinition, kGateway, kRoute, kGrant})
+  for (const char* text : {kClassDefinition, kGateway, kRoute, kGrpcRoute, kGrant})
     out.push_back(definition_of(text));
   return out;
 }

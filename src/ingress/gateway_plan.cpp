@@ -135,12 +135,14 @@ class Planner {
   Condition evaluate_references(Listener& l) {
     const Value& kinds = (*l.spec)["allowedRoutes"]["kinds"];
     Condition out{"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
-    if (kinds.empty()) l.verdict.kinds = {"HTTPRoute"};
+    const std::vector<std::string> supported = {"HTTPRoute", "GRPCRoute"};
+    if (kinds.empty()) l.verdict.kinds = supported;
     for (const Value& kind : kinds.items()) {
-      if (is_kind(kind, kGatewayGroup, "HTTPRoute") && kind["kind"].is_string()) {
-        l.verdict.kinds = {"HTTPRoute"};
-      } else {
-        out = {"ResolvedRefs", false, "InvalidRouteKinds", "Only HTTPRoute is supported"};
+      const std::string& name = kind["kind"].as_string();
+      if (!is_kind(kind, kGatewayGroup, name) || std::ranges::count(supported, name) == 0) {
+        out = {"ResolvedRefs", false, "InvalidRouteKinds", "Only HTTPRoute and GRPCRoute are supported"};
+      } else if (std::ranges::count(l.verdict.kinds, name) == 0) {
+        l.verdict.kinds.push_back(name);
       }
     }
     if (!l.tls) return out;
@@ -173,7 +175,7 @@ class Planner {
   bool allows_route(const Listener& l, const api::Object& route) const {
     const Value& from = (*l.spec)["allowedRoutes"]["namespaces"];
     const std::string_view which = from["from"].as_string_or("Same");
-    if (l.verdict.kinds.empty()) return false;
+    if (std::ranges::count(l.verdict.kinds, route["kind"].as_string()) == 0) return false;
     if (which == "All") return true;
     if (which == "Same") return route.ns() == l.gateway->ns();
     const auto selector = api::LabelSelector::from(from["selector"]);
@@ -189,7 +191,7 @@ class Planner {
       const NamespacedName key{ns.empty() ? route.ns() : ns, parent["name"].as_string()};
       if (!plan_.verdicts.gateways.contains(key)) continue;
       const Condition accepted = attach(route, parent, key);
-      plan_.verdicts.routes[route.key()].push_back({parent, {accepted, refs}});
+      plan_.verdicts.routes[route_name(route)].push_back({parent, {accepted, refs}});
     }
   }
 
@@ -209,7 +211,7 @@ class Planner {
       const std::vector<std::string> hosts = hosts_of(l, route);
       if (hosts.empty()) continue;
       hosted = true;
-      l.routes.insert(route.key().to_string());
+      l.routes.insert(route_name(route));
       if (!l.serves && !l.refuses) continue;
       const auto usable = [&](const Value& b) { return backend_problem(route, b).good; };
       for (Route& created : ingress::routes_of(route, hosts, l.port, usable)) {
@@ -243,13 +245,13 @@ class Planner {
     if (!is_kind(backend, "", "Service")) {
       return {"ResolvedRefs", false, "InvalidKind", "A backendRef must refer to a Service"};
     }
-    if (!granted(kGatewayGroup, "HTTPRoute", route.ns(), "", "Service", service)) {
+    if (!granted(kGatewayGroup, route["kind"].as_string(), route.ns(), "", "Service", service)) {
       return {"ResolvedRefs", false, "RefNotPermitted",
               "No ReferenceGrant in " + service.ns + " allows the Service " + service.name};
     }
     if (!world_.has_service(service)) {
       return {"ResolvedRefs", false, "BackendNotFound",
-              "There is no Service " + service.to_string()};
+              "The Service " + service.to_string() + " does not exist or has the type ExternalName"};
     }
     return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
   }

@@ -1,8 +1,11 @@
-// One HTTPRoute's rules: matches, filters, backends.
+// The rules of one HTTPRoute or GRPCRoute: matches, filters, backends.
+#include <re2/re2.h>
+
 #include <algorithm>
 
 #include "gateway_plan.hpp"
 #include "skiff/api/schedule.hpp"
+#include "skiff/api/views/gateway.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
@@ -111,6 +114,30 @@ void apply_match(const Value& match, Route& route) {
   add_matches(match["queryParams"], false, route.query, route.query_patterns);
 }
 
+// A gRPC call is a request for "/SERVICE/METHOD". The longest service takes precedence, then the
+// longest method.
+void apply_grpc_match(api::gatewayv1::GRPCRouteMatch match, Route& route) {
+  constexpr std::size_t kMaxMethodLength = 1024;
+  add_matches(match.headers().json(), true, route.headers, route.header_patterns);
+  const std::string &service = match.method().service(), &method = match.method().method();
+  route.specificity = static_cast<std::uint32_t>(service.size() * (kMaxMethodLength + 1) + method.size());
+  const bool regex = match.method().type() == "RegularExpression";
+  if (!regex && (!service.empty() || method.empty())) {
+    route.exact = !method.empty();
+    route.path = "/" + service + (route.exact ? "/" + method : "");
+    return;
+  }
+  const auto segment = [regex](std::string_view text) {
+    if (text.empty()) return std::string("[^/]+");
+    if (!regex) return re2::RE2::QuoteMeta(std::string(text));
+    if (text.starts_with('^')) text.remove_prefix(1);
+    if (text.ends_with('$')) text.remove_suffix(1);
+    return "(?:" + std::string(text) + ")";
+  };
+  route.pattern = true;
+  route.path = "/" + segment(service) + "/" + segment(method);
+}
+
 std::uint32_t timeout_of(const Value& timeouts) {
   // That of one try is never the longer of the two.
   auto limit = api::parse_go_duration(timeouts["backendRequest"].as_string());
@@ -123,20 +150,24 @@ std::uint32_t timeout_of(const Value& timeouts) {
 
 }  // namespace
 
-std::vector<Route> routes_of(const api::Object& http_route, const std::vector<std::string>& hosts,
+std::string route_name(const api::Object& route) {
+  return lower(route["kind"].as_string()) + "/" + route.key().to_string();
+}
+
+std::vector<Route> routes_of(const api::Object& object, const std::vector<std::string>& hosts,
                              std::uint16_t port,
                              const std::function<bool(const Value& backend)>& usable) {
   std::vector<Route> out;
-  for (const Value& rule : http_route["spec"]["rules"].items()) {
+  for (const Value& rule : object["spec"]["rules"].items()) {
     Route base;
-    base.name = "httproute/" + http_route.key().to_string();
+    base.name = route_name(object);
     base.ports = {port};
     base.deep = true;
     base.refused = !api::unsupported_in_route_rule(rule).restricting.empty();
     base.timeout = timeout_of(rule["timeouts"]);
-    apply_filters(rule["filters"], http_route.ns(), base, usable);
+    apply_filters(rule["filters"], object.ns(), base, usable);
     for (const Value& backend : rule["backendRefs"].items()) {
-      WeightedBackend share = backend_of(backend, http_route.ns());
+      WeightedBackend share = backend_of(backend, object.ns());
       if (!usable(backend)) share.pool.clear();
       share.weight = static_cast<std::uint32_t>(backend["weight"].as_int(1));
       base.shares.push_back(std::move(share));
@@ -147,7 +178,11 @@ std::vector<Route> routes_of(const api::Object& http_route, const std::vector<st
       for (const Value& match : matches) {
         Route route = base;
         route.host = host;
-        apply_match(match, route);
+        if (object["kind"].as_string() == "GRPCRoute") {
+ apply_grpc_match(api::gatewayv1::GRPCRouteMatch(match), route);
+} else {
+apply_match(match, route);
+}
         out.push_back(std::move(route));
       }
     }

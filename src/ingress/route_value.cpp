@@ -112,6 +112,7 @@ Value to_value(const Route& route) {
                              {"exact", route.exact},
                              {"pattern", route.pattern},
                              {"path", route.path},
+{"specificity", route.specificity},
                              {"method", route.method},
                              {"headers", to_value(route.headers)},
                              {"query", to_value(route.query)},
@@ -147,6 +148,7 @@ Route route_from(const Value& value) {
   route.exact = value["exact"].as_bool();
   route.pattern = value["pattern"].as_bool();
   route.path = value["path"].as_string();
+  route.specificity = static_cast<std::uint32_t>(value["specificity"].as_int());
   route.method = value["method"].as_string();
   route.headers = fields_from(value["headers"]);
   route.query = fields_from(value["query"]);

@@ -23,6 +23,7 @@ bool is_ingress_pattern(const Route& route) {
 
 // Of the path as its author wrote it: otherwise the pattern for "/" would outrank "/admin".
 std::size_t path_length(const Route& route) {
+  if (route.specificity != 0) return route.specificity;
   const std::size_t added = kPatternStart.size() + kPatternEnd.size();
   return route.path.size() - (is_ingress_pattern(route) ? added : 0);
 }

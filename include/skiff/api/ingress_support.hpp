@@ -1,5 +1,5 @@
 // Which Ingresses the built-in proxy serves, and which settings of Ingresses, Gateways and
-// HTTPRoutes it does not implement. Shared by the proxy, API warnings and Events. Pure.
+// their routes it does not implement. Shared by the proxy, API warnings and Events. Pure.
 // Sources: the annotation references of ingress-nginx and Traefik; the Gateway API reference.
 #pragma once
 
@@ -47,6 +47,7 @@ struct UnsupportedSettings {
 // An unimplemented annotation of ingress-nginx or Traefik is restricting unless it is known not to
 // be. The implemented ones are in nginx_annotations.hpp.
 UnsupportedSettings unsupported_in_ingress(const Value& ingress);
+// These two also take a GRPCRoute, whose filters and backends have the same shape.
 UnsupportedSettings unsupported_in_route_rule(const Value& rule);
 UnsupportedSettings unsupported_in_http_route(const Value& route);  // all rules
 UnsupportedSettings unsupported_in_listener(const Value& gateway, const Value& listener);

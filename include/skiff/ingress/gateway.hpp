@@ -1,5 +1,4 @@
-// The Gateway API (gateway.networking.k8s.io/v1: GatewayClass, Gateway, HTTPRoute, and v1beta1
-// ReferenceGrant): attaches routes to listeners and computes their status conditions. Pure
+// The Gateway API (gateway.networking.k8s.io/v1: GatewayClass, Gateway, HTTPRoute, GRPCRoute, and v1beta1 ReferenceGrant): attaches routes to listeners and computes their status conditions. Pure
 // functions.
 #pragma once
 
@@ -21,8 +20,10 @@ inline constexpr const char* kGatewayClass = "skiff";
 
 // All inputs of the evaluation, with objects ordered oldest first.
 struct GatewayInputs {
-  std::vector<api::ObjectPtr> classes, gateways, routes, grants;
+  std::vector<api::ObjectPtr> classes, gateways, grants;
+  std::vector<api::ObjectPtr> routes;  // HTTPRoutes and GRPCRoutes
   std::function<const api::Value&(const std::string& ns)> namespace_labels;
+  // False for an ExternalName Service, which could bypass ReferenceGrants (CVE-2021-25740).
   std::function<bool(const api::NamespacedName& service)> has_service;
   // Returns the error in a Secret's certificate, or "" if it is valid.
   std::function<std::string(const api::NamespacedName& secret)> certificate_problem;
@@ -56,10 +57,13 @@ struct ParentResult {
 
 struct GatewayResults {
   std::map<api::NamespacedName, GatewayResult> gateways;
-  std::map<api::NamespacedName, std::vector<ParentResult>> routes;
+  std::map<std::string, std::vector<ParentResult>> routes;  // by route_name()
 };
 
-// Evaluates all Gateways of skiff's classes and the HTTPRoutes that refer to them.
+// "httproute/default/web" or "grpcroute/default/web".
+std::string route_name(const api::Object& route);
+
+// Evaluates all Gateways of skiff's classes and the routes that refer to them.
 GatewayResults evaluate_gateways(const GatewayInputs& world);
 
 // The CustomResourceDefinitions of the kinds above.

@@ -19,12 +19,14 @@ struct GatewayInformers {
   client::Informer& classes;
   client::Informer& gateways;
   client::Informer& routes;
+  client::Informer& grpc_routes;  // never syncs if older CRDs from another source are installed
   client::Informer& grants;
   client::Informer& namespaces;
   client::Informer& services;
 
-  // Gets the Gateway API informers from `own`, which may start later than the other informers.
-  static GatewayInformers get(client::InformerFactory& own, client::Informer& namespaces,
+  // Gets the Gateway API informers from `own`, which may start later than the other informers, and
+  // `grpc_routes` from `optional`, which nothing may wait for.
+  static GatewayInformers get(client::InformerFactory& own, client::InformerFactory& optional, client::Informer& namespaces,
                               client::Informer& services);
   // Returns the current cache contents, valid as long as the informers. Treats all certificates as
   // valid.

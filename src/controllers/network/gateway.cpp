@@ -19,8 +19,9 @@ class GatewayController final : public Controller, public client::Reconciler {
   explicit GatewayController(Context context)
       : context_(context),
         informers_(context.env, *context.client),
+        optional_informers_(context.env, *context.client),
         nodes_(context.informers->get(resources::kNodes)),
-        known_(GatewayInformers::get(informers_, context.informers->get(resources::kNamespaces),
+        known_(GatewayInformers::get(informers_, optional_informers_, context.informers->get(resources::kNamespaces),
                                      context.informers->get(resources::kServices))) {}
 
   std::string_view name() const override { return "gateway"; }
@@ -35,7 +36,7 @@ class GatewayController final : public Controller, public client::Reconciler {
                         before->labels() == now->labels() && before->deleting() == now->deleting();
       if (!same) queue.add({"", kGatewayClass});
     };
-    for (Informer* i : {&known_.classes, &known_.gateways, &known_.routes, &known_.grants})
+    for (Informer* i : {&known_.classes, &known_.gateways, &known_.routes, &known_.grpc_routes, &known_.grants})
       i->add_handler(enqueue);
     const auto beside = [this, enqueue](const ObjectPtr& before, const ObjectPtr& now) {
       if (!known_.gateways.all().empty()) enqueue(before, now);
@@ -66,6 +67,7 @@ class GatewayController final : public Controller, public client::Reconciler {
 
   Context context_;
   client::InformerFactory informers_;  // separate: the CRDs may be installed later
+  client::InformerFactory optional_informers_;
   Informer& nodes_;
   GatewayInformers known_;
   UnsupportedReporter unsupported_{context_.events};
@@ -133,6 +135,7 @@ Task<void> GatewayController::begin(TaskGroup* group) {
   options.workers = 1;
   client::run_reconciler(context_.env, *group, *this, informers_, options);
   informers_.start(*group);
+  optional_informers_.start(*group);
 }
 
 GatewayInputs GatewayController::world() const {
@@ -277,7 +280,8 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
     SKIFF_CO_CHECK(co_await store(&known_.classes, gateway_kind("gatewayclasses"), one,
                                   std::move(status), &outcome));
   }
-  const GatewayResults verdicts = evaluate_gateways(world());
+  const GatewayInputs inputs = world();
+  const GatewayResults verdicts = evaluate_gateways(inputs);
   for (const auto& [key, verdict] : verdicts.gateways) {
     const ObjectPtr gateway = known_.gateways.get(key);
     if (!gateway) continue;  // deleted while an earlier status was being written
@@ -286,8 +290,8 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
     SKIFF_CO_CHECK(co_await store(&known_.gateways, gateway_kind("gateways"), gateway,
                                   std::move(status), &outcome));
   }
-  for (const ObjectPtr& route : oldest_first(known_.routes)) {
-    const auto found = verdicts.routes.find(route->key());
+  for (const ObjectPtr& route : inputs.routes) {
+    const auto found = verdicts.routes.find(route_name(*route));
     const bool ever = !(*route)["status"]["parents"].empty();
     if (found == verdicts.routes.end() && !ever) continue;
     if (found != verdicts.routes.end()) {
@@ -295,7 +299,10 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
     }
     static const std::vector<ParentResult> none;
     Value status = status_of(*route, found == verdicts.routes.end() ? none : found->second);
-    SKIFF_CO_CHECK(co_await store(&known_.routes, gateway_kind("httproutes"), route,
+    const bool grpc = (*route)["kind"].as_string() == "GRPCRoute";
+    Informer* cache = grpc ? &known_.grpc_routes : &known_.routes;
+    const Ref ref = gateway_kind(grpc ? "grpcroutes" : "httproutes");
+    SKIFF_CO_CHECK(co_await store(cache, ref, route,
                                   std::move(status), &outcome));
   }
   // Secrets are read, not watched: there may be many, and few are certificates.

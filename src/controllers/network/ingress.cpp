@@ -82,7 +82,7 @@ class IngressController final : public LoopController {
     std::map<std::string, ObjectPtr> secrets;
     for (const std::string& name : annotations.secrets()) {
       const NamespacedName key{ingress->ns(), name};
-      const auto secret = co_await client().get(resources::kSecrets.at(key));
+      const auto secret = co_await context_.client->get(resources::kSecrets.at(key));
       if (!secret && secret.error().code != Code::not_found) co_return secret.error();
       if (secret) secrets[name] = *secret;
       outcome->requeue_after = kSecretCheckPeriod;

@@ -335,6 +335,8 @@ OutgoingFields request_fields(const Url& url, const ClientRequest& request,
 }  // namespace
 
 struct H2cClient::State : std::enable_shared_from_this<State> {
+  State(Env e, TaskGroup& g, ClientOptions o) : env(std::move(e)), group(g), options(std::move(o)) {}
+
   using Links = std::multimap<std::string, std::shared_ptr<Link>>;  // by origin
 
   Result<std::shared_ptr<Link>> link_to(const Url& url) {
@@ -385,7 +387,7 @@ struct H2cClient::State : std::enable_shared_from_this<State> {
 };
 
 H2cClient::H2cClient(Env env, TaskGroup& group, ClientOptions options)
-    : state_(std::make_shared<State>(State{{}, std::move(env), group, std::move(options)})) {}
+    : state_(std::make_shared<State>(std::move(env), group, std::move(options))) {}
 
 H2cClient::~H2cClient() = default;
 

@@ -197,9 +197,10 @@ Verdict Forwarder::choose_destination(RequestState& work) {
     work.target = *target;
   }
   work.share = draw_share(route, *env_.random);
-  if (work.share == nullptr) return DirectResponse{500, "The route has no backend."};
+  const int status = is_grpc(work.request) ? 503 : 500;  // gRPC clients read 503 as UNAVAILABLE
+  if (work.share == nullptr) return DirectResponse{status, "The route has no backend."};
   if (work.share->pool.empty()) {
-    return DirectResponse{500, "The route's backend is invalid; see the route's status."};
+    return DirectResponse{status, "The route's backend is invalid; see the route's status."};
   }
   const PolicyPtr canary = policies_.find(route.canary_policy);
   const bool to_canary = canary && goes_to_canary(work.admission, *canary, backends_, *env_.random);

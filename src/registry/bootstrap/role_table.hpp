@@ -392,7 +392,8 @@ system:node
   get,list,watch discovery.k8s.io endpointslices
   get,list,watch core namespaces
   get,list,watch networking.k8s.io networkpolicies,ingresses,ingressclasses
-  get,list,watch gateway.networking.k8s.io gatewayclasses,gateways,httproutes,referencegrants
+  get,list,watch gateway.networking.k8s.io gatewayclasses,gateways,grpcroutes,httproutes,
+      referencegrants
   list,watch storage.k8s.io volumeattachments
   delete,list resource.k8s.io resourceslices
 system:controller:apiservice-controller
@@ -434,10 +435,11 @@ system:controller:ingress-controller
   create apiextensions.k8s.io customresourcedefinitions
   get,update apiextensions.k8s.io customresourcedefinitions gateways.gateway.networking.k8s.io,
       gatewayclasses.gateway.networking.k8s.io,httproutes.gateway.networking.k8s.io,
-      referencegrants.gateway.networking.k8s.io
+      grpcroutes.gateway.networking.k8s.io,referencegrants.gateway.networking.k8s.io
   create,get,list,watch gateway.networking.k8s.io gatewayclasses
-  get,list,watch gateway.networking.k8s.io gateways,httproutes,referencegrants
-  update gateway.networking.k8s.io gatewayclasses/status,gateways/status,httproutes/status
+  get,list,watch gateway.networking.k8s.io gateways,grpcroutes,httproutes,referencegrants
+  update gateway.networking.k8s.io gatewayclasses/status,gateways/status,grpcroutes/status,
+      httproutes/status
   get core secrets
 system:controller:job-controller
   delete batch jobs

@@ -54,6 +54,7 @@ SEEDS = {
     "horizontalpodautoscalers": "spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}, maxReplicas: 2}",
     "gatewayclasses": "spec: {controllerName: example.com/a}",
     "gateways": "spec: {gatewayClassName: skiff, listeners: [{name: a, port: 8080, protocol: HTTP}]}",
+    "grpcroutes": "spec: {parentRefs: [{name: resident}]}",
     "httproutes": "spec: {parentRefs: [{name: resident}]}",
     "referencegrants": "spec: {from: [{group: '', kind: A, namespace: a}], to: [{group: '', kind: Secret}]}",
 }

@@ -31,7 +31,7 @@ spec:
       - {path: /cart, pathType: Exact, backend: {service: {name: cart, port: {number: 8080}}}}
       - {path: /, pathType: Prefix, backend: {service: {name: shop, port: {name: web}}}}
 )");
-  const auto routes = routes_of(*ingress, {8080, 8443});
+  const auto routes = plan_ingresses({ingress}, {8080, 8443}).routes;
   REQUIRE(routes.size() == 4);
   CHECK(routes[0].exact);
   CHECK(routes[0].host == "shop.example");
@@ -60,10 +60,10 @@ spec:
         pathType: ImplementationSpecific
         backend: {service: {name: api, port: {number: 80}}}
 )");
-  const auto routes = routes_of(*ingress, {});
+  const auto routes = plan_ingresses({ingress}, {}).routes;
   REQUIRE(routes.size() == 1);
-  CHECK(routes[0].path == "/api");
-  CHECK(routes[0].rewrite == PathChange{true, "/"});
+  CHECK(routes[0].pattern);
+  CHECK(routes[0].rewrite_template == "/$2");
 }
 
 TEST_CASE("a backend pool contains the usable endpoints") {
