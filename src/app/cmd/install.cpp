@@ -18,6 +18,7 @@
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/kubectl/flags.hpp"
+#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::app {
 namespace {
@@ -249,8 +250,7 @@ Task<Result<void>> install(Env env, Installation requested) {
 Result<void> remove_data(const fs::path& data_dir) {
   std::error_code ec;
   for (fs::directory_iterator it(data_dir, ec), end; !ec && it != end; it.increment(ec)) {
-    fs::remove_all(it->path(), ec);
-    if (ec) return failed("remove " + it->path().string(), ec);
+    SKIFF_CHECK(sys::remove_tree(it->path()));
   }
   fs::remove(data_dir, ec);
   return {};

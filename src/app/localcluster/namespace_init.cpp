@@ -25,6 +25,7 @@
 #include "skiff/linux/nftables.hpp"
 #include "skiff/linux/program.hpp"
 #include "skiff/linux/system.hpp"
+#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::app {
 namespace {
@@ -455,16 +456,12 @@ Result<int> run_as_namespace_root(const IdMappings& users, std::uint64_t namespa
 }
 
 Result<void> remove_cluster_files(const std::string& directory) {
-  std::error_code ec;
-  const auto remove = [&] {
-    std::filesystem::remove_all(directory, ec);
-    return 0;
+  const auto remove = [&] { return sys::remove_tree(directory) ? 0 : 1;
   };
   if (const IdMappings users = find_id_mappings(); users.own) {
     (void)run_as_namespace_root(users, 0, remove);
   }
-  remove();  // reports what is left
-  return ec ? errno_error(ec.value(), "failed to remove " + directory) : Result<void>();
+  return sys::remove_tree(directory);  // reports what is left
 }
 
 }  // namespace skiff::app

@@ -133,11 +133,11 @@ Task<void> EvictionManager::check_storage() {
       DiskUse use;
       for (const Value& v : (*pod)["spec"]["volumes"].items()) {
         const std::string& name = v["name"].as_string();
-        if (v["emptyDir"].is_object()) use.volumes[name] = dir_usage(volumes + name).bytes;
+        if (v["emptyDir"].is_object()) use.volumes[name] = sys::tree_usage(volumes + name).bytes;
       }
       for (const Value& c : (*pod)["spec"]["containers"].items()) {
         const std::string& name = c["name"].as_string();
-        use.containers[name] = dir_usage(logs + name).bytes;
+        use.containers[name] = sys::tree_usage(logs + name).bytes;
       }
       return use;
     };
@@ -163,11 +163,11 @@ Task<void> EvictionManager::record_conditions(const std::vector<ThresholdBreach>
 }
 
 // Measures a pod's disk usage outside its containers' writable layers.
-Task<DirUsage> EvictionManager::dir_usage_of(ObjectPtr pod) {
+Task<sys::TreeUsage> EvictionManager::dir_usage_of(ObjectPtr pod) {
   auto measure = [volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod)] {
-    const DirUsage a = dir_usage(volumes);
-    const DirUsage b = dir_usage(logs);
-    return DirUsage{a.bytes + b.bytes, a.files + b.files};
+    const sys::TreeUsage a = sys::tree_usage(volumes);
+    const sys::TreeUsage b = sys::tree_usage(logs);
+    return sys::TreeUsage{a.bytes + b.bytes, a.files + b.files};
   };
   co_return co_await env_.blocking->run(std::move(measure));
 }
@@ -195,7 +195,7 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) 
                                                  : u.writable_layer_bytes;
     }
     if (shortage.condition == "DiskPressure") {
-      const DirUsage fill = co_await dir_usage_of(worker->pod());
+      const sys::TreeUsage fill = co_await dir_usage_of(worker->pod());
       c.usage += shortage.resource == "inodes" ? fill.files : fill.bytes;
     }
     candidates.push_back(std::move(c));

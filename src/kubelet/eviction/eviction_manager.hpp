@@ -11,6 +11,7 @@
 #include "eviction/storage_limits.hpp"
 #include "node.hpp"
 #include "pod/worker.hpp"
+#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::kubelet {
 
@@ -32,7 +33,7 @@ class EvictionManager {
   Task<void> synchronize();
   Task<void> record_conditions(const std::vector<ThresholdBreach>& found);
   Task<bool> evict_one(ThresholdBreach shortage, Duration grace);
-  Task<DirUsage> dir_usage_of(ObjectPtr pod);
+  Task<sys::TreeUsage> dir_usage_of(ObjectPtr pod);
   // Returns the soft thresholds whose grace period has expired. All crossed thresholds set
   // conditions.
   std::vector<ThresholdBreach> overdue(const std::vector<ThresholdBreach>& soft);

@@ -1,15 +1,9 @@
 #include "eviction/storage_limits.hpp"
 
-#include <sys/stat.h>
-
-#include <filesystem>
-
 #include "skiff/api/quantity.hpp"
 
 namespace skiff::kubelet {
 namespace {
-
-namespace fs = std::filesystem;
 
 std::uint64_t amount(const Value& quantity) {
   const auto parsed = api::Quantity::parse(quantity.as_string());
@@ -69,25 +63,6 @@ std::string over_storage_limit(const Value& pod, const DiskUse& use) {
   if (!all_limited || total <= limits) return "";
   return "Pod ephemeral local storage usage exceeds the total limit of containers " +
          api::Quantity::of(static_cast<std::int64_t>(limits)).to_string() + ". ";
-}
-
-DirUsage dir_usage(const std::string& path) {
-  struct stat top {};
-  if (::lstat(path.c_str(), &top) != 0) return {};
-  DirUsage fill;
-  std::error_code ec;
-  for (auto it = fs::recursive_directory_iterator(path, ec); it != fs::end(it); it.increment(ec)) {
-    if (ec) break;
-    struct stat now {};
-    if (::lstat(it->path().c_str(), &now) != 0) continue;
-    if (now.st_dev == top.st_dev) {
-      fill.bytes += static_cast<std::uint64_t>(now.st_blocks) * 512;
-      ++fill.files;
-    } else if (it->is_directory(ec)) {
-      it.disable_recursion_pending();
-    }
-  }
-  return fill;
 }
 
 }  // namespace skiff::kubelet

@@ -19,11 +19,4 @@ bool has_storage_limits(const Value& pod);
 // Returns the reason to evict the pod, or "". Pure.
 std::string over_storage_limit(const Value& pod, const DiskUse& use);
 
-// Blocks below `path`, in bytes, and files; what is mounted there does not count. Blocking.
-struct DirUsage {
-  std::uint64_t bytes = 0;
-  std::uint64_t files = 0;
-};
-DirUsage dir_usage(const std::string& path);
-
 }  // namespace skiff::kubelet

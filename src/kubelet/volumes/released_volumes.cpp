@@ -8,6 +8,7 @@
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/log.hpp"
 #include "volumes/layout.hpp"
+#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -22,20 +23,13 @@ std::string released_name(const api::Object& volume, const std::string& name) {
   return api::corev1::PersistentVolume(volume.root()).spec().claim_ref().namespace_() + "_" + name;
 }
 
-Result<void> remove_volume_data(const std::string& path) {
-  std::error_code ec;
-  fs::remove_all(path, ec);
-  if (ec) return errno_error(ec.value(), "failed to remove " + path);
-  return {};
-}
-
 bool purge(const std::string& storage, const std::string& name) {
   std::error_code ec;
   fs::create_directory(purging_dir(storage), ec);
   // A full disk may have no space for the rename. Only then is the data removed in place.
   fs::rename(released_dir(storage) + name, purging_dir(storage) + name, ec);
   const Result<void> removed =
-      remove_volume_data((ec ? released_dir(storage) : purging_dir(storage)) + name);
+      sys::remove_tree((ec ? released_dir(storage) : purging_dir(storage)) + name);
   if (removed) {
     log::info("kubelet", "removed the retained data of a deleted volume", {{"volume", name}});
   } else {
@@ -53,13 +47,13 @@ Result<void> release_volume(const std::string& storage, const api::Object& volum
   const std::string name = released_name(volume, volume.name());
   const std::string retained = released_dir(storage) + name;
   std::error_code ec;
-  if (!retain || name.find('/') != std::string::npos) return remove_volume_data(path);
-  if (fs::exists(retained, ec)) return remove_volume_data(path);
+  if (!retain || name.find('/') != std::string::npos) return sys::remove_tree(path);
+  if (fs::exists(retained, ec)) return sys::remove_tree(path);
   // A volume that no pod has used has no directory, or its data is still that of its predecessor.
   const bool complete = restore_volume(storage, volume).has_value();
   if (!fs::exists(path, ec) && (!complete || !make_directory(path, 0777, -1))) return {};
   if (make_directory(released_dir(storage), 0700, -1)) fs::rename(path, retained, ec);
-  return remove_volume_data(path);  // if there was no space for the rename
+  return sys::remove_tree(path);  // if there was no space for the rename
 }
 
 Result<void> restore_volume(const std::string& storage, const api::Object& volume) {
@@ -91,8 +85,8 @@ std::vector<ReleasedVolume> list_released_volumes(const std::string& storage) {
 }
 
 void purge_released_volumes(const std::string& storage, WallTime released_before) {
-  std::error_code ec;
-  if (!storage.empty()) fs::remove_all(purging_dir(storage), ec);  // left by an interrupted purge
+  // Left by an interrupted purge.
+  if (!storage.empty()) (void)sys::remove_tree(purging_dir(storage));
   for (const ReleasedVolume& volume : list_released_volumes(storage)) {
     if (volume.released_at < released_before) purge(storage, volume.name);
   }

@@ -19,6 +19,7 @@
 #include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
 #include "volumes/nfs_volume.hpp"
+#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -50,12 +51,9 @@ Result<void> remove_tree(const std::string& path) {
       return errno_error(errno, "unmount " + point);
     }
   }
-  std::error_code ec;
   // Never delete files in a volume that is still mounted.
   SKIFF_CHECK(check_nothing_mounted(path));
-  fs::remove_all(path, ec);
-  if (ec) return errno_error(ec.value(), "remove " + path);
-  return {};
+  return sys::remove_tree(path);
 }
 
 Result<std::string> sub_path_of(const Value& mount, const Environment& environment) {

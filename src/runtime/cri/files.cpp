@@ -6,14 +6,13 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <filesystem>
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/fnv.hpp"
+#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::runtime {
 
-namespace fs = std::filesystem;
 
 std::string Layout::netns_prefix() const {
   return fmt::format("{}/cni-{:08x}-", netns_dir, fnv1a_32(state_dir));
@@ -115,29 +114,11 @@ Result<void> make_directories(const std::string& path, unsigned mode) {
 }
 
 Result<void> remove_all(const std::string& path) {
-  // A concurrent file creation or removal aborts the walk, so retry.
-  std::error_code ec;
+  // A file that is created meanwhile keeps its directory from being removed, so retry.
   constexpr int attempts = 3;
-  for (int i = 0; i < attempts; ++i) {
-    fs::remove_all(path, ec);
-    if (!ec) break;
-  }
-  if (ec) return errno_error(ec.value(), "failed to remove " + path);
-  return {};
-}
-
-std::uint64_t disk_usage(const std::string& path) {
-  std::uint64_t total = 0;
-  std::error_code ec;
-  fs::recursive_directory_iterator it(path, fs::directory_options::skip_permission_denied, ec);
-  for (; !ec && it != fs::recursive_directory_iterator(); it.increment(ec)) {
-    struct stat st;
-    if (::lstat(it->path().c_str(), &st) == 0) {
-      constexpr std::uint64_t block = 512;
-      total += static_cast<std::uint64_t>(st.st_blocks) * block;
-    }
-  }
-  return total;
+  Result<void> removed = sys::remove_tree(path);
+  for (int i = 1; i < attempts && !removed; ++i) removed = sys::remove_tree(path);
+  return removed;
 }
 
 sys::CgroupLimits cgroup_limits(const Resources& r) {

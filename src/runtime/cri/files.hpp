@@ -53,7 +53,6 @@ Result<std::string> read_text(const std::string& path, std::size_t limit = 4U <<
 Result<void> write_text(const std::string& path, std::string_view text);
 Result<void> make_directories(const std::string& path, unsigned mode = 0755);
 Result<void> remove_all(const std::string& path);
-std::uint64_t disk_usage(const std::string& path);
 
 sys::CgroupLimits cgroup_limits(const Resources& r);
 

@@ -1,6 +1,8 @@
 // Resource usage of containers and pod sandboxes.
 #include "cri/runtime_impl.hpp"
 
+#include "skiff/linux/file_tree.hpp"
+
 namespace skiff::runtime {
 namespace {
 
@@ -33,7 +35,7 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
       auto stats = cgroups->stats(w.group);
       if (!stats) continue;  // the container has exited
       w.usage.usage = Usage{std::move(*stats), at};
-      w.usage.writable_layer_bytes = disk_usage(w.layer);
+      w.usage.writable_layer_bytes = sys::tree_usage(w.layer).bytes;
       out.push_back(std::move(w.usage));
     }
     return out;

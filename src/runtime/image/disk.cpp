@@ -22,6 +22,7 @@
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/base/unique_fd.hpp"
+#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -116,20 +117,9 @@ Result<ImageIndex> read_index_file(const std::string& path) {
 }  // namespace
 
 void remove_tree(const std::string& path) noexcept {
-  std::error_code error;
-  fs::remove_all(path, error);
-  if (!error) return;
-  // Without privilege, directories their owner may not write stand in the way.
-  for (fs::recursive_directory_iterator it(path, error), end; !error && it != end;
-       it.increment(error)) {
-    std::error_code ignored;
-    if (it->is_directory(ignored) && !it->is_symlink(ignored)) {
-      fs::permissions(it->path(), fs::perms::owner_all, fs::perm_options::add, ignored);
-    }
+  if (const Result<void> removed = sys::remove_tree(path); !removed) {
+    log::warn("runtime", "failed to remove path", {{"path", path}, {"error", removed.error()}});
   }
-  fs::remove_all(path, error);
-  if (error)
-    log::warn("runtime", "failed to remove path", {{"path", path}, {"error", error.message()}});
 }
 
 Result<ImageIndex> ImageDisk::open() const {

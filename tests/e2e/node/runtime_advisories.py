@@ -6,6 +6,7 @@ import ctypes
 import fcntl
 import json
 import os
+import resource
 import shutil
 import signal
 import subprocess
@@ -351,6 +352,22 @@ def memory_exhaustion():
     check(peak_memory() - before < 300 << 20, f"the server grew by {peak_memory() - before} bytes")
 
 
+def deep_directories():
+    """Deeper than a path can name and than the server has descriptors: they count against limits and are removed."""
+    script = ("d=$(busybox seq -s/ 200); for top in /tmp /v; do cd $top; for i in $(busybox seq 8); do "
+              "busybox mkdir -p new/$d; busybox mv old new/$d; busybox mv new old; done; done 2>/dev/null; "
+              "busybox mkdir -p new/$d; busybox head -c 60000000 /dev/zero > new/$d/file; "
+              "for i in $(busybox seq 8); do busybox mkdir -p a/$d; busybox mv new a/$d; busybox mv a new; done; sleep 1000")
+    limits = resource.prlimit(as_root.process.pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(as_root.process.pid, resource.RLIMIT_NOFILE, (1024, limits[1]))
+    as_root.create_pod("deep", volumes=[{"name": "v", "emptyDir": {"sizeLimit": "50Mi"}}], containers=[
+        {"name": "c", "image": IMAGE, "command": ["sh", "-c", script], "volumeMounts": [{"name": "v", "mountPath": "/v"}]}])
+    wait_for("the eviction", lambda: as_root.json("get", "pod", "deep")["status"].get("reason") == "Evicted", 90, 1)
+    as_root.kubectl("delete", "pod", "deep")
+    wait_for("their removal", lambda: not [*as_root.data.glob("kubelet/pods/*/volumes/*/v/old"), *as_root.data.glob("runtime/containers/*/upper/tmp/old")])
+    resource.prlimit(as_root.process.pid, resource.RLIMIT_NOFILE, limits)
+
+
 def local_users():
     """CVE-2021-41103, CVE-2024-25621: setuid programs of images and containers are out of other users' reach."""
     paths = [*as_root.data.glob("images/layers/*"), *as_root.data.glob("runtime/containers/*/upper"), *as_root.data.glob("kubelet/pods/*/containers")]
@@ -378,5 +395,5 @@ for step in (sub_path_race, mount_target_race, fs_group_race, leaked_descriptors
     STEPS += [named(f"{step.__name__} {label}", lambda step=step, testbed=testbed: step(testbed))
               for label, testbed in (("as root", as_root), ("rootless", rootless))]
 STEPS += [external_runtime, external_runtime_and_nested_volumes, exec_keeps_restrictions, exec_with_a_strict_seccomp_profile,
-          sysctl_injection, memory_exhaustion, local_users, unpacking_is_confined]
+          sysctl_injection, memory_exhaustion, deep_directories, local_users, unpacking_is_confined]
 raise SystemExit(harness.run_steps("runtime_advisories", STEPS, Testbeds([as_root, rootless])))
