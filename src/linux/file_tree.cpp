@@ -142,7 +142,9 @@ Result<void> remove_tree(const std::string& path) {
     }
     return true;
   };
-  const auto leave = [&](int directory, const char* name) { remove(directory, name, AT_REMOVEDIR); };
+  const auto leave = [&](int directory, const char* name) {
+    remove(directory, name, AT_REMOVEDIR);
+  };
   struct stat top {};
   if (::lstat(path.c_str(), &top) != 0) {
     if (errno != ENOENT && errno != ENOTDIR) error = errno;

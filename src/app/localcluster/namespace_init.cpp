@@ -22,10 +22,10 @@
 #include "localcluster/syn_gate.hpp"
 #include "localcluster/user.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/linux/file_tree.hpp"
 #include "skiff/linux/nftables.hpp"
 #include "skiff/linux/program.hpp"
 #include "skiff/linux/system.hpp"
-#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::app {
 namespace {
@@ -456,8 +456,7 @@ Result<int> run_as_namespace_root(const IdMappings& users, std::uint64_t namespa
 }
 
 Result<void> remove_cluster_files(const std::string& directory) {
-  const auto remove = [&] { return sys::remove_tree(directory) ? 0 : 1;
-  };
+  const auto remove = [&] { return sys::remove_tree(directory) ? 0 : 1; };
   if (const IdMappings users = find_id_mappings(); users.own) {
     (void)run_as_namespace_root(users, 0, remove);
   }

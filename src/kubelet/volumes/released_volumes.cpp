@@ -7,8 +7,8 @@
 #include "skiff/api/local_path.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/log.hpp"
-#include "volumes/layout.hpp"
 #include "skiff/linux/file_tree.hpp"
+#include "volumes/layout.hpp"
 
 namespace skiff::kubelet {
 namespace {

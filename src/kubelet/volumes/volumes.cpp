@@ -13,13 +13,13 @@
 #include "pod/token.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/linux/file_tree.hpp"
 #include "skiff/linux/overlay.hpp"
 #include "skiff/linux/system.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
 #include "volumes/nfs_volume.hpp"
-#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::kubelet {
 namespace {

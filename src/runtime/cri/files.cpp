@@ -13,7 +13,6 @@
 
 namespace skiff::runtime {
 
-
 std::string Layout::netns_prefix() const {
   return fmt::format("{}/cni-{:08x}-", netns_dir, fnv1a_32(state_dir));
 }
