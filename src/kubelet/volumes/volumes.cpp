@@ -13,6 +13,7 @@
 #include "pod/token.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/linux/file_tree.hpp"
 #include "skiff/linux/overlay.hpp"
 #include "skiff/linux/system.hpp"
 #include "volumes/csi_volumes.hpp"
@@ -50,12 +51,9 @@ Result<void> remove_tree(const std::string& path) {
       return errno_error(errno, "unmount " + point);
     }
   }
-  std::error_code ec;
   // Never delete files in a volume that is still mounted.
   SKIFF_CHECK(check_nothing_mounted(path));
-  fs::remove_all(path, ec);
-  if (ec) return errno_error(ec.value(), "remove " + path);
-  return {};
+  return sys::remove_tree(path);
 }
 
 Result<std::string> sub_path_of(const Value& mount, const Environment& environment) {
