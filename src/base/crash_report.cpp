@@ -86,7 +86,7 @@ void add_activity(ReportText& text, const char* cause) {
   text.add_field("version", crash_settings->version);
   text.add_field("build-id", crash_settings->build_id);
   text.add_field("cause", cause);
-  const TaskContext* context = current_context();
+  const TaskContext* context = responsible_context();
   if (context == nullptr) return;
   text.add_field("component", context->strand->name);
   if (context->task != nullptr) text.add_field("task", *context->task);
@@ -161,6 +161,27 @@ void on_dump_signal(int) {
   errno = saved;
 }
 
+// Its pages are not resident until they are used.
+class SignalStack {
+ public:
+  SignalStack() {
+    stack_.ss_size = 128 * 1024;
+    stack_.ss_sp =
+        ::mmap(nullptr, stack_.ss_size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (stack_.ss_sp != MAP_FAILED) ::sigaltstack(&stack_, &previous_);
+  }
+  ~SignalStack() {
+    if (stack_.ss_sp == MAP_FAILED) return;
+    ::sigaltstack(&previous_, nullptr);
+    ::munmap(stack_.ss_sp, stack_.ss_size);
+  }
+  SignalStack(const SignalStack&) = delete;
+  SignalStack& operator=(const SignalStack&) = delete;
+
+ private:
+  stack_t stack_{}, previous_{};
+};
+
 std::string decode_field(std::string_view text) {
   std::string out;
   for (std::size_t i = 0; i < text.size(); ++i) {
@@ -176,16 +197,16 @@ std::string decode_field(std::string_view text) {
 
 }  // namespace
 
+void use_signal_stack() {
+  if (crash_settings == nullptr) return;
+  static thread_local const SignalStack stack;
+}
+
 void install_crash_handler(std::string path, std::string version) {
   std::string directory = std::filesystem::path(path).parent_path();
   crash_settings = new CrashSettings{std::move(path), std::move(directory), std::move(version),
                                      build_id(), ::getpid()};
-  // A separate stack, to report a stack overflow. Its pages are not resident until they are used.
-  stack_t stack{};
-  stack.ss_size = 128 * 1024;
-  stack.ss_sp =
-      ::mmap(nullptr, stack.ss_size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-  if (stack.ss_sp != MAP_FAILED) ::sigaltstack(&stack, nullptr);
+  use_signal_stack();
   struct sigaction action {};
   action.sa_flags = SA_ONSTACK | SA_NODEFER;
   action.sa_handler = on_fatal_signal;

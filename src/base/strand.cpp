@@ -11,6 +11,7 @@ namespace execution = asio::execution;
 
 thread_local TaskContext* running_context = nullptr;  // NOLINT: read by signal handlers
 thread_local TimePoint running_since;                 // NOLINT
+thread_local const TaskContext* waiting_context = nullptr;  // NOLINT: read by signal handlers
 
 // The io_context's executor, with a context that is current while a handler runs. Asio's own strand
 // is not needed for mutual exclusion on one thread, and would add a lock and reorder handlers.
@@ -95,6 +96,12 @@ Executor strand_executor(const Executor& loop, TaskContext* context) {
 
 TaskContext* current_context() noexcept { return running_context; }
 
+const TaskContext* responsible_context() noexcept {
+  return running_context != nullptr ? running_context : waiting_context;
+}
+
+void set_waiting_context(const TaskContext* context) noexcept { waiting_context = context; }
+
 TaskContext* switch_context(TaskContext* next) noexcept {
   Strand* const from = running_context != nullptr ? running_context->strand : nullptr;
   if (from != (next != nullptr ? next->strand : nullptr)) {
@@ -127,10 +134,17 @@ Activity::Activity(std::string_view operation, std::string_view ns, std::string_
   outer_ = context_->activity;
   std::atomic_signal_fence(std::memory_order_release);
   context_->activity = this;
-  if (!resource.empty()) call_hook();
+  try {
+    if (!resource.empty()) call_hook();
+  } catch (...) {
+    unlink();
+    throw;
+  }
 }
 
-Activity::~Activity() {
+Activity::~Activity() { unlink(); }
+
+void Activity::unlink() noexcept {
   if (context_ == nullptr) return;
   // The branches of a race() share a context, so activities can end in any order.
   Activity** link = &context_->activity;
@@ -176,6 +190,27 @@ Subject Activity::subject() const {
 void Activity::call_hook() const {
   const auto& hook = context_->strand->supervisor->on_activity;
   if (hook && !quarantined()) hook(subject());
+}
+
+bool isolate(const Activity::View& view, const std::function<void()>& work) {
+  try {
+    const Activity activity(view.operation, view.ns, view.name, view.resource, view.uid);
+    if (activity.quarantined()) return false;
+    work();
+    return true;
+  } catch (...) {
+    const auto error = failure_message(std::current_exception());
+    if (running_context == nullptr || !error) throw;
+    const Strand& strand = *running_context->strand;
+    const Subject subject{strand.name,          std::string(view.operation),
+                          std::string(view.resource), std::string(view.ns),
+                          std::string(view.name),     std::string(view.uid)};
+    log_contained(strand.supervisor->env, strand.name,
+                  subject.resource + " " + subject.ns + "/" + subject.name, *error);
+    const auto& handler = strand.supervisor->on_incident;
+    if (handler) handler(subject, "InternalError", *error);
+    return false;
+  }
 }
 
 }  // namespace skiff

@@ -60,6 +60,9 @@ Executor strand_executor(const Executor& loop, TaskContext* context);
 
 // The context of the handler that this thread is running, or null. Async-signal-safe.
 TaskContext* current_context() noexcept;
+// The same or, on another thread, the context of the task that waits for this thread's work.
+const TaskContext* responsible_context() noexcept;
+void set_waiting_context(const TaskContext* context) noexcept;
 // Makes `next` current, and returns the previous context.
 TaskContext* switch_context(TaskContext* next) noexcept;
 

@@ -182,7 +182,7 @@ void Strand::fail(std::string_view task, const std::string& error) {
 
 Supervisor::Supervisor(Env env) : state_(std::make_unique<State>()) {
   state_->owner = this;
-  state_->env = env_on_strand(*state_, std::move(env), "main", true);
+  state_->env = env_on_strand(*state_, std::move(env), "main", false);
 }
 
 Supervisor::~Supervisor() = default;

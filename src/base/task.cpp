@@ -16,6 +16,7 @@
 
 #include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
+#include "stack_dump.hpp"
 #include "strand.hpp"
 
 namespace skiff {
@@ -193,8 +194,12 @@ Task<void> BlockingPool::on_pool(std::function<void()> work) {
     const auto home = asio::get_associated_executor(handler);
     auto guard = asio::make_work_guard(home);
     asio::post(*pool_, [handler = std::move(handler), w = std::move(w), home,
-                        guard = std::move(guard)]() mutable {
+                        guard = std::move(guard), context = current_context()]() mutable {
+      // A crash on this thread counts against the object that the waiting task works on.
+      use_signal_stack();
+      set_waiting_context(context);
       w();
+      set_waiting_context(nullptr);
       asio::post(home, std::move(handler));
     });
   };

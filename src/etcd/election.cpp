@@ -5,6 +5,7 @@
 
 #include "codec.hpp"
 #include "gateway.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::etcd {
@@ -41,6 +42,7 @@ class EtcdElection final : public Election {
   Task<Result<Duration>> take_lease();
   Task<Result<void>> wait_for_end(Revision after);
   Task<Result<Duration>> renew(std::int64_t lease);
+  Task<void> renew_while_leader();
   Task<void> keep();
   Task<void> revoke(std::int64_t lease);
 
@@ -177,7 +179,7 @@ Task<Result<Duration>> EtcdElection::renew(std::int64_t lease) {
   co_return Duration(std::chrono::seconds(std::max<std::int64_t>(*ttl, 0)));
 }
 
-Task<void> EtcdElection::keep() {
+Task<void> EtcdElection::renew_while_leader() {
   while (is_leader()) {
     const Duration left = until_ - env_.clock->now();
     co_await env_.clock->sleep_for(std::min(left, options_.lease / 3));
@@ -190,6 +192,11 @@ Task<void> EtcdElection::keep() {
     if (ttl) until_ = std::max(until_, begun + *ttl);
     if (!ttl) log::warn("etcd", "failed to renew the leader lease", {{"error", ttl.error()}});
   }
+}
+
+Task<void> EtcdElection::keep() {
+  Task<void> renewing = contain(env_, "leader-election", "lease", renew_while_leader());
+  co_await std::move(renewing);
   lease_ = 0;
   log::warn("etcd", "leadership lost", {{"name", candidate_}});
   changed_.notify_all();

@@ -8,6 +8,7 @@
 
 #include "healthz.hpp"
 #include "nftables/table.hpp"
+#include "skiff/base/activity.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/nft_drift.hpp"
 #include "skiff/linux/sysctl.hpp"
@@ -182,11 +183,19 @@ struct Proxy::State {
       std::vector<const api::Value*> documents;
       const auto held = slices.by_index(kIndex, key.to_string());
       for (const auto& slice : held) documents.push_back(&slice->root());
-      for (Table& t : tables) t.update(key, service ? &service->root() : nullptr, documents);
+      const auto add = [&] {
+        for (Table& t : tables) t.update(key, &service->root(), documents);
+      };
+      if (service && isolate({"rules", "v1/services", key.ns, key.name, service->uid()}, add)) continue;
+      for (Table& t : tables) t.update(key, nullptr, documents);
     }
     for (const auto& key : std::exchange(dirty_pods, {})) {
       const ObjectPtr pod = pods.get(key);
-      for (Table& t : tables) t.update_pod(key, pod ? &pod->root() : nullptr);
+      const auto add = [&] {
+        for (Table& t : tables) t.update_pod(key, &pod->root());
+      };
+      if (pod && isolate({"rules", "v1/pods", key.ns, key.name, pod->uid()}, add)) continue;
+      for (Table& t : tables) t.update_pod(key, nullptr);
     }
   }
 

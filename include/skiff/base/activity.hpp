@@ -3,6 +3,7 @@
 #pragma once
 
 #include <compare>
+#include <functional>
 #include <string>
 #include <string_view>
 
@@ -52,6 +53,7 @@ class Activity {
  private:
   Subject subject() const;
   void call_hook() const;
+  void unlink() noexcept;
 
   // Mutable, because a const instance is also changed through current().
   mutable View view_;
@@ -59,5 +61,10 @@ class Activity {
   TaskContext* context_;
   mutable Activity* outer_ = nullptr;
 };
+
+// Runs `work` as an activity, for a loop that computes one result from many objects. Returns false
+// if the activity is quarantined, or if it threw, which is logged, counted and reported. Outside
+// the strands of a Supervisor, exceptions are passed on.
+bool isolate(const Activity::View& activity, const std::function<void()>& work);
 
 }  // namespace skiff

@@ -29,7 +29,7 @@ class Supervisor {
 
   // The Supervisor that `env` comes from, or null.
   static Supervisor* of(const Env& env);
-  // The Env of the critical component "main", from which component_env() derives the others.
+  // The Env of the component "main", from which component_env() derives the others.
   const Env& env() const noexcept;
 
   struct Failure {

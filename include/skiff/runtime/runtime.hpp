@@ -303,6 +303,9 @@ class Runtime {
   // Finds the sandboxes and containers of an earlier run, adopts running ones and removes partially
   // created ones. Call once, first.
   virtual Task<Result<void>> recover() = 0;
+  // Repairs what a background task that threw has left undone: reconnects to shims, and reports the
+  // containers that have exited meanwhile.
+  virtual Task<void> resync() { co_return; }
   // Disconnects from every shim and joins the Runtime's tasks. Pods keep running.
   virtual Task<void> close() = 0;
   virtual RuntimeInfo info() const = 0;

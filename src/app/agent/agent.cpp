@@ -102,7 +102,8 @@ class Agent {
     });
     connection_->start(parts_, ranges_.cluster,
                        [this] { worker_->set_identity(worker_identity()); });
-    parts_.spawn("slim down", trim_memory(&clock_));
+    supervise(env_, "memory-trimming", parts_,
+              [this](TaskGroup& group) { group.spawn("trim memory", trim_memory(&clock_)); });
     co_return Result<void>();
   }
 

@@ -95,16 +95,13 @@ std::string machine() {
 
 // The service's log of the last day, where systemd keeps it.
 std::string journal() {
-  std::string out;
-  FILE* pipe = ::popen("journalctl -u skiff --since -1d --no-pager -o short-iso 2>/dev/null", "r");
-  if (pipe == nullptr) return out;
-  char buffer[4096];
-  constexpr std::size_t kMax = 16U << 20U;
-  for (std::size_t n = 0; (n = std::fread(buffer, 1, sizeof buffer, pipe)) > 0;) {
-    if (out.size() < kMax) out.append(buffer, n);
-  }
-  ::pclose(pipe);
-  return out;
+  sys::Program journalctl{.limit = 30s, .most = 64U << 20U};
+  journalctl.words = {"journalctl", "-u", "skiff",      "--since", "-1d",
+                      "-n",         "50000", "--no-pager", "-o",      "short-iso"};
+  const auto result = sys::run_program(journalctl);
+  if (result) return result->output;
+  if (result.error().code == Code::not_found) return "";
+  return "unavailable: " + result.error().message + "\n";
 }
 
 Task<std::string> text_at(client::HttpClient* client, std::string path) {

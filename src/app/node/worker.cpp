@@ -202,6 +202,11 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
   supervise(env_, "network-policy", group, [this](TaskGroup& tasks) {
     if (policies_) policies_->start(tasks);
   });
+  if (runtime_) {
+    supervise(env_, "runtime", group, [this, first = true](TaskGroup& tasks) mutable {
+      if (!std::exchange(first, false)) tasks.spawn("resync", runtime_->resync());
+    });
+  }
   if (kubelet_) SKIFF_CO_CHECK(co_await start_kubelet(&group));
   if (images_open_) {
     supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {

@@ -19,6 +19,7 @@ volatile bool fault_continues = true;  // NOLINT: keeps the compiler from removi
 }
 
 [[gnu::noipa]] void inject_fault(std::string_view fault) {
+  if (fault == "exception") throw std::runtime_error("injected exception");
   if (fault == "crash") __builtin_trap();
   if (fault == "overflow") inject_stack_overflow();
   while (fault_continues && (fault == "spin" || fault == "sleep")) {

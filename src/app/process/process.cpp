@@ -18,6 +18,7 @@
 #include "process/watchdog_options.hpp"
 #include "skiff/base/crash_report.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/linux/program.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::app {
@@ -98,12 +99,8 @@ int reexec() {
 }
 
 bool host_shutting_down() {
-  FILE* response = ::popen("systemctl is-system-running 2>/dev/null", "re");
-  if (response == nullptr) return false;
-  char state[32] = "";
-  const bool reported = std::fgets(state, sizeof state, response) != nullptr;
-  ::pclose(response);
-  return reported && std::string_view(state).starts_with("stopping");
+  const auto state = sys::run_program({.words = {"systemctl", "is-system-running"}, .limit = 5s});
+  return state && state->output.starts_with("stopping");
 }
 
 // Cancels repeatedly: a task that waits for another thread outlives its cancellation briefly and

@@ -100,7 +100,12 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
 
 Leader::~Leader() = default;
 
-void Leader::start() { following_.spawn("leader", follow()); }
+void Leader::start() {
+  Lifecycle lifecycle;
+  lifecycle.start = [this](TaskGroup& group) { group.spawn("leader", follow()); };
+  lifecycle.stop = [this] { return resign(); };
+  supervise(component_env(env_, "leader-election"), following_, std::move(lifecycle));
+}
 
 Task<void> Leader::await_leadership() {
   constexpr Duration kRetry = 30s;

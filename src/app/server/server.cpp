@@ -66,7 +66,8 @@ class Server {
         api_env_(component_env(env_, "apiserver")),
         core_(api_env_.executor),
         parts_(env_.executor),
-        ended_(env_.executor) {
+        ended_(env_.executor),
+        shutdown_timer_(env_.executor) {
     publish_process(metrics_);
   }
 
@@ -83,18 +84,16 @@ class Server {
       log::info("app", "skiff is ready",
                 {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
       turns_.emplace(metrics_);  // excludes the slow iterations during startup
-      core_.spawn("signals", wait_for_signal());
-      core_.spawn("reload", reload_on_signal());
       while (!over_) co_await ended_.wait();
       log::info("app", "stopping; pods keep running");
       if (address_lost_) *exit_code = kRestartExitCode;
     }
+    shutdown_timer_.cancel();  // pods have their own grace periods
     supervision_.stop_restarting();
     if (worker_) co_await worker_->kill_pods();
-    asio::steady_timer timeout(env_.executor);
-    exit_if_stuck(&timeout, [this] { return std::string(stopping_) + ": " + running_tasks(); });
+    limit_shutdown();
     co_await stop();
-    timeout.cancel();
+    shutdown_timer_.cancel();
   }
 
  private:
@@ -319,6 +318,7 @@ class Server {
       access_->start(group);
       api_->start(group);
     });
+    handle_signals();
     api_->set_ready();
     co_return Result<void>();
   }
@@ -370,7 +370,8 @@ class Server {
       supervise(component_env(env_, "manifests"), parts_, &manifests_,
                 [this] { return make_manifests(); });
     }
-    parts_.spawn("slim down", trim_memory(&clock_));
+    supervise(env_, "memory-trimming", parts_,
+              [this](TaskGroup& group) { group.spawn("trim memory", trim_memory(&clock_)); });
     co_return Result<void>();
   }
 
@@ -440,16 +441,31 @@ class Server {
     end();
   }
 
+  // Until this is called, a signal ends the process at once, which may be waiting for a quorum.
+  void handle_signals() {
+    stop_signals_.emplace(env_.executor, SIGINT, SIGTERM);
+    reload_signals_.emplace(env_.executor, SIGHUP);
+    supervise(env_, "signals", core_, [this](TaskGroup& group) {
+      if (stop_signals_) group.spawn("stop", wait_for_signal());
+      group.spawn("reload", reload_on_signal());
+    });
+  }
+
+  void limit_shutdown() {
+    exit_if_stuck(&shutdown_timer_,
+                  [this] { return std::string(stopping_) + ": " + running_tasks(); });
+  }
+
   Task<void> wait_for_signal() {
-    asio::signal_set signals(env_.executor, SIGINT, SIGTERM);
-    co_await signals.async_wait(asio::use_awaitable);
+    co_await stop_signals_->async_wait(asio::use_awaitable);
+    stop_signals_.reset();  // a second signal ends the process at once
+    if (!turns_) limit_shutdown();  // the rest of the startup comes first
     end();
   }
 
   Task<void> reload_on_signal() {
-    asio::signal_set signals(env_.executor, SIGHUP);
     for (;;) {
-      co_await signals.async_wait(asio::use_awaitable);
+      co_await reload_signals_->async_wait(asio::use_awaitable);
       const Result<void> read = co_await encryption_->reload();
       if (!read)
         log::error("app", "failed to reload encryption keys; keeping the current keys",
@@ -517,11 +533,13 @@ class Server {
   TaskGroup core_;   // registry, store and certificate maintenance
   TaskGroup parts_;  // everything that stands on the API
   Signal ended_;
+  asio::steady_timer shutdown_timer_;
+  std::optional<asio::signal_set> stop_signals_, reload_signals_;
   bool over_ = false;
   bool listening_ = false;
   bool chose_address_ = false;  // the node IP was autodetected
   bool address_lost_ = false;
-  const char* stopping_ = "nothing";  // the part that stop() waits for
+  const char* stopping_ = "the startup";  // the part that stop() waits for
   WorkerCidrs ranges_;
   std::string service_ip_;
   Identity identity_;

@@ -239,14 +239,21 @@ void RuntimeImpl::set_exited(const ContainerPtr& c, const ExitRecord& record) {
 void RuntimeImpl::record_exit(const SandboxPtr& sandbox, const Message& m) {
   auto it = containers_.find(std::string(m.text(Tag::container)));
   if (it == containers_.end() || it->second->status.state == ContainerState::exited) return;
+  const SandboxConfig& pod = sandbox->status.config;
+  const Activity activity("container exit", pod.ns, pod.name, "v1/pods", pod.uid);
+  if (activity.quarantined()) return;
   set_exited(it->second, to_record(m));
-  emit_event(RuntimeEvent::Type::container_exited, *sandbox, it->first);
+  finish_exit(sandbox, it->second);
+}
+
+void RuntimeImpl::finish_exit(const SandboxPtr& sandbox, const ContainerPtr& container) {
+  const ContainerStatus& status = container->status;
+  emit_event(RuntimeEvent::Type::container_exited, *sandbox, status.id);
   const SandboxConfig& config = sandbox->status.config;
   if (config.host_pid || config.share_process_namespace || !config.runtime_handler.empty() ||
-      !it->second->status.config.hooks.empty() ||
-      !it->second->status.config.process_target.empty()) {
+      !status.config.hooks.empty() || !status.config.process_target.empty()) {
     // The container had no PID namespace of its own, so kill its remaining processes.
-    tasks_.spawn("kill leftovers", kill_remaining(sandbox, it->first));
+    tasks_.spawn("kill leftovers", kill_remaining(sandbox, status.id));
   }
 }
 

@@ -156,30 +156,72 @@ void RuntimeImpl::record_entry(const Message& m) {
   auto it = containers_.find(std::string(m.text(Tag::container)));
   if (it == containers_.end()) return;
   ContainerStatus& s = it->second->status;
-  // Its record has the exit status.
-  if (static_cast<State>(m.number(Tag::state)) == State::exited) return;
   s.state = ContainerState::running;
   s.pid = static_cast<int>(m.number(Tag::pid));
   s.started_at = WallTime{std::chrono::microseconds(m.number(Tag::started_at) / 1000)};
 }
 
-// Connects to a sandbox's shim and learns what runs there; a sandbox without shim is stopped.
+// Connects to a sandbox's shim if necessary, and asks which containers run there.
+Task<Result<void>> RuntimeImpl::list_running(SandboxPtr sandbox, std::set<std::string>* running) {
+  if (!sandbox->shim || !sandbox->shim->connected()) {
+    SKIFF_CO_CHECK(co_await connect(sandbox, layout_.sandbox(sandbox->status.id)));
+  }
+  auto shim = sandbox->shim;
+  auto request = shim->next_request();
+  auto call = shim->call(request, Frame(Type::list, request).finish());
+  auto response =
+      co_await with_timeout(*env_.clock, kShimTimeout, "listing containers", std::move(call));
+  if (!response) co_return response.error();
+  for (const auto& entry : (*response)->entries) {
+    if (static_cast<State>(entry->message.number(Tag::state)) == State::exited) continue;
+    if (!recovered_) record_entry(entry->message);
+    running->emplace(entry->message.text(Tag::container));
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> RuntimeImpl::resync_sandbox(SandboxPtr sandbox) {
+  auto guard = co_await sandbox->lock.acquire();
+  if (sandbox->released) co_return Result<void>();
+  if (sandbox->stopping) co_return Error{Code::unavailable, "the pod was stopped only in part"};
+  // A container that starts during the call may be missing from the response.
+  std::vector<std::string> started = containers_of(sandbox->status.id);
+  std::erase_if(started, [this](const std::string& id) {
+    return containers_.at(id)->status.state != ContainerState::running;
+  });
+  std::set<std::string> running;
+  SKIFF_CO_CHECK(co_await list_running(sandbox, &running));
+  for (const std::string& id : started) {
+    const auto c = containers_.find(id);
+    if (running.contains(id) || c == containers_.end()) continue;
+    if (c->second->status.state != ContainerState::running) continue;
+    load_container(sandbox, id);
+    finish_exit(sandbox, c->second);
+  }
+  co_return Result<void>();
+}
+
+Task<void> RuntimeImpl::resync() {
+  const auto sandboxes = sandboxes_;  // they may be removed meanwhile
+  for (const auto& [id, sandbox] : sandboxes) {
+    if (events_.closed()) break;
+    const Result<void> synced = co_await whole("resync", resync_sandbox(sandbox));
+    if (synced || events_.closed()) continue;
+    log::warn("runtime", "failed to reconnect to shim; stopping the pod",
+              {{"sandbox", id}, {"error", synced.error()}});
+    const Result<void> stopped = co_await stop_sandbox(id);
+    if (stopped) continue;
+    log::error("runtime", "failed to clean up stopped pod",
+               {{"sandbox", id}, {"error", stopped.error()}});
+  }
+}
+
+// Learns what runs in the sandbox of an earlier run; a sandbox without shim is stopped.
 Task<void> RuntimeImpl::adopt(SandboxPtr sandbox) {
   const std::string id = sandbox->status.id;
-  auto connected = co_await connect(sandbox, layout_.sandbox(id));
-  if (connected) {
-    auto shim = sandbox->shim;
-    auto request = shim->next_request();
-    auto call = shim->call(request, Frame(Type::list, request).finish());
-    auto response =
-        co_await with_timeout(*env_.clock, kShimTimeout, "listing containers", std::move(call));
-    if (response) {
-      for (const auto& entry : (*response)->entries) record_entry(entry->message);
-      sandbox->status.state = SandboxState::ready;
-    } else {
-      connected = response.error();
-    }
-  }
+  std::set<std::string> running;
+  const Result<void> connected = co_await list_running(sandbox, &running);
+  if (connected) sandbox->status.state = SandboxState::ready;
   for (const auto& cid : containers_of(id)) {
     const auto& c = containers_[cid];
     if (c->status.state != ContainerState::running) load_container(sandbox, cid);

@@ -8,6 +8,7 @@
 
 #include "cri/files.hpp"
 #include "cri/shim_client.hpp"
+#include "skiff/base/activity.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/runtime/executor.hpp"
@@ -70,6 +71,7 @@ class RuntimeImpl final : public Runtime {
   RuntimeImpl(Env env, RuntimeOptions options, std::unique_ptr<sys::Cgroups> cgroups);
 
   Task<Result<void>> recover() override;
+  Task<void> resync() override;
   Task<void> close() override;
   RuntimeInfo info() const override;
 
@@ -126,12 +128,15 @@ class RuntimeImpl final : public Runtime {
   Task<Result<void>> wait_exited(ContainerPtr container);
   Task<Result<void>> save_container(ContainerPtr container);
 
+  Task<Result<void>> list_running(SandboxPtr sandbox, std::set<std::string>* running);
   Task<void> adopt(SandboxPtr sandbox);
+  Task<Result<void>> resync_sandbox(SandboxPtr sandbox);
   Task<void> sweep();
   Task<void> remove_incomplete(std::string id);
   void load_container(SandboxPtr sandbox, const std::string& id);
   // What a shim says of a container, in an event or an entry of its list.
   void record_exit(const SandboxPtr& sandbox, const protocol::Message& m);
+  void finish_exit(const SandboxPtr& sandbox, const ContainerPtr& container);
   void record_entry(const protocol::Message& m);
   void shim_lost(const SandboxPtr& sandbox);
   void set_exited(const ContainerPtr& container, const ExitRecord& record);

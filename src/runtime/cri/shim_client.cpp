@@ -132,15 +132,21 @@ std::shared_ptr<ShimClient::ExecExit> ShimClient::expect_exec(const std::string&
 Task<void> ShimClient::run(std::shared_ptr<ShimClient> self,
                            std::function<void(const Message&)> on_exit,
                            std::function<void()> on_lost) {
-  while (self->connected_) {
+  std::exception_ptr failure;
+  while (self->connected_ && !failure) {
     boost::system::error_code ec;
     co_await self->socket_.async_wait(asio::socket_base::wait_read,
                                       asio::redirect_error(asio::use_awaitable, ec));
     if (ec || !self->connected_) break;
-    if (!self->receive(on_exit)) break;
+    try {
+      if (!self->receive(on_exit)) break;
+    } catch (...) {
+      failure = std::current_exception();
+    }
   }
   self->lose();
   co_await self->writer_.join();
+  if (failure) std::rethrow_exception(failure);  // the shim is alive, so its pod must not be stopped
   on_lost();
 }
 

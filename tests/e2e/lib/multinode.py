@@ -80,16 +80,9 @@ class Server:
         self.process.kill()
         self.process.wait()
 
-    def handles_sigterm(self):
-        if self.process.poll() is not None:
-            return True
-        caught = harness.text_of(f"/proc/{self.process.pid}/status").partition("SigCgt:")[2].split()[0]
-        return int(caught, 16) >> (signal.SIGTERM - 1) & 1
-
     def stop(self):
         if self.process and self.process.poll() is None:
             self.process.send_signal(signal.SIGCONT)
-            wait_for(f"the signal handler of {self.name}", self.handles_sigterm)  # /readyz can succeed before it is installed
             self.process.terminate()
             check(self.process.wait(20) == 0, f"{self.name} was told to stop: {self.tail()}")
 
