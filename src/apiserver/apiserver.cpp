@@ -50,7 +50,7 @@ struct ApiServer::State {
   RequestMetrics request_metrics{env};
 
   HealthHandler health{registry.store(), options.checks};
-  HistoryHandler history{registry, authorizer};
+  HistoryHandler history{env, registry, authorizer};
   Handlers handlers{
       .resources = {env, registry},
       .watch = {env, registry, options.watch_timeout, options.bookmark_interval},
@@ -82,6 +82,10 @@ Task<void> ApiServer::handle(http::Request request, http::Exchange& exchange) {
 
 http::Authentication ApiServer::authenticate(const http::Request& header) {
   return state_->authentication.check_header(header);
+}
+
+std::string ApiServer::tenant(const http::Request& header) {
+  return state_->authentication.tenant_of(header);
 }
 
 void ApiServer::start(TaskGroup& group) {

@@ -75,7 +75,8 @@ struct Informer::State final : WatchSink {
     if (!handler.owner.alive()) return;
     const ComponentScope scope(handler.owner);
     const Activity activity("watch event", object.ns, object.name, path, object.uid);
-    // To skip a NetworkPolicy would allow the traffic that it denies.
+    // To skip a NetworkPolicy would allow the traffic that it denies. Its rules have an activity of
+    // their own.
     if (activity.quarantined() && ref.resource != "networkpolicies") return;
     try {
       handler.function(previous, current);

@@ -21,6 +21,10 @@ static int choose_identity(SSL* ssl, int* /*alert*/, void* argument) {
 }
 
 Result<void> check_identity(const TlsIdentity& identity) {
+  constexpr std::size_t kMaxPemBytes = 64 * 1024;
+  if (identity.certificate_pem.size() + identity.key_pem.size() > kMaxPemBytes) {
+    return Error{Code::too_large, "the certificates and the key exceed 64 KiB"};
+  }
   TlsServerOptions options;
   options.identity = identity;
   SKIFF_CHECK(TlsContext::for_server(options));

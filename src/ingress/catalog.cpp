@@ -2,7 +2,9 @@
 
 #include <algorithm>
 
+#include "namespace_budget.hpp"
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/base/activity.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/tls.hpp"
@@ -16,6 +18,8 @@ namespace resources = client::resources;
 
 const client::Ref kIngresses{"networking.k8s.io", "v1", "ingresses"};
 const client::Ref kClasses{"networking.k8s.io", "v1", "ingressclasses"};
+// Of one Service: its ports that routes use, and the endpoints of all of those together.
+constexpr std::size_t kMaxPools = 256, kMaxEndpoints = 50'000;
 constexpr const char* kByService = "ingress-service";
 constexpr const char* kServiceName = "kubernetes.io/service-name";
 
@@ -126,14 +130,27 @@ void Catalog::refuse_restricted_hosts() {
   std::ranges::move(refusals, std::back_inserter(routes_));
 }
 
+void Catalog::log_oversized(const std::string& object) {
+  constexpr std::size_t kMaxRemembered = 1000;
+  if (oversized_.size() >= kMaxRemembered) oversized_.clear();
+  if (!oversized_.insert(object).second) return;
+  log::error("ingress", "failed to serve an object: it expands to too much proxy configuration",
+             {{"object", object}});
+}
+
 void Catalog::refresh_routes(TaskGroup& group) {
   routes_.clear();
   certificates_.clear();
+  NamespaceBudget budget;
   for (const ObjectPtr& ingress : served_ingresses()) {
-    std::ranges::move(routes_of(*ingress, web_), std::back_inserter(routes_));
-    for (CertificateUse& use : certificates_of(*ingress)) {
-      certificates_.push_back({std::move(use), {web_.https}, false});
-    }
+    const api::Object& i = *ingress;
+    isolate({"rules", "networking.k8s.io/v1/ingresses", i.ns(), i.name(), i.uid()}, [&] {
+      if (!budget.take(i.ns(), expanded_size(i))) return log_oversized("ingress/" + i.key().to_string());
+      std::ranges::move(routes_of(i, web_), std::back_inserter(routes_));
+      for (CertificateUse& use : certificates_of(i)) {
+        certificates_.push_back({std::move(use), {web_.https}, false});
+      }
+    });
   }
   refuse_restricted_hosts();
   ports_.clear();
@@ -148,6 +165,7 @@ void Catalog::refresh_routes(TaskGroup& group) {
   std::set<NamespacedName> secrets;
   for (const Certificate& c : certificates_) secrets.insert(c.use.secret);
   secrets_.follow(secrets, group);
+  std::erase_if(checked_secrets_, [&](const auto& entry) { return !secrets.contains(entry.first); });
   identities_stale_ = true;
   pools_of_.clear();
   for (const Route& route : routes_) {
@@ -171,39 +189,45 @@ void Catalog::refresh_pools() {
       pools_.erase(name);
       continue;
     }
+    std::vector<std::string>& endpoints = pools_[name];
+    endpoints.clear();
     const ObjectPtr service = services_.get(source.service);
-    pools_[name] = service ? endpoints_of(source, service->root(),
-                                          slices_.by_index(kByService, source.service.to_string()))
-                           : std::vector<std::string>();
+    if (!service) continue;
+    const NamespacedName& key = source.service;
+    const std::size_t max = kMaxEndpoints / used->second.size();
+    isolate({"rules", "v1/services", key.ns, key.name, service->uid()}, [&] {
+      if (used->second.size() > kMaxPools) return log_oversized("service/" + key.to_string());
+      const auto slices = slices_.by_index(kByService, key.to_string());
+      endpoints = endpoints_of(source, service->root(), slices, max);
+    });
   }
 }
 
-std::optional<Identity> Catalog::identity_for(const Certificate& certificate) {
-  const CertificateUse& use = certificate.use;
+const Identity* Catalog::key_pair(const NamespacedName& key) {
   bool known = false;
-  const ObjectPtr secret = secrets_.get(use.secret, &known);
-  std::string problem;
-  Identity identity;
-  if (!secret) {
-    problem = known ? "Secret not found" : "";
-  } else {
-    identity = {certificate.ports, use.hosts, text_of(*secret, "tls.crt"),
-                text_of(*secret, "tls.key")};
+  const ObjectPtr secret = secrets_.get(key, &known);
+  if (!known) return nullptr;
+  const auto [entry, added] = checked_secrets_.try_emplace(key);
+  CheckedSecret& checked = entry->second;
+  if (!added && checked.secret == secret) return checked.key_pair ? &*checked.key_pair : nullptr;
+  checked = {secret, std::nullopt};
+  std::string problem = secret ? "internal error" : "Secret not found";
+  const auto check = [&] {
+    Identity identity{{}, {}, text_of(*secret, "tls.crt"), text_of(*secret, "tls.key")};
     const auto usable = http::check_identity({identity.certificate_pem, identity.key_pem});
-    if (!usable) problem = usable.error().message;
-  }
-  std::string& reported = error_messages_[use.secret];
-  if (problem != reported && !problem.empty()) {
-    log::warn("ingress", "failed to load TLS Secret; using the default certificate",
-              {{"secret", use.secret.to_string()}, {"error", problem}});
-  }
-  reported = problem;
-  if (!secret || !problem.empty()) return std::nullopt;
-  if (!identity.names.empty() || certificate.for_all) return identity;
-  const auto read = pki::Certificate::from_pem(identity.certificate_pem);
-  if (read) identity.names = read->dns_names();
-  if (identity.names.empty()) return std::nullopt;
-  return identity;
+    if (!usable) {
+      problem = usable.error().message;
+    } else {
+      const auto read = pki::Certificate::from_pem(identity.certificate_pem);
+      if (read) identity.names = read->dns_names();
+      checked.key_pair = std::move(identity);
+    }
+  };
+  if (secret) isolate({"rules", "v1/secrets", key.ns, key.name, secret->uid()}, check);
+  if (checked.key_pair) return &*checked.key_pair;
+  log::warn("ingress", "failed to load TLS Secret; using the default certificate",
+            {{"secret", key.to_string()}, {"error", problem}});
+  return nullptr;
 }
 
 void Catalog::refresh_identities() {
@@ -213,8 +237,26 @@ void Catalog::refresh_identities() {
     if (tls) default_.ports.push_back(port);
   }
   identities_ = {default_};
+  NamespaceBudget budget;
+  const Identity* previous = nullptr;
   for (const Certificate& c : certificates_) {
-    if (auto identity = identity_for(c)) identities_.push_back(std::move(*identity));
+    const Identity* pair = key_pair(c.use.secret);
+    if (pair == nullptr) continue;
+    const auto& names = c.use.hosts.empty() && !c.for_all ? pair->names : c.use.hosts;
+    if (names.empty() && !c.for_all) continue;
+    // Consecutive uses of a Secret, such as a wildcard certificate, share one copy.
+    Identity& last = identities_.back();
+    const bool shares = pair == previous && last.ports == c.ports && !last.names.empty() && !names.empty();
+    std::size_t bytes = shares ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
+    for (const std::string& name : names) bytes += sizeof name + name.size();
+    if (!budget.take(c.use.secret.ns, bytes)) {
+      log_oversized("secret/" + c.use.secret.to_string());
+    } else if (shares) {
+      last.names.insert(last.names.end(), names.begin(), names.end());
+    } else {
+      identities_.push_back({c.ports, names, pair->certificate_pem, pair->key_pem});
+      previous = pair;
+    }
   }
 }
 

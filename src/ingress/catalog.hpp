@@ -55,7 +55,9 @@ class Catalog {
   Identity default_identity() const;
   void record_service(const NamespacedName& service);
   std::vector<api::ObjectPtr> served_ingresses() const;
-  std::optional<Identity> identity_for(const Certificate& certificate);
+  // A Secret's key pair and the names in it. Null if the Secret is missing or unusable.
+  const Identity* key_pair(const NamespacedName& key);
+  void log_oversized(const std::string& object);
 
   Env env_;
   WebPorts web_;
@@ -79,7 +81,12 @@ class Catalog {
   std::vector<Identity> identities_;
   Pools pools_;
   std::map<NamespacedName, std::set<std::string>> pools_of_;  // by Service
-  std::map<NamespacedName, std::string> error_messages_;      // Secret errors already logged
+  struct CheckedSecret {
+    api::ObjectPtr secret;
+    std::optional<Identity> key_pair;
+  };
+  std::map<NamespacedName, CheckedSecret> checked_secrets_;
+  std::set<std::string> oversized_;  // already logged
 
   std::optional<std::vector<Route>> sent_routes_;
   std::optional<std::vector<Identity>> sent_identities_;

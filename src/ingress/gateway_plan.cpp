@@ -2,8 +2,10 @@
 
 #include <algorithm>
 
+#include "namespace_budget.hpp"
 #include "skiff/api/reference_grant.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/base/activity.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -16,6 +18,7 @@ struct Listener {
   std::uint16_t port = 0;  // on the node
   bool tls = false;
   std::set<std::string> routes;  // attached ones
+  const api::Object* last_route = nullptr;  // that a parentRef has matched
   bool serves = false;
   bool refuses = false;  // its port is open, and its routes answer 403
   ListenerResult verdict;
@@ -29,20 +32,38 @@ bool is_kind(const Value& ref, std::string_view group, std::string_view kind) {
   return (g.is_null() || g.as_string() == group) && (k.is_null() || k.as_string() == kind);
 }
 
+Activity::View activity_of(const api::Object& object, std::string_view resource) {
+  return {"rules", resource, object.ns(), object.name(), object.uid()};
+}
+
+// About the memory of an HTTPRoute's routes for one host on one listener, in bytes.
+std::size_t size_per_host(const api::Object& route) {
+  std::size_t bytes = 0;
+  for (const Value& rule : route["spec"]["rules"].items()) {
+    const std::size_t each = kRouteBytes + rule["filters"].footprint() + rule["backendRefs"].footprint() / 2;
+    bytes += rule["matches"].footprint() / 2 + std::max<std::size_t>(rule["matches"].size(), 1) * each;
+  }
+  return bytes;
+}
+
 class Planner {
  public:
   Planner(const GatewayInputs& world, const WebPorts& web) : world_(world), web_(web) {}
 
   GatewayPlan run() {
     for (const ObjectPtr& gateway : world_.gateways) {
-      if (!gateway->deleting() && is_ours(*gateway)) add_gateway(*gateway);
+      if (gateway->deleting() || !is_ours(*gateway)) continue;
+      isolate(activity_of(*gateway, "gateway.networking.k8s.io/v1/gateways"), [&] { add_gateway(*gateway); });
     }
     for (const ObjectPtr& route : world_.routes) {
-      if (!route->deleting()) add_route(*route);
+      if (route->deleting()) continue;
+      isolate(activity_of(*route, "gateway.networking.k8s.io/v1/httproutes"), [&] { add_route(*route); });
     }
-    for (Listener& l : listeners_) {
-      l.verdict.routes = l.routes.size();
-      plan_.verdicts.gateways[l.gateway->key()].listeners.push_back(std::move(l.verdict));
+    for (auto& [gateway, listeners] : listeners_) {
+      for (Listener& l : listeners) {
+        l.verdict.routes = l.routes.size();
+        plan_.verdicts.gateways[gateway].listeners.push_back(std::move(l.verdict));
+      }
     }
     return std::move(plan_);
   }
@@ -69,7 +90,7 @@ class Planner {
   void add_gateway(const api::Object& gateway) {
     bool any = false, all = true;
     for (const Value& spec : gateway["spec"]["listeners"].items()) {
-      Listener& l = listeners_.emplace_back();
+      Listener& l = listeners_[gateway.key()].emplace_back();
       l.gateway = &gateway;
       l.spec = &spec;
       l.verdict.name = spec["name"].as_string();
@@ -181,41 +202,62 @@ class Planner {
            selector->matches(world_.namespace_labels(route.ns()));
   }
 
+  // The listeners that a route is attached to, each once, with the hosts that it serves there.
+  using Attachments = std::vector<std::pair<Listener*, std::vector<std::string>>>;
+
   void add_route(const api::Object& route) {
     const Condition refs = evaluate_backends(route);
+    Attachments attachments;
+    std::vector<ParentResult> parents;
     for (const Value& parent : route["spec"]["parentRefs"].items()) {
       if (!is_kind(parent, kGatewayGroup, "Gateway")) continue;
       const std::string& ns = parent["namespace"].as_string();
       const NamespacedName key{ns.empty() ? route.ns() : ns, parent["name"].as_string()};
       if (!plan_.verdicts.gateways.contains(key)) continue;
-      const Condition accepted = attach(route, parent, key);
-      plan_.verdicts.routes[route.key()].push_back({parent, {accepted, refs}});
+      parents.push_back({parent, {attach(route, parent, listeners_[key], attachments), refs}});
     }
+    std::size_t hosts = 0;
+    for (const auto& attachment : attachments) hosts += attachment.second.size();
+    if (hosts > 0 && !budget_.take(route.ns(), hosts * size_per_host(route))) {
+      attachments.clear();
+      for (ParentResult& parent : parents) {
+        if (!parent.conditions.front().good) continue;
+        parent.conditions.front() = {"Accepted", false, "UnsupportedValue",
+            "The namespace has too many combinations of listeners, hostnames and matches"};
+      }
+    }
+    const auto usable = [&](const Value& b) { return backend_problem(route, b).good; };
+    for (const auto& [l, names] : attachments) {
+      l->routes.insert(route.key().to_string());
+      if (!l->serves && !l->refuses) continue;
+      for (Route& created : ingress::routes_of(route, names, l->port, usable)) {
+        created.refused = created.refused || l->refuses;
+        plan_.routes.push_back(std::move(created));
+      }
+    }
+    if (!parents.empty()) plan_.verdicts.routes[route.key()] = std::move(parents);
   }
 
-  Condition attach(const api::Object& route, const Value& parent, const NamespacedName& gateway) {
+  Condition attach(const api::Object& route, const Value& parent, std::vector<Listener>& listeners,
+                   Attachments& attachments) {
     bool named = false, allowed = false, hosted = false;
-    for (Listener& l : listeners_) {
+    for (Listener& l : listeners) {
       const Value& section = parent["sectionName"];
       const Value& port = parent["port"];
-      if (l.gateway->key() != gateway ||
-          (!section.is_null() && section.as_string() != l.verdict.name) ||
+      if ((!section.is_null() && section.as_string() != l.verdict.name) ||
           (!port.is_null() && port.as_int() != (*l.spec)["port"].as_int())) {
         continue;
       }
       named = true;
-      if (!allows_route(l, route)) continue;
-      allowed = true;
-      const std::vector<std::string> hosts = hosts_of(l, route);
-      if (hosts.empty()) continue;
-      hosted = true;
-      l.routes.insert(route.key().to_string());
-      if (!l.serves && !l.refuses) continue;
-      const auto usable = [&](const Value& b) { return backend_problem(route, b).good; };
-      for (Route& created : ingress::routes_of(route, hosts, l.port, usable)) {
-        created.refused = created.refused || l.refuses;
-        plan_.routes.push_back(std::move(created));
+      if (l.last_route != &route) {
+        if (!allows_route(l, route)) continue;
+        allowed = true;
+        std::vector<std::string> hosts = hosts_of(l, route);
+        if (hosts.empty()) continue;
+        l.last_route = &route;
+        attachments.emplace_back(&l, std::move(hosts));
       }
+      hosted = true;
     }
     if (hosted) return {"Accepted", true, "Accepted", "The route is accepted"};
     if (!named) return {"Accepted", false, "NoMatchingParent", "The Gateway has no such listener"};
@@ -273,7 +315,8 @@ class Planner {
 
   const GatewayInputs& world_;
   const WebPorts& web_;
-  std::vector<Listener> listeners_;
+  std::map<NamespacedName, std::vector<Listener>> listeners_;  // by Gateway
+  NamespaceBudget budget_;
   GatewayPlan plan_;
 };
 

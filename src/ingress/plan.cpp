@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "namespace_budget.hpp"
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/base/text.hpp"
 
@@ -21,9 +22,10 @@ std::string authority(const std::string& address, std::int64_t port) {
 
 // The name that the Service's port has in its slices; null when it has no such port.
 const std::string* port_name(const Value& service, const std::string& wanted) {
+  const std::optional<std::int64_t> number = parse_integer(wanted);
   for (const Value& port : service["spec"]["ports"].items()) {
     const std::string& name = port["name"].as_string();
-    if (name == wanted || std::to_string(port["port"].as_int()) == wanted) return &name;
+    if (name == wanted || port["port"].as_int() == number) return &name;
   }
   return nullptr;
 }
@@ -91,7 +93,7 @@ PoolSource PoolSource::parse(const std::string& name) {
 }
 
 std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
-                                      const std::vector<api::ObjectPtr>& slices) {
+                                      const std::vector<api::ObjectPtr>& slices, std::size_t max) {
   const std::string* name = port_name(service, pool.port);
   if (name == nullptr) return {};
   std::vector<std::string> ready, leaving;
@@ -109,6 +111,7 @@ std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& servi
         const bool serves = conditions["serving"].as_bool(is_ready);
         const Value& address = endpoint["addresses"][std::size_t{0}];
         if (!address.is_string() || !(is_ready || serves)) continue;
+        if ((is_ready ? ready : leaving).size() >= max) continue;
         (is_ready ? ready : leaving)
             .push_back(std::string(h2c ? kH2c : "") +
                        authority(address.as_string(), port["port"].as_int()));
@@ -179,6 +182,14 @@ std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports) 
     routes.push_back(std::move(secure));
   }
   return routes;
+}
+
+std::size_t expanded_size(const api::Object& ingress) {
+  const Value& spec = ingress["spec"];
+  std::size_t routes = spec["defaultBackend"].is_null() ? 0 : spec["rules"].size() + 1;
+  for (const Value& rule : spec["rules"].items()) routes += rule["http"]["paths"].size();
+  if (ingress.annotations().has(api::kForceSslRedirect)) routes *= 2;
+  return (routes + spec["tls"].size()) * kRouteBytes;
 }
 
 std::vector<Route> host_refusals_of(const api::Object& ingress, const WebPorts& ports) {

@@ -26,11 +26,13 @@ struct PoolSource {
 };
 
 // Returns a pool's ready endpoints or, if there are none, those that are terminating but still
-// serving.
+// serving. At most `max` of them.
 std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
-                                      const std::vector<api::ObjectPtr>& slices);
+                                      const std::vector<api::ObjectPtr>& slices, std::size_t max = SIZE_MAX);
 
 std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports);
+// About the memory of those routes and of the Ingress's certificate references, in bytes.
+std::size_t expanded_size(const api::Object& ingress);
 
 // Some restrictions, such as nginx's client certificates, cover every Ingress of a host. Returns a
 // refused route for all paths of each host that `ingress` restricts in this way.

@@ -93,7 +93,7 @@ std::string PolicyPods::to_string() const {
   return ns + "|" + (namespaces ? "{" + text(*namespaces) + "}" : "") + "|" + text(pods);
 }
 
-Policy parse_policy(const Value& document) {
+Policy parse_isolation(const Value& document) {
   const Value& spec = document["spec"];
   Policy p;
   p.ns = document["metadata"]["namespace"].as_string();
@@ -106,6 +106,12 @@ Policy parse_policy(const Value& document) {
     p.ingress = p.ingress || type.as_string() == "Ingress";
     p.egress = p.egress || type.as_string() == "Egress";
   }
+  return p;
+}
+
+Policy parse_policy(const Value& document) {
+  const Value& spec = document["spec"];
+  Policy p = parse_isolation(document);
   if (p.ingress) p.in = rules_of(spec["ingress"], "from", p.ns);
   if (p.egress) p.out = rules_of(spec["egress"], "to", p.ns);
   return p;
@@ -137,6 +143,7 @@ std::optional<PolicyPod> policy_pod(const Value& pod, bool v6,
   PolicyPod p;
   p.address = *own;
   p.labels = pod["metadata"]["labels"];
+  p.uid = pod["metadata"]["uid"].as_string();
   for (const char* list : {"containers", "initContainers"}) {
     for (const Value& container : pod["spec"][list].items()) {
       for (const Value& port : container["ports"].items()) {

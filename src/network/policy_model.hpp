@@ -54,6 +54,8 @@ struct Policy {
 
 // Invalid parts allow no traffic.
 Policy parse_policy(const api::Value& document);
+// The same without its rules: it isolates its pods and allows nothing.
+Policy parse_isolation(const api::Value& document);
 
 // A port that a pod's containers name.
 struct NamedPort {
@@ -66,6 +68,7 @@ struct PolicyPod {
   IpAddress address;
   api::Value labels;
   std::vector<NamedPort> ports;
+  std::string uid;
 };
 
 // Returns the pod with its address of one family, or nullopt if it uses the host network, has

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <netinet/in.h>
 
+#include "skiff/base/activity.hpp"
 #include "skiff/base/fnv.hpp"
 #include "skiff/base/log.hpp"
 
@@ -31,6 +32,8 @@ const nft::Verdict kPass{nft::Verdict::Type::accept, ""};
 // Per policy and direction. The kernel looks sets up in a list, and every group may have an element
 // for each pod of the cluster.
 constexpr std::size_t kMaxNftRules = 30'000, kMaxIntervalSets = 2'000, kMaxGroups = 5'000;
+// Elements for one pod in the groups and named ports of one namespace's policies.
+constexpr std::size_t kMaxGroupsOfPod = 500;
 constexpr std::size_t kMaxInlineIntervals = 2;
 constexpr std::size_t kLargePolicyBytes = 8 * 1024;
 
@@ -77,6 +80,27 @@ void log_oversized_policy(const NamespacedName& key, std::string_view cause) {
       "network",
       "failed to apply a NetworkPolicy: it isolates its pods and allows nothing; make it smaller",
       {{"policy", key.to_string()}, {"error", cause}});
+}
+
+// Returns true if the number of namespaces changes to or from one.
+bool count_use(std::map<std::string, std::size_t>& uses, const std::string& ns, bool on) {
+  const std::size_t before = uses.size();
+  if (on) {
+    ++uses[ns];
+  } else if (const auto it = uses.find(ns); it != uses.end() && --it->second == 0) {
+    uses.erase(it);
+  }
+  return uses.empty() || (before == 1) != (uses.size() == 1);
+}
+
+nft::Items drop_all_traffic(const IpAddress& address) {
+  nft::Items items;
+  for (const char* map : {"ingress", "egress"}) {
+    Slot slot{map, {}};
+    nft::append_part(slot.key, address);
+    items.elements[std::move(slot)] = {{}, nft::Verdict{nft::Verdict::Type::drop, ""}};
+  }
+  return items;
 }
 
 // A name for the chain of pods that these policies select.
@@ -150,40 +174,39 @@ void PolicyTable::touch_pods(const std::string& ns) {
   for (; it != pods_.end() && (ns.empty() || it->first.ns == ns); ++it) dirty_.insert(it->first);
 }
 
-void PolicyTable::use_group(const std::vector<PolicyPods>& selectors, bool on) {
+void PolicyTable::use_group(const std::vector<PolicyPods>& selectors, const std::string& ns,
+                            bool on) {
   if (selectors.empty()) return;
   const std::string key = group_key(selectors);
   auto& group = groups_[key];
-  const bool changes = on ? group.uses++ == 0 : --group.uses == 0;
-  if (!changes) return;
+  if (!count_use(group.uses, ns, on)) return;
   // Each selector is for the policy's namespace or, with "", for any.
-  touch_pods(std::ranges::min_element(selectors, {}, &PolicyPods::ns)->ns);
-  if (on) {
+  touched_namespaces_.insert(std::ranges::min_element(selectors, {}, &PolicyPods::ns)->ns);
+  if (group.uses.empty()) {
+    groups_.erase(key);
+  } else if (group.id == 0) {
     group.what = selectors;
     group.id = next_id_++;
-  } else {
-    groups_.erase(key);
   }
 }
 
-void PolicyTable::use_names(std::set<std::string> names, bool on) {
+void PolicyTable::use_names(std::set<std::string> names, const std::string& ns, bool on) {
   if (names.empty()) return;
   auto& used = names_[names];
-  const bool changes = on ? used.uses++ == 0 : --used.uses == 0;
-  if (!changes) return;
-  touch_pods("");
-  if (on) {
-    used.id = next_id_++;
-  } else {
+  if (!count_use(used.uses, ns, on)) return;
+  touched_namespaces_.insert("");
+  if (used.uses.empty()) {
     names_.erase(names);
+  } else if (used.id == 0) {
+    used.id = next_id_++;
   }
 }
 
 void PolicyTable::use(const Policy& policy, bool on) {
   for (const auto* rules : {&policy.in, &policy.out}) {
     for (const PolicyRule& rule : *rules) {
-      use_group(rule.pods, on);
-      use_names(named_ports(rule), on);
+      use_group(rule.pods, policy.ns, on);
+      use_names(named_ports(rule), policy.ns, on);
     }
   }
 }
@@ -196,15 +219,17 @@ void PolicyTable::set_policy(const NamespacedName& key, const Value* document) {
   // Add the new policy before removing the old one, so that shared state is kept.
   if (document != nullptr) {
     CompiledPolicy& next = policies_[key];
-    next.policy = parse_policy(*document);
-    use(next.policy, true);
-    if (!compile(key, Direction::in, next) || !compile(key, Direction::out, next)) {
-      log_oversized_policy(key, "too many rules");
+    bool compiled = false;
+    const std::string& uid = (*document)["metadata"]["uid"].as_string();
+    isolate({"rules", "networking.k8s.io/v1/networkpolicies", key.ns, key.name, uid}, [&] {
+      next.policy = parse_policy(*document);
+      use(next.policy, true);
+      compiled = compile(key, Direction::in, next) && compile(key, Direction::out, next);
+      if (!compiled) log_oversized_policy(key, "too many rules");
+    });
+    if (!compiled) {
       use(next.policy, false);
-      next.policy.in = std::vector<PolicyRule>();
-      next.policy.out = std::vector<PolicyRule>();
-      next.in = next.out = {};
-      next.bytes = 0;
+      next = CompiledPolicy{.policy = parse_isolation(*document)};
     }
   }
   if (previous) use(previous.mapped().policy, false);
@@ -393,38 +418,63 @@ void PolicyTable::close(const NamespacedName& key, const PolicyPod& pod, Directi
   items.elements[std::move(self)] = {};
 }
 
+void PolicyTable::add_memberships(const NamespacedName& key, const PolicyPod& pod,
+                                  nft::Items& items) const {
+  // Elements only allow traffic, so leaving some out fails closed. A group that several namespaces
+  // use is not limited, or one of them could displace it for the others.
+  std::map<std::string_view, std::size_t> counts;
+  const auto fits = [&](const std::map<std::string, std::size_t>& uses) {
+    if (uses.size() > 1) return true;
+    const std::size_t count = ++counts[uses.begin()->first];
+    if (count == kMaxGroupsOfPod + 1) {
+      log::error("network",
+                 "failed to apply some NetworkPolicy rules: too many match one pod; merge them",
+                 {{"namespace", uses.begin()->first}, {"pod", key.to_string()}});
+    }
+    return count <= kMaxGroupsOfPod;
+  };
+  for (const auto& [text, group] : groups_) {
+    const auto matches = [&](const PolicyPods& pods) { return in_group(pods, key.ns, pod); };
+    if (std::ranges::none_of(group.what, matches) || !fits(group.uses)) continue;
+    Slot peer{"peers", mark(group.id)};
+    nft::append_part(peer.key, pod.address);
+    items.elements[std::move(peer)] = {};
+  }
+  if (names_.empty()) return;
+  std::multimap<std::string, const NamedPort*> ports;
+  for (const NamedPort& port : pod.ports) ports.emplace(port_key(port.name, port.protocol), &port);
+  for (const auto& [names, group] : names_) {
+    for (const std::string& name : names) {
+      const auto [first, last] = ports.equal_range(name);
+      for (auto it = first; it != last && fits(group.uses); ++it) {
+        Slot named{"named", mark(group.id)};
+        nft::append_part(named.key, pod.address);
+        nft::append_protocol(named.key, it->second->protocol);
+        nft::append_port(named.key, it->second->port);
+        items.elements[std::move(named)] = {};
+      }
+    }
+  }
+}
+
 void PolicyTable::update_pod(const NamespacedName& key) {
   nft::Items items;
   const auto it = pods_.find(key);
   if (it != pods_.end()) {
     const PolicyPod& pod = it->second.pod;
-    for (const auto& [text, group] : groups_) {
-      const auto matches = [&](const PolicyPods& pods) { return in_group(pods, key.ns, pod); };
-      if (std::ranges::none_of(group.what, matches)) continue;
-      Slot peer{"peers", mark(group.id)};
-      nft::append_part(peer.key, pod.address);
-      items.elements[std::move(peer)] = {};
-    }
-    for (const NamedPort& port : pod.ports) {
-      const std::string name = port_key(port.name, port.protocol);
-      for (const auto& [names, group] : names_) {
-        if (!names.contains(name)) continue;
-        Slot named{"named", mark(group.id)};
-        nft::append_part(named.key, pod.address);
-        nft::append_protocol(named.key, port.protocol);
-        nft::append_port(named.key, port.port);
-        items.elements[std::move(named)] = {};
-      }
-    }
-    if (it->second.local) {
-      close(key, pod, Direction::in, items);
-      close(key, pod, Direction::out, items);
-    }
+    const bool local = it->second.local;
+    const bool computed = isolate({"rules", "v1/pods", key.ns, key.name, pod.uid}, [&] {
+      add_memberships(key, pod, items);
+      if (local) close(key, pod, Direction::in, items);
+      if (local) close(key, pod, Direction::out, items);
+    });
+    if (!computed) items = local ? drop_all_traffic(pod.address) : nft::Items();
   }
   ruleset_.set(key.to_string(), std::move(items));
 }
 
 void PolicyTable::settle() {
+  for (const std::string& ns : std::exchange(touched_namespaces_, {})) touch_pods(ns);
   for (const NamespacedName& key : std::exchange(dirty_, {})) update_pod(key);
 }
 

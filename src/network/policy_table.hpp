@@ -10,7 +10,8 @@
 // (group, address, protocol, port) for a rule's named ports. Lists of ipBlocks and of port numbers
 // are interval sets. A rule therefore needs a bounded number of nftables rules of bounded size.
 //
-// A policy that is too large is logged and fails closed: it isolates its pods and allows nothing.
+// A policy that is too large, fails to compile or is quarantined fails closed: it isolates its pods
+// and allows nothing. Likewise, a pod whose rules cannot be computed is cut off.
 #pragma once
 
 #include <map>
@@ -59,7 +60,7 @@ class PolicyTable {
   struct Used {
     T what;
     std::uint32_t id = 0;
-    std::size_t uses = 0;
+    std::map<std::string, std::size_t> uses;  // by namespace
   };
   enum class Direction : std::uint8_t { in, out };
 
@@ -71,12 +72,13 @@ class PolicyTable {
   };
 
   void use(const Policy& policy, bool on);
-  void use_group(const std::vector<PolicyPods>& selectors, bool on);
-  void use_names(std::set<std::string> names, bool on);
+  void use_group(const std::vector<PolicyPods>& selectors, const std::string& ns, bool on);
+  void use_names(std::set<std::string> names, const std::string& ns, bool on);
   void enable_all();
   void touch_pods(const std::string& ns);  // "": of all namespaces
   void settle();
   void update_pod(const api::NamespacedName& key);
+  void add_memberships(const api::NamespacedName& key, const PolicyPod& pod, nft::Items& items) const;
   void close(const api::NamespacedName& key, const PolicyPod& pod, Direction direction,
              nft::Items& items);
   // False if the policy exceeds a limit.
@@ -95,6 +97,7 @@ class PolicyTable {
   std::map<std::set<std::string>, Used<std::monostate>> names_;  // by named_ports()
   std::map<std::string, nft::RulesPtr> chains_;  // made since the last change of a policy
   std::set<api::NamespacedName> dirty_;
+  std::set<std::string> touched_namespaces_;  // whose pods are dirty too; "" for all
   std::uint32_t next_id_ = 1;
   nft::RulesetState ruleset_;
 };

@@ -10,6 +10,7 @@
 #include "admission/event_rate_limit.hpp"
 #include "admission/quota_usage.hpp"
 #include "event_expiry.hpp"
+#include "skiff/base/pacer.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/registry/admission.hpp"
 #include "skiff/registry/admission_settings.hpp"
@@ -45,6 +46,7 @@ struct Core {
   // The first objects are written in one commit, with the namespaces they live in.
   bool bootstrapping = false;
   std::size_t work_bytes = 0;  // see should_yield()
+  Pacer pacer;
 
   Core(Env env_, store::Store& store_, Catalog& catalog_, Options options_,
        ServiceAllocator services_)

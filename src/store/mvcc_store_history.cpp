@@ -2,6 +2,7 @@
 #include <algorithm>
 
 #include "mvcc_store.hpp"
+#include "skiff/store/read_limit.hpp"
 
 namespace skiff::store {
 namespace {
@@ -133,7 +134,8 @@ Task<bool> MvccStore::read_past(Revision target, Revision from, std::vector<Reco
   Revision cursor = target;
   while (cursor < from) {
     Range everything;
-    auto page = co_await log_->history(std::move(everything), cursor, from, kHistoryPage);
+    const std::size_t limit = log_read_limit(kHistoryPage);
+    auto page = co_await log_->history(std::move(everything), cursor, from, limit);
     if (!page) {
       log::warn("store", "failed to read history for a watch", {{"error", page.error()}});
       co_return false;
@@ -142,7 +144,7 @@ Task<bool> MvccStore::read_past(Revision target, Revision from, std::vector<Reco
       bytes += sizeof(Change) + History::size_of(*record.item);
       out->push_back(std::move(record));
     }
-    if (page->size() < kHistoryPage) break;
+    if (page->size() < limit) break;
     cursor = out->back().item->modified;
     if ((bound != 0 && bytes > bound) || closed_) co_return false;
   }

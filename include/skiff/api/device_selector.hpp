@@ -29,8 +29,9 @@ class DeviceSelector {
   static Result<DeviceSelector> compile(std::string_view expression);
 
   // `device` is an element of spec.devices. Fails with bad_request on an evaluation error, such as
-  // access to a missing attribute.
-  Result<bool> matches(const std::string& driver, const Value& device) const;
+  // access to a missing attribute. Adds the CEL cost of the evaluation to `*cost`, if given.
+  Result<bool> matches(const std::string& driver, const Value& device,
+                       std::size_t* cost = nullptr) const;
 
  private:
   std::shared_ptr<const cel::Node> root_;

@@ -158,6 +158,7 @@ class ApiServer final : public http::Handler {
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
   http::Authentication authenticate(const http::Request& header) override;
+  std::string tenant(const http::Request& header) override;
 
   // Spawns the background tasks. Cancel and join `group` before destroying this object.
   void start(TaskGroup& group);

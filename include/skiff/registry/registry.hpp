@@ -27,6 +27,10 @@
 #include "skiff/registry/catalog.hpp"
 #include "skiff/store/store.hpp"
 
+namespace skiff {
+class Pacer;
+}
+
 namespace skiff::registry {
 
 using api::DeleteOptions;
@@ -129,6 +133,7 @@ struct History {
   std::vector<Change> changes;  // oldest first
   Revision revision = 0;        // the store's current revision
   Revision compacted = 0;       // changes up to this revision are compacted
+  bool truncated = false;  // older changes were left out, because the objects are too large
 };
 
 struct WatchEvent {
@@ -255,6 +260,8 @@ class Registry {
   // Every kind that is served now.
   Catalog& catalog() noexcept;
   store::Store& store() noexcept;
+  // For work on the event loop that clients can multiply.
+  Pacer& pacer() noexcept;
   const Options& options() const noexcept;
   const Env& env() const noexcept;
 

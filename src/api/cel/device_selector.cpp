@@ -110,7 +110,7 @@ Result<DeviceSelector> DeviceSelector::compile(std::string_view expression) {
   return out;
 }
 
-Result<bool> DeviceSelector::matches(const std::string& driver, const Value& device) const {
+Result<bool> DeviceSelector::matches(const std::string& driver, const Value& device, std::size_t* cost) const {
   const bool shared = device["allowMultipleAllocations"].as_bool();
   const auto amount = [](const Value& capacity) {
     return opaque(cel::Opaque::Kind::quantity, capacity["value"].as_string());
@@ -121,7 +121,9 @@ Result<bool> DeviceSelector::matches(const std::string& driver, const Value& dev
        {Data(std::string("attributes")), grouped(driver, device["attributes"], attribute_value)},
        {Data(std::string("capacity")), grouped(driver, device["capacity"], amount)}});
   std::uint64_t budget = kMaxCost;
-  SKIFF_TRY(const Data result, cel::evaluate_with(*root_, kVariable, std::move(value), budget));
+  Result<Data> evaluated = cel::evaluate_with(*root_, kVariable, std::move(value), budget);
+  if (cost != nullptr) *cost += kMaxCost - budget;
+  SKIFF_TRY(const Data result, std::move(evaluated));
   if (const bool* yes = result.get<bool>()) return *yes;
   return Error{Code::bad_request,
                "CEL result of type " + cel::type_name(result) + " could not be converted to bool"};

@@ -1,6 +1,7 @@
 #include "admission/admission_review.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/views/meta.hpp"
+#include "skiff/base/pacer.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -135,7 +136,8 @@ api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest
 RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
                                        const VersionedAttributes& shown,
                                        const AdmissionRequest& request)
-    : checks_(authorizer),
+    : pacer_(registry.pacer()),
+      checks_(authorizer),
       request_(request_document(*shown.requested_resource, request)),
       namespace_(namespace_of(registry, request)) {
   set("object", &shown.object);
@@ -179,6 +181,9 @@ Task<Result<Value>> RequestExpressions::evaluate(const api::cel::Program* progra
     bindings_.known.reset();  // a variable may hold a provisional result
     value = program->evaluate(bindings_, budget_);
   }
+  constexpr std::size_t kWorkPerCostUnit = 4;
+  work_ += kWorkPerCostUnit * (budget - budget_);
+  if (work_ >= Pacer::kMinWork) co_await pacer_.take_turn(std::exchange(work_, 0));
   if (value) co_return value;
   if (budget_ == 0)
     co_return Error{

@@ -88,13 +88,15 @@ class RequestExpressions {
     bindings_.variables = variables;
     bindings_.known.reset();
   }
-  // Errors name the expression. Suspends only to call an authorization webhook.
+  // Errors name the expression. Suspends to call an authorization webhook, and after much work.
   Task<Result<api::Value>> evaluate(const api::cel::Program* program);
   // Returns true if all conditions hold. An evaluation error is returned unless another condition
   // is false.
   Task<Result<bool>> all_match(const std::vector<api::cel::Program>* conditions);
 
  private:
+  Pacer& pacer_;
+  std::size_t work_ = 0;  // that `pacer_` has not seen yet
   AccessChecks checks_;
   api::Value request_;
   api::ObjectPtr namespace_;

@@ -1,6 +1,8 @@
 #include "audit/audit.hpp"
 
+#include "handlers/encoding.hpp"
 #include "serializer/protobuf.hpp"
+#include "skiff/base/offload.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -8,6 +10,7 @@ namespace {
 using api::Value;
 
 constexpr std::size_t kMaxAgent = 1024;
+constexpr std::size_t kMaxResponseBytes = 4U << 20U;  // more than any single object
 
 Value list_of(const std::vector<std::string>& items) {
   Value out = Value::array();
@@ -100,10 +103,32 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision verdict,
         .set("authorization.k8s.io/decision", about.allowed ? "allow" : "forbid");
     event_.member("annotations").set("authorization.k8s.io/reason", about.reason);
   }
-  if (verdict.level < AuditLevel::request || !about.info->is_resource) return;
-  Value object = document_of(request.headers.get("Content-Type"), request.body);
-  if (verdict.omit_managed_fields) strip_managed_fields(object);
-  if (!object.is_null()) event_.set("requestObject", std::move(object));
+  has_request_object_ =
+      verdict.level >= AuditLevel::request && about.info->is_resource && !request.body.empty();
+}
+
+Task<void> AuditEntry::capture_request(const http::Request* request, std::string flow) {
+  if (!has_request_object_) co_return;
+  Value object;
+  std::function<Result<void>()> parse = [&] {
+    return offload([&] { object = document_of(request->headers.get("Content-Type"), request->body); });
+  };
+  Result<void> parsed;
+  if (is_large_body(request->body)) {
+    Task<Result<void>> parsing = run_offloading(std::move(flow), std::move(parse));
+    parsed = co_await std::move(parsing);
+  } else {
+    parsed = parse();
+  }
+  set_body("requestObject", parsed, std::move(object));
+}
+
+// A body that is too large is left out, with the annotation of upstream's truncating backend.
+void AuditEntry::set_body(std::string_view field, const Result<void>& parsed, Value body) {
+  if (!parsed) event_.member("annotations").set("audit.k8s.io/truncated", "true");
+  if (!parsed || body.is_null()) return;
+  if (verdict_.omit_managed_fields) strip_managed_fields(body);
+  event_.set(field, std::move(body));
 }
 
 void AuditEntry::received() { emit(AuditStage::request_received); }
@@ -138,9 +163,13 @@ void AuditEntry::responded(const http::Response& response, bool whole) {
   capture_status(response);
   if (!whole) return emit(AuditStage::response_started);
   if (verdict_.level == AuditLevel::request_response) {
-    Value object = document_of(response.headers.get("Content-Type"), http::join(response.body));
-    if (verdict_.omit_managed_fields) strip_managed_fields(object);
-    if (!object.is_null()) event_.set("responseObject", std::move(object));
+    Value object;
+    const Result<void> parsed = offload([&]() -> Result<void> {
+      if (http::total_size(response.body) > kMaxResponseBytes) return Error{Code::too_large, ""};
+      object = document_of(response.headers.get("Content-Type"), http::join(response.body));
+      return {};
+    });
+    set_body("responseObject", parsed, std::move(object));
   }
   completed();
 }

@@ -28,6 +28,8 @@ class AuditEntry {
   AuditEntry(class Audit& audit, AuditPolicy::AuditDecision verdict, const AuditedRequest& about);
 
   void received();
+  // Records the request body if the level asks for it. A large one is parsed on a worker thread.
+  Task<void> capture_request(const http::Request* request, std::string flow);
   registry::AuditAnnotations& annotations() noexcept { return annotations_; }
   // Records the response header and, if `whole`, the body.
   void responded(const http::Response& response, bool whole);
@@ -36,11 +38,13 @@ class AuditEntry {
  private:
   void emit(AuditStage stage);
   void capture_status(const http::Response& response);
+  void set_body(std::string_view field, const Result<void>& parsed, api::Value body);
 
   class Audit& audit_;
   AuditPolicy::AuditDecision verdict_;
   api::Value event_;
   registry::AuditAnnotations annotations_;
+  bool has_request_object_ = false;
   bool completed_ = false;
 };
 
@@ -78,6 +82,7 @@ class AuditedExchange final : public http::Exchange, public http::BodyReader {
   Task<Result<http::ByteStream*>> upgrade(http::Headers headers) override;
   bool responded() const noexcept override;
   void mark_authenticated() override { inner_.mark_authenticated(); }
+  void set_read_ahead(std::size_t bytes) override { inner_.set_read_ahead(bytes); }
   bool body_follows() const noexcept override { return body_ != nullptr && body_->body_follows(); }
   Task<Result<std::string>> read_body() override { return body_->read_body(); }
 

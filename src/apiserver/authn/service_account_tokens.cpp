@@ -1,6 +1,8 @@
 // Service account tokens: JSON Web Tokens with the claims kube-apiserver writes (KEP-1205).
 #include <set>
 
+#include <set>
+
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/signature.hpp"
@@ -127,8 +129,9 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   }
   Verified out;
   const auto& wanted = audiences.empty() ? state_->options.audiences : audiences;
+  const std::set<std::string_view> accepted(wanted.begin(), wanted.end());
   for (const std::string& a : audiences_of(claims["aud"])) {
-    if (std::find(wanted.begin(), wanted.end(), a) != wanted.end()) out.audiences.push_back(a);
+    if (accepted.contains(a)) out.audiences.push_back(a);
   }
   if (out.audiences.empty()) return refused("token audiences do not match this server");
   const Value& bound = claims["kubernetes.io"];

@@ -1,5 +1,6 @@
 #include "authz/rbac.hpp"
 #include <set>
+#include <unordered_set>
 
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/rbac.hpp"
@@ -175,14 +176,17 @@ void Rbac::refresh() {
 template <class F>
 void Rbac::visit(const User& user, const std::string& ns, F&& each) {
   refresh();
+  // Groups and bindings may repeat a large role any number of times.
+  std::unordered_set<const void*> subjects, cluster_wide, in_namespace;
   const auto visit_subject = [&](const std::string& subject) {
     const auto at = by_subject_.find(subject);
-    if (at == by_subject_.end()) return true;
+    if (at == by_subject_.end() || !subjects.insert(&*at).second) return true;
     for (const std::string& key : at->second) {
       const Binding& b = bindings_.at(key);
       if (!b.ns.empty() && b.ns != ns) continue;
       const auto found = roles_.find(role_key(b.cluster_role, b.ns, b.role));
       if (found == roles_.end()) continue;
+      if (!(b.ns.empty() ? cluster_wide : in_namespace).insert(&*found).second) continue;
       for (const PolicyRule& rule : found->second) {
         if (!b.ns.empty() && !rule.urls.empty()) continue;  // URLs have no namespace
         if (!each(rule)) return false;

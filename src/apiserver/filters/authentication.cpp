@@ -78,4 +78,16 @@ http::Authentication AuthenticationFilter::check_header(const http::Request& hea
   return external.issuers.empty() && !external.tokens ? failed : unknown;
 }
 
+std::string AuthenticationFilter::tenant_of(const http::Request& header) {
+  const Result<UserPtr> local = authenticator_.authenticate(header);
+  UserPtr user = local ? *local : nullptr;
+  if (!user && access_) {
+    const auto* known = access_->state().known_tokens.find(bearer_token(header), env_.clock->now());
+    if (known != nullptr) user = *known;
+  }
+  if (!user) return "";
+  const std::string& name = user->name;
+  return name.starts_with("system:serviceaccount:") ? name.substr(0, name.rfind(':')) : name;
+}
+
 }  // namespace skiff::apiserver

@@ -71,6 +71,9 @@ Task<void> FilterChain::dispatch_audited(std::unique_ptr<Context> context, http:
     AuditEntry& entry;
     ~End() { entry.completed(); }
   } end{*entry};
+  Task<void> capturing = entry->capture_request(
+      &context->request, context->real_user ? context->real_user->name : std::string());
+  co_await std::move(capturing);
   context->audit = &entry->annotations();
   AuditedExchange through(*exchange, *entry);
   co_await dispatch(std::move(context), &through, std::move(allowed));

@@ -43,12 +43,14 @@ Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat form
 
 }  // namespace
 
-Task<Result<void>> process_body(const Context* c, std::function<Result<void>()> step) {
-  const std::string& body = c->request.body;
+bool is_large_body(const std::string& body) {
   const bool yaml_aliases =
       body.find('&') != std::string::npos && body.find('*') != std::string::npos;
-  return run_step(c, yaml_aliases || body.size() > kLargeBodyBytes, StepOutput::document,
-                  std::move(step));
+  return yaml_aliases || body.size() > kLargeBodyBytes;
+}
+
+Task<Result<void>> process_body(const Context* c, std::function<Result<void>()> step) {
+  return run_step(c, is_large_body(c->request.body), StepOutput::document, std::move(step));
 }
 
 Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,

@@ -7,6 +7,9 @@
 
 namespace skiff::apiserver {
 
+// Whether parsing a request body may take long enough to belong on a worker thread.
+bool is_large_body(const std::string& body);
+
 // Parses the body as JSON, YAML or protobuf. `kind` is used in the error message.
 Result<api::Value> parse_body(const http::Request& request, std::string_view kind,
                               std::vector<std::string>* duplicates);

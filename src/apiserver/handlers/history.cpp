@@ -4,6 +4,9 @@
 #include <map>
 #include <set>
 
+#include "skiff/base/memory.hpp"
+#include "skiff/registry/scan.hpp"
+
 namespace skiff::apiserver {
 namespace {
 
@@ -72,11 +75,13 @@ Result<registry::Target> history_target(registry::Catalog& catalog, std::string_
 
 // Returns enough of an object to identify it and to detect status-only changes.
 std::string head_of(const registry::ItemPtr& item) {
-  const registry::ObjectPtr object = registry::object_of(item);
-  const Value& metadata = (*object)["metadata"];
-  Value head = Value::object({{"name", metadata["name"]}, {"namespace", metadata["namespace"]}});
-  head.set("uid", metadata["uid"]);
-  head.set("generation", metadata["generation"]);
+  namespace scan = registry::scan;
+  const std::string_view metadata = scan::find(item->value, {"metadata"});
+  Value head = Value::object();
+  for (const std::string_view field : {"name", "namespace", "uid", "generation"}) {
+    auto value = api::parse_json(scan::find(metadata, {field}));
+    head.set(field, value ? std::move(*value) : Value());
+  }
   return "{\"metadata\":" + api::to_json(head) + "}";
 }
 
@@ -146,7 +151,21 @@ Task<Result<http::Response>> HistoryHandler::serve(Context* c) {
   SKIFF_CO_TRY(options.after, number(q, "after", 0));
   SKIFF_CO_TRY(options.until, number(q, "until", 0));
   SKIFF_CO_CHECK(co_await registry_.catch_up("", &c->warnings));
+  while (busy_) co_await idle_.wait();
+  busy_ = true;
+  struct Release {
+    HistoryHandler* handler;
+    ~Release() {
+      handler->busy_ = false;
+      handler->idle_.notify_all();
+    }
+  } const release{this};
+  if (MemoryMonitor::available() < MemoryMonitor::limit() / 8) co_return low_memory_error();
   SKIFF_CO_TRY(registry::History found, co_await registry_.history(target, options));
+  if (found.truncated) {
+    c->warnings.emplace_back(
+        "older changes are omitted because of their size; name an object, or set the until parameter");
+  }
   if (!target.resource) co_await drop_forbidden_changes(c, &found.changes);
   std::string out = "{\"revision\":" + std::to_string(found.revision) +
                     ",\"compacted\":" + std::to_string(found.compacted) + ",\"changes\":[";
@@ -157,7 +176,8 @@ Task<Result<http::Response>> HistoryHandler::serve(Context* c) {
     append_change(out, change, change.previous && !seen.contains(change.item->key), heads);
     seen.insert(change.item->key);
   }
-  co_return json_text_response(out + "]}");
+  out += "]}";
+  co_return json_text_response(std::move(out));
 }
 
 }  // namespace skiff::apiserver

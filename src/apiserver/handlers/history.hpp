@@ -12,8 +12,8 @@ std::unique_ptr<const HistoryRequest> parse_history_request(registry::Catalog& c
 
 class HistoryHandler {
  public:
-  HistoryHandler(registry::Registry& registry, Authorizer& authorizer)
-      : registry_(registry), authorizer_(authorizer) {}
+  HistoryHandler(const Env& env, registry::Registry& registry, Authorizer& authorizer)
+      : registry_(registry), authorizer_(authorizer), idle_(env.executor) {}
 
   // Requires c->history.
   Task<Result<http::Response>> serve(Context* c);
@@ -23,6 +23,9 @@ class HistoryHandler {
 
   registry::Registry& registry_;
   Authorizer& authorizer_;
+  // Requests take turns, because each may read a large share of the available memory from the log.
+  bool busy_ = false;
+  Signal idle_;
 };
 
 }  // namespace skiff::apiserver

@@ -172,12 +172,18 @@ Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
   Value resources = Value::array();
   Value urls = Value::array();
   const Authorizer::Rules found = authorizer_.rules_for(*c.user, ns);
+  Budget bytes(2U << 20U);
   for (const PolicyRule* rule : found.rules) {
+    for (const auto* list : {&rule->verbs, &rule->groups, &rule->resources, &rule->names, &rule->urls}) {
+      for (const std::string& text : *list) bytes.spend(sizeof text + text.size());
+    }
+    if (bytes.exceeded()) break;
     (rule->urls.empty() ? resources : urls).push_back(rule_value(*rule));
   }
   Value status = Value::object({{"resourceRules", std::move(resources)}});
   status.set("nonResourceRules", std::move(urls));
-  status.set("incomplete", found.incomplete);
+  status.set("incomplete", found.incomplete || bytes.exceeded());
+  if (bytes.exceeded()) status.set("evaluationError", "there are too many rules to list");
   if (found.incomplete)
     status.set("evaluationError", "the Webhook and Node authorizers cannot list their rules");
   doc.set("status", std::move(status));

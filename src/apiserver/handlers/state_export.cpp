@@ -1,11 +1,14 @@
 #include "handlers/state_export.hpp"
 
+#include "skiff/store/read_limit.hpp"
+
 namespace skiff::apiserver {
 namespace {
 
 using api::Value;
 
 constexpr std::size_t kChunk = 500;
+constexpr std::size_t kPartBytes = 256 * 1024;
 
 std::string line_of(const store::Item& item) {
   Value head = Value::object({{"key", item.key}, {"created", item.created}});
@@ -19,6 +22,29 @@ std::string line_of(const store::Item& item) {
   std::string out = api::to_json(head);
   out.pop_back();
   return out + ",\"value\":" + item.value + "}\n";
+}
+
+std::size_t max_held_bytes() { return MemoryMonitor::limit() / 32; }
+
+// Keeps only as many objects as a slow client may hold in memory. The rest are read again.
+Task<Result<store::Page>> read_page(store::Store* store, store::Range range, store::Revision at) {
+  if (MemoryMonitor::available() < MemoryMonitor::limit() / 8) co_return low_memory_error();
+  SKIFF_CO_TRY(store::Page page, co_await store->range_at(range, store::log_read_limit(kChunk), at));
+  std::size_t kept = 0;
+  for (std::size_t bytes = 0; kept < page.items.size() && bytes < max_held_bytes(); ++kept) {
+    bytes += page.items[kept]->value.size();
+  }
+  page.more = page.more || kept < page.items.size();
+  page.items.resize(kept);
+  co_return page;
+}
+
+Task<Result<void>> send_part(http::Exchange* exchange, std::string* text) {
+  http::Buffers part;
+  part.emplace_back(std::exchange(*text, {}));
+  SKIFF_CO_CHECK(co_await exchange->write(std::move(part)));
+  co_await yield();
+  co_return Result<void>();
 }
 
 }  // namespace
@@ -40,7 +66,7 @@ Task<Result<void>> stream_state(registry::Registry* registry, Context* c,
   }
   // Read the first page before sending headers, so that an expired revision gets an error status.
   store::Range range;
-  auto page = co_await store.range_at(range, kChunk, at);
+  auto page = co_await read_page(&store, range, at);
   if (!page) co_return page.error();
   Value about = Value::object({{"revision", at}, {"newest", store.revision()}});
   about.set("serviceCIDR", registry->options().service_cidr);
@@ -52,7 +78,13 @@ Task<Result<void>> stream_state(registry::Registry* registry, Context* c,
   std::int64_t keys = 0;
   while (true) {
     std::string text;
-    for (const store::ItemPtr& item : page->items) {
+    std::size_t bytes = 0;
+    for (const store::ItemPtr& item : page->items) bytes += item->value.size();
+    exchange->set_read_ahead(bytes);
+    const bool more = page->more && !page->items.empty();
+    if (more) range.begin = page->items.back()->key + '\0';
+    for (store::ItemPtr& held : page->items) {
+      const store::ItemPtr item = std::move(held);
       if (item->value.empty() || item->value.front() != '{') continue;
       if (registry::object_of(item)->root().empty()) {
         log::warn("apiserver", "skipping a corrupt record in the export", {{"key", item->key}});
@@ -60,15 +92,12 @@ Task<Result<void>> stream_state(registry::Registry* registry, Context* c,
       }
       text += line_of(*item);
       ++keys;
+      if (text.size() >= kPartBytes) SKIFF_CO_CHECK(co_await send_part(exchange, &text));
     }
-    const bool more = page->more && !page->items.empty();
-    if (more) range.begin = page->items.back()->key + '\0';
-    if (!more) text += "{\"keys\":" + std::to_string(keys) + "}\n";
-    http::Buffers part;
-    part.emplace_back(std::move(text));
-    SKIFF_CO_CHECK(co_await exchange->write(std::move(part)));
+    if (!more) text += api::to_json(Value::object({{"keys", keys}})) + "\n";
+    if (!text.empty()) SKIFF_CO_CHECK(co_await send_part(exchange, &text));
     if (!more) co_return Result<void>();
-    page = co_await store.range_at(range, kChunk, at);
+    page = co_await read_page(&store, range, at);
     if (!page) {
       exchange->abort();
       co_return page.error();

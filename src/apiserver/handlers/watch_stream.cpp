@@ -2,6 +2,7 @@
 
 #include "handlers/encoding.hpp"
 #include "serializer/protobuf.hpp"
+#include "skiff/base/pacer.hpp"
 #include "skiff/http/query_flag.hpp"
 
 namespace skiff::apiserver {
@@ -58,7 +59,7 @@ class WatchSession {
  public:
   WatchSession(const Env& env, http::Exchange& exchange, std::unique_ptr<registry::Watcher> watcher,
                const ResponseFormat& presentation, Duration bookmark_interval, TimePoint end,
-               WatchThrottle& pace, EventCache& protobuf_events)
+               WatchThrottle& pace, EventCache& protobuf_events, Pacer& pacer)
       : clock_(*env.clock),
         exchange_(exchange),
         watcher_(std::move(watcher)),
@@ -68,6 +69,7 @@ class WatchSession {
         idle_(env.executor),
         pace_(pace),
         protobuf_events_(protobuf_events),
+        pacer_(pacer),
         spread_(static_cast<std::uint32_t>(env.random->below(512))) {}
 
   Task<void> run() {
@@ -106,6 +108,14 @@ class WatchSession {
     if (event.type != WatchEvent::Type::bookmark) first_ = false;
   }
 
+  // Plain JSON shares the stored bytes, and small protobuf events are encoded once for all watches.
+  std::size_t encoding_work(const WatchEvent& event) const {
+    const Form& form = response_format_.form;
+    const std::size_t bytes = event.item->value.size();
+    const bool shared = form.encoding == Encoding::json || bytes < Pacer::kMinWork;
+    return form.shape == Shape::object && shared ? 0 : bytes;
+  }
+
   Task<void> pump() {
     while (true) {
       Result<std::vector<WatchEvent>> events = co_await watcher_->next();
@@ -116,8 +126,13 @@ class WatchSession {
       http::Buffers part;
       response_format_.now = clock_.wall();
       part.reserve(events->size() * 3);
-      std::size_t bytes = 0;
+      std::size_t bytes = 0, work = 0;
       for (WatchEvent& e : *events) {
+        work += encoding_work(e);
+        if (work >= Pacer::kMinWork) {
+          unsent_ = true;
+          co_await pacer_.take_turn(std::exchange(work, 0));
+        }
         append(part, e);
         bytes += std::exchange(e.item, nullptr)->value.size();
         const bool last = &e == &events->back();
@@ -177,6 +192,7 @@ class WatchSession {
   Signal idle_;
   WatchThrottle& pace_;
   EventCache& protobuf_events_;
+  Pacer& pacer_;
   Duration pause_{};
   TimePoint busy_until_{};
   std::uint32_t slice_ = 0;   // the pace's
@@ -265,7 +281,7 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
   }
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   co_return std::make_shared<WatchSession>(env_, *exchange, std::move(*watcher), p,
-                                           bookmark_interval_, end, throttle_, protobuf_events_);
+                                           bookmark_interval_, end, throttle_, protobuf_events_, registry_.pacer());
 }
 
 Task<void> WatchHandler::run(WatchSession* session) { return session->run(); }

@@ -10,6 +10,7 @@
 #include "options/options.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/linux/check.hpp"
+#include "skiff/linux/program.hpp"
 
 namespace skiff::app {
 namespace {

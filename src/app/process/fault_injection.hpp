@@ -3,7 +3,8 @@
 //
 //   throw:COMPONENT                  on SIGUSR1, a task of the component throws
 //   FAULT:COMPONENT:OPERATION:NAME   whenever the component works on an object of that name, it
-//                                    does FAULT: crash, overflow (the stack), spin or sleep
+//                                    does FAULT: exception, crash, overflow (the stack), spin or
+//                                    sleep
 //
 // The file is read at startup and on SIGUSR1.
 #pragma once

@@ -46,6 +46,11 @@ http::Authentication Mux::authenticate(const http::Request& header) {
   return root == nullptr ? http::Authentication::unknown : root->authenticate(header);
 }
 
+std::string Mux::tenant(const http::Request& header) {
+  http::Handler* root = mounts_.empty() ? nullptr : mounts_.back().handler;
+  return root == nullptr ? "" : root->tenant(header);
+}
+
 bool Mux::reads_body(const http::Request& header) {
   return apiserver::streams_request_body(header) && handler_of(header) != nullptr;
 }

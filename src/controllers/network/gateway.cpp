@@ -151,6 +151,8 @@ Task<void> GatewayController::inspect_certificates() {
       for (const Value& ref : listener["tls"]["certificateRefs"].items()) {
         const std::string& ns = ref["namespace"].as_string();
         const NamespacedName key{ns.empty() ? gateway->ns() : ns, ref["name"].as_string()};
+        if (!certificates_.try_emplace(key).second) continue;
+        co_await yield();  // an in-process client does not have to suspend
         const auto secret = co_await context_.client->get(resources::kSecrets.at(key));
         if (!secret) {
           certificates_[key] = "Secret not found";

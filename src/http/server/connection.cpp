@@ -40,10 +40,13 @@ Connection::~Connection() {
 void Connection::begin(Version plain) { tasks.spawn("http connection", run(plain)); }
 
 Authentication Connection::authenticate(const Request& header) {
-  if (memory.is_authenticated()) return Authentication::succeeded;
-  const Authentication result = core.handler.authenticate(header);
-  if (result == Authentication::succeeded) memory.mark_authenticated();
-  return result;
+  if (!memory.is_authenticated()) {
+    const Authentication result = core.handler.authenticate(header);
+    if (result != Authentication::succeeded) return result;
+    memory.mark_authenticated();
+  }
+  if (!memory.has_tenant()) memory.set_tenant(core.handler.tenant(header));
+  return Authentication::succeeded;
 }
 
 // Tasks notice the closed socket in a later turn and end as if the client had disconnected.
@@ -120,7 +123,10 @@ Task<bool> Connection::open(Version* version) {
       co_return false;
     }
     tls->describe(*stream.tls(), core.env.clock->wall(), *described);
-    if (described->client_certificate) memory.mark_authenticated();
+    if (described->client_certificate) {
+      memory.mark_authenticated();
+      memory.set_tenant(described->client_certificate->common_name);
+    }
     *version = speaks_http2(*stream.tls()) ? Version::http2 : Version::http1;
   } else if (core.options.h2c) {
     arm(core.options.limits.idle);

@@ -12,6 +12,7 @@ constexpr std::size_t kMaxUnauthenticatedBodyBytes = 64 * 1024;
 constexpr std::size_t kMaxUnauthenticatedConnectionBytes = 1024 * 1024;
 // Otherwise one anonymous connection may use this fraction of the budget.
 constexpr std::size_t kConnectionShareDivisor = 4;
+constexpr std::size_t kTenantShareDivisor = 4;
 // Smaller requests of authenticated clients are still served when the budget is exceeded.
 constexpr std::size_t kLargeBytes = 32 * 1024;
 // Authenticated connections have this long to send or read before they can be evicted.
@@ -63,15 +64,18 @@ void MemoryBudget::evict_idle(TimePoint now) {
 // ranking by age alone would let a few large ones do so.
 void MemoryBudget::evict(TimePoint now, bool count_base, Duration min_age,
                          const std::function<bool()>& done) {
-  std::vector<std::pair<double, MemoryAccount*>> ranked;
+  const auto heavy = [](const MemoryAccount* a) { return a->has_tenant() && a->exceeds_share(); };
+  // Others are not evicted in the place of connections that are still too young.
+  const bool only_heavy = min_age > Duration::zero() && std::ranges::any_of(accounts_, heavy);
+  std::vector<std::pair<std::pair<bool, double>, MemoryAccount*>> ranked;
   for (MemoryAccount* account : accounts_) {
     const MemoryUse& use = account->use_;
     const std::size_t bytes =
         use.buffers + (count_base ? use.base : 0) + (anonymous_ ? use.handler : 0);
     const bool worthwhile = anonymous_ || count_base || bytes >= kLargeBytes;
-    if (!worthwhile || account->age(now) < min_age) continue;
+    if (!worthwhile || account->age(now) < min_age || (only_heavy && !heavy(account))) continue;
     const std::chrono::duration<double> age = account->age(now) + 10ms;
-    ranked.emplace_back(age.count() * static_cast<double>(bytes), account);
+    ranked.emplace_back(std::pair(heavy(account), age.count() * static_cast<double>(bytes)), account);
   }
   std::ranges::stable_sort(ranked, std::greater<>(), [](const auto& r) { return r.first; });
   for (const auto& [rank, account] : ranked) {
@@ -93,6 +97,18 @@ MemoryAccount::MemoryAccount(MemoryBudget& budget, Clock& clock, std::function<v
 
 MemoryAccount::~MemoryAccount() {
   if (!evicted_) budget_->accounts_.erase(position_);
+  if (tenant_ && --(*tenant_)->second.accounts == 0) budget_->tenants_.erase(*tenant_);
+}
+
+void MemoryAccount::set_tenant(std::string name) {
+  if (name.empty() || !is_authenticated()) return;
+  tenant_ = budget_->tenants_.try_emplace(std::move(name)).first;
+  ++(*tenant_)->second.accounts;
+  (*tenant_)->second.bytes += use_.total();
+}
+
+bool MemoryAccount::exceeds_share() const {
+  return !tenant_ || (*tenant_)->second.bytes > budget_->limit() / kTenantShareDivisor;
 }
 
 void MemoryAccount::mark_authenticated() noexcept {
@@ -115,6 +131,7 @@ void MemoryAccount::replace(const MemoryUse& before, const MemoryUse& after) {
   MemoryBudget& budget = *budget_;
   (evicted_ ? budget.evicted_ : budget.open_).replace(before, after);
   use_.replace(before, after);
+  if (tenant_) (*tenant_)->second.bytes += after.total() - before.total();
   if (use_.buffers < kLargeBytes) {
     holding_since_.reset();
   } else if (!holding_since_) {
@@ -133,7 +150,9 @@ std::optional<Rejection> MemoryAccount::check(const Request& request,
   if (is_authenticated()) {
     const bool large = request_memory(request) >= kLargeBytes;
     const bool exhausted = MemoryMonitor::available() < MemoryMonitor::limit() / 16;
-    refused = refused || (large ? used > limit || exhausted : used > 3 * limit);
+    // Eviction keeps open connections within twice the limit, so others always have room.
+    const std::size_t max = (large ? 1 : 3) * limit + (exceeds_share() ? 0 : 2 * limit);
+    refused = refused || used > max || (large && exhausted);
   } else {
     const bool failed = authentication == Authentication::failed;
     // Not 413: a client whose token has expired refreshes it only after a 401.

@@ -6,10 +6,14 @@
 // A budget has two parts. What any open connection or running handler needs, its base cost, has an
 // allowance that scales with the process's memory, so a large machine serves many idle clients.
 // Buffers, which a few connections can inflate cheaply, have a smaller limit.
+//
+// Among authenticated clients, a tenant may use all of the budget while nobody else needs it. Once
+// it is exceeded, the tenants that hold more than a quarter of it are refused and evicted first.
 #pragma once
 
 #include <functional>
 #include <list>
+#include <map>
 #include <optional>
 
 #include "skiff/http/server.hpp"
@@ -39,6 +43,12 @@ class MemoryBudget {
 
  private:
   friend class MemoryAccount;
+  struct Tenant {
+    std::size_t bytes = 0;  // including evicted connections
+    std::size_t accounts = 0;
+  };
+  using Tenants = std::map<std::string, Tenant>;
+
   std::size_t limit() const;
   // What counts against limit(): everything but the base costs within their allowance.
   std::size_t charged(const MemoryUse& use) const;
@@ -52,6 +62,7 @@ class MemoryBudget {
   MemoryUse evicted_;  // still held, for example by handlers that have not returned
   std::list<MemoryAccount*> accounts_;  // of open connections
   TimePoint last_search_{};
+  Tenants tenants_;
 };
 
 class MemoryAccount {
@@ -66,6 +77,9 @@ class MemoryAccount {
   // Moves the connection to the budget for authenticated clients.
   void mark_authenticated() noexcept;
   bool is_authenticated() const noexcept { return !budget_->anonymous_; }
+  bool has_tenant() const noexcept { return tenant_.has_value(); }
+  // Call at most once with a name, on an authenticated connection. Ignores "".
+  void set_tenant(std::string name);
   // Connections that made progress recently are evicted last.
   void record_progress();
   // Why a request, as far as it has been received, must be refused; empty if it may continue.
@@ -80,11 +94,13 @@ class MemoryAccount {
   friend class MemoryCharge;
   void replace(const MemoryUse& before, const MemoryUse& after);
   Duration age(TimePoint now) const noexcept;
+  bool exceeds_share() const;  // true without a tenant
 
   MemoryBudget* budget_;
   Clock& clock_;
   std::function<void()> close_;
   std::list<MemoryAccount*>::iterator position_;  // in budget_->accounts_, unless evicted
+  std::optional<MemoryBudget::Tenants::iterator> tenant_;
   TimePoint last_progress_;
   std::optional<TimePoint> holding_since_;  // while its buffers are large
   MemoryUse use_;

@@ -3,6 +3,7 @@
 #include "errors.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
+#include "skiff/base/budget.hpp"
 #include "skiff/base/text.hpp"
 #include "strategy/strategy.hpp"
 
@@ -152,11 +153,36 @@ std::vector<ObjectPtr> ranges_of(Call& call) {
   return out;
 }
 
+// Each item of each LimitRange is compared with each container, and may add its defaults to it.
+Result<void> check_work(const Call& call, const Value& doc, const std::vector<ObjectPtr>& ranges) {
+  std::size_t containers = 0, amounts = 0;
+  const auto spec = corev1::Pod(doc).spec();
+  for (const auto list : {spec.containers(), spec.init_containers()}) {
+    for (const auto c : list) {
+      ++containers;
+      amounts += c.resources().requests().json().size() + c.resources().limits().json().size();
+    }
+  }
+  Budget comparisons(50'000);
+  for (const ObjectPtr& range : ranges) {
+    for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {
+      std::size_t bounds = 1;
+      for (const api::Member& field : limit.json().members()) bounds += field.value.members().size();
+      if (comparisons.spend(bounds * std::max<std::size_t>(containers, 1) + amounts)) continue;
+      return errors::forbidden(call.resource, api::object_meta(doc).name(),
+                               "too many containers and LimitRange items to compare; use fewer");
+    }
+  }
+  return {};
+}
+
 }  // namespace
 
 Result<void> limit_ranges(Call& call, Value& doc) {
   if (!call.resource.is("", "pods")) return check_limit_ranges(call, doc);
-  for (const ObjectPtr& range : ranges_of(call)) {
+  const std::vector<ObjectPtr> ranges = ranges_of(call);
+  SKIFF_CHECK(check_work(call, doc, ranges));
+  for (const ObjectPtr& range : ranges) {
     for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {
       if (limit.type() == "Container") apply_defaults_of(doc, limit);
     }
@@ -167,7 +193,9 @@ Result<void> limit_ranges(Call& call, Value& doc) {
 Result<void> check_limit_ranges(Call& call, const Value& doc) {
   const bool pod = call.resource.is("", "pods");
   std::vector<std::string> rejections;
-  for (const ObjectPtr& range : ranges_of(call)) {
+  const std::vector<ObjectPtr> ranges = ranges_of(call);
+  SKIFF_CHECK(check_work(call, doc, ranges));
+  for (const ObjectPtr& range : ranges) {
     for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {
       if (pod) {
         check_pod(doc, limit, rejections);
@@ -180,6 +208,8 @@ Result<void> check_limit_ranges(Call& call, const Value& doc) {
     }
   }
   if (rejections.empty()) return {};
+  constexpr std::size_t kMaxRejections = 256;
+  if (rejections.size() > kMaxRejections) rejections.resize(kMaxRejections);
   const std::string all = join(rejections, ", ");
   return errors::forbidden(call.resource, api::object_meta(doc).name(),
                            rejections.size() == 1 ? all : "[" + all + "]");

@@ -1,11 +1,11 @@
 // Converts the store's records into object change history.
-#include <deque>
 #include <map>
 
 #include "conversion.hpp"
 #include "errors.hpp"
 #include "keys.hpp"
 #include "read/read.hpp"
+#include "skiff/store/read_limit.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -51,34 +51,69 @@ Change change_of(const api::ResourcePtr& resource, const store::Record& record) 
   return c;
 }
 
-// The newest `limit` changes of `part`, oldest first.
-Task<Result<void>> gather(Core* core, Part part, HistoryOptions options, std::deque<Change>* out) {
-  while (true) {
-    SKIFF_CO_TRY(const std::vector<store::Record> records,
-                 co_await core->store.history(part.range, options.after, options.until, kChunk));
-    for (const store::Record& r : records) {
-      out->push_back(change_of(part.resource, r));
-      if (options.limit != 0 && out->size() > options.limit) out->pop_front();
+// The newest changes that fit in a response, by revision.
+struct NewestChanges {
+  std::size_t limit = 0;  // 0: any number
+  std::map<Revision, Change> changes;
+  std::size_t bytes = 0;
+  Revision dropped = 0;  // changes up to here do not fit
+  bool truncated = false;
+
+  void drop_oldest() {
+    dropped = changes.begin()->first;
+    bytes -= changes.begin()->second.item->value.size();
+    changes.erase(changes.begin());
+  }
+  void add(Change change) {
+    if (change.revision <= dropped) return;
+    bytes += change.item->value.size();
+    changes.emplace(change.revision, std::move(change));
+    if (limit != 0 && changes.size() > limit) {
+      drop_oldest();
+      truncated = false;
     }
-    if (records.size() < kChunk) co_return Result<void>();
+    while (bytes > max_page_bytes() && changes.size() > 1) {
+      drop_oldest();
+      truncated = true;
+    }
+  }
+};
+
+Task<Result<void>> gather(Core* core, Part part, HistoryOptions options, NewestChanges* out) {
+  options.after = std::max(options.after, out->dropped);
+  while (true) {
+    const std::size_t chunk = store::log_read_limit(kChunk);
+    SKIFF_CO_TRY(const std::vector<store::Record> records,
+                 co_await core->store.history(part.range, options.after, options.until, chunk));
+    for (const store::Record& r : records) out->add(change_of(part.resource, r));
+    if (records.size() < chunk) co_return Result<void>();
     options.after = records.back().item->modified;
   }
 }
 
 // Sets each change's `previous` from the preceding change in the response, or else from the store.
-Task<void> find_previous(Core* core, std::vector<Change>* changes) {
+// Old versions may be much larger than the changes, so those from the store have their own limit.
+Task<void> find_previous(Core* core, History* history) {
+  std::vector<Change>& changes = history->changes;
   std::map<std::string, ItemPtr, std::less<>> last;
-  for (Change& c : *changes) {
-    const std::string key = c.item->key;
-    const auto known = last.find(key);
-    if (known != last.end()) {
-      c.previous = known->second;
-    } else if (c.verb != Change::Verb::created) {
-      const Result<ItemPtr> before = co_await core->store.get_at(key, c.revision - 1);
-      if (before) c.previous = *before;
-    }
-    last[key] = c.verb == Change::Verb::deleted ? nullptr : c.item;
+  std::vector<std::size_t> first_of_key;
+  for (std::size_t i = 0; i < changes.size(); ++i) {
+    Change& c = changes[i];
+    const auto [known, added] = last.try_emplace(c.item->key);
+    if (added && c.verb != Change::Verb::created) first_of_key.push_back(i);
+    c.previous = std::exchange(known->second, c.verb == Change::Verb::deleted ? nullptr : c.item);
   }
+  std::size_t bytes = 0;
+  for (; !first_of_key.empty() && bytes <= max_page_bytes(); first_of_key.pop_back()) {
+    Change& c = changes[first_of_key.back()];
+    const Result<ItemPtr> before = co_await core->store.get_at(c.item->key, c.revision - 1);
+    if (before) c.previous = *before;
+    if (c.previous) bytes += c.previous->value.size();
+  }
+  if (first_of_key.empty()) co_return;
+  history->truncated = true;
+  changes.erase(changes.begin(),
+                changes.begin() + static_cast<std::ptrdiff_t>(first_of_key.back()) + 1);
 }
 
 }  // namespace
@@ -91,18 +126,13 @@ Task<Result<History>> read_history(Core* core, Target target, HistoryOptions opt
   if (options.until == 0 || options.until > out.revision) options.until = out.revision;
   options.after = std::max(options.after, core->store.compacted());
   out.compacted = core->store.compacted();
+  NewestChanges newest{.limit = options.limit};
   for (const Part& part : parts_of(*core, target)) {
-    std::deque<Change> found;
-    SKIFF_CO_CHECK(co_await gather(core, part, options, &found));
-    std::move(found.begin(), found.end(), std::back_inserter(out.changes));
+    SKIFF_CO_CHECK(co_await gather(core, part, options, &newest));
   }
-  std::sort(out.changes.begin(), out.changes.end(),
-            [](const Change& a, const Change& b) { return a.revision < b.revision; });
-  if (options.limit != 0 && out.changes.size() > options.limit) {
-    out.changes.erase(out.changes.begin(),
-                      out.changes.end() - static_cast<std::ptrdiff_t>(options.limit));
-  }
-  co_await find_previous(core, &out.changes);
+  for (auto& [revision, change] : newest.changes) out.changes.push_back(std::move(change));
+  out.truncated = newest.truncated;
+  co_await find_previous(core, &out);
   if (out.changes.empty() && !target.name.empty()) {
     const auto item = core->store.get(keys::of(*target.resource, target.ns, target.name));
     if (item) {
@@ -115,6 +145,7 @@ Task<Result<History>> read_history(Core* core, Target target, HistoryOptions opt
     }
   }
   for (Change& c : out.changes) {
+    if (core->should_yield(c.item->value.size())) co_await yield();
     c.item = checked_item(*c.resource, c.item);
     if (c.previous) c.previous = checked_item(*c.resource, c.previous);
   }

@@ -9,6 +9,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/store/read_limit.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/encode.hpp"
 
@@ -19,13 +20,6 @@ constexpr std::int64_t kTokenSeconds = 300;
 
 // With a selector, one response page may need many store pages.
 constexpr std::size_t kScanChunk = 2000;
-
-// A page may have fewer objects than its limit. Ending it at this size bounds what informers,
-// controllers and the response encoder hold at once.
-std::size_t max_page_bytes() {
-  constexpr std::size_t kMaxPageBytes = 32U << 20U;
-  return std::min(kMaxPageBytes, MemoryMonitor::limit() / 32);
-}
 
 constexpr std::string_view kStaleContinue =
     "The provided continue parameter is too old to display a consistent list result. You can start "
@@ -143,15 +137,13 @@ Result<bool> gather(const Core& core, const Selection& selection, store::Range r
 // The same from the log's history.
 Task<Result<bool>> gather_history(const Core* core, const Selection* selection, store::Range range,
                                   std::size_t limit, Revision at, Listing* out) {
-  constexpr std::size_t kMinChunk = 4, kBytesPerObject = 4U << 20U;
   const std::size_t wanted = limit != 0 && selection->everything() ? limit : kScanChunk;
   out->revision = at;
   std::size_t bytes = 0;
   while (true) {
     // Unlike current objects, these do not share the store's memory.
     if (bytes > max_page_bytes() && MemoryMonitor::is_low()) co_return low_memory_error();
-    const std::size_t chunk =
-        std::min(wanted, kMinChunk + MemoryMonitor::available() / kBytesPerObject);
+    const std::size_t chunk = store::log_read_limit(wanted);
     SKIFF_CO_TRY(store::Page page, co_await core->store.range_at(range, chunk, at));
     for (std::size_t i = 0; i < page.items.size(); ++i) {
       if (!selection->matches(*page.items[i])) continue;
@@ -176,6 +168,13 @@ Result<ItemPtr> shown(const Target& target, const Result<ItemPtr>& item) {
 }
 
 }  // namespace
+
+// A page may have fewer objects than its limit. Ending it at this size bounds what informers,
+// controllers and the response encoder hold at once.
+std::size_t max_page_bytes() {
+  constexpr std::size_t kMaxPageBytes = 32U << 20U;
+  return std::min(kMaxPageBytes, MemoryMonitor::limit() / 32);
+}
 
 Result<Revision> parse_revision(std::string_view text) {
   if (text.empty()) return Revision{0};

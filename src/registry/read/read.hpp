@@ -18,6 +18,9 @@ Task<Result<void>> catch_up(Core* core, std::string resource_version,
                             std::vector<std::string>* warnings);
 Task<Result<History>> read_history(Core* core, Target target, HistoryOptions options);
 
+// The most bytes of objects in one page of a list, or in one history response.
+std::size_t max_page_bytes();
+
 // A resourceVersion as given by a client: empty text is 0. bad_request when it is no number.
 Result<Revision> parse_revision(std::string_view text);
 

@@ -11,6 +11,7 @@ namespace skiff::registry {
 namespace {
 
 constexpr std::string_view kNodeName = "spec.nodeName";
+constexpr std::size_t kMaxLabelScans = 3;
 
 // A field selector's label, its path in the object and its default value.
 struct Selectable {
@@ -137,6 +138,9 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
     s.labels_ = std::move(*parsed);
   }
   SKIFF_CHECK(check_requirements(s.labels_.requirements().size()));
+  if (s.labels_.requirements().size() > kMaxLabelScans) {
+    for (const auto& r : s.labels_.requirements()) s.values_.try_emplace(r.key);
+  }
   if (fields.empty()) return s;
   const auto parsed = api::FieldSelector::parse(fields);
   if (!parsed) return bad_request(parsed.error().message);
@@ -168,6 +172,7 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
     }
     s.fields_.push_back(std::move(test));
   }
+  std::ranges::stable_sort(s.fields_, {}, &FieldTest::label);
   return s;
 }
 
@@ -175,16 +180,31 @@ bool Selection::labels_match(std::string_view json) const {
   if (labels_.empty()) return true;
   if (labels_.selects_nothing()) return false;
   const std::string_view labels = scan::find(json, {"metadata", "labels"});
-  for (const auto& r : labels_.requirements()) {
-    if (!holds(r, scan::find(labels, {r.key}))) return false;
+  const auto& requirements = labels_.requirements();
+  if (values_.empty()) {
+    return std::ranges::all_of(requirements,
+                               [&](const auto& r) { return holds(r, scan::find(labels, {r.key})); });
   }
-  return true;
+  for (auto& [key, value] : values_) value = {};
+  scan::members(labels, [&](std::string_view name, std::string_view value) {
+    // Label keys have no characters that JSON escapes.
+    const auto wanted = values_.find(name.substr(1, name.size() - 2));
+    if (wanted != values_.end()) wanted->second = value;
+    return true;
+  });
+  return std::ranges::all_of(requirements,
+                             [&](const auto& r) { return holds(r, values_.at(r.key)); });
 }
 
 bool Selection::fields_match(std::string_view json) const {
+  const std::string* label = nullptr;
+  std::string_view raw;
   for (const FieldTest& test : fields_) {
-    std::string_view raw = scan::find(json, test.path);
-    if (raw.empty() && !test.instead.empty()) raw = scan::find(json, {test.instead});
+    if (label == nullptr || *label != test.label) {
+      label = &test.label;
+      raw = scan::find(json, test.path);
+      if (raw.empty() && !test.instead.empty()) raw = scan::find(json, {test.instead});
+    }
     const bool same = raw.empty() ? test.absent == test.value : scan::equals(raw, test.value);
     if (same != test.equal) return false;
   }

@@ -40,7 +40,9 @@ class Selection {
   bool fields_match(std::string_view json) const;
 
   api::LabelSelector labels_;
-  std::vector<FieldTest> fields_;
+  // Scratch space for reading the keys of a long selector in one pass. Empty for a short one.
+  mutable std::map<std::string, std::string_view, std::less<>> values_;
+  std::vector<FieldTest> fields_;  // sorted by label, so that each field is looked up once
 };
 
 // Returns a stored object's index attributes.

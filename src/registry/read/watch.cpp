@@ -11,15 +11,17 @@ namespace skiff::registry {
 namespace {
 
 constexpr std::size_t kInitialChunk = 500;
+constexpr std::size_t kMaxPortionWork = 512 * 1024;
 constexpr std::string_view kInitialEventsEnd = "k8s.io/initial-events-end";
 
 using Type = WatchEvent::Type;
 
 class SelectingWatcher final : public Watcher {
  public:
-  SelectingWatcher(CurrentKind served, Selection selection, std::unique_ptr<store::Watch> events,
+  SelectingWatcher(Pacer& pacer, CurrentKind served, Selection selection, std::unique_ptr<store::Watch> events,
                    std::vector<ItemPtr> initial, Revision known, bool bookmarks, bool mark_initial)
-      : served_(std::move(served)),
+      : pacer_(pacer),
+        served_(std::move(served)),
         selection_(std::move(selection)),
         events_(std::move(events)),
         initial_(std::move(initial)),
@@ -29,34 +31,63 @@ class SelectingWatcher final : public Watcher {
 
   Task<Result<std::vector<WatchEvent>>> next() override {
     std::vector<WatchEvent> out;
-    if (take_initial(out)) co_return out;
-    while (true) {
-      SKIFF_CO_TRY(std::vector<store::Event> events, co_await events_->next());
-      for (const store::Event& e : events) translate(e, out);
-      if (!out.empty()) co_return out;
+    while (out.empty()) {
+      if (!has_backlog() && !mark_initial_) {
+        SKIFF_CO_TRY(pending_, co_await events_->next());
+      }
+      const auto [count, work] = next_portion();
+      if (work >= Pacer::kMinWork) co_await pacer_.take_turn(work);
+      if (!initial_.empty() || mark_initial_) {
+        take_initial(count, out);
+      } else {
+        take_pending(count, out);
+      }
     }
+    co_return out;
   }
 
   ItemPtr bookmark() override {
     const Revision progress = events_->progress();
-    if (!bookmarks_ || next_initial_ < initial_.size() || progress <= known_) return nullptr;
+    if (!bookmarks_ || has_backlog() || progress <= known_) return nullptr;
     known_ = progress;
     return make_bookmark(false);
   }
 
  private:
-  // The state the watch begins with, in portions.
-  bool take_initial(std::vector<WatchEvent>& out) {
-    while (next_initial_ < initial_.size() && out.size() < kInitialChunk) {
-      out.push_back({Type::added, checked_item(*served_.get(), initial_[next_initial_++])});
+  bool has_backlog() const { return !initial_.empty() || !pending_.empty(); }
+
+  // How many objects or events to test against the selectors next, and how much work that is.
+  std::pair<std::size_t, std::size_t> next_portion() const {
+    const std::size_t left = initial_.empty() ? pending_.size() - next_
+                                              : std::min(initial_.size() - next_, kInitialChunk);
+    if (selection_.everything()) return {left, 0};
+    std::size_t count = 0, work = 0;
+    for (; count < left && work < kMaxPortionWork; ++count) {
+      const std::size_t i = next_ + count;
+      // Scanning is several times faster than parsing.
+      work += (initial_.empty() ? pending_[i].item : initial_[i])->value.size() / 4;
+      if (initial_.empty() && pending_[i].previous) work += pending_[i].previous->value.size() / 4;
     }
-    if (next_initial_ == initial_.size()) {
-      initial_.clear();
-      next_initial_ = 0;
-      if (mark_initial_) out.push_back({Type::bookmark, make_bookmark(true)});
-      mark_initial_ = false;
+    return {count, work};
+  }
+
+  void take_initial(std::size_t count, std::vector<WatchEvent>& out) {
+    for (; count > 0; --count) {
+      const ItemPtr item = std::move(initial_[next_++]);
+      if (!selection_.matches(*item)) continue;
+      out.push_back({Type::added, checked_item(*served_.get(), item)});
     }
-    return !out.empty();
+    if (next_ < initial_.size()) return;
+    initial_ = std::vector<ItemPtr>();
+    next_ = 0;
+    if (std::exchange(mark_initial_, false)) out.push_back({Type::bookmark, make_bookmark(true)});
+  }
+
+  void take_pending(std::size_t count, std::vector<WatchEvent>& out) {
+    for (; count > 0; --count) translate(std::exchange(pending_[next_++], {}), out);
+    if (next_ < pending_.size()) return;
+    pending_ = std::vector<store::Event>();
+    next_ = 0;
   }
 
   void translate(const store::Event& e, std::vector<WatchEvent>& out) {
@@ -91,11 +122,13 @@ class SelectingWatcher final : public Watcher {
     return make_item("", api::to_json(doc), 0, known_);
   }
 
+  Pacer& pacer_;
   CurrentKind served_;
   Selection selection_;
   std::unique_ptr<store::Watch> events_;
   std::vector<ItemPtr> initial_;
-  std::size_t next_initial_ = 0;
+  std::vector<store::Event> pending_;  // taken from `events_` once `initial_` is empty
+  std::size_t next_ = 0;  // index into whichever of the two is not empty
   Revision known_;  // the client has seen everything up to here
   bool bookmarks_;
   bool mark_initial_;
@@ -142,9 +175,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
     if (requested > newest) return errors::future_revision(requested, newest);
     SKIFF_TRY(store::Page page, core.store.range(wanted.range));
     known = page.revision;
-    for (ItemPtr& item : page.items) {
-      if (selection.everything() || selection.matches(*item)) initial.push_back(std::move(item));
-    }
+    initial = std::move(page.items);
   } else if (requested == 0) {
     known = newest;
   }
@@ -158,7 +189,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   }
   const bool mark = options.send_initial_events.value_or(false) && options.bookmarks;
   return std::unique_ptr<Watcher>(std::make_unique<SelectingWatcher>(
-      CurrentKind(core.catalog, target.resource), std::move(selection), std::move(*events),
+      core.pacer, CurrentKind(core.catalog, target.resource), std::move(selection), std::move(*events),
       std::move(initial), known, options.bookmarks, mark));
 }
 

@@ -9,6 +9,7 @@
 #include "skiff/api/equivalence.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/base/budget.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/base/text.hpp"
@@ -104,16 +105,39 @@ api::FieldErrors validate_document(const Target& target, const Value& doc, const
   return problems;
 }
 
+// Whether the namespace is too small to be the cause of a memory shortage.
+bool holds_little(const Core& core, const std::string& ns, std::size_t added_bytes) {
+  constexpr std::size_t kPage = 64;
+  Budget bytes(std::min<std::size_t>(MemoryMonitor::limit() / 128, 8U << 20U));
+  if (!bytes.spend(added_bytes)) return false;
+  for (const api::ResourcePtr& resource : core.catalog.all()) {
+    if (!resource->namespaced || keys::converts(*resource)) continue;
+    for (store::Range range = keys::range(*resource, ns);;) {
+      const Result<store::Page> page = core.store.range(range, kPage);
+      if (!page) return false;
+      for (const ItemPtr& item : page->items) {
+        if (!bytes.spend(sizeof *item + item->value.size())) return false;
+      }
+      if (!page->more) break;
+      range.begin = page->items.back()->key + '\0';
+    }
+  }
+  return true;
+}
+
 // While memory is low, only these may be stored: updates that leave an object about as large as it
-// was or small, and what nodes and servers need to stay in the cluster.
+// was or small, what nodes and servers need to stay in the cluster and, until another eighth of the
+// memory is used, objects in namespaces that hold little.
 bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& plan) {
   constexpr std::size_t kSmallBytes = 16 * 1024, kMaxGrowthBytes = 1024;
   if (plan.dry_run || !call.context.user) return true;
   const std::size_t size = op.value.size();
-  if (plan.replaces) {
-    return size <= std::max(kSmallBytes, plan.replaces->value.size() + kMaxGrowthBytes);
+  if (plan.replaces && size <= std::max(kSmallBytes, plan.replaces->value.size() + kMaxGrowthBytes)) {
+    return true;
   }
   const api::Resource& r = call.resource;
+  const bool has_reserve = MemoryMonitor::available() > MemoryMonitor::limit() / 8;
+  if (has_reserve && r.namespaced && holds_little(call.core, call.target.ns, size)) return true;
   const bool system = call.target.ns == "kube-system" || call.target.ns == "kube-node-lease";
   return size <= kSmallBytes && ((system && r.is("coordination.k8s.io", "leases")) ||
                                  r.is("", "nodes") || r.group == "certificates.k8s.io");

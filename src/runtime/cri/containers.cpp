@@ -240,7 +240,7 @@ void RuntimeImpl::record_exit(const SandboxPtr& sandbox, const Message& m) {
   auto it = containers_.find(std::string(m.text(Tag::container)));
   if (it == containers_.end() || it->second->status.state == ContainerState::exited) return;
   const SandboxConfig& pod = sandbox->status.config;
-  const Activity activity("container exit", pod.ns, pod.name, "v1/pods", pod.uid);
+  const Activity activity("container exit", pod.name_space, pod.name, "v1/pods", pod.uid);
   if (activity.quarantined()) return;
   set_exited(it->second, to_record(m));
   finish_exit(sandbox, it->second);

@@ -64,7 +64,11 @@ struct DeviceSearch {
   // Whether the wish means this device at all.
   bool matches(const Device& device, const DeviceRequest& request) {
     for (const auto& [expression, place] : request.selectors) {
-      const Result<bool>& result = device.satisfies(expression);
+      if (cost > max_cost) {
+        problem = bad_request("device allocation aborted: the selectors are too expensive");
+        return false;
+      }
+      const Result<bool>& result = device.satisfies(expression, cost);
       if (!result) {
         problem = bad_request(place + ": " + result.error().message);
         return false;
@@ -252,6 +256,7 @@ struct DeviceSearch {
   const std::vector<ClaimRequests>& claims;
   const NodeInfo& node;
   std::size_t tries;
+  std::size_t cost = 0, max_cost = kSelectorCostOfPod;  // of selectors
   std::vector<Pool> pools;
   std::vector<Candidate> candidates;
   std::map<const DeviceRequest*, std::vector<const Candidate*>> all_of;
@@ -334,7 +339,10 @@ Result<Choice> Allocator::allocate(const NodeInfo& node) {
       }
     }
   }
-  const bool found = search.from_claim(0);
+  search.max_cost = selector_cost_ + kSelectorCostPerNode;
+  // An allocation of all devices would lack those that were not evaluated.
+  const bool found = search.from_claim(0) && (!search.problem || search.cost <= search.max_cost);
+  selector_cost_ = search.max_cost - std::min(search.cost, search.max_cost);
   tries_ -= tries - search.tries;
   if (found) return std::move(search.choice);
   if (search.problem) return *search.problem;
@@ -353,6 +361,7 @@ std::string Allocator::advice(const NodeInfo& node) const {
     for (const auto& alternatives : claim.requests) {
       const DeviceRequest& request = alternatives.back();  // the least that would do
       const auto& matching = search.every(request);
+      if (search.cost > search.max_cost) return "";
       const auto free = std::ranges::count_if(matching, [&](const Candidate* candidate) {
         return request.admin || !allocated_.taken(candidate->device->id);
       });

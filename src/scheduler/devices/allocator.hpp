@@ -17,6 +17,8 @@ using FindClass = std::function<api::ObjectPtr(const std::string& device_class)>
 // loop serves others too.
 inline constexpr std::size_t kMaxTries = 10'000;        // for one node
 inline constexpr std::size_t kMaxTriesOfPod = 100'000;  // for all nodes together
+// The same for evaluating selectors, in CEL cost units. Each node adds to the pod's allowance.
+inline constexpr std::size_t kSelectorCostOfPod = 1'000'000, kSelectorCostPerNode = 2'000;
 
 // A device request, or one of its alternatives.
 struct DeviceRequest {
@@ -69,6 +71,7 @@ class Allocator {
   const AllocatedDevices& allocated_;
   std::vector<ClaimRequests> claims_;
   std::size_t tries_ = kMaxTriesOfPod;
+  std::size_t selector_cost_ = kSelectorCostOfPod;  // what is left
 };
 
 // status.allocation of a claim for which `chosen` was found on `node`. `new_uid` names shares of

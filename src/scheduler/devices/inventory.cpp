@@ -18,12 +18,13 @@ Amounts amounts(const Value& counters) {
 }
 
 // Caches compiled expressions.
-const Result<api::DeviceSelector>& compiled(const std::string& expression) {
+const Result<api::DeviceSelector>& compiled(const std::string& expression, std::size_t& cost) {
   constexpr std::size_t kMax = 256;
   static thread_local std::unordered_map<std::string, Result<api::DeviceSelector>> known;
   const auto at = known.find(expression);
   if (at != known.end()) return at->second;
   if (known.size() >= kMax) known.clear();
+  cost += expression.size();
   return known.emplace(expression, api::DeviceSelector::compile(expression)).first->second;
 }
 
@@ -102,12 +103,14 @@ const Value& Device::attribute(const std::string& name) const {
   return all[own ? std::string_view(name).substr(driver.size() + 1) : std::string_view(name)];
 }
 
-const Result<bool>& Device::satisfies(const std::string& expression) const {
+const Result<bool>& Device::satisfies(const std::string& expression, std::size_t& cost) const {
+  cost += 1 + expression.size() / 256;
   const auto at = match_cache_.find(expression);
   if (at != match_cache_.end()) return at->second;
   if (match_cache_.size() >= kMaxCachedMatches) match_cache_.clear();
-  const auto& selector = compiled(expression);
-  Result<bool> result = selector ? selector->matches(driver, *document) : selector.error();
+  const auto& selector = compiled(expression, cost);
+  cost += 16;  // for converting the device
+  Result<bool> result = selector ? selector->matches(driver, *document, &cost) : selector.error();
   if (!result) {
     result = annotate(result.error(), selector ? "CEL runtime error" : "CEL compile error");
   }

@@ -42,8 +42,9 @@ struct Device {
 
   // An attribute by its full name ("gpu.example.com/cores"); null when it has none.
   const api::Value& attribute(const std::string& name) const;
-  // Whether a CEL expression holds. Answers are kept: a device never changes.
-  const Result<bool>& satisfies(const std::string& expression) const;
+  // Whether a CEL expression holds. Answers are kept: a device never changes. Adds the work that it
+  // took to `cost`, in CEL cost units.
+  const Result<bool>& satisfies(const std::string& expression, std::size_t& cost) const;
 
  private:
   mutable std::unordered_map<std::string, Result<bool>> match_cache_;

@@ -1,0 +1,28 @@
+// Spreads work over iterations of the event loop when many tasks have some at the same moment, such
+// as the watches of one large object. If each task only yielded, all of them would still run in the
+// next iteration, before any socket is polled again.
+#pragma once
+
+#include <cstddef>
+#include <list>
+
+#include "skiff/base/task.hpp"
+
+namespace skiff {
+
+// The unit of work is the time that it takes to parse one byte of JSON. Use on the event loop only.
+// Must outlive the tasks that wait in it.
+class Pacer {
+ public:
+  // Callers do less work than this without asking, so that ordinary requests never queue.
+  static constexpr std::size_t kMinWork = 16 * 1024;
+
+  // Returns when the current iteration has room for `work`. Callers are served in order.
+  Task<void> take_turn(std::size_t work);
+
+ private:
+  std::list<std::size_t> waiting_;
+  std::size_t spent_ = 0;  // since the last iteration that is known to have ended
+};
+
+}  // namespace skiff

@@ -1,0 +1,30 @@
+// Limits the proxy configuration that the objects of one namespace expand to. A small HTTPRoute
+// stands for the product of its listeners, hostnames and matches.
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "skiff/base/memory.hpp"
+
+namespace skiff::ingress {
+
+// About the memory of a Route without its strings and lists.
+inline constexpr std::size_t kRouteBytes = 512;
+
+class NamespaceBudget {
+ public:
+  // Takes `bytes` if the namespace has them left. Smaller objects may still fit after a refusal.
+  bool take(const std::string& ns, std::size_t bytes) {
+    std::size_t& used = used_[ns];
+    if (bytes > limit_ - used) return false;
+    used += bytes;
+    return true;
+  }
+
+ private:
+  const std::size_t limit_ = std::min<std::size_t>(16U << 20U, MemoryMonitor::limit() / 64);
+  std::map<std::string, std::size_t> used_;
+};
+
+}  // namespace skiff::ingress
