@@ -9,8 +9,8 @@ namespace {
 
 namespace execution = asio::execution;
 
-thread_local TaskContext* running_context = nullptr;  // NOLINT: read by signal handlers
-thread_local TimePoint running_since;                 // NOLINT
+thread_local TaskContext* running_context = nullptr;        // NOLINT: read by signal handlers
+thread_local TimePoint running_since;                       // NOLINT
 thread_local const TaskContext* waiting_context = nullptr;  // NOLINT: read by signal handlers
 
 // The io_context's executor, with a context that is current while a handler runs. Asio's own strand
@@ -202,9 +202,9 @@ bool isolate(const Activity::View& view, const std::function<void()>& work) {
     const auto error = failure_message(std::current_exception());
     if (running_context == nullptr || !error) throw;
     const Strand& strand = *running_context->strand;
-    const Subject subject{strand.name,          std::string(view.operation),
-                          std::string(view.resource), std::string(view.ns),
-                          std::string(view.name),     std::string(view.uid)};
+    const Subject subject{
+        strand.name,          std::string(view.operation), std::string(view.resource),
+        std::string(view.ns), std::string(view.name),      std::string(view.uid)};
     log_contained(strand.supervisor->env, strand.name,
                   subject.resource + " " + subject.ns + "/" + subject.name, *error);
     const auto& handler = strand.supervisor->on_incident;

@@ -145,7 +145,8 @@ void Catalog::refresh_routes(TaskGroup& group) {
   for (const ObjectPtr& ingress : served_ingresses()) {
     const api::Object& i = *ingress;
     isolate({"rules", "networking.k8s.io/v1/ingresses", i.ns(), i.name(), i.uid()}, [&] {
-      if (!budget.take(i.ns(), expanded_size(i))) return log_oversized("ingress/" + i.key().to_string());
+      if (!budget.take(i.ns(), expanded_size(i)))
+        return log_oversized("ingress/" + i.key().to_string());
       std::ranges::move(routes_of(i, web_), std::back_inserter(routes_));
       for (CertificateUse& use : certificates_of(i)) {
         certificates_.push_back({std::move(use), {web_.https}, false});
@@ -165,7 +166,8 @@ void Catalog::refresh_routes(TaskGroup& group) {
   std::set<NamespacedName> secrets;
   for (const Certificate& c : certificates_) secrets.insert(c.use.secret);
   secrets_.follow(secrets, group);
-  std::erase_if(checked_secrets_, [&](const auto& entry) { return !secrets.contains(entry.first); });
+  std::erase_if(checked_secrets_,
+                [&](const auto& entry) { return !secrets.contains(entry.first); });
   identities_stale_ = true;
   pools_of_.clear();
   for (const Route& route : routes_) {
@@ -246,7 +248,8 @@ void Catalog::refresh_identities() {
     if (names.empty() && !c.for_all) continue;
     // Consecutive uses of a Secret, such as a wildcard certificate, share one copy.
     Identity& last = identities_.back();
-    const bool shares = pair == previous && last.ports == c.ports && !last.names.empty() && !names.empty();
+    const bool shares =
+        pair == previous && last.ports == c.ports && !last.names.empty() && !names.empty();
     std::size_t bytes = shares ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
     for (const std::string& name : names) bytes += sizeof name + name.size();
     if (!budget.take(c.use.secret.ns, bytes)) {

@@ -17,7 +17,7 @@ struct Listener {
   const Value* spec = nullptr;
   std::uint16_t port = 0;  // on the node
   bool tls = false;
-  std::set<std::string> routes;  // attached ones
+  std::set<std::string> routes;             // attached ones
   const api::Object* last_route = nullptr;  // that a parentRef has matched
   bool serves = false;
   bool refuses = false;  // its port is open, and its routes answer 403
@@ -40,8 +40,10 @@ Activity::View activity_of(const api::Object& object, std::string_view resource)
 std::size_t size_per_host(const api::Object& route) {
   std::size_t bytes = 0;
   for (const Value& rule : route["spec"]["rules"].items()) {
-    const std::size_t each = kRouteBytes + rule["filters"].footprint() + rule["backendRefs"].footprint() / 2;
-    bytes += rule["matches"].footprint() / 2 + std::max<std::size_t>(rule["matches"].size(), 1) * each;
+    const std::size_t each =
+        kRouteBytes + rule["filters"].footprint() + rule["backendRefs"].footprint() / 2;
+    bytes +=
+        rule["matches"].footprint() / 2 + std::max<std::size_t>(rule["matches"].size(), 1) * each;
   }
   return bytes;
 }
@@ -53,11 +55,13 @@ class Planner {
   GatewayPlan run() {
     for (const ObjectPtr& gateway : world_.gateways) {
       if (gateway->deleting() || !is_ours(*gateway)) continue;
-      isolate(activity_of(*gateway, "gateway.networking.k8s.io/v1/gateways"), [&] { add_gateway(*gateway); });
+      isolate(activity_of(*gateway, "gateway.networking.k8s.io/v1/gateways"),
+              [&] { add_gateway(*gateway); });
     }
     for (const ObjectPtr& route : world_.routes) {
       if (route->deleting()) continue;
-      isolate(activity_of(*route, "gateway.networking.k8s.io/v1/httproutes"), [&] { add_route(*route); });
+      isolate(activity_of(*route, "gateway.networking.k8s.io/v1/httproutes"),
+              [&] { add_route(*route); });
     }
     for (auto& [gateway, listeners] : listeners_) {
       for (Listener& l : listeners) {
@@ -222,7 +226,8 @@ class Planner {
       attachments.clear();
       for (ParentResult& parent : parents) {
         if (!parent.conditions.front().good) continue;
-        parent.conditions.front() = {"Accepted", false, "UnsupportedValue",
+        parent.conditions.front() = {
+            "Accepted", false, "UnsupportedValue",
             "The namespace has too many combinations of listeners, hostnames and matches"};
       }
     }

@@ -28,7 +28,8 @@ struct PoolSource {
 // Returns a pool's ready endpoints or, if there are none, those that are terminating but still
 // serving. At most `max` of them.
 std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
-                                      const std::vector<api::ObjectPtr>& slices, std::size_t max = SIZE_MAX);
+                                      const std::vector<api::ObjectPtr>& slices,
+                                      std::size_t max = SIZE_MAX);
 
 std::vector<Route> routes_of(const api::Object& ingress, const WebPorts& ports);
 // About the memory of those routes and of the Ingress's certificate references, in bytes.

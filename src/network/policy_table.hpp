@@ -78,7 +78,8 @@ class PolicyTable {
   void touch_pods(const std::string& ns);  // "": of all namespaces
   void settle();
   void update_pod(const api::NamespacedName& key);
-  void add_memberships(const api::NamespacedName& key, const PolicyPod& pod, nft::Items& items) const;
+  void add_memberships(const api::NamespacedName& key, const PolicyPod& pod,
+                       nft::Items& items) const;
   void close(const api::NamespacedName& key, const PolicyPod& pod, Direction direction,
              nft::Items& items);
   // False if the policy exceeds a limit.

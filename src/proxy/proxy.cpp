@@ -186,7 +186,8 @@ struct Proxy::State {
       const auto add = [&] {
         for (Table& t : tables) t.update(key, &service->root(), documents);
       };
-      if (service && isolate({"rules", "v1/services", key.ns, key.name, service->uid()}, add)) continue;
+      if (service && isolate({"rules", "v1/services", key.ns, key.name, service->uid()}, add))
+        continue;
       for (Table& t : tables) t.update(key, nullptr, documents);
     }
     for (const auto& key : std::exchange(dirty_pods, {})) {

@@ -80,8 +80,8 @@ class Handler {
   // selects memory limits and grants no access. `header.connection` is null.
   virtual Authentication authenticate(const Request& /*header*/) { return Authentication::unknown; }
   // Names who pays for the memory of an authenticated connection. When memory is short, tenants
-  // that hold much of it are refused and evicted first. Called like authenticate(), until it returns
-  // a name. A connection with a client certificate belongs to its common name instead.
+  // that hold much of it are refused and evicted first. Called like authenticate(), until it
+  // returns a name. A connection with a client certificate belongs to its common name instead.
   virtual std::string tenant(const Request& /*header*/) { return ""; }
 };
 

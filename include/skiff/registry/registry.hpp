@@ -133,7 +133,7 @@ struct History {
   std::vector<Change> changes;  // oldest first
   Revision revision = 0;        // the store's current revision
   Revision compacted = 0;       // changes up to this revision are compacted
-  bool truncated = false;  // older changes were left out, because the objects are too large
+  bool truncated = false;       // older changes were left out, because the objects are too large
 };
 
 struct WatchEvent {

@@ -110,7 +110,8 @@ Result<DeviceSelector> DeviceSelector::compile(std::string_view expression) {
   return out;
 }
 
-Result<bool> DeviceSelector::matches(const std::string& driver, const Value& device, std::size_t* cost) const {
+Result<bool> DeviceSelector::matches(const std::string& driver, const Value& device,
+                                     std::size_t* cost) const {
   const bool shared = device["allowMultipleAllocations"].as_bool();
   const auto amount = [](const Value& capacity) {
     return opaque(cel::Opaque::Kind::quantity, capacity["value"].as_string());

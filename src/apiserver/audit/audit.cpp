@@ -111,7 +111,8 @@ Task<void> AuditEntry::capture_request(const http::Request* request, std::string
   if (!has_request_object_) co_return;
   Value object;
   std::function<Result<void>()> parse = [&] {
-    return offload([&] { object = document_of(request->headers.get("Content-Type"), request->body); });
+    return offload(
+        [&] { object = document_of(request->headers.get("Content-Type"), request->body); });
   };
   Result<void> parsed;
   if (is_large_body(request->body)) {

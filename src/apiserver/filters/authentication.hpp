@@ -24,8 +24,8 @@ class AuthenticationFilter {
   Task<Result<void>> authenticate_remote(Context* c);
   // Checks the credentials before the request body is read, without waiting.
   http::Authentication check_header(const http::Request& header);
-  // The user's name, or "" if it is not known yet. The ServiceAccounts of a namespace are one tenant,
-  // because whoever has one can usually create more.
+  // The user's name, or "" if it is not known yet. The ServiceAccounts of a namespace are one
+  // tenant, because whoever has one can usually create more.
   std::string tenant_of(const http::Request& header);
 
  private:

@@ -164,7 +164,8 @@ Task<Result<http::Response>> HistoryHandler::serve(Context* c) {
   SKIFF_CO_TRY(registry::History found, co_await registry_.history(target, options));
   if (found.truncated) {
     c->warnings.emplace_back(
-        "older changes are omitted because of their size; name an object, or set the until parameter");
+        "older changes are omitted because of their size; name an object, or set the until "
+        "parameter");
   }
   if (!target.resource) co_await drop_forbidden_changes(c, &found.changes);
   std::string out = "{\"revision\":" + std::to_string(found.revision) +

@@ -174,7 +174,8 @@ Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
   const Authorizer::Rules found = authorizer_.rules_for(*c.user, ns);
   Budget bytes(2U << 20U);
   for (const PolicyRule* rule : found.rules) {
-    for (const auto* list : {&rule->verbs, &rule->groups, &rule->resources, &rule->names, &rule->urls}) {
+    for (const auto* list :
+         {&rule->verbs, &rule->groups, &rule->resources, &rule->names, &rule->urls}) {
       for (const std::string& text : *list) bytes.spend(sizeof text + text.size());
     }
     if (bytes.exceeded()) break;

@@ -281,7 +281,8 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
   }
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   co_return std::make_shared<WatchSession>(env_, *exchange, std::move(*watcher), p,
-                                           bookmark_interval_, end, throttle_, protobuf_events_, registry_.pacer());
+                                           bookmark_interval_, end, throttle_, protobuf_events_,
+                                           registry_.pacer());
 }
 
 Task<void> WatchHandler::run(WatchSession* session) { return session->run(); }

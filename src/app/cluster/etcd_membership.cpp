@@ -69,7 +69,8 @@ Task<Result<void>> EtcdMembership::prepare() {
 Result<http::Handler*> EtcdMembership::connect(const Identity& identity) {
   SKIFF_TRY(settings_, etcd_options(options_, identity.permanent_id));
   const ServerRecord me{options_.node_name, "", options_.own_url(), kubernetes_version()};
-  SKIFF_TRY(election_, etcd::open_election(component_env(env_, "leader-election"), settings_, me.name, me.to_json()));
+  SKIFF_TRY(election_, etcd::open_election(component_env(env_, "leader-election"), settings_,
+                                           me.name, me.to_json()));
   if (path_exists(options_.data_dir + "/state.db")) {
     log::warn("app", "ignoring the local database because the datastore is etcd",
               {{"file", options_.data_dir + "/state.db"}});

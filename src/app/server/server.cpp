@@ -458,7 +458,7 @@ class Server {
 
   Task<void> wait_for_signal() {
     co_await stop_signals_->async_wait(asio::use_awaitable);
-    stop_signals_.reset();  // a second signal ends the process at once
+    stop_signals_.reset();          // a second signal ends the process at once
     if (!turns_) limit_shutdown();  // the rest of the startup comes first
     end();
   }

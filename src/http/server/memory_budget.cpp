@@ -75,7 +75,8 @@ void MemoryBudget::evict(TimePoint now, bool count_base, Duration min_age,
     const bool worthwhile = anonymous_ || count_base || bytes >= kLargeBytes;
     if (!worthwhile || account->age(now) < min_age || (only_heavy && !heavy(account))) continue;
     const std::chrono::duration<double> age = account->age(now) + 10ms;
-    ranked.emplace_back(std::pair(heavy(account), age.count() * static_cast<double>(bytes)), account);
+    ranked.emplace_back(std::pair(heavy(account), age.count() * static_cast<double>(bytes)),
+                        account);
   }
   std::ranges::stable_sort(ranked, std::greater<>(), [](const auto& r) { return r.first; });
   for (const auto& [rank, account] : ranked) {

@@ -167,7 +167,8 @@ Result<void> check_work(const Call& call, const Value& doc, const std::vector<Ob
   for (const ObjectPtr& range : ranges) {
     for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {
       std::size_t bounds = 1;
-      for (const api::Member& field : limit.json().members()) bounds += field.value.members().size();
+      for (const api::Member& field : limit.json().members())
+        bounds += field.value.members().size();
       if (comparisons.spend(bounds * std::max<std::size_t>(containers, 1) + amounts)) continue;
       return errors::forbidden(call.resource, api::object_meta(doc).name(),
                                "too many containers and LimitRange items to compare; use fewer");

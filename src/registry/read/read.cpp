@@ -9,8 +9,8 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/store/read_limit.hpp"
 #include "skiff/registry/scan.hpp"
+#include "skiff/store/read_limit.hpp"
 #include "write/encode.hpp"
 
 namespace skiff::registry {

@@ -182,8 +182,8 @@ bool Selection::labels_match(std::string_view json) const {
   const std::string_view labels = scan::find(json, {"metadata", "labels"});
   const auto& requirements = labels_.requirements();
   if (values_.empty()) {
-    return std::ranges::all_of(requirements,
-                               [&](const auto& r) { return holds(r, scan::find(labels, {r.key})); });
+    return std::ranges::all_of(
+        requirements, [&](const auto& r) { return holds(r, scan::find(labels, {r.key})); });
   }
   for (auto& [key, value] : values_) value = {};
   scan::members(labels, [&](std::string_view name, std::string_view value) {

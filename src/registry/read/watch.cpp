@@ -18,8 +18,9 @@ using Type = WatchEvent::Type;
 
 class SelectingWatcher final : public Watcher {
  public:
-  SelectingWatcher(Pacer& pacer, CurrentKind served, Selection selection, std::unique_ptr<store::Watch> events,
-                   std::vector<ItemPtr> initial, Revision known, bool bookmarks, bool mark_initial)
+  SelectingWatcher(Pacer& pacer, CurrentKind served, Selection selection,
+                   std::unique_ptr<store::Watch> events, std::vector<ItemPtr> initial,
+                   Revision known, bool bookmarks, bool mark_initial)
       : pacer_(pacer),
         served_(std::move(served)),
         selection_(std::move(selection)),
@@ -128,8 +129,8 @@ class SelectingWatcher final : public Watcher {
   std::unique_ptr<store::Watch> events_;
   std::vector<ItemPtr> initial_;
   std::vector<store::Event> pending_;  // taken from `events_` once `initial_` is empty
-  std::size_t next_ = 0;  // index into whichever of the two is not empty
-  Revision known_;  // the client has seen everything up to here
+  std::size_t next_ = 0;               // index into whichever of the two is not empty
+  Revision known_;                     // the client has seen everything up to here
   bool bookmarks_;
   bool mark_initial_;
 };
@@ -189,8 +190,8 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   }
   const bool mark = options.send_initial_events.value_or(false) && options.bookmarks;
   return std::unique_ptr<Watcher>(std::make_unique<SelectingWatcher>(
-      core.pacer, CurrentKind(core.catalog, target.resource), std::move(selection), std::move(*events),
-      std::move(initial), known, options.bookmarks, mark));
+      core.pacer, CurrentKind(core.catalog, target.resource), std::move(selection),
+      std::move(*events), std::move(initial), known, options.bookmarks, mark));
 }
 
 }  // namespace skiff::registry

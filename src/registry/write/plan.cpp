@@ -132,7 +132,8 @@ bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& pl
   constexpr std::size_t kSmallBytes = 16 * 1024, kMaxGrowthBytes = 1024;
   if (plan.dry_run || !call.context.user) return true;
   const std::size_t size = op.value.size();
-  if (plan.replaces && size <= std::max(kSmallBytes, plan.replaces->value.size() + kMaxGrowthBytes)) {
+  if (plan.replaces &&
+      size <= std::max(kSmallBytes, plan.replaces->value.size() + kMaxGrowthBytes)) {
     return true;
   }
   const api::Resource& r = call.resource;

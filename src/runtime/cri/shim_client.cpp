@@ -146,7 +146,8 @@ Task<void> ShimClient::run(std::shared_ptr<ShimClient> self,
   }
   self->lose();
   co_await self->writer_.join();
-  if (failure) std::rethrow_exception(failure);  // the shim is alive, so its pod must not be stopped
+  if (failure)
+    std::rethrow_exception(failure);  // the shim is alive, so its pod must not be stopped
   on_lost();
 }
 
