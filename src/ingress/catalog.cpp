@@ -2,7 +2,9 @@
 
 #include <algorithm>
 
+#include "namespace_budget.hpp"
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/base/activity.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/tls.hpp"
@@ -127,18 +129,24 @@ void Catalog::log_refused_hosts(const std::map<std::string, std::string>& hosts)
   refused_hosts_ = hosts;
 }
 
+void Catalog::log_oversized(const std::string& object) {
+  constexpr std::size_t kMaxRemembered = 1000;
+  if (oversized_.size() >= kMaxRemembered) oversized_.clear();
+  if (!oversized_.insert(object).second) return;
+  log::error("ingress", "failed to serve an object: it expands to too much proxy configuration",
+             {{"object", object}});
+}
+
 void Catalog::refresh_routes(TaskGroup& group) {
-  const std::vector<ObjectPtr> ingresses = served_ingresses();
-  IngressPlan served = plan_ingresses(ingresses, web_);
+  IngressPlan served = plan_ingresses(served_ingresses(), web_);
   routes_ = std::move(served.routes);
   policy_ingresses_ = std::move(served.policies);
   client_auth_hosts_ = std::move(served.client_auth_hosts);
   log_refused_hosts(served.refused_hosts);
+  for (const std::string& name : served.oversized) log_oversized(name);
   certificates_.clear();
-  for (const ObjectPtr& ingress : ingresses) {
-    for (CertificateUse& use : certificates_of(*ingress)) {
-      certificates_.push_back({std::move(use), {web_.https}, false});
-    }
+  for (CertificateUse& use : served.certificates) {
+    certificates_.push_back({std::move(use), {web_.https}, false});
   }
   ports_.clear();
   if (!routes_.empty()) ports_ = {{web_.http, false}, {web_.https, true}};
@@ -157,54 +165,77 @@ void Catalog::refresh_routes(TaskGroup& group) {
     }
   }
   secrets_.follow(secrets, group);
+  std::erase_if(checked_secrets_, [&](const auto& entry) { return !secrets.contains(entry.first); });
   identities_stale_ = true;
-  pools_.follow(pools_of(routes_));
+  for (const NamespacedName& service : pools_.follow(pools_of(routes_))) {
+    log_oversized("service/" + service.to_string());
+  }
 }
 
+// The proxy refuses the routes of a policy that it does not have.
 void Catalog::refresh_policies() {
-  policies_.clear();
+  auto previous = std::exchange(policies_, {});
+  auto previous_inputs = std::exchange(policy_inputs_, {});
+  NamespaceBudget budget;
   for (const auto& [name, ingress] : policy_ingresses_) {
+    const auto annotations = api::nginx::parse_annotations(ingress->root());
     const auto secret_named = [this, &ns = ingress->ns()](const std::string& secret) {
       return secrets_.get({ns, secret}, nullptr);
     };
-    std::map<std::string, std::string> problems;  // the Ingress controller reports them
-    policies_[name] = {
-        api::nginx::annotation_source(ingress->root()),
-        load_credentials(api::nginx::parse_annotations(ingress->root()), secret_named, problems)};
+    std::vector<ObjectPtr> inputs{ingress};
+    for (const std::string& secret : annotations.secrets()) inputs.push_back(secret_named(secret));
+    std::size_t bytes = 0;
+    for (const ObjectPtr& input : inputs) {
+      if (input) bytes += (input == ingress ? input->annotations() : input->root()).footprint();
+    }
+    if (!budget.take(ingress->ns(), bytes)) {
+      log_oversized(name);
+      continue;
+    }
+    if (previous_inputs[name] == inputs) {
+      policies_.insert(previous.extract(name));
+    } else {
+      std::map<std::string, std::string> problems;  // the Ingress controller reports them
+      policies_[name] = {api::nginx::annotation_source(ingress->root()),
+                         load_credentials(annotations, secret_named, problems)};
+    }
+    policy_inputs_[name] = std::move(inputs);
   }
   certificate_requests_.clear();
-  for (const auto& [host, policy] : client_auth_hosts_) {
-    const std::string& ca_pem = policies_.at(policy).credentials.client_ca_pem;
-    if (!ca_pem.empty()) certificate_requests_[host] = ca_pem;
+  for (const auto& [host, name] : client_auth_hosts_) {
+    if (!policies_.contains(name)) continue;
+    const std::string& ca_pem = policies_.at(name).credentials.client_ca_pem;
+    if (!ca_pem.empty() && budget.take(policy_ingresses_.at(name)->ns(), ca_pem.size())) {
+      certificate_requests_[host] = ca_pem;
+    }
   }
 }
 
-std::optional<Identity> Catalog::identity_for(const Certificate& certificate) {
-  const CertificateUse& use = certificate.use;
+const Identity* Catalog::key_pair(const NamespacedName& key) {
   bool known = false;
-  const ObjectPtr secret = secrets_.get(use.secret, &known);
-  std::string problem;
-  Identity identity;
-  if (!secret) {
-    problem = known ? "Secret not found" : "";
-  } else {
-    identity = {certificate.ports, use.hosts, secret_value(*secret, "tls.crt"),
-                secret_value(*secret, "tls.key")};
+  const ObjectPtr secret = secrets_.get(key, &known);
+  if (!known) return nullptr;
+  const auto [entry, added] = checked_secrets_.try_emplace(key);
+  CheckedSecret& checked = entry->second;
+  if (!added && checked.secret == secret) return checked.key_pair ? &*checked.key_pair : nullptr;
+  checked = {secret, std::nullopt};
+  std::string problem = secret ? "internal error" : "Secret not found";
+  const auto check = [&] {
+    Identity identity{{}, {}, secret_value(*secret, "tls.crt"), secret_value(*secret, "tls.key")};
     const auto usable = http::check_identity({identity.certificate_pem, identity.key_pem});
-    if (!usable) problem = usable.error().message;
-  }
-  std::string& reported = error_messages_[use.secret];
-  if (problem != reported && !problem.empty()) {
-    log::warn("ingress", "failed to load TLS Secret; using the default certificate",
-              {{"secret", use.secret.to_string()}, {"error", problem}});
-  }
-  reported = problem;
-  if (!secret || !problem.empty()) return std::nullopt;
-  if (!identity.names.empty() || certificate.for_all) return identity;
-  const auto read = pki::Certificate::from_pem(identity.certificate_pem);
-  if (read) identity.names = read->dns_names();
-  if (identity.names.empty()) return std::nullopt;
-  return identity;
+    if (!usable) {
+      problem = usable.error().message;
+    } else {
+      const auto read = pki::Certificate::from_pem(identity.certificate_pem);
+      if (read) identity.names = read->dns_names();
+      checked.key_pair = std::move(identity);
+    }
+  };
+  if (secret) isolate({"rules", "v1/secrets", key.ns, key.name, secret->uid()}, check);
+  if (checked.key_pair) return &*checked.key_pair;
+  log::warn("ingress", "failed to load TLS Secret; using the default certificate",
+            {{"secret", key.to_string()}, {"error", problem}});
+  return nullptr;
 }
 
 void Catalog::refresh_identities() {
@@ -214,8 +245,27 @@ void Catalog::refresh_identities() {
     if (tls) default_.ports.push_back(port);
   }
   identities_ = {default_};
+  NamespaceBudget budget;
+  const Identity* previous = nullptr;
   for (const Certificate& c : certificates_) {
-    if (auto identity = identity_for(c)) identities_.push_back(std::move(*identity));
+    const Identity* pair = key_pair(c.use.secret);
+    if (pair == nullptr) continue;
+    const auto& names = c.use.hosts.empty() && !c.for_all ? pair->names : c.use.hosts;
+    if (names.empty() && !c.for_all) continue;
+    // Consecutive uses of a Secret, such as a wildcard certificate, share one copy.
+    Identity& last = identities_.back();
+    const bool shares =
+        pair == previous && last.ports == c.ports && !last.names.empty() && !names.empty();
+    std::size_t bytes = shares ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
+    for (const std::string& name : names) bytes += sizeof name + name.size();
+    if (!budget.take(c.use.secret.ns, bytes)) {
+      log_oversized("secret/" + c.use.secret.to_string());
+    } else if (shares) {
+      last.names.insert(last.names.end(), names.begin(), names.end());
+    } else {
+      identities_.push_back({c.ports, names, pair->certificate_pem, pair->key_pem});
+      previous = pair;
+    }
   }
 }
 

@@ -58,7 +58,9 @@ class Catalog {
   void log_refused_hosts(const std::map<std::string, std::string>& hosts);
   Identity default_identity() const;
   std::vector<api::ObjectPtr> served_ingresses() const;
-  std::optional<Identity> identity_for(const Certificate& certificate);
+  // A Secret's key pair and the names in it. Null if the Secret is missing or unusable.
+  const Identity* key_pair(const NamespacedName& key);
+  void log_oversized(const std::string& object);
 
   Env env_;
   WebPorts web_;
@@ -79,11 +81,17 @@ class Catalog {
   std::map<std::string, std::string> client_auth_hosts_;
   std::map<std::string, api::ObjectPtr> policy_ingresses_;
   std::map<std::string, PolicySource> policies_;
+  std::map<std::string, std::vector<api::ObjectPtr>> policy_inputs_;  // Ingress and Secrets
   CertificateRequests certificate_requests_;
   std::vector<Certificate> certificates_;
   std::map<std::uint16_t, bool> ports_;
   std::vector<Identity> identities_;
-  std::map<NamespacedName, std::string> error_messages_;      // Secret errors already logged
+  struct CheckedSecret {
+    api::ObjectPtr secret;
+    std::optional<Identity> key_pair;
+  };
+  std::map<NamespacedName, CheckedSecret> checked_secrets_;
+  std::set<std::string> oversized_;  // already logged
 
   std::optional<std::vector<Route>> sent_routes_;
   std::optional<std::vector<Identity>> sent_identities_;

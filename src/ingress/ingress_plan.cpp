@@ -2,9 +2,11 @@
 // takes. The proxy applies the others (policy/).
 #include <algorithm>
 
+#include "namespace_budget.hpp"
 #include "plan.hpp"
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/api/views/networking.hpp"
+#include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
@@ -79,18 +81,35 @@ bool is_acme_challenge(std::string_view path) {
   return path.starts_with("/.well-known/acme-challenge/");
 }
 
+// About the memory of an Ingress's routes and certificate references, in bytes.
+std::size_t expanded_size(const ParsedIngress& ingress) {
+  const api::nginx::Annotations& nginx = ingress.nginx;
+  const std::size_t rules = ingress.spec.rules().size();
+  std::size_t routes = ingress.spec.default_backend().is_set() ? rules + 1 : 0;
+  for (const auto rule : ingress.spec.rules()) routes += rule.http().paths().size();
+  if (nginx.in_use) routes = 4 * routes + 2 * rules;  // redirects and patterns
+  const std::size_t copied = nginx.rewrite_target.size() + nginx.app_root.size() +
+                             nginx.backend.host.size() + nginx.backend.forwarded_prefix.size() +
+                             (nginx.redirect ? nginx.redirect->url.size() : 0) +
+                             (nginx.external_auth ? nginx.external_auth->host.size() : 0);
+  return routes * (kRouteBytes + copied) + ingress.spec.tls().size() * kRouteBytes;
+}
+
+void isolate_ingress(const api::Object& ingress, const std::function<void()>& work) {
+  isolate({"rules", "networking.k8s.io/v1/ingresses", ingress.ns(), ingress.name(), ingress.uid()},
+          work);
+}
+
 class IngressPlanner {
  public:
-  IngressPlanner(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports)
-      : ingresses_(ingresses.begin(), ingresses.end()), ports_(ports) {}
+  explicit IngressPlanner(const WebPorts& ports) : ports_(ports) {}
 
-  IngressPlan run() {
-    for (const ParsedIngress& ingress : ingresses_) {
-      if (ingress.nginx.in_use) plan_.policies.emplace(ingress.name, ingress.object);
-      ingress.nginx.canary ? record_canary(ingress) : record_hosts(ingress);
+  IngressPlan run(const std::vector<api::ObjectPtr>& ingresses) {
+    for (const api::ObjectPtr& ingress : ingresses) {
+      isolate_ingress(*ingress, [&] { admit(ParsedIngress(ingress)); });
     }
     for (const ParsedIngress& ingress : ingresses_) {
-      if (!ingress.nginx.canary) add_ingress(ingress);
+      isolate_ingress(*ingress.object, [&] { add_ingress(ingress); });
     }
     std::erase_if(plan_.routes, [&](const Route& r) { return plan_.refused_hosts.contains(r.host); });
     for (const auto& [host, name] : plan_.refused_hosts) {
@@ -109,11 +128,28 @@ class IngressPlanner {
     std::string policy, pool;
   };
 
+  void admit(ParsedIngress ingress) {
+    if (!budget_.take(ingress.object->ns(), expanded_size(ingress))) {
+      plan_.oversized.push_back(ingress.name);
+      if (ingress.nginx.client_auth || refuses_whole_host(ingress)) refuse_hosts(ingress);
+      return;
+    }
+    if (refuses_whole_host(ingress)) refuse_hosts(ingress);
+    if (ingress.nginx.in_use) plan_.policies.emplace(ingress.name, ingress.object);
+    std::ranges::move(certificates_of(*ingress.object), std::back_inserter(plan_.certificates));
+    if (ingress.nginx.canary) return record_canary(ingress);
+    record_hosts(ingress);
+    ingresses_.push_back(std::move(ingress));
+  }
+
+  void refuse_hosts(const ParsedIngress& ingress) {
+    for (const auto rule : ingress.spec.rules()) plan_.refused_hosts.emplace(rule.host(), ingress.name);
+  }
+
   void record_hosts(const ParsedIngress& ingress) {
     const std::string& ns = ingress.object->ns();
     for (const auto rule : ingress.spec.rules()) {
       hosts_.insert(rule.host());
-      if (refuses_whole_host(ingress)) plan_.refused_hosts.emplace(rule.host(), ingress.name);
       if (ingress.unsupported.refuses()) continue;
       if (ingress.nginx.client_auth) plan_.client_auth_hosts.emplace(rule.host(), ingress.name);
       for (const auto path : rule.http().paths()) {
@@ -275,8 +311,9 @@ class IngressPlanner {
     plan_.routes.push_back(std::move(route));
   }
 
-  std::vector<ParsedIngress> ingresses_;
   WebPorts ports_;
+  NamespaceBudget budget_;
+  std::vector<ParsedIngress> ingresses_;  // without the canaries
   std::set<std::string> hosts_;
   std::set<HostKey> regex_hosts_, tls_hosts_;
   std::map<PathKey, CanaryBackend> canaries_;  // the oldest for each path
@@ -286,7 +323,7 @@ class IngressPlanner {
 }  // namespace
 
 IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports) {
-  return IngressPlanner(ingresses, ports).run();
+  return IngressPlanner(ports).run(ingresses);
 }
 
 }  // namespace skiff::ingress

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/base/text.hpp"
 #include "skiff/http/addresses.hpp"
 
 namespace skiff::ingress {
@@ -11,9 +12,10 @@ constexpr const char* kTraefikScheme = "traefik.ingress.kubernetes.io/service.se
 
 // The name that the Service's port has in its slices; null when it has no such port.
 const std::string* port_name(const Value& service, const std::string& wanted) {
+  const std::optional<std::int64_t> number = parse_integer(wanted);
   for (const Value& port : service["spec"]["ports"].items()) {
     const std::string& name = port["name"].as_string();
-    if (name == wanted || std::to_string(port["port"].as_int()) == wanted) return &name;
+    if (name == wanted || port["port"].as_int() == number) return &name;
   }
   return nullptr;
 }
@@ -41,7 +43,7 @@ PoolSource PoolSource::parse(const std::string& name) {
 }
 
 std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
-                                      const std::vector<api::ObjectPtr>& slices) {
+                                      const std::vector<api::ObjectPtr>& slices, std::size_t max) {
   const std::string* name = port_name(service, pool.port);
   if (name == nullptr) return {};
   std::vector<std::string> ready, leaving;
@@ -57,8 +59,10 @@ std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& servi
         const bool is_ready = conditions["ready"].as_bool(true);
         const bool serves = conditions["serving"].as_bool(is_ready);
         const Value& address = endpoint["addresses"][std::size_t{0}];
-        if (!(is_ready || serves) || !http::is_allowed_destination(address.as_string())) continue;
-        (is_ready ? ready : leaving).push_back(scheme + authority_of(address.as_string(), number));
+        std::vector<std::string>& list = is_ready ? ready : leaving;
+        if (!(is_ready || serves) || list.size() >= max) continue;
+        if (!http::is_allowed_destination(address.as_string())) continue;
+        list.push_back(scheme + authority_of(address.as_string(), number));
       }
     }
   }

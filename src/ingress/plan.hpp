@@ -30,19 +30,10 @@ struct PoolSource {
 std::string authority_of(const std::string& address, std::string_view port);
 
 // Returns a pool's ready endpoints or, if there are none, those that are terminating but still
-// serving. Addresses that are not http::is_allowed_destination() are left out.
+// serving. At most `max` of them, and only those that are http::is_allowed_destination().
 std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,
-                                      const std::vector<api::ObjectPtr>& slices);
-
-struct IngressPlan {
-  std::vector<Route> routes;
-  std::map<std::string, api::ObjectPtr> policies;  // the Ingress of each policy that routes name
-  // Some restrictions cover every Ingress of a host. These give the name of the responsible route.
-  std::map<std::string, std::string> client_auth_hosts;
-  std::map<std::string, std::string> refused_hosts;  // the restriction is not implemented
-};
-// `ingresses` are those that skiff serves, oldest first.
-IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports);
+                                      const std::vector<api::ObjectPtr>& slices,
+                                      std::size_t max = SIZE_MAX);
 
 // A Secret with a certificate, and the hosts it is meant for; none: those it names itself.
 struct CertificateUse {
@@ -50,5 +41,17 @@ struct CertificateUse {
   std::vector<std::string> hosts;
 };
 std::vector<CertificateUse> certificates_of(const api::Object& ingress);
+
+struct IngressPlan {
+  std::vector<Route> routes;
+  std::vector<CertificateUse> certificates;
+  std::vector<std::string> oversized;  // not served: they exceed their NamespaceBudget
+  std::map<std::string, api::ObjectPtr> policies;  // the Ingress of each policy that routes name
+  // Some restrictions cover every Ingress of a host. These give the name of the responsible route.
+  std::map<std::string, std::string> client_auth_hosts;
+  std::map<std::string, std::string> refused_hosts;  // the restriction is not implemented
+};
+// `ingresses` are those that skiff serves, oldest first.
+IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports);
 
 }  // namespace skiff::ingress

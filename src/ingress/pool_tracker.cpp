@@ -1,11 +1,14 @@
 #include "pool_tracker.hpp"
 
 #include "skiff/api/views/core.hpp"
+#include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {
 
+// Of one Service: its ports that routes use, and the endpoints of all of those together.
+constexpr std::size_t kMaxPools = 256, kMaxEndpoints = 50'000;
 constexpr const char* kByService = "ingress-service";
 constexpr const char* kServiceName = "kubernetes.io/service-name";
 
@@ -56,10 +59,17 @@ void PoolTracker::invalidate(const NamespacedName& dependency) {
   moved_();
 }
 
-void PoolTracker::follow(std::set<std::string> names) {
+std::vector<NamespacedName> PoolTracker::follow(std::set<std::string> names) {
   pools_.clear();
   dependents_.clear();
+  pool_counts_.clear();
+  std::vector<NamespacedName> oversized;
+  for (const std::string& name : names) {
+    const NamespacedName service = PoolSource::parse(name).service;
+    if (++pool_counts_[service] == kMaxPools + 1) oversized.push_back(service);
+  }
   stale_ = std::move(names);
+  return oversized;
 }
 
 void PoolTracker::refresh() {
@@ -78,8 +88,11 @@ Pool PoolTracker::look_up(const std::string& name) {
   constexpr int kMaxAliases = 4;  // ExternalName Services may refer to each other
   PoolSource source = PoolSource::parse(name);
   Pool pool;
+  const std::size_t siblings = pool_counts_.at(source.service);
+  if (siblings > kMaxPools) return pool;
   for (int aliases = 0; aliases <= kMaxAliases; ++aliases) {
-    if (source.service.ns.empty()) {
+    const bool through_name = source.service.ns.empty();
+    if (through_name) {
       const std::string host(trim(source.service.name, "."));
       if (pool.server_name.empty()) pool.server_name = host;
       source.service = service_named(host).value_or(NamespacedName{"", host});
@@ -101,8 +114,12 @@ Pool PoolTracker::look_up(const std::string& name) {
       continue;
     }
     if (pool.server_name.empty()) pool.server_name = service->name() + "." + service->ns() + ".svc";
-    pool.endpoints = endpoints_of(source, service->root(),
-                                  slices_.by_index(kByService, source.service.to_string()));
+    // Any number of names can lead to one Service, so each gets only the smallest share.
+    const std::size_t max = kMaxEndpoints / (through_name ? kMaxPools : siblings);
+    isolate({"rules", "v1/services", service->ns(), service->name(), service->uid()}, [&] {
+      const auto slices = slices_.by_index(kByService, source.service.to_string());
+      pool.endpoints = endpoints_of(source, service->root(), slices, max);
+    });
     break;
   }
   return pool;

@@ -21,8 +21,9 @@ class PoolTracker {
   Task<void> wait_synced();
   Task<void> resolve_names() { return names_.run(); }
 
-  // Sets the pools to track, by PoolSource::name().
-  void follow(std::set<std::string> names);
+  // Sets the pools to track, by PoolSource::name(). Returns the Services of which too many ports are
+  // in use; their pools stay empty.
+  std::vector<NamespacedName> follow(std::set<std::string> names);
   bool changed() const noexcept { return !stale_.empty(); }
   void refresh();
   const Pools& pools() const noexcept { return pools_; }
@@ -39,6 +40,7 @@ class PoolTracker {
   ExternalNames names_;
   Pools pools_;
   std::set<std::string> stale_;
+  std::map<NamespacedName, std::size_t> pool_counts_;  // by the Service that a pool names
   // The pools that were computed from a Service or, without a namespace, from an external name.
   std::map<NamespacedName, std::set<std::string>> dependents_;
 };
