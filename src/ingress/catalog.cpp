@@ -165,7 +165,8 @@ void Catalog::refresh_routes(TaskGroup& group) {
     }
   }
   secrets_.follow(secrets, group);
-  std::erase_if(checked_secrets_, [&](const auto& entry) { return !secrets.contains(entry.first); });
+  std::erase_if(checked_secrets_,
+                [&](const auto& entry) { return !secrets.contains(entry.first); });
   identities_stale_ = true;
   for (const NamespacedName& service : pools_.follow(pools_of(routes_))) {
     log_oversized("service/" + service.to_string());

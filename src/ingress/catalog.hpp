@@ -20,13 +20,10 @@ class Catalog {
  public:
   // `moved` is called when changed() may have become true.
   Catalog(Env env, client::Client& client, client::InformerFactory& informers, WebPorts ports,
-          std::string cluster_domain,
-          std::function<void()> moved);
+          std::string cluster_domain, std::function<void()> moved);
 
   Task<void> wait_synced();
-  bool changed() const noexcept {
-    return routes_stale_ || identities_stale_ || pools_.changed();
-  }
+  bool changed() const noexcept { return routes_stale_ || identities_stale_ || pools_.changed(); }
   // Processes changes, and watches the required Secrets in `group`.
   void refresh(TaskGroup& group);
 

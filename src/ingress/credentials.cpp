@@ -12,7 +12,8 @@ namespace {
 Result<void> load_users(const api::Object& secret, bool key_per_user, Credentials& out) {
   std::string file = key_per_user ? "" : secret_value(secret, "auth");
   for (const api::Member& entry : api::corev1::Secret(secret.root()).data().members()) {
-    if (key_per_user) file += std::string(entry.name) + ":" + secret_value(secret, entry.name) + "\n";
+    if (key_per_user)
+      file += std::string(entry.name) + ":" + secret_value(secret, entry.name) + "\n";
   }
   std::string users;
   std::size_t count = 0;
@@ -47,7 +48,8 @@ Result<void> load_client_ca(const api::Object& secret, Credentials& out) {
 }
 
 Result<void> load_backend_tls(const api::Object& secret, bool verify, Credentials& out) {
-  const http::TlsIdentity identity{secret_value(secret, "tls.crt"), secret_value(secret, "tls.key")};
+  const http::TlsIdentity identity{secret_value(secret, "tls.crt"),
+                                   secret_value(secret, "tls.key")};
   if (!identity.empty()) {
     SKIFF_CHECK(http::check_identity(identity));
   }

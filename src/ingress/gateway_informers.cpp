@@ -20,12 +20,13 @@ std::vector<api::ObjectPtr> oldest_first(const client::Informer& informer) {
   return out;
 }
 
-GatewayInformers GatewayInformers::get(client::InformerFactory& own, client::InformerFactory& optional, client::Informer& namespaces,
-                                       client::Informer& services) {
+GatewayInformers GatewayInformers::get(client::InformerFactory& own,
+                                       client::InformerFactory& optional,
+                                       client::Informer& namespaces, client::Informer& services) {
   return {own.get(gateway_kind("gatewayclasses")),
           own.get(gateway_kind("gateways")),
           own.get(gateway_kind("httproutes")),
- optional.get(gateway_kind("grpcroutes")),
+          optional.get(gateway_kind("grpcroutes")),
           own.get(gateway_kind("referencegrants", "v1beta1")),
           namespaces,
           services};
@@ -45,7 +46,8 @@ GatewayInputs GatewayInformers::world() const {
   };
   world.has_service = [&known = services](const api::NamespacedName& key) {
     const api::ObjectPtr service = known.get(key);
-    return service && api::corev1::Service(service->root()).spec().type() != api::corev1::ServiceType::kExternalName;
+    return service && api::corev1::Service(service->root()).spec().type() !=
+                          api::corev1::ServiceType::kExternalName;
   };
   world.certificate_problem = [](const api::NamespacedName&) { return std::string(); };
   return world;

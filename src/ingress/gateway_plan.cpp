@@ -61,9 +61,9 @@ class Planner {
     }
     for (const ObjectPtr& route : world_.routes) {
       if (route->deleting()) continue;
-      const std::string resource = "gateway.networking.k8s.io/v1/" + lower((*route)["kind"].as_string()) + "s";
-      isolate(activity_of(*route, resource),
-              [&] { add_route(*route); });
+      const std::string resource =
+          "gateway.networking.k8s.io/v1/" + lower((*route)["kind"].as_string()) + "s";
+      isolate(activity_of(*route, resource), [&] { add_route(*route); });
     }
     for (auto& [gateway, listeners] : listeners_) {
       for (Listener& l : listeners) {
@@ -167,7 +167,8 @@ class Planner {
     for (const Value& kind : kinds.items()) {
       const std::string& name = kind["kind"].as_string();
       if (!is_kind(kind, kGatewayGroup, name) || std::ranges::count(supported, name) == 0) {
-        out = {"ResolvedRefs", false, "InvalidRouteKinds", "Only HTTPRoute and GRPCRoute are supported"};
+        out = {"ResolvedRefs", false, "InvalidRouteKinds",
+               "Only HTTPRoute and GRPCRoute are supported"};
       } else if (std::ranges::count(l.verdict.kinds, name) == 0) {
         l.verdict.kinds.push_back(name);
       }
@@ -299,8 +300,9 @@ class Planner {
               "No ReferenceGrant in " + service.ns + " allows the Service " + service.name};
     }
     if (!world_.has_service(service)) {
-      return {"ResolvedRefs", false, "BackendNotFound",
-              "The Service " + service.to_string() + " does not exist or has the type ExternalName"};
+      return {
+          "ResolvedRefs", false, "BackendNotFound",
+          "The Service " + service.to_string() + " does not exist or has the type ExternalName"};
     }
     return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
   }

@@ -24,8 +24,8 @@ GatewayPlan plan_gateways(const GatewayInputs& world, const WebPorts& web);
 // host.
 std::optional<std::string> common_host(const std::string& listener, const std::string& route);
 
-// Routes of one HTTPRoute or GRPCRoute, for every host of `hosts` on `port`. A backend that cannot be used gets
-// its share of the requests and answers 500, as the API has it.
+// Routes of one HTTPRoute or GRPCRoute, for every host of `hosts` on `port`. A backend that cannot
+// be used gets its share of the requests and answers 500, as the API has it.
 std::vector<Route> routes_of(const api::Object& object, const std::vector<std::string>& hosts,
                              std::uint16_t port,
                              const std::function<bool(const Value& backend)>& usable);

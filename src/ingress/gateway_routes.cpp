@@ -120,7 +120,8 @@ void apply_grpc_match(api::gatewayv1::GRPCRouteMatch match, Route& route) {
   constexpr std::size_t kMaxMethodLength = 1024;
   add_matches(match.headers().json(), true, route.headers, route.header_patterns);
   const std::string &service = match.method().service(), &method = match.method().method();
-  route.specificity = static_cast<std::uint32_t>(service.size() * (kMaxMethodLength + 1) + method.size());
+  route.specificity =
+      static_cast<std::uint32_t>(service.size() * (kMaxMethodLength + 1) + method.size());
   const bool regex = match.method().type() == "RegularExpression";
   if (!regex && (!service.empty() || method.empty())) {
     route.exact = !method.empty();
@@ -179,10 +180,10 @@ std::vector<Route> routes_of(const api::Object& object, const std::vector<std::s
         Route route = base;
         route.host = host;
         if (object["kind"].as_string() == "GRPCRoute") {
- apply_grpc_match(api::gatewayv1::GRPCRouteMatch(match), route);
-} else {
-apply_match(match, route);
-}
+          apply_grpc_match(api::gatewayv1::GRPCRouteMatch(match), route);
+        } else {
+          apply_match(match, route);
+        }
         out.push_back(std::move(route));
       }
     }

@@ -18,19 +18,21 @@ Gateways::Gateways(Env env, client::Client& client, client::Informer& services,
       known_{others_.get(gateway_kind("gatewayclasses")),
              gateways_informer_.get(gateway_kind("gateways")),
              others_.get(gateway_kind("httproutes")),
- others_.get(gateway_kind("grpcroutes")),
+             others_.get(gateway_kind("grpcroutes")),
              others_.get(gateway_kind("referencegrants", "v1beta1")),
              others_.get(client::resources::kNamespaces),
              services} {
   const auto handler = [this](const ObjectPtr& before, const ObjectPtr& now) {
     on_object_changed(before, now);
   };
-  for (client::Informer* i :
-       {&known_.gateways, &known_.classes, &known_.routes, &known_.grpc_routes, &known_.grants, &known_.namespaces}) {
+  for (client::Informer* i : {&known_.gateways, &known_.classes, &known_.routes,
+                              &known_.grpc_routes, &known_.grants, &known_.namespaces}) {
     i->add_handler(handler);
   }
   services.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-    const auto type_of = [](const ObjectPtr& s) { return api::corev1::Service(s->root()).spec().type().str(); };
+    const auto type_of = [](const ObjectPtr& s) {
+      return api::corev1::Service(s->root()).spec().type().str();
+    };
     if (!before || !now || type_of(before) != type_of(now)) on_object_changed(before, now);
   });
 }
@@ -56,7 +58,8 @@ Task<void> Gateways::run(TaskGroup* group) {
   gateways_informer_.start(*group);
   while (known_.gateways.all().empty()) co_await first_.wait();
   others_.start(*group);
-  for (client::Informer* i : {&known_.classes, &known_.routes, &known_.grants, &known_.namespaces}) {
+  for (client::Informer* i :
+       {&known_.classes, &known_.routes, &known_.grants, &known_.namespaces}) {
     co_await i->wait_synced();
   }
   ready_ = true;

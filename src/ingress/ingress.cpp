@@ -39,8 +39,7 @@ struct Ingress::State {
         options(std::move(o)),
         moved(env.executor),
         catalog(env, client, informers, {options.http_port, options.https_port},
- options.cluster_domain,
-                [this] { moved.notify_all(); }),
+                options.cluster_domain, [this] { moved.notify_all(); }),
         listeners(options.address) {}
 
   Task<void> run(TaskGroup* tasks) {

@@ -62,7 +62,8 @@ bool is_host_wide(const std::string& annotation) {
 
 bool refuses_whole_host(const ParsedIngress& ingress) {
   return ingress.unsupported.refuses() &&
-         (ingress.nginx.client_auth || std::ranges::any_of(ingress.unsupported.restricting, is_host_wide) ||
+         (ingress.nginx.client_auth ||
+          std::ranges::any_of(ingress.unsupported.restricting, is_host_wide) ||
           std::ranges::any_of(ingress.unsupported.invalid,
                               [](const auto& entry) { return is_host_wide(entry.first); }));
 }
@@ -111,7 +112,8 @@ class IngressPlanner {
     for (const ParsedIngress& ingress : ingresses_) {
       isolate_ingress(*ingress.object, [&] { add_ingress(ingress); });
     }
-    std::erase_if(plan_.routes, [&](const Route& r) { return plan_.refused_hosts.contains(r.host); });
+    std::erase_if(plan_.routes,
+                  [&](const Route& r) { return plan_.refused_hosts.contains(r.host); });
     for (const auto& [host, name] : plan_.refused_hosts) {
       Route& route = plan_.routes.emplace_back(bare_route(name, host));
       route.refused = true;
@@ -143,7 +145,8 @@ class IngressPlanner {
   }
 
   void refuse_hosts(const ParsedIngress& ingress) {
-    for (const auto rule : ingress.spec.rules()) plan_.refused_hosts.emplace(rule.host(), ingress.name);
+    for (const auto rule : ingress.spec.rules())
+      plan_.refused_hosts.emplace(rule.host(), ingress.name);
   }
 
   void record_hosts(const ParsedIngress& ingress) {
@@ -263,8 +266,9 @@ class IngressPlanner {
     const std::string text = path.path().empty() ? "/" : path.path();
     Route route = backend_route(ingress, host, text, path.backend());
     route.exact = path.path_type() == networkingv1::PathType::kExact;
-    const bool regex = ingress.nginx.is_regex(text) ||
-                       (ingress.nginx.in_use && regex_hosts_.contains({ingress.object->ns(), host}));
+    const bool regex =
+        ingress.nginx.is_regex(text) ||
+        (ingress.nginx.in_use && regex_hosts_.contains({ingress.object->ns(), host}));
     // The controller that a restricted path was written for may read it as a string prefix or a
     // regular expression. Requests that match only in that way must not reach another route.
     const bool widen = (route.refused || ingress.nginx.restricts_access()) &&
@@ -297,8 +301,9 @@ class IngressPlanner {
   // Adds `route`, and replaces it by a redirect on the HTTP port if the Ingress requires HTTPS.
   void add(const ParsedIngress& ingress, Route route) {
     const api::nginx::Annotations& nginx = ingress.nginx;
-    const bool https_only = nginx.force_ssl_redirect ||
-                            (nginx.ssl_redirect && has_certificate(ingress.object->ns(), route.host));
+    const bool https_only =
+        nginx.force_ssl_redirect ||
+        (nginx.ssl_redirect && has_certificate(ingress.object->ns(), route.host));
     const std::string_view path =
         std::string_view(route.path).substr(route.pattern ? kPatternStart.size() : 0);
     if (https_only && !route.refused && !is_acme_challenge(path) &&

@@ -25,7 +25,8 @@ std::string_view scheme_of(const Value& service, const Value& port) {
   const std::string& protocol = port["appProtocol"].as_string();
   const std::string& annotation = service["metadata"]["annotations"][kTraefikScheme].as_string();
   if (protocol == "kubernetes.io/h2c" || annotation == "h2c") return kH2c;
-  return protocol == "https" || protocol == "kubernetes.io/wss" || annotation == "https" ? kHttps : "";
+  return protocol == "https" || protocol == "kubernetes.io/wss" || annotation == "https" ? kHttps
+                                                                                         : "";
 }
 
 }  // namespace

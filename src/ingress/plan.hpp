@@ -45,7 +45,7 @@ std::vector<CertificateUse> certificates_of(const api::Object& ingress);
 struct IngressPlan {
   std::vector<Route> routes;
   std::vector<CertificateUse> certificates;
-  std::vector<std::string> oversized;  // not served: they exceed their NamespaceBudget
+  std::vector<std::string> oversized;              // not served: they exceed their NamespaceBudget
   std::map<std::string, api::ObjectPtr> policies;  // the Ingress of each policy that routes name
   // Some restrictions cover every Ingress of a host. These give the name of the responsible route.
   std::map<std::string, std::string> client_auth_hosts;

@@ -34,7 +34,9 @@ PoolTracker::PoolTracker(Env env, client::InformerFactory& informers, std::strin
       moved_(std::move(moved)),
       services_(informers.get(client::resources::kServices)),
       slices_(informers.get(client::resources::kEndpointSlices)),
-      names_(env, [this](const std::string& name) { invalidate({"", name}); }) {
+      names_(env, [this](const std::string& name) {
+        invalidate({"", name});
+      }) {
   slices_.add_index(kByService, [](const api::Object& slice) {
     return std::vector<std::string>{service_of(slice).to_string()};
   });
@@ -77,7 +79,8 @@ void PoolTracker::refresh() {
   names_.forget_if([this](const std::string& name) { return !dependents_.contains({"", name}); });
 }
 
-// "NAME.NAMESPACE.svc", with or without the cluster domain, which the node's resolver does not know.
+// "NAME.NAMESPACE.svc", with or without the cluster domain, which the node's resolver does not
+// know.
 std::optional<NamespacedName> PoolTracker::service_named(std::string_view host) const {
   const std::string_view name = next_token(host, '.'), ns = next_token(host, '.');
   if (ns.empty() || (host != "svc" && host != "svc." + cluster_domain_)) return std::nullopt;

@@ -21,8 +21,8 @@ class PoolTracker {
   Task<void> wait_synced();
   Task<void> resolve_names() { return names_.run(); }
 
-  // Sets the pools to track, by PoolSource::name(). Returns the Services of which too many ports are
-  // in use; their pools stay empty.
+  // Sets the pools to track, by PoolSource::name(). Returns the Services of which too many ports
+  // are in use; their pools stay empty.
   std::vector<NamespacedName> follow(std::set<std::string> names);
   bool changed() const noexcept { return !stale_.empty(); }
   void refresh();

@@ -67,8 +67,8 @@ struct Route {
   bool pattern = false;              // `path` is a regular expression for the whole path
   std::string path = "/";
   std::uint32_t specificity = 0;  // ranks the route in place of the length of `path`, unless 0
-  std::string method;     // "": any
-  Fields headers, query;  // that a request must have; names of headers in lower case
+  std::string method;             // "": any
+  Fields headers, query;          // that a request must have; names of headers in lower case
   // The same, with regular expressions for whole values.
   Fields header_patterns, query_patterns;
   std::vector<WeightedBackend> shares;

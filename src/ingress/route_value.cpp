@@ -112,7 +112,7 @@ Value to_value(const Route& route) {
                              {"exact", route.exact},
                              {"pattern", route.pattern},
                              {"path", route.path},
-{"specificity", route.specificity},
+                             {"specificity", route.specificity},
                              {"method", route.method},
                              {"headers", to_value(route.headers)},
                              {"query", to_value(route.query)},
@@ -124,7 +124,7 @@ Value to_value(const Route& route) {
                              {"newHost", route.new_host},
                              {"timeout", route.timeout},
                              {"refused", route.refused},
-{"restricted", route.restricted},
+                             {"restricted", route.restricted},
                              {"lastResort", route.is_default_backend}});
   for (const auto& [key, field] : kPolicyFields) out.set(key, route.*field);
   Value shares = Value::array();

@@ -117,7 +117,8 @@ struct Annotations {
   Backend backend;
 
   std::set<std::string> implemented;  // the keys that were read
-  // The reason for each key whose value is invalid. If there is any, the Ingress must not be served.
+  // The reason for each key whose value is invalid. If there is any, the Ingress must not be
+  // served.
   std::map<std::string, std::string> invalid;
 
   bool restricts_access() const;

@@ -1,4 +1,5 @@
-// The Gateway API (gateway.networking.k8s.io/v1: GatewayClass, Gateway, HTTPRoute, GRPCRoute, and v1beta1 ReferenceGrant): attaches routes to listeners and computes their status conditions. Pure
+// The Gateway API (gateway.networking.k8s.io/v1: GatewayClass, Gateway, HTTPRoute, GRPCRoute, and
+// v1beta1 ReferenceGrant): attaches routes to listeners and computes their status conditions. Pure
 // functions.
 #pragma once
 

@@ -26,8 +26,8 @@ struct GatewayInformers {
 
   // Gets the Gateway API informers from `own`, which may start later than the other informers, and
   // `grpc_routes` from `optional`, which nothing may wait for.
-  static GatewayInformers get(client::InformerFactory& own, client::InformerFactory& optional, client::Informer& namespaces,
-                              client::Informer& services);
+  static GatewayInformers get(client::InformerFactory& own, client::InformerFactory& optional,
+                              client::Informer& namespaces, client::Informer& services);
   // Returns the current cache contents, valid as long as the informers. Treats all certificates as
   // valid.
   GatewayInputs world() const;

@@ -22,7 +22,8 @@ void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& 
     any_host = any_host || rule.host().empty();
     wildcard = wildcard || rule.host().starts_with('*');
     for (const auto path : rule.http().paths()) {
-      if (!settings.is_regex(path.path()) || path.path_type() == networkingv1::PathType::kExact) continue;
+      if (!settings.is_regex(path.path()) || path.path_type() == networkingv1::PathType::kExact)
+        continue;
       if (++regex_paths > kMaxRegexPaths) {
         in.reject(regex_cause, "allows at most " + std::to_string(kMaxRegexPaths) + " paths");
       } else if (!is_valid_pattern(path.path())) {

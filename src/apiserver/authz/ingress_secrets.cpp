@@ -58,7 +58,7 @@ bool has_certificate_ref(const api::Object& gateway, const std::string& ns,
 }  // namespace
 
 bool is_needed_by_ingress(const store::Store& store, const std::string& ns,
-                           const std::string& secret) {
+                          const std::string& secret) {
   if (ns.empty() || secret.empty()) return false;
   const auto ingress_uses_it = [&](const api::Object& ingress) {
     const auto tls = api::networkingv1::Ingress(ingress.root()).spec().tls();

@@ -21,7 +21,8 @@ class GatewayController final : public Controller, public client::Reconciler {
         informers_(context.env, *context.client),
         optional_informers_(context.env, *context.client),
         nodes_(context.informers->get(resources::kNodes)),
-        known_(GatewayInformers::get(informers_, optional_informers_, context.informers->get(resources::kNamespaces),
+        known_(GatewayInformers::get(informers_, optional_informers_,
+                                     context.informers->get(resources::kNamespaces),
                                      context.informers->get(resources::kServices))) {}
 
   std::string_view name() const override { return "gateway"; }
@@ -36,7 +37,8 @@ class GatewayController final : public Controller, public client::Reconciler {
                         before->labels() == now->labels() && before->deleting() == now->deleting();
       if (!same) queue.add({"", kGatewayClass});
     };
-    for (Informer* i : {&known_.classes, &known_.gateways, &known_.routes, &known_.grpc_routes, &known_.grants})
+    for (Informer* i :
+         {&known_.classes, &known_.gateways, &known_.routes, &known_.grpc_routes, &known_.grants})
       i->add_handler(enqueue);
     const auto beside = [this, enqueue](const ObjectPtr& before, const ObjectPtr& now) {
       if (!known_.gateways.all().empty()) enqueue(before, now);
@@ -304,8 +306,7 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
     const bool grpc = (*route)["kind"].as_string() == "GRPCRoute";
     Informer* cache = grpc ? &known_.grpc_routes : &known_.routes;
     const Ref ref = gateway_kind(grpc ? "grpcroutes" : "httproutes");
-    SKIFF_CO_CHECK(co_await store(cache, ref, route,
-                                  std::move(status), &outcome));
+    SKIFF_CO_CHECK(co_await store(cache, ref, route, std::move(status), &outcome));
   }
   // Secrets are read, not watched: there may be many, and few are certificates.
   if (!certificates_.empty()) outcome.requeue_after = 15s;

@@ -335,7 +335,8 @@ OutgoingFields request_fields(const Url& url, const ClientRequest& request,
 }  // namespace
 
 struct H2cClient::State : std::enable_shared_from_this<State> {
-  State(Env e, TaskGroup& g, ClientOptions o) : env(std::move(e)), group(g), options(std::move(o)) {}
+  State(Env e, TaskGroup& g, ClientOptions o)
+      : env(std::move(e)), group(g), options(std::move(o)) {}
 
   using Links = std::multimap<std::string, std::shared_ptr<Link>>;  // by origin
 

@@ -24,8 +24,9 @@ const ClientCertificates::Verification& ClientCertificates::verify(const Policy&
   Verification& entry = cache_[policy.id + " " + pki::sha256(chain_pem)];
   if (entry.expires > env_.clock->now()) return entry;
   entry = {"", "", "", env_.clock->now() + kVerificationLifetime};
-  const auto valid = pki::verify_chain(chain_pem, policy.credentials.client_ca_pem, env_.clock->wall(),
-                                       pki::Purpose::client, policy.settings.client_auth->depth);
+  const auto valid =
+      pki::verify_chain(chain_pem, policy.credentials.client_ca_pem, env_.clock->wall(),
+                        pki::Purpose::client, policy.settings.client_auth->depth);
   if (!valid) entry.error = valid.error().message;
   if (const auto leaf = pki::Certificate::from_pem(chain_pem)) {
     entry.subject = leaf->subject_dn();
@@ -50,10 +51,11 @@ Verdict ClientCertificates::check(const Policy& policy, const http::Request& req
   const bool presented = !chain.empty();
   static const Verification absent{"a client certificate is required"};
   const Verification& result = presented ? verify(policy, chain) : absent;
-  const bool tolerated = settings.mode == Mode::optional_no_ca ||
-                         (settings.mode == Mode::optional && !presented);
+  const bool tolerated =
+      settings.mode == Mode::optional_no_ca || (settings.mode == Mode::optional && !presented);
   if (!result.error.empty() && !tolerated) {
-    if (settings.error_page.empty()) return DirectResponse{400, "Access denied: " + result.error + "."};
+    if (settings.error_page.empty())
+      return DirectResponse{400, "Access denied: " + result.error + "."};
     return DirectResponse::redirect(302, expand_for(settings.error_page, request, route));
   }
   if (policy.subject_pattern && !re2::RE2::PartialMatch(result.subject, *policy.subject_pattern)) {

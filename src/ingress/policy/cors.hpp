@@ -1,4 +1,5 @@
-// Cross-origin resource sharing (the Fetch standard's CORS protocol), as ingress-nginx does it. Pure.
+// Cross-origin resource sharing (the Fetch standard's CORS protocol), as ingress-nginx does it.
+// Pure.
 #pragma once
 
 #include "policy/verdict.hpp"

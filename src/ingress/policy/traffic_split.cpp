@@ -33,8 +33,9 @@ std::optional<bool> decide_by_header(const Policy& canary, const http::Request& 
   const std::string* value = rules.header.empty() ? nullptr : request.headers.find(rules.header);
   if (value == nullptr) return std::nullopt;
   if (rules.header_value.empty() && !canary.canary_pattern) return always_or_never(*value);
-  const bool matches = canary.canary_pattern ? re2::RE2::PartialMatch(*value, *canary.canary_pattern)
-                                             : *value == rules.header_value;
+  const bool matches = canary.canary_pattern
+                           ? re2::RE2::PartialMatch(*value, *canary.canary_pattern)
+                           : *value == rules.header_value;
   return matches ? std::optional(true) : std::nullopt;
 }
 

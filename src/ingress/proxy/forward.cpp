@@ -49,7 +49,9 @@ Verdict answer_from_route(const http::Request& request, const Route* route) {
   if (is_looping(request)) return DirectResponse{508, "The route leads back to this proxy."};
   if (!route->redirect) return {};
   const std::string& url = route->redirect_template;
-  return DirectResponse::redirect(route->redirect->status, url.empty() ? redirect_url(request, *route) : expand_for(url, request, *route));
+  return DirectResponse::redirect(route->redirect->status, url.empty()
+                                                               ? redirect_url(request, *route)
+                                                               : expand_for(url, request, *route));
 }
 
 // Null if all weights are 0.
@@ -262,7 +264,8 @@ http::ClientRequest Forwarder::request_for(const RequestState& work,
   http::ClientRequest request;
   request.method = work.request.method;
   request.method_name = work.request.method_name;
-  request.url = (work.uses_tls(endpoint) ? "https://" : "http://") + endpoint.authority + work.target;
+  request.url =
+      (work.uses_tls(endpoint) ? "https://" : "http://") + endpoint.authority + work.target;
   request.headers = request_headers(work.request, *work.route, *work.share);
   apply_changes(work.admission.to_backend, request.headers);
   if (endpoint.external) count_hop(work.request, request.headers);
@@ -342,8 +345,8 @@ Task<void> Forwarder::watch(EndpointPtr endpoint, TimePoint limit) const {
   for (;;) {
     co_await env_.clock->sleep_until(std::min(limit, env_.clock->now() + kEndpointCheckPeriod));
     if (env_.clock->now() >= limit) co_return;
-    const auto there =
-        co_await race_for(accepts_connections(env_.executor, to), env_.clock->sleep_for(kConnectTimeout));
+    const auto there = co_await race_for(accepts_connections(env_.executor, to),
+                                         env_.clock->sleep_for(kConnectTimeout));
     if (!there || !*there) co_return;
   }
 }
@@ -364,8 +367,9 @@ Task<void> Forwarder::pass_through(RequestState* work, EndpointPtr endpoint) {
   http::ClientRequest request = request_for(*work, *endpoint);
   request.sent = &sent;
   const auto length = work->body ? length_of(work->request.headers) : work->request.body.size();
-  auto beginning = work->h2c ? work->transport->http2.begin(std::move(request), length)
-                             : http::begin_request(&work->transport->http1, std::move(request), length);
+  auto beginning = work->h2c
+                       ? work->transport->http2.begin(std::move(request), length)
+                       : http::begin_request(&work->transport->http1, std::move(request), length);
   auto stream = co_await std::move(beginning);
   if (!stream && !sent) {
     backends_.eject(*endpoint);

@@ -14,7 +14,8 @@ namespace skiff::ingress {
 class Forwarder final : public http::BodyHandler {
  public:
   // `group` runs work that continues after a response. *this must outlive it. Up to `tunnels`
-  // upgraded connections are exempted from the server's memory budget. Password hashes run on `hashing`.
+  // upgraded connections are exempted from the server's memory budget. Password hashes run on
+  // `hashing`.
   Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, std::size_t tunnels);
 
   // For requests that come from now on.

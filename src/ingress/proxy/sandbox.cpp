@@ -86,7 +86,8 @@ Result<void> enter_sandbox(const std::function<void()>& start_threads) {
   sock_fprog filter{};
   filter.len = static_cast<unsigned short>(program->size());
   filter.filter = reinterpret_cast<sock_filter*>(const_cast<std::uint64_t*>(program->data()));
-  return done(system.load_seccomp(filter, SECCOMP_FILTER_FLAG_TSYNC), "failed to load the seccomp filter");
+  return done(system.load_seccomp(filter, SECCOMP_FILTER_FLAG_TSYNC),
+              "failed to load the seccomp filter");
 }
 
 }  // namespace skiff::ingress

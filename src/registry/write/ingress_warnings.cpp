@@ -46,7 +46,8 @@ void warn_about_unsupported_routing(const Call& call, const Value& doc) {
     settings = api::unsupported_in_ingress(doc);
   } else if (kind.is(kGatewayApiGroup, "gateways") && has_builtin_gateway_class(call.core, doc)) {
     settings = api::unsupported_in_gateway(doc);
-  } else if ((kind.is(kGatewayApiGroup, "httproutes") || kind.is(kGatewayApiGroup, "grpcroutes")) && may_have_builtin_parent(call.core, doc)) {
+  } else if ((kind.is(kGatewayApiGroup, "httproutes") || kind.is(kGatewayApiGroup, "grpcroutes")) &&
+             may_have_builtin_parent(call.core, doc)) {
     settings = api::unsupported_in_http_route(doc);
   }
   for (std::string& warning : settings.warnings()) call.warn(std::move(warning));
