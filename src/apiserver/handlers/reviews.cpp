@@ -163,8 +163,17 @@ Result<Value> ReviewHandler::rules_review(const Context& c, Value doc) {
   const auto status = review.status();
   status.resource_rules().reset();
   status.non_resource_rules().reset();
-  for (const PolicyRule* rule : found.rules) add_rule(status, *rule);
-  status.set_incomplete(found.incomplete);
+  Budget bytes(2U << 20U);
+  for (const PolicyRule* rule : found.rules) {
+    for (const auto* list :
+         {&rule->verbs, &rule->groups, &rule->resources, &rule->names, &rule->urls}) {
+      for (const std::string& text : *list) bytes.spend(sizeof text + text.size());
+    }
+    if (bytes.exceeded()) break;
+    add_rule(status, *rule);
+  }
+  status.set_incomplete(found.incomplete || bytes.exceeded());
+  if (bytes.exceeded()) status.set_evaluation_error("there are too many rules to list");
   if (found.incomplete)
     status.set_evaluation_error("the Webhook and Node authorizers cannot list their rules");
   return doc;

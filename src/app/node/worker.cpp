@@ -202,6 +202,11 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
   supervise(env_, "network-policy", group, [this](TaskGroup& tasks) {
     if (policies_) policies_->start(tasks);
   });
+  if (runtime_) {
+    supervise(env_, "runtime", group, [this, first = true](TaskGroup& tasks) mutable {
+      if (!std::exchange(first, false)) tasks.spawn("resync", runtime_->resync());
+    });
+  }
   if (kubelet_) SKIFF_CO_CHECK(co_await start_kubelet(&group));
   if (images_open_) {
     supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {
@@ -289,6 +294,7 @@ void Worker::make_ingress() {
   ingress::Options o;
   o.address = options_.bind_address;
   std::tie(o.http_port, o.https_port) = *ports;
+  o.cluster_domain = options_.cluster_domain;
   o.log_file = options_.ingress_log;
   if (o.log_file.empty()) o.log_file = options_.data_dir + "/logs/ingress.log";
   if (o.log_file == "none") o.log_file.clear();
