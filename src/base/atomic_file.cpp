@@ -7,9 +7,9 @@
 
 #include <cerrno>
 #include <cstdio>
+#include <filesystem>
 
 namespace skiff::files {
-namespace {
 
 Result<void> sync_parent_directory(const std::string& path) {
   const std::size_t slash = path.rfind('/');
@@ -21,7 +21,15 @@ Result<void> sync_parent_directory(const std::string& path) {
   return errno_error(errno, "failed to sync the directory of " + path);
 }
 
-}  // namespace
+Result<void> make_private_directory(const std::string& path) {
+  std::error_code ec;
+  if (path.empty() || std::filesystem::is_directory(path, ec)) return {};
+  SKIFF_CHECK(make_private_directory(std::filesystem::path(path).parent_path()));
+  if (::mkdir(path.c_str(), 0700) == 0) return sync_parent_directory(path);
+  const int number = errno;
+  if (std::filesystem::is_directory(path, ec)) return {};  // created meanwhile
+  return errno_error(number, "failed to create the directory " + path);
+}
 
 Result<void> write_all(int fd, std::string_view bytes, const std::string& name) {
   while (!bytes.empty()) {

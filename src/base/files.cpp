@@ -20,17 +20,8 @@ constexpr mode_t kPrivate = 0600;
 constexpr mode_t kPublic = 0644;
 constexpr std::size_t kMaxFile = 4 * 1024 * 1024;
 
-Result<void> make_directory(const fs::path& directory) {
-  if (directory.empty() || fs::is_directory(directory)) return {};
-  SKIFF_CHECK(make_directory(directory.parent_path()));
-  if (::mkdir(directory.c_str(), 0700) != 0 && errno != EEXIST) {
-    return errno_error(errno, "failed to create the directory " + directory.string());
-  }
-  return {};
-}
-
 Result<void> write_file(const std::string& path, std::string_view bytes, mode_t mode) {
-  SKIFF_CHECK(make_directory(fs::path(path).parent_path()));
+  SKIFF_CHECK(make_private_directory(fs::path(path).parent_path()));
   AtomicFile file(path, ".new");
   SKIFF_CHECK(file.open(mode));
   SKIFF_CHECK(file.write(bytes));

@@ -17,6 +17,12 @@ namespace skiff::files {
 // Writes all of `bytes` to a blocking descriptor. `name` identifies the file in the error.
 Result<void> write_all(int fd, std::string_view bytes, const std::string& name);
 
+// Flushes the directory that holds `path`, which makes the creation or removal of `path` durable.
+Result<void> sync_parent_directory(const std::string& path);
+
+// Like `mkdir -p`, with mode 0700, and durable.
+Result<void> make_private_directory(const std::string& path);
+
 // Renames a file or directory and flushes the directories of both names. The content must already
 // be on disk.
 Result<void> rename_durably(const std::string& from, const std::string& to);
