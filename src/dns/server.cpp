@@ -9,6 +9,7 @@
 #include <boost/asio/redirect_error.hpp>
 #include <boost/asio/write.hpp>
 
+#include "port_redirect.hpp"
 #include "resolver.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/contain.hpp"
@@ -182,6 +183,7 @@ struct Server::State {
   std::map<Name, std::vector<netlink::IpAddress>> hosts;
   struct Port {
     Descriptor datagrams, listener;
+    std::optional<PortRedirect> redirect;  // if the usual port is in use
   };
   std::vector<std::unique_ptr<Port>> ports;  // one an address
   TaskGroup* tasks = nullptr;
@@ -211,6 +213,17 @@ struct Server::State {
       if (const auto a = netlink::IpAddress::parse(entry.address())) addresses.push_back(*a);
     }
     return addresses;
+  }
+
+  Result<void> open(const netlink::IpAddress& address, std::uint16_t number) {
+    auto port =
+        std::make_unique<Port>(Port{Descriptor(env.executor), Descriptor(env.executor), {}});
+    SKIFF_TRY(const int datagrams, open_port(address, number, SOCK_DGRAM));
+    port->datagrams.assign(datagrams);
+    SKIFF_TRY(const int listener, open_port(address, number, SOCK_STREAM));
+    port->listener.assign(listener);
+    ports.push_back(std::move(port));
+    return {};
   }
 
   Task<void> keep_addresses();
@@ -381,14 +394,20 @@ Result<void> Server::listen() {
   }
   for (const netlink::IpAddress& address : o.addresses) {
     SKIFF_CHECK(hold_address(address));
-    const Executor& executor = state_->env.executor;
-    auto port =
-        std::make_unique<State::Port>(State::Port{Descriptor(executor), Descriptor(executor)});
-    SKIFF_TRY(const int datagrams, open_port(address, o.port, SOCK_DGRAM));
-    port->datagrams.assign(datagrams);
-    SKIFF_TRY(const int listener, open_port(address, o.port, SOCK_STREAM));
-    port->listener.assign(listener);
-    state_->ports.push_back(std::move(port));
+    const PortRedirect redirect(address, o.port);
+    const Result<void> usual = state_->open(address, o.port);
+    if (usual) {
+      (void)redirect.remove();  // fails only without nftables, where there are no rules
+      continue;
+    }
+    if (usual.error().code != Code::conflict) return usual;
+    SKIFF_CHECK(state_->open(address, kFallbackPort));
+    if (const Result<void> installed = redirect.install(); !installed) {
+      return annotate(installed.error(), usual.error().message + "; failed to redirect the port");
+    }
+    state_->ports.back()->redirect = redirect;
+    log::info("dns", "another DNS server uses the port; redirecting cluster DNS queries",
+              {{"address", address.to_string()}, {"port", kFallbackPort}});
   }
   return {};
 }
@@ -399,6 +418,7 @@ void Server::start(TaskGroup& group) {
   for (const auto& port : state_->ports) {
     group.spawn("DNS by datagrams", state_->serve_datagrams(&port->datagrams));
     group.spawn("DNS by connections", state_->accept(&port->listener));
+    if (port->redirect) group.spawn("DNS ruleset watcher", port->redirect->watch(state_->env));
   }
 }
 

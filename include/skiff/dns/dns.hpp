@@ -45,8 +45,8 @@ class Server {
   Server(Env env, client::InformerFactory& informers, Options options);
   ~Server();
 
-  // Assigns the addresses and binds the ports. Fails with forbidden without CAP_NET_ADMIN, and with
-  // conflict if the port is in use.
+  // Assigns the addresses and binds the ports. If the port is in use, nftables rules redirect
+  // queries to another. Fails with forbidden without CAP_NET_ADMIN.
   Result<void> listen();
   // Spawns the serving tasks, which end when the group is cancelled. *this must outlive the group.
   void start(TaskGroup& group);

@@ -62,6 +62,9 @@ struct Verdict {
 class Rule {
  public:
   Rule& payload(Base base, std::uint32_t offset, std::uint32_t length, Reg to);
+  // Overwrites part of the transport header, and updates the checksum at `checksum_offset` in it.
+  Rule& set_transport(std::uint32_t offset, std::uint32_t length, Reg from,
+                      std::uint32_t checksum_offset);
   Rule& meta(Meta key, Reg to);
   Rule& set_meta(Meta key, Reg from);
   Rule& ct_state(Reg to);  // bits: kCtInvalid, kCtEstablished, kCtRelated, kCtNew

@@ -68,6 +68,19 @@ Rule& Rule::payload(Base base, std::uint32_t offset, std::uint32_t length, Reg t
   return *this;
 }
 
+Rule& Rule::set_transport(std::uint32_t offset, std::uint32_t length, Reg from,
+                          std::uint32_t checksum_offset) {
+  Expression("payload")
+      .reg(NFTA_PAYLOAD_SREG, from)
+      .number(NFTA_PAYLOAD_BASE, NFT_PAYLOAD_TRANSPORT_HEADER)
+      .number(NFTA_PAYLOAD_OFFSET, offset)
+      .number(NFTA_PAYLOAD_LEN, length)
+      .number(NFTA_PAYLOAD_CSUM_TYPE, NFT_PAYLOAD_CSUM_INET)
+      .number(NFTA_PAYLOAD_CSUM_OFFSET, checksum_offset)
+      .append_to(expressions_);
+  return *this;
+}
+
 Rule& Rule::meta(Meta key, Reg to) {
   Expression("meta")
       .number(NFTA_META_KEY, static_cast<std::uint32_t>(key))

@@ -1,0 +1,103 @@
+#include "port_redirect.hpp"
+
+#include <netinet/in.h>
+
+#include "skiff/base/log.hpp"
+#include "skiff/linux/ip_header.hpp"
+
+namespace skiff::dns {
+namespace {
+
+constexpr std::uint32_t kSourcePortOffset = 0, kDestinationPortOffset = 2;
+constexpr int kPriorityAfterFilters = 1000;
+
+struct PortRewrite {
+  const char* chain;
+  nft::Hook hook;
+  int priority;
+  std::uint32_t address_offset, port_offset;
+  std::uint16_t from, to;
+};
+
+nft::Rule rewrite_rule(const PortRewrite& rewrite, const netlink::IpAddress& address,
+                       std::uint8_t protocol) {
+  const nft::Reg r{0};
+  const std::uint32_t checksum_offset = protocol == IPPROTO_TCP ? 16 : 6;
+  const auto port_bytes = [](std::uint16_t port) {
+    return netlink::Bytes{static_cast<std::uint8_t>(port >> 8U), static_cast<std::uint8_t>(port)};
+  };
+  netlink::Bytes host;
+  nft::append_part(host, address);
+  nft::Rule rule;
+  rule.payload(nft::Base::network, rewrite.address_offset, nft::ip_header(address.v6).size, r)
+      .compare(nft::Compare::eq, r, host)
+      .meta(nft::Meta::l4proto, r)
+      .compare(nft::Compare::eq, r, netlink::Bytes(1, protocol))
+      .payload(nft::Base::transport, rewrite.port_offset, 2, r)
+      .compare(nft::Compare::eq, r, port_bytes(rewrite.from))
+      .load(r, port_bytes(rewrite.to))
+      .set_transport(rewrite.port_offset, 2, r, checksum_offset);
+  return rule;
+}
+
+Result<void> commit_redirect(nft::Batch batch) {
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  return nft::commit(*socket, std::move(batch));
+}
+
+}  // namespace
+
+nft::Batch PortRedirect::deletion() const {
+  nft::Batch batch(nft::ip_header(address_.v6).family, "skiff-dns");
+  batch.add_table();  // makes the deletion succeed if it is missing
+  batch.delete_table();
+  return batch;
+}
+
+nft::Batch PortRedirect::table() const {
+  const nft::IpHeader ip = nft::ip_header(address_.v6);
+  const PortRewrite queries{"queries",      nft::Hook::input,       kPriorityAfterFilters,
+                            ip.destination, kDestinationPortOffset, port_,
+                            kFallbackPort};
+  const PortRewrite replies{"replies", nft::Hook::output, nft::kPriorityRaw,
+                            ip.source, kSourcePortOffset, kFallbackPort,
+                            port_};
+  nft::Batch batch = deletion();
+  batch.add_table();
+  for (const PortRewrite& rewrite : {queries, replies}) {
+    batch.add_chain(rewrite.chain, nft::BaseChain{"filter", rewrite.hook, rewrite.priority});
+    batch.add_rule(rewrite.chain, rewrite_rule(rewrite, address_, IPPROTO_UDP));
+    batch.add_rule(rewrite.chain, rewrite_rule(rewrite, address_, IPPROTO_TCP));
+  }
+  return batch;
+}
+
+Result<void> PortRedirect::install() const { return commit_redirect(table()); }
+Result<void> PortRedirect::remove() const { return commit_redirect(deletion()); }
+
+Task<void> PortRedirect::watch(Env env) const {
+  nft::ExpectedTables expected;
+  expected.record(table());
+  nft::RulesetWatcher watcher(env);
+  for (;;) {
+    const nft::Check check = co_await watcher.next();
+    auto repair = [this, &expected, check]() -> Result<std::string> {
+      SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+      SKIFF_TRY(std::string change, expected.compare(*socket, check));
+      if (!change.empty()) SKIFF_CHECK(install());
+      return change;
+    };
+    const Result<std::string> change = co_await env.blocking->run(std::move(repair));
+    if (!change) {
+      log::warn("dns", "failed to verify the nftables rules", {{"error", change.error()}});
+      watcher.postpone();
+      continue;
+    }
+    if (check == nft::Check::contents) watcher.checked(expected.size(), *change);
+    if (change->empty()) continue;
+    log::warn("dns", "restored the nftables rules, which were changed externally",
+              {{"change", *change}});
+  }
+}
+
+}  // namespace skiff::dns

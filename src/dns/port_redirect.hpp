@@ -1,0 +1,35 @@
+// Lets cluster DNS answer on its usual port while another DNS server, such as dnsmasq, listens on
+// that port of all addresses.
+//
+// nftables rules rewrite the port of queries after all filters, and that of replies before
+// connection tracking. Unlike with DNAT, NetworkPolicies and host firewalls see the usual port.
+#pragma once
+
+#include "skiff/base/env.hpp"
+#include "skiff/linux/nft_drift.hpp"
+
+namespace skiff::dns {
+
+// Privileged, so that no ordinary user can answer queries while skiff is stopped.
+inline constexpr std::uint16_t kFallbackPort = 753;
+
+class PortRedirect {
+ public:
+  PortRedirect(const netlink::IpAddress& address, std::uint16_t port)
+      : address_(address), port_(port) {}
+
+  // Both block. install() replaces the rules of an earlier run.
+  Result<void> install() const;
+  Result<void> remove() const;
+  // Restores the rules whenever another program changes them. Runs until cancelled.
+  Task<void> watch(Env env) const;
+
+ private:
+  nft::Batch deletion() const;
+  nft::Batch table() const;
+
+  netlink::IpAddress address_;
+  std::uint16_t port_;
+};
+
+}  // namespace skiff::dns
