@@ -418,6 +418,19 @@ bool is_attached(const VethConfig& p) {
                      [&](const Prefix& a) { return a.address == p.owner.addresses.front(); });
 }
 
+std::vector<VethConfig> missing_veths(std::vector<VethConfig> veths) {
+  if (veths.empty()) return {};
+  auto route = netlink::Route::open();
+  const auto links = route ? route->links() : route.error();
+  if (!links) return {};
+  std::set<std::string_view> names;
+  for (const netlink::Link& link : *links) names.insert(link.name);
+  std::erase_if(veths, [&](const VethConfig& p) {
+    return names.contains(p.host_interface) || !netlink::Route::open(p.netns_path);
+  });
+  return veths;
+}
+
 bool passes(const std::string& host_interface) {
   auto route = netlink::Route::open();
   if (!route) return false;
@@ -457,6 +470,23 @@ Result<void> detach_veth(const VethConfig& p) {
   // This fails if the entries are missing. Leftover entries are found by table_drift().
   if (p.guarded) (void)commit_batch(remove_port(port_of(p)));
   return {};
+}
+
+std::string find_overlap(const Ranges& ranges) {
+  auto route = netlink::Route::open();
+  const auto addresses = route ? route->addresses() : route.error();
+  if (!addresses) return "";
+  for (const netlink::LinkAddress& a : *addresses) {
+    if (!ranges.contains(a.prefix.address) || a.link == 1) continue;  // lo has the DNS address
+    const auto links = route->links();
+    if (!links) return "";
+    const auto link = std::ranges::find(*links, a.link, &netlink::Link::index);
+    if (link == links->end() || link->name.starts_with("skiff")) continue;
+    // A host address on a dummy interface is how NodeLocal DNSCache serves a cluster IP.
+    if (link->kind == "dummy" && a.prefix == alone(a.prefix.address)) continue;
+    return fmt::format("{} on {}", a.prefix.to_string(), link->name);
+  }
+  return "";
 }
 
 Result<void> check() {

@@ -56,6 +56,8 @@ struct VethConfig {
 Result<void> attach_veth(const VethConfig& attach_veth);
 // Whether the namespace holds the address on eth0 and the host's end is there.
 bool is_attached(const VethConfig& veth);
+// Returns those whose host end is gone although their network namespace still exists.
+std::vector<VethConfig> missing_veths(std::vector<VethConfig> veths);
 // Returns true once the host-side veth forwards packets. The kernel enables a bridge port
 // asynchronously.
 bool passes(const std::string& host_interface);

@@ -21,12 +21,14 @@ struct Network::State {
   Signal started, unlocked;
   bool locked = false;         // see lock()
   bool repair_failed = false;  // retried periodically
+  std::string repair_error;
   Ranges pod_cidrs;
   std::vector<AddressPool> pools;  // one a family; empty before the start
   Bridge bridge;
   // A pod is recorded before its veth pair is created, so its address stays reserved until it is
   // detached, even if setup is interrupted.
   std::map<std::string, PodAddress> pods;
+  std::map<std::string, Sandbox> sandboxes;  // of the attached pods, to recreate their veth pairs
   std::set<std::string> busy;
 
   static PodAddress describe(const Owner& owner) {
@@ -87,6 +89,7 @@ struct Network::State {
   }
 
   void forget(const std::string& pod_id) {
+    sandboxes.erase(pod_id);
     const auto it = pods.find(pod_id);
     if (it == pods.end()) return;
     deallocate(it->second.all());
@@ -103,6 +106,8 @@ struct Network::State {
   Task<std::string> find_drift(bool links);
   Task<void> repair(std::string change);
   Task<void> reconcile(bool links);
+  Task<std::vector<VethConfig>> find_missing_veths();
+  Task<void> restore_veths();
   Task<void> watch_links();
   Task<void> watch_sysctls();
   Task<void> watch_ruleset();
@@ -158,6 +163,7 @@ Task<void> Network::State::repair(std::string change) {
                {{"change", change}, {"error", done.error()}});
   }
   repair_failed = !done;
+  repair_error = done ? "" : done.error().message;
 }
 
 Task<void> Network::State::reconcile(bool links) {
@@ -169,6 +175,38 @@ Task<void> Network::State::reconcile(bool links) {
   if (!change.empty()) co_await repair(std::move(change));
 }
 
+Task<std::vector<VethConfig>> Network::State::find_missing_veths() {
+  std::vector<VethConfig> wanted;
+  for (const auto& [id, sandbox] : sandboxes) {
+    if (busy.contains(id)) continue;
+    wanted.push_back(veth_config_for(id, pods.at(id), sandbox.netns_path));
+    wanted.back().bandwidth = sandbox.bandwidth;
+  }
+  auto work = [&wanted] { return missing_veths(std::move(wanted)); };
+  co_return co_await env.blocking->run(std::move(work));
+}
+
+// The pod keeps its addresses, and so its connections and NetworkPolicy rules.
+Task<void> Network::State::restore_veths() {
+  std::vector<VethConfig> missing = co_await find_missing_veths();
+  if (missing.empty()) co_return;
+  const std::shared_ptr<void> held = co_await lock();
+  missing = co_await find_missing_veths();
+  for (const VethConfig& veth : missing) {
+    auto connect = [&veth] { return attach_veth(veth); };
+    const Result<void> done = co_await env.blocking->run(std::move(connect));
+    if (done) {
+      log::warn("network", "restored a pod's interface, which was deleted externally",
+                {{"interface", veth.host_interface}});
+      continue;
+    }
+    // A retry would cause link events, and so further retries.
+    sandboxes.erase(veth.owner.pod_id);
+    log::error("network", "failed to restore a pod's interface; delete the pod",
+               {{"address", veth.owner.addresses.front().to_string()}, {"error", done.error()}});
+  }
+}
+
 Task<void> Network::State::watch_links() {
   while (pools.empty()) co_await started.wait();
   const auto monitor = netlink::RouteMonitor::open(env.executor);
@@ -178,6 +216,7 @@ Task<void> Network::State::watch_links() {
   }
   for (;;) {
     if (!repair_failed) co_await reconcile(true);
+    if (!repair_failed) co_await restore_veths();
     co_await (*monitor)->next();
     co_await env.clock->sleep_for(kLinkEventDelay);
   }
@@ -244,6 +283,8 @@ IpAddress Network::gateway() const {
 bool Network::ready() const noexcept { return !state_->pools.empty(); }
 
 std::string Network::not_ready_reason() const { return "this node has no pod CIDR yet"; }
+
+std::string Network::failure() const { return state_->repair_error; }
 
 Task<Result<void>> Network::wait_ready() {
   const auto state = state_;
@@ -326,7 +367,10 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     const PodAddress address = known->second;
     const VethConfig p = state->veth_config_for(pod_id, address, sandbox.netns_path);
     auto inspect = [p] { return is_attached(p); };
-    if (co_await state->env.blocking->run(std::move(inspect))) co_return address;
+    if (co_await state->env.blocking->run(std::move(inspect))) {
+      state->sandboxes[pod_id] = {pod_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
+      co_return address;
+    }
     // The veth pair is incomplete or belongs to a deleted namespace.
     auto remove = [p] { return detach_veth(p); };
     auto removed = co_await state->env.blocking->run(std::move(remove));
@@ -347,6 +391,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     state->forget(pod_id);
     co_return annotate(result.error(), "failed to attach pod " + pod_id);
   }
+  state->sandboxes[pod_id] = {pod_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
   auto inspect = [p] { return passes(p.host_interface) && settled(p); };
   for (Duration waited{}; waited < kLinkTimeout; waited += kLinkDelay) {
     if (co_await state->env.blocking->run(inspect)) break;

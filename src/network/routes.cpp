@@ -242,6 +242,8 @@ Task<Result<void>> RouteController::open() {
   co_return Result<void>();
 }
 
+std::string RouteController::failure() const { return state_->failure; }
+
 void RouteController::start(TaskGroup& group) {
   group.spawn("routes", state_->follow());
   group.spawn("changes of routes", state_->listen());

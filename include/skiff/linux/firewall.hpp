@@ -12,6 +12,10 @@
 
 namespace skiff::firewall {
 
+// Marks packets to be masqueraded, between the dnat and the postrouting hook; the bit upstream
+// uses, so that other software that knows it to be taken stays clear of it.
+inline constexpr std::uint32_t kMasqueradeMark = 0x4000;
+
 struct PodTraffic {
   netlink::Ranges cluster_cidr;
   std::uint16_t api_port = 0;  // of an API server on this host; 0: none
@@ -31,7 +35,8 @@ struct Report {
 Result<Report> inspect(const PodTraffic& traffic);
 
 // Like inspect(), but if the policy of iptables' FORWARD chain would drop pod traffic, first
-// appends rules that accept traffic from and to the pod CIDRs. Runs the host's iptables for that.
+// appends rules that accept traffic from and to the pod CIDRs, and Service traffic that passes
+// through this host. Runs the host's iptables for that.
 Result<Report> configure(const PodTraffic& traffic);
 
 // Appends the same rules with iptables-legacy, if its filter table is in use.

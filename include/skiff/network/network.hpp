@@ -65,6 +65,8 @@ class Network final : public PodNetwork {
   bool ready() const noexcept override;  // start() has succeeded
   Task<Result<void>> wait_ready() override;
   std::string not_ready_reason() const override;
+  // The error of the latest repair, or "" if that succeeded.
+  std::string failure() const;
 
   // Returns the current attachments, including those discovered by start().
   std::vector<Attachment> attachments() const;
@@ -82,6 +84,10 @@ class Network final : public PodNetwork {
   struct State;
   std::shared_ptr<State> state_;
 };
+
+// Describes an address in `ranges` that an interface of the host has, other than skiff's own, or
+// returns "". Routes to pods or Services would hide its network. Blocks.
+std::string find_overlap(const Ranges& ranges);
 
 // Checks that skiff may modify the host's links. The error gives the cause and a remedy.
 Result<void> check();

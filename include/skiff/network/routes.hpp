@@ -48,6 +48,8 @@ class RouteController {
   Task<Result<void>> open();
   // Spawns the sync tasks, which end when the group is cancelled. *this must outlive the group.
   void start(TaskGroup& group);
+  // The error of the latest sync, or "" if that succeeded.
+  std::string failure() const;
 
  private:
   struct State;

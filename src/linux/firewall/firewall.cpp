@@ -47,10 +47,15 @@ Result<void> allow_forwarding(Backend backend, const Prefix& cidr) {
   SKIFF_TRY(const std::string listed, iptables(backend, v6, "-S FORWARD"));
   if (listed.find("-P FORWARD DROP") == std::string::npos) return {};
   bool added = false;
-  for (const char* match : {"-s", "-d"}) {
+  const std::string pods = netlink::network_of(cidr).to_string();
+  // The last two are for external clients of endpoints outside the pod CIDR. The proxy's mark for
+  // masquerading is only on the first packet of such a connection.
+  const std::string matches[] = {
+      "-s " + pods, "-d " + pods, fmt::format("-m mark --mark {0:#x}/{0:#x}", kMasqueradeMark),
+      "-m conntrack --ctstate DNAT -m conntrack --ctstate RELATED,ESTABLISHED"};
+  for (const std::string& match : matches) {
     const std::string rule =
-        fmt::format("-A FORWARD {} {} -m comment --comment {} -j ACCEPT", match,
-                    netlink::network_of(cidr).to_string(), kRuleComment);
+        fmt::format("-A FORWARD {} -m comment --comment {} -j ACCEPT", match, kRuleComment);
     if (listed.find(rule) != std::string::npos) continue;
     SKIFF_CHECK(iptables(backend, v6, rule));
     added = true;

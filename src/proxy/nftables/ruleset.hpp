@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "model.hpp"
+#include "skiff/linux/firewall.hpp"
 #include "skiff/linux/ip_header.hpp"
 #include "skiff/linux/nft_state.hpp"
 #include "skiff/proxy/proxy.hpp"
@@ -27,9 +28,7 @@ using nft::RulesetState;
 using nft::RulesPtr;
 using nft::Slot;
 
-// Marks packets to be masqueraded, between the dnat and the postrouting hook; the bit upstream
-// uses, so that other software that knows it to be taken stays clear of it.
-inline constexpr std::uint32_t kMasqueradeMark = 0x4000;
+using firewall::kMasqueradeMark;
 
 // The frontend types, each with a map: by address, by node port; the local ones are for clients
 // from outside under externalTrafficPolicy Local.
