@@ -220,7 +220,8 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClient
   self->expected_name_ = options.server_name;
   self->verify_ = !options.insecure_skip_verify;
   if (self->verify_) {
-    SKIFF_CHECK(options.ca_pem.empty() ? trust_system(context) : trust(context, options.ca_pem));
+    if (options.ca_pem.empty() || options.trust_system_too) SKIFF_CHECK(trust_system(context));
+    if (!options.ca_pem.empty()) SKIFF_CHECK(trust(context, options.ca_pem));
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
   }
   SSL_CTX_set_alpn_protos(context, kClientAlpn, sizeof kClientAlpn - 1);

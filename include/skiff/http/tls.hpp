@@ -36,6 +36,7 @@ struct TlsClientOptions {
   std::string server_name;  // expected name or IP address; empty: the URL's host
   // No verification at all: HTTPS probes, `--insecure-skip-tls-verify`.
   bool insecure_skip_verify = false;
+  bool trust_system_too = false;  // in addition to ca_pem
 };
 
 }  // namespace skiff::http

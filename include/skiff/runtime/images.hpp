@@ -96,15 +96,16 @@ struct UnpackLimits {
 struct RegistrySettings {
   bool plain_http = false;  // loopback hosts always try plain HTTP as well
   bool skip_tls_verify = false;
-  std::string ca_file;    // PEM; trusted instead of the system's CAs
+  std::string ca_file;    // PEM; trusted in addition to the system's CAs
   std::string cert_file;  // PEM client certificate, and its key
   std::string key_file;
   std::string endpoint;  // "https://HOST/PATH" to talk to; "": the registry's own host
+  std::string mirrored;  // for a mirror, the registry that it is asked about
 };
 
 // A registry mirror.
 struct Mirror {
-  std::string url;  // "https://HOST/PATH"
+  std::string url;  // "https://HOST/PATH"; "/v2" is appended unless PATH contains it
   // Repository name rewrites for this mirror: an RE2 regular expression and its replacement ("$1").
   std::vector<std::pair<std::string, std::string>> rewrites;
   std::string repository(const std::string& original) const;
@@ -140,7 +141,7 @@ struct ImageOptions {
   // The registry for short names. With "" (the default), such images must be present locally.
   // Single-component names get the prefix "library/", per the reference grammar.
   std::string default_registry;
-  std::map<std::string, RegistrySettings> registries;  // by "host[:port]"
+  std::map<std::string, RegistrySettings> registries;  // by "host[:port]", or "*"
   std::map<std::string, std::vector<Mirror>>
       mirrors;               // same keys, or "*"; tried in order before the registry
   Keyring keyring;           // the node's own credentials

@@ -15,6 +15,7 @@ Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(
     const RegistrySettings& settings) const {
   http::ClientOptions http;
   http.tls.insecure_skip_verify = settings.skip_tls_verify;
+  http.tls.trust_system_too = true;  // blob storage and token services may have public certificates
   const std::pair<const std::string*, std::string*> files[] = {
       {&settings.ca_file, &http.tls.ca_pem},
       {&settings.cert_file, &http.tls.identity.certificate_pem},
@@ -47,7 +48,9 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   const std::string outer_digest = manifest->digest;
   auto parsed = parse_manifest(manifest->document);
   if (!parsed) co_return parsed.error();
-  if (parsed->index) {
+  for (int depth = 0; parsed->index; ++depth) {
+    constexpr int kMaxIndexDepth = 4;
+    if (depth == kMaxIndexDepth) co_return invalid("the image's indexes are nested too deeply");
     const auto arch = options.architecture.empty() ? machine_architecture() : options.architecture;
     const auto* chosen = choose_platform(parsed->manifests, arch);
     if (chosen == nullptr) {
@@ -123,16 +126,20 @@ Task<Result<Image>> ImageStore::State::pull_now(std::shared_ptr<Pull> pull, Keyr
   }
   *ref = at_registry(std::move(*ref), options.default_registry);
   keyring.add(options.keyring);
+  std::string mirror_errors;
   for (const Mirror& mirror : mirrors_of(ref->registry)) {
     auto image = co_await pull_from(pull, *ref, keyring, mirror);
     if (image) co_return std::move(image);
+    mirror_errors += fmt::format("; mirror {}: {}", mirror.url, image.error().message);
     log::debug("runtime", "failed to pull image from mirror",
                {{"mirror", mirror.url}, {"error", image.error()}});
   }
   const std::string full = ref->to_string();
   auto image = co_await pull_from(pull, *ref, std::move(keyring), std::nullopt);
   if (!image) {
-    co_return annotate(image.error(), fmt::format("failed to pull and unpack image \"{}\"", full));
+    Error error = image.error();
+    error.message += mirror_errors;  // without internet access, these are the ones that matter
+    co_return annotate(error, fmt::format("failed to pull and unpack image \"{}\"", full));
   }
   co_return std::move(image);
 }
@@ -154,10 +161,12 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
     there.registry = url->authority();
     there.repository = mirror->repository(ref.repository);
   }
-  const auto configured = options.registries.find(there.registry);
+  auto configured = options.registries.find(there.registry);
+  if (configured == options.registries.end()) configured = options.registries.find("*");
   RegistrySettings settings =
       configured == options.registries.end() ? RegistrySettings{} : configured->second;
   if (mirror) settings.endpoint = mirror->url;
+  if (there.registry != ref.registry) settings.mirrored = ref.registry;
   if (!local_node.loopback_host.empty() && loopback_registry(there.registry)) {
     const bool tls = settings.skip_tls_verify || !settings.ca_file.empty();
     const std::string own = (tls ? "https://" : "http://") + there.registry;

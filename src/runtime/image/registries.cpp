@@ -19,6 +19,7 @@ std::string re2_replacement(std::string replacement) {
 }
 
 Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
+  if (!url.empty() && url.find("://") == std::string::npos) url = "https://" + url;
   if (!url.starts_with("http://") && !url.starts_with("https://")) {
     return bad("endpoint \"" + url + "\": expected http://HOST or https://HOST");
   }
@@ -43,6 +44,42 @@ Result<Mirror> read_mirror(std::string url, const Value& rewrites) {
   return out;
 }
 
+// A misspelled key would otherwise leave a mirror or credentials unused without any sign.
+Result<void> check_keys(const Value& object, const std::string& where,
+                        std::initializer_list<std::string_view> known) {
+  if (!object.is_object() && !object.is_null()) return bad(where + ": expected a mapping");
+  for (const api::Member& m : object.members()) {
+    if (std::ranges::find(known, std::string_view(m.name)) != known.end()) continue;
+    return bad(where + ": unsupported key \"" + std::string(m.name) + "\"");
+  }
+  return {};
+}
+
+Result<void> read_config(const std::string& name, const Value& config, ImageOptions& options) {
+  const std::string where = "configs." + name;
+  const Value& tls = config["tls"];
+  SKIFF_CHECK(check_keys(config, where, {"auth", "tls"}));
+  SKIFF_CHECK(check_keys(tls, where + ".tls",
+                         {"insecure_skip_verify", "ca_file", "cert_file", "key_file"}));
+  SKIFF_CHECK(check_keys(config["auth"], where + ".auth",
+                         {"username", "password", "auth", "identity_token", "identitytoken"}));
+  RegistrySettings& settings = options.registries[canonical_registry(name)];
+  settings.skip_tls_verify = tls["insecure_skip_verify"].as_bool();
+  settings.ca_file = tls["ca_file"].as_string();
+  settings.cert_file = tls["cert_file"].as_string();
+  settings.key_file = tls["key_file"].as_string();
+  if (!config["auth"].is_object()) return {};
+  if (name == "*") return bad(where + ".auth would be sent to every registry; name the host");
+  Value auth = Value::object();
+  for (const auto& [key, value] : config["auth"].members()) {
+    if (!value.is_string()) return bad(where + ".auth." + std::string(key) + ": quote the value");
+    auth.set(key == "identity_token" ? "identitytoken" : std::string(key), value);
+  }
+  Value auths = Value::object();
+  auths.set(name, std::move(auth));
+  return options.keyring.add_docker_cfg(api::to_json(auths));
+}
+
 }  // namespace
 
 std::string Mirror::repository(const std::string& original) const {
@@ -56,23 +93,18 @@ std::string Mirror::repository(const std::string& original) const {
 Result<void> read_registries(std::string_view yaml, ImageOptions& options) {
   auto document = api::parse_yaml(yaml);
   if (!document) return bad(document.error().message);
+  SKIFF_CHECK(check_keys(*document, "the top level", {"mirrors", "configs"}));
   for (const api::Member& m : (*document)["mirrors"].members()) {
+    const std::string where = "mirrors." + std::string(m.name);
+    SKIFF_CHECK(check_keys(m.value, where, {"endpoint", "rewrite"}));
+    if (m.value["endpoint"].is_string()) return bad(where + ".endpoint: expected a list");
     for (const Value& endpoint : m.value["endpoint"].items()) {
       SKIFF_TRY(Mirror mirror, read_mirror(endpoint.as_string(), m.value["rewrite"]));
       options.mirrors[canonical_registry(m.name)].push_back(std::move(mirror));
     }
   }
   for (const api::Member& m : (*document)["configs"].members()) {
-    RegistrySettings& settings = options.registries[canonical_registry(m.name)];
-    const Value& tls = m.value["tls"];
-    settings.skip_tls_verify = tls["insecure_skip_verify"].as_bool();
-    settings.ca_file = tls["ca_file"].as_string();
-    settings.cert_file = tls["cert_file"].as_string();
-    settings.key_file = tls["key_file"].as_string();
-    if (!m.value["auth"].is_object()) continue;
-    Value auths = Value::object();
-    auths.set(m.name, m.value["auth"]);
-    SKIFF_CHECK(options.keyring.add_docker_cfg(api::to_json(auths)));
+    SKIFF_CHECK(read_config(std::string(m.name), m.value, options));
   }
   return {};
 }

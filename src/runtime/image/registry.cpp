@@ -39,6 +39,17 @@ std::string server_message(std::string_view body) {
   return code.empty() ? text : fmt::format("{}: {}", lower(code), text);
 }
 
+// A registry may offer several schemes, in any order.
+std::optional<Challenge> best_challenge(const http::Headers& headers) {
+  std::optional<Challenge> best;
+  for (const std::string_view header : headers.all("WWW-Authenticate")) {
+    std::optional<Challenge> offered = parse_challenge(header);
+    if (offered && offered->scheme == "bearer") return offered;
+    if (offered && (!best || offered->scheme == "basic")) best = std::move(offered);
+  }
+  return best;
+}
+
 }  // namespace
 
 std::string_view Challenge::get(std::string_view name) const {
@@ -155,7 +166,11 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
     auto chosen = co_await choose_scheme();
     if (!chosen) co_return chosen.error();
   }
-  const std::string url = fmt::format("{}/v2/{}/{}", base_, ref_.repository, path);
+  // An endpoint such as https://HOST/v2/PROJECT is the root of the API already.
+  const bool is_root = base_.find("/v2/", base_.find("//") + 2) != std::string::npos;
+  std::string url = fmt::format("{}{}/{}/{}", base_, is_root ? "" : "/v2", ref_.repository, path);
+  // A mirror of several registries tells them apart by this parameter, as with containerd.
+  if (!settings_.mirrored.empty()) url += "?ns=" + http::percent_encode(settings_.mirrored);
   for (;;) {
     http::Headers headers;
     if (!accept.empty()) headers.add("Accept", accept);
@@ -173,7 +188,7 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
     const bool expired = std::exchange(accepted_, false);
     if (had_authorization && !expired) ++next_auth_;
     const bool more = !had_authorization || expired || next_auth_ < auths_.size();
-    const auto challenge = parse_challenge(response->stream->headers().get("WWW-Authenticate"));
+    const auto challenge = best_challenge(response->stream->headers());
     if (!more || !challenge) {
       co_return co_await rejection(std::move(*response), path);
     }
@@ -188,7 +203,7 @@ Task<Result<Repository::Response>> Repository::send_authorized(std::string url,
   if (own && !authorization_.empty()) headers.add("Authorization", authorization_);
   auto response = co_await send(url, headers);
   if (own || !response || response->stream->status() != 401) co_return std::move(response);
-  const auto challenge = parse_challenge(response->stream->headers().get("WWW-Authenticate"));
+  const auto challenge = best_challenge(response->stream->headers());
   if (!challenge || challenge->scheme != "bearer") co_return std::move(response);
   const std::optional<RegistryAuth> anonymous;
   auto token = co_await fetch_token(*challenge, anonymous);
@@ -259,8 +274,8 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
   request.timeout = kResponseLimit;
   request.max_body = 1U << 20U;
   if (!service.empty()) query.add("service", service);
-  query.add("scope", scope);
   if (auth && !auth->identity_token.empty()) {
+    query.add("scope", scope);
     query.add("grant_type", "refresh_token");
     query.add("client_id", "skiff");
     query.add("refresh_token", auth->identity_token);
@@ -269,6 +284,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
     request.headers.add("Content-Type", "application/x-www-form-urlencoded");
     request.body = query.to_string();
   } else {
+    for (std::string& one : split_nonempty<std::string>(scope, " ")) query.add("scope", one);
     const char separator = realm.find('?') == std::string::npos ? '?' : '&';
     request.url = realm + separator + query.to_string();
     if (auth) request.headers.add("Authorization", basic(*auth));
