@@ -282,6 +282,7 @@ class Kubelet::Impl {
   Task<void> run(TaskGroup* group) {
     group->spawn("node registration", register_node(group));
     co_await race(wait_registered(), env_.clock->sleep_for(kApiTimeout));
+    if (options_.autonomous) start_plugins(group);  // pods need their CSI drivers offline too
     group->spawn("runtime events", watch_runtime());
     group->spawn("clock steps", watch_clock());
     pods_.start(*group);
@@ -308,9 +309,13 @@ class Kubelet::Impl {
     group->spawn("drivers of devices", claims_.run());
     group->spawn("CSI volume limits", drivers_.run(group));
     group->spawn("CSI unstaging", csi_.run());
-    group->spawn("plugins", plugins_.run());
+    start_plugins(group);
     registered_ = true;
     registration_.notify_all();
+  }
+
+  void start_plugins(TaskGroup* group) {
+    if (!std::exchange(plugins_started_, true)) group->spawn("plugins", plugins_.run());
   }
 
   Task<void> wait_registered() {
@@ -518,6 +523,7 @@ class Kubelet::Impl {
   std::set<std::string> running_;
   std::set<std::string> finished_;  // pods that only their finalizers keep
   bool registered_ = false;
+  bool plugins_started_ = false;
   Signal registration_;
   TaskGroup worker_tasks_;
 };

@@ -123,7 +123,7 @@ Task<PullOutcome> ImagePuller::pull_image(ObjectPtr pod, PullRequest want) {
     out.problem = {
         "ImagePullBackOff",
         "Back-off pulling image \"" + want.image + "\": ErrImagePull: " + it->second.message,
-        it->second.until};
+        it->second.until, it->second.unreachable};
     events_.event(*pod, "Normal", "BackOff", "Back-off pulling image \"" + want.image + "\"",
                   want.field_path);
     events_.event(*pod, "Warning", "Failed", "Error: ImagePullBackOff", want.field_path);
@@ -161,12 +161,15 @@ Task<PullOutcome> ImagePuller::pull(ObjectPtr pod, PullRequest want) {
   ++back_off.failures;
   back_off.until = env_.clock->now() + delay;
   back_off.message = image.error().message;
+  back_off.unreachable =
+      image.error().code == Code::unavailable || image.error().code == Code::timeout;
   events_.event(*pod, "Warning", "Failed",
                 "Failed to pull image \"" + want.image + "\": " + image.error().message,
                 want.field_path);
   events_.event(*pod, "Warning", "Failed", "Error: ErrImagePull", want.field_path);
   // The next sync changes this to ImagePullBackOff, as upstream.
-  out.problem = {"ErrImagePull", image.error().message, env_.clock->now() + 1s};
+  out.problem = {"ErrImagePull", image.error().message, env_.clock->now() + 1s,
+                 back_off.unreachable};
   co_return out;
 }
 
@@ -175,7 +178,7 @@ Task<Result<runtime::Keyring>> ImagePuller::keyring(ObjectPtr pod, std::string i
   for (const Value& reference : (*pod)["spec"]["imagePullSecrets"].items()) {
     const client::Ref ref =
         client::resources::kSecrets.at(pod->ns(), reference["name"].as_string());
-    objects_.use(pod->uid(), ref);
+    // Not watched: without a server, waiting for the watch would block the pod.
     const Result<ObjectPtr> secret = co_await objects_.get(ref);
     if (!secret) continue;  // upstream goes on without it, too: the image may be public
     const Value& data = (**secret)["data"];

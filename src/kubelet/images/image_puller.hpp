@@ -17,6 +17,7 @@ struct PullError {
   std::string reason;
   std::string message;
   TimePoint retry_at{};
+  bool unreachable = false;  // the registry did not answer, as opposed to refusing
 };
 
 struct PullOutcome {
@@ -35,6 +36,7 @@ class ImagePuller {
   Task<PullOutcome> ensure_volume(ObjectPtr pod, std::string container, std::string volume);
   // Whether ensure() would have to fetch the image (or is waiting to).
   Task<bool> would_pull(ObjectPtr pod, std::string container);
+  Task<Result<runtime::Image>> find_local(std::string id) { return images_.resolve(std::move(id)); }
   void forget(const std::string& pod_uid);
 
  private:
@@ -42,6 +44,7 @@ class ImagePuller {
     int failures = 0;
     TimePoint until{};
     std::string message;
+    bool unreachable = false;
   };
   struct PullRequest {
     std::string image;

@@ -7,6 +7,7 @@
 #include "pod/hostname.hpp"
 #include "pod/log_files.hpp"
 #include "pod/worker.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/quantity.hpp"
 #include "stats/operations.hpp"
 #include "volumes/csi_volumes.hpp"
@@ -83,7 +84,9 @@ Task<void> PodWorker::adopt_sandbox() {
 }
 
 Task<void> PodWorker::restore_network(std::string netns_path) {
-  const network::Sandbox found{sandbox_id_, netns_path, {}, pod_};
+  const Result<network::Bandwidth> bandwidth = bandwidth_of(pod_->root());
+  const network::Sandbox found{sandbox_id_, netns_path,
+                               bandwidth ? *bandwidth : network::Bandwidth{}, pod_};
   const Result<network::PodAddress> address = co_await ctx_.network->attach(found);
   if (!address) {
     log::warn("kubelet", "failed to restore sandbox network",
@@ -335,6 +338,20 @@ Task<std::optional<PullOutcome>> PodWorker::pull(std::string name) {
   co_return co_await race_for(std::move(pulling), wait_stopping());
 }
 
+// The image that this container ran last. Using it without the registry gives the pod nothing that
+// it was not allowed to pull.
+Task<std::optional<runtime::Image>> PodWorker::last_image(std::string name) {
+  const auto last = instance(name, false);
+  const api::corev1::Container container(*find_container(pod_->root(), name));
+  if (!last || last->config.image != container.image()) co_return std::nullopt;
+  const std::string id = last->config.image_id;
+  Result<runtime::Image> image = co_await ctx_.puller.find_local(id);
+  if (!image) co_return std::nullopt;
+  log::warn("kubelet", "the registry is unreachable; using the image that the container ran last",
+            {{"pod", pod_->key().to_string()}, {"container", name}});
+  co_return std::move(*image);
+}
+
 // Images that the container mounts as volumes; empty when all are there.
 Task<std::optional<PullError>> PodWorker::pull_image_volumes(std::string name) {
   const ObjectPtr pod = pod_;
@@ -371,6 +388,9 @@ Task<PodWorker::StartAttempt> PodWorker::start_container(std::string name) {
   }
   std::optional<PullOutcome> outcome = co_await pull(name);
   if (!outcome) co_return result;
+  if (!outcome->image && outcome->problem.unreachable && ctx_.options.autonomous) {
+    outcome->image = co_await last_image(name);
+  }
   if (!outcome->image) {
     set_waiting(name, outcome->problem.reason, outcome->problem.message);
     result.retry_at = outcome->problem.retry_at;

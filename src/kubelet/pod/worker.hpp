@@ -125,6 +125,7 @@ class PodWorker {
   Task<Result<void>> run_hook(ObjectPtr pod, std::string name, std::string id, const Value* hook,
                               Duration limit);
   Task<std::optional<PullOutcome>> pull(std::string name);
+  Task<std::optional<runtime::Image>> last_image(std::string name);
   Task<void> wait_stopping();
   std::optional<TimePoint> restart_delay(const Value& container);
   void set_waiting(const std::string& name, std::string reason, std::string message);

@@ -47,6 +47,7 @@ Task<void> CsiDrivers::run(TaskGroup* group) {
   while (drivers_.empty()) co_await changed_.wait();
   objects_.add_handler([this](const ObjectPtr&, const ObjectPtr&) { changed_.notify_all(); });
   objects_.start(*group);
+  group->spawn("CSI driver publication", publish_late());
   std::map<std::string, TimePoint> updated;
   for (;;) {
     TimePoint next = TimePoint::max();
@@ -82,16 +83,39 @@ Result<std::shared_ptr<CsiDriver>> CsiDrivers::find(const std::string& name) con
 Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {
   const auto driver = std::make_shared<CsiDriver>(env_, name, socket);
   SKIFF_CO_TRY(const CsiNodeInfo info, co_await driver->introduce());
-  SKIFF_CO_CHECK(co_await label_node(&name, &info));
-  Value entry = csi_node_entry(name, info);
-  SKIFF_CO_CHECK(co_await report(name, std::move(entry)));
+  const Result<void> published = co_await publish(name, info);
+  unpublished_.erase(name);
+  if (!published) {
+    const Code code = published.error().code;
+    const bool outage = code == Code::unavailable || code == Code::timeout;
+    if (!outage || !options_.autonomous) co_return published;
+    unpublished_[name] = info;
+  }
   drivers_[name] = driver;
   changed_.notify_all();
   log::info("kubelet", "CSI driver registered", {{"driver", name}, {"socket", socket}});
   co_return Result<void>();
 }
 
+Task<Result<void>> CsiDrivers::publish(std::string name, CsiNodeInfo info) {
+  SKIFF_CO_CHECK(co_await label_node(&name, &info));
+  Value entry = csi_node_entry(name, info);
+  co_return co_await report(name, std::move(entry));
+}
+
+Task<void> CsiDrivers::publish_late() {
+  for (;;) {
+    while (unpublished_.empty()) co_await changed_.wait();
+    const std::string name = unpublished_.begin()->first;
+    const CsiNodeInfo info = unpublished_.begin()->second;
+    const Result<void> published = co_await publish(name, info);
+    if (published) unpublished_.erase(name);
+    if (!published) co_await env_.clock->sleep_for(5s);
+  }
+}
+
 Task<Result<void>> CsiDrivers::remove(std::string name) {
+  unpublished_.erase(name);
   if (drivers_.erase(name) == 0) co_return Result<void>();
   log::info("kubelet", "CSI driver unregistered", {{"driver", name}});
   co_return co_await report(std::move(name), Value());

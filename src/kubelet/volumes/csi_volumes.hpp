@@ -45,11 +45,14 @@ class CsiDrivers {
   // `entry` null: the driver is gone.
   Task<Result<void>> report(std::string name, Value entry);
   Task<Result<void>> label_node(const std::string* name, const CsiNodeInfo* info);
+  Task<Result<void>> publish(std::string name, CsiNodeInfo info);
+  Task<void> publish_late();
 
   Env env_;
   client::Client& client_;
   const Options& options_;
   std::map<std::string, std::shared_ptr<CsiDriver>> drivers_;
+  std::map<std::string, CsiNodeInfo> unpublished_;  // registered while no server was reachable
   client::Informer objects_;
   Signal changed_;
 };
