@@ -13,6 +13,7 @@
 #include "process/process_metrics.hpp"
 #include "process/proxy_environment.hpp"
 #include "process/supervision.hpp"
+#include "process/upgrade.hpp"
 #include "server/addresses.hpp"
 
 namespace skiff::app {
@@ -40,6 +41,7 @@ class Agent {
       std::fprintf(stderr, "skiff: %s\n", started->error().message.c_str());
       *exit_code = 1;
     } else if (started) {
+      confirm_upgrade(options_.data_dir);
       log::info("app", "node joined the cluster",
                 {{"node", options_.node_name}, {"server", options_.server}});
       auto signaled = wait_for(&signals);
@@ -96,6 +98,11 @@ class Agent {
     worker_ =
         std::make_unique<Worker>(env_, options_, ranges_, *pods_client, offline_client_.get());
     SKIFF_CO_CHECK(co_await worker_->make(worker_identity()));
+    worker_->problems().add_source([this]() -> NodeProblems::Problem {
+      if (!offline_store_->failing()) return {};
+      return {"failed to write the offline cache, so pods may not start without a server",
+              "free disk space in " + options_.data_dir + ", and see the log"};
+    });
     SKIFF_CO_CHECK(co_await worker_->start(parts_));
     supervise(env_, "disk-reserve", parts_, [this](TaskGroup& group) {
       group.spawn("disk reserve", restore_reserve(env_, options_.data_dir));

@@ -45,6 +45,7 @@ class OfflineStore {
   CachedResponsePtr find(const std::string& key) const;  // null when absent
   // Returns the existing or a new response. Beyond a fixed number, new ones are not kept.
   CachedResponsePtr find_or_add(const std::string& key, CachedResponse::Verb verb, client::Ref ref);
+  bool failing() const noexcept { return failing_; }  // the latest write failed
   bool full() const noexcept;
   // Whether `list` holds pods that this node would start without a server.
   bool protects(const CachedResponse& list) const;

@@ -1,9 +1,12 @@
 #include "cmd/cluster_selector.hpp"
 
+#include <unistd.h>
+
 #include <filesystem>
 
 #include "localcluster/user.hpp"
 #include "options/options.hpp"
+#include "process/upgrade.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/kubectl/kubeconfig_file.hpp"
 
@@ -17,6 +20,13 @@ bool holds_node(const std::string& data_dir) {
   std::error_code ec;
   return fs::exists(data_dir + "/state.db", ec) || fs::exists(data_dir + "/agent.json", ec) ||
          fs::exists(data_dir + "/pki/ca.crt", ec);
+}
+
+// The data directory of this machine's server or agent.
+std::string own_data_dir() {
+  const std::string given = variable("SKIFF_DATA_DIR");
+  if (!given.empty()) return normal_path(given);
+  return ::geteuid() == 0 ? installed_data_dir() : default_data_dir();
 }
 
 bool has_context(const Value& config, const std::string& name) {
@@ -115,21 +125,21 @@ Result<ClusterTarget> ClusterSelector::select() const {
     return target_of_context(kubeconfig.empty() ? user_kubeconfig_paths() : kubeconfig, context);
   }
   const auto current = current_target();
-  if (!holds_node(default_data_dir())) return current;
+  if (!holds_node(own_data_dir())) return current;
   if (!current || current->context.empty() || (!current->local && !current->of_root)) {
-    return target_in(default_data_dir());
+    return target_in(own_data_dir());
   }
   if (!variable("KUBECONFIG").empty()) return current;
-  return bad_request("failed to choose a cluster: there is a node in " + default_data_dir() +
+  return bad_request("failed to choose a cluster: there is a node in " + own_data_dir() +
                      ", but the current context is a local cluster; use --data-dir " +
-                     default_data_dir() + " or --context " + current->context);
+                     own_data_dir() + " or --context " + current->context);
 }
 
 Result<ClusterTarget> ClusterSelector::select_data_dir() const {
   SKIFF_TRY(ClusterTarget target, select());
   if (target.of_root) return target.of_root->needs_sudo();
   if (!target.data_dir.empty()) return target;
-  if (context.empty() && kubeconfig.empty()) return target_in(default_data_dir());
+  if (context.empty() && kubeconfig.empty()) return target_in(own_data_dir());
   return bad_request(
       "this command needs the server's data directory; run it on the server, without --kubeconfig "
       "or --context");
@@ -152,9 +162,12 @@ Result<LocalCluster> ClusterSelector::select_local() const {
 }
 
 void use_invoking_users_cluster() {
-  if (!sudo_user() || !variable("KUBECONFIG").empty()) return;
+  if (!variable("KUBECONFIG").empty()) return;
+  const bool custom = own_data_dir() != default_data_dir();  // kubectl knows only the default
+  if (!sudo_user() && !custom) return;
   const auto target = ClusterSelector().select();
-  if (target && target->local) ::setenv("KUBECONFIG", target->kubeconfig.c_str(), 1);
+  if (!target || !(target->local || (custom && target->data_dir == own_data_dir()))) return;
+  ::setenv("KUBECONFIG", target->kubeconfig.c_str(), 1);
 }
 
 }  // namespace skiff::app

@@ -1,20 +1,24 @@
 // `skiff install` and `skiff uninstall`: manage skiff as a system service.
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include <csignal>
 #include <cstdio>
 #include <filesystem>
-#include <fstream>
 
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "diagnostics/check_firewall.hpp"
 #include "node/cleanup.hpp"
+#include "node/problems.hpp"
 #include "options/config_files.hpp"
 #include "options/options.hpp"
 #include "options/yaml_file.hpp"
 #include "process/process.hpp"
 #include "process/proxy_environment.hpp"
 #include "process/service_manager.hpp"
+#include "process/upgrade.hpp"
+#include "server/addresses.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/kubectl/flags.hpp"
@@ -25,9 +29,7 @@ namespace {
 namespace fs = std::filesystem;
 using api::Value;
 
-constexpr const char* kProgram = "/usr/local/bin/skiff";
-constexpr const char* kPrevious = "/usr/local/bin/skiff.previous";
-constexpr const char* kConfig = "/etc/skiff.yaml";
+constexpr const char* kOwnProgram = "/proc/self/exe";
 constexpr Duration kTimeout = 60s;
 
 Error failed(const std::string& what, const std::error_code& reason) {
@@ -48,6 +50,7 @@ Value as_settings(const std::vector<std::string>& flags) {
     } else if (i + 1 < flags.size() && !flags[i + 1].starts_with('-')) {
       value = flags[++i];
     }
+    if (key == "data-dir" && value.is_string()) value = normal_path(value.as_string());
     // A repeated flag is a list.
     if (out[key].is_string()) value = out[key].as_string() + "," + value.as_string();
     out.set(key, std::move(value));
@@ -63,14 +66,14 @@ Result<std::vector<std::string>> with_environment(std::vector<std::string> flags
   }
   const Value saved = as_settings(flags);
   if (saved.has("config")) {
-    return bad_request(std::string("the service reads ") + kConfig +
-                       "; instead of --config, put the file in " + kConfig + ".d");
+    return bad_request(std::string("the service reads ") + kInstalledConfig +
+                       "; instead of --config, put the file in " + kInstalledConfig + ".d");
   }
-  SKIFF_TRY(const Value effective, apply_drop_ins(kConfig, saved));
+  SKIFF_TRY(const Value effective, apply_drop_ins(kInstalledConfig, saved));
   for (const auto& [name, value] : saved.members()) {
     if (effective[name] == value || effective[name].is_array()) continue;
-    std::fprintf(stderr, "skiff install: warning: a file in %s.d overrides --%s\n", kConfig,
-                 std::string(name).c_str());
+    std::fprintf(stderr, "skiff install: warning: a file in %s.d overrides --%s\n",
+                 kInstalledConfig, std::string(name).c_str());
   }
   return flags;
 }
@@ -78,11 +81,11 @@ Result<std::vector<std::string>> with_environment(std::vector<std::string> flags
 // Keeps the settings of a previous installation unless `flags` overrides them.
 Result<void> write_config(const std::vector<std::string>& flags) {
   std::error_code ec;
-  const bool there = fs::exists(kConfig, ec);
+  const bool there = fs::exists(kInstalledConfig, ec);
   if (there && flags.empty()) return {};
   Value settings = Value::object();
   if (there) {
-    SKIFF_TRY(settings, read_yaml_file(kConfig));
+    SKIFF_TRY(settings, read_yaml_file(kInstalledConfig));
   }
   const Value reported = as_settings(flags);
   for (const api::Member& m : reported.members()) settings.set(m.name, m.value);
@@ -90,38 +93,38 @@ Result<void> write_config(const std::vector<std::string>& flags) {
       "# Keys are the flags of `skiff server` (or `skiff agent`) without the leading dashes.\n";
   if (!settings.empty()) text += api::to_yaml(settings);
   // Private, because it may contain tokens. A symlink that the administrator made is kept.
-  const fs::path target = fs::canonical(kConfig, ec);
-  return files::write_private(ec ? kConfig : target.string(), text);
+  const fs::path target = fs::canonical(kInstalledConfig, ec);
+  return files::write_private(ec ? kInstalledConfig : target.string(), text);
 }
 
-// Installs this binary and keeps the previous one. Returns true for an upgrade.
-Result<bool> install_binary() {
+// Copies this binary next to the installed one. It replaces that with commit().
+Result<void> stage_binary(files::AtomicFile& program) {
   std::error_code ec;
-  const fs::path own = fs::read_symlink("/proc/self/exe", ec);
-  if (own == kProgram) return false;
-  const bool upgrade = fs::exists(kProgram, ec);
-  fs::create_directories(fs::path(kProgram).parent_path(), ec);
-  files::AtomicFile program(kProgram, ".new");
+  fs::create_directories(fs::path(kInstalledProgram).parent_path(), ec);
   SKIFF_CHECK(program.open(0755));
-  fs::copy_file(own, program.temporary_path(), fs::copy_options::overwrite_existing, ec);
+  fs::copy_file(kOwnProgram, program.temporary_path(), fs::copy_options::overwrite_existing, ec);
   if (ec) return failed("copy the skiff binary to " + program.temporary_path(), ec);
-  SKIFF_CHECK(program.sync());
-  if (upgrade) {
-    // A link instead of a rename, so that a power failure never leaves the service without a
-    // binary.
-    fs::remove(kPrevious, ec);
-    fs::create_hard_link(kProgram, kPrevious, ec);
-    if (ec) return failed("keep the previous binary as " + std::string(kPrevious), ec);
-  }
-  SKIFF_CHECK(program.commit());
-  return upgrade;
+  ::fchmod(program.fd(), 0755);  // the copy has the mode of a download
+  return program.sync();
 }
 
+// A link instead of a rename, so that a power failure never leaves the service without a binary.
+Result<void> keep_previous_binary() {
+  std::error_code ec;
+  fs::remove(kPreviousProgram, ec);
+  fs::create_hard_link(kInstalledProgram, kPreviousProgram, ec);
+  if (ec) return failed("keep the previous binary as " + std::string(kPreviousProgram), ec);
+  return files::sync_parent_directory(kPreviousProgram);
+}
+
+// An agent that has not joined yet may wait for its server for any time, so it only has to run.
 Task<bool> wait_ready(Env env, const ServiceManager* service, ServerOptions options) {
+  std::error_code ec;
+  const bool joined = options.agent && fs::exists(options.data_dir + "/agent.json", ec);
   const TimePoint end = env.clock->now() + kTimeout;
   while (env.clock->now() < end) {
     co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
-    if (!service->active()) continue;
+    if (!service->active() || (joined && Upgrade(options.data_dir).pending())) continue;
     if (options.agent) co_return true;
     const auto client = co_await connect_server(env, options.data_dir);
     if (!client) continue;
@@ -134,119 +137,141 @@ Task<bool> wait_ready(Env env, const ServiceManager* service, ServerOptions opti
   co_return false;
 }
 
-// A newer version may change how the state is written, and the one before could not read that. So
-// the state from before an upgrade is kept until the new version is ready.
-class StateBackup {
- public:
-  explicit StateBackup(const fs::path& data_dir)
-      : from_(data_dir), copy_(data_dir / "before-upgrade") {}
-  ~StateBackup() {
-    std::error_code ec;
-    fs::remove_all(copy_, ec);
-  }
-  StateBackup(const StateBackup&) = delete;
-  StateBackup& operator=(const StateBackup&) = delete;
-
-  // While no server runs.
-  Result<void> take() {
-    std::error_code ec;
-    fs::remove_all(copy_, ec);
-    fs::create_directory(copy_, ec);
-    for (const char* name : kFiles) {
-      if (fs::exists(from_ / name, ec)) SKIFF_CHECK(copy(from_ / name, copy_ / name));
-    }
-    return {};
-  }
-  // The new version's auxiliary files go first: they must never be applied to the old database.
-  Result<void> roll_back() {
-    std::error_code ec;
-    for (const char* name : {"state.db-mark", "state.db-wal"}) fs::remove(from_ / name, ec);
-    for (const char* name : kFiles) {
-      if (fs::exists(copy_ / name, ec))
-        SKIFF_CHECK(files::rename_durably(copy_ / name, from_ / name));
-    }
-    return {};
-  }
-
- private:
-  static constexpr const char* kFiles[] = {"state.db", "state.db-wal", "state.db-mark"};
-
-  static Result<void> copy(const fs::path& from, const fs::path& to) {
-    files::AtomicFile file(to);
-    SKIFF_CHECK(file.open());
-    std::error_code ec;
-    fs::copy_file(from, file.temporary_path(), fs::copy_options::overwrite_existing, ec);
-    if (ec) return failed("copy " + from.string() + " to " + to.string(), ec);
-    SKIFF_CHECK(file.sync());
-    return file.commit();
-  }
-  fs::path from_;
-  fs::path copy_;
-};
-
 struct Installation {
-  bool agent = false;
   std::vector<std::string> flags;
+  ServerOptions options;  // with `flags` applied
 };
 
 Result<ServerOptions> parse_options(bool agent, const std::vector<std::string>& flags) {
   return agent ? parse_agent_options(flags) : parse_server_options(flags);
 }
 
-Task<Result<void>> install(Env env, Installation requested) {
-  SKIFF_CO_TRY(const auto service, ServiceManager::find());
-  SKIFF_CO_CHECK(write_config(requested.flags));
-  SKIFF_CO_CHECK(save_proxy_environment(kEnvironmentFile));
-  const std::vector<std::string> by_file{"--config", kConfig};
-  SKIFF_CO_TRY(const ServerOptions options, parse_options(requested.agent, by_file));
+// Starts the service with the installed configuration and waits until it is ready.
+Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
+  const std::vector<std::string> by_file{"--config", kInstalledConfig};
+  SKIFF_CO_TRY(const ServerOptions options, parse_options(agent, by_file));
   exempt_cluster_from_proxy(options);
-  SKIFF_CO_TRY(const bool upgrade, install_binary());
-  const std::string command = std::string(kProgram) + (requested.agent ? " agent" : " server");
-  SKIFF_CO_CHECK(service->install(command + " --config " + kConfig));
-  // A Raft member must keep the state it has acknowledged, so its data is never rolled back.
-  std::error_code ec;
-  const bool alone = !requested.agent && !fs::exists(options.data_dir + "/server.json", ec);
-  StateBackup state(options.data_dir);
-  if (upgrade && alone) {
-    SKIFF_CO_CHECK(service->stop());
-    if (const Result<void> taken = state.take(); !taken) {
-      // On a full disk, for example. The service must not stay stopped.
-      SKIFF_CO_CHECK(files::rename_durably(kPrevious, kProgram));
-      SKIFF_CO_CHECK(service->restart());
-      co_return annotate(taken.error(), "the upgrade was cancelled");
-    }
-  }
   const Result<void> started = service->restart();
-  const bool ready = started && co_await wait_ready(env, service.get(), options);
-  if (!ready && upgrade) {
-    SKIFF_CO_CHECK(service->stop());
-    if (alone) SKIFF_CO_CHECK(state.roll_back());
-    SKIFF_CO_CHECK(files::rename_durably(kPrevious, kProgram));
-    const Result<void> again = service->restart();
-    const bool back = again && co_await wait_ready(env, service.get(), options);
-    co_return Error{
-        Code::unavailable,
-        back ? "the new version failed to become ready; rolled back to the previous version"
-             : "both the new and the previous version failed to become ready; see the log "
-               "(journalctl -u skiff)"};
+  const bool ready = started && co_await wait_ready(env, service, options);
+  if (ready) co_return Result<void>();
+  co_return unavailable("the service failed to become ready; see the log (journalctl -u skiff)");
+}
+
+Result<void> write_settings(const Installation& requested) {
+  SKIFF_CHECK(write_config(requested.flags));
+  return save_proxy_environment(kEnvironmentFile);
+}
+
+ServiceSpec service_spec(const ServerOptions& options) {
+  ServiceSpec spec;
+  spec.command = std::string(kInstalledProgram) + (options.agent ? " agent" : " server") +
+                 " --config " + kInstalledConfig;
+  std::error_code ec;
+  // The previous binary does it, because the new one may not run at all.
+  if (fs::exists(kPreviousProgram, ec)) {
+    spec.before_start = std::string(kPreviousProgram) + " install --recover";
   }
-  if (!ready) {
-    co_return Error{Code::unavailable,
-                    "the service failed to become ready; see the log (journalctl -u skiff)"};
+  spec.data_dir = options.data_dir;
+  return spec;
+}
+
+Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::AtomicFile* program,
+                                   Installation requested) {
+  const bool agent = requested.options.agent;
+  const std::string data_dir = installed_data_dir();
+  SKIFF_CO_CHECK(keep_previous_binary());
+  SKIFF_CO_CHECK(service->install(service_spec(requested.options)));
+  SKIFF_CO_CHECK(service->stop());
+  // A newer version may change how the state is written. A Raft member must keep the state it has
+  // acknowledged, however, so its data is never rolled back.
+  std::error_code ec;
+  const bool alone = !agent && !fs::exists(data_dir + "/server.json", ec);
+  Upgrade upgrade(data_dir);
+  if (const Result<void> begun = upgrade.begin(alone); !begun) {
+    // On a full disk, for example. The service must not stay stopped.
+    upgrade.finish();
+    SKIFF_CO_CHECK(service->restart());
+    co_return annotate(begun.error(), "the upgrade was cancelled");
+  }
+  Result<void> done = write_settings(requested);
+  if (done) done = program->commit();
+  const std::string cause = done ? "the new version failed to become ready" : done.error().message;
+  if (done) done = co_await start_service(env, service, agent);
+  if (done) {
+    upgrade.finish();
+    co_return done;
+  }
+  SKIFF_CO_CHECK(service->stop());
+  SKIFF_CO_CHECK(upgrade.roll_back());
+  const Result<void> back = co_await start_service(env, service, agent);
+  if (back) co_return unavailable(cause + "; rolled back to the previous version");
+  co_return unavailable(
+      "both the new and the previous version failed to become ready; see the log (journalctl -u "
+      "skiff)");
+}
+
+// Rolls back an upgrade whose `skiff install` has ended before the new version started. `service`
+// is null if the service manager calls this before a start.
+Result<void> recover_upgrade(ServiceManager* service) {
+  Upgrade upgrade(installed_data_dir());
+  if (!upgrade.lock()) {
+    if (service == nullptr) return {};
+    return Error{Code::conflict, "another upgrade is in progress"};
+  }
+  if (upgrade.pending() && service != nullptr) SKIFF_CHECK(service->stop());
+  if (!upgrade.pending()) return {};
+  SKIFF_CHECK(upgrade.roll_back());
+  std::fprintf(stderr, "skiff install: rolled back an interrupted upgrade; run it again\n");
+  return service != nullptr ? service->restart() : Result<void>();
+}
+
+Task<Result<void>> install(Env env, ServiceManager* service, Installation requested) {
+  const ServerOptions& options = requested.options;
+  std::error_code ec;
+  const bool in_place = fs::equivalent(kOwnProgram, kInstalledProgram, ec);
+  files::AtomicFile program(kInstalledProgram, ".new");
+  if (!in_place) SKIFF_CO_CHECK(stage_binary(program));
+  if (!in_place && fs::exists(kInstalledProgram, ec)) {
+    SKIFF_CO_CHECK(co_await upgrade_service(env, service, &program, requested));
+  } else {
+    SKIFF_CO_CHECK(write_settings(requested));
+    if (!in_place) SKIFF_CO_CHECK(program.commit());
+    SKIFF_CO_CHECK(service->install(service_spec(options)));
+    SKIFF_CO_CHECK(co_await start_service(env, service, options.agent));
   }
   std::printf("skiff is running under %s and starts at boot. Configuration: %s\n",
-              std::string(service->name()).c_str(), kConfig);
-  if (!requested.agent) {
+              std::string(service->name()).c_str(), kInstalledConfig);
+  if (!options.agent) {
     std::printf("\n  export KUBECONFIG=%s\n  kubectl get nodes\n", options.kubeconfig().c_str());
   }
-  if (const sys::Finding firewall = check_firewall(options.data_dir); !firewall.ok) {
-    std::printf("\nWarning: %s\n  %s\n", firewall.detail.c_str(), firewall.advice.c_str());
+  for (const sys::Finding& finding : {check_firewall(options.data_dir), check_controllers()}) {
+    if (finding.ok) continue;
+    std::printf("\nWarning: %s\n  %s\n", finding.detail.c_str(), finding.advice.c_str());
   }
   co_return Result<void>();
 }
 
+// Validates the settings before anything is changed.
+Result<Installation> plan_installation(std::vector<std::string> flags, bool agent) {
+  Installation out;
+  SKIFF_TRY(out.flags, with_environment(std::move(flags), agent));
+  // Required settings may come from an earlier installation or a drop-in file.
+  std::vector<std::string> settings = out.flags;
+  std::error_code ec;
+  if (fs::exists(kInstalledConfig, ec) || fs::exists(kInstalledConfig + std::string(".d"), ec)) {
+    settings.insert(settings.end(), {"--config", kInstalledConfig});
+  }
+  SKIFF_TRY(out.options, parse_options(agent, settings));
+  if (agent && fs::exists(out.options.data_dir + "/pki/ca.key", ec)) {
+    return Error{Code::conflict, "this machine is a server; run skiff uninstall first"};
+  }
+  if (!agent) SKIFF_CHECK(check_cidrs_of_new_cluster(out.options));
+  return out;
+}
+
 // An empty directory is left where a disk is mounted there.
 Result<void> remove_data(const fs::path& data_dir) {
+  SKIFF_CHECK(unmount_below(data_dir));
   std::error_code ec;
   for (fs::directory_iterator it(data_dir, ec), end; !ec && it != end; it.increment(ec)) {
     fs::remove_all(it->path(), ec);
@@ -259,17 +284,15 @@ Result<void> remove_data(const fs::path& data_dir) {
 Task<Result<void>> uninstall(Env env, bool keep_data) {
   SKIFF_CO_TRY(const auto service, ServiceManager::find());
   SKIFF_CO_CHECK(service->remove());
-  std::string data_dir = default_data_dir();
-  if (const auto settings = read_config_files(kConfig); settings && settings->has("data-dir")) {
-    data_dir = (*settings)["data-dir"].as_string();
-  }
+  const std::string data_dir = installed_data_dir();
   if (!co_await wait_for_predecessor(env.clock, data_dir)) {
     co_return Error{Code::conflict, "a manually started skiff process is using " + data_dir +
                                         "; stop it and try again"};
   }
   SKIFF_CO_CHECK(co_await clean_up_node(env, data_dir));
   std::error_code ec;
-  for (const char* file : {kProgram, kPrevious, kConfig, kEnvironmentFile}) fs::remove(file, ec);
+  for (const char* file : {kInstalledProgram, kPreviousProgram, kInstalledConfig, kEnvironmentFile})
+    fs::remove(file, ec);
   if (!keep_data) SKIFF_CO_CHECK(remove_data(data_dir));
   std::printf(keep_data ? "Uninstalled skiff; its data remains in %s.\n"
                         : "Uninstalled skiff and removed its data in %s.\n",
@@ -285,10 +308,14 @@ int fail_command(const char* command, const std::string& reason) {
 }  // namespace
 
 int install_main(std::vector<std::string> args) {
-  Installation requested;
+  bool agent = false;
+  bool recover = false;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("agent", &requested.agent, "", "install an agent node instead of a server");
+  flags.add("agent", &agent, "",
+            "install an agent node instead of a server; an upgrade keeps the role");
+  flags.add("recover", &recover, "",
+            "only roll back an interrupted upgrade, as the service does before it starts");
   flags.add("help", &help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) return fail_command("install", rest.error().message);
@@ -304,17 +331,18 @@ int install_main(std::vector<std::string> args) {
     return 0;
   }
   if (::geteuid() != 0) return fail_command("install", "must be run as root");
-  auto settings = with_environment(*rest, requested.agent);
-  if (!settings) return fail_command("install", settings.error().message);
-  requested.flags = *settings;
-  // Required settings may come from an earlier installation or a drop-in file.
-  std::error_code ec;
-  if (fs::exists(kConfig, ec) || fs::exists(kConfig + std::string(".d"), ec)) {
-    settings->insert(settings->end(), {"--config", kConfig});
+  if (recover) {
+    const Result<void> recovered = recover_upgrade(nullptr);
+    return recovered ? 0 : fail_command("install", recovered.error().message);
   }
-  const auto options = parse_options(requested.agent, *settings);
-  if (!options) return fail_command("install", options.error().message);
-  return run_command("install", [requested](Env env) { return install(env, requested); });
+  // A lost terminal must not leave the service stopped. Unlike SIG_IGN, a handler is not inherited.
+  ::signal(SIGHUP, [](int) {});
+  const auto service = ServiceManager::find();
+  const Result<void> recovered = service ? recover_upgrade(service->get()) : service.error();
+  if (!recovered) return fail_command("install", recovered.error().message);
+  const auto requested = plan_installation(*rest, agent || (*service)->runs_agent());
+  if (!requested) return fail_command("install", requested.error().message);
+  return run_command("install", [&](Env env) { return install(env, service->get(), *requested); });
 }
 
 int uninstall_main(std::vector<std::string> args) {

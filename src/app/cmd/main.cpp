@@ -2,6 +2,7 @@
 #include <nss.h>
 #include <openssl/crypto.h>
 
+#include <csignal>
 #include <cstdio>
 #include <cstring>
 #include <string>
@@ -166,6 +167,8 @@ int main(int argc, char** argv) {
   if (argc > 1 && std::strcmp(argv[1], "shim") == 0) {
     return skiff::runtime::shim_main(argc - 1, argv + 1);
   }
+  // A parent can pass on an ignored SIGCHLD, with which no child's exit status is reported.
+  ::signal(SIGCHLD, SIG_DFL);
   // A static executable crashes in NSS modules that it loads from the host, such as libnss_systemd.
   // These two are built into the C library.
   __nss_configure_lookup("passwd", "files");

@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "node/problems.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
@@ -27,10 +28,17 @@ void add_reported_warnings(const Value& warnings, Health& out) {
   }
 }
 
+constexpr std::pair<const char*, const char*> kPressureAdvice[] = {
+    {"MemoryPressure", "skiff kubectl top pod -A --sort-by=memory shows usage per pod"},
+    {"DiskPressure",
+     "free space on that node; skiff never removes imported images (skiff image ls) or volumes"},
+    {"PIDPressure", "find the pod that starts too many processes, or raise kernel.pid_max"}};
+
 void check_node(const Value& node, Health& out) {
-  const Value& quarantine = node["metadata"]["annotations"]["skiff.io/quarantine"];
-  if (const auto listed = api::parse_json(quarantine.as_string()))
-    add_reported_warnings(*listed, out);
+  for (const char* key : {"skiff.io/quarantine", kProblemsAnnotation}) {
+    const auto listed = api::parse_json(node["metadata"]["annotations"][key].as_string());
+    if (listed) add_reported_warnings(*listed, out);
+  }
   const std::string& name = node["metadata"]["name"].as_string();
   const Value& ready = condition(node, "Ready");
   if (ready["status"].as_string() != "True") {
@@ -47,12 +55,11 @@ void check_node(const Value& node, Health& out) {
         {"node " + name + ": " + annotations[network::kFirewallProblemAnnotation].as_string(),
          "on that node, run: " + annotations[network::kFirewallCommandAnnotation].as_string()});
   }
-  for (const char* type : {"MemoryPressure", "DiskPressure", "PIDPressure"}) {
+  for (const auto& [type, advice] : kPressureAdvice) {
     const Value& pressure = condition(node, type);
     if (pressure["status"].as_string() != "True") continue;
     out.warnings.push_back(
-        {"node " + name + " has " + type + ": " + pressure["message"].as_string(),
-         "skiff kubectl top pod -A --sort-by=memory shows usage per pod"});
+        {"node " + name + " has " + type + ": " + pressure["message"].as_string(), advice});
   }
 }
 

@@ -5,8 +5,6 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <fstream>
-#include <sstream>
 
 #include "options/options.hpp"
 #include "skiff/kubelet/pod_logs.hpp"
@@ -43,27 +41,20 @@ Task<Result<void>> kill_pods(Env env, std::string data_dir) {
   co_return outcome;
 }
 
-// Unmounts the deepest paths first, so that no parent is busy.
-Result<void> unmount_below(const std::vector<std::string>& roots) {
-  std::ifstream in("/proc/self/mountinfo");
+// `directory` may be a symlink: the kernel lists mounts by their real paths.
+Result<std::vector<std::string>> mounts_below(const std::string& directory) {
+  std::error_code ec;
+  const std::string real = fs::weakly_canonical(directory, ec).string();
+  if (ec) return errno_error(ec.value(), "failed to resolve " + directory);
+  std::string text;
+  if (const int r = sys::real_system().read_file("/proc/self/mountinfo", text, 64U << 20U); r < 0) {
+    return errno_error(-r, "failed to read /proc/self/mountinfo");
+  }
   std::vector<std::string> found;
-  for (std::string line; std::getline(in, line);) {
-    std::istringstream words(line);
-    std::string skipped;
-    std::string point;
-    words >> skipped >> skipped >> skipped >> skipped >> point;
-    const bool ours = std::any_of(roots.begin(), roots.end(), [&](const std::string& root) {
-      return point == root || point.starts_with(root + "/");
-    });
-    if (ours) found.push_back(std::move(point));
+  for (sys::MountEntry& mount : sys::parse_mountinfo(text)) {
+    if (mount.mount_point.starts_with(real + "/")) found.push_back(std::move(mount.mount_point));
   }
-  std::sort(found.begin(), found.end(), std::greater<>());
-  for (const std::string& point : found) {
-    if (::umount2(point.c_str(), MNT_DETACH) != 0 && errno != EINVAL) {
-      return errno_error(errno, "failed to unmount " + point);
-    }
-  }
-  return {};
+  return found;
 }
 
 bool is_ours(std::string_view link) {
@@ -93,7 +84,7 @@ Result<void> remove_table(nft::Family family, const std::string& name) {
 }
 
 Result<void> remove_tables() {
-  for (const char* name : {"skiff-proxy", "skiff-policy", "skiff-network"}) {
+  for (const char* name : {"skiff-proxy", "skiff-policy", "skiff-network", "skiff-dns"}) {
     SKIFF_CHECK(remove_ip_tables(name));
   }
   return remove_table(nft::Family::bridge, "skiff-guard");
@@ -127,6 +118,17 @@ void remove_alias(const std::string& data_dir) {
 
 }  // namespace
 
+Result<void> unmount_below(const std::string& directory) {
+  SKIFF_TRY(std::vector<std::string> found, mounts_below(directory));
+  // The newest first, because it may hide an older one.
+  for (auto point = found.rbegin(); point != found.rend(); ++point) {
+    ::umount2(point->c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
+  }
+  SKIFF_TRY(found, mounts_below(directory));
+  if (found.empty()) return {};
+  return Error{Code::conflict, "failed to unmount " + found.front() + "; unmount it and try again"};
+}
+
 Result<void> remove_ip_tables(const std::string& name) {
   SKIFF_CHECK(remove_table(nft::Family::ipv4, name));
   return remove_table(nft::Family::ipv6, name);
@@ -142,15 +144,19 @@ std::string runtime_state_dir(const std::string& data_dir) {
 Task<Result<void>> clean_up_node(Env env, std::string data_dir) {
   Result<void> outcome = co_await kill_pods(env, data_dir);
   const std::string state = runtime_state_dir(data_dir);
-  for (const Result<void>& step : {unmount_below({data_dir, state}), remove_links(),
-                                   remove_tables(), firewall::remove_rules()}) {
+  const Result<void> state_unmounted = unmount_below(state);
+  ::umount2(state.c_str(), MNT_DETACH);
+  // Other mounts in the data directory are the administrator's.
+  for (const Result<void>& step :
+       {state_unmounted, unmount_below(data_dir + "/kubelet"), unmount_below(data_dir + "/runtime"),
+        remove_links(), remove_tables(), firewall::remove_rules()}) {
     if (outcome) outcome = step;
   }
   remove_cgroups(state);
   remove_alias(data_dir);
   kubelet::remove_pod_logs(data_dir + "/kubelet", [](const std::string&) { return true; });
   std::error_code ec;
-  fs::remove_all(state, ec);
+  if (state_unmounted) fs::remove_all(state, ec);
   co_return outcome;
 }
 

@@ -17,4 +17,8 @@ Task<Result<void>> clean_up_node(Env env, std::string data_dir);
 // Deletes the IPv4 and IPv6 nftables tables of this name, if they exist. Blocking.
 Result<void> remove_ip_tables(const std::string& name);
 
+// Unmounts everything below `directory`, but not the directory itself. Fails if a mount remains:
+// removing the directory would then delete the files of a volume. Blocks.
+Result<void> unmount_below(const std::string& directory);
+
 }  // namespace skiff::app

@@ -17,11 +17,14 @@
 #include "skiff/api/autonomous_node.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
+#include "skiff/linux/users.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::app {
 namespace {
 
+constexpr const char* kRestartAdvice =
+    "run skiff check on that node, remove the cause and restart skiff";
 constexpr const char* kDemoImage = "skiff/demo:latest";
 
 std::string own_executable() {
@@ -132,7 +135,8 @@ Worker::Worker(Env env, const ServerOptions& options, WorkerCidrs ranges, client
       ranges_(std::move(ranges)),
       client_(client),
       informers_(component_env(env, "node-informers"),
-                 informer_client != nullptr ? *informer_client : client) {}
+                 informer_client != nullptr ? *informer_client : client),
+      problems_(env, client, options.node_name) {}
 Worker::~Worker() = default;
 
 Task<Result<void>> Worker::make(const Identity& identity) {
@@ -148,18 +152,44 @@ Task<Result<void>> Worker::make(const Identity& identity) {
     if (const Result<void> open = make_dns(); !open) {
       log::warn("app", "failed to start cluster DNS; pods on this node cannot resolve Services",
                 {{"error", open.error()}});
+      problems_.add({"cluster DNS is not running: " + open.error().message, kRestartAdvice});
     }
     SKIFF_CO_CHECK(co_await make_kubelet(identity));
+    if (kubelet_) collect_problems();
   }
   // The rules of a component that an earlier run had enabled would become stale. A server without
   // pods may share its host with another node, so it leaves them alone.
   if (pod_network() == nullptr || !nftables_) co_return Result<void>();
-  for (const auto& [enabled, table] : {std::pair(proxy_ != nullptr, "skiff-proxy"),
-                                       std::pair(policies_ != nullptr, "skiff-policy")}) {
+  for (const auto& [enabled, table] :
+       {std::pair(proxy_ != nullptr, "skiff-proxy"),
+        std::pair(policies_ != nullptr, "skiff-policy"), std::pair(dns_ != nullptr, "skiff-dns")}) {
     const Result<void> removed = enabled ? Result<void>() : remove_ip_tables(table);
     if (!removed) log::warn("app", "failed to delete stale rules", {{"error", removed.error()}});
   }
   co_return Result<void>();
+}
+
+void Worker::collect_problems() {
+  problems_.expect_node(informers_.get(client::resources::kNodes));
+  // A rootless node has no cgroups at all, which `skiff up` says.
+  if (const sys::Finding cgroups = check_controllers();
+      !cgroups.ok && sys::user_range().everybody) {
+    log::warn("app", cgroups.detail, {{"advice", cgroups.advice}});
+    problems_.add({cgroups.detail, cgroups.advice});
+  }
+  if (!network_) return;
+  problems_.reserve(ranges_.cluster);
+  problems_.reserve(ranges_.service);
+  const auto retried = [](const char* what, const std::string& error) {
+    return NodeProblems::Problem{error.empty() ? "" : what + error,
+                                 "remove the cause; skiff retries"};
+  };
+  problems_.add_source([this, retried] {
+    return retried("failed to restore the pod network: ", network_->failure());
+  });
+  problems_.add_source([this, retried] {
+    return retried("failed to add routes to other nodes: ", routes_ ? routes_->failure() : "");
+  });
 }
 
 Result<void> Worker::detect_nftables() {
@@ -203,6 +233,8 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
     if (policies_) policies_->start(tasks);
   });
   if (kubelet_) SKIFF_CO_CHECK(co_await start_kubelet(&group));
+  supervise(env_, "node-problems", group,
+            [this](TaskGroup& tasks) { tasks.spawn("node problems", problems_.run()); });
   if (images_open_) {
     supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {
       tasks.spawn("preload images",
@@ -319,6 +351,7 @@ Task<Result<void>> Worker::make_network() {
     log::warn("app",
               "pod networking is unavailable; only pods with hostNetwork will run on this node",
               {{"error", able.error()}});
+    problems_.add({"only pods with hostNetwork run: " + able.error().message, kRestartAdvice});
     co_return Result<void>();
   }
   if (options_.pod_network == "cni") {
@@ -434,6 +467,8 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
         "app",
         "failed to start the container runtime; no pods will run on this node; run skiff check",
         {{"error", created.error()}});
+    problems_.add(
+        {"the container runtime failed to start: " + created.error().message, kRestartAdvice});
     co_return Result<void>();
   }
   runtime_ = std::move(*created);

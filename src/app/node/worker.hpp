@@ -6,6 +6,7 @@
 
 #include "cluster/certificates.hpp"
 #include "node/pod_cidr.hpp"
+#include "node/problems.hpp"
 #include "options/options.hpp"
 #include "skiff/dns/dns.hpp"
 #include "skiff/ingress/ingress.hpp"
@@ -45,6 +46,7 @@ class Worker {
   // After the group was joined.
   Task<void> stop();
   void set_identity(const Identity& identity);
+  NodeProblems& problems() noexcept { return problems_; }
 
  private:
   Result<void> detect_nftables();
@@ -60,6 +62,7 @@ class Worker {
   Task<Result<void>> make_kubelet(const Identity& identity);
   Task<Result<void>> open_images();
   void create_kubelet();
+  void collect_problems();
   Task<Result<void>> start_kubelet(TaskGroup* parent);
 
   Env env_;
@@ -67,6 +70,7 @@ class Worker {
   WorkerCidrs ranges_;
   client::Client& client_;
   client::InformerFactory informers_;
+  NodeProblems problems_;
   bool nftables_ = true;  // the host supports nftables
   bool images_open_ = false;
   std::unique_ptr<proxy::Proxy> proxy_;

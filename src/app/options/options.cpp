@@ -1,6 +1,5 @@
 #include "options/options.hpp"
 
-#include <sys/utsname.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -12,6 +11,7 @@
 #include "options/access_options.hpp"
 #include "options/config_files.hpp"
 #include "options/flag_list.hpp"
+#include "options/node_identity.hpp"
 #include "options/runtime_handlers.hpp"
 #include "process/data_dir.hpp"
 #include "skiff/api/quantity.hpp"
@@ -240,17 +240,6 @@ void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
         "CNI plugin directories, for --pod-network cni (default /opt/cni/bin,/usr/lib/cni)");
 }
 
-std::string host_name() {
-  utsname names{};
-  ::uname(&names);
-  std::string name = lower(names.nodename);
-  for (char& c : name) {
-    if ((std::isalnum(static_cast<unsigned char>(c)) == 0) && c != '-' && c != '.') c = '-';
-  }
-  const std::string_view good = trim(name, "-.");
-  return good.empty() ? "node" : std::string(good);
-}
-
 Result<void> check_cluster(const ServerOptions& o) {
   if (o.cluster_init && !o.server.empty()) {
     return bad_request("--cluster-init and --server are mutually exclusive");
@@ -390,6 +379,7 @@ Result<void> check_node(ServerOptions& o, std::span<const std::string_view> comp
     if (label.find('=') == std::string::npos)
       return bad_request("--node-label " + label + ": expected KEY=VALUE");
   }
+  SKIFF_CHECK(check_node_metadata(o));
   SKIFF_CHECK(parse_runtime_handlers(o.runtime_handlers));
   for (const std::string& taint : o.node_taints) {
     const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||
@@ -474,8 +464,9 @@ Result<ServerOptions> parse(std::span<const std::string> args,
     SKIFF_CHECK(flags.load(document, options.config));
   }
   if (options.data_dir.empty()) options.data_dir = default_data_dir();
+  options.data_dir = normal_path(options.data_dir);
   if (options.node_name.empty()) options.node_name = NodeRecord::read(options.data_dir).node_name;
-  if (options.node_name.empty()) options.node_name = host_name();
+  if (options.node_name.empty()) options.node_name = default_node_name();
   if (options.cni_plugin_dirs.empty()) options.cni_plugin_dirs = {"/opt/cni/bin", "/usr/lib/cni"};
   if (options.default_registry == "none") options.default_registry.clear();
   return options;

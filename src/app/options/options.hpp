@@ -141,5 +141,7 @@ Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_
 
 // The data directory used when none is given.
 std::string default_data_dir();
+// Returns the absolute path without "." and ".." parts or a trailing slash.
+std::string normal_path(const std::string& path);
 
 }  // namespace skiff::app

@@ -1,6 +1,7 @@
 #include "process/data_dir.hpp"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -47,11 +48,18 @@ bool has_capacity(const std::string& data_dir, std::uint64_t multiple) {
 void remove_rotated_logs(const std::string& data_dir) {
   std::error_code ec;
   std::vector<fs::path> rotated;
-  for (fs::recursive_directory_iterator it(data_dir + "/logs", ec), end; !ec && it != end;
-       it.increment(ec)) {
-    // Container logs are POD/CONTAINER/ATTEMPT.log. Audit logs are not in such directories.
+  const auto device_of = [](const char* path) {
+    struct stat file {};
+    return ::stat(path, &file) == 0 ? file.st_dev : dev_t{};
+  };
+  // The kubelet links its pods' log directories here. They hold CONTAINER/ATTEMPT.log.
+  constexpr auto kFollow = fs::directory_options::follow_directory_symlink;
+  for (fs::recursive_directory_iterator it(data_dir + "/kubelet/pod-logs", kFollow, ec), end;
+       !ec && it != end; it.increment(ec)) {
+    if (it.depth() == 2) it.disable_recursion_pending();
     const bool is_rotated = it->path().filename().string().find(".log.") != std::string::npos;
-    if (it.depth() == 2 && is_rotated) rotated.push_back(it->path());
+    if (it.depth() != 2 || !is_rotated) continue;
+    if (device_of(it->path().c_str()) == device_of(data_dir.c_str())) rotated.push_back(it->path());
   }
   for (const fs::path& path : rotated) fs::remove(path, ec);
   if (rotated.empty()) return;

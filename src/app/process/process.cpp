@@ -16,7 +16,9 @@
 
 #include "process/crash_history.hpp"
 #include "process/watchdog_options.hpp"
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/base/crash_report.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -35,19 +37,22 @@ bool set_log_level(const std::string& name) {
 void raise_file_limit() {
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
-  limit.rlim_cur = limit.rlim_max;
+  // Containers inherit the limit, and some programs close or allocate for every possible
+  // descriptor.
+  constexpr rlim_t kMaxOpenFiles = 1U << 20U;
+  limit.rlim_cur = std::min(limit.rlim_max, kMaxOpenFiles);
   ::setrlimit(RLIMIT_NOFILE, &limit);
 }
 
 Result<void> make_data_dir(const std::string& path) {
   std::error_code ec;
-  std::filesystem::create_directories(path, ec);
+  const bool created = std::filesystem::create_directories(path, ec);
   if (ec) {
     return annotate(errno_error(ec.value(), "failed to create the data directory " + path),
                     "choose another with --data-dir");
   }
   ::chmod(path.c_str(), 0700);
-  return {};
+  return created ? files::sync_parent_directory(path) : Result<void>();
 }
 
 Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir) {
@@ -98,6 +103,9 @@ int reexec() {
 }
 
 bool host_shutting_down() {
+  // OpenRC enters this runlevel, also for a reboot, before it stops the services.
+  const Result<std::string> runlevel = files::read("/run/openrc/softlevel");
+  if (runlevel && runlevel->starts_with("shutdown")) return true;
   FILE* response = ::popen("systemctl is-system-running 2>/dev/null", "re");
   if (response == nullptr) return false;
   char state[32] = "";

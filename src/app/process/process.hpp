@@ -1,6 +1,8 @@
 // Process setup shared by `skiff server` and `skiff agent`.
 #pragma once
 
+#include <sys/stat.h>
+
 #include <functional>
 #include <string>
 
@@ -12,7 +14,7 @@
 
 namespace skiff::app {
 
-// Raises the open file limit to the allowed maximum.
+// Raises the open file limit to the allowed maximum, but at most 1048576.
 void raise_file_limit();
 
 // Creates the data directory if needed, readable only by its owner. Errors are one user-facing
@@ -28,7 +30,7 @@ Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir);
 // returns free heap memory to the kernel about once a minute, until it is cancelled.
 Task<void> trim_memory(Clock* clock);
 
-// Whether the whole machine is being shut down, as far as systemd says. Blocking.
+// Whether the whole machine is being shut down, as far as systemd or OpenRC says. Blocking.
 bool host_shutting_down();
 
 // Cancels the tasks of `group`, including ones spawned meanwhile, and waits for all to end.
@@ -55,6 +57,7 @@ template <class Part>
 int run_process(ServerOptions options) {
   if (!set_log_level(options.log_level)) return 1;
   raise_file_limit();
+  ::umask(022);  // files that pods read must not depend on the parent's umask
   const std::string data_dir = options.data_dir;
   int exit_code = 0;
   {

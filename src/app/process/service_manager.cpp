@@ -7,7 +7,9 @@
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+
 #include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
 
 namespace skiff::app {
 namespace {
@@ -40,6 +42,24 @@ Result<void> flush_file_system(const char* path) {
   return errno_error(errno, std::string("failed to flush the file system of ") + path);
 }
 
+bool names_agent(const char* service_file) {
+  const Result<std::string> text = files::read(service_file);
+  return text && text->find("agent --config") != std::string::npos;
+}
+
+// A directory whose disk is not mounted yet is empty, and would get a new cluster.
+std::string mount_requirement(const std::string& directory) {
+  std::error_code ec;
+  std::string line = "RequiresMountsFor=\"";
+  for (const char c : fs::weakly_canonical(directory, ec).string()) {
+    if (c == '\n') return "";
+    if (c == '%') line += '%';
+    if (c == '"' || c == '\\') line += '\\';
+    line += c;
+  }
+  return ec ? "" : line + "\"\n";
+}
+
 constexpr fs::perms kPlain =
     fs::perms::owner_read | fs::perms::owner_write | fs::perms::group_read | fs::perms::others_read;
 constexpr fs::perms kProgram =
@@ -48,16 +68,21 @@ constexpr fs::perms kProgram =
 class Systemd final : public ServiceManager {
  public:
   std::string_view name() const override { return "systemd"; }
-  Result<void> install(const std::string& command) override {
+  bool runs_agent() const override { return names_agent(kUnit); }
+  Result<void> install(const ServiceSpec& spec) override {
+    const std::string before =
+        spec.before_start.empty() ? "" : "ExecStartPre=-" + spec.before_start + "\n";
     // Pods belong to their shims and outlive the server: only the server itself is stopped.
     const std::string unit = R"([Unit]
 Description=skiff: Kubernetes in a single binary
-After=network-online.target
+After=network-online.target nss-lookup.target
 Wants=network-online.target
 StartLimitIntervalSec=0
-
+)" + mount_requirement(spec.data_dir) +
+                             R"(
 [Service]
-ExecStart=)" + command + R"(
+)" + before + "ExecStart=" + spec.command +
+                             R"(
 EnvironmentFile=-)" + kEnvironmentFile +
                              R"(
 KillMode=process
@@ -94,7 +119,11 @@ WantedBy=multi-user.target
 class OpenRc final : public ServiceManager {
  public:
   std::string_view name() const override { return "OpenRC"; }
-  Result<void> install(const std::string& command) override {
+  bool runs_agent() const override { return names_agent(kScript); }
+  Result<void> install(const ServiceSpec& spec) override {
+    const std::string& command = spec.command;
+    const std::string before =
+        spec.before_start.empty() ? "" : "\nstart_pre() {\n  " + spec.before_start + " || :\n}\n";
     const std::size_t space = command.find(' ');
     const std::string script = R"(#!/sbin/openrc-run
 description="skiff: Kubernetes in a single binary"
@@ -103,6 +132,8 @@ command=")" + command.substr(0, space) +
                                "\"\ncommand_args=\"" + command.substr(space + 1) + R"("
 respawn_delay=1
 respawn_max=0
+# Time for pods to stop when the host shuts down.
+retry="TERM/90/KILL/5"
 rc_ulimit="-n 1048576"
 # Pods belong to their shims and outlive the server.
 rc_cgroup_cleanup="no"
@@ -113,10 +144,10 @@ environment_file=)" + kEnvironmentFile +
 if [ -f "$environment_file" ]; then set -a; . "$environment_file"; set +a; fi
 
 depend() {
-  need net
+  need localmount net
   after firewall
 }
-)";
+)" + before;
     SKIFF_CHECK(write(kScript, script, kProgram));
     SKIFF_CHECK(run("rc-update add skiff default"));
     return flush_file_system(kScript);

@@ -11,6 +11,12 @@ namespace skiff::app {
 // The service's environment variables, if the file exists.
 inline constexpr const char* kEnvironmentFile = "/etc/skiff.env";
 
+struct ServiceSpec {
+  std::string command;       // a program and its arguments, which need no quoting
+  std::string before_start;  // likewise, or ""; its failure does not prevent the start
+  std::string data_dir;      // the service waits for this directory's file system
+};
+
 class ServiceManager {
  public:
   virtual ~ServiceManager() = default;
@@ -18,8 +24,10 @@ class ServiceManager {
   static Result<std::unique_ptr<ServiceManager>> find();
 
   virtual std::string_view name() const = 0;
-  // Writes the service that runs `command` (a program and its arguments), to be started at boot.
-  virtual Result<void> install(const std::string& command) = 0;
+  // Writes the service, to be started at boot.
+  virtual Result<void> install(const ServiceSpec& spec) = 0;
+  // Whether the installed service runs `skiff agent`.
+  virtual bool runs_agent() const = 0;
   // Starts it, or starts it again with what is installed now.
   virtual Result<void> restart() = 0;
   // Success when it does not run.

@@ -8,6 +8,8 @@
 
 #include <algorithm>
 
+#include "skiff/network/network.hpp"
+
 namespace skiff::app {
 namespace {
 
@@ -62,6 +64,15 @@ bool of_pods(std::string_view link, const std::string& bridge) {
   return !bridge.empty() && (link == bridge || link.starts_with("skiff-"));
 }
 
+// Bridges of other container engines and of virtual machines, which no other machine can reach.
+// They often have an address before the uplink does.
+bool is_local_bridge(std::string_view link) {
+  for (const char* prefix : {"docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"}) {
+    if (link.starts_with(prefix)) return true;
+  }
+  return link.starts_with("br-") && link.size() == 15;  // Docker appends 12 digits of an ID
+}
+
 std::string any_address(const std::string& but_not_on, bool v6) {
   ifaddrs* list = nullptr;
   if (::getifaddrs(&list) != 0) return "";
@@ -69,6 +80,7 @@ std::string any_address(const std::string& but_not_on, bool v6) {
   for (const ifaddrs* a = list; a != nullptr && out.empty(); a = a->ifa_next) {
     if (a->ifa_addr == nullptr || a->ifa_addr->sa_family != (v6 ? AF_INET6 : AF_INET)) continue;
     if ((a->ifa_flags & IFF_LOOPBACK) != 0 || of_pods(a->ifa_name, but_not_on)) continue;
+    if (is_local_bridge(a->ifa_name)) continue;
     const IpAddress address = read(a->ifa_addr);
     if (!link_local(address)) out = address.to_string();
   }
@@ -121,6 +133,22 @@ void find_node_addresses(ServerOptions& options, const netlink::Ranges& cluster,
   if (options.second_node_ip.empty() && cluster.of(!v6) != nullptr) {
     options.second_node_ip = own_address(but_not_on, !v6);
   }
+}
+
+Result<void> check_cidrs_of_new_cluster(const ServerOptions& options) {
+  const bool is_new =
+      options.server.empty() && ::access((options.data_dir + "/pki").c_str(), F_OK) != 0;
+  if (!is_new || options.disabled("kubelet") || options.disabled("network")) return {};
+  if (options.pod_network == "cni") return {};  // its interfaces cannot be told from the host's
+  for (const auto& [flag, text] : {std::pair("--cluster-cidr", options.cluster_cidr),
+                                   std::pair("--service-cidr", options.service_cidr)}) {
+    SKIFF_TRY(const netlink::Ranges ranges, netlink::Ranges::parse(text));
+    const std::string address = network::find_overlap(ranges);
+    if (address.empty()) continue;
+    return Error{Code::conflict, flag + (" " + text) + " contains this machine's address " +
+                                     address + "; choose another range"};
+  }
+  return {};
 }
 
 Task<void> address_lost(Clock* clock, std::string current, std::string but_not_on, bool alone) {

@@ -30,4 +30,9 @@ void find_node_addresses(ServerOptions& options, const netlink::Ranges& cluster,
 // even if it has none). A fallback address on `but_not_on` counts as lost once a better one exists.
 Task<void> address_lost(Clock* clock, std::string current, std::string but_not_on, bool alone);
 
+// Fails if this start would create a cluster whose pod or Service CIDR contains an address of the
+// machine. Its routes could cut the machine off its network, and the CIDRs are hard to change
+// later.
+Result<void> check_cidrs_of_new_cluster(const ServerOptions& options);
+
 }  // namespace skiff::app

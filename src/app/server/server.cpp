@@ -18,6 +18,7 @@
 #include "process/process_metrics.hpp"
 #include "process/proxy_environment.hpp"
 #include "process/supervision.hpp"
+#include "process/upgrade.hpp"
 #include "server/addresses.hpp"
 #include "server/aggregated_client.hpp"
 #include "server/cluster_api.hpp"
@@ -80,6 +81,7 @@ class Server {
           "Cluster reset: this server is now the only member. Start it without --cluster-reset, "
           "then rejoin the other servers with empty data directories.\n");
     } else {
+      confirm_upgrade(options_.data_dir);
       log::info("app", "skiff is ready",
                 {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
       turns_.emplace(metrics_);  // excludes the slow iterations during startup
@@ -109,6 +111,7 @@ class Server {
     SKIFF_CO_TRY(ranges_.service, Ranges::parse(options_.service_cidr));
     if (uses_ipv6(options_) && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
     SKIFF_CO_CHECK(check_cluster_range());
+    SKIFF_CO_CHECK(check_cidrs_of_new_cluster(options_));
     choose_node_ip();
     exempt_cluster_from_proxy(options_);
     SKIFF_CO_TRY(scheduler_, load_scheduler_options(options_.scheduler_config));
@@ -300,7 +303,7 @@ class Server {
     membership_->know(*registry_);
     loopback_client_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_,
                                                     *encryption_, *snapshots_, *membership_);
-    loopback_client_->set_warnings([this] { return supervision_.warnings(); });
+    loopback_client_->set_warnings([this] { return warnings(); });
     for (const std::string_view path : ClusterApi::kBootstrapPaths) {
       mux_.mount(std::string(path), loopback_client_.get());
     }
@@ -321,6 +324,13 @@ class Server {
     });
     api_->set_ready();
     co_return Result<void>();
+  }
+
+  api::Value warnings() const {
+    api::Value out = supervision_.warnings();
+    if (worker_) worker_->problems().append_unpublished(out);
+    append_ca_expiry(identity_.ca_pem, clock_.wall(), out);
+    return out;
   }
 
   apiserver::HealthCheck store_check() {
