@@ -50,6 +50,9 @@ struct Field {
   bool always = false;       // encoded even when empty (Go: no omitempty)
   bool optional = false;     // not required in OpenAPI, although `always` is set
   bool atomic = false;       // map or struct replaced whole by server-side apply
+  bool granular = false;     // a struct of an atomic type whose members are owned separately
+  bool replace = false;      // patchStrategy is replace
+  bool unchecked = false;    // the rules of the field's type do not apply here
   std::uint16_t number = 0;  // protobuf field number; 0: not in protobuf
   // Members of embedded Go structs are inlined in JSON but nested in protobuf. These are the field
   // numbers of the enclosing messages, outermost first; 0 for none.

@@ -47,7 +47,7 @@ bool keeps_unknown(const Value& schema) {
 }  // namespace
 
 Shape Shape::of(const Field& f) {
-  const bool whole = f.atomic || (f.kind == Kind::object && f.type->atomic) ||
+  const bool whole = f.atomic || (f.kind == Kind::object && f.type->atomic && !f.granular) ||
                      (f.kind == Kind::list && f.list_type == ListType::atomic);
   return {f.kind, whole, &f, f.type, nullptr};
 }
@@ -118,7 +118,11 @@ std::string Shape::default_of(std::string_view key) const {
     return value ? to_json(*value) : "";
   }
   const Field* f = type ? type->field(key) : nullptr;
-  return f ? std::string(f->default_json) : "";
+  if (!f) return "";
+  // Upstream's schema gives a scalar that is always encoded its zero value as the default.
+  if (f->default_json.empty() && f->always && !f->has_pointer)
+    return f->kind == Kind::string ? "\"\"" : "0";
+  return std::string(f->default_json);
 }
 
 Result<Name> item_step(const Shape& list, const std::vector<std::string_view>& keys,

@@ -3,14 +3,6 @@
 #include <algorithm>
 
 namespace skiff::api::strategic {
-namespace {
-
-// The one field of the API whose patch strategy is "replace" in so many words.
-bool replaces(const Type& type, std::string_view member) {
-  return member == "selector" && type.name == "io.k8s.api.policy.v1.PodDisruptionBudgetSpec";
-}
-
-}  // namespace
 
 Result<Strategy> strategy_of(const Type* type, std::string_view member) {
   if (type == nullptr) return Strategy{};
@@ -23,7 +15,7 @@ Result<Strategy> strategy_of(const Type* type, std::string_view member) {
   }
   return Strategy{.type = field->type,
                   .merge = field->merge,
-                  .replace = replaces(*type, member),
+                  .replace = field->replace,
                   .retain_keys = field->retain_keys,
                   .merge_key = field->merge_key};
 }

@@ -147,7 +147,8 @@ class Generator {
     if (f.pointer) out += ", .has_pointer = true";
     if (f.always) out += ", .always = true";
     if (a.contains("optional")) out += ", .optional = true";
-    if (a.contains("atomic")) out += ", .atomic = true";
+    for (const std::string flag : {"atomic", "granular", "replace", "unchecked"})
+      if (a.contains(flag)) out += ", ." + flag + " = true";
     if (f.number) out += ", .number = " + std::to_string(f.number);
     if (f.embedded_in[0])
       out += ", .embedded_in = {" + std::to_string(f.embedded_in[0]) + ", " +

@@ -1,4 +1,5 @@
 #include "openapi/schema.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::apiserver::openapi {
 namespace {
@@ -94,6 +95,8 @@ void add_marks(const Field& f, Value& out) {
                                            : f.merge                ? "merge"
                                                                     : "retainKeys");
   }
+  if (f.replace) out.set("x-kubernetes-patch-strategy", "replace");
+  if (f.granular) out.set("x-kubernetes-map-type", "granular");
   if (f.atomic && f.kind != Kind::list && f.kind != Kind::any) {
     out.set("x-kubernetes-map-type", "atomic");
   }
@@ -110,7 +113,9 @@ Value field_schema(Dialect dialect, const Field& f) {
   } else {
     out = wrapped(dialect, shape(dialect, f.kind, f));
   }
-  if (!f.description.empty()) out.set("description", f.description);
+  std::string description(f.description);
+  if (api::is_disabled(f)) description += " Not stored in this Kubernetes release.";
+  if (!description.empty()) out.set("description", std::move(description));
   if (!f.default_json.empty()) {
     if (auto value = api::parse_json(f.default_json)) out.set("default", std::move(*value));
   }

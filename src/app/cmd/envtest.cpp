@@ -14,6 +14,8 @@
 #include "skiff/http/client.hpp"
 #include "skiff/http/server.hpp"
 #include "skiff/kubectl/flags.hpp"
+#include "skiff/api/feature_gates.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::app {
 namespace {
@@ -72,6 +74,7 @@ struct ApiFlags {
   std::string certificate;
   std::string key;
   std::string verify_with;  // --service-account-key-file: the public half of the signing key
+  std::string feature_gates;
   std::string ignored;
   bool help = false;
 };
@@ -85,7 +88,6 @@ constexpr const char* kIgnored[] = {"advertise-address",
                                     "enable-aggregator-routing",
                                     "etcd-prefix",
                                     "event-ttl",
-                                    "feature-gates",
                                     "logging-format",
                                     "max-mutating-requests-inflight",
                                     "max-requests-inflight",
@@ -118,6 +120,8 @@ void add_api_flags(kubectl::Flags& f, ApiFlags& a, ServerOptions& o) {
         "private key that signs ServiceAccount tokens");
   f.add("service-account-key-file", &a.verify_with, "FILE",
         "key that verifies ServiceAccount tokens");
+  f.add("feature-gates", &a.feature_gates, "NAME=BOOL,...",
+        "feature gates cannot be switched; a warning names those that differ from the default");
   add_access_flags(f, *o.access);
   for (const char* name : kIgnored)
     f.add(name, &a.ignored, "VALUE", "accepted for compatibility and ignored");
@@ -126,6 +130,13 @@ void add_api_flags(kubectl::Flags& f, ApiFlags& a, ServerOptions& o) {
 
 Result<void> check_flags(const ApiFlags& a) {
   if (a.etcd_servers.empty()) return Error{Code::bad_request, "--etcd-servers must be specified"};
+  for (std::string_view setting : split(a.feature_gates, ',')) {
+    const std::string name(trim(next_token(setting, '=')));
+    const std::optional<bool> enabled = api::find_feature_gate(name);
+    if (!enabled || iequals(trim(setting), *enabled ? "true" : "false")) continue;
+    std::fprintf(stderr, "warning: feature gate %s cannot be switched and stays %s\n", name.c_str(),
+                 *enabled ? "enabled" : "disabled");
+  }
   return {};
 }
 

@@ -23,8 +23,10 @@ import zipfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 SKIP = 77
+# The Kubernetes release that skiff implements, as MAJOR.MINOR.
+KUBERNETES = (ROOT / "include/skiff/api/version.hpp").read_text().split('kKubernetesVersion[] = "')[1].split('"')[0]
 # The release of kubectl that the tests use unless they ask for another.
-KUBECTL = os.environ.get("SKIFF_KUBECTL", "1.36")
+KUBECTL = os.environ.get("SKIFF_KUBECTL", KUBERNETES)
 
 
 def skip_case(why):

@@ -1,0 +1,167 @@
+#!/usr/bin/env python3
+"""Lists how skiff's resources, fields, default roles and feature gates differ from an upstream release.
+
+Starts build/skiff in a network namespace of its own. Lines start with "-" for what only upstream has, "+" for what only
+skiff has, and "~" for what differs. Alpha and beta API versions are left out. The exit status is 1 if anything differs.
+See docs/internals/upstream.md.
+"""
+import argparse
+import json
+import os
+import pathlib
+import re
+import subprocess
+import sys
+import tempfile
+
+import yaml
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
+import harness
+from rest import RestCluster
+
+UNSTABLE = re.compile(r"\bv\d+(alpha|beta)\d+\b")
+RBAC = "/apis/rbac.authorization.k8s.io/v1/"
+RBAC_RESOURCES = ("clusterroles", "clusterrolebindings", "roles", "rolebindings")
+MARKERS = ("list-type", "list-map-keys", "map-type", "patch-strategy", "patch-merge-key")
+
+
+def operations(document):
+    """The set of (method, path) of an OpenAPI v2 document, without the deprecated /watch/ paths."""
+    return {(method.upper(), path): True for path, item in document["paths"].items() for method in item
+            if method != "parameters" and path.startswith("/api") and "/watch/" not in path and not UNSTABLE.search(path)}
+
+
+def shape(schema):
+    if "$ref" in schema:
+        return schema["$ref"].rpartition("/")[2]
+    if "items" in schema:
+        return "[]" + shape(schema["items"])
+    if "additionalProperties" in schema:
+        return "{%s}" % shape(schema["additionalProperties"])
+    return schema.get("format") or schema.get("type", "any")
+
+
+def fields(document):
+    """(type, field) -> its properties, for the types that stable resources use. The type itself has the field ""."""
+    definitions, found = document["definitions"], {}
+    pending = re.findall(r'#/definitions/([^"]+)', json.dumps([item for path, item in document["paths"].items() if not UNSTABLE.search(path)]))
+    while pending:
+        name = pending.pop()
+        if (name, "") in found or name not in definitions:
+            continue
+        definition = definitions[name]
+        pending += re.findall(r'#/definitions/([^"]+)', json.dumps(definition))
+        found[name, ""] = {"map-type": definition.get("x-kubernetes-map-type")}
+        for field, schema in definition.get("properties", {}).items():
+            markers = {marker: schema.get("x-kubernetes-" + marker) for marker in MARKERS}
+            if "items" in schema:
+                markers["list-type"] = markers["list-type"] or "atomic"
+            if "additionalProperties" in schema:
+                markers["map-type"] = markers["map-type"] or "granular"
+            found[name, field] = {"type": shape(schema), "required": field in definition.get("required", []), **markers}
+    return found
+
+
+def grants(objects):
+    """(kind, name, grant) for each single permission of the default roles, and each subject of their bindings."""
+    found = {}
+    for item in objects:
+        metadata = item["metadata"]
+        if metadata.get("labels", {}).get("kubernetes.io/bootstrapping") != "rbac-defaults":
+            continue
+        owner = item["kind"], "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
+        found[(*owner, "")] = True
+        for subject in item.get("subjects") or []:
+            found[(*owner, f"{item['roleRef']['name']} to {subject['kind']} {subject['name']}")] = True
+        for rule in [] if item.get("aggregationRule") else item.get("rules") or []:
+            targets = [".".join(filter(None, (resource, group))) + (f"[{name}]" if name else "") for group in rule.get("apiGroups", [])
+                       for resource in rule.get("resources", []) for name in rule.get("resourceNames") or [""]]
+            found.update({(*owner, f"{verb} {target}"): True for verb in rule["verbs"] for target in targets + rule.get("nonResourceURLs", [])})
+    return found
+
+
+def roles_of(get):
+    lists = [get(RBAC + resource) for resource in RBAC_RESOURCES]
+    return [{**item, "kind": one["kind"].removesuffix("List")} for one in lists for item in one["items"]]
+
+
+def upstream_gates(path, version):
+    """The gates that can still be switched in `version`, and their defaults."""
+    numbers = lambda text: [int(part) for part in text.split(".")]
+    found = {}
+    for gate in yaml.safe_load(path.read_text()):
+        stages = [stage for stage in gate["versionedSpecs"] if numbers(stage["version"]) <= numbers(version)]
+        if stages and not stages[-1]["lockToDefault"]:
+            found[gate["name"],] = {"default": stages[-1]["default"]}
+    return found
+
+
+def own_gates():
+    table = (harness.ROOT / "src/api/schema/feature_gates.cpp").read_text()
+    return {(name,): {"default": state == "true"} for name, state in re.findall(r'\{"(\w+)", (true|false)\b', table)}
+
+
+def report(title, theirs, ours):
+    """Prints the differences of two dictionaries and returns their number. Members of a missing parent are not listed."""
+    lines = []
+    for key in sorted(theirs.keys() | ours.keys()):
+        name, parent = " ".join(key).strip(), (*key[:-1], "")
+        if key in theirs and key in ours:
+            if theirs[key] != ours[key]:
+                lines += [f"~ {name}: {what} is {json.dumps(ours[key][what])}, upstream {json.dumps(value)}"
+                          for what, value in theirs[key].items() if ours[key][what] != value]
+        elif key == parent or (parent in theirs) == (parent in ours):
+            lines.append(("- " if key in theirs else "+ ") + name)
+    print(f"{title}: {len(lines)} differences", *lines, sep="\n  ")
+    return len(lines)
+
+
+def read_upstream(args):
+    """The OpenAPI document and the default RBAC objects, each None if no argument names a source for it."""
+    def get(path):
+        command = [harness.tools_dir() / "kubectl", "--kubeconfig", args.kubeconfig, "get", "--raw", path]
+        return json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
+    document = json.loads(args.openapi.read_text()) if args.openapi else get("/openapi/v2") if args.kubeconfig else None
+    roles = [item for path in args.roles for item in yaml.safe_load(path.read_text())["items"]]
+    return document, roles or (roles_of(get) if args.kubeconfig else None)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--openapi", type=pathlib.Path, metavar="FILE", help="upstream's OpenAPI v2 document (default: the server's)")
+    parser.add_argument("--kubeconfig", metavar="FILE", help="kubeconfig of an upstream server, from which the default roles are read")
+    parser.add_argument("--roles", type=pathlib.Path, nargs="+", default=[], metavar="FILE", help="YAML lists of roles and bindings to use instead")
+    parser.add_argument("--gates", type=pathlib.Path, metavar="FILE", help="upstream's versioned_feature_list.yaml")
+    parser.add_argument("--version", default=harness.KUBERNETES, help="the release whose gates are compared (default %(default)s)")
+    args = parser.parse_args()
+    if not (args.openapi or args.kubeconfig or args.roles or args.gates):
+        parser.error("name at least one of --openapi, --kubeconfig, --roles and --gates")
+    harness.fetch_kubectl()
+    # The upstream server cannot be reached from the namespace, in which this script is run again.
+    with tempfile.NamedTemporaryFile("w") as saved:
+        if "SKIFF_UPSTREAM_FILE" not in os.environ:
+            json.dump(read_upstream(args), saved)
+            saved.flush()
+            os.environ["SKIFF_UPSTREAM_FILE"] = saved.name
+        harness.enter_namespace()
+        document, roles = json.loads(pathlib.Path(os.environ["SKIFF_UPSTREAM_FILE"]).read_text())
+    cluster, count = RestCluster(), 0
+    get = lambda path: cluster.expect(200, "GET", path, headers={"Accept": "application/json"})
+    try:
+        cluster.start()
+        if document:
+            own = get("/openapi/v2")
+            count += report("Operations", operations(document), operations(own))
+            count += report("Fields", fields(document), fields(own))
+        if roles:
+            count += report("Default roles", grants(roles), grants(roles_of(get)))
+    finally:
+        cluster.remove()
+    if args.gates:
+        count += report("Feature gates", upstream_gates(args.gates, args.version), own_gates())
+    return int(count > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
