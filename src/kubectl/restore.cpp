@@ -143,6 +143,13 @@ Value recreated(const Resource& r, const Value& was) {
   keep_controllers_annotations(doc, Value::object());
   if (is(r, "", "pods")) doc.member("spec").erase("nodeName");
   if (is(r, "", "persistentvolumeclaims")) doc.member("spec").erase("volumeName");
+  if (is(r, "batch", "jobs") && !doc["spec"]["manualSelector"].as_bool()) {
+    // The server generates these from the new UID.
+    doc.member("spec").erase("selector");
+    Value& labels = doc.member("spec").member("template").member("metadata").member("labels");
+    for (const char* name : {"controller-uid", "batch.kubernetes.io/controller-uid"})
+      labels.erase(name);
+  }
   return doc;
 }
 

@@ -1,4 +1,5 @@
 #include "model.hpp"
+#include "skiff/base/text.hpp"
 
 #include <fmt/format.h>
 
@@ -81,7 +82,7 @@ ServicePort common(const Value& service, const IpAddress& ip) {
   }
   p.load_balancer_ips = load_balancer_ips(service, ip.v6);
   for (const auto& range : spec["loadBalancerSourceRanges"].items()) {
-    const auto prefix = Prefix::parse(range.as_string());
+    const auto prefix = Prefix::parse(trim(range.as_string()));
     // Invalid ranges and those of the other family allow nobody, but still restrict.
     p.limits_sources = true;
     if (prefix && prefix->address.v6 == ip.v6) p.source_ranges.push_back(*prefix);

@@ -147,6 +147,7 @@ void autoscaler_to_v1(Value& doc) {
     }
   }
   status->erase("currentMetrics");
+  if (!status->has("currentReplicas")) status->set("currentReplicas", 0);
   const Value conditions = (*status)["conditions"];
   status->erase("conditions");
   if (!conditions.empty()) annotate(doc, kConditionsAnnotation, conditions);
@@ -181,7 +182,14 @@ void autoscaler_from_v1(Value& doc) {
   if (!metrics.empty()) spec.set("metrics", std::move(metrics));
   if (behavior.is_object()) spec.set("behavior", std::move(behavior));
   if (Value* status = doc.find("status")) {
+    if (const Value cpu = (*status)["currentCPUUtilizationPercentage"]; !cpu.is_null()) {
+      Value resource = Value::object({{"name", "cpu"}});
+      resource.set("current", Value::object({{"averageUtilization", cpu}}));
+      status->set("currentMetrics",
+                  Value::array({Value::object({{"type", "Resource"}, {"resource", resource}})}));
+    }
     status->erase("currentCPUUtilizationPercentage");
+    if ((*status)["currentReplicas"].as_int() == 0) status->erase("currentReplicas");
     if (conditions.is_array()) status->set("conditions", std::move(conditions));
   }
 }

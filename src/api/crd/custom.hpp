@@ -54,6 +54,8 @@ void validate_list_types(const Value& schema, const Value& doc, const Value* old
 
 // Returns true if `text` has the OpenAPI format. Unknown formats accept everything.
 bool has_format(std::string_view format, const std::string& text);
+// Whether has_format() checks the format, or it is one that only annotates a value.
+bool is_known_format(std::string_view format);
 // Matches a regular expression in Go's RE2 syntax. Returns false for an invalid pattern.
 bool matches(const std::string& pattern, std::string_view text);
 // Returns the pattern's syntax error, or "".

@@ -2,6 +2,7 @@
 #include <re2/re2.h>
 
 #include <unordered_map>
+#include <algorithm>
 
 #include "crd/custom.hpp"
 #include "skiff/base/text.hpp"
@@ -121,6 +122,14 @@ bool matches(const std::string& pattern, std::string_view text) {
 std::string pattern_error(const std::string& pattern) {
   const re2::RE2& re = compiled_regex(pattern);
   return re.ok() ? std::string() : "error parsing regexp: " + re.error();
+}
+
+bool is_known_format(std::string_view format) {
+  constexpr std::string_view kOthers[] = {"ipv4", "ipv6", "cidr", "byte", "isbn10", "isbn13", "isbn",
+      "creditcard", "password", "int32", "int64", "float", "double"};
+  std::string name(format);
+  std::erase(name, '-');
+  return std::ranges::count(kOthers, name) + std::ranges::count(patterns(), name, &Pattern::name) > 0;
 }
 
 bool has_format(std::string_view format, const std::string& text) {

@@ -11,8 +11,6 @@ namespace {
 
 using cel::Program;
 
-// Ten expressions at their limit, as upstream has it for one object.
-constexpr std::uint64_t kObjectBudget = 10 * cel::kExpressionBudget;
 constexpr std::size_t kMaxPrograms = 8192;
 constexpr std::size_t kMaxProgramBytes = 1U << 20U;  // of source text
 
@@ -41,7 +39,7 @@ std::string_view type_of(const Value& schema) {
 
 class RuleWalk {
  public:
-  explicit RuleWalk(FieldErrors& errors) : errors_(errors) {}
+  RuleWalk(FieldErrors& errors, std::uint64_t& budget) : errors_(errors), budget_(budget) {}
 
   // `unchanged`: an enclosing list with uncorrelatable elements is unchanged.
   void walk(const Value& schema, const Value& value, const Value* old, const std::string& path,
@@ -153,7 +151,7 @@ class RuleWalk {
   }
 
   FieldErrors& errors_;
-  std::uint64_t budget_ = kObjectBudget;
+  std::uint64_t& budget_;
   bool over_ = false;  // the budget is used up
 };
 
@@ -185,8 +183,8 @@ void check_rules(const std::string& path, const Value& rules, FieldErrors& error
   }
 }
 
-void validate_rules(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
-  RuleWalk(errors).walk(schema, doc, old, "", false);
+void validate_rules(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors, std::uint64_t& budget) {
+  RuleWalk(errors, budget).walk(schema, doc, old, "", false);
 }
 
 }  // namespace skiff::api::custom

@@ -4,14 +4,19 @@
 #include <string>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/cel.hpp"
 
 namespace skiff::api::custom {
+
+// Ten expressions at their limit, as upstream has it for one object.
+constexpr std::uint64_t kObjectBudget = 10 * cel::kExpressionBudget;
 
 // Validates the rule definitions themselves.
 void check_rules(const std::string& path, const Value& rules, FieldErrors& errors);
 
-// Evaluates the rules in `schema` on `doc`, with one shared cost budget. Transition rules
+// Evaluates the rules in `schema` on `doc`, and subtracts their cost from `budget`. Transition rules
 // (`oldSelf`) apply only where an old value exists.
-void validate_rules(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors);
+void validate_rules(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors,
+                    std::uint64_t& budget);
 
 }  // namespace skiff::api::custom

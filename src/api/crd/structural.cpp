@@ -100,10 +100,13 @@ class Checker {
   // Rejects JSON Schema features that Kubernetes does not support.
   void features(const Path& path, const Value& schema) {
     for (const std::string_view name :
-         {"id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"}) {
+         {"id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref", "$schema"}) {
       if (schema.has(name))
         errors_.forbidden(child(path, name), std::string(name) + " is not supported");
     }
+    if (const std::string& format = schema["format"].as_string();
+        !format.empty() && !custom::is_known_format(format))
+      errors_.warn("unrecognized format " + to_json(schema["format"]));
     if (schema["uniqueItems"].as_bool()) {
       errors_.forbidden(child(path, "uniqueItems"),
                         "uniqueItems cannot be set to true since the runtime complexity becomes "
@@ -345,10 +348,12 @@ class Checker {
     if (!unknown.empty()) return errors_.invalid(here, value, "must not have unknown fields");
     FieldErrors inner;
     custom::validate(schema, value, nullptr, inner);
+    if (inner.empty()) custom::validate_rules(schema, value, nullptr, inner, default_budget_);
     for (const Cause& c : inner.causes()) errors_.invalid(here, value, c.message);
   }
 
   FieldErrors& errors_;
+  std::uint64_t default_budget_ = custom::kObjectBudget;  // for the rules of all defaults
 };
 
 }  // namespace

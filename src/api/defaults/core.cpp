@@ -1,7 +1,9 @@
 // Defaulting for the core API group, except pods.
 #include <algorithm>
+#include <map>
 
 #include "defaults/defaults.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::api {
 namespace {
@@ -86,7 +88,21 @@ void default_namespace(const Type& type, Value& ns) {
   set_field(*type.field("metadata")->type, *meta, "labels", std::move(labels));
 }
 
+// This comes before field tracking, so the writer of stringData owns the keys in data.
+void merge_string_data(const Type& type, Value& secret) {
+  if (!secret.has("stringData")) return;
+  std::map<std::string, Value, std::less<>> merged;
+  for (const Member& m : secret["data"].members()) merged[std::string(m.name)] = m.value;
+  for (const Member& m : secret["stringData"].members())
+    merged[std::string(m.name)] = base64_encode(m.value.as_string());
+  secret.erase("stringData");
+  std::vector<Member> members;
+  for (auto& [name, value] : merged) members.push_back({name, std::move(value)});
+  if (!members.empty()) set_field(type, secret, "data", Value::object(std::move(members)));
+}
+
 constexpr TypeDefault kCoreDefaults[] = {
+    {"io.k8s.api.core.v1.Secret", merge_string_data},
     {"io.k8s.api.core.v1.Service", default_service},
     {"io.k8s.api.core.v1.ServiceSpec", default_service_spec},
     {"io.k8s.api.core.v1.ServicePort", default_service_port},

@@ -35,7 +35,7 @@ Value default_of(const Field& f) {
   return it == known.end() ? Value() : it->second;
 }
 
-// Amounts finer than a thousandth are rounded up, as upstream has done since they were ints.
+// In the core group, amounts finer than a thousandth are rounded up.
 void round_amounts(Value& list) {
   for (Member& m : list.mutable_members()) {
     const std::string& text = m.value.as_string();
@@ -48,8 +48,6 @@ void walk(const Type& type, Value& object);
 
 void walk_field(const Field& f, Value& v) {
   if (f.kind == Kind::object && v.is_object()) return walk(*f.type, v);
-  if (f.kind == Kind::map && f.element_kind == Kind::quantity && v.is_object())
-    return round_amounts(v);
   if (f.element_kind != Kind::object || !f.type) return;
   if (f.kind == Kind::list && v.is_array()) {
     for (Value& item : v.mutable_items())
@@ -65,8 +63,14 @@ void walk(const Type& type, Value& object) {
     if (!f.default_json.empty()) default_field(type, object, f.name, Value());
   const auto& hooks = tables().hooks;
   if (auto hook = hooks.find(&type); hook != hooks.end()) hook->second(type, object);
-  for (Member& m : object.mutable_members())
-    if (const Field* f = type.field(m.name)) walk_field(*f, m.value);
+  for (Member& m : object.mutable_members()) {
+    const Field* f = type.field(m.name);
+    if (!f) continue;
+    if (f->kind == Kind::map && f->element_kind == Kind::quantity && m.value.is_object() &&
+        type.name.starts_with("io.k8s.api.core."))
+      round_amounts(m.value);
+    walk_field(*f, m.value);
+  }
 }
 
 bool absent(const Field& f, const Value* v) {

@@ -4,9 +4,23 @@
 #include "defaults/defaults.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
+#include "crd/custom.hpp"
 
 namespace skiff::api {
 namespace {
+
+// An optional registry host, then lower-case path components (the OCI distribution specification).
+bool is_repository(std::string_view name) {
+  static const std::string kPattern = [] {
+    const std::string label = "[a-zA-Z0-9]([a-zA-Z0-9-]*[a-zA-Z0-9])?";
+    const std::string host = "(" + label + R"((\.)" + label + R"()*|\[[a-fA-F0-9:]+\])(:[0-9]+)?)";
+    const std::string part = "[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*";
+    return "^(" + host + "/)?" + part + "(/" + part + ")*$";
+  }();
+  constexpr std::size_t kMaxName = 255;
+  const bool is_image_id = custom::matches("^[a-f0-9]{64}$", name);
+  return name.size() <= kMaxName && !is_image_id && custom::matches(kPattern, name);
+}
 
 // Always for `latest` (also when no tag is given and nothing pins the image), else IfNotPresent.
 std::string_view pull_policy(std::string_view image) {
@@ -18,7 +32,7 @@ std::string_view pull_policy(std::string_view image) {
   bool tagged =
       colon != std::string_view::npos && (slash == std::string_view::npos || colon > slash);
   bool latest = tagged ? name.substr(colon + 1) == "latest" : !pinned;
-  return latest ? "Always" : "IfNotPresent";
+  return latest && is_repository(name.substr(0, tagged ? colon : name.size())) ? "Always" : "IfNotPresent";
 }
 
 void default_container(const Type& type, Value& c) {

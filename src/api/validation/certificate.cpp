@@ -2,6 +2,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
+#include <algorithm>
 
 namespace skiff::api {
 namespace {
@@ -9,6 +10,16 @@ namespace {
 bool has_pem_block(const Value& encoded, const std::string& type) {
   const auto text = base64_decode(encoded.as_string());
   return text && text->find("-----BEGIN " + type + "-----") != std::string::npos;
+}
+
+bool is_signer_name(std::string_view name) {
+  constexpr std::size_t kMaxName = 571;  // a domain, a namespace and an object's name
+  const std::size_t slash = name.find('/');
+  if (slash == std::string_view::npos || name.size() > kMaxName) return false;
+  const std::string_view domain = name.substr(0, slash);
+  const auto is_part = [](std::string_view part) { return dns1123_subdomain_errors(part).empty(); };
+  return is_part(domain) && domain.find('.') != std::string_view::npos &&
+         std::ranges::all_of(split(name.substr(slash + 1), '.'), is_part) && !name.ends_with('/');
 }
 
 void check_signing_request(const Subject& s) {
@@ -22,8 +33,9 @@ void check_signing_request(const Subject& s) {
     s.errors.invalid("spec.expirationSeconds", seconds,
                      "may not specify a duration less than 600 seconds (10 minutes)");
   const std::string& signer = spec["signerName"].as_string();
-  auto slash = signer.find('/');
-  if (!signer.empty() && (slash == std::string::npos || slash == 0 || slash + 1 == signer.size()))
+  if (signer == "kubernetes.io/legacy-unknown")
+    s.errors.invalid("spec.signerName", signer, "the legacy signerName is not allowed");
+  else if (!signer.empty() && !is_signer_name(signer))
     s.errors.invalid("spec.signerName", spec["signerName"],
                      "must be a fully qualified domain and path of the form "
                      "'example.com/signer-name'");
@@ -52,6 +64,11 @@ void check_decisions(const Subject& s) {
 
 void check_status(const Subject& s) {
   check_unique(s.errors, "status.conditions", s.doc["status"]["conditions"], "type");
+  for (std::size_t i = 0; i < s.doc["status"]["conditions"].size(); ++i)
+    if (const Value& status = s.doc["status"]["conditions"][i]["status"];
+        !status.as_string().empty())
+      check_one_of(s.errors, child(at("status.conditions", i), "status"), status,
+                   {"False", "True", "Unknown"});
   check_decisions(s);
   const Value &now = s.doc["status"]["certificate"], &before = s.before()["status"]["certificate"];
   if (now == before) return;

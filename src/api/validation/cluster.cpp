@@ -1,11 +1,12 @@
-// Validates Node, Namespace, Event, Lease, PriorityClass, RBAC kinds, PodDisruptionBudget,
-// RuntimeClass and HorizontalPodAutoscaler.
+// Validates Node, Namespace, Lease, PriorityClass, RBAC kinds, PodDisruptionBudget and
+// RuntimeClass.
 #include <algorithm>
 #include <set>
 
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/selector.hpp"
 #include "validation/validation.hpp"
+#include "crd/custom.hpp"
 
 namespace skiff::api {
 namespace {
@@ -26,12 +27,31 @@ void validate_taints(FieldErrors& errors, const Path& path, const Value& taints)
   }
 }
 
+// "GuaranteedQoSPodCPUResize", in alphabetical order (KEP-5328).
+void validate_declared_features(FieldErrors& errors, ListView<std::string> features) {
+  for (std::size_t i = 0; i < features.size(); ++i) {
+    const Path path = at("status.declaredFeatures", i);
+    if (!custom::matches("^[A-Z][a-zA-Z0-9]*(/[a-zA-Z][a-zA-Z0-9]*)*$", features[i]))
+      errors.invalid(path, features[i], "must be a name in upper camel case");
+    if (i > 0 && features[i] <= features[i - 1])
+      errors.invalid(path, features[i], "must follow the previous name in alphabetical order");
+  }
+}
+
+// A Node is created together with its status.
+void validate_node_status(FieldErrors& errors, const Value& status) {
+  validate_declared_features(errors, corev1::NodeStatus(status).declared_features());
+  for (const char* list : {"capacity", "allocatable"})
+    for (const Member& m : status[list].members())
+      validate_resource_amount(errors, key(child("status", list), m.name), m.name, m.value);
+}
+
 void check_node(const Subject& s) {
   const Value& spec = s.doc["spec"];
   validate_taints(s.errors, "spec.taints", spec["taints"]);
   std::size_t index = 0;
   for (const Value& cidr : spec["podCIDRs"].items())
-    check_text(s.errors, at("spec.podCIDRs", index++), cidr, cidr_errors);
+    check_text(s.errors, at("spec.podCIDRs", index++), cidr, network_errors);
   if (index > 1) {
     const auto six = [](const Value& cidr) {
       return cidr.as_string().find(':') != std::string::npos;
@@ -41,7 +61,7 @@ void check_node(const Subject& s) {
       s.errors.invalid("spec.podCIDRs", spec["podCIDRs"],
                        "may specify no more than one CIDR for each IP family");
   }
-  if (!s.old) return;
+  if (!s.old) return validate_node_status(s.errors, s.doc["status"]);
   const Value& before = s.before()["spec"];
   if (!before["podCIDRs"].empty() && spec["podCIDRs"] != before["podCIDRs"])
     s.errors.forbidden("spec.podCIDRs",
@@ -60,9 +80,7 @@ void check_node_status(const Subject& s) {
     if (!seen.insert(a["type"].as_string() + "/" + a["address"].as_string()).second)
       s.errors.duplicate(here, a);
   }
-  for (const char* list : {"capacity", "allocatable"})
-    for (const Member& m : status[list].members())
-      validate_quantity_not_negative(s.errors, key(child("status", list), m.name), m.value);
+  validate_node_status(s.errors, status);
 }
 
 void check_namespace(const Subject& s) {
@@ -84,26 +102,6 @@ void check_namespace_status(const Subject& s) {
   if (deleting && phase.as_string() != "Terminating")
     s.errors.invalid("status.Phase", phase,
                      "may only be 'Terminating' if `deletionTimestamp` is not empty");
-}
-
-// Both versions of Event; events.k8s.io's stricter rules hold for objects with an eventTime.
-void check_event(const Subject& s) {
-  bool core = s.resource.group.empty();
-  const Value& about = s.doc[core ? "involvedObject" : "regarding"];
-  const std::string& ns = about["namespace"].as_string();
-  const std::string& own = s.doc["metadata"]["namespace"].as_string();
-  const Path path = child(core ? "involvedObject" : "regarding", "namespace");
-  // Events about things without a namespace live in `default`.
-  bool fits = ns.empty() ? own.empty() || own == "default" : own == ns;
-  // events.k8s.io allows any namespace for an Event about a namespaced object.
-  if (!s.doc["eventTime"].is_null()) fits = fits || !ns.empty() || own == "kube-system";
-  if (!fits) s.errors.invalid(path, about["namespace"], "does not match event.namespace");
-  if (s.doc["eventTime"].is_null() || s.old) return;
-  const char* controller = core ? "reportingComponent" : "reportingController";
-  for (const char* field : {controller, "reportingInstance", "action", "reason"})
-    if (s.doc[field].as_string().empty()) s.errors.required(field);
-  const std::string& type = s.doc["type"].as_string();
-  if (type != "Normal" && type != "Warning") s.errors.invalid("type", s.doc["type"], "");
 }
 
 void check_lease(const Subject& s) {
@@ -196,7 +194,7 @@ void check_role_binding(const Subject& s) {
     s.errors.invalid("roleRef", ref, "cannot change roleRef");
 }
 
-// --- policy and autoscaling ---
+// --- policy ---
 
 void check_budget_amount(FieldErrors& errors, const Path& path, const Value& v) {
   if (v.is_null()) return;
@@ -218,48 +216,17 @@ void check_disruption_budget(const Subject& s) {
   check_budget_amount(s.errors, "spec.maxUnavailable", spec["maxUnavailable"]);
 }
 
-void check_autoscaler(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  const Value& low = spec["minReplicas"];
-  const Value& high = spec["maxReplicas"];
-  // Scaling up from zero requires a metric that does not depend on pods.
-  const bool from_zero = std::ranges::any_of(spec["metrics"].items(), [](const Value& metric) {
-    return metric["type"].as_string() == "Object" || metric["type"].as_string() == "External";
-  });
-  const std::int64_t minimum = from_zero ? 0 : 1;
-  if (!low.is_null() && low.as_int() < minimum)
-    s.errors.invalid("spec.minReplicas", low,
-                     "must be greater than or equal to " + std::to_string(minimum));
-  if (high.as_int() < 1) s.errors.invalid("spec.maxReplicas", high, "must be greater than 0");
-  if (!low.is_null() && high.as_int() < low.as_int())
-    s.errors.invalid("spec.maxReplicas", high, "must be greater than or equal to `minReplicas`");
-  const Value& target = spec["scaleTargetRef"];
-  const std::string& kind = target["kind"].as_string();
-  const bool has_group = target["apiVersion"].as_string().find('/') != std::string::npos;
-  if (!has_group && !kind.empty() && kind != "ReplicationController" &&
-      target != s.before()["spec"]["scaleTargetRef"]) {
-    s.errors.invalid("spec.scaleTargetRef.apiVersion", target["apiVersion"].as_string(),
-                     "apiVersion must specify API group");
-  }
-  std::size_t index = 0;
-  for (const Value& metric : spec["metrics"].items()) {
-    const Path here = at("spec.metrics", index++);
-    for (const char* source : {"resource", "containerResource"}) {
-      const Value& amounts = metric[source]["target"];
-      if (!amounts.has("averageUtilization") || !amounts.has("averageValue")) continue;
-      s.errors.forbidden(child(child(here, source), "target.averageValue"),
-                         "may not set both a target raw value and a target utilization");
-    }
-  }
-  const Value& cpu = spec["targetCPUUtilizationPercentage"];
-  if (!cpu.is_null() && cpu.as_int() < 1)
-    s.errors.invalid("spec.targetCPUUtilizationPercentage", cpu, "must be greater than 0");
-}
-
 void check_runtime_class(const Subject& s) {
   const Value& scheduling = s.doc["scheduling"];
   validate_labels(s.errors, "scheduling.nodeSelector", scheduling["nodeSelector"]);
   validate_tolerations(s.errors, "scheduling.tolerations", scheduling["tolerations"]);
+  std::set<std::string> seen;
+  for (std::size_t i = 0; i < scheduling["tolerations"].size(); ++i) {
+    Value toleration = scheduling["tolerations"][i];
+    toleration.erase("tolerationSeconds");
+    if (!seen.insert(to_json(toleration)).second)
+      s.errors.duplicate(at("scheduling.tolerations", i), toleration);
+  }
 }
 
 constexpr KindRule kClusterRules[] = {
@@ -267,8 +234,6 @@ constexpr KindRule kClusterRules[] = {
     {"io.k8s.api.core.v1.Node", check_node_status, true},
     {"io.k8s.api.core.v1.Namespace", check_namespace},
     {"io.k8s.api.core.v1.Namespace", check_namespace_status, true},
-    {"io.k8s.api.core.v1.Event", check_event},
-    {"io.k8s.api.events.v1.Event", check_event},
     {"io.k8s.api.coordination.v1.Lease", check_lease},
     {"io.k8s.api.scheduling.v1.PriorityClass", check_priority_class},
     {"io.k8s.api.rbac.v1.Role", check_role},
@@ -276,8 +241,6 @@ constexpr KindRule kClusterRules[] = {
     {"io.k8s.api.rbac.v1.RoleBinding", check_role_binding},
     {"io.k8s.api.rbac.v1.ClusterRoleBinding", check_role_binding},
     {"io.k8s.api.policy.v1.PodDisruptionBudget", check_disruption_budget},
-    {"io.k8s.api.autoscaling.v1.HorizontalPodAutoscaler", check_autoscaler},
-    {"io.k8s.api.autoscaling.v2.HorizontalPodAutoscaler", check_autoscaler},
     {"io.k8s.api.node.v1.RuntimeClass", check_runtime_class},
 };
 

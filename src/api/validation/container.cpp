@@ -68,6 +68,10 @@ void validate_mount(FieldErrors& errors, const Path& here, const Value& m, const
   if (m["recursiveReadOnly"].as_string_or("Disabled") != "Disabled" && !m["readOnly"].as_bool())
     errors.forbidden(child(here, "recursiveReadOnly"),
                      "may only be specified when readOnly is true");
+  if (m["recursiveReadOnly"].as_string_or("Disabled") != "Disabled" &&
+      m["mountPropagation"].as_string_or("None") != "None")
+    errors.forbidden(child(here, "recursiveReadOnly"),
+                     "may only be specified when mountPropagation is None or not specified");
   if (m["mountPropagation"].as_string() == "Bidirectional" &&
       !container["securityContext"]["privileged"].as_bool())
     errors.forbidden(child(here, "mountPropagation"),
@@ -85,9 +89,15 @@ void validate_mounts(FieldErrors& errors, const Path& path, const Value& contain
       errors.invalid(child(here, "mountPath"), m["mountPath"], "must be unique");
     validate_mount(errors, here, m, container, context);
   }
+  if (container["volumeDevices"].empty()) return;
+  for (const char* by : {"name", "devicePath"})
+    check_unique(errors, child(path, "volumeDevices"), container["volumeDevices"], by);
+  if (!context.spec["hostUsers"].as_bool(true))
+    errors.forbidden(child(path, "volumeDevices"), "when `hostUsers` is false");
   index = 0;
   for (const Value& d : container["volumeDevices"].items()) {
     Path here = at(child(path, "volumeDevices"), index++);
+    check_no_parent(errors, child(here, "devicePath"), d["devicePath"]);
     const std::string& name = d["name"].as_string();
     const Value* volume = named(context.spec["volumes"], name);
     if (name.empty()) continue;
@@ -200,6 +210,34 @@ void validate_against_pod(FieldErrors& errors, const Path& path, const Value& c,
   }
 }
 
+void validate_resize_policy(FieldErrors& errors, const Path& path, corev1::Container container,
+                            corev1::PodSpec pod) {
+  if (container.resize_policy().empty()) return;
+  const Path here = child(path, "resizePolicy");
+  check_unique(errors, here, container.resize_policy().json(), "resourceName");
+  for (const corev1::ContainerResizePolicy policy : container.resize_policy()) {
+    check_one_of(errors, here, policy.resource_name(), {"cpu", "memory"});
+    if (pod.restart_policy() == corev1::RestartPolicy::kNever &&
+        policy.restart_policy() != corev1::ResourceResizeRestartPolicy::kNotRequired)
+      errors.invalid(here, policy.restart_policy().str(),
+                     "must be 'NotRequired' when pod `restartPolicy` is 'Never'");
+  }
+}
+
+void validate_restart_rules(FieldErrors& errors, const Path& path, corev1::Container container) {
+  constexpr std::size_t kMaxRules = 20, kMaxExitCodes = 255;
+  const auto rules = container.restart_policy_rules();
+  if (rules.empty()) return;
+  if (!container.has_restart_policy())
+    errors.required(child(path, "restartPolicy"),
+                    "must specify restartPolicy when restart rules are used");
+  const Path here = child(path, "restartPolicyRules");
+  check_max_items(errors, here, rules.json(), kMaxRules);
+  for (std::size_t i = 0; i < rules.size(); ++i)
+    check_max_items(errors, child(at(here, i), "exitCodes.values"),
+                    rules[i].exit_codes().values().json(), kMaxExitCodes);
+}
+
 void validate_common(FieldErrors& errors, const Path& path, const Value& c,
                      const ContainerContext& context) {
   if (c["image"].as_string().empty()) errors.required(child(path, "image"));
@@ -209,15 +247,17 @@ void validate_common(FieldErrors& errors, const Path& path, const Value& c,
   validate_mounts(errors, path, c, context);
   validate_resources(errors, child(path, "resources"), c["resources"]);
   validate_security(errors, child(path, "securityContext"), c["securityContext"]);
-  if (!c["restartPolicyRules"].empty() && c["restartPolicy"].is_null())
-    errors.required(child(path, "restartPolicy"),
-                    "must specify restartPolicy when restart rules are used");
+  validate_resize_policy(errors, path, corev1::Container(c), corev1::PodSpec(context.spec));
+  validate_restart_rules(errors, path, corev1::Container(c));
 }
 
-void validate_host_ports(FieldErrors& errors, const Path& path, const Value& containers) {
+// Init containers are checked one by one, because they do not run at the same time.
+void validate_host_ports(FieldErrors& errors, const Path& path, const Value& containers,
+                         bool together) {
   std::set<std::string> taken;
   std::size_t i = 0;
   for (const Value& c : containers.items()) {
+    if (!together) taken.clear();
     Path ports = child(at(path, i++), "ports");
     std::size_t j = 0;
     for (const Value& p : c["ports"].items()) {
@@ -243,6 +283,10 @@ void validate_init_containers(FieldErrors& errors, const Path& path, const Value
       validate_probes_and_hooks(errors, here, c);
       continue;
     }
+    for (const corev1::ContainerResizePolicy policy : corev1::Container(c).resize_policy())
+      if (policy.restart_policy() == corev1::ResourceResizeRestartPolicy::kRestartContainer)
+        errors.invalid(child(here, "resizePolicy"), policy.restart_policy().str(),
+                       "may not be set for init containers without restartPolicy=Always");
     for (const char* field : {"lifecycle", "livenessProbe", "readinessProbe", "startupProbe"})
       if (c[field].is_object())
         errors.forbidden(child(here, field),
@@ -264,7 +308,7 @@ void validate_ephemeral_containers(FieldErrors& errors, const Path& path, const 
         !named(spec["initContainers"], target))
       errors.not_found(child(here, "targetContainerName"), c["targetContainerName"]);
     for (const char* field : {"ports", "livenessProbe", "readinessProbe", "startupProbe",
-                              "lifecycle", "resources", "resizePolicy", "restartPolicy"})
+                              "lifecycle", "resources", "resizePolicy", "restartPolicy", "restartPolicyRules"})
       if (c[field].is_string() || !c[field].empty())
         errors.forbidden(child(here, field), "cannot be set for an Ephemeral Container");
   }
@@ -286,7 +330,8 @@ void validate_containers(FieldErrors& errors, const Path& path, const Value& spe
       errors.duplicate(child(here, "name"), c["name"]);
     validate_probes_and_hooks(errors, here, c);
   }
-  validate_host_ports(errors, containers, spec["containers"]);
+  validate_host_ports(errors, containers, spec["containers"], true);
+  validate_host_ports(errors, child(path, "initContainers"), spec["initContainers"], false);
   validate_init_containers(errors, child(path, "initContainers"), spec, names);
   validate_ephemeral_containers(errors, child(path, "ephemeralContainers"), spec, names);
 }

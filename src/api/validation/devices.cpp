@@ -20,7 +20,7 @@ constexpr const char* kRequestRef =
     "separated by '/'";
 
 void check_selectors(FieldErrors& errors, const Path& path, const Value& selectors) {
-  if (!limited(errors, path, selectors, kMaxRequests)) return;
+  if (!check_max_items(errors, path, selectors, kMaxRequests)) return;
   std::size_t index = 0;
   for (const Value& selector : selectors.items()) {
     const Path here = child(at(path, index++), "cel");
@@ -76,7 +76,7 @@ void check_request_spec(FieldErrors& errors, const Path& path, const Value& requ
     errors.invalid(child(path, "count"), Value(count.as_int()), std::string(kPositive));
   }
   const Path tolerations = child(path, "tolerations");
-  if (!limited(errors, tolerations, request["tolerations"], kMaxTolerations)) return;
+  if (!check_max_items(errors, tolerations, request["tolerations"], kMaxTolerations)) return;
   std::size_t index = 0;
   for (const Value& t : request["tolerations"].items()) {
     check_toleration(errors, at(tolerations, index++), t);
@@ -165,13 +165,13 @@ void check_claim_spec(FieldErrors& errors, const Path& path, const Value& spec) 
                   [&](const Path& p, const Value& request) { check_request(errors, p, request); });
   const Path constraints = child(here, "constraints");
   std::size_t index = 0;
-  if (limited(errors, constraints, devices["constraints"], kMaxRequests)) {
+  if (check_max_items(errors, constraints, devices["constraints"], kMaxRequests)) {
     for (const Value& c : devices["constraints"].items()) {
       check_constraint(errors, at(constraints, index++), c, known);
     }
   }
   const Path settings = child(here, "config");
-  if (!limited(errors, settings, devices["config"], kMaxRequests)) return;
+  if (!check_max_items(errors, settings, devices["config"], kMaxRequests)) return;
   index = 0;
   for (const Value& setting : devices["config"].items()) {
     const Path p = at(settings, index++);
@@ -186,7 +186,9 @@ void check_resource_claim(const Subject& s) {
 }
 
 void check_resource_claim_template(const Subject& s) {
-  if (!s.old) check_claim_spec(s.errors, "spec.spec", s.doc["spec"]["spec"]);
+  if (s.old) return;
+  validate_claim_template_metadata(s.errors, "spec.metadata", s.doc["spec"]["metadata"]);
+  check_claim_spec(s.errors, "spec.spec", s.doc["spec"]["spec"]);
 }
 
 std::string device_key(const Value& device) {
@@ -200,7 +202,7 @@ void check_allocation(const Subject& s) {
   const std::set<std::string> known = request_names(s.doc["spec"]["devices"]);
   const Value& devices = allocation["devices"];
   const Path results = child(path, "devices.results");
-  if (!limited(s.errors, results, devices["results"], kMaxRequests)) return;
+  if (!check_max_items(s.errors, results, devices["results"], kMaxRequests)) return;
   std::size_t index = 0;
   for (const Value& result : devices["results"].items()) {
     const Path here = at(results, index++);
@@ -213,7 +215,7 @@ void check_allocation(const Subject& s) {
     check_binding_conditions(s.errors, here, result);
   }
   const Path settings = child(path, "devices.config");
-  if (limited(s.errors, settings, devices["config"], 2 * kMaxRequests)) {
+  if (check_max_items(s.errors, settings, devices["config"], 2 * kMaxRequests)) {
     index = 0;
     for (const Value& setting : devices["config"].items()) {
       const Path here = at(settings, index++);
@@ -280,7 +282,7 @@ void check_device_class(const Subject& s) {
     check_selectors(s.errors, "spec.selectors", spec["selectors"]);
   }
   std::size_t index = 0;
-  if (limited(s.errors, "spec.config", spec["config"], kMaxRequests)) {
+  if (check_max_items(s.errors, "spec.config", spec["config"], kMaxRequests)) {
     for (const Value& setting : spec["config"].items()) {
       check_opaque(s.errors, at("spec.config", index++), setting);
     }

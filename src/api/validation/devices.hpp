@@ -11,19 +11,12 @@ namespace skiff::api::devices {
 
 inline constexpr std::size_t kMaxConditions = 4;  // binding conditions per device
 
-// Returns false if the list is too long; the caller should then skip its elements.
-inline bool limited(FieldErrors& errors, const Path& path, const Value& list, std::size_t limit) {
-  if (list.size() <= limit) return true;
-  errors.too_many(path, list.size(), limit);
-  return false;
-}
-
 // Checks the list's length, calls `each(path, item)` for its elements, and rejects duplicates by
 // `key_of`.
 template <class Key, class Each>
 void validate_unique(FieldErrors& errors, const Path& path, const Value& list, std::size_t limit,
                      Key&& key_of, Each&& each) {
-  if (!limited(errors, path, list, limit)) return;
+  if (!check_max_items(errors, path, list, limit)) return;
   std::set<std::string> seen;
   std::size_t index = 0;
   for (const Value& item : list.items()) {

@@ -38,6 +38,14 @@ bool split_subscript(std::string_view path, std::string_view& map, std::string_v
   return true;
 }
 
+void validate_divisor(FieldErrors& errors, const Path& path, corev1::ResourceFieldSelector ref) {
+  if (ref.divisor().as_string_or("0") == "0") return;
+  if (ref.resource().ends_with(".cpu"))
+    return check_one_of(errors, path, ref.divisor(), {"1m", "1"});
+  check_one_of(errors, path, ref.divisor(),
+               {"1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"});
+}
+
 void validate_key_ref(FieldErrors& errors, const Path& path, const Value& ref) {
   if (!ref["key"].as_string().empty())  // its absence the schema reports
     add_error(errors, child(path, "key"), ref["key"], config_key_errors(ref["key"].as_string()));
@@ -72,6 +80,10 @@ void validate_field_ref(FieldErrors& errors, const Path& path, const Value& ref,
   const Value& field = ref["fieldPath"];
   const Path here = child(path, "fieldPath");
   if (field.as_string().empty()) return;  // the schema requires it
+  if (const std::string& version = ref["apiVersion"].as_string(); version != "v1")
+    return errors.invalid(here, field,
+                          "error converting fieldPath: unsupported pod version: " + version);
+  if (!in_volume && field.as_string() == "spec.host") return;  // the old name of spec.nodeName
   std::string_view map, subscript;
   if (split_subscript(field.as_string(), map, subscript)) {
     if (map == "metadata.labels")
@@ -100,6 +112,7 @@ void validate_resource_field_ref(FieldErrors& errors, const Path& path, const Va
     errors.required(child(path, "containerName"));
   const std::string& name = ref["resource"].as_string();
   if (name.empty()) return;
+  validate_divisor(errors, child(path, "divisor"), corev1::ResourceFieldSelector(ref));
   for (std::string_view known : kContainerResources)
     if (name == known) return;
   if (name.starts_with("limits.hugepages-") || name.starts_with("requests.hugepages-")) return;

@@ -1,4 +1,4 @@
-// Validates CustomResourceDefinitions, APIServices and API Priority and Fairness kinds.
+// Validates CustomResourceDefinitions and APIServices.
 #include <set>
 
 #include "crd/custom.hpp"
@@ -125,25 +125,38 @@ void validate_crd_versions(FieldErrors& errors, const Value& versions) {
                    "must have exactly one version marked as storage version");
 }
 
-void validate_crd_names(FieldErrors& errors, const Value& names) {
+void validate_crd_names(FieldErrors& errors, const Path& path, const Value& names) {
   for (const char* field : {"plural", "singular"})
     if (!names[field].as_string().empty())
-      check_text(errors, child("spec.names", field), names[field], dns1035_label_errors);
+      check_text(errors, child(path, field), names[field], dns1035_label_errors);
   for (const char* field : {"kind", "listKind"}) {
     const std::string& name = names[field].as_string();
     if (!name.empty())
-      add_error(errors, child("spec.names", field), names[field],
+      add_error(errors, child(path, field), names[field],
                 dns1035_label_errors(lower(name)));
   }
   const Value& kind = names["kind"];
   if (!kind.as_string().empty() && kind == names["listKind"])
-    errors.invalid("spec.names.listKind", names["listKind"],
+    errors.invalid(child(path, "listKind"), names["listKind"],
                    "kind and listKind may not be the same");
   for (const char* list : {"shortNames", "categories"}) {
     std::size_t index = 0;
     for (const Value& name : names[list].items())
-      check_text(errors, at(child("spec.names", list), index++), name, dns1035_label_errors);
+      check_text(errors, at(child(path, list), index++), name, dns1035_label_errors);
   }
+}
+
+// Groups of the Kubernetes project need a reference to their API review (KEP-2337).
+void check_api_approval(const Subject& s) {
+  constexpr std::string_view kApproved = "api-approved.kubernetes.io";
+  const std::string group = "." + s.doc["spec"]["group"].as_string();
+  if (!group.ends_with(".k8s.io") && !group.ends_with(".kubernetes.io")) return;
+  const std::string& approval = object_meta(s.doc).annotations()[kApproved];
+  const Path path = key("metadata.annotations", kApproved);
+  if (approval.empty())
+    s.errors.required(path, "is needed in the groups k8s.io and kubernetes.io");
+  else if (!approval.starts_with("unapproved") && approval.find("://") == std::string::npos)
+    s.errors.invalid(path, approval, "must be a URL or start with \"unapproved\"");
 }
 
 void check_crd(const Subject& s) {
@@ -161,9 +174,10 @@ void check_crd(const Subject& s) {
   // Unchanged versions stay valid even if validation has become stricter.
   const bool same = s.old && s.before()["spec"]["versions"] == spec["versions"];
   if (!same) validate_crd_versions(s.errors, spec["versions"]);
-  validate_crd_names(s.errors, spec["names"]);
+  validate_crd_names(s.errors, "spec.names", spec["names"]);
   validate_conversion(s.errors, spec["conversion"]);
   check_stored_versions(s);
+  check_api_approval(s);
   if (spec["preserveUnknownFields"].as_bool())
     s.errors.invalid("spec.preserveUnknownFields", true,
                      "must be false in order to use defaults in the schema");
@@ -193,29 +207,37 @@ void check_api_service(const Subject& s) {
   if (version_priority <= 0 || version_priority > 1000)
     s.errors.invalid("spec.versionPriority", spec["versionPriority"],
                      "must be positive and less than 1000");
-  if (!spec["service"].is_object()) return;
+  if (spec["group"].as_string().empty() && spec["version"].as_string() != "v1")
+    s.errors.required("spec.group", "only v1 may have an empty group");
+  if (!spec["service"].is_object()) {
+    for (const char* field : {"caBundle", "insecureSkipTLSVerify"})
+      if (spec.has(field))
+        s.errors.forbidden(child("spec", field), "may not be set for a local APIService");
+    return;
+  }
   for (const char* field : {"namespace", "name"})
     if (spec["service"][field].as_string().empty()) s.errors.required(child("spec.service", field));
   if (spec["insecureSkipTLSVerify"].as_bool() && !spec["caBundle"].as_string().empty())
     s.errors.invalid("spec.insecureSkipTLSVerify", true, "may not be true if caBundle is present");
 }
 
-void check_priority_level(const Subject& s) {
-  const Value& spec = s.doc["spec"];
-  const std::string& type = spec["type"].as_string();
-  if (type == "Exempt" && spec["limited"].is_object())
-    s.errors.forbidden("spec.limited", "must be nil if the type is not Limited");
-  if (type == "Limited" && !spec["limited"].is_object())
-    s.errors.required("spec.limited", "must not be empty when type is Limited");
-  if (type == "Limited" && spec["exempt"].is_object())
-    s.errors.forbidden("spec.exempt", "must be nil if the type is Limited");
+void check_api_service_status(const Subject& s) {
+  const Value& conditions = s.doc["status"]["conditions"];
+  for (std::size_t i = 0; i < conditions.size(); ++i)
+    check_one_of(s.errors, child(at("status.conditions", i), "status"), conditions[i]["status"],
+                 {"True", "False", "Unknown"});
+}
+
+void check_crd_status(const Subject& s) {
+  validate_crd_names(s.errors, "status.acceptedNames", s.doc["status"]["acceptedNames"]);
 }
 
 constexpr KindRule kExtensionRules[] = {
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition",
      check_crd},
     {"io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.APIService", check_api_service},
-    {"io.k8s.api.flowcontrol.v1.PriorityLevelConfiguration", check_priority_level},
+    {"io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.APIService", check_api_service_status, true},
+    {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition", check_crd_status, true},
 };
 
 }  // namespace

@@ -3,7 +3,8 @@
 #include <arpa/inet.h>
 
 #include <algorithm>
-#include <charconv>
+#include <array>
+#include <optional>
 
 #include "skiff/base/text.hpp"
 
@@ -87,6 +88,44 @@ bool is_name(std::string_view s) noexcept {
 
 std::string too_long(std::size_t max) {
   return "must be no more than " + std::to_string(max) + " bytes";
+}
+
+struct ParsedNetwork {
+  AddressFamily family = AddressFamily::none;
+  std::array<unsigned char, 16> bytes{};  // in network order; IPv4 uses the first four
+  unsigned bits = 0;
+
+  ParsedNetwork masked(unsigned length) const {
+    ParsedNetwork out = *this;
+    for (unsigned bit = length; bit < 128; ++bit)
+      out.bytes[bit / 8] &= static_cast<unsigned char>(~(0x80U >> (bit % 8)));
+    return out;
+  }
+  bool is_mapped_ipv4() const {
+    return family == AddressFamily::v6 && masked(80).bytes == ParsedNetwork().bytes &&
+           bytes[10] == 0xff && bytes[11] == 0xff;
+  }
+};
+
+ParsedNetwork parse_address(std::string_view ip) noexcept {
+  ParsedNetwork out;
+  char text[INET6_ADDRSTRLEN] = {};
+  if (ip.size() >= sizeof(text) || ip.find('\0') != std::string_view::npos) return out;
+  std::copy(ip.begin(), ip.end(), text);
+  if (inet_pton(AF_INET, text, out.bytes.data()) == 1)
+    out.family = AddressFamily::v4;
+  else if (inet_pton(AF_INET6, text, out.bytes.data()) == 1)
+    out.family = AddressFamily::v6;
+  return out;
+}
+
+std::optional<ParsedNetwork> parse_network(std::string_view text) {
+  ParsedNetwork out = parse_address(next_token(text, '/'));
+  const auto bits = parse_integer<unsigned>(text);
+  if (out.family == AddressFamily::none || !bits) return std::nullopt;
+  if (*bits > (out.family == AddressFamily::v4 ? 32U : 128U)) return std::nullopt;
+  out.bits = *bits;
+  return out;
 }
 
 }  // namespace
@@ -177,34 +216,63 @@ ErrorMessages path_segment_errors(std::string_view s) {
   return out;
 }
 
-AddressFamily address_family(std::string_view ip) noexcept {
-  char text[INET6_ADDRSTRLEN] = {};
-  if (ip.size() >= sizeof(text)) return AddressFamily::none;
-  std::copy(ip.begin(), ip.end(), text);
-  unsigned char bytes[16];
-  if (inet_pton(AF_INET, text, bytes) == 1) return AddressFamily::v4;
-  if (inet_pton(AF_INET6, text, bytes) == 1) return AddressFamily::v6;
-  return AddressFamily::none;
-}
+AddressFamily address_family(std::string_view ip) noexcept { return parse_address(ip).family; }
 
 ErrorMessages ip_errors(std::string_view s) {
-  if (address_family(s) != AddressFamily::none) return {};
+  const ParsedNetwork ip = parse_address(s);
+  if (ip.is_mapped_ipv4()) return {"must not be an IPv4-mapped IPv6 address"};
+  if (ip.family != AddressFamily::none) return {};
   return {"must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"};
 }
 
+ErrorMessages endpoint_ip_errors(std::string_view s) {
+  if (ErrorMessages errors = ip_errors(s); !errors.empty()) return errors;
+  const ParsedNetwork ip = parse_address(s);
+  const auto& b = ip.bytes;
+  const bool v4 = ip.family == AddressFamily::v4;
+  if (b == ParsedNetwork().bytes) return {"may not be unspecified (" + std::string(s) + ")"};
+  if (v4 ? b[0] == 127 : b == parse_address("::1").bytes)
+    return {"may not be in the loopback range (127.0.0.0/8, ::1/128)"};
+  if (v4 ? b[0] == 169 && b[1] == 254 : b[0] == 0xfe && (b[1] & 0xc0U) == 0x80)
+    return {"may not be in the link-local range (169.254.0.0/16, fe80::/10)"};
+  if (v4 ? b[0] == 224 && b[1] == 0 && b[2] == 0 : b[0] == 0xff && (b[1] & 0x0fU) == 2)
+    return {"may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)"};
+  return {};
+}
+
 ErrorMessages cidr_errors(std::string_view s) {
-  auto slash = s.find('/');
-  auto family = address_family(s.substr(0, slash));
-  unsigned bits = 0;
-  bool ok = slash != std::string_view::npos && family != AddressFamily::none;
-  if (ok) {
-    auto digits = s.substr(slash + 1);
-    auto end = std::from_chars(digits.data(), digits.data() + digits.size(), bits);
-    ok = !digits.empty() && end.ec == std::errc() && end.ptr == digits.data() + digits.size() &&
-         bits <= (family == AddressFamily::v4 ? 32U : 128U);
-  }
-  if (ok) return {};
+  if (parse_network(s)) return {};
   return {"must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"};
+}
+
+ErrorMessages network_errors(std::string_view s) {
+  const auto network = parse_network(s);
+  if (!network) return cidr_errors(s);
+  if (network->is_mapped_ipv4()) return {"must not have an IPv4-mapped IPv6 address"};
+  if (network->masked(network->bits).bytes == network->bytes) return {};
+  return {"must not have bits set beyond the prefix length"};
+}
+
+bool is_strict_subnet(std::string_view inner, std::string_view outer) {
+  const auto small = parse_network(inner), large = parse_network(outer);
+  return small && large && small->family == large->family && small->bits > large->bits &&
+         small->masked(large->bits).bytes == large->masked(large->bits).bytes;
+}
+
+ErrorMessages host_name_errors(std::string_view s) {
+  if (address_family(s) != AddressFamily::none) return {"must be a DNS name, not an IP address"};
+  return dns1123_subdomain_errors(s);
+}
+
+ErrorMessages domain_prefixed_path_errors(std::string_view s) {
+  const std::string_view domain = next_token(s, '/');
+  if (domain.empty() || s.empty())
+    return {"must be a domain-prefixed path (such as \"acme.io/foo\")"};
+  ErrorMessages out = dns1123_subdomain_errors(domain);
+  constexpr std::string_view kMarks = "/-._~%!$&'()*+,;=:";
+  if (!all(s, [&](char c) { return is_alnum(c) || kMarks.find(c) != std::string_view::npos; }))
+    out.emplace_back("must have only the characters of a URL path after the domain");
+  return out;
 }
 
 ErrorMessages percent_errors(std::string_view s) {
@@ -219,7 +287,10 @@ ErrorMessages format_errors(std::string_view format, std::string_view text) {
   if (format == "qualifiedname") return label_key_errors(text);
   if (format == "labelvalue") return label_value_errors(text);
   if (format == "pathsegment") return path_segment_errors(text);
-  if (format == "drivername") return dns1123_subdomain_errors(lower(text));
+  if (format == "drivername")
+    return text.size() > kMaxLabel ? ErrorMessages{too_long(kMaxLabel)}
+                                   : dns1123_subdomain_errors(lower(text));
+  if (format == "hostname") return host_name_errors(text);
   if (format == "ip") return ip_errors(text);
   if (format == "cidr") return cidr_errors(text);
   return {};

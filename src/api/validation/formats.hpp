@@ -23,6 +23,14 @@ ErrorMessages http_header_errors(std::string_view text);
 ErrorMessages path_segment_errors(std::string_view text);
 ErrorMessages ip_errors(std::string_view text);
 ErrorMessages cidr_errors(std::string_view text);
+// A CIDR without bits beyond the prefix length (KEP-4858).
+ErrorMessages network_errors(std::string_view text);
+// An IP address that traffic may be sent to: not unspecified, loopback or link-local.
+ErrorMessages endpoint_ip_errors(std::string_view text);
+ErrorMessages host_name_errors(std::string_view text);             // a subdomain, not an IP address
+ErrorMessages domain_prefixed_path_errors(std::string_view text);  // example.com/path
+// Whether the valid CIDR `inner` is a smaller range within the valid CIDR `outer`.
+bool is_strict_subnet(std::string_view inner, std::string_view outer);
 ErrorMessages percent_errors(std::string_view text);
 // By the name a schema gives a format ("dns1123label", ...); unknown names accept everything.
 ErrorMessages format_errors(std::string_view format, std::string_view text);

@@ -107,6 +107,9 @@ void check_failure_policy(FieldErrors& errors, const Path& path, const Value& sp
     if (rule["onPodConditions"].size() > kMaxPodConditionPatterns)
       errors.too_many(child(here, "onPodConditions"), rule["onPodConditions"].size(),
                       kMaxPodConditionPatterns);
+    for (std::size_t j = 0; j < rule["onPodConditions"].size(); ++j)
+      check_one_of(errors, child(at(child(here, "onPodConditions"), j), "status"),
+                   rule["onPodConditions"][j]["status"], {"False", "True", "Unknown"});
     if (codes && conditions)
       errors.invalid(here, rule,
                      "specifying both OnExitCodes and OnPodConditions is not supported");
@@ -185,9 +188,7 @@ void check_job_spec(FieldErrors& errors, const Path& path, const Value& spec) {
   if (const Value& by = spec["managedBy"]; !by.is_null()) {
     if (by.as_string().size() > kMaxManagedByLength)
       errors.too_long(child(path, "managedBy"), kMaxManagedByLength);
-    if (by.as_string().find('/') == std::string::npos)
-      errors.invalid(child(path, "managedBy"), by,
-                     "must be a domain-prefixed path (such as \"acme.io/foo\")");
+    check_required_text(errors, child(path, "managedBy"), by, domain_prefixed_path_errors);
   }
   if (spec["successPolicy"].is_object() && spec["completionMode"].as_string() == "Indexed")
     check_success_policy(errors, child(path, "successPolicy"), spec);
@@ -263,6 +264,21 @@ void check_job_update(const Subject& s) {
       waits ? with_choices_of(before["template"], spec["template"]) : before["template"]);
 }
 
+void check_status_indexes(const Subject& s) {
+  const Value &spec = s.doc["spec"], &status = s.doc["status"];
+  if (status.has("completedIndexes") && spec["completionMode"].as_string() != "Indexed")
+    s.errors.invalid("status.completedIndexes", status["completedIndexes"],
+                     "may only be set for an Indexed Job");
+  if (status.has("failedIndexes") && !spec.has("backoffLimitPerIndex"))
+    s.errors.invalid("status.failedIndexes", status["failedIndexes"],
+                     "may only be set together with spec.backoffLimitPerIndex");
+  for (const char* field : {"completedIndexes", "failedIndexes"})
+    if (spec.has("completions") &&
+        !count_indexes(status[field].as_string(), spec["completions"].as_int()))
+      s.errors.invalid(child("status", field), status[field],
+                       "must be a list of indexes in order, each below completions");
+}
+
 void check_schedule(FieldErrors& errors, const Path& path, const Value& schedule) {
   const std::string& text = schedule.as_string();
   if (text.empty()) return;
@@ -293,7 +309,7 @@ void check_job(const Subject& s) {
     check_host_name(s);
 }
 
-// A job that has ended stays so, and its counters only grow.
+// The rest of the Job's state machine is in registry/strategy/job.cpp.
 void check_job_status(const Subject& s) {
   const Value& status = s.doc["status"];
   for (const char* field : {"active", "succeeded", "failed", "ready", "terminating"})
@@ -312,14 +328,18 @@ void check_job_status(const Subject& s) {
   if (status.has("completionTime") && !is_true(status, "Complete"))
     s.errors.invalid("status.completionTime", status["completionTime"],
                      "cannot set completionTime when there is no Complete=True condition");
-  if (status.has("completedIndexes") && s.doc["spec"]["completionMode"].as_string() != "Indexed")
-    s.errors.invalid("status.completedIndexes", status["completedIndexes"],
-                     "may only be set for an Indexed Job");
-  for (const Member& m : status["uncountedTerminatedPods"].members())
-    check_unique(s.errors, child("status.uncountedTerminatedPods", m.name), m.value);
+  check_status_indexes(s);
+  std::set<std::string_view> uncounted;
+  for (const Member& m : status["uncountedTerminatedPods"].members()) {
+    for (std::size_t i = 0; i < m.value.size(); ++i) {
+      const Path path = at(child("status.uncountedTerminatedPods", m.name), i);
+      if (m.value[i].as_string().empty()) s.errors.invalid(path, "", "must not be empty");
+      if (!uncounted.insert(m.value[i].as_string()).second) s.errors.duplicate(path, m.value[i]);
+    }
+  }
   if (!s.old) return;
   const Value& before = s.before()["status"];
-  for (const char* type : {"Failed", "Complete", "FailureTarget"})
+  for (const char* type : {"Failed", "Complete", "FailureTarget", "SuccessCriteriaMet"})
     if (is_true(before, type) && !is_true(status, type))
       s.errors.invalid("status.conditions", conditions,
                        std::string("cannot disable the terminal ") + type + "=True condition");
@@ -330,9 +350,10 @@ void check_cron_job(const Subject& s) {
   check_schedule(s.errors, "spec.schedule", spec["schedule"]);
   const Value& job = spec["jobTemplate"];
   const Path path = "spec.jobTemplate";
-  validate_labels(s.errors, path + ".labels", job["metadata"]["labels"]);
-  validate_annotations(s.errors, path + ".annotations", job["metadata"]["annotations"]);
   check_job_spec(s.errors, path + ".spec", job["spec"]);
+  if (job["spec"].has("selector"))
+    s.errors.invalid(path + ".spec.selector", job["spec"]["selector"],
+                     "`selector` will be auto-generated");
   if (job["spec"]["manualSelector"].as_bool())
     s.errors.not_supported(path + ".spec.manualSelector", true, {"nil", "false"});
   if (const Value& zone = spec["timeZone"]; !zone.is_null()) {

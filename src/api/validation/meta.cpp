@@ -4,6 +4,7 @@
 #include <set>
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
+#include "crd/custom.hpp"
 
 namespace skiff::api {
 namespace {
@@ -12,18 +13,18 @@ constexpr std::size_t kAnnotationsLimit = 256U << 10U;
 constexpr std::size_t kManagerLimit = 128;
 constexpr std::size_t kCronJobName = 52;  // jobs add eleven characters
 
-enum class NameRule : std::uint8_t { subdomain, label, path_segment, any };
+enum class NameRule : std::uint8_t { subdomain, label, path_segment };
 
 NameRule name_rule(const Resource& r) {
   if (r.group == "rbac.authorization.k8s.io") return NameRule::path_segment;
-  if (r.group == "certificates.k8s.io") return NameRule::any;
+  if (r.group == "certificates.k8s.io") return NameRule::path_segment;
   if (r.custom) return NameRule::subdomain;
   // Recorders name an Event after its object. Only events.k8s.io requires a subdomain.
   if (r.is("", "events") || r.is("policy", "poddisruptionbudgets")) return NameRule::path_segment;
   if (r.is("", "namespaces")) return NameRule::label;
-  if (r.is("", "services")) return NameRule::label;
+  if (r.is("", "services") || r.is("apps", "statefulsets")) return NameRule::label;
   if (r.is("networking.k8s.io", "ipaddresses"))
-    return NameRule::any;  // checked with the rest of the kind
+    return NameRule::path_segment;  // checked further with the rest of the kind
   if (r.is("apiregistration.k8s.io", "apiservices")) return NameRule::path_segment;
   return NameRule::subdomain;
 }
@@ -34,8 +35,6 @@ ErrorMessages name_errors(const Resource& r, std::string_view name) {
       return dns1123_label_errors(name);
     case NameRule::path_segment:
       return path_segment_errors(name);
-    case NameRule::any:
-      return {};
     case NameRule::subdomain:
       break;
   }
@@ -45,13 +44,24 @@ ErrorMessages name_errors(const Resource& r, std::string_view name) {
 // Kinds that are answered, never stored: their metadata may be empty.
 bool is_stored(const Resource& r) { return r.allows(kGet) || r.allows(kList); }
 
+void validate_generate_name(const Resource& r, const Value& meta, bool update,
+                            FieldErrors& errors) {
+  const Value& generate = meta["generateName"];
+  std::string prefix = generate.as_string();
+  if (prefix.empty()) return;
+  // On updates of these, upstream checks only that it could begin a path segment.
+  constexpr std::string_view kLenient[] = {
+      "customresourcedefinitions", "daemonsets", "deployments", "replicasets", "statefulsets",
+      "horizontalpodautoscalers", "cronjobs", "leases", "servicecidrs", "resourceslices",
+      "priorityclasses", "csidrivers", "podtemplates", "resourcequotas", "services"};
+  const bool lenient = update && (r.custom || std::ranges::count(kLenient, r.plural) > 0);
+  if (prefix.size() > 1 && prefix.back() == '-') prefix.back() = 'a';  // random text follows
+  const bool only_path = lenient || name_rule(r) == NameRule::path_segment;
+  add_error(errors, "metadata.generateName", generate,
+            only_path ? path_segment_errors(prefix + "a") : name_errors(r, prefix));
+}
+
 void validate_name(const Resource& r, const Value& meta, FieldErrors& errors) {
-  const std::string& generate = meta["generateName"].as_string();
-  if (!generate.empty()) {
-    std::string prefix = generate;
-    if (prefix.size() > 1 && prefix.back() == '-') prefix.back() = 'a';  // random text follows
-    add_error(errors, "metadata.generateName", meta["generateName"], name_errors(r, prefix));
-  }
   const std::string& name = meta["name"].as_string();
   if (name.empty()) return errors.required("metadata.name", "name or generateName is required");
   add_error(errors, "metadata.name", meta["name"], name_errors(r, name));
@@ -71,7 +81,8 @@ void validate_namespace(const Resource& r, const Value& meta, FieldErrors& error
 void validate_owner(FieldErrors& errors, const Path& path, const Value& owner) {
   const std::string& version = owner["apiVersion"].as_string();
   auto slash = version.find('/');
-  bool no_version = version.empty() || slash == version.size() - 1;
+  const bool no_version =
+      version.empty() || slash == version.size() - 1 || slash != version.rfind('/');
   if (no_version) errors.invalid(child(path, "apiVersion"), version, "version must not be empty");
   for (const char* field : {"kind", "name", "uid"})
     if (owner[field].as_string().empty())
@@ -102,14 +113,18 @@ void validate_owners(FieldErrors& errors, const Value& owners) {
 // Upstream requires a domain in the finalizers of most built-in kinds.
 bool needs_qualified_finalizers(const Resource& r) {
   constexpr std::string_view kLenientGroups[] = {"policy", "coordination.k8s.io", "events.k8s.io",
-                                                 "apiregistration.k8s.io",
+                                                 "apiregistration.k8s.io", "apiextensions.k8s.io", "node.k8s.io",
                                                  "admissionregistration.k8s.io"};
   return !r.custom && !r.is("", "events") && std::ranges::count(kLenientGroups, r.group) == 0;
 }
 
-void validate_finalizers(const Value& meta, const Value* old, bool qualified, FieldErrors& errors) {
+void validate_finalizers(const Resource& r, const Value& meta, const Value* old,
+                         FieldErrors& errors) {
   const Value& finalizers = meta["finalizers"];
   if (finalizers.empty()) return;
+  const bool qualified = needs_qualified_finalizers(r);
+  std::set<std::string_view> before;
+  for (const std::string& name : object_meta(old).finalizers()) before.insert(name);
   const Path path = "metadata.finalizers";
   bool orphan = false, foreground = false;
   std::size_t index = 0;
@@ -120,6 +135,8 @@ void validate_finalizers(const Value& meta, const Value* old, bool qualified, Fi
     if (qualified && !standard && name.find('/') == std::string::npos)
       errors.invalid(at(path, index), f,
                      "name is neither a standard finalizer name nor is it fully qualified");
+    if (r.custom && !standard && name.find('/') == std::string::npos && !before.contains(name))
+      errors.warn(path + ": " + to_json(f) + ": prefer a finalizer name with a domain and a path");
     ++index;
     orphan = orphan || name == "orphan";
     foreground = foreground || name == "foregroundDeletion";
@@ -128,8 +145,6 @@ void validate_finalizers(const Value& meta, const Value* old, bool qualified, Fi
     errors.invalid(path, finalizers, "finalizer orphan and foregroundDeletion cannot be both set");
   if (!old || (*old)["metadata"]["deletionTimestamp"].is_null()) return;
   std::string added;
-  std::set<std::string_view> before;
-  for (const Value& f : (*old)["metadata"]["finalizers"].items()) before.insert(f.as_string());
   for (const Value& f : finalizers.items()) {
     if (before.contains(f.as_string())) continue;
     added += (added.empty() ? "" : ", ") + to_json(f);
@@ -163,8 +178,7 @@ void validate_meta_update(const Value& meta, const Value& old, FieldErrors& erro
   // The server keeps these whether or not a client repeats them.
   for (const char* field :
        {"uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"})
-    if (meta.has(field) && (std::string_view(field) != "deletionGracePeriodSeconds"))
-      check_immutable(errors, child("metadata", field), meta[field], old[field]);
+    if (meta.has(field)) check_immutable(errors, child("metadata", field), meta[field], old[field]);
 }
 
 }  // namespace
@@ -185,10 +199,43 @@ void validate_annotations(FieldErrors& errors, const Path& path, const Value& an
   if (size > kAnnotationsLimit) errors.too_long(path, kAnnotationsLimit);
 }
 
+void validate_claim_template_metadata(FieldErrors& errors, const Path& path,
+                                      const Value& metadata) {
+  validate_labels(errors, child(path, "labels"), metadata["labels"]);
+  validate_annotations(errors, child(path, "annotations"), metadata["annotations"]);
+  for (const Member& m : metadata.members())
+    if (m.name != "labels" && m.name != "annotations")
+      errors.forbidden(child(path, m.name), "cannot be set");
+}
+
+void validate_conditions(FieldErrors& errors, const Path& path, const Value& conditions) {
+  constexpr std::size_t kMaxReason = 1024, kMaxMessage = 32 * 1024;
+  check_unique(errors, path, conditions, "type");
+  for (std::size_t i = 0; i < conditions.size(); ++i) {
+    const metav1::Condition condition(conditions[i]);
+    const Path here = at(path, i);
+    check_text(errors, child(here, "type"), condition.type(), label_key_errors);
+    check_one_of(errors, child(here, "status"), condition.status(), {"False", "True", "Unknown"});
+    if (condition.observed_generation() < 0)
+      errors.invalid(child(here, "observedGeneration"), condition.observed_generation(),
+                     std::string(kNotNegative));
+    if (condition.last_transition_time().empty())
+      errors.required(child(here, "lastTransitionTime"));
+    if (condition.reason().empty())
+      errors.required(child(here, "reason"));
+    else if (!custom::matches("^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$", condition.reason()))
+      errors.invalid(child(here, "reason"), condition.reason(),
+                     "must start with a letter and have only letters, digits, '_', ',' and ':'");
+    check_max_bytes(errors, child(here, "reason"), condition.reason(), kMaxReason);
+    check_max_bytes(errors, child(here, "message"), condition.message(), kMaxMessage);
+  }
+}
+
 void validate_metadata(const Resource& resource, const Value& doc, const Value* old,
                        FieldErrors& errors) {
   const Value& meta = doc["metadata"];
   if (!is_stored(resource)) return;
+  validate_generate_name(resource, meta, old != nullptr, errors);
   if (old) {
     validate_meta_update(meta, (*old)["metadata"], errors);
   } else {
@@ -202,7 +249,7 @@ void validate_metadata(const Resource& resource, const Value& doc, const Value* 
   if (const Value& annotations = meta["annotations"]; !annotations.empty())
     validate_annotations(errors, "metadata.annotations", annotations);
   validate_owners(errors, meta["ownerReferences"]);
-  validate_finalizers(meta, old, needs_qualified_finalizers(resource), errors);
+  validate_finalizers(resource, meta, old, errors);
   validate_managed_fields(meta["managedFields"], errors);
 }
 

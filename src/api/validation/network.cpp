@@ -1,6 +1,7 @@
 // Validates the kinds of networking.k8s.io.
 #include "skiff/api/ingress_support.hpp"
 #include "validation/validation.hpp"
+#include <algorithm>
 
 namespace skiff::api {
 namespace {
@@ -10,7 +11,15 @@ void validate_backend(FieldErrors& errors, const Path& here, const Value& backen
   const Value& resource = backend["resource"];
   if (service.is_object() && resource.is_object())
     return errors.invalid(here, "", "cannot set both resource and service backends");
-  if (resource.is_object()) return;
+  if (resource.is_object()) {
+    for (const char* field : {"kind", "name"})
+      check_text(errors, child(child(here, "resource"), field), resource[field],
+                 path_segment_errors);
+    if (resource.has("apiGroup"))
+      check_text(errors, child(here, "resource.apiGroup"), resource["apiGroup"],
+                 dns1123_subdomain_errors);
+    return;
+  }
   const Path path = child(here, "service");
   if (!service.is_object()) return errors.required(here, "resource or service backend is required");
   if (!service["name"].as_string().empty())
@@ -19,11 +28,11 @@ void validate_backend(FieldErrors& errors, const Path& here, const Value& backen
   const std::string& name = port["name"].as_string();
   std::int64_t number = port["number"].as_int();
   if (!name.empty() && number != 0)
-    errors.invalid(path, service, "cannot set both port name & port number");
+    errors.invalid(here, service, "cannot set both port name & port number");
   else if (!name.empty())
     add_error(errors, child(path, "port.name"), port["name"], port_name_errors(name));
   else if (number == 0)
-    errors.required(path, "port name or number is required");
+    errors.required(here, "port name or number is required");
   else
     add_error(errors, child(path, "port.number"), port["number"], port_number_errors(number));
 }
@@ -49,15 +58,16 @@ void validate_ingress_path(FieldErrors& errors, const Path& here, const Value& p
   validate_backend(errors, child(here, "backend"), p["backend"]);
 }
 
+ErrorMessages host_pattern_errors(std::string_view text) {
+  return text.find('*') == std::string_view::npos ? dns1123_subdomain_errors(text)
+                                                  : wildcard_subdomain_errors(text);
+}
+
 void validate_host(FieldErrors& errors, const Path& path, const Value& host) {
   const std::string& text = host.as_string();
   if (text.empty()) return;
-  if (address_family(text) != AddressFamily::none)
-    errors.invalid(path, host, "must be a DNS name, not an IP address");
-  else
-    check_text(
-        errors, path, host,
-        text.find('*') == std::string::npos ? dns1123_subdomain_errors : wildcard_subdomain_errors);
+  const bool wildcard = text.find('*') != std::string::npos;
+  check_text(errors, path, host, wildcard ? wildcard_subdomain_errors : host_name_errors);
 }
 
 void check_ingress(const Subject& s) {
@@ -85,20 +95,31 @@ void check_ingress(const Subject& s) {
     Path here = at("spec.tls", i++);
     std::size_t j = 0;
     for (const Value& host : tls["hosts"].items())
-      validate_host(s.errors, at(child(here, "hosts"), j++), host);
-    if (!tls["secretName"].as_string().empty() && !s.old)
+      check_text(s.errors, at(child(here, "hosts"), j++), host, host_pattern_errors);
+    if (!tls["secretName"].as_string().empty())
       check_text(s.errors, child(here, "secretName"), tls["secretName"], dns1123_subdomain_errors);
   }
-  if (const Value& name = spec["ingressClassName"]; !name.is_null())
-    check_text(s.errors, "spec.ingressClassName", name, dns1123_subdomain_errors);
+  const Value& name = spec["ingressClassName"];
+  if (name.is_null()) return;
+  check_text(s.errors, "spec.ingressClassName", name, dns1123_subdomain_errors);
+  const Value& annotated = s.doc["metadata"]["annotations"]["kubernetes.io/ingress.class"];
+  if (!s.old && !annotated.is_null() && annotated != name)
+    s.errors.invalid("annotations.kubernetes.io/ingress.class", annotated,
+                     "must match `ingressClassName` when both are specified");
 }
 
 void validate_ip_block(FieldErrors& errors, const Path& here, const Value& block) {
-  if (!block["cidr"].as_string().empty())
-    check_text(errors, child(here, "cidr"), block["cidr"], cidr_errors);
+  const std::string& cidr = block["cidr"].as_string();
+  if (cidr.empty()) return;  // the schema requires it
+  check_text(errors, child(here, "cidr"), block["cidr"], network_errors);
+  if (!cidr_errors(cidr).empty()) return;
   std::size_t index = 0;
-  for (const Value& except : block["except"].items())
-    check_text(errors, at(child(here, "except"), index++), except, cidr_errors);
+  for (const Value& except : block["except"].items()) {
+    const Path path = at(child(here, "except"), index++);
+    check_text(errors, path, except, network_errors);
+    if (cidr_errors(except.as_string()).empty() && !is_strict_subnet(except.as_string(), cidr))
+      errors.invalid(path, except, "must be a strict subset of `cidr`");
+  }
 }
 
 void validate_peers(FieldErrors& errors, const Path& path, const Value& peers) {
@@ -157,18 +178,9 @@ void check_network_policy(const Subject& s) {
 
 void check_ingress_class(const Subject& s) {
   const Value& controller = s.doc["spec"]["controller"];
-  const std::string& text = controller.as_string();
-  if (text.empty()) {
-    s.errors.required("spec.controller");
-  } else {
-    auto slash = text.find('/');
-    if (slash == std::string::npos || slash == 0 || slash + 1 == text.size())
-      s.errors.invalid("spec.controller", controller,
-                       "must be a domain-prefixed path (such as \"acme.io/foo\")");
-    else
-      add_error(s.errors, "spec.controller", Value(text.substr(0, slash)),
-                dns1123_subdomain_errors(text.substr(0, slash)));
-  }
+  constexpr std::size_t kMaxController = 250;
+  check_required_text(s.errors, "spec.controller", controller, domain_prefixed_path_errors);
+  check_max_bytes(s.errors, "spec.controller", controller.as_string(), kMaxController);
   if (s.old)
     check_immutable(s.errors, "spec.controller", controller, s.before()["spec"]["controller"]);
 }
@@ -185,7 +197,16 @@ void check_service_cidr(const Subject& s) {
   if (cidrs.size() > 2) s.errors.invalid("spec.cidrs", cidrs, "may only hold up to 2 values");
   std::size_t index = 0;
   for (const Value& cidr : cidrs.items())
-    check_text(s.errors, at("spec.cidrs", index++), cidr, cidr_errors);
+    check_text(s.errors, at("spec.cidrs", index++), cidr, network_errors);
+  const auto is_ipv6 = [&](std::size_t i) {
+    return cidrs[i].as_string().find(':') != std::string::npos;
+  };
+  if (cidrs.size() == 2 && is_ipv6(0) == is_ipv6(1))
+    s.errors.invalid("spec.cidrs", cidrs, "may specify no more than one CIDR for each IP family");
+  // A range of the other family may be added.
+  const auto before = s.before()["spec"]["cidrs"].items();
+  if (std::ranges::mismatch(before, cidrs.items()).in1 != before.end())
+    s.errors.invalid("spec.cidrs", cidrs, std::string(kImmutable));
 }
 
 constexpr KindRule kNetworkRules[] = {

@@ -1,5 +1,7 @@
 // Cross-field validation of small structs that appear in several kinds.
 #include "validation/validation.hpp"
+#include "skiff/base/text.hpp"
+#include <set>
 
 namespace skiff::api {
 namespace {
@@ -11,8 +13,22 @@ void check_label_keys(FieldErrors& errors, const Path& path, const Value& term) 
     for (std::size_t i = 0; i < term[list].size(); ++i)
       check_text(errors, at(child(path, list), i), term[list][i], label_key_errors);
   }
-  if (term["labelSelector"].is_null())
-    errors.warn(path + ".labelSelector: a null labelSelector results in matching no pod");
+  if (term["matchLabelKeys"].empty()) return;
+  // Each key is added to the selector once, when the pod is created.
+  std::multiset<std::string_view> selected;
+  const metav1::LabelSelector selector(term["labelSelector"]);
+  for (const metav1::LabelSelectorRequirement requirement : selector.match_expressions())
+    selected.insert(requirement.key());
+  std::set<std::string_view> mismatched;
+  for (const Value& name : term["mismatchLabelKeys"].items()) mismatched.insert(name.as_string());
+  for (std::size_t i = 0; i < term["matchLabelKeys"].size(); ++i) {
+    const std::string& name = term["matchLabelKeys"][i].as_string();
+    const Path here = at(child(path, "matchLabelKeys"), i);
+    if (selected.count(name) + (selector.match_labels().contains(name) ? 1 : 0) > 1)
+      errors.invalid(here, name, "exists in both matchLabelKeys and labelSelector");
+    if (mismatched.contains(name))
+      errors.invalid(here, name, "exists in both matchLabelKeys and mismatchLabelKeys");
+  }
 }
 
 void check_key_selector(FieldErrors& errors, const Path& path, const Value& selector) {
@@ -21,6 +37,8 @@ void check_key_selector(FieldErrors& errors, const Path& path, const Value& sele
 
 void check_file_key(FieldErrors& errors, const Path& path, const Value& selector) {
   check_relative_path(errors, child(path, "path"), selector["path"]);
+  if (!selector["key"].as_string().empty())
+    check_text(errors, child(path, "key"), selector["key"], env_name_errors);
 }
 
 void check_profile(FieldErrors& errors, const Path& path, const Value& profile,
@@ -41,7 +59,12 @@ void check_seccomp(FieldErrors& errors, const Path& path, const Value& profile) 
 }
 
 void check_apparmor(FieldErrors& errors, const Path& path, const Value& profile) {
+  constexpr std::size_t kMaxName = 4095;
   check_profile(errors, path, profile, "AppArmor");
+  const std::string& name = profile["localhostProfile"].as_string();
+  check_max_bytes(errors, child(path, "localhostProfile"), name, kMaxName);
+  if (trim(name) != name)
+    errors.invalid(child(path, "localhostProfile"), name, "must not be padded with whitespace");
 }
 
 void check_csi_source(FieldErrors& errors, const Path& path, const Value& source) {
@@ -71,51 +94,13 @@ void check_scope(FieldErrors& errors, const Path& path, const Value& scope) {
 void check_topology_term(FieldErrors& errors, const Path& path, const Value& term) {
   const Path here = child(path, "matchLabelExpressions");
   const Value& expressions = term["matchLabelExpressions"];
-  if (expressions.empty()) errors.required(here);
   check_unique(errors, here, expressions, "key");
   for (std::size_t i = 0; i < expressions.size(); ++i)
     check_unique(errors, child(at(here, i), "values"), expressions[i]["values"]);
 }
 
 void check_conditions(FieldErrors& errors, const Path& path, const Value& status) {
-  const Path list = child(path, "conditions");
-  check_unique(errors, list, status["conditions"], "type");
-  std::size_t index = 0;
-  for (const Value& c : status["conditions"].items()) {
-    const Path here = at(list, index++);
-    check_text(errors, child(here, "type"), c["type"], label_key_errors);
-    check_one_of(errors, child(here, "status"), c["status"], {"False", "True", "Unknown"});
-    for (const char* field : {"lastTransitionTime", "reason"})
-      if (c[field].as_string().empty()) errors.required(child(here, field));
-  }
-}
-
-void check_metric(FieldErrors& errors, const Path& path, const Value& metric) {
-  std::string source = metric["type"].as_string();
-  if (source.empty())
-    return errors.required(child(path, "type"), "must specify a metric source type");
-  source.front() = static_cast<char>(std::tolower(static_cast<unsigned char>(source.front())));
-  for (const Member& m : metric.members())
-    if (m.value.is_object() && m.name != source)
-      errors.forbidden(child(path, m.name), "must populate the given metric source only");
-  if (!metric.has(source))
-    return errors.required(child(path, source),
-                           "must populate information for the given metric source");
-  const Value& target = metric[source]["target"];
-  const Path here = child(child(path, source), "target");
-  const char* other =
-      source == "resource" || source == "containerResource" ? "averageUtilization" : "value";
-  if (!target.has("averageValue") && (source == "pods" || !target.has(other)))
-    errors.required(child(here, "averageValue"),
-                    source == "pods" ? "" : std::string("or ") + other);
-  if (target["averageUtilization"].as_int(1) < 1)
-    errors.invalid(child(here, "averageUtilization"), target["averageUtilization"],
-                   "must be greater than 0");
-}
-
-void check_scaling_rules(FieldErrors& errors, const Path& path, const Value& rules) {
-  if (rules.has("tolerance"))
-    validate_quantity_not_negative(errors, child(path, "tolerance"), rules["tolerance"]);
+  validate_conditions(errors, child(path, "conditions"), status["conditions"]);
 }
 
 void check_class_parameters(FieldErrors& errors, const Path& path, const Value& reference) {
@@ -127,8 +112,10 @@ void check_class_parameters(FieldErrors& errors, const Path& path, const Value& 
 }
 
 void check_hints(FieldErrors& errors, const Path& path, const Value& hints) {
+  constexpr std::size_t kMaxHints = 8;
   for (const char* list : {"forZones", "forNodes"})
-    check_unique(errors, child(path, list), hints[list], "name");
+    if (check_max_items(errors, child(path, list), hints[list], kMaxHints))
+      check_unique(errors, child(path, list), hints[list], "name");
 }
 
 void check_overhead(FieldErrors& errors, const Path& path, const Value& overhead) {
@@ -146,22 +133,24 @@ void check_csi_driver_spec(FieldErrors& errors, const Path& path, const Value& s
 void check_attachment_source(FieldErrors& errors, const Path& path, const Value& source) {
   if (source["persistentVolumeName"].as_string().empty() != source.has("inlineVolumeSpec"))
     errors.required(path, "must specify exactly one of inlineVolumeSpec and persistentVolumeName");
+  const corev1::PersistentVolumeSpec volume(source["inlineVolumeSpec"]);
+  if (!volume.is_set()) return;
+  const Path here = child(path, "inlineVolumeSpec");
+  if (!volume.has_csi()) errors.required(child(here, "csi"));
+  if (volume.access_modes().empty()) errors.required(child(here, "accessModes"));
+  for (const Member& m : volume.json().members()) {
+    const bool other_source = m.value.is_object() && m.name != "csi";
+    const bool not_default =
+        (m.name == "persistentVolumeReclaimPolicy" && m.value.as_string() != "Retain") ||
+        (m.name == "volumeMode" && m.value.as_string() != "Filesystem");
+    if (other_source || not_default || m.name == "storageClassName")
+      errors.forbidden(child(here, m.name), "may not be set for an inline volume");
+  }
 }
 
-void check_flow_rule(FieldErrors& errors, const Path& path, const Value& rule) {
-  if (rule["resourceRules"].empty() && rule["nonResourceRules"].empty())
-    errors.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty");
-}
-
-void check_limit_response(FieldErrors& errors, const Path& path, const Value& response) {
-  const Path here = child(path, "queuing");
-  const Value& queuing = response["queuing"];
-  const bool queues = response["type"].as_string() == "Queue";
-  if (queues && queuing.is_null()) errors.required(here, "must be set when type is Queue");
-  if (!queues && !queuing.is_null()) errors.forbidden(here, "may only be set when type is Queue");
-  if (queuing["handSize"].as_int() > queuing["queues"].as_int())
-    errors.invalid(child(here, "handSize"), queuing["handSize"],
-                   "should not be greater than queues (" + to_json(queuing["queues"]) + ")");
+void check_volume_error(FieldErrors& errors, const Path& path, const Value& error) {
+  constexpr std::size_t kMaxMessage = 1024;
+  check_max_bytes(errors, child(path, "message"), error["message"].as_string(), kMaxMessage);
 }
 
 constexpr PartRule kPartsRules[] = {
@@ -178,15 +167,12 @@ constexpr PartRule kPartsRules[] = {
     {"io.k8s.api.core.v1.TopologySelectorTerm", check_topology_term},
     {"io.k8s.api.policy.v1.PodDisruptionBudgetStatus", check_conditions},
     {"io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyStatus", check_conditions},
-    {"io.k8s.api.autoscaling.v2.MetricSpec", check_metric},
-    {"io.k8s.api.autoscaling.v2.HPAScalingRules", check_scaling_rules},
     {"io.k8s.api.networking.v1.IngressClassParametersReference", check_class_parameters},
     {"io.k8s.api.discovery.v1.EndpointHints", check_hints},
     {"io.k8s.api.node.v1.Overhead", check_overhead},
     {"io.k8s.api.storage.v1.CSIDriverSpec", check_csi_driver_spec},
     {"io.k8s.api.storage.v1.VolumeAttachmentSource", check_attachment_source},
-    {"io.k8s.api.flowcontrol.v1.PolicyRulesWithSubjects", check_flow_rule},
-    {"io.k8s.api.flowcontrol.v1.LimitResponse", check_limit_response},
+    {"io.k8s.api.storage.v1.VolumeError", check_volume_error},
 };
 
 }  // namespace

@@ -6,12 +6,17 @@
 #include "skiff/api/pod_resources.hpp"
 #include "validation/devices.hpp"
 #include "validation/validation.hpp"
+#include "skiff/api/feature_gates.hpp"
+#include "skiff/base/text.hpp"
+#include "validation/pod_annotations.hpp"
 
 namespace skiff::api {
 namespace {
 
 constexpr std::size_t kMaxNameservers = 3;
 constexpr std::size_t kMaxSearches = 32;
+constexpr std::size_t kMaxSearchBytes = 2048;
+constexpr std::size_t kMaxHostnameOverride = 64;
 
 constexpr std::string_view kImmutableSpecMessage =
     "pod updates may not change fields other than `spec.containers[*].image`,"
@@ -39,7 +44,9 @@ void validate_dns(FieldErrors& errors, const Path& path, const Value& spec) {
     errors.invalid(child(here, "searches"), config["searches"],
                    "must not have more than 32 search paths");
   index = 0;
+  std::size_t length = 0;  // with a space after each
   for (const Value& search : config["searches"].items()) {
+    length += search.as_string().size() + 1;
     // They are written into resolv.conf. Underscores and a closing dot are allowed (KEP-4427).
     std::string name = search.as_string();
     std::ranges::replace(name, '_', 'a');
@@ -47,6 +54,7 @@ void validate_dns(FieldErrors& errors, const Path& path, const Value& spec) {
     const Path place = at(child(here, "searches"), index++);
     if (search.as_string() != ".") add_error(errors, place, search, dns1123_subdomain_errors(name));
   }
+  if (length > kMaxSearchBytes + 1) errors.too_long(child(here, "searches"), kMaxSearchBytes);
   index = 0;
   for (const Value& option : config["options"].items()) {
     if (option["name"].as_string().empty())
@@ -118,18 +126,34 @@ bool is_sysctl_name(std::string_view text) {
   return text.size() <= kMax && plain(last);
 }
 
+// A pod may not change the kernel parameters of a namespace that it shares with the host.
+void validate_shared_sysctl(FieldErrors& errors, const Path& path, std::string name,
+                            corev1::PodSpec spec) {
+  std::ranges::replace(name, '/', '.');
+  if (spec.host_network() && name.starts_with("net."))
+    errors.invalid(path, name, "may not be specified when 'hostNetwork' is true");
+  const bool ipc = name.starts_with("kernel.shm") || name.starts_with("kernel.msg") ||
+                   name == "kernel.sem" || name.starts_with("fs.mqueue.");
+  if (spec.host_ipc() && ipc)
+    errors.invalid(path, name, "may not be specified when 'hostIPC' is true");
+}
+
 void validate_pod_security(FieldErrors& errors, const Path& path, const Value& spec) {
   const Value& context = spec["securityContext"];
   const Path here = child(path, "securityContext");
   if (spec["shareProcessNamespace"].as_bool() && spec["hostPID"].as_bool())
     errors.invalid(child(path, "shareProcessNamespace"), spec["shareProcessNamespace"],
                    "ShareProcessNamespace and HostPID cannot both be enabled");
+  if (context["seLinuxChangePolicy"].as_string() == "MountOption" &&
+      !feature_enabled("SELinuxMount"))
+    errors.not_supported(child(here, "seLinuxChangePolicy"), "MountOption", {"Recursive"});
   std::set<std::string_view> names;
   std::size_t index = 0;
   for (const Value& sysctl : context["sysctls"].items()) {
     Path name = child(at(child(here, "sysctls"), index++), "name");
     const std::string& text = sysctl["name"].as_string();
     if (!text.empty() && !names.insert(text).second) errors.duplicate(name, sysctl["name"]);
+    validate_shared_sysctl(errors, name, text, corev1::PodSpec(spec));
     if (!text.empty() && !is_sysctl_name(text))
       errors.invalid(name, sysctl["name"],
                      "must have at most 253 characters and match regex "
@@ -325,9 +349,42 @@ void check_resize(const Subject& s) {
         "spec", "only cpu and memory resources are mutable" + changed_fields(munged, before));
 }
 
+// What a template may still leave to admission or to the pod's name.
+void check_pod_only(FieldErrors& errors, corev1::Pod pod) {
+  const corev1::PodSpec spec = pod.spec();
+  for_each_container("spec", spec, [&](const Path& path, corev1::Container container) {
+    if (trim(container.image()).size() != container.image().size())
+      errors.invalid(child(path, "image"), container.image(),
+                     "must not have leading or trailing whitespace");
+  });
+  std::set<std::string> generated_claims;
+  for (const corev1::Volume volume : spec.volumes())
+    if (volume.has_ephemeral()) generated_claims.insert(pod.metadata().name() + "-" + volume.name());
+  for (std::size_t i = 0; i < spec.volumes().size(); ++i) {
+    const corev1::Volume volume = spec.volumes()[i];
+    const auto path = [&](std::string_view field) { return child(at("spec.volumes", i), field); };
+    if (volume.has_image() && volume.image().reference().empty())
+      errors.required(path("image.reference"));
+    if (volume.has_ephemeral() && !pod.metadata().name().empty())
+      check_text(errors, path("name"), pod.metadata().name() + "-" + volume.name(),
+                 dns1123_subdomain_errors);
+    const std::string& claim = volume.persistent_volume_claim().claim_name();
+    if (generated_claims.contains(claim))
+      errors.invalid(path("persistentVolumeClaim.claimName"), claim,
+                     "must not be the claim of an ephemeral volume");
+    for (const corev1::VolumeProjection source : volume.projected().sources())
+      if (source.has_service_account_token() && spec.service_account_name().empty())
+        errors.forbidden(path("projected"), "a token requires spec.serviceAccountName");
+  }
+}
+
 void check_pod(const Subject& s) {
+  const corev1::Pod pod(s.doc);
   validate_pod_spec(s.errors, "spec", s.doc["spec"], {true, s.old == nullptr});
+  validate_pod_annotations(s.errors, "metadata.annotations", corev1::PodTemplateSpec(s.doc));
+  check_pod_only(s.errors, pod);
   if (!s.old) {
+    validate_profiles_match(s.errors, "spec", corev1::PodTemplateSpec(s.doc));
     if (!s.doc["spec"]["ephemeralContainers"].empty())
       s.errors.forbidden("spec.ephemeralContainers", "cannot be set on create");
     if (!s.doc["spec"]["schedulingGates"].empty() && !s.doc["spec"]["nodeName"].as_string().empty())
@@ -335,54 +392,12 @@ void check_pod(const Subject& s) {
                          "cannot be set until all schedulingGates have been cleared");
     return;
   }
+  validate_pod_annotation_update(s.errors, pod, corev1::Pod(*s.old));
+  if (!s.subresource.empty() && pod.metadata().annotations().contains(pod_annotations::kMirror))
+    return s.errors.forbidden("spec", "a static pod can only be changed on its node");
   if (s.subresource == "ephemeralcontainers") return check_ephemeral_update(s);
   if (s.subresource == "resize") return check_resize(s);
   check_pod_update(s);
-}
-
-// Whether a container that ended may run again: by the pod's policy, its own, or a restart rule
-// (KEP-5307). Rules are the kubelet's to read; here it is enough that there are some.
-bool may_restart(const Value& spec, const Value& name, std::int64_t exit_code) {
-  const Value* container = nullptr;
-  for (const Value& c : spec["containers"].items()) {
-    if (c["name"] == name) container = &c;
-    for (const Value& rule : c["restartPolicyRules"].items())
-      if (rule["action"].as_string() == "RestartAllContainers") return true;
-  }
-  if (container && !(*container)["restartPolicyRules"].empty()) return true;
-  const Value& own = container ? (*container)["restartPolicy"] : Value();
-  const std::string& policy = own.is_string() ? own.as_string() : spec["restartPolicy"].as_string();
-  return policy == "Always" || (policy == "OnFailure" && exit_code != 0);
-}
-
-void check_pod_status(const Subject& s) {
-  if (!s.old) return;
-  if (s.doc["spec"]["nodeName"] != s.before()["spec"]["nodeName"])
-    s.errors.forbidden("status.nodeName", "may not be changed directly");
-  const Value& status = s.doc["status"];
-  check_immutable(s.errors, "status.qosClass", status["qosClass"],
-                  s.before()["status"]["qosClass"]);
-  for (const char* list : {"podIPs", "hostIPs"}) {
-    std::set<AddressFamily> families;
-    for (const Value& one : status[list].items())
-      families.insert(address_family(one["ip"].as_string()));
-    if (families.size() < status[list].size() && status[list] != s.before()["status"][list])
-      s.errors.invalid(child("status", list), status[list],
-                       "may specify no more than one IP for each IP family");
-  }
-  check_unique(s.errors, "status.resourceClaimStatuses", status["resourceClaimStatuses"], "name");
-  const std::string& policy = s.doc["spec"]["restartPolicy"].as_string();
-  if (policy == "Always") return;
-  std::size_t index = 0;
-  for (const Value& now : s.doc["status"]["containerStatuses"].items()) {
-    Path path = child(at("status.containerStatuses", index++), "state");
-    for (const Value& before : s.before()["status"]["containerStatuses"].items()) {
-      if (before["name"] != now["name"] || !before["state"]["terminated"].is_object()) continue;
-      const std::int64_t code = before["state"]["terminated"]["exitCode"].as_int();
-      if (!may_restart(s.doc["spec"], now["name"], code) && !now["state"]["terminated"].is_object())
-        s.errors.forbidden(path, "may not be transitioned to non-terminated state");
-    }
-  }
 }
 
 void check_pod_template(const Subject& s) {
@@ -398,7 +413,6 @@ void check_binding(const Subject& s) {
 
 constexpr KindRule kPodRules[] = {
     {"io.k8s.api.core.v1.Pod", check_pod},
-    {"io.k8s.api.core.v1.Pod", check_pod_status, true},
     {"io.k8s.api.core.v1.PodTemplate", check_pod_template},
     {"io.k8s.api.core.v1.Binding", check_binding},
 };
@@ -407,6 +421,13 @@ constexpr KindRule kPodRules[] = {
 void validate_pod_resources(FieldErrors& errors, const Path& path, const Value& spec) {
   const Value& own = spec["resources"];
   validate_resources(errors, path, own);
+  if (own.has("claims")) errors.forbidden(child(path, "claims"), "may only be set for containers");
+  for (const char* list : {"limits", "requests"}) {
+    for (const Member& m : own[list].members())
+      if (m.name != "cpu" && m.name != "memory" && !m.name.starts_with("hugepages-"))
+        errors.not_supported(key(child(path, list), m.name), m.name,
+                             {"cpu", "hugepages-", "memory"});
+  }
   ResourceList together = container_requests(spec);
   for (const auto& [name, requested] : amounts_of(own["requests"])) {
     if (requested < together[name]) {
@@ -437,6 +458,12 @@ void validate_pod_spec(FieldErrors& errors, const Path& path, const Value& spec,
       (spec["setHostnameAsFQDN"].as_bool() || spec["hostNetwork"].as_bool()))
     errors.forbidden(child(path, "hostnameOverride"),
                      "may not be specified together with setHostnameAsFQDN or hostNetwork");
+  if (spec["hostnameOverride"].as_string().size() > kMaxHostnameOverride)
+    errors.too_long(child(path, "hostnameOverride"), kMaxHostnameOverride);
+  if (!spec["overhead"].empty())
+    validate_resources(errors, child(path, "overhead"),
+                       Value::object({{"limits", spec["overhead"]}}));
+  validate_pod_os(errors, path, corev1::PodSpec(spec));
   validate_volumes(errors, child(path, "volumes"), spec["volumes"]);
   validate_containers(errors, path, spec, context);
   validate_labels(errors, child(path, "nodeSelector"), spec["nodeSelector"]);
@@ -458,6 +485,9 @@ void validate_pod_template(FieldErrors& errors, const Path& path, const Value& p
   const Value& meta = pod_template["metadata"];
   validate_labels(errors, child(path, "labels"), meta["labels"]);
   validate_annotations(errors, child(path, "annotations"), meta["annotations"]);
+  const corev1::PodTemplateSpec view(pod_template);
+  validate_pod_annotations(errors, child(path, "annotations"), view);
+  validate_profiles_match(errors, child(path, "spec"), view);
   const Value& spec = pod_template["spec"];
   validate_pod_spec(errors, child(path, "spec"), spec, {false, true});
   if (!spec["ephemeralContainers"].empty())

@@ -1,5 +1,6 @@
 // Validates resource requests and limits of containers and pods.
 #include <array>
+#include <algorithm>
 
 #include "skiff/api/quantity.hpp"
 #include "validation/validation.hpp"
@@ -7,21 +8,18 @@
 namespace skiff::api {
 namespace {
 
-bool overcommits(std::string_view name) {
-  return name.find('/') == std::string_view::npos && !name.starts_with("hugepages-");
-}
-
-bool is_native(std::string_view name) {
-  return name.find('/') == std::string_view::npos ||
-         name.find("kubernetes.io/") != std::string_view::npos;
-}
-
+// Huge pages come only in whole pages of the size in their name.
 void validate_amount(FieldErrors& errors, const Path& path, std::string_view name,
                      const Value& amount) {
-  validate_quantity_not_negative(errors, path, amount);
-  if (is_native(name) && overcommits(name)) return;
-  auto q = Quantity::parse(amount.as_string());
-  if (q && q->milli_value() % 1000 != 0) errors.invalid(path, amount, "must be an integer");
+  validate_resource_amount(errors, path, name, amount);
+  constexpr std::string_view kHugePages = "hugepages-";
+  if (!name.starts_with(kHugePages)) return;
+  const auto page = Quantity::parse(name.substr(kHugePages.size()));
+  const auto total = Quantity::parse(amount.as_string());
+  if (page && total && page->value() > 0 && page->milli_value() % 1000 == 0 &&
+      total->value() % page->value() == 0)
+    return;
+  errors.invalid(path, amount, "must be a whole multiple of the page size");
 }
 
 void validate_list(FieldErrors& errors, const Path& path, const Value& list) {
@@ -45,11 +43,35 @@ void validate_quantity_not_negative(FieldErrors& errors, const Path& path, const
   if (q && q->negative()) errors.invalid(path, quantity, std::string(kNotNegative));
 }
 
+bool is_native_resource(std::string_view name) {
+  return name.find('/') == std::string_view::npos ||
+         name.find("kubernetes.io/") != std::string_view::npos;
+}
+
+bool allows_overcommit(std::string_view name) {
+  return is_native_resource(name) && !name.starts_with("hugepages-");
+}
+
+void validate_resource_amount(FieldErrors& errors, const Path& path, std::string_view name,
+                              const Value& amount) {
+  validate_quantity_not_negative(errors, path, amount);
+  constexpr std::string_view kCounted[] = {
+      "pods", "resourcequotas", "services", "replicationcontrollers", "secrets", "configmaps",
+      "persistentvolumeclaims", "services.nodeports", "services.loadbalancers"};
+  const bool extended = !is_native_resource(name) && !name.starts_with("requests.");
+  if (!extended && std::ranges::count(kCounted, name) == 0) return;
+  const auto quantity = Quantity::parse(amount.as_string());
+  if (quantity && quantity->milli_value() % 1000 != 0)
+    errors.invalid(path, amount, "must be an integer");
+}
+
 void validate_resource_name(FieldErrors& errors, const Path& path, std::string_view name) {
   static constexpr std::array<std::string_view, 4> kStandard = {"cpu", "memory",
                                                                 "ephemeral-storage", "storage"};
   ErrorMessages bad = label_key_errors(name);
   add_error(errors, path, name, bad);
+  if (!is_native_resource(name) && name.starts_with("requests."))
+    errors.invalid(path, name, "an extended resource name must not start with 'requests.'");
   if (!bad.empty() || name.find('/') != std::string_view::npos || name.starts_with("hugepages-"))
     return;
   for (std::string_view s : kStandard)
@@ -69,7 +91,7 @@ void validate_resources(FieldErrors& errors, const Path& path, const Value& reso
     validate_resource_name(errors, here, m.name);
     validate_amount(errors, here, m.name, m.value);
     const Value* limit = limits.find(m.name);
-    bool overcommit = overcommits(m.name);
+    bool overcommit = allows_overcommit(m.name);
     if (!limit) {
       if (!overcommit)
         errors.required(child(path, "limits"),

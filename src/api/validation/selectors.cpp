@@ -61,6 +61,9 @@ void validate_node_requirement(FieldErrors& errors, const Path& path, const Valu
     add_error(errors, child(path, "key"), name, label_key_errors(name.as_string()));
   } else if (name.as_string() != "metadata.name") {
     errors.invalid(child(path, "key"), name, "not a valid field selector key");
+  } else {
+    for (std::size_t i = 0; i < r["values"].size(); ++i)
+      check_text(errors, at(values, i), r["values"][i], dns1123_subdomain_errors);
   }
 }
 
@@ -123,8 +126,17 @@ void validate_node_selector(FieldErrors& errors, const Path& path, const Value& 
   if (selector["nodeSelectorTerms"].empty())
     return errors.required(terms, "must have at least one node selector term");
   std::size_t index = 0;
-  for (const Value& t : selector["nodeSelectorTerms"].items())
-    validate_node_term(errors, at(terms, index++), t);
+  for (const corev1::NodeSelectorTerm term : corev1::NodeSelector(selector).node_selector_terms()) {
+    const Path here = at(terms, index++);
+    validate_node_term(errors, here, term.json());
+    // Preferred terms may have values that no label can have; required ones may not.
+    for (std::size_t i = 0; i < term.match_expressions().size(); ++i) {
+      const Value& values = term.match_expressions()[i].values().json();
+      for (std::size_t j = 0; j < values.size(); ++j)
+        check_text(errors, at(child(at(child(here, "matchExpressions"), i), "values"), j),
+                   values[j], label_value_errors);
+    }
+  }
 }
 
 void validate_affinity(FieldErrors& errors, const Path& path, const Value& affinity) {

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "validation/validation.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::api {
 namespace {
@@ -49,9 +50,6 @@ void validate_service_ports(FieldErrors& errors, const Value& spec) {
     const std::string& protocol = p["protocol"].as_string();
     if (type == "ClusterIP" && node_port != 0)
       errors.forbidden(child(here, "nodePort"), "may not be used when `type` is 'ClusterIP'");
-    if (type == "LoadBalancer" && p["port"].as_int() == 10250)
-      errors.invalid(child(here, "port"), p["port"],
-                     "may not expose port 10250 externally since it is used by kubelet");
     if (!used.insert(protocol + "/" + std::to_string(p["port"].as_int())).second)
       errors.duplicate(here, Value::object({{"port", p["port"]}, {"protocol", protocol}}));
     if (node_port == 0) continue;
@@ -84,8 +82,11 @@ void validate_cluster_ips(FieldErrors& errors, const Value& spec) {
   const std::string& type = spec["type"].as_string();
   const std::string& first = spec["clusterIP"].as_string();
   if (type == "ExternalName") {
-    if (!ips.empty() && !first.empty())
+    if (!ips.empty() || !first.empty())
       errors.forbidden("spec.clusterIPs", "may not be set for ExternalName services");
+    for (const char* field : {"ipFamilies", "ipFamilyPolicy"})
+      if (spec.has(field))
+        errors.forbidden(child("spec", field), "may not be set for ExternalName services");
     return;
   }
   if (is_headless(spec) && (type == "NodePort" || type == "LoadBalancer"))
@@ -158,10 +159,10 @@ void validate_traffic(FieldErrors& errors, const Value& spec) {
 void validate_addresses(FieldErrors& errors, const Value& spec) {
   std::size_t index = 0;
   for (const Value& ip : spec["externalIPs"].items())
-    check_text(errors, at("spec.externalIPs", index++), ip, ip_errors);
+    check_text(errors, at("spec.externalIPs", index++), ip, endpoint_ip_errors);
   index = 0;
   for (const Value& range : spec["loadBalancerSourceRanges"].items())
-    check_text(errors, at("spec.loadBalancerSourceRanges", index++), range, cidr_errors);
+    check_text(errors, at("spec.loadBalancerSourceRanges", index++), trim(range.as_string()), network_errors);
   index = 0;
   for (const Value& family : spec["ipFamilies"].items()) {
     if (family.as_string() != "IPv4" && family.as_string() != "IPv6")
@@ -172,7 +173,28 @@ void validate_addresses(FieldErrors& errors, const Value& spec) {
   }
 }
 
+void validate_service_annotations(FieldErrors& errors, corev1::Service service) {
+  constexpr std::string_view kMode = "service.kubernetes.io/topology-mode";
+  constexpr std::string_view kHints = "service.kubernetes.io/topology-aware-hints";
+  constexpr std::string_view kRanges = "service.beta.kubernetes.io/load-balancer-source-ranges";
+  const auto annotations = service.metadata().annotations();
+  if (annotations.contains(kMode) && annotations.contains(kHints) &&
+      annotations[kMode] != annotations[kHints])
+    errors.invalid(key("metadata.annotations", kMode), annotations[kMode],
+                   "must match the annotation " + std::string(kHints));
+  if (!annotations.contains(kRanges) || !service.spec().load_balancer_source_ranges().empty())
+    return;
+  const Path path = key("metadata.annotations", kRanges);
+  if (service.spec().type() != corev1::ServiceType::kLoadBalancer)
+    errors.forbidden(path, "may only be used when `type` is 'LoadBalancer'");
+  for (std::string_view rest = trim(annotations[kRanges]); !rest.empty();)
+    check_text(errors, path, trim(next_token(rest, ',')), network_errors);
+}
+
 void check_service_update(FieldErrors& errors, const Value& now, const Value& before) {
+  if (now.has("healthCheckNodePort") && before.has("healthCheckNodePort") &&
+      now["healthCheckNodePort"] != before["healthCheckNodePort"])
+    errors.forbidden("spec.healthCheckNodePort", std::string(kImmutable));
   if (now["type"].as_string() == "ExternalName" || before["type"].as_string() == "ExternalName")
     return;
   const std::string& ip = before["clusterIP"].as_string();
@@ -200,6 +222,7 @@ void check_service(const Subject& s) {
   validate_external_name(s.errors, spec);
   validate_traffic(s.errors, spec);
   validate_addresses(s.errors, spec);
+  validate_service_annotations(s.errors, corev1::Service(s.doc));
   if (s.old) check_service_update(s.errors, spec, s.before()["spec"]);
   const Value& before = s.before()["spec"];
   const bool balanced =
@@ -210,30 +233,23 @@ void check_service(const Subject& s) {
 }
 
 void check_service_status(const Subject& s) {
-  std::size_t index = 0;
-  for (const Value& ingress : s.doc["status"]["loadBalancer"]["ingress"].items()) {
-    Path here = at("status.loadBalancer.ingress", index++);
-    if (!ingress["ip"].as_string().empty())
-      check_text(s.errors, child(here, "ip"), ingress["ip"], ip_errors);
-    if (!ingress["hostname"].as_string().empty())
-      check_text(s.errors, child(here, "hostname"), ingress["hostname"], dns1123_subdomain_errors);
+  const corev1::Service service(s.doc);
+  const Path path = "status.loadBalancer.ingress";
+  const auto list = service.status().load_balancer().ingress();
+  if (!list.empty() && service.spec().type() != corev1::ServiceType::kLoadBalancer)
+    return s.errors.forbidden(path, "may only be used when `spec.type` is 'LoadBalancer'");
+  for (std::size_t i = 0; i < list.size(); ++i) {
+    const Path here = at(path, i);
+    if (!list[i].ip().empty())
+      check_text(s.errors, child(here, "ip"), list[i].ip(), ip_errors);
+    else if (list[i].has_ip_mode())
+      s.errors.forbidden(child(here, "ipMode"), "may not be specified when `ip` is not set");
+    if (!list[i].hostname().empty())
+      check_text(s.errors, child(here, "hostname"), list[i].hostname(), host_name_errors);
   }
 }
 
 // --- endpoints ---
-
-void validate_endpoint_ip(FieldErrors& errors, const Path& path, const Value& ip) {
-  ErrorMessages bad = ip_errors(ip.as_string());
-  add_error(errors, path, ip, bad);
-  if (!bad.empty()) return;
-  std::string_view text = ip.as_string();
-  if (text == "0.0.0.0" || text == "::")
-    errors.invalid(path, ip, "may not be unspecified (" + std::string(text) + ")");
-  if (text.starts_with("127.") || text == "::1")
-    errors.invalid(path, ip, "may not be in the loopback range (127.0.0.0/8, ::1/128)");
-  if (text.starts_with("169.254."))
-    errors.invalid(path, ip, "may not be in the link-local range (169.254.0.0/16, fe80::/10)");
-}
 
 void validate_endpoint_port(FieldErrors& errors, const Path& here, const Value& p,
                             bool name_required) {
@@ -257,7 +273,7 @@ void check_endpoints(const Subject& s) {
       std::size_t j = 0;
       for (const Value& address : subset[list].items()) {
         Path path = at(child(here, list), j++);
-        validate_endpoint_ip(s.errors, child(path, "ip"), address["ip"]);
+        check_text(s.errors, child(path, "ip"), address["ip"], endpoint_ip_errors);
         if (!address["hostname"].as_string().empty())
           check_text(s.errors, child(path, "hostname"), address["hostname"], dns1123_label_errors);
       }
@@ -271,14 +287,21 @@ void check_endpoints(const Subject& s) {
 
 void validate_slice_address(FieldErrors& errors, const Path& path, const Value& address,
                             const std::string& type) {
-  if (type == "FQDN") return check_text(errors, path, address, dns1123_subdomain_errors);
+  if (type == "FQDN") {
+    std::string_view name = address.as_string();
+    if (name.ends_with('.')) name.remove_suffix(1);
+    add_error(errors, path, address, dns1123_subdomain_errors(name));
+    if (name.find('.') == std::string_view::npos)
+      errors.invalid(path, address, "should be a domain with at least two segments");
+    return;
+  }
   AddressFamily family = address_family(address.as_string());
   if (type == "IPv4" && family != AddressFamily::v4)
     errors.invalid(path, address, "must be an IPv4 address");
   else if (type == "IPv6" && family != AddressFamily::v6)
     errors.invalid(path, address, "must be an IPv6 address");
   else if (family != AddressFamily::none)
-    validate_endpoint_ip(errors, path, address);
+    check_text(errors, path, address, endpoint_ip_errors);
 }
 
 void validate_slice_endpoint(FieldErrors& errors, const Path& here, const Value& e,

@@ -54,7 +54,7 @@ void check_valid_values(FieldErrors& errors, const Path& path, const Value& capa
   bool has_default = false;
   Quantity before;
   std::size_t index = 0;
-  if (!limited(errors, path, policy["validValues"], kMaxValidValues)) return;
+  if (!check_max_items(errors, path, policy["validValues"], kMaxValidValues)) return;
   for (const Value& value : policy["validValues"].items()) {
     const Path here = at(path, index++);
     const Quantity amount = quantity(value);
@@ -141,7 +141,7 @@ void check_capacity(FieldErrors& errors, const Path& path, const Value& capacity
 }
 
 void check_taints(FieldErrors& errors, const Path& path, const Value& taints) {
-  if (!limited(errors, path, taints, kMaxTaints)) return;
+  if (!check_max_items(errors, path, taints, kMaxTaints)) return;
   std::size_t index = 0;
   for (const Value& taint : taints.items()) {
     const Path here = at(path, index++);
@@ -198,7 +198,7 @@ void check_one(FieldErrors& errors, const Path& path, const std::vector<std::str
 }
 
 void check_counters(FieldErrors& errors, const Path& path, const Value& counters) {
-  if (!limited(errors, path, counters, kMaxCounters)) return;
+  if (!check_max_items(errors, path, counters, kMaxCounters)) return;
   for (const Member& m : counters.members()) {
     add_error(errors, path, Value(m.name), dns1123_label_errors(m.name));
   }

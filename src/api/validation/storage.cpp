@@ -3,16 +3,23 @@
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
+#include "skiff/api/views/storage.hpp"
+#include <algorithm>
+#include <map>
+#include <set>
 
 namespace skiff::api {
 namespace {
+
+constexpr std::string_view kBetaClass = "volume.beta.kubernetes.io/storage-class";
 
 void validate_access_modes(FieldErrors& errors, const Path& path, const Value& modes) {
   if (modes.empty()) return errors.required(path, "at least 1 access mode is required");
   bool exclusive = false;
   for (const Value& mode : modes.items())
     exclusive = exclusive || mode.as_string() == "ReadWriteOncePod";
-  if (exclusive && modes.size() > 1)
+  const auto is_other = [](const Value& mode) { return mode.as_string() != "ReadWriteOncePod"; };
+  if (exclusive && std::ranges::any_of(modes.items(), is_other))
     errors.forbidden(path, "may not use ReadWriteOncePod with other access modes");
 }
 
@@ -32,7 +39,20 @@ void check_claim_update(const Subject& s) {
       to.erase(name);
   };
   if (before["volumeName"].as_string().empty()) put_back(munged, before, "volumeName");
-  if (before["storageClassName"].is_null()) put_back(munged, before, "storageClassName");
+  // The class may be set once, or moved from the old annotation to the field.
+  const Value& annotated = s.before()["metadata"]["annotations"][kBetaClass];
+  const Value& still_annotated = s.doc["metadata"]["annotations"][kBetaClass];
+  const bool moved = before["storageClassName"].is_null() && !annotated.is_null() &&
+                     munged["storageClassName"] == annotated;
+  if (still_annotated.as_string() != annotated.as_string() && !(moved && still_annotated.is_null()))
+    s.errors.invalid(key("metadata.annotations", kBetaClass), still_annotated,
+                     std::string(kImmutable));
+  if (moved || (before["storageClassName"].is_null() && annotated.is_null()))
+    put_back(munged, before, "storageClassName");
+  if (munged["volumeAttributesClassName"] != before["volumeAttributesClassName"] &&
+      munged["volumeAttributesClassName"].as_string().empty() &&
+      s.before()["status"].has("currentVolumeAttributesClassName"))
+    s.errors.forbidden("spec.volumeAttributesClassName", "may not be unset once it is in effect");
   auto now = Quantity::parse(s.doc["spec"]["resources"]["requests"]["storage"].as_string());
   auto was = Quantity::parse(before["resources"]["requests"]["storage"].as_string());
   bool bound = s.before()["status"]["phase"].as_string() == "Bound";
@@ -56,6 +76,28 @@ void check_claim_update(const Subject& s) {
 void check_claim(const Subject& s) {
   validate_claim_spec(s.errors, "spec", s.doc["spec"]);
   if (s.old) check_claim_update(s);
+}
+
+void check_claim_resource(FieldErrors& errors, const Path& path, std::string_view name) {
+  add_error(errors, path, name, label_key_errors(name));
+  if (is_native_resource(name) && name != "storage") errors.not_supported(path, name, {"storage"});
+}
+
+void check_volume_claim_status(const Subject& s) {
+  const auto status = corev1::PersistentVolumeClaim(s.doc).status();
+  for (const Member& m : status.capacity().members())
+    validate_quantity_not_negative(s.errors, key("status.capacity", m.name), m.value);
+  for (const Member& m : status.allocated_resources().members()) {
+    check_claim_resource(s.errors, "status.allocatedResources", m.name);
+    validate_quantity_not_negative(s.errors, key("status.allocatedResources", m.name), m.value);
+  }
+  for (const Member& m : status.allocated_resource_statuses().members()) {
+    const Path path = "status.allocatedResourceStatuses";
+    check_claim_resource(s.errors, path, m.name);
+    check_one_of(s.errors, path, m.value,
+                 {"ControllerResizeInProgress", "ControllerResizeInfeasible",
+                  "NodeResizeInProgress", "NodeResizeInfeasible", "NodeResizePending"});
+  }
 }
 
 // The one part of a volume's source that may be given later.
@@ -93,17 +135,48 @@ void check_volume(const Subject& s) {
   if (spec["nodeAffinity"]["required"].is_object())
     validate_node_selector(s.errors, "spec.nodeAffinity.required",
                            spec["nodeAffinity"]["required"]);
-  if (spec["hostPath"]["path"].as_string().find("..") != std::string::npos)
-    s.errors.invalid("spec.hostPath.path", spec["hostPath"]["path"], "must not contain '..'");
+  const std::string& directory = spec["hostPath"]["path"].as_string();
+  if (directory.starts_with('/') && directory.find_first_not_of("/.") == std::string::npos &&
+      spec["persistentVolumeReclaimPolicy"].as_string() == "Recycle")
+    s.errors.forbidden("spec.persistentVolumeReclaimPolicy",
+                       "may not be 'Recycle' for the host's root directory");
+  if (spec.has("volumeAttributesClassName") && !spec.has("csi"))
+    s.errors.required("spec.csi", "when volumeAttributesClassName is set");
+  if (!spec.has("volumeAttributesClassName") && s.before()["spec"].has("volumeAttributesClassName"))
+    s.errors.forbidden("spec.volumeAttributesClassName", "may not be unset");
+}
+
+// The driver and the parameters of a StorageClass or a VolumeAttributesClass.
+void validate_class(const Subject& s, const char* driver) {
+  constexpr std::size_t kMaxParameters = 512, kMaxParameterBytes = 256 * 1024;
+  if (const Value& name = s.doc[driver]; !name.as_string().empty())
+    add_error(s.errors, driver, name, label_key_errors(lower(name.as_string())));
+  check_max_items(s.errors, "parameters", s.doc["parameters"], kMaxParameters);
+  std::size_t size = 0;
+  for (const Member& m : s.doc["parameters"].members()) {
+    if (m.name.empty()) s.errors.invalid("parameters", m.name, "field can not be empty.");
+    size += m.name.size() + m.value.as_string().size();
+  }
+  if (size > kMaxParameterBytes) s.errors.too_long("parameters", kMaxParameterBytes);
+}
+
+void validate_allowed_topologies(FieldErrors& errors, const Value& terms) {
+  std::set<std::set<std::pair<std::string_view, std::string_view>>> seen;
+  for (std::size_t i = 0; i < terms.size(); ++i) {
+    std::set<std::pair<std::string_view, std::string_view>> labels;
+    for (const auto requirement : corev1::TopologySelectorTerm(terms[i]).match_label_expressions())
+      for (const std::string& value : requirement.values()) labels.emplace(requirement.key(), value);
+    // As upstream, a term without expressions counts as a duplicate.
+    if (labels.empty() || !seen.insert(std::move(labels)).second)
+      errors.duplicate(child(at("allowedTopologies", i), "matchLabelExpressions"), "");
+  }
 }
 
 void check_storage_class(const Subject& s) {
   if (s.doc["reclaimPolicy"].as_string() == "Recycle")
     s.errors.not_supported("reclaimPolicy", "Recycle", {"Delete", "Retain"});
-  if (const Value& name = s.doc["provisioner"]; !name.as_string().empty())
-    add_error(s.errors, "provisioner", name, label_key_errors(lower(name.as_string())));
-  for (const Member& m : s.doc["parameters"].members())
-    if (m.name.empty()) s.errors.invalid("parameters", m.name, "field can not be empty.");
+  validate_class(s, "provisioner");
+  validate_allowed_topologies(s.errors, s.doc["allowedTopologies"]);
   if (!s.old || replaces_local_path_class(s.before(), s.doc)) return;
   for (const char* field : {"parameters", "provisioner", "reclaimPolicy"}) {
     const Value& now = s.doc[field];
@@ -114,6 +187,7 @@ void check_storage_class(const Subject& s) {
 }
 
 void check_attributes_class(const Subject& s) {
+  validate_class(s, "driverName");
   if (!s.old) return;
   for (const char* field : {"driverName", "parameters"})
     if (s.doc[field] != s.before()[field])
@@ -121,21 +195,38 @@ void check_attributes_class(const Subject& s) {
 }
 
 void check_csi_node(const Subject& s) {
-  check_unique(s.errors, "spec.drivers", s.doc["spec"]["drivers"], "name");
-  std::size_t index = 0;
-  for (const Value& driver : s.doc["spec"]["drivers"].items()) {
-    Path here = at("spec.drivers", index++);
-    if (!driver["name"].as_string().empty())
-      check_text(s.errors, child(here, "name"), driver["name"], dns1123_subdomain_errors);
-    std::size_t n = 0;
-    for (const Value& topology : driver["topologyKeys"].items())
-      add_error(s.errors, at(child(here, "topologyKeys"), n++), topology,
-                label_key_errors(topology.as_string()));
+  constexpr std::size_t kMaxNodeId = 256;
+  const auto drivers = storagev1::CSINode(s.doc).spec().drivers();
+  check_unique(s.errors, "spec.drivers", drivers.json(), "name");
+  std::map<std::string_view, storagev1::CSINodeDriver> before;
+  for (const auto driver : storagev1::CSINode(s.before()).spec().drivers())
+    before.emplace(driver.name(), driver);
+  for (std::size_t i = 0; i < drivers.size(); ++i) {
+    const storagev1::CSINodeDriver driver = drivers[i];
+    const Path here = at("spec.drivers", i);
+    check_max_bytes(s.errors, child(here, "nodeID"), driver.node_id(), kMaxNodeId);
+    const Value& keys = driver.topology_keys().json();
+    check_unique(s.errors, child(here, "topologyKeys"), keys);
+    for (std::size_t j = 0; j < keys.size(); ++j)
+      check_text(s.errors, at(child(here, "topologyKeys"), j), keys[j], label_key_errors);
+    const auto old = before.find(driver.name());
+    if (old != before.end() &&
+        (old->second.node_id() != driver.node_id() ||
+         !std::ranges::equal(old->second.topology_keys().json().items(), keys.items())))
+      s.errors.invalid(here, driver.json(), "only allocatable may change");
   }
+}
+
+void check_storage_capacity(const Subject& s) {
+  const storagev1::CSIStorageCapacity capacity(s.doc);
+  if (capacity.has_capacity())
+    validate_quantity_not_negative(s.errors, "capacity", capacity.capacity());
 }
 
 constexpr KindRule kStorageRules[] = {
     {"io.k8s.api.core.v1.PersistentVolumeClaim", check_claim},
+    {"io.k8s.api.core.v1.PersistentVolumeClaim", check_volume_claim_status, true},
+    {"io.k8s.api.storage.v1.CSIStorageCapacity", check_storage_capacity},
     {"io.k8s.api.core.v1.PersistentVolume", check_volume},
     {"io.k8s.api.storage.v1.StorageClass", check_storage_class},
     {"io.k8s.api.storage.v1.VolumeAttributesClass", check_attributes_class},
@@ -152,6 +243,8 @@ void validate_claim_spec(FieldErrors& errors, const Path& path, const Value& spe
         source["kind"].as_string() != "PersistentVolumeClaim")
       errors.invalid(child(path, field), source["kind"],
                      "must be 'PersistentVolumeClaim' when referencing the default apiGroup");
+    if (const Value& group = source["apiGroup"]; !group.as_string().empty())
+      check_text(errors, child(child(path, field), "apiGroup"), group, dns1123_subdomain_errors);
   }
   for (const char* part : {"apiGroup", "kind", "name"})
     if (spec.has("dataSource") && spec.has("dataSourceRef") &&
@@ -163,8 +256,9 @@ void validate_claim_spec(FieldErrors& errors, const Path& path, const Value& spe
     errors.required(storage);
   else
     validate_positive(errors, storage, amount);
-  if (const Value& name = spec["storageClassName"]; !name.as_string().empty())
-    check_text(errors, child(path, "storageClassName"), name, dns1123_subdomain_errors);
+  for (const char* field : {"storageClassName", "volumeAttributesClassName"})
+    if (!spec[field].as_string().empty())
+      check_text(errors, child(path, field), spec[field], dns1123_subdomain_errors);
 }
 
 std::span<const KindRule> storage_rules() { return kStorageRules; }

@@ -9,6 +9,7 @@
 #include "crd/rules.hpp"
 #include "skiff/api/crd.hpp"
 #include "validation/devices.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::api {
 namespace {
@@ -33,7 +34,7 @@ struct PathFrame {
 const PartRule* rule_of(const Type& type) {
   static const auto rules = [] {
     std::unordered_map<const Type*, const PartRule*> map;
-    for (auto list : {part_rules(), admission_part_rules()})
+    for (auto list : {part_rules(), admission_part_rules(), autoscaling_part_rules(), flow_control_part_rules(), pod_os_part_rules(), volume_source_part_rules()})
       for (const PartRule& r : list) map.emplace(find_type(r.type), &r);
     SKIFF_ASSERT(!map.contains(nullptr),
                  "a validation rule refers to a type that is not in the schema");
@@ -88,7 +89,7 @@ class Walk {
     if (const PartRule* rule = rule_of(type)) rule->check(errors_, up->text(), v);
     for (const Field& f : type.fields) {
       const Value* now = v.find(f.name);
-      if (!now && !f.required && !old) continue;
+      if (f.unchecked || (!now && !f.required && !old)) continue;
       limit_items(type, f.name, now, old, up);
       field(f, now, old ? old->find(f.name) : nullptr, old != nullptr, up);
     }
@@ -102,12 +103,16 @@ class Walk {
       return;
     }
     static const Value kNull;
-    if (update && f.immutable && !same(now, before))
+    if (update && f.immutable && !in_job_template_ && !same(f, now, before))
       errors_.invalid(place.text(), now ? *now : kNull, std::string(kImmutable));
     if (!now) return;
     switch (f.kind) {
       case Kind::object:
-        return object(*f.type, *now, before, &place);
+        if (f.name != "jobTemplate") return object(*f.type, *now, before, &place);
+        in_job_template_ = true;
+        object(*f.type, *now, before, &place);
+        in_job_template_ = false;
+        return;
       case Kind::list:
         return list(f, *now, place);
       case Kind::map:
@@ -132,7 +137,8 @@ class Walk {
     return empty_text || ((f.kind == Kind::list || f.kind == Kind::map) && v->empty());
   }
 
-  static bool same(const Value* a, const Value* b) {
+  static bool same(const Field& f, const Value* a, const Value* b) {
+    if (f.has_pointer && f.kind == Kind::object) return a && b ? *a == *b : a == b;
     bool no_a = !a || a->is_null() || ((a->is_object() || a->is_array()) && a->empty());
     bool no_b = !b || b->is_null() || ((b->is_object() || b->is_array()) && b->empty());
     return no_a || no_b ? no_a == no_b : *a == *b;
@@ -162,7 +168,7 @@ class Walk {
     if (kind == Kind::string) {
       const std::string& text = v.as_string();
       if (!f.enums.empty()) enumeration(f, text, v, place);
-      if (!f.format.empty() && !text.empty())
+      if (!f.format.empty() && (!text.empty() || f.has_pointer))
         add_error(errors_, place.text(), v, format_errors(f.format, text));
     } else if (kind == Kind::int32 || kind == Kind::int64) {
       range(f, v, place);
@@ -194,13 +200,14 @@ class Walk {
   }
 
   FieldErrors& errors_;
+  bool in_job_template_ = false;  // what is immutable in a Job may change in a CronJob
 };
 
 const std::unordered_multimap<const Type*, const KindRule*>& kind_rules() {
   static const auto rules = [] {
     std::unordered_multimap<const Type*, const KindRule*> map;
     for (auto list :
-         {pod_rules(), service_rules(), workload_rules(), config_rules(), cluster_rules(),
+         {pod_rules(), pod_status_rules(), event_rules(), autoscaling_rules(), flow_control_rules(), service_rules(), workload_rules(), config_rules(), cluster_rules(),
           network_rules(), storage_rules(), extension_rules(), admission_rules(),
           certificate_rules(), warning_rules(), devices::claim_rules(), devices::slice_rules()})
       for (const KindRule& r : list) map.emplace(find_type(r.type), &r);
@@ -216,7 +223,7 @@ bool writes_status(std::string_view subresource) {
 // Validates the object, except for fields written through a subresource.
 void walk_object(const Subject& s) {
   Walk walk(s.errors);
-  bool own_status = s.resource.subresource("status") != nullptr;
+  const bool own_status = s.resource.subresource("status") != nullptr;
   bool status_only = writes_status(s.subresource);
   for (const Field& f : s.resource.type->fields) {
     bool is_status = f.name == "status";
@@ -248,7 +255,33 @@ void validate_custom(const Subject& s) {
   const bool sound = !s.errors.full() && std::ranges::all_of(s.errors.causes(), [](const Cause& c) {
     return c.reason == "FieldValueInvalid" || c.reason == "FieldValueDuplicate";
   });
-  if (sound) custom::validate_rules(schema, s.doc, s.old, s.errors);
+  std::uint64_t budget = custom::kObjectBudget;
+  if (sound) custom::validate_rules(schema, s.doc, s.old, s.errors, budget);
+}
+
+void validate_built_in(const Subject& s) {
+  validate_metadata(s.resource, s.doc, s.old, s.errors);
+  walk_object(s);
+  auto [first, last] = kind_rules().equal_range(s.resource.type);
+  for (auto rule = first; rule != last; ++rule)
+    if (rule->second->of_status == writes_status(s.subresource)) rule->second->check(s);
+}
+
+// An object that was stored under older rules must stay writable, or its finalizers could never be
+// removed. So an update is not blamed for errors that the stored object has as well.
+void validate_update(const Subject& s) {
+  FieldErrors found, existing;
+  validate_built_in({s.resource, s.doc, s.old, s.subresource, found});
+  if (!found.empty() && !found.full())
+    validate_built_in({s.resource, *s.old, s.old, s.subresource, existing});
+  for (const Cause& cause : found.causes()) {
+    const auto same = [&](const Cause& old) {
+      return old.field == cause.field && old.message == cause.message;
+    };
+    if (std::ranges::none_of(existing.causes(), same))
+      s.errors.add(cause.reason, cause.field, cause.message);
+  }
+  for (const std::string& warning : found.warnings()) s.errors.warn(warning);
 }
 
 }  // namespace
@@ -287,26 +320,38 @@ bool has_item(const Value& list, std::string_view text) {
   return std::ranges::any_of(list.items(), [&](const Value& v) { return v.as_string() == text; });
 }
 
+bool check_max_items(FieldErrors& errors, const Path& path, const Value& list, std::size_t limit) {
+  if (list.size() > limit) errors.too_many(path, list.size(), limit);
+  return list.size() <= limit;
+}
+
+void check_max_bytes(FieldErrors& errors, const Path& path, std::string_view text,
+                     std::size_t limit) {
+  if (text.size() > limit) errors.too_long(path, limit);
+}
+
+void check_lone_wildcard(FieldErrors& errors, const Path& path, const Value& list,
+                         std::string_view others) {
+  if (list.size() > 1 && has_item(list, "*"))
+    errors.invalid(path, list, "if '*' is present, must not specify other " + std::string(others));
+}
+
+void check_no_parent(FieldErrors& errors, const Path& path, const Value& value) {
+  for (std::string_view rest = value.as_string(); !rest.empty();)
+    if (next_token(rest, '/') == "..") return errors.invalid(path, value, "must not contain '..'");
+}
+
 void check_relative_path(FieldErrors& errors, const Path& path, const Value& value) {
-  std::string_view text = value.as_string();
-  if (text.starts_with('/')) errors.invalid(path, value, "must be a relative path");
-  for (;;) {
-    auto slash = text.find('/');
-    if (text.substr(0, slash) == "..") return errors.invalid(path, value, "must not contain '..'");
-    if (slash == std::string_view::npos) return;
-    text.remove_prefix(slash + 1);
-  }
+  if (value.as_string().starts_with('/')) errors.invalid(path, value, "must be a relative path");
+  check_no_parent(errors, path, value);
 }
 
 void validate(const Resource& resource, const Value& doc, const Value* old,
               std::string_view subresource, FieldErrors& errors) {
   Subject subject{resource, doc, old, subresource, errors};
+  if (!resource.type->schema) return old ? validate_update(subject) : validate_built_in(subject);
   validate_metadata(resource, doc, old, errors);
-  if (resource.type->schema) return validate_custom(subject);
-  walk_object(subject);
-  auto [first, last] = kind_rules().equal_range(resource.type);
-  for (auto rule = first; rule != last; ++rule)
-    if (rule->second->of_status == writes_status(subresource)) rule->second->check(subject);
+  validate_custom(subject);
 }
 
 }  // namespace skiff::api

@@ -16,11 +16,18 @@ void validate_mode(FieldErrors& errors, const Path& path, const Value& mode) {
   errors.invalid(path, mode, "must be a number between 0 and 0777 (octal), both inclusive");
 }
 
+// The kubelet keeps a volume's files in directories whose names start with "..".
+void validate_file_path(FieldErrors& errors, const Path& path, const Value& value) {
+  check_relative_path(errors, path, value);
+  if (value.as_string().starts_with("..") && !value.as_string().starts_with("../"))
+    errors.invalid(path, value, "must not start with '..'");
+}
+
 void validate_items(FieldErrors& errors, const Path& path, const Value& items) {
   std::size_t index = 0;
   for (const Value& item : items.items()) {
     Path here = at(path, index++);
-    check_relative_path(errors, child(here, "path"), item["path"]);
+    validate_file_path(errors, child(here, "path"), item["path"]);
     validate_mode(errors, child(here, "mode"), item["mode"]);
   }
 }
@@ -29,7 +36,7 @@ void validate_downward_items(FieldErrors& errors, const Path& path, const Value&
   std::size_t index = 0;
   for (const Value& item : items.items()) {
     Path here = at(path, index++);
-    check_relative_path(errors, child(here, "path"), item["path"]);
+    validate_file_path(errors, child(here, "path"), item["path"]);
     const Value& field = item["fieldRef"];
     const Value& resource = item["resourceFieldRef"];
     if (field.is_object()) {
@@ -53,11 +60,12 @@ void validate_token(FieldErrors& errors, const Path& path, const Value& token) {
     errors.invalid(here, seconds, "may not specify a duration less than 10 minutes");
   if (seconds.as_int() > kMaxTokenSeconds)
     errors.invalid(here, seconds, "may not specify a duration larger than 2^32 seconds");
-  check_relative_path(errors, child(path, "path"), token["path"]);
+  validate_file_path(errors, child(path, "path"), token["path"]);
 }
 
 void validate_projected(FieldErrors& errors, const Path& path, const Value& projected) {
   validate_mode(errors, child(path, "defaultMode"), projected["defaultMode"]);
+  std::set<std::string_view> files;
   std::size_t index = 0;
   for (const Value& source : projected["sources"].items()) {
     Path here = at(child(path, "sources"), index++);
@@ -68,6 +76,11 @@ void validate_projected(FieldErrors& errors, const Path& path, const Value& proj
       if (++count > 1) {
         errors.forbidden(inner, "may not specify more than 1 volume type");
         continue;
+      }
+      for (const Value& item : m.value["items"].items()) {
+        const Value& file = item["path"];
+        if (!file.as_string().empty() && !files.insert(file.as_string()).second)
+          errors.invalid(path, file, "conflicting duplicate paths");
       }
       if (m.name == "secret" || m.name == "configMap") {
         if (m.value["name"].as_string().empty()) errors.required(child(inner, "name"));
@@ -87,16 +100,9 @@ void validate_empty_dir(FieldErrors& errors, const Path& path, const Value& sour
     errors.forbidden(child(path, "sizeLimit"), "SizeLimit field must be a valid resource quantity");
 }
 
-void validate_parent_free(FieldErrors& errors, const Path& path, const Value& text) {
-  if (text.as_string() == ".." || text.as_string().find("../") != std::string::npos ||
-      text.as_string().ends_with("/.."))
-    errors.invalid(path, text, "must not contain '..'");
-}
-
 void validate_source(FieldErrors& errors, const Path& path, std::string_view name,
                      const Value& source) {
   if (name == "emptyDir") return validate_empty_dir(errors, path, source);
-  if (name == "hostPath") return validate_parent_free(errors, child(path, "path"), source["path"]);
   if (name == "projected") return validate_projected(errors, path, source);
   if (name == "secret" || name == "configMap") {
     const char* ref = name == "secret" ? "secretName" : "name";
@@ -108,13 +114,11 @@ void validate_source(FieldErrors& errors, const Path& path, std::string_view nam
     validate_mode(errors, child(path, "defaultMode"), source["defaultMode"]);
     return validate_downward_items(errors, child(path, "items"), source["items"]);
   }
-  if (name == "nfs" && !source["path"].as_string().empty() &&
-      !source["path"].as_string().starts_with('/'))
-    errors.invalid(child(path, "path"), source["path"], "must be an absolute path");
   if (name == "ephemeral") {
     const Value& claim = source["volumeClaimTemplate"];
     const Path here = child(path, "volumeClaimTemplate");
     if (!claim.is_object()) return errors.required(here);
+    validate_claim_template_metadata(errors, child(here, "metadata"), claim["metadata"]);
     validate_claim_spec(errors, child(here, "spec"), claim["spec"]);
   }
 }

@@ -1,82 +1,80 @@
 // API warnings (KEP-1693) for input that is valid but probably a mistake. kubectl prints them.
 #include <fmt/format.h>
 
-#include <set>
 
 #include "validation/validation.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::api {
 namespace {
 
-// `text` gets `path`, the index and the name.
-void warn_duplicates(FieldErrors& errors, const Path& path, const Value& list, const char* by,
-                     std::string_view text) {
-  if (list.size() < 2) return;
-  std::set<std::string_view> seen;
-  for (std::size_t i = 0; i < list.size(); ++i) {
-    const std::string& name = list[i][by].as_string();
-    const bool extends = list[i]["value"].as_string().find("$(" + name + ")") != std::string::npos;
-    if (!seen.insert(name).second && !extends)
-      errors.warn(fmt::format(fmt::runtime(text), path, i, name));
-  }
-}
-
-// "100m" of memory is a tenth of a byte.
-void warn_about_fractions(FieldErrors& errors, const Path& path, const Value& resources) {
-  for (const Member& list : resources.members()) {
-    for (const char* name : {"memory", "ephemeral-storage", "storage"}) {
-      const std::string& text = list.value[name].as_string();
-      if (!text.ends_with('m')) continue;  // as quantities are written after decoding
-      errors.warn(fmt::format(
-          R"({}.resources.{}[{}]: fractional byte value "{}" is invalid, must be an integer)", path,
-          std::string_view(list.name), name, text));
-    }
-  }
-}
-
-void warn_about_pod_spec(FieldErrors& errors, const Path& path, const Value& spec) {
-  for (const char* name : {"os", "arch"})
-    if (!spec["nodeSelector"].empty() &&
-        spec["nodeSelector"].has(std::string("beta.kubernetes.io/") + name))
-      errors.warn(
-          fmt::format(R"({0}.nodeSelector[beta.kubernetes.io/{1}]: deprecated since v1.14; )"
-                      R"(use "kubernetes.io/{1}" instead)",
-                      path, name));
-  warn_duplicates(errors, path, spec["hostAliases"], "ip",
-                  R"({}.hostAliases[{}].ip: duplicate ip "{}")");
-  warn_duplicates(errors, path, spec["imagePullSecrets"], "name",
-                  R"({}.imagePullSecrets[{}].name: duplicate name "{}")");
-  for (const char* list : {"initContainers", "containers"}) {
-    for (std::size_t i = 0; i < spec[list].size(); ++i) {
-      const Path here = at(child(path, list), i);
-      warn_about_fractions(errors, here, spec[list][i]["resources"]);
-      warn_duplicates(errors, here, spec[list][i]["env"], "name",
-                      R"({}.env[{}]: hides previous definition of "{}", )"
-                      R"(which may be dropped when using apply)");
-    }
-  }
-}
-
 void of_pod(const Subject& s) {
-  if (!s.old) warn_about_pod_spec(s.errors, "spec", s.doc["spec"]);
+  if (!s.old) warn_about_pod(s.errors, "", corev1::PodTemplateSpec(s.doc));
+}
+
+void of_pod_template(const Subject& s) {
+  if (s.doc["template"] != s.before()["template"])
+    warn_about_pod(s.errors, "template", corev1::PodTemplate(s.doc).template_());
 }
 
 void of_workload(const Subject& s) {
   const Value& spec = s.doc["spec"];
   if (spec == s.before()["spec"]) return;
-  warn_about_pod_spec(s.errors, "spec.template.spec", spec["template"]["spec"]);
-  warn_about_pod_spec(s.errors, "spec.jobTemplate.spec.template.spec",
-                      spec["jobTemplate"]["spec"]["template"]["spec"]);
+  if (spec.has("jobTemplate"))
+    return warn_about_pod(s.errors, "spec.jobTemplate.spec.template",
+                          corev1::PodTemplateSpec(spec["jobTemplate"]["spec"]["template"]));
+  warn_about_pod(s.errors, "spec.template", corev1::PodTemplateSpec(spec["template"]));
+}
+
+void warn_about_annotation(const Subject& s, std::string_view name, std::string_view instead) {
+  if (!object_meta(s.doc).annotations().contains(name)) return;
+  s.errors.warn(fmt::format(R"(metadata.annotations[{}]: deprecated; use "{}" instead)", name,
+                            instead));
 }
 
 void of_claim(const Subject& s) {
+  warn_about_annotation(s, "volume.beta.kubernetes.io/storage-class", "storageClassName");
   warn_about_fractions(s.errors, "spec", s.doc["spec"]["resources"]);
+}
+
+void of_volume(const Subject& s) {
+  const corev1::PersistentVolumeSpec spec = corev1::PersistentVolume(s.doc).spec();
+  warn_about_annotation(s, "volume.beta.kubernetes.io/storage-class", "storageClassName");
+  warn_about_annotation(s, "volume.beta.kubernetes.io/mount-options", "mountOptions");
+  if (spec.persistent_volume_reclaim_policy() == corev1::PersistentVolumeReclaimPolicy::kRecycle)
+    s.errors.warn("spec.persistentVolumeReclaimPolicy: Recycle is deprecated; use a StorageClass");
+  warn_about_node_terms(s.errors, "spec.nodeAffinity.required", spec.node_affinity().required());
+  warn_about_volume_source(s.errors, "spec", spec.json());
+}
+
+void of_node(const Subject& s) {
+  if (!corev1::Node(s.doc).spec().external_id().empty())
+    s.errors.warn("spec.externalID: deprecated and unused");
+}
+
+void of_secret(const Subject& s) {
+  const corev1::Secret secret(s.doc);
+  if (secret.type() != "kubernetes.io/tls") return;
+  for (const auto& [name, block] :
+       {std::pair("tls.crt", "CERTIFICATE-----"), std::pair("tls.key", "PRIVATE KEY-----")}) {
+    const auto text = base64_decode(secret.data()[name]);
+    if (!text || text->find(block) == std::string::npos)
+      return s.errors.warn(fmt::format("data[{}]: has no PEM data of the expected type", name));
+  }
 }
 
 void of_service(const Subject& s) {
   const Value& spec = s.doc["spec"];
   if (spec.has("externalName") && spec["type"].as_string() != "ExternalName")
     s.errors.warn(R"(spec.externalName is ignored when spec.type is not "ExternalName")");
+  warn_about_annotation(s, "service.kubernetes.io/topology-aware-hints",
+                        "service.kubernetes.io/topology-mode");
+  if (spec["trafficDistribution"].as_string() == "PreferClose")
+    s.errors.warn(R"(spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone")");
+  if (spec.has("externalIPs") && spec["type"].as_string() == "ExternalName")
+    s.errors.warn(R"(spec.externalIPs is ignored when spec.type is "ExternalName")");
+  else if (spec.has("externalIPs") && spec["clusterIP"].as_string() != "None")
+    s.errors.warn("spec.externalIPs is deprecated since v1.36");
   if (spec["clusterIP"].as_string() != "None") return;
   for (const char* field : {"loadBalancerIP", "externalIPs"})
     if (spec.has(field)) s.errors.warn(child("spec", field) + " is ignored for headless services");
@@ -94,6 +92,10 @@ void of_ingress(const Subject& s) {
 
 constexpr KindRule kWarningsRules[] = {
     {"io.k8s.api.core.v1.Pod", of_pod},
+    {"io.k8s.api.core.v1.PodTemplate", of_pod_template},
+    {"io.k8s.api.core.v1.PersistentVolume", of_volume},
+    {"io.k8s.api.core.v1.Node", of_node},
+    {"io.k8s.api.core.v1.Secret", of_secret},
     {"io.k8s.api.core.v1.ReplicationController", of_workload},
     {"io.k8s.api.apps.v1.Deployment", of_workload},
     {"io.k8s.api.apps.v1.ReplicaSet", of_workload},

@@ -8,14 +8,6 @@
 namespace skiff::api {
 namespace {
 
-void check_restart_policy(FieldErrors& errors, const Path& path, const Value& spec,
-                          std::vector<std::string> allowed) {
-  const Value& policy = spec["restartPolicy"];
-  if (policy.as_string().empty()) return;  // the schema requires it
-  if (std::find(allowed.begin(), allowed.end(), policy.as_string()) == allowed.end())
-    errors.not_supported(child(path, "restartPolicy"), policy, std::move(allowed));
-}
-
 // A template that its selector would not find could never be managed.
 void check_template(FieldErrors& errors, const Value& spec, std::string_view kind) {
   const Value& selector = spec["selector"];
@@ -65,14 +57,23 @@ void check_rolling(FieldErrors& errors, const Path& path, const Value& rolling) 
   check_at_most_all(errors, unavailable_path, rolling["maxUnavailable"], unavailable);
 }
 
+// Pods of controllers that keep them running.
+void check_restarted_template(FieldErrors& errors, const Value& pod_template,
+                              std::string_view kind) {
+  validate_pod_template(errors, "spec.template", pod_template);
+  const corev1::PodSpec spec = corev1::PodTemplateSpec(pod_template).spec();
+  if (!spec.restart_policy().empty())  // the schema requires it
+    check_one_of(errors, "spec.template.spec.restartPolicy", spec.restart_policy().json(),
+                 {"Always"});
+  if (spec.has_active_deadline_seconds())
+    errors.forbidden("spec.template.spec.activeDeadlineSeconds",
+                     "activeDeadlineSeconds in " + std::string(kind) + " is not Supported");
+}
+
 void check_deployment(const Subject& s) {
   const Value& spec = s.doc["spec"];
   check_template(s.errors, spec, "deployment");
-  validate_pod_template(s.errors, "spec.template", spec["template"]);
-  check_restart_policy(s.errors, "spec.template.spec", spec["template"]["spec"], {"Always"});
-  if (!spec["template"]["spec"]["activeDeadlineSeconds"].is_null())
-    s.errors.forbidden("spec.template.spec.activeDeadlineSeconds",
-                       "activeDeadlineSeconds in ReplicaSet is not Supported");
+  check_restarted_template(s.errors, spec["template"], "ReplicaSet");
   const Value& strategy = spec["strategy"];
   if (strategy["type"].as_string() == "Recreate" && strategy["rollingUpdate"].is_object())
     s.errors.forbidden("spec.strategy.rollingUpdate",
@@ -83,6 +84,14 @@ void check_deployment(const Subject& s) {
   if (!deadline.is_null() && deadline.as_int() <= spec["minReadySeconds"].as_int())
     s.errors.invalid("spec.progressDeadlineSeconds", deadline,
                      "must be greater than minReadySeconds");
+}
+
+// The count is part of the names of revisions, so a lower one would repeat a collision.
+void check_collision_count(const Subject& s) {
+  const Value &now = s.doc["status"]["collisionCount"],
+              &before = s.before()["status"]["collisionCount"];
+  if (!before.is_null() && (now.is_null() || now.as_int() < before.as_int()))
+    s.errors.invalid("status.collisionCount", now.as_int(), "cannot be decremented");
 }
 
 void check_deployment_status(const Subject& s) {
@@ -110,31 +119,24 @@ void check_replica_set_status(const Subject& s) {
 void check_replica_set(const Subject& s) {
   const Value& spec = s.doc["spec"];
   check_template(s.errors, spec, "deployment");
-  validate_pod_template(s.errors, "spec.template", spec["template"]);
-  check_restart_policy(s.errors, "spec.template.spec", spec["template"]["spec"], {"Always"});
-  if (!spec["template"]["spec"]["activeDeadlineSeconds"].is_null())
-    s.errors.forbidden("spec.template.spec.activeDeadlineSeconds",
-                       "activeDeadlineSeconds in ReplicaSet is not Supported");
+  check_restarted_template(s.errors, spec["template"], "ReplicaSet");
 }
 
 void check_replication_controller(const Subject& s) {
   const Value& spec = s.doc["spec"];
   const Value& labels = spec["template"]["metadata"]["labels"];
   if (spec["selector"].empty()) s.errors.required("spec.selector");
-  validate_labels(s.errors, "spec.selector", spec["selector"]);
   if (!spec["template"].is_object()) return;
   if (!LabelSelector::from_map(spec["selector"]).matches(labels))
     s.errors.invalid("spec.template.metadata.labels", labels.is_null() ? Value::object() : labels,
                      "`selector` does not match template `labels`");
-  validate_pod_template(s.errors, "spec.template", spec["template"]);
-  check_restart_policy(s.errors, "spec.template.spec", spec["template"]["spec"], {"Always"});
+  check_restarted_template(s.errors, spec["template"], "ReplicationController");
 }
 
 void check_daemon_set(const Subject& s) {
   const Value& spec = s.doc["spec"];
   check_template(s.errors, spec, "daemonset");
-  validate_pod_template(s.errors, "spec.template", spec["template"]);
-  check_restart_policy(s.errors, "spec.template.spec", spec["template"]["spec"], {"Always"});
+  check_restarted_template(s.errors, spec["template"], "DaemonSet");
   const Value& strategy = spec["updateStrategy"];
   if (strategy["type"].as_string() != "RollingUpdate") return;
   const Value& rolling = strategy["rollingUpdate"];
@@ -215,15 +217,11 @@ void check_stateful_set(const Subject& s) {
     check_at_most_all(s.errors, path, limit, amount);
   }
   check_template(s.errors, spec, "statefulset");
-  validate_pod_template(s.errors, "spec.template", with_claim_volumes(spec));
+  check_restarted_template(s.errors, with_claim_volumes(spec), "StatefulSet");
   std::size_t index = 0;
   for (const Value& claim : spec["volumeClaimTemplates"].items())
     validate_claim_spec(s.errors, child(at("spec.volumeClaimTemplates", index++), "spec"),
                         claim["spec"]);
-  check_restart_policy(s.errors, "spec.template.spec", spec["template"]["spec"], {"Always"});
-  if (!spec["template"]["spec"]["activeDeadlineSeconds"].is_null())
-    s.errors.forbidden("spec.template.spec.activeDeadlineSeconds",
-                       "activeDeadlineSeconds in StatefulSet is not Supported");
   if (const Value& name = spec["serviceName"]; !name.as_string().empty() && !s.old)
     check_text(s.errors, "spec.serviceName", name, dns1123_label_errors);
   if (s.old) check_stateful_set_update(s);
@@ -260,6 +258,9 @@ constexpr KindRule kWorkloadRules[] = {
     {"io.k8s.api.apps.v1.DaemonSet", check_daemon_set},
     {"io.k8s.api.apps.v1.StatefulSet", check_stateful_set},
     {"io.k8s.api.apps.v1.StatefulSet", check_stateful_set_status, true},
+    {"io.k8s.api.apps.v1.Deployment", check_collision_count, true},
+    {"io.k8s.api.apps.v1.DaemonSet", check_collision_count, true},
+    {"io.k8s.api.apps.v1.StatefulSet", check_collision_count, true},
     {"io.k8s.api.apps.v1.ControllerRevision", check_controller_revision},
     {"io.k8s.api.batch.v1.Job", check_job},
     {"io.k8s.api.batch.v1.Job", check_job_status, true},

@@ -217,7 +217,8 @@ Task<Result<void>> DeploymentController::set_revision(SyncContext* work, std::st
   Value patch;
   patch.member("metadata").set("uid", work->object->uid());
   patch.member("metadata").member("annotations").set(kRevision, revision);
-  Ref at = resources::kDeployments.at(work->object->key());
+  // Written to the object itself, an annotation would raise the generation.
+  Ref at = resources::kDeployments.at(work->object->key()).sub("status");
   client::WriteOptions options;
   SKIFF_CO_TRY(const ObjectPtr written, co_await context_.client->patch(at, api::PatchType::merge,
                                                                         std::move(patch), options));

@@ -5,6 +5,8 @@
 #include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
 #include "strategy/strategy.hpp"
+#include "skiff/api/feature_gates.hpp"
+#include "skiff/api/views/core.hpp"
 
 namespace skiff::registry::kinds {
 namespace {
@@ -12,16 +14,6 @@ namespace {
 constexpr std::string_view kNamespaceFinalizer = "kubernetes";
 constexpr std::string_view kNamespaceLabel = "kubernetes.io/metadata.name";
 constexpr std::string_view kDefaultClass = "storageclass.kubernetes.io/is-default-class";
-
-void merge_string_data(Value& doc) {
-  const Value* plain = doc.find("stringData");
-  if (!plain) return;
-  const Value copy = *plain;
-  doc.erase("stringData");
-  for (const api::Member& m : copy.members()) {
-    doc.member("data").set(m.name, base64_encode(m.value.as_string()));
-  }
-}
 
 // Keeps podCIDR and podCIDRs[0] consistent. podCIDR takes precedence.
 void normalize_pod_cidrs(Value& doc) {
@@ -105,15 +97,32 @@ Result<void> node_update(Call&, Value& doc, const Value&) {
   return {};
 }
 
-Result<void> secret_create(Call&, Value& doc) {
-  merge_string_data(doc);
+Result<void> service_account_create(Call&, Value& doc) {
+  // Only the names of its Secrets are kept.
+  if (!doc.has("secrets")) return {};
+  for (Value& secret : doc.member("secrets").mutable_items())
+    std::erase_if(secret.mutable_members(), [](const api::Member& m) { return m.name != "name"; });
   return {};
 }
 
-Result<void> secret_update(Call&, Value& doc, const Value& old) {
-  merge_string_data(doc);
-  if (doc["type"].as_string().empty()) doc.set("type", old["type"]);
+Result<void> service_account_update(Call& call, Value& doc, const Value&) {
+  return service_account_create(call, doc);
+}
+
+Result<void> pv_create(Call& call, Value& doc) {
+  doc.member("status").set("lastPhaseTransitionTime", call.core.now());
   return {};
+}
+
+// The time of a phase change is filled in unless the writer gives a new one.
+void pv_status(Call& call, Value& doc, const Value& old) {
+  const auto now = api::corev1::PersistentVolume(doc).status();
+  const auto before = api::corev1::PersistentVolume(old).status();
+  std::string time = now.last_phase_transition_time();
+  if (time.empty()) time = before.last_phase_transition_time();
+  if (now.phase() != before.phase() && time == before.last_phase_transition_time())
+    time = call.core.now();
+  if (!time.empty()) doc.member("status").set("lastPhaseTransitionTime", std::move(time));
 }
 
 Result<void> csr_create(Call& call, Value& doc) {
@@ -168,23 +177,6 @@ void csr_status(Call& call, Value& doc, const Value& old) {
   }
 }
 
-Result<void> job_create(Call&, Value& doc) {
-  Value& spec = doc.member("spec");
-  if (spec["manualSelector"].as_bool()) return {};
-  const std::string uid = doc["metadata"]["uid"].as_string();
-  const std::string name = doc["metadata"]["name"].as_string();
-  Value& labels = spec.member("template").member("metadata").member("labels");
-  for (const std::string_view prefix : {"", "batch.kubernetes.io/"}) {
-    labels.set(std::string(prefix) + "controller-uid", uid);
-    labels.set(std::string(prefix) + "job-name", name);
-  }
-  // A job without labels has those of its pods.
-  if (doc["metadata"]["labels"].empty()) doc.member("metadata").set("labels", labels);
-  if (spec["selector"].is_null()) spec.set("selector", Value::object());
-  spec.member("selector").member("matchLabels").set("batch.kubernetes.io/controller-uid", uid);
-  return {};
-}
-
 void deployment_status(Call&, Value& doc, const Value& old) {
   Value& metadata = doc.member("metadata");
   const Value& labels = old["metadata"]["labels"];
@@ -228,7 +220,12 @@ void protect(Value& doc, std::string_view finalizer) {
 
 // Keeps dataSource and dataSourceRef consistent, because provisioners read either. dataSource
 // supports only PVCs and snapshots (KEP-1495).
-void normalize_data_source(Value& spec) {
+void normalize_data_source(Call& call, Value& spec) {
+  if (!spec["dataSourceRef"]["namespace"].as_string().empty() &&
+      !api::feature_enabled("CrossNamespaceVolumeDataSource")) {
+    call.warn("spec.dataSourceRef was dropped: sources in other namespaces are not supported");
+    spec.erase("dataSourceRef");
+  }
   if (Value* newer = spec.find("dataSourceRef")) {
     if (!spec.has("dataSource") && !newer->has("namespace")) spec.set("dataSource", *newer);
     return;
@@ -254,7 +251,7 @@ Result<void> pv_admit(Call& call, Value& doc, const Value* old) {
 }
 
 Result<void> pvc_admit(Call& call, Value& doc, const Value* old) {
-  if (!old || doc["spec"] != (*old)["spec"]) normalize_data_source(doc.member("spec"));
+  if (!old || doc["spec"] != (*old)["spec"]) normalize_data_source(call, doc.member("spec"));
   if (!old) {
     if (call.core.has(Plugin::storage_object_in_use_protection)) {
       protect(doc, "kubernetes.io/pvc-protection");

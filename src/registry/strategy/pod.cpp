@@ -39,9 +39,44 @@ void adopt_apparmor(Call& call, Value& doc) {
   }
 }
 
+// Adds the pod's own values of matchLabelKeys and mismatchLabelKeys to the selector of an affinity
+// term or a topology spread constraint (KEP-3633, KEP-3243).
+void merge_label_keys(Value& term, const Value& labels) {
+  constexpr std::size_t kMaxExpressions = 1000;  // validation rejects more
+  if (!term["labelSelector"].is_object()) return;
+  for (const auto& [list, op] :
+       {std::pair("matchLabelKeys", "In"), std::pair("mismatchLabelKeys", "NotIn")}) {
+    for (const Value& key : term[list].items()) {
+      const Value* value = labels.find(key.as_string());
+      if (!value) continue;
+      Value requirement =
+          Value::object({{"key", key}, {"operator", op}, {"values", Value::array({*value})}});
+      // A pod that is created again from an export already has it.
+      Value& expressions = term.member("labelSelector").member("matchExpressions");
+      if (expressions.size() > kMaxExpressions) return;
+      if (std::ranges::count(expressions.items(), requirement) == 0)
+        expressions.push_back(std::move(requirement));
+    }
+  }
+}
+
+// Finds the terms and constraints below `value`.
+void merge_label_keys_below(Value& value, const Value& labels) {
+  if (value.has("topologyKey")) return merge_label_keys(value, labels);
+  if (value.is_array()) {
+    for (Value& item : value.mutable_items()) merge_label_keys_below(item, labels);
+  } else if (value.is_object()) {
+    for (api::Member& m : value.mutable_members())
+      if (m.name != "nodeAffinity") merge_label_keys_below(m.value, labels);
+  }
+}
+
 }  // namespace
 
 Result<void> on_create(Call& call, Value& doc) {
+  for (const char* field : {"affinity", "topologySpreadConstraints"})
+    if (Value* value = doc.member("spec").find(field))
+      merge_label_keys_below(*value, doc["metadata"]["labels"]);
   if (!doc["metadata"]["annotations"].empty() &&
       doc["spec"]["os"]["name"].as_string() != "windows") {
     adopt_apparmor(call, doc);

@@ -48,8 +48,6 @@ void normalize_ips(Value& doc, const Value* old) {
   const std::string ip = spec["clusterIP"].as_string();
   if (!old) {
     if (!ip.empty() && spec["clusterIPs"].empty()) spec.set("clusterIPs", Value::array({ip}));
-    if (ip.empty() && !spec["clusterIPs"].empty())
-      spec.set("clusterIP", spec["clusterIPs"][kFirst]);
     return;
   }
   const Value& was = (*old)["spec"];
@@ -175,10 +173,11 @@ Result<std::string> allocate_ip(Call& call, const Value& doc, const std::string&
 Result<void> allocate_cluster_ips(Call& call, Value& doc, const std::vector<IpFamily>& families,
                                   const Value& held) {
   Value& spec = doc.member("spec");
-  if (is_headless(doc)) {
-    spec.set("clusterIPs", Value::array({kNone}));
-    return {};
+  if (spec["clusterIPs"][kFirst].as_string() != spec["clusterIP"].as_string()) {
+    return reject(call, doc, "spec.clusterIPs", spec["clusterIPs"],
+                  "first value must match `clusterIP`");
   }
+  if (is_headless(doc)) return {};
   Value ips = Value::array();
   for (std::size_t i = 0; i < families.size(); ++i) {
     const std::string wanted = spec["clusterIPs"][i].as_string();
@@ -269,14 +268,16 @@ void keep_allocated(Value& doc, const Value& old) {
     }
   }
   if (may_have_ports(doc) && may_have_ports(old) && spec.has("ports")) {
-    const auto key = [](const Value& p) {
-      return std::pair(p["port"].as_int(), p["protocol"].as_string());
-    };
-    std::map<std::pair<std::int64_t, std::string>, const Value*> allocated;
-    for (const Value& q : was["ports"].items()) allocated[key(q)] = q.find("nodePort");
+    // A port keeps its node port by name, unless the update uses that one elsewhere.
+    const std::set<int> used = named_ports(doc);
+    std::map<std::string_view, int> allocated;
+    for (const Value& q : was["ports"].items())
+      allocated[q["name"].as_string()] = static_cast<int>(q["nodePort"].as_int());
     for (Value& p : spec.member("ports").mutable_items()) {
-      const Value* kept = p["nodePort"].as_int() == 0 ? allocated[key(p)] : nullptr;
-      if (kept) p.set("nodePort", *kept);
+      const auto kept = allocated.find(p["name"].as_string());
+      if (p["nodePort"].as_int() == 0 && kept != allocated.end() && kept->second != 0 &&
+          !used.contains(kept->second))
+        p.set("nodePort", kept->second);
     }
   }
   if (needs_health_port(doc) && spec["healthCheckNodePort"].as_int() == 0 &&
@@ -308,6 +309,7 @@ void drop_type_dependent(Value& doc, const Value& old) {
   if (spec["type"].as_string() != "LoadBalancer") {
     drop_if_same("allocateLoadBalancerNodePorts");
     drop_if_same("loadBalancerClass");
+    doc.member("status").set("loadBalancer", Value::object());
   }
   if (!may_have_ports(doc)) drop_if_same("externalTrafficPolicy");
 }

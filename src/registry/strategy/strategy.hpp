@@ -16,6 +16,11 @@ struct Strategy {
 
   // metadata.generation counts changes of everything but metadata and status.
   bool generation = false;
+  // For kinds that count other changes: whether an update raises metadata.generation.
+  // `spec_changed` is the general rule's answer.
+  bool (*raises_generation)(const Value& doc, const Value& old, bool spec_changed) = nullptr;
+  // A new object without labels gets those of its pod template, after on_create (Job).
+  bool inherits_labels = false;
   // PUT on an absent object creates it.
   bool create_on_update = false;
   // PUT must name the resourceVersion it replaces.
@@ -89,13 +94,16 @@ Result<void> namespace_update(Call& call, Value& doc, const Value& old);
 Result<void> node_create(Call& call, Value& doc);
 Result<void> node_update(Call& call, Value& doc, const Value& old);
 Result<void> namespace_remove(Call& call, const Value& doc);
-Result<void> secret_create(Call& call, Value& doc);
-Result<void> secret_update(Call& call, Value& doc, const Value& old);
+Result<void> service_account_create(Call& call, Value& doc);
+Result<void> service_account_update(Call& call, Value& doc, const Value& old);
+Result<void> pv_create(Call& call, Value& doc);
+void pv_status(Call& call, Value& doc, const Value& old);
 Result<void> api_service_create(Call& call, Value& doc);
 Result<void> csr_create(Call& call, Value& doc);
 Result<void> csr_update(Call& call, Value& doc, const Value& old);
 void csr_status(Call& call, Value& doc, const Value& old);
 Result<void> job_create(Call& call, Value& doc);
+void job_check(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors);
 Result<void> crd_create(Call& call, Value& doc);
 Result<void> crd_update(Call& call, Value& doc, const Value& old);
 void crd_delete(Call& call, Value& doc);

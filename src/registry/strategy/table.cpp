@@ -108,11 +108,6 @@ void add_core(std::vector<Strategy>& rows) {
   node.on_update = kinds::node_update;
   rows.push_back(node);
 
-  Strategy secret = row("", "secrets");
-  secret.on_create = kinds::secret_create;
-  secret.on_update = kinds::secret_update;
-  rows.push_back(secret);
-
   Strategy claim = with_status("", "persistentvolumeclaims", R"({"phase":"Pending"})");
   claim.returns_deleted = true;
   claim.admit = kinds::pvc_admit;
@@ -121,6 +116,8 @@ void add_core(std::vector<Strategy>& rows) {
   Strategy volume = with_status("", "persistentvolumes", R"({"phase":"Pending"})");
   volume.returns_deleted = true;
   volume.admit = kinds::pv_admit;
+  volume.on_create = kinds::pv_create;
+  volume.on_status = kinds::pv_status;
   rows.push_back(volume);
 
   Strategy controller = counted("", "replicationcontrollers", R"({"replicas":0})");
@@ -136,12 +133,14 @@ void add_core(std::vector<Strategy>& rows) {
   quota.returns_deleted = true;
   rows.push_back(quota);
 
-  for (const std::string_view plural : {"serviceaccounts", "podtemplates"}) {
-    Strategy s = row("", plural);
-    s.returns_deleted = true;
-    s.generation = plural == "podtemplates";
-    rows.push_back(s);
-  }
+  Strategy account = row("", "serviceaccounts");
+  account.returns_deleted = true;
+  account.on_create = kinds::service_account_create;
+  account.on_update = kinds::service_account_update;
+  rows.push_back(account);
+  Strategy pod_template = counted("", "podtemplates");
+  pod_template.returns_deleted = true;
+  rows.push_back(pod_template);
   rows.push_back(upserted("", "endpoints"));
   rows.push_back(upserted("", "limitranges"));
 }
@@ -149,6 +148,10 @@ void add_core(std::vector<Strategy>& rows) {
 void add_workloads(std::vector<Strategy>& rows) {
   Strategy deployment = counted("apps", "deployments", "{}");
   deployment.on_status = kinds::deployment_status;
+  // Its annotations are copied to the ReplicaSet.
+  deployment.raises_generation = [](const Value& doc, const Value& old, bool spec_changed) {
+    return spec_changed || doc["metadata"]["annotations"] != old["metadata"]["annotations"];
+  };
   rows.push_back(deployment);
   rows.push_back(counted("apps", "replicasets", R"({"replicas":0})"));
   rows.push_back(counted("apps", "statefulsets", R"({"availableReplicas":0,"replicas":0})"));
@@ -160,6 +163,8 @@ void add_workloads(std::vector<Strategy>& rows) {
   job.orphans = true;
   job.warns_of_orphans = true;
   job.on_create = kinds::job_create;
+  job.check = kinds::job_check;
+  job.inherits_labels = true;
   rows.push_back(job);
   rows.push_back(counted("batch", "cronjobs", "{}"));
   rows.push_back(with_status("autoscaling", "horizontalpodautoscalers",
@@ -168,6 +173,7 @@ void add_workloads(std::vector<Strategy>& rows) {
   budget.needs_revision = true;
   rows.push_back(budget);
   Strategy priority = counted("scheduling.k8s.io", "priorityclasses");
+  priority.raises_generation = [](const Value&, const Value&, bool) { return false; };
   priority.admit = kinds::priority_class_admit;
   priority.on_remove = kinds::priority_class_remove;
   rows.push_back(priority);
@@ -179,7 +185,11 @@ void add_others(std::vector<Strategy>& rows) {
        {"roles", "rolebindings", "clusterroles", "clusterrolebindings"}) {
     rows.push_back(upserted("rbac.authorization.k8s.io", plural));
   }
-  rows.push_back(counted("discovery.k8s.io", "endpointslices"));
+  Strategy slice = counted("discovery.k8s.io", "endpointslices");
+  slice.raises_generation = [](const Value& doc, const Value& old, bool spec_changed) {
+    return spec_changed || doc["metadata"]["labels"] != old["metadata"]["labels"];
+  };
+  rows.push_back(slice);
   Strategy ingress = counted("networking.k8s.io", "ingresses", R"({"loadBalancer":{}})");
   ingress.admit = ingress_admit;
   rows.push_back(ingress);
@@ -217,6 +227,9 @@ void add_others(std::vector<Strategy>& rows) {
   for (const std::string_view plural : {"csinodes", "csidrivers", "storageclasses"}) {
     Strategy s = row("storage.k8s.io", plural);
     s.returns_deleted = true;
+    // A CSIDriver has no generation until its spec changes.
+    if (plural == "csidrivers")
+      s.raises_generation = [](const Value&, const Value&, bool changed) { return changed; };
     rows.push_back(s);
   }
   Strategy attachment = row("storage.k8s.io", "volumeattachments");

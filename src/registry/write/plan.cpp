@@ -16,6 +16,7 @@
 #include "write/encode.hpp"
 #include "write/ingress_warnings.hpp"
 #include "write/managed_fields.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -72,27 +73,28 @@ Result<void> check_kind(const Target& target, Value& doc, std::string_view kind,
   return {};
 }
 
-void drop_repeated_owners(Value& metadata) {
-  if (metadata["ownerReferences"].size() < 2) return;
+// Returns whether there were any.
+bool drop_repeated_owners(Value& metadata) {
+  if (metadata["ownerReferences"].size() < 2) return false;
   std::set<std::string> seen;
-  std::erase_if(metadata.member("ownerReferences").mutable_items(),
-                [&](const Value& owner) { return !seen.insert(api::to_json(owner)).second; });
+  return std::erase_if(metadata.member("ownerReferences").mutable_items(), [&](const Value& owner) {
+           return !seen.insert(api::to_json(owner)).second;
+         }) > 0;
 }
 
 api::FieldErrors validate_document(const Target& target, const Value& doc, const Value* old) {
   api::FieldErrors problems;
   const api::Resource& served = *target.resource;
-  if (served.custom && keys::converts(served)) {
-    // Use the schema of the request's API version.
+  // These have rules of their own in the request's API version.
+  if ((served.custom && keys::converts(served)) || served.is("events.k8s.io", "events")) {
     Value now = doc, before = old ? *old : Value();
     to_served(served, now);
     if (old) to_served(served, before);
     api::validate(served, now, old ? &before : nullptr, target.subresource, problems);
-    return problems;
+    if (served.custom || !problems.empty()) return problems;
   }
   const api::Resource& stored = keys::stored(served);
   api::validate(stored, doc, old, target.subresource, problems);
-  if (served.is("events.k8s.io", "events")) api::validate_metadata(served, doc, old, problems);
   // An immutable field may be rewritten in an equivalent form. That is rare, so the copy is made
   // only after a failure.
   if (old && !problems.empty()) {
@@ -177,10 +179,11 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
   std::vector<std::string> unknown;
   const bool strategic = patch && patch->patch_type == api::PatchType::strategic;
   const bool applied = patch && patch->patch_type == api::PatchType::apply;
+  bool repeated_owners = false;
   const Result<void> ok = offload([&]() -> Result<void> {
     SKIFF_CHECK(strategic ? api::decode_patched(type, doc, &unknown)
                           : api::decode(type, doc, &unknown));
-    if (Value* metadata = doc.find("metadata")) drop_repeated_owners(*metadata);
+    if (Value* metadata = doc.find("metadata")) repeated_owners = drop_repeated_owners(*metadata);
     return {};
   });
   if (!ok) {
@@ -189,6 +192,8 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
     return bad_request(cannot_handle(target, doc, ok.error().message));
   }
   SKIFF_CHECK(report_unknown(target, doc, std::move(unknown), context, patch));
+  if (repeated_owners && context.warnings)
+    context.warnings->push_back(".metadata.ownerReferences: duplicate entries were removed");
   Value& metadata = doc.member("metadata");
   if (metadata.is_null()) metadata = Value::object();
   metadata.erase("selfLink");
@@ -210,6 +215,11 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
 
 Result<void> set_defaults(const api::Resource& resource, Value& doc) {
   return offload([&] { api::apply_defaults(resource, doc); });
+}
+
+void drop_disabled_fields(Call& call, Value& doc, const Value* old) {
+  for (const std::string& warning : api::drop_disabled_fields(*call.resource.type, doc, old))
+    call.warn(warning);
 }
 
 Result<void> check_document(Call& call, const Value& doc, const Value* old) {

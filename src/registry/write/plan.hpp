@@ -36,6 +36,8 @@ struct Plan {
   bool pinned = false;
   // The name was generated, so another may be tried.
   bool generated = false;
+  // The new object had no labels before defaulting.
+  bool unlabeled = false;
   bool dry_run = false;
   // A create names a resourceVersion. As upstream, that is rejected after admission.
   bool creates_with_version = false;
@@ -90,6 +92,8 @@ Result<ItemPtr> find_replaced(const Core& core, const Target& target, const Plan
 
 // Applies the defaults of `resource`.
 Result<void> set_defaults(const api::Resource& resource, Value& doc);
+// Removes the fields of disabled features that `old` (null on create) does not use, with warnings.
+void drop_disabled_fields(Call& call, Value& doc, const Value* old);
 // Adds the Op that stores plan.document under `key`, unless memory is too short for it.
 Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan);
 

@@ -69,12 +69,23 @@ Result<void> check_can_hold(Core& core, const Target& target, std::string_view n
   return admission::namespace_usable(core, served, target.ns, name);
 }
 
+void inherit_labels(Value& doc) {
+  const Value labels = doc["spec"]["template"]["metadata"]["labels"];
+  for (const api::Member& m : labels.members())
+    doc.member("metadata").member("labels").set(m.name, m.value);
+}
+
 Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   Value& doc = plan.document;
   const Strategy& strategy = strategy_of(call.resource);
   fill_system_fields(call.core, doc, strategy);
   SKIFF_CHECK(fill_status(call.resource, strategy, doc));
+  // A CRD may have a default for the status that was just removed.
+  if (call.resource.custom && (*call.resource.type->schema)["properties"]["status"].has("default"))
+    SKIFF_CHECK(set_defaults(call.resource, doc));
+  drop_disabled_fields(call, doc, nullptr);
   if (strategy.on_create) SKIFF_CHECK(strategy.on_create(call, doc));
+  if (strategy.inherits_labels && plan.unlabeled) inherit_labels(doc);
   SKIFF_CHECK(check_document(call, doc, nullptr));
 
   const std::string& name = doc["metadata"]["name"].as_string();
@@ -120,6 +131,10 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   if (served.namespaced) {
     SKIFF_CHECK(admission::namespace_usable(core, served, target.ns, metadata["name"].as_string()));
   }
+  // The server sets these, so the creator does not own them.
+  metadata.erase("deletionTimestamp");
+  metadata.erase("deletionGracePeriodSeconds");
+  plan.unlabeled = metadata["labels"].empty();
   SKIFF_CHECK(set_defaults(served, doc));
   // Server-side apply has already computed managedFields.
   if (!plan.managed_fields) {

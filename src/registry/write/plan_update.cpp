@@ -40,27 +40,33 @@ void keep(Value& doc, const Value& old, std::string_view member) {
   }
 }
 
-// The server's own metadata cannot be written.
+// The server's own metadata cannot be written. Validation rejects an attempt to start a deletion or
+// to change its grace period.
 void keep_system_fields(Value& doc, const Value& old) {
   Value& metadata = doc.member("metadata");
   const Value& was = old["metadata"];
-  for (const std::string_view name :
-       {"uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation",
-        "resourceVersion"}) {
+  for (const std::string_view name : {"uid", "creationTimestamp", "generation", "resourceVersion"})
     keep(metadata, was, name);
-  }
+  if (was.has("deletionTimestamp")) keep(metadata, was, "deletionTimestamp");
+  if (!metadata.has("deletionGracePeriodSeconds")) keep(metadata, was, "deletionGracePeriodSeconds");
 }
 
-Result<void> check_name(const Target& target, Value& doc) {
-  Value& metadata = doc.member("metadata");
-  const std::string& name = metadata["name"].as_string();
+Result<void> check_name(const Target& target, const Value& doc) {
+  const std::string& name = doc["metadata"]["name"].as_string();
+  if (name == target.name) return {};
   if (name.empty()) {
-    metadata.set("name", target.name);
-  } else if (name != target.name) {
-    return bad_request("the name of the object (" + name +
-                       ") does not match the name on the URL (" + target.name + ")");
+    return bad_request("the name of the object (" + target.name +
+                       " based on URL) was undeterminable: name must be provided");
   }
-  return {};
+  return bad_request("the name of the object (" + name + ") does not match the name on the URL (" +
+                     target.name + ")");
+}
+
+void count_generation(const Strategy& strategy, Value& doc, const Value& old) {
+  if (!strategy.generation && !strategy.raises_generation) return;
+  const bool changed = own_data_differs(doc, old);
+  if (strategy.raises_generation ? strategy.raises_generation(doc, old, changed) : changed)
+    doc.member("metadata").set("generation", old["metadata"]["generation"].as_int() + 1);
 }
 
 Result<void> check_finalizers(const api::Resource& resource, const Value& doc, const Value& old) {
@@ -112,10 +118,9 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   if (call.resource.subresource("status") || !strategy.initial_status.empty()) {
     keep(doc, old, "status");
   }
+  drop_disabled_fields(call, doc, &old);
   if (strategy.on_update) SKIFF_CHECK(strategy.on_update(call, doc, old));
-  if (strategy.generation && own_data_differs(doc, old)) {
-    doc.member("metadata").set("generation", old["metadata"]["generation"].as_int() + 1);
-  }
+  count_generation(strategy, doc, old);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
   if (!migrates(call, plan) && is_unchanged(old, plan)) return {};
   SKIFF_CHECK(check_document(call, doc, &old));
@@ -200,18 +205,17 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
     api::FieldErrors problems;
     if (sub == "ephemeralcontainers") check_ephemeral(doc, old, problems);
     if (!problems.empty()) return errors::invalid(call.resource, call.target.name, problems);
-    if (strategy.generation && own_data_differs(doc, old)) {
-      doc.member("metadata").set("generation", old["metadata"]["generation"].as_int() + 1);
-    }
+    count_generation(strategy, doc, old);
   } else {  // status and approval
     preserve_all_except(doc, old, "status");
     if (call.resource.custom) keep(doc, old, "metadata");
     if (status_keeps_metadata(call.resource)) {
-      for (const char* part : {"labels", "finalizers", "ownerReferences"})
+      for (const char* part : {"labels", "finalizers", "ownerReferences", "deletionTimestamp"})
         keep(doc.member("metadata"), old["metadata"], part);
     }
     if (strategy.on_status) strategy.on_status(call, doc, old);
   }
+  drop_disabled_fields(call, doc, &old);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
   if (is_unchanged(old, plan)) return {};
   SKIFF_CHECK(check_document(call, doc, &old));

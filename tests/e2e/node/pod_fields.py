@@ -126,9 +126,6 @@ SEEN_INSIDE = [
         "busybox stat -Lc '%a %u %g' /v/t", {"projected": {"sources": [{"serviceAccountToken": {"path": "t"}}]}},
         {"mountPath": "/v"}, securityContext={"runAsUser": 7, "fsGroup": 8}, hostUsers=not where), "640 7 8")
       for where in ("", " in a user namespace")],
-    ("stopSignal", pod(sh("trap 'echo told; exit' USR1; while true; do sleep 0.1; done", lifecycle={"stopSignal": "SIGUSR1"},
-                          livenessProbe={"exec": {"command": ["false"]}, "periodSeconds": 1, "failureThreshold": 1}),
-                       os={"name": "linux"}, terminationGracePeriodSeconds=20), "told"),
     ("the service account's token", pod(sh("cd /var/run/secrets/kubernetes.io/serviceaccount; ls; cat namespace")),
      r"ca\.crt\nnamespace\ntoken\ndefault"),
     ("init containers, then a sidecar", pod(

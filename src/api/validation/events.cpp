@@ -1,0 +1,67 @@
+// Validates Events. A write through events.k8s.io is checked in both versions.
+#include "skiff/api/views/events.hpp"
+
+#include "validation/validation.hpp"
+
+namespace skiff::api {
+namespace {
+
+void check_core_event(const Subject& s) {
+  constexpr std::size_t kMaxWord = 128, kMaxMessage = 1024;
+  const corev1::Event event(s.doc);
+  const std::string& about = event.involved_object().namespace_();
+  const std::string& own = event.metadata().namespace_();
+  const bool timed = !event.event_time().empty();
+  // Events about objects without a namespace are kept in `default`.
+  const bool fits = about.empty() ? own.empty() || own == "default" || (timed && own == "kube-system")
+                                  : timed || own == about;
+  if (!fits) s.errors.invalid("involvedObject.namespace", about, "does not match event.namespace");
+  if (!timed) return;
+  check_required_text(s.errors, "reportingComponent", event.reporting_component(),
+                      label_key_errors);
+  for (const char* field : {"reportingInstance", "action", "reason"}) {
+    if (s.doc[field].as_string().empty()) s.errors.required(field);
+    check_max_bytes(s.errors, field, s.doc[field].as_string(), kMaxWord);
+  }
+  check_max_bytes(s.errors, "message", event.message(), kMaxMessage);
+}
+
+void check_new_event(FieldErrors& errors, eventsv1::Event event) {
+  if (event.event_time().empty()) errors.required("eventTime");
+  check_one_of(errors, "type", event.type(), {"Normal", "Warning"});
+  for (const Member& m : event.json().members())
+    if (m.name.starts_with("deprecated") && (!m.value.is_object() || !m.value.empty()))
+      errors.invalid(Path(m.name), m.value, "needs to be unset");
+}
+
+// Only the series of an existing Event may change.
+void check_event(const Subject& s) {
+  const eventsv1::Event event(s.doc), old(s.before());
+  if (event.has_series() && event.series().json() != old.series().json()) {
+    if (event.series().count() < 2)
+      s.errors.invalid("series.count", event.series().count(), "should be at least 2");
+    if (event.series().last_observed_time().empty()) s.errors.required("series.lastObservedTime");
+  }
+  if (!s.old) return check_new_event(s.errors, event);
+  for (const Field& field : s.resource.type->fields) {
+    if (field.name == "metadata" || field.name == "series") continue;
+    const Value &now = s.doc[field.name], &before = s.before()[field.name];
+    // Conversion leaves the empty strings and structs that only the other version encodes.
+    const auto is_unset = [](const Value& v) {
+      return !v.is_number() && v.empty() && v.as_string().empty();
+    };
+    if (!is_unset(now) || !is_unset(before))
+      check_immutable(s.errors, Path(field.name), now, before);
+  }
+}
+
+constexpr KindRule kEventRules[] = {
+    {"io.k8s.api.core.v1.Event", check_core_event},
+    {"io.k8s.api.events.v1.Event", check_event},
+};
+
+}  // namespace
+
+std::span<const KindRule> event_rules() { return kEventRules; }
+
+}  // namespace skiff::api

@@ -1,0 +1,127 @@
+// Validates updates of a pod's status.
+#include <map>
+#include <set>
+
+#include "validation/validation.hpp"
+
+namespace skiff::api {
+namespace {
+
+// Whether a container that ended may run again: by the pod's policy, its own, or a restart rule
+// (KEP-5307). Rules are the kubelet's to read; here it is enough that there are some.
+bool may_restart(const Value& spec, const Value& name, std::int64_t exit_code) {
+  const Value* container = nullptr;
+  for (const Value& c : spec["containers"].items()) {
+    if (c["name"] == name) container = &c;
+    for (const Value& rule : c["restartPolicyRules"].items())
+      if (rule["action"].as_string() == "RestartAllContainers") return true;
+  }
+  if (container && !(*container)["restartPolicyRules"].empty()) return true;
+  const Value& own = container ? (*container)["restartPolicy"] : Value();
+  const std::string& policy = own.is_string() ? own.as_string() : spec["restartPolicy"].as_string();
+  return policy == "Always" || (policy == "OnFailure" && exit_code != 0);
+}
+
+void check_placement_status(FieldErrors& errors, corev1::PodStatus status, corev1::Pod old) {
+  if (!status.host_ips().empty() && status.host_ips()[0].ip() != status.host_ip())
+    errors.invalid("status.hostIPs[0].ip", status.host_ips()[0].ip(), "must be equal to `hostIP`");
+  if (!old.spec().node_name().empty() && !status.nominated_node_name().empty() &&
+      status.nominated_node_name() != old.status().nominated_node_name())
+    errors.forbidden("status.nominatedNodeName", "may not be set on a pod that is bound to a node");
+}
+
+void check_claim_statuses(FieldErrors& errors, corev1::Pod pod) {
+  const auto statuses = pod.status().resource_claim_statuses();
+  if (statuses.empty()) return;
+  const Path path = "status.resourceClaimStatuses";
+  check_unique(errors, path, statuses.json(), "name");
+  std::set<std::string_view> claims;
+  for (const corev1::PodResourceClaim claim : pod.spec().resource_claims())
+    claims.insert(claim.name());
+  for (std::size_t i = 0; i < statuses.size(); ++i)
+    if (!claims.contains(statuses[i].name()))
+      errors.invalid(child(at(path, i), "name"), statuses[i].name(),
+                     "must be the name of an entry in `spec.resourceClaims`");
+}
+
+void check_extended_resource_claim(FieldErrors& errors, corev1::Pod pod) {
+  const auto mappings = pod.status().extended_resource_claim_status().request_mappings();
+  if (mappings.empty()) return;
+  std::map<std::string_view, corev1::Container> containers;
+  for (const auto list : container_lists(pod.spec()))
+    for (const corev1::Container container : list) containers.emplace(container.name(), container);
+  std::set<std::string> seen;
+  for (std::size_t i = 0; i < mappings.size(); ++i) {
+    const Path here = at("status.extendedResourceClaimStatus.requestMappings", i);
+    const auto found = containers.find(mappings[i].container_name());
+    if (found == containers.end())
+      errors.not_found(child(here, "containerName"), mappings[i].container_name());
+    else if (!found->second.resources().requests().contains(mappings[i].resource_name()))
+      errors.not_found(child(here, "resourceName"), mappings[i].resource_name());
+    if (!seen.insert(to_json(mappings[i].json())).second)
+      errors.duplicate(here, mappings[i].json());
+  }
+}
+
+void check_device_health(FieldErrors& errors, std::string_view list,
+                         ListView<corev1::ContainerStatus> statuses) {
+  for (std::size_t i = 0; i < statuses.size(); ++i) {
+    const auto resources = statuses[i].allocated_resources_status();
+    for (std::size_t j = 0; j < resources.size(); ++j) {
+      const Path path = child(at(child(at(Path(list), i), "allocatedResourcesStatus"), j),
+                              "resources");
+      const auto devices = resources[j].resources();
+      for (std::size_t k = 0; k < devices.size(); ++k)
+        check_one_of(errors, child(at(path, k), "health"), devices[k].health(),
+                     {"Healthy", "Unhealthy", "Unknown"});
+    }
+  }
+}
+
+void check_pod_status(const Subject& s) {
+  if (!s.old) return;
+  if (s.doc["spec"]["nodeName"] != s.before()["spec"]["nodeName"])
+    s.errors.forbidden("status.nodeName", "may not be changed directly");
+  const Value& status = s.doc["status"];
+  check_immutable(s.errors, "status.qosClass", status["qosClass"],
+                  s.before()["status"]["qosClass"]);
+  for (const char* list : {"podIPs", "hostIPs"}) {
+    std::set<AddressFamily> families;
+    for (const Value& one : status[list].items())
+      families.insert(address_family(one["ip"].as_string()));
+    if (families.size() < status[list].size() && status[list] != s.before()["status"][list])
+      s.errors.invalid(child("status", list), status[list],
+                       "may specify no more than one IP for each IP family");
+  }
+  const corev1::Pod pod(s.doc), old(*s.old);
+  validate_pod_annotation_update(s.errors, pod, old);
+  validate_pod_annotations(s.errors, "metadata.annotations", corev1::PodTemplateSpec(s.doc));
+  check_placement_status(s.errors, pod.status(), old);
+  check_claim_statuses(s.errors, pod);
+  check_extended_resource_claim(s.errors, pod);
+  check_device_health(s.errors, "status.initContainerStatuses",
+                      pod.status().init_container_statuses());
+  check_device_health(s.errors, "status.containerStatuses", pod.status().container_statuses());
+  const std::string& policy = s.doc["spec"]["restartPolicy"].as_string();
+  if (policy == "Always") return;
+  std::size_t index = 0;
+  for (const Value& now : s.doc["status"]["containerStatuses"].items()) {
+    Path path = child(at("status.containerStatuses", index++), "state");
+    for (const Value& before : s.before()["status"]["containerStatuses"].items()) {
+      if (before["name"] != now["name"] || !before["state"]["terminated"].is_object()) continue;
+      const std::int64_t code = before["state"]["terminated"]["exitCode"].as_int();
+      if (!may_restart(s.doc["spec"], now["name"], code) && !now["state"]["terminated"].is_object())
+        s.errors.forbidden(path, "may not be transitioned to non-terminated state");
+    }
+  }
+}
+
+constexpr KindRule kPodStatusRules[] = {
+    {"io.k8s.api.core.v1.Pod", check_pod_status, true},
+};
+
+}  // namespace
+
+std::span<const KindRule> pod_status_rules() { return kPodStatusRules; }
+
+}  // namespace skiff::api

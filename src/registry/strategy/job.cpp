@@ -1,0 +1,117 @@
+// The Job strategy: the generated selector, and the status changes that a Job's controller may make
+// (KEP-4368).
+#include "skiff/api/editors/batch.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/selector.hpp"
+#include "strategy/strategy.hpp"
+
+namespace skiff::registry::kinds {
+namespace {
+
+using api::batchv1::Job;
+using api::batchv1::JobStatus;
+
+constexpr std::string_view kUidLabel = "batch.kubernetes.io/controller-uid";
+constexpr std::string_view kJobController = "system:serviceaccount:kube-system:job-controller";
+
+Value generated_labels(Job job) {
+  Value labels = Value::object();
+  for (const std::string prefix : {"batch.kubernetes.io/", ""}) {
+    labels.set(prefix + "controller-uid", job.metadata().uid());
+    labels.set(prefix + "job-name", job.metadata().name());
+  }
+  return labels;
+}
+
+// Labels that were copied from another Job would make this one adopt its pods.
+void check_generated_selector(Job job, api::FieldErrors& errors) {
+  if (job.spec().manual_selector()) return;
+  const Value expected = generated_labels(job);
+  const auto labels = job.spec().template_().metadata().labels();
+  for (const api::Member& m : expected.members()) {
+    if (labels[m.name] == m.value.as_string()) continue;
+    errors.invalid("spec.template.metadata.labels[" + std::string(m.name) + "]", labels[m.name],
+                   "must be '" + m.value.as_string() + "'");
+  }
+  const auto selector = api::LabelSelector::from(job.spec().selector().json());
+  if (selector && !selector->matches(expected))
+    errors.invalid("spec.selector", job.spec().selector().json(), "`selector` not auto-generated");
+}
+
+// The rules that the status breaks, as field and message.
+std::vector<std::pair<std::string, std::string>> status_problems(Job job) {
+  std::vector<std::pair<std::string, std::string>> out;
+  const auto reject_if = [&](bool broken, const char* field, const char* message) {
+    if (broken) out.emplace_back(std::string("status.") + field, message);
+  };
+  const auto is = [&](std::string_view type) { return api::is_condition_true(job.json(), type); };
+  const JobStatus status = job.status();
+  const bool complete = is("Complete"), failed = is("Failed"), finished = complete || failed;
+  reject_if(failed && !is("FailureTarget"), "conditions", "Failed requires FailureTarget");
+  reject_if(complete && !is("SuccessCriteriaMet"), "conditions",
+            "Complete requires SuccessCriteriaMet");
+  reject_if(is("SuccessCriteriaMet") && is("FailureTarget"), "conditions",
+            "SuccessCriteriaMet and FailureTarget exclude each other");
+  reject_if(complete && !status.has_completion_time(), "completionTime",
+            "is required for a Complete Job");
+  reject_if(status.has_completion_time() && status.completion_time() < status.start_time(),
+            "completionTime", "must not be before startTime");
+  const bool never_starts =
+      job.spec().suspend() && job.spec().has_completions() && job.spec().completions() == 0;
+  reject_if(finished && !status.has_start_time() && !never_starts, "startTime",
+            "is required for a finished Job");
+  reject_if(finished && status.active() > 0, "active", "must be 0 for a finished Job");
+  reject_if(finished && status.terminating() > 0, "terminating", "must be 0 for a finished Job");
+  reject_if(finished && !status.uncounted_terminated_pods().json().empty(),
+            "uncountedTerminatedPods", "must be empty for a finished Job");
+  reject_if(status.ready() > status.active(), "ready", "must not be greater than active");
+  return out;
+}
+
+void check_status_change(Job job, Job old, api::FieldErrors& errors) {
+  const auto existing = status_problems(old);
+  for (const auto& problem : status_problems(job))
+    if (std::ranges::count(existing, problem) == 0)
+      errors.add("FieldValueInvalid", problem.first, "Invalid value: " + problem.second);
+  const JobStatus now = job.status(), before = old.status();
+  const auto spec = job.spec();
+  const bool elastic = spec.completion_mode() == api::batchv1::CompletionMode::kIndexed &&
+                       spec.completions() == spec.parallelism();
+  if (now.succeeded() < before.succeeded() && !elastic)
+    errors.invalid("status.succeeded", now.succeeded(), "cannot decrease");
+  if (now.failed() < before.failed())
+    errors.invalid("status.failed", now.failed(), "cannot decrease");
+  if (now.has_completion_time() && before.has_completion_time() &&
+      now.completion_time() != before.completion_time())
+    errors.invalid("status.completionTime", now.completion_time(), "field is immutable");
+  const bool resumes = api::is_condition_true(old.json(), "Suspended") &&
+                       !api::is_condition_true(job.json(), "Suspended");
+  if (before.has_start_time() && now.start_time() != before.start_time() && !spec.suspend() &&
+      !resumes)
+    errors.invalid("status.startTime", now.start_time(), "may change only for a suspended Job");
+}
+
+}  // namespace
+
+Result<void> job_create(Call&, Value& doc) {
+  if (Job(doc).spec().manual_selector()) return {};
+  const Value generated = generated_labels(Job(doc));
+  const auto spec = api::Editor<Job>(doc).spec();
+  Value& labels = spec.template_().metadata().json().member("labels");
+  for (const api::Member& m : generated.members())
+    if (!labels.has(m.name)) labels.set(m.name, m.value);
+  Value& selected = spec.selector().json().member("matchLabels");
+  if (!selected.has(kUidLabel)) selected.set(kUidLabel, generated[kUidLabel]);
+  return {};
+}
+
+void job_check(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors) {
+  if (!old) return check_generated_selector(Job(doc), errors);
+  // The built-in controller is exempt: a rejected write, as after the clock was set back, would
+  // leave its Job unfinished.
+  const bool built_in = call.context.user && call.context.user->name == kJobController;
+  if (call.target.subresource == "status" && !built_in)
+    check_status_change(Job(doc), Job(*old), errors);
+}
+
+}  // namespace skiff::registry::kinds
