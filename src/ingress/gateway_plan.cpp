@@ -6,6 +6,7 @@
 #include "skiff/api/reference_grant.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/activity.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -60,8 +61,9 @@ class Planner {
     }
     for (const ObjectPtr& route : world_.routes) {
       if (route->deleting()) continue;
-      isolate(activity_of(*route, "gateway.networking.k8s.io/v1/httproutes"),
-              [&] { add_route(*route); });
+      const std::string resource =
+          "gateway.networking.k8s.io/v1/" + lower((*route)["kind"].as_string()) + "s";
+      isolate(activity_of(*route, resource), [&] { add_route(*route); });
     }
     for (auto& [gateway, listeners] : listeners_) {
       for (Listener& l : listeners) {
@@ -160,12 +162,15 @@ class Planner {
   Condition evaluate_references(Listener& l) {
     const Value& kinds = (*l.spec)["allowedRoutes"]["kinds"];
     Condition out{"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
-    if (kinds.empty()) l.verdict.kinds = {"HTTPRoute"};
+    const std::vector<std::string> supported = {"HTTPRoute", "GRPCRoute"};
+    if (kinds.empty()) l.verdict.kinds = supported;
     for (const Value& kind : kinds.items()) {
-      if (is_kind(kind, kGatewayGroup, "HTTPRoute") && kind["kind"].is_string()) {
-        l.verdict.kinds = {"HTTPRoute"};
-      } else {
-        out = {"ResolvedRefs", false, "InvalidRouteKinds", "Only HTTPRoute is supported"};
+      const std::string& name = kind["kind"].as_string();
+      if (!is_kind(kind, kGatewayGroup, name) || std::ranges::count(supported, name) == 0) {
+        out = {"ResolvedRefs", false, "InvalidRouteKinds",
+               "Only HTTPRoute and GRPCRoute are supported"};
+      } else if (std::ranges::count(l.verdict.kinds, name) == 0) {
+        l.verdict.kinds.push_back(name);
       }
     }
     if (!l.tls) return out;
@@ -198,7 +203,7 @@ class Planner {
   bool allows_route(const Listener& l, const api::Object& route) const {
     const Value& from = (*l.spec)["allowedRoutes"]["namespaces"];
     const std::string_view which = from["from"].as_string_or("Same");
-    if (l.verdict.kinds.empty()) return false;
+    if (std::ranges::count(l.verdict.kinds, route["kind"].as_string()) == 0) return false;
     if (which == "All") return true;
     if (which == "Same") return route.ns() == l.gateway->ns();
     const auto selector = api::LabelSelector::from(from["selector"]);
@@ -233,14 +238,14 @@ class Planner {
     }
     const auto usable = [&](const Value& b) { return backend_problem(route, b).good; };
     for (const auto& [l, names] : attachments) {
-      l->routes.insert(route.key().to_string());
+      l->routes.insert(route_name(route));
       if (!l->serves && !l->refuses) continue;
       for (Route& created : ingress::routes_of(route, names, l->port, usable)) {
         created.refused = created.refused || l->refuses;
         plan_.routes.push_back(std::move(created));
       }
     }
-    if (!parents.empty()) plan_.verdicts.routes[route.key()] = std::move(parents);
+    if (!parents.empty()) plan_.verdicts.routes[route_name(route)] = std::move(parents);
   }
 
   Condition attach(const api::Object& route, const Value& parent, std::vector<Listener>& listeners,
@@ -290,13 +295,14 @@ class Planner {
     if (!is_kind(backend, "", "Service")) {
       return {"ResolvedRefs", false, "InvalidKind", "A backendRef must refer to a Service"};
     }
-    if (!granted(kGatewayGroup, "HTTPRoute", route.ns(), "", "Service", service)) {
+    if (!granted(kGatewayGroup, route["kind"].as_string(), route.ns(), "", "Service", service)) {
       return {"ResolvedRefs", false, "RefNotPermitted",
               "No ReferenceGrant in " + service.ns + " allows the Service " + service.name};
     }
     if (!world_.has_service(service)) {
-      return {"ResolvedRefs", false, "BackendNotFound",
-              "There is no Service " + service.to_string()};
+      return {
+          "ResolvedRefs", false, "BackendNotFound",
+          "The Service " + service.to_string() + " does not exist or has the type ExternalName"};
     }
     return {"ResolvedRefs", true, "ResolvedRefs", "All references are resolved"};
   }
