@@ -1,8 +1,8 @@
 // String formats and patterns in CRD schemas. The formats follow kube-openapi's strfmt.
 #include <re2/re2.h>
 
-#include <unordered_map>
 #include <algorithm>
+#include <unordered_map>
 
 #include "crd/custom.hpp"
 #include "skiff/base/text.hpp"
@@ -125,11 +125,13 @@ std::string pattern_error(const std::string& pattern) {
 }
 
 bool is_known_format(std::string_view format) {
-  constexpr std::string_view kOthers[] = {"ipv4", "ipv6", "cidr", "byte", "isbn10", "isbn13", "isbn",
-      "creditcard", "password", "int32", "int64", "float", "double"};
+  constexpr std::string_view kOthers[] = {"ipv4",   "ipv6",  "cidr",       "byte",     "isbn10",
+                                          "isbn13", "isbn",  "creditcard", "password", "int32",
+                                          "int64",  "float", "double"};
   std::string name(format);
   std::erase(name, '-');
-  return std::ranges::count(kOthers, name) + std::ranges::count(patterns(), name, &Pattern::name) > 0;
+  return std::ranges::count(kOthers, name) + std::ranges::count(patterns(), name, &Pattern::name) >
+         0;
 }
 
 bool has_format(std::string_view format, const std::string& text) {

@@ -183,7 +183,8 @@ void check_rules(const std::string& path, const Value& rules, FieldErrors& error
   }
 }
 
-void validate_rules(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors, std::uint64_t& budget) {
+void validate_rules(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors,
+                    std::uint64_t& budget) {
   RuleWalk(errors, budget).walk(schema, doc, old, "", false);
 }
 

@@ -3,8 +3,8 @@
 
 #include <string>
 
-#include "skiff/api/codec.hpp"
 #include "skiff/api/cel.hpp"
+#include "skiff/api/codec.hpp"
 
 namespace skiff::api::custom {
 
@@ -14,7 +14,8 @@ constexpr std::uint64_t kObjectBudget = 10 * cel::kExpressionBudget;
 // Validates the rule definitions themselves.
 void check_rules(const std::string& path, const Value& rules, FieldErrors& errors);
 
-// Evaluates the rules in `schema` on `doc`, and subtracts their cost from `budget`. Transition rules
+// Evaluates the rules in `schema` on `doc`, and subtracts their cost from `budget`. Transition
+// rules
 // (`oldSelf`) apply only where an old value exists.
 void validate_rules(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors,
                     std::uint64_t& budget);

@@ -99,8 +99,8 @@ class Checker {
 
   // Rejects JSON Schema features that Kubernetes does not support.
   void features(const Path& path, const Value& schema) {
-    for (const std::string_view name :
-         {"id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref", "$schema"}) {
+    for (const std::string_view name : {"id", "additionalItems", "patternProperties", "definitions",
+                                        "dependencies", "$ref", "$schema"}) {
       if (schema.has(name))
         errors_.forbidden(child(path, name), std::string(name) + " is not supported");
     }

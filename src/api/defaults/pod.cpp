@@ -1,10 +1,10 @@
 // Defaulting for pods and pod templates (upstream's core/v1 defaulting).
 #include <map>
 
+#include "crd/custom.hpp"
 #include "defaults/defaults.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
-#include "crd/custom.hpp"
 
 namespace skiff::api {
 namespace {
@@ -32,7 +32,8 @@ std::string_view pull_policy(std::string_view image) {
   bool tagged =
       colon != std::string_view::npos && (slash == std::string_view::npos || colon > slash);
   bool latest = tagged ? name.substr(colon + 1) == "latest" : !pinned;
-  return latest && is_repository(name.substr(0, tagged ? colon : name.size())) ? "Always" : "IfNotPresent";
+  return latest && is_repository(name.substr(0, tagged ? colon : name.size())) ? "Always"
+                                                                               : "IfNotPresent";
 }
 
 void default_container(const Type& type, Value& c) {

@@ -12,9 +12,9 @@ namespace {
 }
 
 // Attributes a field may carry; anything else is a typing error.
-const std::set<std::string> kFieldAttributes = {"map",         "set",      "atomic",  "merge",
-                                                "retain-keys", "required", "default", "immutable",
-                                                "min",         "max",      "format",  "optional", "granular", "replace", "unchecked"};
+const std::set<std::string> kFieldAttributes = {
+    "map", "set", "atomic", "merge",    "retain-keys", "required", "default",  "immutable",
+    "min", "max", "format", "optional", "granular",    "replace",  "unchecked"};
 const std::set<std::string> kResourceAttributes = {"singular", "short",    "categories",
                                                    "verbs",    "volatile", "stored"};
 

@@ -1,12 +1,12 @@
 // Validates admission webhook configurations, admission policies and their bindings.
 #include <set>
 
+#include "crd/custom.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/api/cel_types.hpp"
-#include "validation/validation.hpp"
-#include "crd/custom.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
 #include "skiff/base/text.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {

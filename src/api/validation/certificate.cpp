@@ -1,8 +1,8 @@
 // Validates CertificateSigningRequests. The PEM contents are left to the signer.
+#include <algorithm>
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
-#include <algorithm>
 
 namespace skiff::api {
 namespace {

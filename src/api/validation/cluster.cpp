@@ -3,10 +3,10 @@
 #include <algorithm>
 #include <set>
 
+#include "crd/custom.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/selector.hpp"
 #include "validation/validation.hpp"
-#include "crd/custom.hpp"
 
 namespace skiff::api {
 namespace {

@@ -1,8 +1,8 @@
 // Validates ConfigMap, Secret, ServiceAccount, LimitRange, ResourceQuota.
+#include <set>
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
-#include <set>
 
 namespace skiff::api {
 namespace {

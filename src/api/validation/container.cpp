@@ -307,8 +307,9 @@ void validate_ephemeral_containers(FieldErrors& errors, const Path& path, const 
     if (!target.empty() && !named(spec["containers"], target) &&
         !named(spec["initContainers"], target))
       errors.not_found(child(here, "targetContainerName"), c["targetContainerName"]);
-    for (const char* field : {"ports", "livenessProbe", "readinessProbe", "startupProbe",
-                              "lifecycle", "resources", "resizePolicy", "restartPolicy", "restartPolicyRules"})
+    for (const char* field :
+         {"ports", "livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "resources",
+          "resizePolicy", "restartPolicy", "restartPolicyRules"})
       if (c[field].is_string() || !c[field].empty())
         errors.forbidden(child(here, field), "cannot be set for an Ephemeral Container");
   }

@@ -13,8 +13,9 @@ void check_core_event(const Subject& s) {
   const std::string& own = event.metadata().namespace_();
   const bool timed = !event.event_time().empty();
   // Events about objects without a namespace are kept in `default`.
-  const bool fits = about.empty() ? own.empty() || own == "default" || (timed && own == "kube-system")
-                                  : timed || own == about;
+  const bool fits = about.empty()
+                        ? own.empty() || own == "default" || (timed && own == "kube-system")
+                        : timed || own == about;
   if (!fits) s.errors.invalid("involvedObject.namespace", about, "does not match event.namespace");
   if (!timed) return;
   check_required_text(s.errors, "reportingComponent", event.reporting_component(),

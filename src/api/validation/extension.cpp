@@ -132,8 +132,7 @@ void validate_crd_names(FieldErrors& errors, const Path& path, const Value& name
   for (const char* field : {"kind", "listKind"}) {
     const std::string& name = names[field].as_string();
     if (!name.empty())
-      add_error(errors, child(path, field), names[field],
-                dns1035_label_errors(lower(name)));
+      add_error(errors, child(path, field), names[field], dns1035_label_errors(lower(name)));
   }
   const Value& kind = names["kind"];
   if (!kind.as_string().empty() && kind == names["listKind"])
@@ -236,8 +235,10 @@ constexpr KindRule kExtensionRules[] = {
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition",
      check_crd},
     {"io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.APIService", check_api_service},
-    {"io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.APIService", check_api_service_status, true},
-    {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition", check_crd_status, true},
+    {"io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.APIService", check_api_service_status,
+     true},
+    {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition",
+     check_crd_status, true},
 };
 
 }  // namespace

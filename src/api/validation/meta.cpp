@@ -2,9 +2,9 @@
 #include <algorithm>
 
 #include <set>
+#include "crd/custom.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
-#include "crd/custom.hpp"
 
 namespace skiff::api {
 namespace {
@@ -51,9 +51,9 @@ void validate_generate_name(const Resource& r, const Value& meta, bool update,
   if (prefix.empty()) return;
   // On updates of these, upstream checks only that it could begin a path segment.
   constexpr std::string_view kLenient[] = {
-      "customresourcedefinitions", "daemonsets", "deployments", "replicasets", "statefulsets",
-      "horizontalpodautoscalers", "cronjobs", "leases", "servicecidrs", "resourceslices",
-      "priorityclasses", "csidrivers", "podtemplates", "resourcequotas", "services"};
+      "customresourcedefinitions", "daemonsets", "deployments",  "replicasets",    "statefulsets",
+      "horizontalpodautoscalers",  "cronjobs",   "leases",       "servicecidrs",   "resourceslices",
+      "priorityclasses",           "csidrivers", "podtemplates", "resourcequotas", "services"};
   const bool lenient = update && (r.custom || std::ranges::count(kLenient, r.plural) > 0);
   if (prefix.size() > 1 && prefix.back() == '-') prefix.back() = 'a';  // random text follows
   const bool only_path = lenient || name_rule(r) == NameRule::path_segment;
@@ -112,8 +112,12 @@ void validate_owners(FieldErrors& errors, const Value& owners) {
 
 // Upstream requires a domain in the finalizers of most built-in kinds.
 bool needs_qualified_finalizers(const Resource& r) {
-  constexpr std::string_view kLenientGroups[] = {"policy", "coordination.k8s.io", "events.k8s.io",
-                                                 "apiregistration.k8s.io", "apiextensions.k8s.io", "node.k8s.io",
+  constexpr std::string_view kLenientGroups[] = {"policy",
+                                                 "coordination.k8s.io",
+                                                 "events.k8s.io",
+                                                 "apiregistration.k8s.io",
+                                                 "apiextensions.k8s.io",
+                                                 "node.k8s.io",
                                                  "admissionregistration.k8s.io"};
   return !r.custom && !r.is("", "events") && std::ranges::count(kLenientGroups, r.group) == 0;
 }

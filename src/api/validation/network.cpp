@@ -1,7 +1,7 @@
 // Validates the kinds of networking.k8s.io.
+#include <algorithm>
 #include "skiff/api/ingress_support.hpp"
 #include "validation/validation.hpp"
-#include <algorithm>
 
 namespace skiff::api {
 namespace {

@@ -1,7 +1,7 @@
 // Cross-field validation of small structs that appear in several kinds.
-#include "validation/validation.hpp"
-#include "skiff/base/text.hpp"
 #include <set>
+#include "skiff/base/text.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {

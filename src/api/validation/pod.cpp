@@ -3,12 +3,12 @@
 #include <set>
 
 #include <set>
-#include "skiff/api/pod_resources.hpp"
-#include "validation/devices.hpp"
-#include "validation/validation.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/pod_resources.hpp"
 #include "skiff/base/text.hpp"
+#include "validation/devices.hpp"
 #include "validation/pod_annotations.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -359,7 +359,8 @@ void check_pod_only(FieldErrors& errors, corev1::Pod pod) {
   });
   std::set<std::string> generated_claims;
   for (const corev1::Volume volume : spec.volumes())
-    if (volume.has_ephemeral()) generated_claims.insert(pod.metadata().name() + "-" + volume.name());
+    if (volume.has_ephemeral())
+      generated_claims.insert(pod.metadata().name() + "-" + volume.name());
   for (std::size_t i = 0; i < spec.volumes().size(); ++i) {
     const corev1::Volume volume = spec.volumes()[i];
     const auto path = [&](std::string_view field) { return child(at("spec.volumes", i), field); };

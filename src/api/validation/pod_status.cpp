@@ -68,8 +68,8 @@ void check_device_health(FieldErrors& errors, std::string_view list,
   for (std::size_t i = 0; i < statuses.size(); ++i) {
     const auto resources = statuses[i].allocated_resources_status();
     for (std::size_t j = 0; j < resources.size(); ++j) {
-      const Path path = child(at(child(at(Path(list), i), "allocatedResourcesStatus"), j),
-                              "resources");
+      const Path path =
+          child(at(child(at(Path(list), i), "allocatedResourcesStatus"), j), "resources");
       const auto devices = resources[j].resources();
       for (std::size_t k = 0; k < devices.size(); ++k)
         check_one_of(errors, child(at(path, k), "health"), devices[k].health(),

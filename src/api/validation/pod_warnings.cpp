@@ -32,9 +32,15 @@ constexpr Deprecation kRemovedAnnotations[] = {
 
 // The release from which a volume source has no driver.
 constexpr Deprecation kRemovedVolumes[] = {
-    {"photonPersistentDisk", "v1.16"}, {"scaleIO", "v1.22"}, {"flocker", "v1.25"},
-    {"storageos", "v1.25"}, {"quobyte", "v1.25"}, {"glusterfs", "v1.26"},
-    {"cephfs", "v1.31"}, {"rbd", "v1.31"}, {"gitRepo", "v1.33"},
+    {"photonPersistentDisk", "v1.16"},
+    {"scaleIO", "v1.22"},
+    {"flocker", "v1.25"},
+    {"storageos", "v1.25"},
+    {"quobyte", "v1.25"},
+    {"glusterfs", "v1.26"},
+    {"cephfs", "v1.31"},
+    {"rbd", "v1.31"},
+    {"gitRepo", "v1.33"},
 };
 
 // `text` gets `path`, the index and the name.
@@ -191,8 +197,8 @@ void warn_about_node_terms(FieldErrors& errors, const Path& path, corev1::NodeSe
 void warn_about_volume_source(FieldErrors& errors, const Path& path, const Value& holder) {
   for (const auto& [source, release] : kRemovedVolumes)
     if (holder.has(source))
-      errors.warn(fmt::format("{}: deprecated, and non-functional since {}", child(path, source),
-                              release));
+      errors.warn(
+          fmt::format("{}: deprecated, and non-functional since {}", child(path, source), release));
 }
 
 // "100m" of memory is a tenth of a byte.

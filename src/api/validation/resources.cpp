@@ -1,6 +1,6 @@
 // Validates resource requests and limits of containers and pods.
-#include <array>
 #include <algorithm>
+#include <array>
 
 #include "skiff/api/quantity.hpp"
 #include "validation/validation.hpp"
@@ -55,9 +55,15 @@ bool allows_overcommit(std::string_view name) {
 void validate_resource_amount(FieldErrors& errors, const Path& path, std::string_view name,
                               const Value& amount) {
   validate_quantity_not_negative(errors, path, amount);
-  constexpr std::string_view kCounted[] = {
-      "pods", "resourcequotas", "services", "replicationcontrollers", "secrets", "configmaps",
-      "persistentvolumeclaims", "services.nodeports", "services.loadbalancers"};
+  constexpr std::string_view kCounted[] = {"pods",
+                                           "resourcequotas",
+                                           "services",
+                                           "replicationcontrollers",
+                                           "secrets",
+                                           "configmaps",
+                                           "persistentvolumeclaims",
+                                           "services.nodeports",
+                                           "services.loadbalancers"};
   const bool extended = !is_native_resource(name) && !name.starts_with("requests.");
   if (!extended && std::ranges::count(kCounted, name) == 0) return;
   const auto quantity = Quantity::parse(amount.as_string());

@@ -2,8 +2,8 @@
 #include <algorithm>
 #include <set>
 
-#include "validation/validation.hpp"
 #include "skiff/base/text.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -162,7 +162,8 @@ void validate_addresses(FieldErrors& errors, const Value& spec) {
     check_text(errors, at("spec.externalIPs", index++), ip, endpoint_ip_errors);
   index = 0;
   for (const Value& range : spec["loadBalancerSourceRanges"].items())
-    check_text(errors, at("spec.loadBalancerSourceRanges", index++), trim(range.as_string()), network_errors);
+    check_text(errors, at("spec.loadBalancerSourceRanges", index++), trim(range.as_string()),
+               network_errors);
   index = 0;
   for (const Value& family : spec["ipFamilies"].items()) {
     if (family.as_string() != "IPv4" && family.as_string() != "IPv6")

@@ -1,12 +1,12 @@
 // Validates PersistentVolumeClaims, PersistentVolumes and StorageClasses.
-#include "skiff/api/helpers/builtins.hpp"
-#include "skiff/api/quantity.hpp"
-#include "skiff/base/text.hpp"
-#include "validation/validation.hpp"
 #include "skiff/api/views/storage.hpp"
 #include <algorithm>
 #include <map>
 #include <set>
+#include "skiff/api/helpers/builtins.hpp"
+#include "skiff/api/quantity.hpp"
+#include "skiff/base/text.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -165,7 +165,8 @@ void validate_allowed_topologies(FieldErrors& errors, const Value& terms) {
   for (std::size_t i = 0; i < terms.size(); ++i) {
     std::set<std::pair<std::string_view, std::string_view>> labels;
     for (const auto requirement : corev1::TopologySelectorTerm(terms[i]).match_label_expressions())
-      for (const std::string& value : requirement.values()) labels.emplace(requirement.key(), value);
+      for (const std::string& value : requirement.values())
+        labels.emplace(requirement.key(), value);
     // As upstream, a term without expressions counts as a duplicate.
     if (labels.empty() || !seen.insert(std::move(labels)).second)
       errors.duplicate(child(at("allowedTopologies", i), "matchLabelExpressions"), "");

@@ -8,8 +8,8 @@
 #include "crd/custom.hpp"
 #include "crd/rules.hpp"
 #include "skiff/api/crd.hpp"
-#include "validation/devices.hpp"
 #include "skiff/base/text.hpp"
+#include "validation/devices.hpp"
 
 namespace skiff::api {
 namespace {
@@ -34,7 +34,8 @@ struct PathFrame {
 const PartRule* rule_of(const Type& type) {
   static const auto rules = [] {
     std::unordered_map<const Type*, const PartRule*> map;
-    for (auto list : {part_rules(), admission_part_rules(), autoscaling_part_rules(), flow_control_part_rules(), pod_os_part_rules(), volume_source_part_rules()})
+    for (auto list : {part_rules(), admission_part_rules(), autoscaling_part_rules(),
+                      flow_control_part_rules(), pod_os_part_rules(), volume_source_part_rules()})
       for (const PartRule& r : list) map.emplace(find_type(r.type), &r);
     SKIFF_ASSERT(!map.contains(nullptr),
                  "a validation rule refers to a type that is not in the schema");
@@ -207,9 +208,10 @@ const std::unordered_multimap<const Type*, const KindRule*>& kind_rules() {
   static const auto rules = [] {
     std::unordered_multimap<const Type*, const KindRule*> map;
     for (auto list :
-         {pod_rules(), pod_status_rules(), event_rules(), autoscaling_rules(), flow_control_rules(), service_rules(), workload_rules(), config_rules(), cluster_rules(),
-          network_rules(), storage_rules(), extension_rules(), admission_rules(),
-          certificate_rules(), warning_rules(), devices::claim_rules(), devices::slice_rules()})
+         {pod_rules(), pod_status_rules(), event_rules(), autoscaling_rules(), flow_control_rules(),
+          service_rules(), workload_rules(), config_rules(), cluster_rules(), network_rules(),
+          storage_rules(), extension_rules(), admission_rules(), certificate_rules(),
+          warning_rules(), devices::claim_rules(), devices::slice_rules()})
       for (const KindRule& r : list) map.emplace(find_type(r.type), &r);
     return map;
   }();

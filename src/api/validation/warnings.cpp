@@ -1,9 +1,8 @@
 // API warnings (KEP-1693) for input that is valid but probably a mistake. kubectl prints them.
 #include <fmt/format.h>
 
-
-#include "validation/validation.hpp"
 #include "skiff/base/text.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -28,8 +27,8 @@ void of_workload(const Subject& s) {
 
 void warn_about_annotation(const Subject& s, std::string_view name, std::string_view instead) {
   if (!object_meta(s.doc).annotations().contains(name)) return;
-  s.errors.warn(fmt::format(R"(metadata.annotations[{}]: deprecated; use "{}" instead)", name,
-                            instead));
+  s.errors.warn(
+      fmt::format(R"(metadata.annotations[{}]: deprecated; use "{}" instead)", name, instead));
 }
 
 void of_claim(const Subject& s) {

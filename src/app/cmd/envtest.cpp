@@ -11,11 +11,11 @@
 #include "cmd/connection.hpp"
 #include "options/access_options.hpp"
 #include "server/server.hpp"
+#include "skiff/api/feature_gates.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/http/server.hpp"
 #include "skiff/kubectl/flags.hpp"
-#include "skiff/api/feature_gates.hpp"
-#include "skiff/base/text.hpp"
 
 namespace skiff::app {
 namespace {

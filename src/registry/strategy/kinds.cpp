@@ -1,12 +1,12 @@
 // Strategies for kinds that need only a few hooks.
 #include "errors.hpp"
 #include "keys.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
 #include "strategy/strategy.hpp"
-#include "skiff/api/feature_gates.hpp"
-#include "skiff/api/views/core.hpp"
 
 namespace skiff::registry::kinds {
 namespace {

@@ -7,6 +7,7 @@
 #include "read/selection.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/equivalence.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/budget.hpp"
@@ -16,7 +17,6 @@
 #include "write/encode.hpp"
 #include "write/ingress_warnings.hpp"
 #include "write/managed_fields.hpp"
-#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::registry {
 namespace {

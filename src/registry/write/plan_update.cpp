@@ -48,7 +48,8 @@ void keep_system_fields(Value& doc, const Value& old) {
   for (const std::string_view name : {"uid", "creationTimestamp", "generation", "resourceVersion"})
     keep(metadata, was, name);
   if (was.has("deletionTimestamp")) keep(metadata, was, "deletionTimestamp");
-  if (!metadata.has("deletionGracePeriodSeconds")) keep(metadata, was, "deletionGracePeriodSeconds");
+  if (!metadata.has("deletionGracePeriodSeconds"))
+    keep(metadata, was, "deletionGracePeriodSeconds");
 }
 
 Result<void> check_name(const Target& target, const Value& doc) {
