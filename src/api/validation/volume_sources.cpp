@@ -36,9 +36,8 @@ void check_secret_reference(FieldErrors& errors, const Path& path, const Value& 
 
 // RFC 3720, section 3.2.6.3, and RFC 3980.
 void check_iscsi_name(FieldErrors& errors, const Path& path, const std::string& name) {
-  static const std::string kForms =
-      R"(^(iqn\.\d{4}-\d{2}\.[[:alnum:].-]+:[^,;*&$|\s]+|)"
-      R"(eui.[[:alnum:]]{16}|naa.[[:alnum:]]{32})$)";
+  static const std::string kForms = R"(^(iqn\.\d{4}-\d{2}\.[[:alnum:].-]+:[^,;*&$|\s]+|)"
+                                    R"(eui.[[:alnum:]]{16}|naa.[[:alnum:]]{32})$)";
   if (!custom::matches(kForms, name))
     errors.invalid(path, name, "must be an iSCSI name in iqn, eui or naa format");
 }
