@@ -89,6 +89,18 @@ def known_tests():
     return {"e2e." + path.stem for path in ROOT.glob("tests/e2e/*/*.py") if path.parent.name != "lib"}
 
 
+def missing_security_tests(tests):
+    """The tests that docs/security.md names behind its claims exist."""
+    text = (ROOT / "docs/security.md").read_text()
+    known = tests | {"unit." + path.name for path in ROOT.glob("tests/unit/*")} | {path.stem for path in ROOT.glob("tests/**/*_test.cpp")}
+    known |= {"testdata/" + path.name for path in ROOT.glob("tests/unit/*/testdata/*")}
+    known |= set(re.findall(r"^def (\w+)", (ROOT / "tests/e2e/node/runtime_advisories.py").read_text(), re.M))
+    named = re.findall(r"\b(?:e2e|unit)\.\w+|\w+_test\b|testdata/\w+\.txt", text)
+    for row in re.findall(r"^\|.*", text.partition("## Container runtime advisories")[2], re.M):
+        named += re.findall(r"`([a-z_]+)`", row.split("|")[-2])
+    return [f"docs/security.md: there is no test {name}" for name in sorted(set(named) - known)]
+
+
 def wrong_translations(flags):
     """docs/migrating-from-k3s.md: what is called the same, and the right columns of its tables."""
     text = (ROOT / "docs/migrating-from-k3s.md").read_text()
@@ -114,6 +126,7 @@ def main():
     flags = known_flags()
     tests = known_tests()
     breaches = list(uncounted_metrics()) + ["docs/migrating-from-k3s.md: " + what for what in wrong_translations(flags)]
+    breaches += missing_security_tests(tests)
     for path in documents():
         text = path.read_text()
         shown = path.relative_to(ROOT)

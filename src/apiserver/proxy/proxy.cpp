@@ -8,6 +8,7 @@
 #include "skiff/apiserver/bodies.hpp"
 #include "skiff/http/addresses.hpp"
 #include "skiff/http/websocket.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 
@@ -64,6 +65,12 @@ Result<void> check_address(const std::string& text) {
   return {};
 }
 
+// Anything but a number could continue the URL, as in "80@localhost".
+Result<void> check_port(const std::string& text) {
+  if (text.empty() || parse_integer<std::uint16_t>(text)) return {};
+  return Error{Code::bad_request, "invalid port \"" + text + "\": expected a number"};
+}
+
 // How many bytes of the request's target lead up to the end of "/proxy". The target is taken as it
 // was sent: decoding it would change what the backend sees.
 std::size_t prefix_length(std::string_view target, const RequestInfo& info) {
@@ -90,6 +97,7 @@ Result<std::string> ProxyHandler::pod_url(const Context& c) const {
   }
   const std::string& address = (*pod)["status"]["podIP"].as_string();
   SKIFF_CHECK(check_address(address));
+  SKIFF_CHECK(check_port(to.port));
   return url_of(kubelets_, to, address, (*pod)["spec"]["nodeName"].as_string());
 }
 
@@ -134,6 +142,7 @@ Result<std::string> ProxyHandler::service_url(const Context& c) const {
       for (std::size_t i = 0; i < addresses.size(); ++i) {
         const Value& address = addresses[(first + i) % addresses.size()];
         if (!is_pods_address(c.info.ns, address)) continue;
+        SKIFF_CHECK(check_address(address["ip"].as_string()));
         to.port = std::to_string(port["port"].as_int());
         return url_of(kubelets_, to, address["ip"].as_string(), address["nodeName"].as_string());
       }
@@ -154,6 +163,7 @@ Result<std::string> ProxyHandler::node_url(const Context& c,
   }
   SKIFF_TRY(const std::string address, node_address(node->root()));
   SKIFF_CHECK(check_address(address));
+  SKIFF_CHECK(check_port(to.port));
   return to.url(address);
 }
 

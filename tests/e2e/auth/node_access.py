@@ -146,6 +146,20 @@ def pod_cidr_is_not_chosen_by_the_node():
     as_node(200, "PATCH", "/api/v1/nodes/one", {"metadata": {"labels": {"a": "b"}}})
 
 
+def proxies_do_not_reach_the_servers_loopback():
+    """CVE-2020-8562, through a reported address or a port that continues the URL. The canary is the server's own /version."""
+    for address in "127.0.0.1", "::1", "169.254.169.254", "0.0.0.0":
+        as_node(200, "PATCH", CORE + "/pods/owner/status", {"status": {"podIP": address, "podIPs": [{"ip": address}]}})
+        as_node(200, "PATCH", "/api/v1/nodes/one/status", {"status": {"addresses": [{"type": "InternalIP", "address": address}]}})
+        for path in CORE + "/pods/https:owner:6443", "/api/v1/nodes/https:one:6443":
+            cluster.expect(400, "GET", path + "/proxy/version")
+    as_node(200, "PATCH", CORE + "/pods/owner/status", {"status": {"podIP": "10.42.0.9", "podIPs": [{"ip": "10.42.0.9"}]}})
+    as_node(200, "PATCH", "/api/v1/nodes/one/status", {"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.9"}]}})
+    for port in "1@127.0.0.1", "1%3Fa", "1%0Aa", "1%23", "65536":
+        for path in CORE + "/pods/owner:", "/api/v1/nodes/one:":
+            check("invalid port" in cluster.expect(400, "GET", f"{path}{port}/proxy/version")["message"], port)
+
+
 def additional_rights_are_documented():
     table = (ROOT / "src/registry/bootstrap/role_table.hpp").read_text()
     page = (ROOT / "docs/reference/default-roles.md").read_text()
@@ -156,4 +170,4 @@ def additional_rights_are_documented():
 
 sys.exit(run_steps("node_access", [start, ingress_secrets, gateway_secrets, volume_secrets, token_audiences, pods_of_other_nodes,
                                    storage_objects, selectors_do_not_authorize_named_objects, pod_cidr_is_not_chosen_by_the_node,
-                                   additional_rights_are_documented], cluster))
+                                   proxies_do_not_reach_the_servers_loopback, additional_rights_are_documented], cluster))

@@ -65,6 +65,12 @@ def numeric_names():
                securityContext=NON_ROOT, lifecycle=hook)
 
 
+def git_repo_volumes_are_refused():
+    testbed.create_pod("git", volumes=[{"name": "v", "gitRepo": {"repository": "/absent"}}],
+                       containers=[{"name": "c", "image": testbed.load(), "volumeMounts": [{"name": "v", "mountPath": "/v"}]}])
+    harness.wait_for("the refusal", lambda: "no built-in support" in testbed.kubectl("events", "--for", "pod/git").stdout)
+
+
 STEPS = [start, kernel_directories_as_links, volumes_on_proc_or_the_root, system_mounts_below_a_volume,
-         replaced_null_device, usual_host_mounts_keep_working, spellings_of_root, numeric_names]
+         replaced_null_device, usual_host_mounts_keep_working, spellings_of_root, numeric_names, git_repo_volumes_are_refused]
 raise SystemExit(harness.run_steps("hostile_images", STEPS, testbed))
