@@ -6,9 +6,9 @@
 #include "proxy/headers.hpp"
 #include "proxy/upgrade.hpp"
 #include "skiff/apiserver/bodies.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/addresses.hpp"
 #include "skiff/http/websocket.hpp"
-#include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 
