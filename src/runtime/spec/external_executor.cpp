@@ -83,9 +83,7 @@ class ExternalExecutor final : public OciExecutor {
     Value staged = config;
     staged.set("mounts", stage_mounts(steps, config["mounts"], context, directory));
     write_file(steps, directory + "/config.json", staged);
-    steps.begin(Step::open_bind).number(0).text(directory + "/config.json").number(bind_private);
-    steps.begin(Step::place_bind).number(0).text(context.bundle + "/config.json");
-    run(steps, context, {"run", "--bundle", context.bundle, context.container_id});
+    run(steps, context, {"run", "--bundle", directory, context.container_id});
     plan.steps = steps.finish();
     return plan;
   }
