@@ -17,6 +17,13 @@ constexpr std::size_t kMaxReleased = 500;     // at a time: their UIDs are 20 KB
 constexpr std::int64_t kBurst = 500;          // pods made or deleted at a time
 constexpr std::size_t kMaxPrefixLength = 58;  // of a generated name
 
+// A pod seems to have ended in the future if the clock has been set back since, or its node's clock
+// was wrong. A backoff from then would suspend the Job for as long as that error.
+bool is_in_future(WallTime time, WallTime now) {
+  constexpr Duration kMaxClockSkew = 5min;
+  return time > now + kMaxClockSkew;
+}
+
 Value job_condition(std::string_view type, std::string_view status, std::string_view reason,
                     std::string_view message, WallTime now) {
   const std::string time = format_time(now);
@@ -377,13 +384,15 @@ Duration JobPlanner::remaining_backoff() const {
   WallTime success{};
   WallTime last{};
   for (const ObjectPtr& pod : pods_) {
-    if (succeeded(*pod)) success = std::max(success, finished_at(pod->root()));
+    if (!succeeded(*pod)) continue;
+    const WallTime at = finished_at(pod->root());
+    if (!is_in_future(at, now_)) success = std::max(success, at);
   }
   std::int64_t failures = 0;
   for (const ObjectPtr& pod : pods_) {
     if (!failed(*pod)) continue;
     const WallTime at = finished_at(pod->root());
-    if (at <= success) continue;
+    if (at <= success || is_in_future(at, now_)) continue;
     ++failures;
     last = std::max(last, at);
   }
@@ -403,9 +412,9 @@ void JobPlanner::make_indexed(std::int64_t count) {
   for (const std::int64_t index : taken.missing(static_cast<std::size_t>(count), completions_)) {
     const auto last = waiting_.find(index);
     if (last != waiting_.end()) {
-      const Duration left = finished_at(last->second->root()) +
-                            failure_backoff(failures_at_index(*last->second) + 1) - now_;
-      if (left > Duration{}) {
+      const WallTime at = finished_at(last->second->root());
+      const Duration left = at + failure_backoff(failures_at_index(*last->second) + 1) - now_;
+      if (left > Duration{} && !is_in_future(at, now_)) {
         requeue_after(left);
         continue;
       }

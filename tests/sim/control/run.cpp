@@ -206,9 +206,9 @@ class Run {
     machine->set_routes(machine->api_faults.partitioned());
   }
 
-  // The clock is corrected, goes back by up to three days, or restarts in 1970.
+  // The clock is corrected, steps by up to three days in either direction, or restarts in 1970.
   void step_clock_of(Machine& machine) {
-    const Duration errors[] = {0s, -chance_.up_to(72h),
+    const Duration errors[] = {0s, chance_.up_to(144h) - 72h,
                                -cluster_.env.clock->wall().time_since_epoch() + 2h};
     machine.clock.set_error(errors[chance_.below(std::size(errors))]);
   }
