@@ -254,6 +254,16 @@ Result<NodeIdentity> load_node_identity(const ServerOptions& options) {
   return out;
 }
 
+void save_node_certificates(const ServerOptions& options, NodeIdentity& identity) {
+  Result<void> saved = pki::save_key_pair(pki_dir(options), "node", identity.client);
+  if (saved) saved = pki::save_key_pair(pki_dir(options), "kubelet", identity.serving);
+  if (!saved && identity.saved) {
+    log::error("app", "failed to save the node's certificates; retrying",
+               {{"error", saved.error()}});
+  }
+  identity.saved = saved.has_value();
+}
+
 Result<void> save_node_settings(const ServerOptions& options, const Value& settings) {
   return files::write_private(settings_file(options), api::to_json(settings));
 }
@@ -266,16 +276,17 @@ Task<Result<NodeIdentity>> renew_node_identity(Env env, ServerOptions options, N
     all = true;
   }
   client::HttpClient client(env, old.access(options.server));
-  const std::string directory = pki_dir(options);
   NodeIdentity out = old;
   if (all || renewal_time(old.client, old.ca_pem) <= now) {
     SKIFF_CO_TRY(out.client, co_await obtain_client(env, &client, options));
-    SKIFF_CO_CHECK(pki::save_key_pair(directory, "node", out.client));
+    // In case the next request fails. An error is reported below.
+    (void)pki::save_key_pair(pki_dir(options), "node", out.client);
   }
   if (all || renewal_time(old.serving, old.ca_pem) <= now || !serves(old.serving, options)) {
     SKIFF_CO_TRY(out.serving, co_await obtain_serving(env, &client, options));
-    SKIFF_CO_CHECK(pki::save_key_pair(directory, "kubelet", out.serving));
   }
+  // A full or read-only disk must not let the certificates expire.
+  save_node_certificates(options, out);
   co_return out;
 }
 

@@ -19,6 +19,7 @@ struct NodeIdentity {
   pki::KeyPair client;   // system:node:NAME, to the API server
   pki::KeyPair serving;  // the node API's
   api::Value settings;   // the cluster's ranges and domain, as cluster_settings() has them
+  bool saved = true;     // false: the files may hold older certificates, or mismatched keys
 
   // When the first of the two certificates is to be replaced.
   WallTime renew_at() const;
@@ -35,6 +36,8 @@ struct NodeIdentity {
 // restored from the kubeconfig; if that fails too, the code is invalid. `serving` and `settings`
 // are empty if they have to be requested again. Blocks.
 Result<NodeIdentity> load_node_identity(const ServerOptions& options);
+// Writes both certificates and sets `identity.saved`. Logs a failure. Blocks.
+void save_node_certificates(const ServerOptions& options, NodeIdentity& identity);
 Result<void> save_node_settings(const ServerOptions& options, const api::Value& settings);
 
 // Joins through options.server with options.token. `words` is the result of
@@ -42,7 +45,7 @@ Result<void> save_node_settings(const ServerOptions& options, const api::Value& 
 Task<Result<NodeIdentity>> join_as_node(Env env, ServerOptions options, api::Value words);
 
 // Renews the certificates of `old` that are due, or both if `all`. An expired certificate can be
-// renewed as long as the Node exists.
+// renewed as long as the Node exists. Succeeds even if the certificates cannot be saved.
 Task<Result<NodeIdentity>> renew_node_identity(Env env, ServerOptions options, NodeIdentity old,
                                                bool all);
 

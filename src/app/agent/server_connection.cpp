@@ -132,6 +132,12 @@ Task<void> ServerConnection::rotate_certificates() {
     return moved || !identity_.valid_at(clock_.wall()) || identity_.renew_at() <= clock_.wall();
   };
   for (std::string last_failure;;) {
+    if (!needs_renewal() && !identity_.saved) {
+      co_await clock_.sleep_for(kRetry);
+      save_node_certificates(options_, identity_);
+      if (identity_.saved) write_files();
+      continue;
+    }
     if (!needs_renewal()) {
       auto due = race(clock_.sleep_until_wall(identity_.renew_at()), clock_.wait_for_wall_step());
       co_await race(std::move(due), changed_.wait());
