@@ -18,6 +18,9 @@ struct StackFree {
 };
 using StackPtr = std::unique_ptr<STACK_OF(X509), StackFree>;
 
+// OpenSSL parses a certificate even if it cannot decode the key in it.
+bool is_readable(const X509Ptr& x509) { return x509 && X509_get0_pubkey(x509.get()) != nullptr; }
+
 // Every certificate in `pem`, in order; nothing after the last readable one.
 std::vector<X509Ptr> read_all(std::string_view pem) {
   init_openssl();
@@ -25,7 +28,7 @@ std::vector<X509Ptr> read_all(std::string_view pem) {
   std::vector<X509Ptr> all;
   for (;;) {
     X509Ptr x(PEM_read_bio_X509(bio.get(), nullptr, no_pass_phrase, nullptr));
-    if (!x) break;
+    if (!is_readable(x)) break;
     all.push_back(std::move(x));
   }
   ERR_clear_error();
@@ -136,8 +139,9 @@ Result<Certificate> Certificate::from_der(std::string_view der) {
   init_openssl();
   const unsigned char* in = octets(der);
   X509Ptr x509(d2i_X509(nullptr, &in, static_cast<long>(der.size())));
+  const bool readable = is_readable(x509);
   ERR_clear_error();
-  if (!x509) return Error{Code::invalid, "not a DER certificate"};
+  if (!readable) return Error{Code::invalid, "not a DER certificate"};
   return wrap(std::move(x509));
 }
 
