@@ -2,6 +2,7 @@
 
 #include "corrupt_record.hpp"
 #include "keys.hpp"
+#include "skiff/api/codec.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/memory.hpp"
@@ -147,6 +148,7 @@ void autoscaler_to_v1(Value& doc) {
     }
   }
   status->erase("currentMetrics");
+  if (!status->has("currentReplicas")) status->set("currentReplicas", 0);
   const Value conditions = (*status)["conditions"];
   status->erase("conditions");
   if (!conditions.empty()) annotate(doc, kConditionsAnnotation, conditions);
@@ -163,10 +165,23 @@ Value take_annotation(Value& doc, std::string_view name) {
   return parsed ? std::move(*parsed) : Value();
 }
 
+// Decodes the content of an annotation as the v2 field that it stands for. Returns null if it has
+// the wrong shape: upstream ignores such an annotation, and storing it would break typed clients.
+Value decode_as_v2(std::string_view section, std::string_view field, Value content) {
+  const api::Resource& v2 = *api::find_resource("autoscaling", "v2", "horizontalpodautoscalers");
+  Value doc = Value::object();
+  doc.member(section).set(field, std::move(content));
+  return api::decode(*v2.type, doc, nullptr) ? doc[section][field] : Value();
+}
+
 void autoscaler_from_v1(Value& doc) {
   const Value noted = take_annotation(doc, kMetricsAnnotation);
-  Value behavior = take_annotation(doc, kBehaviorAnnotation);
-  Value conditions = take_annotation(doc, kConditionsAnnotation);
+  Value others = Value::array();
+  for (const Value& metric : noted.items()) others.push_back(metric_from_v1(metric));
+  others = decode_as_v2("spec", "metrics", std::move(others));
+  Value behavior = decode_as_v2("spec", "behavior", take_annotation(doc, kBehaviorAnnotation));
+  Value conditions =
+      decode_as_v2("status", "conditions", take_annotation(doc, kConditionsAnnotation));
   Value& spec = doc.member("spec");
   Value metrics = Value::array();
   if (const Value* cpu = spec.find("targetCPUUtilizationPercentage")) {
@@ -177,11 +192,12 @@ void autoscaler_from_v1(Value& doc) {
     metric.set("resource", std::move(resource));
   }
   spec.erase("targetCPUUtilizationPercentage");
-  for (const Value& metric : noted.items()) metrics.push_back(metric_from_v1(metric));
+  for (const Value& metric : others.items()) metrics.push_back(metric);
   if (!metrics.empty()) spec.set("metrics", std::move(metrics));
   if (behavior.is_object()) spec.set("behavior", std::move(behavior));
   if (Value* status = doc.find("status")) {
     status->erase("currentCPUUtilizationPercentage");
+    if ((*status)["currentReplicas"].as_int() == 0) status->erase("currentReplicas");
     if (conditions.is_array()) status->set("conditions", std::move(conditions));
   }
 }
