@@ -3,6 +3,7 @@
 #include <sys/mman.h>
 #include <ucontext.h>
 
+#include "fiber_annotations.hpp"
 #include "skiff/base/memory.hpp"
 
 namespace skiff {
@@ -38,13 +39,14 @@ class Worker {
 
  private:
   void* stack() const { return static_cast<char*>(memory_) + kGuardBytes; }
-  static void enter();
+  [[gnu::no_sanitize_thread]] static void enter();
   void prepare();
   void resume();
 
   BlockingPool thread_{1};
   void* memory_ = nullptr;
   ucontext_t loop_{}, suspended_{};
+  [[no_unique_address]] FiberAnnotations annotations_;
   std::function<Result<void>()> function_;
   std::function<void()> step_;  // empty once the function has returned
   Result<void> result_;
@@ -53,11 +55,13 @@ class Worker {
 
 void Worker::enter() {
   Worker& self = *running;
+  self.annotations_.entered_fiber();
   try {
     self.result_ = self.function_();
   } catch (...) {
     self.error_ = std::current_exception();
   }
+  self.annotations_.leaving_fiber(true);
 }
 
 void Worker::prepare() {
@@ -66,18 +70,24 @@ void Worker::prepare() {
   suspended_.uc_stack.ss_size = kStackBytes;
   suspended_.uc_link = &loop_;
   ::makecontext(&suspended_, enter, 0);
+  // Otherwise AddressSanitizer would forget the redzones on this stack at every switch.
+  suspended_.uc_stack = {};
 }
 
 void Worker::resume() {
   step_ = nullptr;
   running = this;
+  annotations_.leaving_loop(stack(), kStackBytes);
   ::swapcontext(&loop_, &suspended_);
+  annotations_.entered_loop();
   running = nullptr;
 }
 
 void Worker::suspend(std::function<void()> step) {
   step_ = std::move(step);
+  annotations_.leaving_fiber(false);
   ::swapcontext(&suspended_, &loop_);
+  annotations_.entered_fiber();
   if (error_) std::rethrow_exception(std::exchange(error_, nullptr));
 }
 
