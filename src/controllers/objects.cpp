@@ -1,6 +1,7 @@
 #include "objects.hpp"
 
 #include "skiff/base/fnv.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
@@ -49,7 +50,7 @@ void set_count(Value& status, std::string_view field, std::int64_t value) {
 
 std::optional<WallTime> time_of(const Value& text) {
   if (!text.is_string()) return std::nullopt;
-  const auto parsed = parse_time(text.as_string());
+  const auto parsed = parse_clamped_time(text.as_string());
   if (!parsed) return std::nullopt;
   return *parsed;
 }

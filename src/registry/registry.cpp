@@ -6,6 +6,7 @@
 #include "errors.hpp"
 #include "read/read.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/allocations.hpp"
 #include "write/write.hpp"
@@ -49,7 +50,7 @@ void adopt_events(Core& core, Duration at_least = Duration::zero()) {
           std::initializer_list<std::string_view>{"eventTime"},
           std::initializer_list<std::string_view>{"lastTimestamp"},
           std::initializer_list<std::string_view>{"series", "lastObservedTime"}}) {
-      const auto at = parse_time(scan::text(scan::find(item->value, path)));
+      const auto at = parse_clamped_time(scan::text(scan::find(item->value, path)));
       if (at && (!last || *at > *last)) last = *at;
     }
     // An Event from the future, after the clock was set back, counts as new.

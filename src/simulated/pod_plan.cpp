@@ -4,6 +4,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/fnv.hpp"
+#include "skiff/base/seconds.hpp"
 
 namespace skiff::simulated {
 namespace {
@@ -166,7 +167,7 @@ Duration back_off(std::int64_t restarted) {
 
 // Returns the time remaining in `span`, which started at `begin`.
 Duration left_of(Duration span, const Value& begin, WallTime now) {
-  const auto since = parse_time(begin.as_string());
+  const auto since = parse_clamped_time(begin.as_string());
   const Duration passed = since ? Duration(now - *since) : Duration::zero();
   return std::max(span - passed, Duration::zero());
 }

@@ -1,6 +1,8 @@
 // Formats object ages as kubectl does.
 #include "skiff/api/age.hpp"
 
+#include "skiff/base/seconds.hpp"
+
 namespace skiff::api {
 namespace {
 
@@ -31,7 +33,7 @@ std::string human_duration(Duration d) {
 }
 
 std::string age_of(const Value& timestamp, WallTime now) {
-  const auto at = parse_time(timestamp.as_string());
+  const auto at = parse_clamped_time(timestamp.as_string());
   if (!at) return "<unknown>";
   return human_duration(now - *at);
 }

@@ -256,7 +256,7 @@ bool QuotaTally::change(const GroupResource& kind, const Value* before, const Va
     more = share(kind, *after);
     const auto metadata = object_meta(*after);
     const auto grace = metadata.deletion_grace_period_seconds();
-    const auto deleted = parse_time(metadata.deletion_timestamp());
+    const auto deleted = parse_clamped_time(metadata.deletion_timestamp());
     if (is_pods(kind) && deleted && metadata.has_deletion_grace_period_seconds() && !more.empty()) {
       const WallTime stuck = *deleted + clamped_seconds(grace);
       leaving_[metadata.uid()] = {stuck, more};

@@ -4,6 +4,7 @@
 #include "skiff/api/age.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/base/seconds.hpp"
 
 namespace skiff::apiserver::print {
 namespace {
@@ -38,7 +39,7 @@ struct Summary {
   std::optional<WallTime> last_sidecar_restart;
 
   static void later(std::optional<WallTime>& last, const Value& status) {
-    const auto at = parse_time(status["lastState"]["terminated"]["finishedAt"].as_string());
+    const auto at = parse_clamped_time(status["lastState"]["terminated"]["finishedAt"].as_string());
     if (at && (!last || *last < *at)) last = *at;
   }
 };

@@ -3,6 +3,7 @@
 #include "skiff/api/age.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::apiserver::print {
@@ -39,9 +40,9 @@ std::string completions(const Value& o) {
 }
 
 std::string job_duration(const Value& o, WallTime now) {
-  const auto start = parse_time(o["status"]["startTime"].as_string());
+  const auto start = parse_clamped_time(o["status"]["startTime"].as_string());
   if (!start) return "";
-  const auto end = parse_time(o["status"]["completionTime"].as_string());
+  const auto end = parse_clamped_time(o["status"]["completionTime"].as_string());
   return api::human_duration((end ? *end : now) - *start);
 }
 

@@ -7,6 +7,7 @@
 #include "cluster/join.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/pki/certificate.hpp"
 
@@ -59,7 +60,7 @@ void ServerList::merge(const std::vector<std::string>& listed) {
 }
 
 void ServerList::sync_clock(const api::Value& words) {
-  const auto theirs = parse_time(words["time"].as_string());
+  const auto theirs = parse_clamped_time(words["time"].as_string());
   if (!theirs) return;
   const WallTime before = clock_.wall();
   const bool wrong = clock_.observe_time(*theirs, kMaxClockSkew);

@@ -6,6 +6,7 @@
 #include "cluster/trust.hpp"
 #include "server/server.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/http/proxy.hpp"
@@ -89,7 +90,7 @@ Task<Result<std::string>> fetch_ca(Env env, ServerOptions options, JoinToken tok
   SKIFF_CO_TRY(const api::Value response,
                co_await request_ca(env, options.server, token.cluster_id));
   // Report clock skew explicitly instead of as a certificate validity error.
-  const auto theirs = parse_time(response["time"].as_string());
+  const auto theirs = parse_clamped_time(response["time"].as_string());
   if (theirs) SKIFF_CO_CHECK(check_clocks(env.clock->wall(), *theirs));
   co_return response["ca"].as_string();
 }
@@ -172,7 +173,7 @@ Result<void> check_token(const api::Value& document, std::string_view secret, Wa
                     "the token is unknown or was deleted; create one with skiff token create"};
   if (decoded(document, "usage-skiff-join-server") != "true") return wrong;
   if (!pki::constant_time_equal(decoded(document, "token-secret"), secret)) return wrong;
-  const auto expires = parse_time(decoded(document, "expiration"));
+  const auto expires = parse_clamped_time(decoded(document, "expiration"));
   if (!expires || *expires <= now) {
     return Error{Code::unauthorized,
                  "the token has expired; create a new one with skiff token create"};

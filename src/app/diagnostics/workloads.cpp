@@ -8,6 +8,7 @@
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/base/seconds.hpp"
 
 namespace skiff::app {
 namespace {
@@ -54,7 +55,7 @@ class Diagnosis {
 
  private:
   bool older_than(const std::string& time, std::chrono::seconds age) const {
-    const auto parsed = parse_time(time);
+    const auto parsed = parse_clamped_time(time);
     return parsed && in_.now - *parsed > age;
   }
 

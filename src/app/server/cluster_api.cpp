@@ -7,6 +7,7 @@
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/apiserver/node_bindings.hpp"
 #include "skiff/base/loop_latency.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::app {
@@ -104,7 +105,7 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   const api::Value none;
   SKIFF_CO_CHECK(
       check_token(secret ? registry::object_of(*secret)->root() : none, shown, env_.clock->wall()));
-  const auto theirs = parse_time((*body)["time"].as_string());
+  const auto theirs = parse_clamped_time((*body)["time"].as_string());
   if (!theirs) co_return Error{Code::bad_request, "the request has no valid timestamp"};
   SKIFF_CO_CHECK(check_clocks(*theirs, env_.clock->wall()));
   SKIFF_CO_CHECK(check_settings((*body)["settings"], cluster_settings(options_)));

@@ -2,6 +2,7 @@
 // Tokens").
 #include "controller.hpp"
 #include "objects.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -30,7 +31,7 @@ class TokenCleaner final : public LoopController {
     const std::string& data = (*token)["data"]["expiration"].as_string();
     if (data.empty()) co_return outcome;  // no expiration
     const auto text = base64_decode(data);
-    const auto end = text ? parse_time(*text) : text.error();
+    const auto end = text ? parse_clamped_time(*text) : text.error();
     // An unparsable expiration counts as expired, as in authentication.
     if (end && now() < *end) {
       outcome.requeue_after = *end - now();

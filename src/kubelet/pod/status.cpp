@@ -3,6 +3,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/clock.hpp"
+#include "skiff/base/seconds.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -298,8 +299,9 @@ std::vector<ContainerStatus> reported_instances(const Value& reported, WallTime 
     s.signal = static_cast<int>((*state)["signal"].as_int());
     s.reason = (*state)["reason"].as_string_or("ContainerStatusUnknown");
     s.message = (*state)["message"].as_string();
-    if (const auto started = parse_time((*state)["startedAt"].as_string())) s.started_at = *started;
-    const auto finished = parse_time((*state)["finishedAt"].as_string());
+    if (const auto started = parse_clamped_time((*state)["startedAt"].as_string()))
+      s.started_at = *started;
+    const auto finished = parse_clamped_time((*state)["finishedAt"].as_string());
     s.finished_at = finished ? *finished : now;
   }
   return out;

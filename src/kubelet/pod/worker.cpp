@@ -5,6 +5,7 @@
 #include "pod/terminal_state.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "stats/operations.hpp"
 
@@ -155,7 +156,7 @@ Task<void> PodWorker::retry(std::function<Task<void>(PodWorker*)> step) {
 
 TimePoint PodWorker::deadline() const {
   const Value& seconds = (*pod_)["spec"]["activeDeadlineSeconds"];
-  const auto started = parse_time((*pod_)["status"]["startTime"].as_string());
+  const auto started = parse_clamped_time((*pod_)["status"]["startTime"].as_string());
   if (!seconds.is_int() || !started) return TimePoint::max();
   const auto left = *started + std::chrono::seconds(seconds.as_int()) - env_.clock->wall();
   return env_.clock->now() + left;

@@ -1,5 +1,7 @@
 #include "devices/devices.hpp"
 
+#include "skiff/base/seconds.hpp"
+
 #include <algorithm>
 
 namespace skiff::scheduler {
@@ -66,7 +68,8 @@ Readiness readiness(const api::Object& claim, std::string& reason) {
 }
 
 bool is_late(const api::Object& claim, WallTime now, Duration timeout) {
-  const auto since = parse_time(claim["status"]["allocation"]["allocationTimestamp"].as_string());
+  const auto since =
+      parse_clamped_time(claim["status"]["allocation"]["allocationTimestamp"].as_string());
   return since && now - *since > timeout;
 }
 

@@ -10,6 +10,7 @@
 #include "skiff/base/log.hpp"
 #include "skiff/base/metrics.hpp"
 #include "skiff/base/random.hpp"
+#include "skiff/base/seconds.hpp"
 
 using namespace skiff;
 
@@ -117,4 +118,12 @@ TEST_CASE("log lines quote what needs quoting") {
   CHECK(lines[0] ==
         "2026-01-01T00:00:00.000000Z INFO  kubelet: pod started pod=default/web "
         "why=\"a \\\"b\\\"\\nc\" n=3");
+}
+
+TEST_CASE("the time until a clamped timestamp fits into a Duration") {
+  const WallTime now = parse_time("2026-01-01T00:00:00Z").value();
+  CHECK(parse_clamped_time("2026-01-01T00:00:00Z").value() == now);
+  CHECK(Duration(parse_clamped_time("9999-12-31T23:59:59Z").value() - now) > 24h * 365 * 100);
+  CHECK(Duration(now - parse_clamped_time("0001-01-01T00:00:00Z").value()) > 24h * 365 * 100);
+  CHECK_FALSE(parse_clamped_time("soon").has_value());
 }
