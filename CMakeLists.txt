@@ -12,6 +12,7 @@ set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 
 include(cmake/dependencies.cmake)
+include(cmake/sanitizers.cmake)
 include(cmake/modules.cmake)
 
 # Each module and the modules it may depend on, lowest first (docs/ARCHITECTURE.md).
@@ -41,6 +42,11 @@ skiff_module(kubectl     COLD MODULES client pki LIBS skiff::archive)
 skiff_module(dashboard   COLD MODULES client)
 skiff_module(app         COLD MODULES apiserver scheduler controllers kubelet proxy dns ingress simulated kubectl dashboard raft etcd s3
            LIBS skiff::archive)
+
+if(SKIFF_SANITIZER STREQUAL "address")
+  skiff_fuzzer_coverage(BLOCKS linux pki api s3 registry apiserver scheduler ingress controllers runtime network kubelet kubectl app
+                        COMPARISONS http store raft etcd dns)
+endif()
 
 add_executable(skiff src/app/cmd/main.cpp)
 # The linker keeps the first instantiation of a template, so the -O2 modules are linked first.

@@ -6,6 +6,10 @@
 define_property(GLOBAL PROPERTY SKIFF_MODULES BRIEF_DOCS "all modules")
 
 set(SKIFF_COLD_OPTIONS $<$<CONFIG:Release>:-Os>)
+if(SKIFF_SANITIZER STREQUAL "address")
+  # Checks as calls instead of inline code save a quarter of the compile time.
+  set(SKIFF_COLD_OPTIONS -Og --param=asan-instrumentation-with-call-threshold=0)
+endif()
 add_library(skiff_cold_pch OBJECT cmake/pch.cpp)
 target_include_directories(skiff_cold_pch PRIVATE include)
 target_link_libraries(skiff_cold_pch PRIVATE skiff::asio)
@@ -32,6 +36,9 @@ endfunction()
 
 function(skiff_module name)
   cmake_parse_arguments(ARG "COLD" "" "MODULES;LIBS" ${ARGN})
+  if(SKIFF_SANITIZER STREQUAL "address" AND NOT name MATCHES "^(base|http|api)$")
+    set(ARG_COLD ON)  # optimizing instrumented code takes long, and pays off only in the most used modules
+  endif()
   set(root ${CMAKE_SOURCE_DIR}/src/${name})
   add_library(skiff_${name} STATIC)
   target_include_directories(skiff_${name} PUBLIC ${CMAKE_SOURCE_DIR}/include PRIVATE ${root})

@@ -24,9 +24,13 @@ namespace {
 
 constexpr const char* kDemoImage = "skiff/demo:latest";
 
-std::string own_executable() {
+std::string demo_executable() {
+#ifdef SKIFF_DEMO_EXECUTABLE
+  return SKIFF_DEMO_EXECUTABLE;
+#else
   std::error_code ec;
   return std::filesystem::read_symlink("/proc/self/exe", ec);
+#endif
 }
 
 runtime::ImageConfig demo_image() {
@@ -414,7 +418,7 @@ Task<Result<void>> Worker::open_images() {
   images_ = std::make_unique<runtime::ImageStore>(component_env(env_, "images"),
                                                   std::move(image_options));
   runtime::ImageConfig demo = demo_image();
-  images_->register_builtin(kDemoImage, own_executable(), std::move(demo));
+  images_->register_builtin(kDemoImage, demo_executable(), std::move(demo));
   SKIFF_CO_CHECK(co_await images_->open());
   images_open_ = true;
   co_return Result<void>();

@@ -3,6 +3,7 @@
 with envtest's own serving and user certificates."""
 import http.client
 import json
+import os
 import pathlib
 import shutil
 import ssl
@@ -45,7 +46,7 @@ class TestCluster:
 
     def __init__(self):
         self.assets = pathlib.Path(subprocess.run(
-            [str(harness.ROOT / "build" / "skiff"), "envtest", str(home / "assets")],
+            [os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"), "envtest", str(home / "assets")],
             check=True, capture_output=True, text=True).stdout.strip())
         self.log = open(home / "log", "ab")
         self.running = {}

@@ -34,6 +34,8 @@ def wait_for_text(path, text):
 
 def start():
     cluster.start()
+    if harness.SANITIZER:
+        return harness.skip_case("not with a sanitizer: the limits on memory and CPU time")
     resource.prlimit(cluster.process.pid, resource.RLIMIT_DATA, (768 << 20,) * 2)
     resource.prlimit(cluster.process.pid, resource.RLIMIT_CPU, (20, 20))
 

@@ -21,10 +21,14 @@ import tempfile
 import time
 import zipfile
 
+import slowdown
+
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 SKIP = 77
 # The release of kubectl that the tests use unless they ask for another.
 KUBECTL = os.environ.get("SKIFF_KUBECTL", "1.36")
+# "address" or "thread" if the binary is a sanitizer build, which cannot run under memory limits.
+SANITIZER = os.environ.get("SKIFF_SANITIZER")
 
 
 def skip_case(why):
@@ -103,6 +107,7 @@ def check(condition, what):
 
 def wait_for(what, probe, seconds=30.0, pause=0.1):
     """Returns the first true result of probe()."""
+    seconds = slowdown.scaled(seconds)
     end = time.monotonic() + seconds
     last = None
     while time.monotonic() < end:

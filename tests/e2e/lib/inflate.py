@@ -12,6 +12,7 @@ import select
 import threading
 import time
 
+import harness
 from harness import Failure, check, wait_for
 from rest import RestCluster
 from seeds import FIELDS, NAMES, signing_request
@@ -252,7 +253,10 @@ class Inflater:
         cluster = self.cluster = RestCluster()
         del cluster.flags[:2]  # --disable
         cluster.start()
-        resource.prlimit(cluster.process.pid, resource.RLIMIT_DATA, (MEMORY_LIMIT,) * 2)
+        if harness.SANITIZER:
+            harness.skip_case("not with a sanitizer: the memory limit")
+        else:
+            resource.prlimit(cluster.process.pid, resource.RLIMIT_DATA, (MEMORY_LIMIT,) * 2)
         self.connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=cluster.tls)
         pods = f"/api/v1/namespaces/{NAMESPACE}/pods"
         for path, text in (("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGETS),

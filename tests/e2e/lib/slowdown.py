@@ -1,0 +1,33 @@
+"""Multiplies the tests' timeouts by SKIFF_E2E_SLOWDOWN, for sanitizer builds and overloaded machines.
+
+harness.wait_for() applies FACTOR itself. Importing this module applies it to all subprocess and socket timeouts."""
+import os
+import re
+import socket
+import subprocess
+
+FACTOR = float(os.environ.get("SKIFF_E2E_SLOWDOWN", "1"))
+
+
+def scaled(seconds):
+    return seconds * FACTOR if isinstance(seconds, (int, float)) else seconds
+
+
+class Popen(subprocess.Popen):
+    def __init__(self, args, *rest, **options):
+        if isinstance(args, list) and "kubectl" in str(args[:2]) and {"wait", "rollout", "delete", "drain"} & set(args):
+            args = [re.sub(r"^--timeout=(\d+)", lambda found: f"--timeout={round(scaled(int(found[1])))}", str(word)) for word in args]
+        super().__init__(args, *rest, **options)
+
+    def _wait(self, timeout):
+        return super()._wait(scaled(timeout))
+
+    def communicate(self, input=None, timeout=None):
+        return super().communicate(input, scaled(timeout))
+
+
+if FACTOR != 1:
+    subprocess.Popen = Popen
+    connect = socket.create_connection
+    socket.create_connection = lambda address, timeout=None, *rest, **options: connect(
+        address, scaled(timeout), *rest, **options)
