@@ -1,57 +1,21 @@
 // Fuzzes an in-memory API server: every request gets a valid response and never a server error.
-#include <memory>
-
 #include "fuzz.hpp"
-#include "skiff/api/value.hpp"
-#include "unit/apiserver/cluster.hpp"
+#include "shared_cluster.hpp"
+#include "skiff/base/text.hpp"
 
 using namespace skiff;
-
-namespace {
-
-// One API for many requests, so that they meet what earlier ones left; now and then a new one.
-test::Cluster& cluster() {
-  constexpr int requests_each = 3000;
-  static std::unique_ptr<test::Cluster> current;
-  static int requested = 0;
-  if (!current || ++requested % requests_each == 0) {
-    current.reset();
-    current = std::make_unique<test::Cluster>();
-  }
-  return *current;
-}
-
-std::string_view line(std::string_view& rest) {
-  const std::size_t end = std::min(rest.find('\n'), rest.size());
-  const std::string_view out = rest.substr(0, end);
-  rest.remove_prefix(std::min(end + 1, rest.size()));
-  return out;
-}
-
-}  // namespace
 
 // METHOD TARGET, the body's media type, the body.
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   std::string_view rest(reinterpret_cast<const char*>(data), size);
-  const std::string_view first = line(rest);
-  const std::string_view type = line(rest);
-  const std::size_t space = first.find(' ');
-  if (space == std::string_view::npos || space + 1 == first.size()) return 0;
-  const std::string_view target = first.substr(space + 1);
-  // What the HTTP parser refuses does not get here; watches and followed logs have no end.
-  const std::size_t question = std::min(target.find('?'), target.size());
-  if (!target.starts_with('/') || !http::percent_decode(target.substr(0, question))) return 0;
-  if (question < target.size() && !http::Query::parse(target.substr(question + 1))) return 0;
-  if (target.find("watch") != std::string_view::npos) return 0;
-  test::Recorder response = cluster().send(std::string(first.substr(0, space)), std::string(target),
-                                           std::string(rest), std::string(type));
-  SKIFF_ASSERT(response.status >= 200 && response.status < 600, "every request is answered");
-  SKIFF_ASSERT(response.status != 500, "no request makes the server fail");
-  if (response.status >= 400 && response.headers.get("Content-Type") == "application/json") {
-    const auto status = api::parse_json(response.body);
-    SKIFF_ASSERT(status && (*status)["kind"].as_string() == "Status", "a refusal is a Status");
-    SKIFF_ASSERT(!(*status)["message"].as_string().empty(), "that says why");
-  }
+  std::string_view target = next_token(rest, '\n');
+  const std::string method(next_token(target, ' '));
+  const std::string type(next_token(rest, '\n'));
+  // Watches have no end.
+  if (!test::is_valid_target(target) || target.find("watch") != std::string_view::npos) return 0;
+  // Requests meet the objects that earlier ones left.
+  test::Cluster& cluster = test::shared_cluster(3000);
+  test::check_response(cluster.send(method, std::string(target), std::string(rest), type));
   return 0;
 }
 

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "fuzz.hpp"
+#include "http2_frames.hpp"
 #include "server/connection.hpp"
 
 using namespace skiff;
@@ -62,20 +63,6 @@ struct Program {
     ::close(ends[1]);
   }
 };
-
-// Each frame is "type, flags, stream, length" in a byte each, and so much of what follows.
-std::string frames_of(std::string_view text) {
-  std::string out;
-  while (text.size() >= 4) {
-    const auto at = [&](std::size_t i) { return static_cast<unsigned char>(text[i]); };
-    const std::string_view payload = text.substr(4, at(3));
-    out += {'\0', '\0', static_cast<char>(payload.size()), text[0], text[1]};
-    out += {'\0', '\0', '\0', static_cast<char>(at(2) % 16)};
-    out += payload;
-    text.remove_prefix(4 + payload.size());
-  }
-  return out;
-}
 
 }  // namespace
 

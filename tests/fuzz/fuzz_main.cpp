@@ -1,6 +1,6 @@
-// Runs a fuzz target without libFuzzer: its seeds, then mutations of them, derived from one random
-// seed. Stops early after three seconds, so that a slow machine or a sanitizer does not hold up the
-// rest.
+// Runs a fuzz target without libFuzzer: its seeds, regression inputs and corpus, then mutations of
+// the seeds, derived from one random seed. Stops mutating after three seconds, so that a slow
+// machine does not hold up the rest.
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "corpus.hpp"
 #include "fuzz.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/base/random.hpp"
@@ -83,26 +84,15 @@ class Mutator {
 
 const std::string* current = nullptr;
 
-// A broken promise ends the process: say with what, so that it can be kept as a seed.
+// Prints the input that violated an invariant, in the form of tests/fuzz/regressions.
 void show_input(int signal) {
-  std::fputs("the input was: \"", stderr);
-  for (const char c : *current) {
-    const auto byte = static_cast<unsigned char>(c);
-    if (byte < 0x20 || byte >= 0x7f || c == '"' || c == '\\') {
-      std::fprintf(stderr, "\\x%02x", byte);
-    } else {
-      std::fputc(c, stderr);
-    }
-  }
-  std::fputs("\"\n", stderr);
+  std::fprintf(stderr, "the input was: %s\n", encode_input(*current).c_str());
   std::signal(signal, SIG_DFL);
 }
 
 void run(const std::string& input) {
   current = &input;
-  // An exact copy on the heap, so that a sanitizer sees a read past the end.
-  const std::vector<std::uint8_t> bytes(input.begin(), input.end());
-  LLVMFuzzerTestOneInput(bytes.data(), bytes.size());
+  run_input(input);
 }
 
 }  // namespace
@@ -122,6 +112,9 @@ int main(int argc, char** argv) {
   const std::uint64_t seed = argc > 2 ? std::strtoull(argv[2], nullptr, 10) : 1;
   Mutator mutator(seed);
   for (const std::string& input : mutator.corpus()) run(input);
+  for (const char* directory : {"regressions", "corpus"}) {
+    for (const std::string& input : read_inputs(directory, target_of(argv[0]))) run(input);
+  }
   skiff::RealClock clock;
   const auto end = clock.now() + std::chrono::seconds(argc > 1 ? 3600 : 3);
   std::uint64_t done = 0;

@@ -43,7 +43,6 @@ class ObjectMaker {
     return out;
   }
 
- private:
   Value field(const Field& f, int depth) {
     if (wild_ && choices_.one_in(60)) return anything();
     if (!f.enums.empty() && f.kind == Kind::string)
@@ -63,6 +62,7 @@ class ObjectMaker {
     return scalar_or_object(f.kind, f.type, depth + 1);
   }
 
+ private:
   Value scalar_or_object(Kind kind, const Type* type, int depth) {
     switch (kind) {
       case Kind::object:

@@ -1,0 +1,125 @@
+// Fuzzes the endpoints below /skiff/v1: joining, node certificates, encryption keys and history.
+#include <filesystem>
+
+#include "cluster/join.hpp"
+#include "cluster/shared_tokens.hpp"
+#include "fuzz.hpp"
+#include "server/cluster_api.hpp"
+#include "shared_cluster.hpp"
+#include "skiff/base/text.hpp"
+
+using namespace skiff;
+using namespace skiff::app;
+
+namespace {
+
+// Accepts every server, so that a join request is parsed to its end. fuzz_raft covers the rest.
+struct OpenMembership final : ClusterMembership {
+  Result<std::unique_ptr<store::Log>> open_log(std::shared_ptr<const store::Encryptor>) override {
+    return store::make_memory_log();
+  }
+  bool shared() const override { return true; }
+  Task<Result<void>> admit(ServerRecord record) override {
+    SKIFF_ASSERT(ServerRecord::parse(record.to_json()), "an admitted record can be read again");
+    co_return Result<void>();
+  }
+  Task<Result<void>> remove(std::string) override { co_return Result<void>(); }
+  Task<api::Value> report() override { co_return api::Value::object(); }
+};
+
+struct Server {
+  Server() {
+    SKIFF_ASSERT(::mkdtemp(directory.data()) != nullptr, "a data directory");
+    const std::vector<std::string> flags = {"--data-dir", directory,   "--node-name",
+                                            "server",     "--node-ip", "192.0.2.10"};
+    options = parse_server_options(flags, {}).value();
+    Env& env = cluster.env();
+    identity = load_or_create_identity(env, options, "10.43.0.1").value();
+    encryption = std::move(Encryption::open(env, options).value());
+    snapshots = std::move(
+        ServerSnapshots::make(env, options, identity, *encryption, cluster.store()).value());
+    api.emplace(env, options, identity, cluster.registry(), *encryption, *snapshots, membership);
+    for (const std::string_view path : ClusterApi::kAuthorizedPaths) mount(path);
+    for (const std::string_view path : ClusterApi::kBootstrapPaths) mount(path);
+    const JoinToken token{"", "abcdef", "0123456789abcdef"};
+    cluster.send("POST", "/api/v1/namespaces/kube-system/secrets",
+                 api::to_json(token_secret(token, env.clock->wall() + 24h, "")));
+    cluster.send("POST", "/api/v1/nodes", R"({"metadata":{"name":"a"}})");
+  }
+  ~Server() { std::filesystem::remove_all(directory); }
+  void mount(std::string_view path) { cluster.api().mount(std::string(path), &*api); }
+
+  std::string join_request() {
+    return api::to_json(api::Value::object({{"token", "abcdef.0123456789abcdef"},
+                                            {"time", format_time(cluster.clock().wall())},
+                                            {"settings", cluster_settings(options)},
+                                            {"name", "b"},
+                                            {"id", "2"},
+                                            {"address", "https://192.0.2.11:6443"},
+                                            {"version", "v1.36.0"}}));
+  }
+
+  std::string renewal_request() {
+    const auto ca = pki::CertificateAuthority::load(*pki::load_key_pair(directory + "/pki", "ca"));
+    const pki::LeafOptions leaf{.subject = {"system:node:a", {"system:nodes"}}, .client = true};
+    const pki::KeyPair pair = ca->issue(cluster.clock(), *cluster.env().random, leaf).value();
+    const pki::PrivateKey key = pki::PrivateKey::from_pem(pair.key_pem).value();
+    return api::to_json(
+        api::Value::object({{"certificate", pair.certificate_pem},
+                            {"request", pki::make_signing_request(key, leaf.subject)}}));
+  }
+
+  std::string directory = "/tmp/skiff-fuzz-XXXXXX";
+  test::Cluster cluster;
+  ServerOptions options;
+  Identity identity;
+  std::unique_ptr<Encryption> encryption;
+  std::unique_ptr<ServerSnapshots> snapshots;
+  OpenMembership membership;
+  std::optional<ClusterApi> api;
+};
+
+Server& server() {
+  static Server instance;
+  return instance;
+}
+
+}  // namespace
+
+// METHOD PATH (below /skiff/v1/), then the body.
+extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
+  std::string_view body(reinterpret_cast<const char*>(data), size);
+  std::string_view path = next_token(body, '\n');
+  const std::string method(next_token(path, ' '));
+  const std::string target = "/skiff/v1/" + std::string(path);
+  if (!test::is_valid_target(target)) return 0;
+  const test::Recorder response = server().cluster.send(method, target, std::string(body));
+  test::check_response(response);
+  SKIFF_ASSERT(response.body.find("PRIVATE KEY") == std::string::npos ||
+                   body.find("0123456789abcdef") != std::string_view::npos,
+               "keys are sent only in return for the token");
+  return 0;
+}
+
+std::span<const std::string_view> fuzz_seeds() {
+  static const std::string join = "POST join\n" + server().join_request();
+  static const std::string renewal = "POST node-certificate\n" + server().renewal_request();
+  static const std::string_view kSeeds[] = {
+      join,
+      renewal,
+      "GET ca",
+      "GET status?local=true",
+      "DELETE servers/b",
+      "GET encryption",
+      "POST encryption/reload",
+      "POST "
+      "encryption/"
+      "keys\n{\"key\":\"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\",\"encrypt\":false}",
+      "GET store",
+      "GET snapshots",
+      "GET history?resource=nodes&version=v1&name=a&after=1&until=900&limit=2",
+      "GET "
+      "history?group=rbac.authorization.k8s.io&resource=roles&namespace=kube-system&objects=heads",
+  };
+  return kSeeds;
+}

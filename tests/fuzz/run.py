@@ -1,0 +1,39 @@
+"""Runs fuzz targets under libFuzzer, AddressSanitizer and UBSan, each until its coverage levels off."""
+import argparse
+import pathlib
+import subprocess
+import sys
+
+HERE = pathlib.Path(__file__).resolve().parent
+BUILD = HERE.parents[1] / "build-asan"
+TARGETS = sorted(path.stem.removeprefix("fuzz_") for path in HERE.glob("fuzz_*.cpp") if path.stem != "fuzz_main")
+
+
+def fuzz(name, options):
+    """Returns False if the target failed."""
+    program = BUILD / "tests" / "fuzz" / f"fuzz_{name}"
+    corpus = BUILD / "fuzz" / name
+    corpus.mkdir(parents=True, exist_ok=True)
+    log = corpus.with_suffix(".log")
+    flags = [f"-artifact_prefix={corpus}-", "-max_len=4096", "-len_control=100", "-timeout=120", "-detect_leaks=0"]
+    with open(log, "w") as errors:
+        done = subprocess.run([program, "run", corpus, str(options.seconds), *flags], stdout=subprocess.PIPE, stderr=errors, text=True)
+    print(f"{name}: {done.stdout.strip() if done.returncode == 0 else f'FAILED; see {log}'}", flush=True)
+    if done.returncode == 0 and options.keep:
+        subprocess.run([program, "keep", corpus], check=True)
+    return done.returncode == 0
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="./dev fuzz", description=__doc__)
+    parser.add_argument("names", nargs="*", metavar="NAME", help=f"default: all of {', '.join(TARGETS)}")
+    parser.add_argument("--seconds", type=int, default=600, help="maximum CPU time for each target (default: 600)")
+    parser.add_argument("--keep", action="store_true", help="rewrite tests/fuzz/corpus from the inputs found")
+    options = parser.parse_args()
+    if unknown := set(options.names) - set(TARGETS):
+        parser.error(f"unknown fuzz target: {', '.join(sorted(unknown))}")
+    sys.exit(0 if all([fuzz(name, options) for name in options.names or TARGETS]) else 1)
+
+
+if __name__ == "__main__":
+    main()
