@@ -2,6 +2,7 @@
 #include "skiff/registry/direct_client.hpp"
 
 #include "skiff/registry/admission.hpp"
+#include "skiff/base/pacer.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -87,6 +88,12 @@ Task<Result<ObjectPtr>> DirectClient::get(client::Ref ref) {
   SKIFF_CO_TRY(const Target target, co_await target_of("get", &ref));
   const auto item = co_await registry_.fetch(target, ListOptions());
   if (!item) co_return item.error();
+  // The caller may loop over references that a user has listed, and parses what it gets.
+  constexpr std::size_t kMaxUnpacedBytes = 256 * 1024;
+  unpaced_bytes_ += (*item)->value.size();
+  if (unpaced_bytes_ >= kMaxUnpacedBytes) {
+    co_await registry_.pacer().take_turn(std::exchange(unpaced_bytes_, 0));
+  }
   co_return object_of(*item);
 }
 

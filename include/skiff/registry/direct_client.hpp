@@ -33,6 +33,7 @@ class DirectClient final : public client::Client {
   WriteContext context(client::WriteOptions options = client::WriteOptions()) const;
   Registry& registry_;
   UserPtr user_;
+  std::size_t unpaced_bytes_ = 0;  // that reads have returned without suspending
 };
 
 // Identities of the server's components.

@@ -172,7 +172,9 @@ Task<PullOutcome> ImagePuller::pull(ObjectPtr pod, PullRequest want) {
 
 Task<Result<runtime::Keyring>> ImagePuller::keyring(ObjectPtr pod, std::string image) {
   runtime::Keyring keys;
+  std::set<std::string_view> seen;
   for (const Value& reference : (*pod)["spec"]["imagePullSecrets"].items()) {
+    if (!seen.insert(reference["name"].as_string()).second) continue;
     const client::Ref ref =
         client::resources::kSecrets.at(pod->ns(), reference["name"].as_string());
     objects_.use(pod->uid(), ref);

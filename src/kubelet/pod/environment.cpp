@@ -68,8 +68,23 @@ bool is_env_name(std::string_view name) {
   return !name.empty() && name.find('=') == std::string_view::npos;
 }
 
-Task<Result<void>> add_from(Environment* env, const Value* source, std::string ns,
-                            ObjectCache* objects) {
+// Reads each ConfigMap and Secret once for a run of references to it.
+struct SourceReader {
+  ObjectCache* cache;
+  std::string resource, name;
+  Result<ObjectPtr> object = Error{};
+
+  Task<Result<ObjectPtr>> get(client::Ref ref) {
+    if (ref.resource != resource || ref.name != name) {
+      object = co_await cache->get(ref);
+      resource = ref.resource;
+      name = ref.name;
+    }
+    co_return object;
+  }
+};
+
+Task<Result<void>> add_from(Environment* env, const Value* source, std::string ns, SourceReader* objects) {
   for (const char* kind : {"configMapRef", "secretRef"}) {
     const Value& ref = (*source)[kind];
     if (!ref.is_object()) continue;
@@ -93,8 +108,7 @@ Task<Result<void>> add_from(Environment* env, const Value* source, std::string n
 }
 
 // configMapKeyRef and secretKeyRef; an absent optional one leaves the variable undefined.
-Task<Result<std::optional<std::string>>> key_value(const Value* ref, bool secret, std::string ns,
-                                                   ObjectCache* objects) {
+Task<Result<std::optional<std::string>>> key_value(const Value* ref, bool secret, std::string ns, SourceReader* objects) {
   const std::string& name = (*ref)["name"].as_string();
   const std::string& key = (*ref)["key"].as_string();
   const bool optional = (*ref)["optional"].as_bool();
@@ -303,7 +317,8 @@ Result<std::string> expand_path(std::string_view text, const Environment& enviro
 }
 
 Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
-                                           EnvironmentSources sources, ObjectCache* objects) {
+                                           EnvironmentSources sources, ObjectCache* cache) {
+  SourceReader reader{cache};
   const Value& root = pod->root();
   const Value* spec = find_container(root, container);
   if (spec == nullptr) co_return invalid("container " + container + " not found");
@@ -312,7 +327,7 @@ Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
   // Service variables can be referenced as $(NAME) and overridden by the container.
   add_services(env, root, sources);
   for (const Value& source : (*spec)["envFrom"].items()) {
-    SKIFF_CO_CHECK(co_await add_from(&env, &source, pod->ns(), objects));
+    SKIFF_CO_CHECK(co_await add_from(&env, &source, pod->ns(), &reader));
   }
   for (const Value& e : (*spec)["env"].items()) {
     const std::string& name = e["name"].as_string();
@@ -336,7 +351,7 @@ Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
       const Value* ref = &from[secret ? "secretKeyRef" : "configMapKeyRef"];
       if (!ref->is_object())
         co_return invalid("unsupported source of environment variable " + name);
-      SKIFF_CO_TRY(auto text, co_await key_value(ref, secret, pod->ns(), objects));
+      SKIFF_CO_TRY(auto text, co_await key_value(ref, secret, pod->ns(), &reader));
       if (text) env.put(name, std::move(*text));
     }
     SKIFF_CO_CHECK(env.check_size());
