@@ -35,6 +35,9 @@ MemoryMonitor::MemoryMonitor(std::function<std::size_t()> machine_limit)
   sample();
   // Memory that is free in one thread's arena cannot be used by another thread.
   if (limit_ <= kSingleArenaLimit) ::mallopt(M_ARENA_MAX, 1);
+  // Fast bins put off merging freed blocks until a large allocation, which then takes hundreds of
+  // milliseconds after large documents were freed. The per-thread cache is as fast without them.
+  ::mallopt(M_MXFAST, 0);
 }
 
 MemoryMonitor::~MemoryMonitor() { monitor = nullptr; }

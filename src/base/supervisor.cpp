@@ -1,6 +1,7 @@
 // Restarts failed components.
 #include "skiff/base/supervisor.hpp"
 
+#include <boost/asio/post.hpp>
 #include <boost/asio/this_coro.hpp>
 
 #include "skiff/base/log.hpp"
@@ -228,8 +229,13 @@ std::vector<Subject> Supervisor::quarantined() const {
 
 bool Supervisor::inject_exception(std::string_view component) {
   const auto it = state_->strands.find(component);
-  if (it == state_->strands.end() || it->second.supervised == nullptr) return false;
-  it->second.supervised->tasks.spawn("fault injection", throw_injected());
+  if (it == state_->strands.end()) return false;
+  if (it->second.supervised != nullptr) {
+    it->second.supervised->tasks.spawn("fault injection", throw_injected());
+  } else {
+    asio::post(strand_executor(state_->env.executor, &it->second.shared),
+               [] { throw std::runtime_error("injected exception"); });
+  }
   return true;
 }
 

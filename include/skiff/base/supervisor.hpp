@@ -52,7 +52,7 @@ class Supervisor {
   void release(const Subject& subject);
   std::vector<Subject> quarantined() const;
 
-  // Fault injection for tests. Throws from a task of `component`; false if it is not supervised.
+  // Fault injection for tests. Throws on the strand of `component`; false if there is none.
   bool inject_exception(std::string_view component);
   // Fault injection for tests. Calls `hook` in each activity that runs, once its object is known.
   void on_activity(std::function<void(const Subject&)> hook);

@@ -47,7 +47,7 @@ Task<void> inject_on_signal(Supervisor* supervisor, std::string path) {
     const std::vector<std::string> lines = load_faults(supervisor, path);
     for (std::string_view line : lines) {
       if (next_token(line, ':') != "throw" || supervisor->inject_exception(line)) continue;
-      log::warn("app", "failed to inject an exception: not supervised", {{"component", line}});
+      log::warn("app", "failed to inject an exception: no such component", {{"component", line}});
     }
     log::warn("app", "faults loaded", {{"count", lines.size()}});
   }

@@ -29,7 +29,7 @@ LARGE = {"k": "x" * 900_000}
 
 harness.fetch_kubectl()
 harness.enter_namespace()
-cluster = RestCluster()
+cluster = RestCluster(users=["other"])
 cluster.flags[1] = "kubelet,network,proxy,dns,ingress"  # the value of --disable
 expect = cluster.expect
 
@@ -103,6 +103,19 @@ def unfinished_bodies():
         check_serving()
 
 
+def other_users_keep_their_share():
+    review = json.dumps({"spec": {"nonResourceAttributes": {"verb": "get", "path": "/" + "x" * 900_000}}})
+
+    def ask(user):
+        return send("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review, {"Authorization": "Bearer " + user})
+    with contextlib.ExitStack() as held:
+        def fill_until_refused():
+            held.enter_context(stalled_clients(20, f"POST {CORE}configmaps{HEAD}Content-Length: 1000000\r\n\r\n".encode() + bytes(900_000)))
+            check(ask("other") == 201, "another user is refused")
+            return ask("admin") != 201
+        wait_for("the budget to be full", fill_until_refused, 90)
+
+
 def definition(item):
     schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True,
               "properties": {"list": {"type": "array", "items": {"type": "object", "properties": {"text": {"type": "string", **item}}}}}}
@@ -149,6 +162,17 @@ def slow_watchers():
         check_serving()
 
 
+def large_history():
+    """The old versions that slow_watchers has left are larger than the memory limit."""
+    history = "/skiff/v1/history?namespace=default&resource=configmaps&limit=0"
+    newest = expect(200, "GET", history)["changes"]
+    check(1 < len(newest) < 20 and newest[-1]["object"]["data"]["i"] == "299", f"{len(newest)} changes")
+    older = expect(200, "GET", f"{history}&until={newest[0]['revision'] - 1}")["changes"]
+    check(older[-1]["object"] == newest[0]["previous"], "the pages do not continue each other")
+    check(at_once(8, "GET", history) <= {200, 429, None}, "concurrent history requests")
+    check_serving()
+
+
 def large_lists():
     for i in range(12):
         wait_for("a create", lambda: create(f"listed-{i}", data=LARGE) == 201)
@@ -170,6 +194,8 @@ def stored_objects():
     fill(CORE + "configmaps")
     check("low on memory" in expect(429, "POST", CORE + "configmaps", {"metadata": {"name": "a"}, "data": LARGE})["message"], "the reason")
     check(send("GET", CORE + "configmaps") == 200, "a JSON list is not served")
+    expect(201, "POST", "/api/v1/namespaces/kube-public/configmaps", {"metadata": {"name": "small-namespace"}})
+    check(send("GET", "/skiff/v1/state") == 200, "the state is not exported")
     restart()
     check(send("DELETE", CORE + "configmaps") == 200, "the collection was not deleted")
     wait_for("a create", lambda: create("afterwards", data=LARGE) == 201, 90)
@@ -210,8 +236,8 @@ def restart():
 
 def main():
     names = [argument for argument in sys.argv[1:] if argument != "--rlimit"]
-    steps = [unfinished_bodies, large_documents, deep_indentation, large_default, slow_watchers, large_lists, replica_counts, stored_objects,
-             full_namespace]
+    steps = [unfinished_bodies, other_users_keep_their_share, large_documents, deep_indentation, large_default, slow_watchers, large_history,
+             large_lists, replica_counts, stored_objects, full_namespace]
     with contextlib.nullcontext() if "--rlimit" in sys.argv else memory_cgroup() as procs:
         cluster.before_exec = lambda: procs.write_text("0") if procs else resource.setrlimit(resource.RLIMIT_DATA, (LIMIT, LIMIT))
         return harness.run_steps("memory_limit", [start] + [s for s in steps if s.__name__ in names or not names], cluster)

@@ -21,8 +21,8 @@ testbed = TestCluster(agents="b")
 a, b = (testbed.servers[n] for n in "ab")
 os.environ["SKIFF_TEST_FAULTS"] = str(faults := testbed.directory / "faults")
 CORE, APPS = "/api/v1/namespaces/default/", "/apis/apps/v1/namespaces/default/"
-# An exception in these aborts the process, or ends only the operation that threw it.
-UNSUPERVISED = {"main", "store", "runtime", "images", "tunnel"}
+NETWORKING = "/apis/networking.k8s.io/v1/namespaces/default/"
+CONTAINED = {"main", "images", "tunnel"}  # an exception ends only the operation that threw it
 SLOW = 90
 agent_flags = []
 containers = {}
@@ -106,8 +106,9 @@ def fail_and_recover(node, names):
 
 
 def exception_in_each_server_component():
-    names = set(re.findall(r'skiff_component_busy_seconds_total\{component="([^"]+)"\}', a.get("/metrics")[1])) - UNSUPERVISED
-    check({"apiserver", "scheduler", "kubelet", "proxy", "dns", "deployment-controller"} < names, str(names))
+    names = set(re.findall(r'skiff_component_busy_seconds_total\{component="([^"]+)"\}', a.get("/metrics")[1]))
+    names -= CONTAINED | {"store", "leader-election"}  # the store aborts, and the other stops all controllers
+    check({"runtime", "apiserver", "scheduler", "kubelet", "proxy", "dns", "deployment-controller"} < names, str(names))
     # In two halves, so that each component also runs while others are restarted.
     for half in (sorted(names)[::2], sorted(names)[1::2]):
         fail_and_recover(a, half)
@@ -117,8 +118,67 @@ def exception_in_each_server_component():
     wait_for("an Event", lambda: [e for e in events("ComponentFailed") if "injected exception" in e["message"]], SLOW)
 
 
+def exception_outside_components():
+    inject(a, *("throw:" + name for name in CONTAINED))
+    wait_for("the reports", lambda: all(f'skiff_contained_failures_total{{component="{name}"}}' in a.get("/metrics")[1] for name in CONTAINED), SLOW)
+    fail_and_recover(a, ["leader-election"])
+
+
+def runtime_recovers_a_lost_exit():
+    inject(a, "exception:runtime:container exit:ended")
+    before = running_containers()
+    create(CORE + "pods", "ended", spec={**pod_spec("a"), "restartPolicy": "Never"})
+    wait_for("the pod", lambda: get(CORE + "pods/ended")["status"]["phase"] == "Running", SLOW)
+    failures = log_of(a).count("runtime: component failed")
+    for pid in running_containers() - before:
+        if "demo" in harness.text_of(f"/proc/{pid}/cmdline"):
+            os.kill(int(pid), signal.SIGKILL)
+    wait_for("the exit code", lambda: "'exitCode': 137" in str(get(CORE + "pods/ended")["status"]), SLOW)
+    check(log_of(a).count("runtime: component failed") > failures, "the exception was not injected")
+    inject(a)
+    a.kubectl("delete", "pod", "ended")
+    pods_kept_running()
+
+
+def reaches(source, *words):
+    return subprocess.run([*source, "curl", "-sfm2", "--noproxy", "*", *words], capture_output=True).returncode == 0
+
+
+def expose(name):
+    """Returns the curl arguments for a new Service and for a new Ingress."""
+    create(CORE + "services", name, spec={"selector": {"app": "on-a"}, "ports": [{"port": 80, "targetPort": 8080}]})
+    path = {"path": "/", "pathType": "Prefix", "backend": {"service": {"name": name, "port": {"number": 80}}}}
+    create(NETWORKING + "ingresses", name, spec={"rules": [{"host": name, "http": {"paths": [path]}}]})
+    return [get(CORE + "services/" + name)["spec"]["clusterIP"]], ["-H", "Host: " + name, a.ip]
+
+
+def one_object_fails_alone_in_the_proxies():
+    inject(a, "exception:proxy:rules:throws", "exception:ingress:rules:throws")
+    on_a = ["ip", "netns", "exec", a.space]
+    broken, working = expose("throws"), expose("works")
+    for request in working:
+        wait_for(f"a response from {request}", lambda: reaches(on_a, *request), SLOW)
+    check(not reaches(on_a, *broken[1]), "the failed Ingress is served")
+    wait_for("Events", lambda: {"Service", "Ingress"} <= {e["involvedObject"]["kind"] for e in events("InternalError")}, SLOW)
+    a.kubectl("delete", "service,ingress", "throws", "works")
+
+
+def quarantined_policy_allows_nothing():
+    address = get(CORE + "pods?labelSelector=app=on-a")["items"][0]["status"]["podIP"] + ":8080"
+    on_b = ["ip", "netns", "exec", b.space]
+    wait_for("the pod", lambda: reaches(on_b, address), SLOW)
+    allow_all = {"metadata": {"name": "fatal"}, "spec": {"podSelector": {"matchLabels": {"app": "on-a"}}, "ingress": [{}]}}
+    crash_twice(a, "crash:network-policy:rules:fatal", lambda: a.ask("POST", NETWORKING + "networkpolicies", allow_all))
+    a.start(seconds=SLOW)
+    check("networkpolicies.networking.k8s.io default/fatal is quarantined" in status(), status())
+    wait_for("isolation", lambda: not reaches(on_b, address), SLOW)
+    a.kubectl("delete", "networkpolicy", "fatal")
+    wait_for("the pod", lambda: reaches(on_b, address), SLOW)
+    wait_for("the release", lambda: "quarantined" not in status(), SLOW)
+
+
 def exception_in_each_agent_component():
-    fail_and_recover(b, ["kubelet", "proxy", "dns", "ingress", "pod-network", "network-policy", "node-informers", "certificates",
+    fail_and_recover(b, ["runtime", "kubelet", "proxy", "dns", "ingress", "pod-network", "network-policy", "node-informers", "certificates",
                          "server-list", f"tunnel https://{a.ip}:6443", "incident-reporter"])
 
 
@@ -250,7 +310,8 @@ def watchdog():
     del os.environ["SKIFF_WATCHDOG_SECONDS"]
 
 
-steps = [exception_in_each_server_component, exception_in_each_agent_component, restarted_components_work,
+steps = [exception_in_each_server_component, exception_outside_components, exception_in_each_agent_component,
+         restarted_components_work, runtime_recovers_a_lost_exit, one_object_fails_alone_in_the_proxies,
          readyz_names_the_failed_component, conflict_with_a_controller_is_limited, crashing_objects_are_quarantined,
-         quarantine_in_the_scheduler, quarantine_on_an_agent, watchdog]
+         quarantine_in_the_scheduler, quarantined_policy_allows_nothing, quarantine_on_an_agent, watchdog]
 raise SystemExit(harness.run_steps("supervision", [start] + [s for s in steps if s.__name__ in sys.argv[1:] or len(sys.argv) == 1], testbed))

@@ -1,0 +1,62 @@
+#include "skiff/base/crash_report.hpp"
+
+#include <fcntl.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <catch2/catch_test_macros.hpp>
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/base/supervisor.hpp"
+
+using namespace skiff;
+
+namespace {
+
+volatile bool keeps_recursing = true;  // NOLINT: keeps the compiler from removing the recursion
+
+[[gnu::noipa]] int overflow_stack() {
+  volatile char frame[1024] = {};
+  if (keeps_recursing) overflow_stack();
+  return frame[0];
+}
+
+Task<void> overflow_on_a_thread(BlockingPool* pool) {
+  const Activity activity("reconcile", "shop", "web", "v1/pods", "1");
+  auto work = [] { return overflow_stack(); };
+  co_await pool->run(std::move(work));
+}
+
+Task<void> run_crashing_component(Env env) {
+  Supervisor supervisor(env);
+  BlockingPool pool(1);
+  TaskGroup group(component_env(supervisor.env(), "part").executor);
+  group.spawn("work", overflow_on_a_thread(&pool));
+  co_await group.join();
+}
+
+}  // namespace
+
+TEST_CASE("a stack overflow on another thread is reported with the waiting task's object") {
+  const std::string path = std::filesystem::temp_directory_path() /
+                           ("skiff-crash-report-" + std::to_string(::getpid()));
+  const pid_t child = ::fork();
+  if (child == 0) {
+    const rlimit no_core{};
+    ::setrlimit(RLIMIT_CORE, &no_core);
+    ::dup2(::open("/dev/null", O_WRONLY), STDERR_FILENO);
+    install_crash_handler(path, "test");
+    run_standalone(run_crashing_component);
+    ::_exit(0);
+  }
+  int status = 0;
+  REQUIRE(::waitpid(child, &status, 0) == child);
+  const auto text = files::read(path);
+  ::unlink(path.c_str());
+  CHECK(WIFSIGNALED(status));
+  REQUIRE(text.has_value());
+  CHECK(parse_crash_report(*text).subject ==
+        Subject{"part", "reconcile", "v1/pods", "shop", "web", "1"});
+}
