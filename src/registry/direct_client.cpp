@@ -1,8 +1,8 @@
 // The in-process API client.
 #include "skiff/registry/direct_client.hpp"
 
-#include "skiff/registry/admission.hpp"
 #include "skiff/base/pacer.hpp"
+#include "skiff/registry/admission.hpp"
 
 namespace skiff::registry {
 namespace {

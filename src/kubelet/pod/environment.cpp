@@ -84,7 +84,8 @@ struct SourceReader {
   }
 };
 
-Task<Result<void>> add_from(Environment* env, const Value* source, std::string ns, SourceReader* objects) {
+Task<Result<void>> add_from(Environment* env, const Value* source, std::string ns,
+                            SourceReader* objects) {
   for (const char* kind : {"configMapRef", "secretRef"}) {
     const Value& ref = (*source)[kind];
     if (!ref.is_object()) continue;
@@ -108,7 +109,8 @@ Task<Result<void>> add_from(Environment* env, const Value* source, std::string n
 }
 
 // configMapKeyRef and secretKeyRef; an absent optional one leaves the variable undefined.
-Task<Result<std::optional<std::string>>> key_value(const Value* ref, bool secret, std::string ns, SourceReader* objects) {
+Task<Result<std::optional<std::string>>> key_value(const Value* ref, bool secret, std::string ns,
+                                                   SourceReader* objects) {
   const std::string& name = (*ref)["name"].as_string();
   const std::string& key = (*ref)["key"].as_string();
   const bool optional = (*ref)["optional"].as_bool();

@@ -40,8 +40,8 @@ Task<void> run_crashing_component(Env env) {
 }  // namespace
 
 TEST_CASE("a stack overflow on another thread is reported with the waiting task's object") {
-  const std::string path = std::filesystem::temp_directory_path() /
-                           ("skiff-crash-report-" + std::to_string(::getpid()));
+  const std::string path =
+      std::filesystem::temp_directory_path() / ("skiff-crash-report-" + std::to_string(::getpid()));
   const pid_t child = ::fork();
   if (child == 0) {
     const rlimit no_core{};
