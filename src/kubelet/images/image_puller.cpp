@@ -175,7 +175,9 @@ Task<PullOutcome> ImagePuller::pull(ObjectPtr pod, PullRequest want) {
 
 Task<Result<runtime::Keyring>> ImagePuller::keyring(ObjectPtr pod, std::string image) {
   runtime::Keyring keys;
+  std::set<std::string_view> seen;
   for (const Value& reference : (*pod)["spec"]["imagePullSecrets"].items()) {
+    if (!seen.insert(reference["name"].as_string()).second) continue;
     const client::Ref ref =
         client::resources::kSecrets.at(pod->ns(), reference["name"].as_string());
     // Not watched: without a server, waiting for the watch would block the pod.
