@@ -2,6 +2,7 @@
 // Tokens").
 #include "auth/bootstrap_tokens.hpp"
 #include "objects.hpp"
+#include "skiff/base/seconds.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -25,7 +26,7 @@ class TokenCleaner final : public LoopController {
     if (!token || token->deleting()) co_return outcome;
     const std::string expiration = bootstrap_token_field(*token, "expiration");
     if (expiration.empty()) co_return outcome;
-    const auto end = parse_time(expiration);
+    const auto end = parse_clamped_time(expiration);
     // An unparsable expiration counts as expired, as in authentication.
     if (end && now() < *end) {
       outcome.requeue_after = *end - now();

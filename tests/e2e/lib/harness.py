@@ -21,10 +21,16 @@ import tempfile
 import time
 import zipfile
 
+import slowdown
+
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 SKIP = 77
+# The Kubernetes release that skiff implements, as MAJOR.MINOR.
+KUBERNETES = (ROOT / "include/skiff/api/version.hpp").read_text().split('kKubernetesVersion[] = "')[1].split('"')[0]
 # The release of kubectl that the tests use unless they ask for another.
-KUBECTL = os.environ.get("SKIFF_KUBECTL", "1.36")
+KUBECTL = os.environ.get("SKIFF_KUBECTL", KUBERNETES)
+# "address" or "thread" if the binary is a sanitizer build, which cannot run under memory limits.
+SANITIZER = os.environ.get("SKIFF_SANITIZER")
 
 
 def skip_case(why):
@@ -103,6 +109,7 @@ def check(condition, what):
 
 def wait_for(what, probe, seconds=30.0, pause=0.1):
     """Returns the first true result of probe()."""
+    seconds = slowdown.scaled(seconds)
     end = time.monotonic() + seconds
     last = None
     while time.monotonic() < end:
