@@ -161,10 +161,11 @@ def main():
         pids = subprocess.run(["pgrep", "-P", str(cluster.process.pid), "-f", "ingress-proxy"],
                               capture_output=True, text=True).stdout.split()
         check(len(pids) == 1, f"one proxy, not {pids}")
-        fields = dict(line.split(":\t", 1) for line in open(f"/proc/{pids[0]}/status") if ":\t" in line)
-        check(fields["Uid"].split()[0] != "0", "not root")
-        check(int(fields["CapEff"], 16) == 0 and int(fields["CapPrm"], 16) == 0, "no capabilities")
-        check(fields["Seccomp"].strip() == "2", "a system-call filter")
+        for thread in pathlib.Path(f"/proc/{pids[0]}/task").iterdir():
+            fields = dict(line.split(":\t", 1) for line in open(thread / "status") if ":\t" in line)
+            check(fields["Uid"].split()[0] != "0", "not root")
+            check(int(fields["CapEff"], 16) == 0 and int(fields["CapPrm"], 16) == 0, "no capabilities")
+            check(fields["Seccomp"].strip() == "2", "a system-call filter")
         subprocess.run(["kill", "-9", pids[0]], check=True)
         wait_for("it comes back", lambda: status("shop.example") == 200, 10)
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""gRPC through an Ingress, with the official library at both ends: every call type, with and
+"""gRPC through an Ingress and a GRPCRoute, with the official library at both ends: every call type, with and
 without TLS."""
 import concurrent.futures
 import json
@@ -12,6 +12,7 @@ import time
 
 import harness
 from harness import Cluster, check, wait_for
+from ingress_fixtures import ingress, resource, service
 
 try:
     import grpc
@@ -55,6 +56,8 @@ def serve(address):
                "Talk": grpc.stream_stream_rpc_method_handler(lambda words, _: (word.upper() for word in words))}
     servers[address] = grpc.server(concurrent.futures.ThreadPoolExecutor(8), [grpc.method_handlers_generic_handler("test", methods)])
     servers[address].add_insecure_port(f"{address}:9000")
+    identity = [((cluster.data / "key").read_bytes(), (cluster.data / "crt").read_bytes())]
+    servers[address].add_secure_port(f"{address}:9443", grpc.ssl_server_credentials(identity))
     servers[address].start()
 
 
@@ -119,6 +122,50 @@ def a_call_is_cancelled():
     check(ended.wait(30), "the server does not hear of it")
 
 
+def call(authority, method, port=80, **metadata):
+    """Returns the response, or the status code of a failure."""
+    with grpc.insecure_channel(f"127.0.0.1:{port}", [("grpc.default_authority", authority), ("grpc.enable_http_proxy", 0)]) as channel:
+        result = channel.unary_unary(method).future(b"echo", metadata=list(metadata.items()), timeout=30)
+        return result.code() if result.exception() else result.result().decode()
+
+
+def backends_with_tls():
+    cluster.apply(*service("secure", ADDRESSES[:1], 9443), ingress("grpcs", {"backend-protocol": "GRPCS"}, backend="secure"))
+    wait_for("a call over TLS", lambda: call("grpcs", "/test/Echo") == "echo")
+    check(call("grpcs", "/test/Fail") == grpc.StatusCode.NOT_FOUND, "the status is lost")
+
+
+def grpc_routes():
+    def rule(backend, **match):
+        return {"matches": [match], "backendRefs": [{"name": backend, "port": 80}]}
+
+    def conditions(name):
+        parents = cluster.json("get", "grpcroute", name).get("status", {}).get("parents", [])
+        return {c["type"]: c["reason"] for parent in parents for c in parent["conditions"]}
+
+    version, who = "gateway.networking.k8s.io/v1", {"service": "test", "method": "Who"}
+    wait_for("the GatewayClass", lambda: cluster.kubectl("get", "gatewayclass", "skiff", ok=False).returncode == 0)
+    routes = {"exact": [rule("first", method={"service": "test"}), rule("absent", method={"method": "Who"}),
+                        rule("second", method=who, headers=[{"name": "version", "value": "2"}]), rule("alias", method={**who, "method": "Fail"})],
+              "regex": [rule("second", method={"type": "RegularExpression", "service": "^te.t$", "method": "W.o|Other"}), rule("first", method={"method": "Echo"})]}
+    cluster.apply(*service("first", ADDRESSES[:1], 9000), *service("second", ADDRESSES[1:], 9000),
+                  resource("v1", "Service", "alias", spec={"type": "ExternalName", "externalName": "rpc.default.svc"}),
+                  resource(version, "Gateway", "rpc", spec={"gatewayClassName": "skiff", "listeners": [
+                      {"name": "any", "port": 8080, "protocol": "HTTP"},
+                      {"name": "http", "port": 8081, "protocol": "HTTP", "allowedRoutes": {"kinds": [{"kind": "HTTPRoute"}]}}]}),
+                  *(resource(version, "GRPCRoute", name, spec={"parentRefs": [{"name": "rpc"}], "hostnames": [name], "rules": rules})
+                    for name, rules in routes.items()))
+    wait_for("the routes", lambda: call("regex", "/test/Who", 8080) == ADDRESSES[1])
+    for host, method, metadata, wanted in (("exact", "/test/Who", {}, ADDRESSES[0]), ("exact", "/test/Who", {"version": "2"}, ADDRESSES[1]),
+                                           ("exact", "/other/Who", {}, grpc.StatusCode.UNAVAILABLE), ("exact", "/test/Fail", {}, grpc.StatusCode.UNAVAILABLE),
+                                           ("regex", "/test/Echo", {}, "echo"), ("regex", "/test/Fail", {}, grpc.StatusCode.UNIMPLEMENTED)):
+        got = call(host, method, 8080, **metadata)
+        check(got == wanted, f"{host}{method} with {metadata}: {got}")
+    wait_for("the status", lambda: conditions("regex") == {"Accepted": "Accepted", "ResolvedRefs": "ResolvedRefs"})
+    wait_for("the missing backend", lambda: conditions("exact").get("ResolvedRefs") == "BackendNotFound")
+    wait_for("attached routes", lambda: [one["attachedRoutes"] for one in cluster.json("get", "gateway", "rpc")["status"]["listeners"]] == [2, 0])
+
+
 def endpoints_leave():
     who = channels[1].unary_unary("/test/Who")
     servers[ADDRESSES[0]].stop(5).wait()
@@ -130,4 +177,5 @@ def endpoints_leave():
 
 
 sys.exit(harness.run_steps("ingress_grpc", [start, calls_have_trailers_and_errors, bidirectional_streaming,
-                                            a_slow_reader_blocks_only_its_stream, a_call_is_cancelled, endpoints_leave], cluster))
+                                            a_slow_reader_blocks_only_its_stream, a_call_is_cancelled, backends_with_tls,
+                                            grpc_routes, endpoints_leave], cluster))

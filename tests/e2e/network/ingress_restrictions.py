@@ -10,16 +10,17 @@ import sys
 import threading
 
 from harness import Cluster, check, enter_namespace, fetch_kubectl, run_steps, wait_for
+from ingress_fixtures import resource
 
 NGINX, TRAEFIK = "nginx.ingress.kubernetes.io/", "traefik.ingress.kubernetes.io/"
-AUTH = {NGINX + "auth-type": "basic"}
+AUTH = {NGINX + "auth-snippet": "deny all;"}
 RESTRICTING = {
-    **AUTH, NGINX + "whitelist-source-range": "203.0.113.0/24", NGINX + "denylist-source-range": "127.0.0.0/8",
+    **AUTH, NGINX + "auth-type": "basic", NGINX + "auth-secret": "users", "ingress.kubernetes.io/whitelist-source-range": "203.0.113.0/24",
     NGINX + "auth-tls-verify-client": "on", NGINX + "server-snippet": "deny all;", NGINX + "enable-modsecurity": "true",
     NGINX + "not-yet-invented": "x", TRAEFIK + "router.middlewares": "a@kubernetescrd", TRAEFIK + "router.entryPoints": "websecure",
     TRAEFIK + "router.tls.options": "mtls", "ingress.kubernetes.io/auth-url": "http://a", "traefik.frontend.auth.basic": "a:b",
     "haproxy.org/allow-list": "203.0.113.0/24"}
-IGNORED = {NGINX + "proxy-body-size": "8m", NGINX + "whitelist-source-range": "0.0.0.0/0,::/0", NGINX + "rewrite-target": "/$1",
+IGNORED = {NGINX + "proxy-buffer-size": "8k", "ingress.kubernetes.io/whitelist-source-range": "0.0.0.0/0,::/0", NGINX + "upstream-vhost": "$service_name",
            NGINX + "enable-modsecurity": "false", TRAEFIK + "router.entrypoints": "web, websecure"}
 BACKEND = {"service": {"name": "echo", "port": {"number": 80}}}
 ADDRESS = "192.0.2.10"
@@ -46,10 +47,6 @@ def get(host, path="/", tls=False):
         return 0, str(error)
     finally:
         connection.close()
-
-
-def resource(version, kind, name, metadata=None, **fields):
-    return {"apiVersion": version, "kind": kind, "metadata": {"name": name, **(metadata or {})}, **fields}
 
 
 def ingress(name, annotations=None, host=None, path="/", path_type="Prefix", **spec):
@@ -98,7 +95,7 @@ def main():
         for i, key in enumerate(RESTRICTING):
             wait_for(key, lambda: get(f"r{i}")[0] == 403)
         check_reported(RESTRICTING, warnings, "TrafficRefused")
-        cluster.kubectl("annotate", "ingress", "r0", NGINX + "auth-type-")
+        cluster.kubectl("annotate", "ingress", "r0", NGINX + "auth-snippet-")
         wait_for("served without the annotation", lambda: get("r0")[0] == 200)
         check(not create(ingress("foreign", AUTH, ingressClassName="other")), "a warning for another controller's Ingress")
 
@@ -124,7 +121,7 @@ def main():
             check(get(name, tls=not tls)[0] == 404, f"{name} is served on the other port")
 
     def host_wide_restrictions_cover_other_ingresses():
-        for name, value in ("auth-tls-secret", "default/ca"), ("server-snippet", "deny all;"):
+        for name, value in ("auth-tls-secret", "kube-system/ca"), ("server-snippet", "deny all;"):
             create(ingress(name + "-open", None, name, "/open"), ingress(name, {NGINX + name: value}, name, "/closed"))
             wait_for(name, lambda: get(name, "/closed")[0] == 403)
             for path in "/open", "/unmatched":
