@@ -16,6 +16,10 @@ bool is_established(const Value& definition) {
 
 }  // namespace
 
+bool Catalog::serves(const api::Resource* built_in) const {
+  return built_in != nullptr && !disabled_groups_.contains(built_in->group);
+}
+
 void Catalog::apply(const store::Item& item, bool erased) {
   const bool was_there = definitions_.erase(item.key) != 0;
   std::vector<api::ResourcePtr> served;
@@ -67,7 +71,7 @@ api::ResourcePtr Catalog::first_custom(Match match) {
 
 api::ResourcePtr Catalog::find(std::string_view group, std::string_view version,
                                std::string_view plural) {
-  if (const api::Resource* built_in = api::find_resource(group, version, plural)) return built_in;
+  if (const api::Resource* built_in = api::find_resource(group, version, plural); serves(built_in)) return built_in;
   if (group.empty()) return {};
   return first_custom([&](const api::Resource& r) {
     return r.plural == plural && r.group == group && r.version == version;
@@ -76,7 +80,7 @@ api::ResourcePtr Catalog::find(std::string_view group, std::string_view version,
 
 api::ResourcePtr Catalog::find_kind(std::string_view group, std::string_view version,
                                     std::string_view kind) {
-  if (const api::Resource* built_in = api::find_kind(group, version, kind)) return built_in;
+  if (const api::Resource* built_in = api::find_kind(group, version, kind); serves(built_in)) return built_in;
   if (group.empty()) return {};
   return first_custom([&](const api::Resource& r) {
     return r.kind == kind && r.group == group && r.version == version;
@@ -84,7 +88,7 @@ api::ResourcePtr Catalog::find_kind(std::string_view group, std::string_view ver
 }
 
 api::ResourcePtr Catalog::stored(std::string_view group, std::string_view plural) {
-  if (const api::Resource* built_in = api::storage_resource(group, plural)) return built_in;
+  if (const api::Resource* built_in = api::storage_resource(group, plural); serves(built_in)) return built_in;
   const api::ResourcePtr any =
       first_custom([&](const api::Resource& r) { return r.plural == plural && r.group == group; });
   // The stored version has the same owner, though it may not be served.
@@ -115,7 +119,9 @@ std::vector<api::ResourcePtr> Catalog::custom() {
 
 std::vector<api::ResourcePtr> Catalog::all() {
   std::vector<api::ResourcePtr> out;
-  for (const api::Resource& r : api::resources()) out.emplace_back(&r);
+  for (const api::Resource& r : api::resources()) {
+ if (serves(&r)) out.emplace_back(&r);
+}
   std::vector<api::ResourcePtr> more = custom();
   std::move(more.begin(), more.end(), std::back_inserter(out));
   return out;

@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -18,7 +19,9 @@ namespace skiff::registry {
 
 class Catalog {
  public:
-  explicit Catalog(store::Store& store) : store_(store) {}
+  // The built-in kinds of `disabled_groups` are not served.
+  explicit Catalog(store::Store& store, std::set<std::string, std::less<>> disabled_groups = {})
+      : store_(store), disabled_groups_(std::move(disabled_groups)) {}
 
   // Looks up a served version. Returns an empty pointer if there is none.
   api::ResourcePtr find(std::string_view group, std::string_view version, std::string_view plural);
@@ -35,6 +38,7 @@ class Catalog {
   std::uint64_t generation();
 
  private:
+  bool serves(const api::Resource* built_in) const;
   void refresh();
   void reload();
   void apply(const store::Item& item, bool erased);
@@ -42,6 +46,7 @@ class Catalog {
   api::ResourcePtr first_custom(Match match);
 
   store::Store& store_;
+  std::set<std::string, std::less<>> disabled_groups_;
   std::unique_ptr<store::Watch> changes_;
   std::map<std::string, std::vector<api::ResourcePtr>> definitions_;  // by store key
   std::uint64_t generation_ = 1;

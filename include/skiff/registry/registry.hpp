@@ -197,6 +197,7 @@ struct Options {
   // If null, serviceaccounts/token returns 404; must outlive the registry.
   TokenIssuer* tokens = nullptr;
   std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins
+  std::set<std::string, std::less<>> disabled_groups;  // built-in API groups that store nothing
 };
 
 class Admission;  // admission.hpp

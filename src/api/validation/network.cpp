@@ -1,6 +1,5 @@
 // Validates the kinds of networking.k8s.io.
 #include <algorithm>
-#include "skiff/api/ingress_support.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -86,6 +85,7 @@ void check_ingress(const Subject& s) {
       validate_ingress_path(s.errors, at(child(here, "http.paths"), j++), p);
   }
   // Each path's route has a copy of it, on every node.
+  constexpr const char* kRewriteTarget = "nginx.ingress.kubernetes.io/rewrite-target";
   constexpr std::size_t kMaxRewriteBytes = 4U << 20U;
   if (paths * s.doc["metadata"]["annotations"][kRewriteTarget].as_string().size() >
       kMaxRewriteBytes)

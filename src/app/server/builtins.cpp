@@ -142,11 +142,6 @@ Task<Result<void>> sync_once(client::Client* client, const ServerOptions* option
 }  // namespace builtins
 
 Task<void> sync_builtins(Env env, client::Client* client, const ServerOptions* options) {
-  if (options->disabled("metrics-server")) {
-    log::warn("app",
-              "--disable metrics-server: the built-in Metrics API is served until the APIService "
-              "v1beta1.metrics.k8s.io names another server");
-  }
   for (Duration delay = 1s;; delay = std::min<Duration>(delay * 2, 5min)) {
     const Result<void> done = co_await builtins::sync_once(client, options);
     if (done) co_return;

@@ -241,6 +241,7 @@ class Server {
     }
     o.advertise_port = static_cast<int>(options_.https_port);
     o.tokens = tokens_.get();
+    if (options_.disabled("metrics-server")) o.disabled_groups.insert("metrics.k8s.io");
     SKIFF_TRY(o.admission, admission_settings(*options_.access));
     return o;
   }

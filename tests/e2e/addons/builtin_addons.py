@@ -115,6 +115,13 @@ def disabled():
     node.kubectl("patch", "service/web", "--subresource=status", "-p", '{"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.8"}]}}}')
     check(nameservers("with-coredns") == ["10.43.0.10"], "pods do not use the usual address")
     check(addresses("service/web") == ["192.0.2.8"], "the built-in load balancer still runs")
+    metrics = ["get", "--raw=/apis/metrics.k8s.io/v1beta1/nodes"]
+    check("metrics.k8s.io" not in node.kubectl("api-versions").stdout and "NotFound" in node.kubectl(*metrics, ok=False).stderr, "the Metrics API is served")
+    node.apply({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": "v1beta1.metrics.k8s.io"}, "spec": {
+        "group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100, "insecureSkipTLSVerify": True,
+        "service": {"namespace": "kube-system", "name": "metrics-server"}}})
+    wait_for("the APIService takes the group", lambda: "ServiceUnavailable" in node.kubectl(*metrics, ok=False).stderr)
+    node.kubectl("delete", "apiservice/v1beta1.metrics.k8s.io")
 
 
 def enabled_again_with_another_dns_address():
