@@ -249,7 +249,7 @@ Task<Result<History>> Registry::history(Target target, HistoryOptions options) {
 
 Catalog& Registry::catalog() noexcept { return state_->catalog; }
 store::Store& Registry::store() noexcept { return state_->store; }
-Pacer& Registry::pacer() noexcept { return state_->pacer; }
+Pacer& Registry::pacer() noexcept { return state_->core->pacer; }
 const Options& Registry::options() const noexcept { return state_->options; }
 const Env& Registry::env() const noexcept { return state_->env; }
 
