@@ -71,7 +71,8 @@ api::ResourcePtr Catalog::first_custom(Match match) {
 
 api::ResourcePtr Catalog::find(std::string_view group, std::string_view version,
                                std::string_view plural) {
-  if (const api::Resource* built_in = api::find_resource(group, version, plural); serves(built_in)) return built_in;
+  if (const api::Resource* built_in = api::find_resource(group, version, plural); serves(built_in))
+    return built_in;
   if (group.empty()) return {};
   return first_custom([&](const api::Resource& r) {
     return r.plural == plural && r.group == group && r.version == version;
@@ -80,7 +81,8 @@ api::ResourcePtr Catalog::find(std::string_view group, std::string_view version,
 
 api::ResourcePtr Catalog::find_kind(std::string_view group, std::string_view version,
                                     std::string_view kind) {
-  if (const api::Resource* built_in = api::find_kind(group, version, kind); serves(built_in)) return built_in;
+  if (const api::Resource* built_in = api::find_kind(group, version, kind); serves(built_in))
+    return built_in;
   if (group.empty()) return {};
   return first_custom([&](const api::Resource& r) {
     return r.kind == kind && r.group == group && r.version == version;
@@ -88,7 +90,8 @@ api::ResourcePtr Catalog::find_kind(std::string_view group, std::string_view ver
 }
 
 api::ResourcePtr Catalog::stored(std::string_view group, std::string_view plural) {
-  if (const api::Resource* built_in = api::storage_resource(group, plural); serves(built_in)) return built_in;
+  if (const api::Resource* built_in = api::storage_resource(group, plural); serves(built_in))
+    return built_in;
   const api::ResourcePtr any =
       first_custom([&](const api::Resource& r) { return r.plural == plural && r.group == group; });
   // The stored version has the same owner, though it may not be served.
@@ -120,8 +123,8 @@ std::vector<api::ResourcePtr> Catalog::custom() {
 std::vector<api::ResourcePtr> Catalog::all() {
   std::vector<api::ResourcePtr> out;
   for (const api::Resource& r : api::resources()) {
- if (serves(&r)) out.emplace_back(&r);
-}
+    if (serves(&r)) out.emplace_back(&r);
+  }
   std::vector<api::ResourcePtr> more = custom();
   std::move(more.begin(), more.end(), std::back_inserter(out));
   return out;
