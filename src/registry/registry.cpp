@@ -24,7 +24,7 @@ struct Registry::State {
 
 Registry::Registry(Env env, store::Store& store, Options options)
     : state_(std::make_unique<State>(
-          State{env, store, std::move(options), Catalog(store), nullptr, nullptr})) {
+          State{env, store, options, Catalog(store, options.disabled_groups), nullptr, nullptr})) {
   auto& admission = state_->options.admission;
   if (!admission) admission = std::make_shared<const AdmissionSettings>();
 }
@@ -250,7 +250,7 @@ Task<Result<History>> Registry::history(Target target, HistoryOptions options) {
 
 Catalog& Registry::catalog() noexcept { return state_->catalog; }
 store::Store& Registry::store() noexcept { return state_->store; }
-Pacer& Registry::pacer() noexcept { return state_->pacer; }
+Pacer& Registry::pacer() noexcept { return state_->core->pacer; }
 const Options& Registry::options() const noexcept { return state_->options; }
 const Env& Registry::env() const noexcept { return state_->env; }
 
