@@ -117,10 +117,10 @@ Result<void> CgroupsImpl::set_memory_v1(const std::string& dir, std::int64_t byt
 Result<void> CgroupsImpl::set_memory_v2(const std::string& dir, const CgroupLimits& limits) {
   if (limits.memory_bytes) {
     SKIFF_CHECK(write(dir + "/memory.max", number_or_max(limits.memory_bytes)));
-    // Both are absent on some kernels: no swap, or before 4.19.
+    // The file is absent on kernels without swap.
     system_.write_file((dir + "/memory.swap.max").c_str(), limits.memory_bytes < 0 ? "max" : "0");
-    system_.write_file((dir + "/memory.oom.group").c_str(), "1");
   }
+  if (limits.oom_kills_group) SKIFF_CHECK(write(dir + "/memory.oom.group", "1"));
   if (limits.memory_min_bytes > 0) {
     SKIFF_CHECK(write(dir + "/memory.min", std::to_string(limits.memory_min_bytes)));
   }

@@ -176,7 +176,9 @@ Result<void> relabel_files(const ContainerStart& s, const RootSource& root,
 Result<void> make_cgroup(const ContainerStart& s, const Value& config) {
   std::string group = container_cgroup(s.sandbox, s.id);
   SKIFF_CHECK(s.cgroups->create(group));
-  SKIFF_CHECK(s.cgroups->set_limits(group, cgroup_limits(s.config.resources)));
+  sys::CgroupLimits limits = cgroup_limits(s.config.resources);
+  limits.oom_kills_group = true;
+  SKIFF_CHECK(s.cgroups->set_limits(group, limits));
   return s.cgroups->set_devices(group, device_rules(config));
 }
 

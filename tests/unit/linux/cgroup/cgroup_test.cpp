@@ -225,6 +225,9 @@ TEST_CASE("cgroup v2 limits") {
   CHECK(v.system.files["/cg/skiff/pods/a/cpu.max"] == "max 100000");
   CHECK(v.system.files["/cg/skiff/pods/a/memory.max"] == "4096");
   CHECK(v.system.files["/cg/skiff/pods/a/memory.swap.max"] == "0");
+  CHECK(v.system.files["/cg/skiff/pods/a/memory.oom.group"].empty());
+  limits.oom_kills_group = true;
+  REQUIRE(cgroups.set_limits("pods/a", limits).has_value());
   CHECK(v.system.files["/cg/skiff/pods/a/memory.oom.group"] == "1");
   CHECK(v.system.files["/cg/skiff/pods/a/memory.min"] == "1024");
   auto entry = cgroups.entry("pods/a");
