@@ -4,11 +4,12 @@ Node b is autonomous; node c is not and runs only its static pods."""
 import base64
 import json
 import os
+import shutil
 import subprocess
 
 import harness
 from harness import check, text_of, wait_for
-from multinode import TestCluster, expire, run
+from multinode import SKIFF, TestCluster, expire, run
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -17,6 +18,7 @@ a, b, c = testbed.servers.values()
 HOME = testbed.directory
 SERVER_TOKEN, AGENT_TOKEN, PASSWORD = "chosen-for-the-servers", "chosen-for-the-agents", "a-password-in-a-secret"
 IMAGE = "local/box:1"
+helpers = {}
 HOST = {"name": "host", "hostPath": {"path": str(HOME)}}
 
 
@@ -51,6 +53,21 @@ def start_agent(agent):
     del os.environ["SKIFF_SERVER"], os.environ["SKIFF_TOKEN"]
 
 
+def start_csi_driver():
+    """In the agent's mount namespace, as a driver's pod with mount propagation would be."""
+    wait_for("the plugin directory", (b.data / "kubelet/device-plugins/kubelet.sock").exists)
+    wait_for("the agent's mount namespace", lambda: os.readlink(f"/proc/{b.process.pid}/exe").endswith("skiff"))
+    helpers["driver"] = subprocess.Popen(
+        ["nsenter", "-t", str(b.process.pid), "-m", "/usr/bin/python3", harness.ROOT / "tests/support/plugins.py", "csi", b.data / "kubelet",
+         "disk.test", HOME / "disks"], stdout=subprocess.DEVNULL)
+
+
+def stop_helpers():
+    for process in helpers.values():
+        process.kill()
+        process.wait()
+
+
 def cut_power(agent):
     agent.kill()
     harness.end_pods(agent.state)
@@ -62,6 +79,8 @@ def cut_power(agent):
 
 def agents_boot_before_the_server():
     (HOME / "b.yaml.d").mkdir()
+    (HOME / "registries.yaml").write_text("mirrors: {hub.test: {endpoint: ['http://10.77.0.254:5000']}}")
+    (HOME / "b.yaml").write_text(f"registries: {HOME}/registries.yaml\n")
     (HOME / "b.yaml.d/10-join.yaml").write_text(f"server: https://{a.ip}:6443\ntoken: replaced-by-the-next-file\nnode-label: one=1\n")
     (HOME / "b.yaml.d/20-site.yaml").write_text(f"token: {SERVER_TOKEN}\nautonomous: true\nnode-label+: [two=2]\n")
     for agent in (b, c):
@@ -104,6 +123,29 @@ def pods_run():
     wait_for("the mirror pod", lambda: field("pod", "early-c", ".status.phase") == "Running")
 
 
+def pods_with_a_csi_volume_and_a_pulled_image_run():
+    registry = harness.Registry(HOME, host="10.77.0.254")
+    helpers["registry"] = registry.process
+    registry.push("app", "latest", ["true"])
+    start_csi_driver()
+    sizes = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+    always = pod_spec("b", counted("always"), imagePullSecrets=[{"name": "missing"}])
+    always["containers"][0]["image"] = "hub.test/app"
+    objects = [
+        {"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": "disk.test"}, "spec": {}},
+        {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk"},
+         "spec": {**sizes, "capacity": {"storage": "1Gi"}, "csi": {"driver": "disk.test", "volumeHandle": "disk"}}},
+        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "disk"},
+         "spec": {**sizes, "volumeName": "disk", "resources": {"requests": {"storage": "1Gi"}}}},
+        pod("csi", pod_spec("b", "echo start >> /disk/starts; cat /disk/starts > /host/csi; exec sleep 1000",
+                            [{"name": "disk", "persistentVolumeClaim": {"claimName": "disk"}}])),
+        pod("always", always)]
+    a.kubectl("create", "-f", "-", stdin="\n---\n".join(map(json.dumps, objects)))
+    attachment = wait_for("the VolumeAttachment", lambda: a.kubectl("get", "volumeattachments", "-o", "name").stdout.strip(), 60)
+    a.kubectl("patch", attachment, "--subresource=status", "--type=merge", "-p", '{"status": {"attached": true}}')
+    wait_for("both pods", lambda: starts("csi") == 1 and starts("always") == 1, 90)
+
+
 def a_mirror_pod_is_only_a_view():
     uid = field("pod", "early-c", ".metadata.uid")
     a.kubectl("delete", "pod", "early-c", "--wait=false")
@@ -126,6 +168,8 @@ def agents_reboot_without_the_server():
     cut_power(b)  # right after the deletion was confirmed
     cut_power(c)
     a.cut(True)
+    stop_helpers()
+    shutil.rmtree(b.data / "kubelet/device-plugins")
     (HOME / "fetched").unlink()
     (c.data / "static-pods/late.yaml").write_text(json.dumps(pod("late", pod_spec("c", counted("late")))))
     expire(b)
@@ -133,9 +177,12 @@ def agents_reboot_without_the_server():
     (b.data / "pki/kubelet.crt").write_text("")
     for agent in (b, c):
         start_agent(agent)
+    start_csi_driver()
     wait_for("the static pods", lambda: starts("early") == 2 and starts("late") == 1, 90)
     wait_for("Secret, ConfigMap, DNS and Service", lambda: text_of(HOME / "fetched") == f"{PASSWORD} hello\n", 90)
     wait_for("the pod with a claim", lambda: starts("stateful") == 2, 60)
+    wait_for("the pod with a CSI volume", lambda: starts("csi") == 2, 90)
+    wait_for("the pod whose registry is unreachable", lambda: starts("always") == 2, 90)
     check(starts("ordinary") == 1 and starts("deleted") == 1, "a pod started that may run elsewhere")
     encoded = base64.b64encode(PASSWORD.encode()).decode()
     found = subprocess.run(["grep", "-rlsF", "-D", "skip", "-e", PASSWORD, "-e", encoded, b.data], capture_output=True, text=True).stdout
@@ -144,6 +191,7 @@ def agents_reboot_without_the_server():
 
 def agents_reconcile_when_the_link_is_back():
     shims, address = set(harness.shims_of(b.state)), field("pod", "web", ".status.podIP")
+    run("ip", "netns", "exec", a.space, SKIFF, "kubectl", "--kubeconfig", a.data / "kubeconfig", "delete", "csinode", "b")
     a.cut(False)
     a.kubectl("patch", "configmap", "page", "-p", '{"data": {"index.html": "changed"}}')
     wait_for("the new ConfigMap", lambda: text_of(HOME / "fetched") == f"{PASSWORD} changed\n", 120)
@@ -151,9 +199,15 @@ def agents_reconcile_when_the_link_is_back():
     wait_for("the mirror pod", lambda: field("pod", "late-c", ".status.phase") == "Running", 60)
     wait_for("exec on node b", lambda: a.kubectl("exec", "web", "--", "true", ok=False).returncode == 0, 90)
     wait_for("the new address of web", lambda: field("pod", "web", ".status.podIP") not in ("", address), 60)
+    wait_for("the CSI driver's publication", lambda: field("csinode", "b", ".spec.drivers[0].name") == "disk.test", 60)
     check(set(harness.shims_of(b.state)) == shims and starts("early") == 2, "pods were restarted")
 
 
-STEPS = [agents_boot_before_the_server, a_server_must_prove_that_it_knows_the_token, pods_run, a_mirror_pod_is_only_a_view,
+STEPS = [agents_boot_before_the_server, a_server_must_prove_that_it_knows_the_token, pods_run,
+         pods_with_a_csi_volume_and_a_pulled_image_run, a_mirror_pod_is_only_a_view,
          only_ordinary_nodes_lose_their_pods, agents_reboot_without_the_server, agents_reconcile_when_the_link_is_back]
-raise SystemExit(harness.run_steps("offline agents", STEPS, testbed))
+try:
+    code = harness.run_steps("offline agents", STEPS, testbed)
+finally:
+    stop_helpers()
+raise SystemExit(code)

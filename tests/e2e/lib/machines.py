@@ -24,6 +24,7 @@ stop() {{ [ ! -f $pid ] || {{ kill $(cat $pid); while kill -0 $(cat $pid); do sl
 case "$1" in
   restart)
     stop
+    $(sed -n 's/^ExecStartPre=-//p' $unit) >>{home}/log 2>&1
     cmp -s {home}/broken /usr/local/bin/skiff && exit 1
     command=$(sed -n 's/^ExecStart=//p' $unit)
     cmp -s {home}/silent /usr/local/bin/skiff && command="sleep 1000"

@@ -8,7 +8,7 @@ import tempfile
 
 import harness
 from harness import check, wait_for
-from node_network import EXTERNAL, NODE, Node, service, sh
+from node_network import EXTERNAL, NODE, PORT, Node, service, sh
 
 harness.fetch_kubectl()
 harness.enter_namespace()  # of mounts too
@@ -23,6 +23,10 @@ def works():
     client = pods["client"]
     return (client.resolves() and client.get("10.43.9.1", 80) and client.get(pods["web"].ip) and client.get(EXTERNAL)
             and node.external.get(NODE, 30080))
+
+
+def reaches_an_external_endpoint():
+    return node.external.get(NODE, 30081) == "external"
 
 
 def skiff(command):
@@ -51,6 +55,10 @@ def start():
     node.apply(service("web", "web", [{"port": 80, "nodePort": 30080}], type="NodePort", clusterIP="10.43.9.1", sessionAffinity="ClientIP"))
     node.run_pods(client="client", web="web")
     wait_for("pod traffic", works)
+    node.apply(service("far", "", [{"port": 80, "nodePort": 30081}], type="NodePort", selector=None), {
+        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "far", "labels": {"kubernetes.io/service-name": "far"}},
+        "addressType": "IPv4", "endpoints": [{"addresses": [EXTERNAL]}], "ports": [{"name": "", "port": PORT}]})
+    wait_for("an endpoint outside the pod CIDR", reaches_an_external_endpoint)
 
 
 def forward_policy():
@@ -58,9 +66,10 @@ def forward_policy():
         sh("iptables-nft -P FORWARD DROP && iptables-legacy -P FORWARD DROP")
         check(not works(), "the policy blocks nothing")
     wait_for("pod traffic", works, 60)
+    wait_for("an endpoint outside the pod CIDR", reaches_an_external_endpoint)
     check(not advice("check"), skiff("check"))
     for iptables in "iptables-nft", "iptables-legacy":
-        check(sh(f"{iptables} -S FORWARD").count("skiff-pod-network") == 2, sh(f"{iptables} -S FORWARD"))
+        check(sh(f"{iptables} -S FORWARD").count("skiff-pod-network") == 4, sh(f"{iptables} -S FORWARD"))
     sh("iptables-legacy -P FORWARD ACCEPT && nft delete table ip filter")
 
 

@@ -130,8 +130,8 @@ def restores(command, count=1, verify="true"):
     return step
 
 
-def first_port():
-    return json.loads(sh("ip -j link show master skiff0"))[0]["ifname"]
+def ports():
+    return [link["ifname"] for link in json.loads(sh("ip -j link show master skiff0"))]
 
 
 sys.exit(harness.run_steps("kernel_state", [
@@ -142,7 +142,8 @@ sys.exit(harness.run_steps("kernel_state", [
     named("flags", restores("nft 'add table ip skiff-proxy { flags dormant; }; add chain ip skiff-policy forward-egress { policy drop; }'", 2)),
     named("bridge", restores("ip link del skiff0")),
     named("bridge_down", restores("ip link set skiff0 down")),
-    named("port", restores(lambda: f"ip link set {first_port()} nomaster")),
+    named("port", restores(lambda: f"ip link set {ports()[0]} nomaster")),
+    named("veths", restores(lambda: " && ".join(f"ip link del {port}" for port in ports()), 6)),
     named("addresses", restores("ip addr del 10.42.0.1/24 dev skiff0 && ip addr del 10.43.0.10/32 dev lo", 2)),
     named("routes", restores("ip route del 10.42.0.0/24 && ip route del fd00:43::/112", verify="ip -6 route | grep -q fd00:43::/112")),
     named("tunnel", restores("ip link del skiff-vxlan", 0)),

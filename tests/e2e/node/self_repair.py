@@ -83,15 +83,30 @@ def a_shutdown_stops_pods_and_they_resume():
     cluster.kubectl("delete", "pod", "bare", "--timeout=60s")
 
 
+def rotated_logs_are_removed_from_a_full_disk():
+    logs = cluster.data / "var-log-pods/default_old_1/main"
+    logs.mkdir(parents=True)
+    (logs / "0.log").write_text("current")
+    cluster.stop()
+    (cluster.data / "kubelet/pod-logs/default_old_1").symlink_to(logs.parent)
+    fill(logs / "0.log.20200101-000000")
+    cluster.start(60)
+    check("removed rotated container logs" in text_of(cluster.log_file), "the logs were not found")
+
+
+def fill(path):
+    with contextlib.suppress(OSError), open(path, "wb", buffering=0) as file:
+        while True:
+            file.write(bytes(4096))
+
+
 def a_full_disk_is_freed(reserve=True):
     run_pod("hog", "exec sleep 1000")
     cluster.stop()
     volume = next(cluster.data.glob("kubelet/pods/*/volumes/kubernetes.io~empty-dir/scratch"))
     if not reserve:
         shutil.rmtree(cluster.data / "reserve")
-    with contextlib.suppress(OSError), open(volume / "zeros", "wb", buffering=0) as file:
-        while True:
-            file.write(bytes(4096))
+    fill(volume / "zeros")
     cluster.start(60)
     wait_for("the eviction", lambda: cluster.json("get", "pod", "hog")["status"].get("reason") == "Evicted", 90)
     wait_for("free space", lambda: shutil.disk_usage(cluster.data).free > 64 << 20)
@@ -124,8 +139,8 @@ def lost_state_stops_the_server():
 
 try:
     code = harness.run_steps("self-repair", [
-        start, derived_files_are_reissued_and_the_name_is_kept, a_shutdown_stops_pods_and_they_resume, a_full_disk_is_freed,
-        a_full_disk_without_a_reserve_is_freed, lost_state_stops_the_server], cluster)
+        start, derived_files_are_reissued_and_the_name_is_kept, a_shutdown_stops_pods_and_they_resume,
+        rotated_logs_are_removed_from_a_full_disk, a_full_disk_is_freed, a_full_disk_without_a_reserve_is_freed, lost_state_stops_the_server], cluster)
 finally:
     shutil.rmtree(HOME, ignore_errors=True)
 raise SystemExit(code)

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """skiff install and uninstall, on a machine whose /etc and /usr/local are this test's own, with a stand-in for systemd."""
+import itertools
 import os
 import pathlib
 import shutil
@@ -15,11 +16,16 @@ harness.fetch_kubectl()
 harness.enter_namespace()  # of mounts too
 
 home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-install-"))
-data = home / "data"
+data = home / "data"  # a symlink to another disk
+disk = home / "other disk"
+UNIT = "/etc/systemd/system/skiff.service"
 PROXY = "http://ali:a$b@proxy.example:3128"
 
 
 def prepare():
+    disk.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", disk], check=True)
+    data.symlink_to(disk)
     for place in ("/etc", "/usr/local"):
         upper, work = home / place.strip("/").replace("/", "-"), home / (place.strip("/").replace("/", "-") + "-work")
         upper.mkdir()
@@ -54,7 +60,7 @@ class TestCluster:
 
     def remove(self):
         subprocess.run(["systemctl", "disable"], capture_output=True)
-        for place in ("/etc", "/usr/local", "/run/systemd"):
+        for place in ("/etc", "/usr/local", "/run/systemd", disk):
             subprocess.run(["umount", "-l", place], capture_output=True)
         shutil.rmtree(home, ignore_errors=True)
 
@@ -63,11 +69,14 @@ def it_runs_as_a_service():
     prepare()
     subprocess.run(["iptables", "-P", "FORWARD", "DROP"], check=True)
     subprocess.run(["iptables", "-A", "INPUT", "-p", "udp", "-j", "DROP"], check=True)
-    told = skiff(SKIFF, "install", "--", "--data-dir", str(data), "--node-name", "box", "--https-port", "7443", https_proxy=PROXY)
+    told = skiff(SKIFF, "install", "--", "--data-dir", os.path.relpath(data), "--node-name", "box", "--https-port", "7443", https_proxy=PROXY)
     check("run: iptables -I INPUT -s 10.42.0.0/16 -j ACCEPT" in told.stdout, told.stdout)
     wait_for("the FORWARD rules", lambda: "skiff" in subprocess.check_output(["iptables", "-S"], text=True))
     check("skiff is running under systemd" in told.stdout, told.stdout)
     check("https-port: 7443" in pathlib.Path("/etc/skiff.yaml").read_text().replace('"', ""), "the settings are kept")
+    check(f'RequiresMountsFor="{disk}"' in harness.text_of(UNIT), harness.text_of(UNIT))
+    for command in (["status"], ["kubectl", "get", "nodes"]):  # they find the data directory in the settings
+        skiff(SKIFF, *command, HOME=str(home), KUBECONFIG="")
     wait_for("a ready node", lambda: " Ready " in kubectl("get", "nodes", "--no-headers").stdout)
     kubectl("create", "deployment", "web", "--image=skiff/demo")
     wait_for("a pod", lambda: "1/1" in kubectl("get", "pods", "--no-headers").stdout)
@@ -101,15 +110,49 @@ def failed_upgrades_roll_back():
     before, pod = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running()
     kubectl("create", "configmap", "kept", "--from-literal=a=b")
     for version in ("broken", "silent"):
-        told = skiff(another_version(version), "install", ok=False)
+        told = skiff(another_version(version), "install", "--", "--https-port", "7444", ok=False)
+        check("7444" not in harness.text_of("/etc/skiff.yaml"), "the settings were not rolled back")
         check(told.returncode == 1 and "rolled back to the previous version" in told.stderr, told.stdout + told.stderr)
         check(pathlib.Path("/usr/local/bin/skiff").read_bytes() == before, "the version before is back")
         check(kubectl("get", "configmap", "kept", "-o", "jsonpath={.data.a}").stdout == "b", "the state")
         wait_for("the same pod", lambda: running() == pod)
 
 
+def interrupted_upgrades_roll_back_at_the_next_start():
+    """strace kills the installer at each of its renames in turn, those of its own rollback included."""
+    before, pod, broken = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running(), another_version("broken")
+    for renames in itertools.count(1):
+        told = skiff("strace", "-o", "/dev/null", "-e", "trace=rename", "-e", f"inject=rename:signal=KILL:when={renames}",
+                     broken, "install", "--", "--https-port", "7444", ok=False)
+        if told.returncode == 1:
+            check(renames > 8, f"only {renames} renames: {told.stderr}")
+            break
+        subprocess.run(["systemctl", "restart", "skiff"])
+        check(pathlib.Path("/usr/local/bin/skiff").read_bytes() == before, f"killed at rename {renames}: the broken version stays")
+        check("7444" not in harness.text_of("/etc/skiff.yaml"), f"killed at rename {renames}: the new settings stay")
+        wait_for(f"the state after rename {renames}", lambda: kubectl("get", "configmap", "kept").returncode == 0)
+    wait_for("the same pod", lambda: running() == pod)
+
+
+def an_upgrade_that_has_started_is_kept_without_its_installer():
+    newest = another_version("newest")
+    skiff("strace", "-o", "/dev/null", "-e", "trace=connect", "-e", "inject=connect:signal=KILL", newest, "install", ok=False)
+    wait_for("the confirmation", (data / "before-upgrade/confirmed").exists)
+    kubectl("create", "configmap", "later")
+    subprocess.run(["systemctl", "restart", "skiff"], check=True)
+    wait_for("the later write", lambda: kubectl("get", "configmap", "later").returncode == 0)
+    check(pathlib.Path("/usr/local/bin/skiff").read_bytes().endswith(b"newest"), "the upgrade was rolled back")
+
+
 def nothing_is_left():
+    volume = home / "network volume"
+    (volume / "precious").mkdir(parents=True)
+    for place in ("kubelet/plugins/driver/staged volume", "storage"):
+        (data / place).mkdir(parents=True, exist_ok=True)
+        subprocess.run(["mount", "--bind", volume, data / place], check=True)
     skiff("/usr/local/bin/skiff", "uninstall")
+    check((volume / "precious").exists(), "the files of a mounted volume were deleted")
+    check(os.path.ismount(disk) and not any(disk.iterdir()), "the disk was unmounted, or not emptied")
     for path in ("/usr/local/bin/skiff", "/usr/local/bin/skiff.previous", "/etc/skiff.yaml", "/etc/skiff.env", "/etc/systemd/system/skiff.service",
                  str(data), harness.state_dir(data)):
         check(not os.path.exists(path), path)
@@ -117,7 +160,7 @@ def nothing_is_left():
     check("skiff" not in left and "skf" not in left, left)
     check("skiff" not in subprocess.run(["nft", "list", "tables"], capture_output=True, text=True).stdout, "rules")
     check("skiff" not in subprocess.check_output(["iptables", "-S"], text=True), "iptables rules")
-    check(str(home / "data") not in pathlib.Path("/proc/self/mountinfo").read_text(), "mounts")
+    check("disk/" not in "".join(line for line in open("/proc/self/mountinfo") if str(home) in line), "mounts")
     groups = subprocess.run(["find", "/sys/fs/cgroup", "-name", harness.group_name(harness.state_dir(data))],
                             capture_output=True, text=True).stdout
     check(not groups, f"cgroups {groups}")
@@ -125,5 +168,12 @@ def nothing_is_left():
     check(not left, f"processes {left}")
 
 
-STEPS = [it_runs_as_a_service, an_upgrade_keeps_pods, failed_upgrades_roll_back, nothing_is_left]
+def an_upgrade_keeps_an_agent_an_agent():
+    skiff(SKIFF, "install", "--agent", "--", "--data-dir", str(disk), "--server", "https://127.0.0.1:1", "--token", "chosen-for-the-agents")
+    skiff(another_version("agent"), "install")
+    check("skiff agent" in harness.text_of(UNIT), harness.text_of(UNIT))
+
+
+STEPS = [it_runs_as_a_service, an_upgrade_keeps_pods, failed_upgrades_roll_back, interrupted_upgrades_roll_back_at_the_next_start,
+         an_upgrade_that_has_started_is_kept_without_its_installer, nothing_is_left, an_upgrade_keeps_an_agent_an_agent]
 sys.exit(harness.run_steps("install", STEPS, TestCluster()))

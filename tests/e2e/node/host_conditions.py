@@ -1,0 +1,127 @@
+#!/usr/bin/env python3
+"""Pods run on hosts with unusual settings, paths and names, and survive damage to the node's files."""
+import ctypes
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+
+import harness
+from harness import check, wait_for
+from image_lab import ImageLab, directory, entry, layer
+
+harness.fetch_kubectl()
+harness.enter_namespace()  # of mounts too
+node = ImageLab()
+HOME = node.data
+REAL = HOME / "a b,c:d"  # overlayfs and mountinfo give these characters a meaning
+node.data = HOME / "link"
+node.kubeconfig, node.state = node.data / "kubeconfig", harness.state_dir(node.data)
+HOST_NAME = "Edge_Box-.." + "x" * 53
+NODE_NAME = "edge-box." + "x" * 52
+IMAGE = "local/box:1"
+CLONE_NEWUTS = 0x04000000
+
+
+def unusual_parent():
+    """What a hardened profile, a minimal init system or a careless wrapper passes on."""
+    os.umask(0o077)
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    os.environ.clear()
+    os.chdir(HOME)
+    check(ctypes.CDLL(None).unshare(CLONE_NEWUTS) == 0, "unshare")
+    pathlib.Path("/proc/sys/kernel/hostname").write_text(HOST_NAME)
+
+
+def container(name="web"):
+    return node.json("get", "pod", name)["status"].get("containerStatuses", [{}])[0]
+
+
+def restart(*flags):
+    node.stop()
+    node.flags = list(flags)
+    node.start()
+
+
+def start():
+    REAL.mkdir()
+    node.data.symlink_to(REAL)
+    (HOME / "empty").touch()
+    for path in filter(os.path.exists, ("/etc/resolv.conf", "/etc/machine-id", "/etc/hosts")):
+        subprocess.run(["mount", "--bind", HOME / "empty", path], check=True)
+    node.before_exec = unusual_parent
+    node.start()
+    node.wait_for_service_account()
+
+
+def a_long_host_name_becomes_a_node_name():
+    wait_for("the Node", lambda: node.kubectl("get", "nodes", "-o", "name").stdout == f"node/{NODE_NAME}\n")
+
+
+def an_unprivileged_pod_reads_its_files():
+    node.load(layer(entry("implicit/parent/file", b"image"), directory("work")), name=IMAGE)
+    node.kubectl("create", "configmap", "settings", "--from-literal=key=map")
+    node.kubectl("create", "secret", "generic", "login", "--from-literal=key=secret")
+    mounts = {"/new/map": {"configMap": {"name": "settings", "items": [{"key": "key", "path": "a/b"}]}}, "/secret": {"secret": {"secretName": "login"}},
+              "/scratch": {"emptyDir": {}}, "/host": {"hostPath": {"path": str(HOME / "made/here"), "type": "DirectoryOrCreate"}}}
+    script = ("cat /implicit/parent/file /new/map/a/b /secret/key && cat /etc/hosts /etc/resolv.conf /etc/hostname > /scratch/copy"
+              " && ls / /host /dev/shm > /dev/termination-log && umask")
+    node.expect("imagemapsecret0022", IMAGE, script, mounts=mounts, securityContext={"runAsUser": 1000}, workingDir="/not/in/the/image")
+
+
+def other_spellings_of_the_data_directory_keep_the_pods():
+    node.create_pod("web", containers=[{"name": "main", "image": IMAGE, "command": ["sh", "-c", "echo up; exec sleep 1000"]}])
+    node.wait_until_ready("web")
+    before = container()["containerID"]
+    for spelling in (f"{node.data}/", "./link"):
+        restart("--data-dir", spelling)
+        wait_for("exec", lambda: node.kubectl("exec", "web", "--", "true", ok=False).returncode == 0)
+        check(container()["containerID"] == before, f"--data-dir {spelling} started the pod again")
+    node.expect("", IMAGE)
+    restart()
+
+
+def a_container_restarts_after_its_logs_were_removed():
+    """As by a cleanup job, or by a tool that keeps /var/log in memory."""
+    shutil.rmtree(next(node.data.glob("kubelet/pod-logs/default_web_*")).readlink())
+    for shim in node.shims():
+        for pid in harness.children_of(shim):
+            os.kill(pid, signal.SIGKILL)
+    wait_for("the log of a new container", lambda: node.kubectl("logs", "web", ok=False).stdout == "up\n", 60)
+
+
+def pods_start_after_a_power_cut_has_zeroed_their_files():
+    node.kill()
+    harness.end_pods(node.state)
+    harness.remove_files(node.state, node.state)
+    for top in ("kubelet", "runtime"):
+        for path in (REAL / top).rglob("*"):
+            if path.is_file() and not path.is_symlink():
+                path.write_bytes(bytes(path.stat().st_size))
+    node.start()
+    wait_for("exec", lambda: node.kubectl("exec", "web", "--", "true", ok=False).returncode == 0, 60)
+
+
+def status_names_a_deleted_node():
+    def status():
+        return node.skiff_command("status", env={"SKIFF_DATA_DIR": str(node.data), "HOME": str(HOME)}).stdout
+    check("not registered" not in status(), status())
+    node.kubectl("delete", "node", NODE_NAME)
+    wait_for("the warning", lambda: f"node {NODE_NAME} is not registered" in status())
+
+
+def invalid_names_and_labels_are_refused():
+    for flag, value in (("--node-name", "Box_1"), ("--node-label", "site=Main Street"), ("--node-label", "a/b/c=d")):
+        done = node.skiff_command("server", "--data-dir", str(HOME / "unused"), "--https-port", "7443", flag, value, ok=False, timeout=20)
+        check(done.returncode == 1 and flag in done.stderr, done.stderr)
+
+
+try:
+    code = harness.run_steps("host_conditions", [
+        start, a_long_host_name_becomes_a_node_name, an_unprivileged_pod_reads_its_files, other_spellings_of_the_data_directory_keep_the_pods,
+        a_container_restarts_after_its_logs_were_removed, pods_start_after_a_power_cut_has_zeroed_their_files, status_names_a_deleted_node,
+        invalid_names_and_labels_are_refused], node)
+finally:
+    shutil.rmtree(HOME, ignore_errors=True)
+raise SystemExit(code)
