@@ -15,7 +15,7 @@ Cycle::Cycle(const Framework& framework, const PodInfo& pod, const Snapshot& sna
 
 void Cycle::next(const PodInfo& pod) {
   pod_ = &pod;
-  promised_ = snapshot_.nominated_node_of(pod.uid);
+  nominated_node_ = snapshot_.nominated_node_of(pod.uid);
   for (std::size_t slot = 0; slot < framework_.plugins_.size(); ++slot) {
     const Plugin& plugin = *framework_.plugins_[slot];
     if (plugin.sharing() != Sharing::nothing) continue;
@@ -68,7 +68,7 @@ void Cycle::touched(const NodeInfo& node) {
 }
 
 std::shared_ptr<const Eviction>* Cycle::eviction(const NodeInfo& node) {
-  if (filter_results_.empty() || !uncached_filters_.empty() || &node == promised_) return nullptr;
+  if (filter_results_.empty() || !uncached_filters_.empty() || &node == nominated_node_) return nullptr;
   evictions_.resize(filter_results_.size());
   return &evictions_[node.position];
 }
@@ -117,7 +117,7 @@ Status Cycle::filter(NodeInfo& node) {
 Cycle::FilterResult Cycle::filter_result_for(std::size_t position) {
   NodeInfo& node = *snapshot_.nodes()[position];
   if (kept_.empty()) return with_nominated_pods(uncached_filters_, node);
-  if (&node == promised_) return with_nominated_pods(all_, node);
+  if (&node == nominated_node_) return with_nominated_pods(all_, node);
   FilterResult& kept = filter_results_[position];
   if (kept == kUnknown) kept = with_nominated_pods(kept_, node);
   if (uncached_filters_.empty()) return kept;

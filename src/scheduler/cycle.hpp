@@ -69,7 +69,7 @@ class Cycle {
   const Framework& framework_;
   const Snapshot& snapshot_;
   const PodInfo* pod_;
-  const NodeInfo* promised_ = nullptr;  // the node nominated for this pod
+  const NodeInfo* nominated_node_ = nullptr;  // the node nominated for this pod
   CycleState state_;
   Filters all_;
   Filters kept_;                       // filters whose results are cached in filter_results_
