@@ -68,7 +68,8 @@ void Cycle::touched(const NodeInfo& node) {
 }
 
 std::shared_ptr<const Eviction>* Cycle::eviction(const NodeInfo& node) {
-  if (filter_results_.empty() || !uncached_filters_.empty() || &node == nominated_node_) return nullptr;
+  if (filter_results_.empty() || !uncached_filters_.empty() || &node == nominated_node_)
+    return nullptr;
   evictions_.resize(filter_results_.size());
   return &evictions_[node.position];
 }
