@@ -20,35 +20,36 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "li
 import harness
 from rest import RestCluster
 
-UNSTABLE = re.compile(r"\bv\d+(alpha|beta)\d+\b")
+IGNORED = re.compile(r"\bv\d+(alpha|beta)\d+\b|helm\.cattle\.io")  # unstable versions, and CRDs that skiff installs
+FREE_FORM = re.compile(r"\.(RawExtension|FieldsV1|JSON|JSONSchemaPropsOr\w+|Patch|CustomResourceSubresourceStatus)$")
 RBAC = "/apis/rbac.authorization.k8s.io/v1/"
 RBAC_RESOURCES = ("clusterroles", "clusterrolebindings", "roles", "rolebindings")
 MARKERS = ("list-type", "list-map-keys", "map-type", "patch-strategy", "patch-merge-key")
 
 
 def operations(document):
-    """The set of (method, path) of an OpenAPI v2 document, without the deprecated /watch/ paths."""
+    """The set of (method, path) of an OpenAPI v2 document, without discovery, proxies and the deprecated /watch/ paths."""
     return {(method.upper(), path): True for path, item in document["paths"].items() for method in item
-            if method != "parameters" and path.startswith("/api") and "/watch/" not in path and not UNSTABLE.search(path)}
+            if method != "parameters" and path.startswith("/api") and not re.search(r"/$|/watch/|/proxy", path) and not IGNORED.search(path)}
 
 
 def shape(schema):
     if "$ref" in schema:
-        return schema["$ref"].rpartition("/")[2]
+        return "object" if FREE_FORM.search(schema["$ref"]) else schema["$ref"].rpartition("/")[2]
     if "items" in schema:
         return "[]" + shape(schema["items"])
     if "additionalProperties" in schema:
         return "{%s}" % shape(schema["additionalProperties"])
-    return schema.get("format") or schema.get("type", "any")
+    return schema.get("format") or schema.get("type", "object")
 
 
 def fields(document):
     """(type, field) -> its properties, for the types that stable resources use. The type itself has the field ""."""
     definitions, found = document["definitions"], {}
-    pending = re.findall(r'#/definitions/([^"]+)', json.dumps([item for path, item in document["paths"].items() if not UNSTABLE.search(path)]))
+    pending = re.findall(r'#/definitions/([^"]+)', json.dumps([item for path, item in document["paths"].items() if not IGNORED.search(path)]))
     while pending:
         name = pending.pop()
-        if (name, "") in found or name not in definitions:
+        if (name, "") in found or name not in definitions or FREE_FORM.search(name):
             continue
         definition = definitions[name]
         pending += re.findall(r'#/definitions/([^"]+)', json.dumps(definition))

@@ -82,6 +82,12 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
   const registry::ObjectPtr pod = registry::object_of(item);
   SKIFF_CO_TRY(const std::string container, choose_container(pod->root(), q.get("container")));
   SKIFF_CO_CHECK(check_parameters(q));
+  if (pod->root()["spec"]["nodeName"].as_string().empty()) {
+    http::Response empty = http::Response::make(204, "text/plain", {});
+    finish_response(*c, empty);
+    exchange->respond(std::move(empty));
+    co_return Result<void>();
+  }
   SKIFF_CO_TRY(const KubeletClient::Endpoint kubelet, kubelets_.for_pod(pod->root()));
   const std::string& base = kubelet.url;
   http::Query passed;

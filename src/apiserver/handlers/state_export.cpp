@@ -77,6 +77,7 @@ Task<Result<void>> stream_state(registry::Registry* registry, Context* c,
   finish_response(*c, head);
   SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
   std::int64_t keys = 0;
+  std::int64_t corrupt = 0;
   while (true) {
     std::string text;
     std::size_t bytes = 0;
@@ -89,13 +90,14 @@ Task<Result<void>> stream_state(registry::Registry* registry, Context* c,
       if (item->value.empty() || item->value.front() != '{') continue;
       if (registry::object_of(item)->root().empty()) {
         log::warn("apiserver", "skipping a corrupt record in the export", {{"key", item->key}});
+        ++corrupt;
         continue;
       }
       text += line_of(*item);
       ++keys;
       if (text.size() >= kPartBytes) SKIFF_CO_CHECK(co_await send_part(exchange, &text));
     }
-    if (!more) text += api::to_json(Value::object({{"keys", keys}})) + "\n";
+    if (!more) text += api::to_json(Value::object({{"keys", keys}, {"corrupt", corrupt}})) + "\n";
     if (!text.empty()) SKIFF_CO_CHECK(co_await send_part(exchange, &text));
     if (!more) co_return Result<void>();
     page = co_await read_page(&store, range, at);

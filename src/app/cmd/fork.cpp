@@ -50,6 +50,12 @@ Result<void> take_line(const std::string& line, State* state) {
   SKIFF_TRY(const Value doc, api::parse_json(line, {.max_bytes = SIZE_MAX, .max_depth = 1000}));
   if (doc.has("keys")) {
     state->whole = doc["keys"].as_int() == static_cast<std::int64_t>(state->records.size());
+    if (const std::int64_t corrupt = doc["corrupt"].as_int(); corrupt > 0) {
+      std::fprintf(stderr,
+                   "skiff fork: warning: corrupt records left out of the copy: %lld; the server's "
+                   "log lists their keys\n",
+                   static_cast<long long>(corrupt));
+    }
     return {};
   }
   if (!doc.has("key")) {

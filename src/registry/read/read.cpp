@@ -225,7 +225,6 @@ Result<Reading> begin_list(const Core& core, const Target& target, const ListOpt
   SKIFF_TRY(Selection selection,
             Selection::make(served, options.label_selector, options.field_selector));
   SKIFF_TRY(ReadPoint point, find_point(core, options));
-  if (options.limit < 0) return bad_request("limit must not be negative");
   store::Range range = selection.range(served, target.ns);
   std::string prefix = keys::collection(served);
   if (point.continued) {
@@ -237,7 +236,7 @@ Result<Reading> begin_list(const Core& core, const Target& target, const ListOpt
                  std::move(point),
                  std::move(range),
                  std::move(prefix),
-                 static_cast<std::size_t>(options.limit),
+                 static_cast<std::size_t>(std::max<std::int64_t>(options.limit, 0)),
                  {},
                  0};
 }

@@ -31,7 +31,6 @@ def go(program):
         if not target.exists():
             raise Missing("needs Go")
         return [str(target)]
-    target.unlink(missing_ok=True)
     if shutil.which("go") is None:
         raise Missing("needs Go")
     # Whatever Go this machine has: it may not fetch another.

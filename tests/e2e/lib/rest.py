@@ -11,6 +11,7 @@ class RestCluster(Cluster):
 
     def __init__(self, users=()):
         super().__init__()
+        self.warnings = []  # of the last response
         tokens = self.data / "tokens.csv"
         tokens.write_text("admin,admin,admin,system:masters\n" + "".join(f"{user},{user},{user}\n" for user in users))
         self.flags = ["--disable", "kubelet,network,proxy,dns,ingress,controllers,scheduler", "--token-auth-file", str(tokens)]
@@ -27,6 +28,7 @@ class RestCluster(Cluster):
             connection.request(method, path, body, {"Authorization": "Bearer " + user, "Content-Type": kind, **(headers or {})})
             response = connection.getresponse()
             data = response.read()
+            self.warnings = response.headers.get_all("Warning", [])
         finally:
             connection.close()
         check(response.status == status, f"{user}: {method} {path} {headers or ''}: want {status}, got {response.status} {data[:400]}")

@@ -1,5 +1,6 @@
 // A typical controller-runtime operator: a Garden owns a ConfigMap for each of its plants, reports
-// their count in its status and conditions, and cleans up through a finalizer.
+// their count in its status and conditions, and cleans up through a finalizer. With a directory of
+// manifests as its argument, it tests itself and its webhooks under envtest.
 package main
 
 import (
@@ -13,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/events"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -20,6 +22,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/healthz"
 	"sigs.k8s.io/controller-runtime/pkg/log/zap"
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
+	"sigs.k8s.io/controller-runtime/pkg/webhook"
 )
 
 const finalizer = "example.com/compost"
@@ -101,24 +104,23 @@ func (r *reconciler) finish(ctx context.Context, garden *Garden) error {
 	return r.Update(ctx, garden)
 }
 
-func run() error {
-	ctrl.SetLogger(zap.New())
+func newManager(config *rest.Config, webhooks webhook.Server) (ctrl.Manager, error) {
 	scheme := runtime.NewScheme()
 	if err := clientscheme.AddToScheme(scheme); err != nil {
-		return err
+		return nil, err
 	}
 	group := schema.GroupVersion{Group: "example.com", Version: "v1"}
 	scheme.AddKnownTypes(group, &Garden{}, &GardenList{})
 	metav1.AddToGroupVersion(scheme, group)
-	manager, err := ctrl.NewManager(ctrl.GetConfigOrDie(), ctrl.Options{
+	manager, err := ctrl.NewManager(config, ctrl.Options{
 		Scheme: scheme, LeaderElection: true, LeaderElectionID: "gardener", LeaderElectionNamespace: "default", LeaderElectionReleaseOnCancel: true,
-		Metrics: metricsserver.Options{BindAddress: "0"}, HealthProbeBindAddress: os.Getenv("PROBES"),
+		Metrics: metricsserver.Options{BindAddress: "0"}, HealthProbeBindAddress: os.Getenv("PROBES"), WebhookServer: webhooks,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := manager.AddReadyzCheck("ping", healthz.Ping); err != nil {
-		return err
+		return nil, err
 	}
 	owner := func(o client.Object) []string {
 		if controller := metav1.GetControllerOf(o); controller != nil && controller.Kind == "Garden" {
@@ -127,10 +129,19 @@ func run() error {
 		return nil
 	}
 	if err := manager.GetFieldIndexer().IndexField(context.Background(), &corev1.ConfigMap{}, "owner", owner); err != nil {
-		return err
+		return nil, err
 	}
 	garden := &reconciler{Client: manager.GetClient(), scheme: scheme, events: manager.GetEventRecorder("gardener")}
-	if err := ctrl.NewControllerManagedBy(manager).For(&Garden{}).Owns(&corev1.ConfigMap{}).Complete(garden); err != nil {
+	return manager, ctrl.NewControllerManagedBy(manager).For(&Garden{}).Owns(&corev1.ConfigMap{}).Complete(garden)
+}
+
+func run() error {
+	ctrl.SetLogger(zap.New())
+	if len(os.Args) > 1 {
+		return runInEnvtest(os.Args[1])
+	}
+	manager, err := newManager(ctrl.GetConfigOrDie(), nil)
+	if err != nil {
 		return err
 	}
 	return manager.Start(ctrl.SetupSignalHandler())
