@@ -43,6 +43,8 @@ Result<std::string> ca_bundle_of(const api::Object& secret) {
 }
 
 Result<void> load_client_ca(const api::Object& secret, Credentials& out) {
+  constexpr std::size_t kMaxCaBytes = 64 * 1024;  // each verification parses all of it
+  if (secret_value(secret, "ca.crt").size() > kMaxCaBytes) return invalid("ca.crt exceeds 64 KiB");
   SKIFF_TRY(out.client_ca_pem, ca_bundle_of(secret));
   return {};
 }

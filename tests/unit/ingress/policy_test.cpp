@@ -1,0 +1,79 @@
+#include <catch2/catch_test_macros.hpp>
+
+#include "lru_map.hpp"
+#include "plan.hpp"
+#include "skiff/api/ingress_support.hpp"
+
+using namespace skiff;
+using namespace skiff::ingress;
+
+namespace {
+
+// Annotation names are given without their prefix.
+api::ObjectPtr annotated_ingress(const std::string& ns, const std::string& host,
+                                 const std::string& path, const Fields& annotations) {
+  Value rule = *api::parse_yaml(
+      "http: {paths: [{pathType: Prefix, backend: {service: {name: a, port: {number: 80}}}}]}");
+  rule.set("host", host);
+  rule.member("http").member("paths").mutable_items().front().set("path", path);
+  Value root;
+  root.member("spec").member("rules").push_back(std::move(rule));
+  Value& metadata = root.member("metadata");
+  metadata.set("namespace", ns);
+  metadata.set("name", std::to_string(annotations.size()) + path);
+  for (const auto& [name, value] : annotations) {
+    metadata.member("annotations").set(std::string(api::nginx::kPrefix) + name, value);
+  }
+  return api::Object::make(std::move(root));
+}
+
+}  // namespace
+
+TEST_CASE("a client cannot choose the authentication server") {
+  const auto refused = [](const std::string& host, const std::string& url) {
+    const auto ingress = annotated_ingress("a", host, "/", {{"auth-url", url}});
+    return api::unsupported_in_ingress(ingress->root()).refuses();
+  };
+  CHECK(!refused("shop.example", "https://$host/oauth2/auth"));
+  CHECK(!refused("", "http://[2001:db8::1]:8080?uri=$escaped_request_uri"));
+  for (const char* host : {"", "*.example"}) CHECK(refused(host, "https://$host/oauth2/auth"));
+  for (const char* url : {"http://auth$request_uri", "http://$host.example/", "$scheme://auth/",
+                          "http://user@auth/", "http://auth:0/", "http://[fe80::1%eth0]/", "auth"}) {
+    CAPTURE(url);
+    CHECK(refused("shop.example", url));
+  }
+  const auto ingress = annotated_ingress("a", "shop.example", "/", {{"auth-url", "https://$host/"}});
+  CHECK(plan_ingresses({ingress}, {}).routes.at(0).auth_pool == "/shop.example:443");
+}
+
+TEST_CASE("canaries and regular expressions do not reach into other namespaces") {
+  for (const std::string ns : {"a", "b"}) {
+    const IngressPlan plan =
+        plan_ingresses({annotated_ingress("a", "shop", "/", {{"ssl-redirect", "false"}}),
+                        annotated_ingress(ns, "shop", "/", {{"canary", "true"}, {"canary-weight", "1"}}),
+                        annotated_ingress(ns, "shop", "/v.", {{"use-regex", "true"}})},
+                       {});
+    CHECK(plan.routes.at(0).canary_pool.empty() == (ns == "b"));
+    CHECK(plan.routes.at(0).pattern == (ns == "a"));
+  }
+}
+
+TEST_CASE("endpoints on the node's loopback or link-local networks are left out") {
+  const auto slice = api::Object::make(*api::parse_yaml(R"(
+ports: [{port: 80}]
+endpoints: [{addresses: [localhost]}, {addresses: ['fe80::1']}, {addresses: ['::ffff:7f00:1']},
+            {addresses: [169.254.169.254]}, {addresses: [10.42.0.5]}]
+)"));
+  CHECK(endpoints_of({{"a", "b"}, "80"}, *api::parse_yaml("spec: {ports: [{port: 80}]}"), {slice}) ==
+        std::vector<std::string>{"10.42.0.5:80"});
+}
+
+TEST_CASE("a full LruMap drops the least recently used entry") {
+  LruMap<int> map(2);
+  map["a"] = 1;
+  map["b"] = 2;
+  CHECK(map["a"] == 1);
+  map["c"] = 3;
+  CHECK(map["a"] == 1);
+  CHECK(map["b"] == 0);
+}
