@@ -37,22 +37,24 @@ TEST_CASE("a client cannot choose the authentication server") {
   CHECK(!refused("shop.example", "https://$host/oauth2/auth"));
   CHECK(!refused("", "http://[2001:db8::1]:8080?uri=$escaped_request_uri"));
   for (const char* host : {"", "*.example"}) CHECK(refused(host, "https://$host/oauth2/auth"));
-  for (const char* url : {"http://auth$request_uri", "http://$host.example/", "$scheme://auth/",
-                          "http://user@auth/", "http://auth:0/", "http://[fe80::1%eth0]/", "auth"}) {
+  for (const char* url :
+       {"http://auth$request_uri", "http://$host.example/", "$scheme://auth/", "http://user@auth/",
+        "http://auth:0/", "http://[fe80::1%eth0]/", "auth"}) {
     CAPTURE(url);
     CHECK(refused("shop.example", url));
   }
-  const auto ingress = annotated_ingress("a", "shop.example", "/", {{"auth-url", "https://$host/"}});
+  const auto ingress =
+      annotated_ingress("a", "shop.example", "/", {{"auth-url", "https://$host/"}});
   CHECK(plan_ingresses({ingress}, {}).routes.at(0).auth_pool == "/shop.example:443");
 }
 
 TEST_CASE("canaries and regular expressions do not reach into other namespaces") {
   for (const std::string ns : {"a", "b"}) {
-    const IngressPlan plan =
-        plan_ingresses({annotated_ingress("a", "shop", "/", {{"ssl-redirect", "false"}}),
-                        annotated_ingress(ns, "shop", "/", {{"canary", "true"}, {"canary-weight", "1"}}),
-                        annotated_ingress(ns, "shop", "/v.", {{"use-regex", "true"}})},
-                       {});
+    const IngressPlan plan = plan_ingresses(
+        {annotated_ingress("a", "shop", "/", {{"ssl-redirect", "false"}}),
+         annotated_ingress(ns, "shop", "/", {{"canary", "true"}, {"canary-weight", "1"}}),
+         annotated_ingress(ns, "shop", "/v.", {{"use-regex", "true"}})},
+        {});
     CHECK(plan.routes.at(0).canary_pool.empty() == (ns == "b"));
     CHECK(plan.routes.at(0).pattern == (ns == "a"));
   }
@@ -64,8 +66,8 @@ ports: [{port: 80}]
 endpoints: [{addresses: [localhost]}, {addresses: ['fe80::1']}, {addresses: ['::ffff:7f00:1']},
             {addresses: [169.254.169.254]}, {addresses: [10.42.0.5]}]
 )"));
-  CHECK(endpoints_of({{"a", "b"}, "80"}, *api::parse_yaml("spec: {ports: [{port: 80}]}"), {slice}) ==
-        std::vector<std::string>{"10.42.0.5:80"});
+  CHECK(endpoints_of({{"a", "b"}, "80"}, *api::parse_yaml("spec: {ports: [{port: 80}]}"),
+                     {slice}) == std::vector<std::string>{"10.42.0.5:80"});
 }
 
 TEST_CASE("a full LruMap drops the least recently used entry") {
