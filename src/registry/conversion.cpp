@@ -299,6 +299,11 @@ store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& it
   return with_document(*stored, doc);
 }
 
+std::size_t conversion_work(const api::Resource& served, const store::Item& item) {
+  if (keys::converts(served)) return item.value.size();
+  return served.custom ? item.value.size() / 4 : 0;  // usually only scanned
+}
+
 store::ItemPtr checked_item(const api::Resource& served, const store::ItemPtr& item) {
   if (!item || !is_undecodable(*item)) return served_item(served, item);
   return served_item(served, salvage_record(keys::stored(served), *item));

@@ -16,5 +16,7 @@ void to_served(const api::Resource& served, api::Value& doc);
 store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& item);
 // The same for an item that may have been corrupted in storage: all but that of a new write.
 store::ItemPtr checked_item(const api::Resource& served, const store::ItemPtr& item);
+// About what served_item() costs, in the unit of Pacer.
+std::size_t conversion_work(const api::Resource& served, const store::Item& item);
 
 }  // namespace skiff::registry

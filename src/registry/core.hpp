@@ -46,7 +46,7 @@ struct Core {
   // The first objects are written in one commit, with the namespaces they live in.
   bool bootstrapping = false;
   std::size_t work_bytes = 0;  // see should_yield()
-  Pacer pacer;
+  mutable Pacer pacer;
 
   Core(Env env_, store::Store& store_, Catalog& catalog_, Options options_,
        ServiceAllocator services_)

@@ -2,6 +2,7 @@
 
 #include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
+#include "skiff/base/offload.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -102,7 +103,16 @@ Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
     co_await remote_discovery_.refresh();
     if (c->info.path == "/openapi/v2") documents = co_await remote_discovery_.openapi_v2();
   }
-  co_return respond(*c, std::move(documents));
+  if (!c->info.path.starts_with("/openapi/v")) co_return respond(*c, std::move(documents));
+  // OpenAPI documents are built for each request, which takes long with many CRDs.
+  http::Response response;
+  std::function<Result<void>()> build = [&]() -> Result<void> {
+    SKIFF_TRY(response, respond(*c, std::move(documents)));
+    return {};
+  };
+  Task<Result<void>> building = run_offloading(c->user->name, std::move(build));
+  SKIFF_CO_CHECK(co_await std::move(building));
+  co_return response;
 }
 
 Result<http::Response> NonResourceHandler::respond(Context& c, std::vector<Value> documents) {

@@ -4,6 +4,7 @@
 #include "openapi/protobuf.hpp"
 #include "openapi/schema.hpp"
 #include "serializer/negotiation.hpp"
+#include "skiff/base/offload.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/pki/keys.hpp"
 #include "status.hpp"
@@ -52,6 +53,28 @@ http::Response json(std::string text) {
   http::Buffers body;
   body.emplace_back(std::move(text));
   return http::Response::make(200, "application/json", std::move(body));
+}
+
+std::string v3_document(const std::vector<api::ResourcePtr>& resources, const std::string& version) {
+  Value doc = Value::object({{"openapi", "3.0.0"}, {"info", info(version)}});
+  doc.set("paths", openapi::paths(Dialect::v3, resources));
+  Value schemas = openapi::definitions(Dialect::v3, openapi::types_of(resources));
+  openapi::add_custom_definitions(Dialect::v3, resources, schemas);
+  Value components = Value::object({{"schemas", std::move(schemas)}});
+  components.set("securitySchemes", Value::object({{"BearerToken", bearer_token()}}));
+  doc.set("components", std::move(components));
+  return api::to_json(doc);
+}
+
+Value v2_document(const std::vector<api::ResourcePtr>& resources, const std::string& version, std::vector<Value> others) {
+  Value doc = Value::object({{"swagger", "2.0"}, {"info", info(version)}});
+  doc.set("paths", openapi::paths(Dialect::v2, resources));
+  Value schemas = openapi::definitions(Dialect::v2, openapi::types_of(resources));
+  openapi::add_custom_definitions(Dialect::v2, resources, schemas);
+  doc.set("definitions", std::move(schemas));
+  for (Value& other : others) openapi::merge(doc, std::move(other));
+  doc.set("securityDefinitions", Value::object({{"BearerToken", bearer_token()}}));
+  return doc;
 }
 
 }  // namespace
@@ -113,18 +136,13 @@ std::optional<http::Response> OpenApi::group_document(const http::Request& reque
   const std::string_view path = std::string_view(request.path).substr(sizeof("/openapi/v3/") - 1);
   const auto resources = resources_below(path);
   if (resources.empty()) return std::nullopt;
-  Value doc = Value::object({{"openapi", "3.0.0"}, {"info", info(version_)}});
-  doc.set("paths", openapi::paths(Dialect::v3, resources));
-  Value schemas = openapi::definitions(Dialect::v3, openapi::types_of(resources));
-  openapi::add_custom_definitions(Dialect::v3, resources, schemas);
-  Value components = Value::object({{"schemas", std::move(schemas)}});
-  components.set("securitySchemes", Value::object({{"BearerToken", bearer_token()}}));
-  doc.set("components", std::move(components));
-  http::Response response = json(api::to_json(doc));
-  response.headers.add("ETag", "\"" + digest() + "\"");
-  if (request.query.get("hash") == digest()) {
-    response.headers.add("Cache-Control", "public, immutable");
-  }
+  const std::string hash = digest();
+  http::Response response;
+  const Result<void> built =
+      offload([&] { response = json(v3_document(resources, version_)); }, StepOutput::response);
+  if (!built) return status_response(built.error());
+  response.headers.add("ETag", "\"" + hash + "\"");
+  if (request.query.get("hash") == hash) response.headers.add("Cache-Control", "public, immutable");
   return response;
 }
 
@@ -143,21 +161,14 @@ http::Response OpenApi::merged_document(const http::Request& request, std::vecto
                                    std::string(kProtobufV2) + "@v1.0+protobuf"});
   }
   const auto resources = resources_below("");
-  Value doc = Value::object({{"swagger", "2.0"}, {"info", info(version_)}});
-  doc.set("paths", openapi::paths(Dialect::v2, resources));
-  Value schemas = openapi::definitions(Dialect::v2, openapi::types_of(resources));
-  openapi::add_custom_definitions(Dialect::v2, resources, schemas);
-  doc.set("definitions", std::move(schemas));
-  for (Value& other : others) openapi::merge(doc, std::move(other));
-  doc.set("securityDefinitions", Value::object({{"BearerToken", bearer_token()}}));
-  http::Response response;
-  if (type == "application/json") {
-    response = json(api::to_json(doc));
-  } else {
-    http::Buffers body;
-    body.emplace_back(openapi::to_protobuf(doc));
-    response = http::Response::make(200, type, std::move(body));
-  }
+  http::Buffers body;
+  const auto build = [&] {
+    const Value doc = v2_document(resources, version_, std::move(others));
+    body.emplace_back(type == "application/json" ? api::to_json(doc) : openapi::to_protobuf(doc));
+  };
+  const Result<void> built = offload(build, StepOutput::response);
+  if (!built) return status_response(built.error());
+  http::Response response = http::Response::make(200, type, std::move(body));
   response.headers.add("ETag", etag);
   return response;
 }

@@ -257,7 +257,7 @@ bool shorten_page(Reading& r) {
   return removed > 0;
 }
 
-Result<Listing> finish_list(const api::Resource& served, Reading& r, const Result<bool>& more) {
+Result<Listing> finish_list(Reading& r, const Result<bool>& more) {
   if (!more) {
     if (more.error().code != Code::expired) return more.error();
     if (r.point.continued) return stale_continue({r.point.at, r.point.after, -1, 0});
@@ -276,8 +276,18 @@ Result<Listing> finish_list(const api::Resource& served, Reading& r, const Resul
     }
     out.continue_token = token.encode();
   }
-  for (ItemPtr& item : out.items) item = checked_item(served, item);
   return std::move(out);
+}
+
+// About what testing the selector against the first objects of a list costs, in the unit of Pacer.
+std::size_t selection_work(const Core& core, const Reading& r) {
+  if (r.selection.everything()) return 0;
+  const Result<store::Page> page = core.store.range(r.range, kScanChunk);
+  std::size_t bytes = 0;
+  if (page) {
+    for (const ItemPtr& item : page->items) bytes += item->value.size();
+  }
+  return bytes / 4;
 }
 
 }  // namespace
@@ -285,18 +295,28 @@ Result<Listing> finish_list(const api::Resource& served, Reading& r, const Resul
 Result<Listing> read_list(const Core& core, const Target& target, const ListOptions& options) {
   SKIFF_TRY(Reading r, begin_list(core, target, options));
   const auto more = gather(core, r.selection, r.range, r.limit, r.point.at, r.out, r.left);
-  return finish_list(*target.resource, r, more);
+  SKIFF_TRY(Listing listing, finish_list(r, more));
+  for (ItemPtr& item : listing.items) item = checked_item(*target.resource, item);
+  return listing;
 }
 
 Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options) {
   SKIFF_CO_TRY(Reading r, begin_list(*core, target, options));
+  std::size_t work = selection_work(*core, r);
+  if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
   Result<bool> more = false;
   if (r.point.at == 0 || r.point.at >= core->store.window()) {
     more = gather(*core, r.selection, r.range, r.limit, r.point.at, r.out, r.left);
   } else {
     more = co_await gather_history(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
   }
-  co_return finish_list(*target.resource, r, more);
+  SKIFF_CO_TRY(Listing listing, finish_list(r, more));
+  for (ItemPtr& item : listing.items) {
+    work += conversion_work(*target.resource, *item);
+    if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
+    item = checked_item(*target.resource, item);
+  }
+  co_return listing;
 }
 
 Task<Result<void>> catch_up(Core* core, std::string resource_version,

@@ -57,16 +57,18 @@ class SelectingWatcher final : public Watcher {
  private:
   bool has_backlog() const { return !initial_.empty() || !pending_.empty(); }
 
-  // How many objects or events to test against the selectors next, and how much work that is.
-  std::pair<std::size_t, std::size_t> next_portion() const {
+  // How many objects or events to select and convert next, and how much work that is.
+  std::pair<std::size_t, std::size_t> next_portion() {
     const std::size_t left = initial_.empty() ? pending_.size() - next_
                                               : std::min(initial_.size() - next_, kInitialChunk);
-    if (selection_.everything()) return {left, 0};
+    const api::Resource& served = *served_.get();
     std::size_t count = 0, work = 0;
     for (; count < left && work < kMaxPortionWork; ++count) {
       const std::size_t i = next_ + count;
-      // Scanning is several times faster than parsing.
-      work += (initial_.empty() ? pending_[i].item : initial_[i])->value.size() / 4;
+      const store::Item& item = *(initial_.empty() ? pending_[i].item : initial_[i]);
+      work += conversion_work(served, item);
+      if (selection_.everything()) continue;
+      work += item.value.size() / 4;  // scanning is several times faster than parsing
       if (initial_.empty() && pending_[i].previous) work += pending_[i].previous->value.size() / 4;
     }
     return {count, work};

@@ -178,6 +178,7 @@ def large_lists():
         wait_for("a create", lambda: create(f"listed-{i}", data=LARGE) == 201)
     protobuf = "application/vnd.kubernetes.protobuf"
     check(send("GET", CORE + "configmaps", None, {"Accept": protobuf}) == 200, "one list is not served")
+    check(send("GET", "/openapi/v2") == 200, "the OpenAPI document is not served")
     with stalled_clients(40, f"GET {CORE}configmaps{HEAD}Accept: {protobuf}\r\n\r\n".encode()):
         check(send("GET", CORE + "configmaps", None, {"Accept": protobuf}) in (200, 429, None), "a list among stalled ones")
         check_serving()
