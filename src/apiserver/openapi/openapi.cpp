@@ -4,8 +4,8 @@
 #include "openapi/protobuf.hpp"
 #include "openapi/schema.hpp"
 #include "serializer/negotiation.hpp"
-#include "skiff/base/offload.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/base/offload.hpp"
 #include "skiff/pki/keys.hpp"
 #include "status.hpp"
 
@@ -55,7 +55,8 @@ http::Response json(std::string text) {
   return http::Response::make(200, "application/json", std::move(body));
 }
 
-std::string v3_document(const std::vector<api::ResourcePtr>& resources, const std::string& version) {
+std::string v3_document(const std::vector<api::ResourcePtr>& resources,
+                        const std::string& version) {
   Value doc = Value::object({{"openapi", "3.0.0"}, {"info", info(version)}});
   doc.set("paths", openapi::paths(Dialect::v3, resources));
   Value schemas = openapi::definitions(Dialect::v3, openapi::types_of(resources));
@@ -66,7 +67,8 @@ std::string v3_document(const std::vector<api::ResourcePtr>& resources, const st
   return api::to_json(doc);
 }
 
-Value v2_document(const std::vector<api::ResourcePtr>& resources, const std::string& version, std::vector<Value> others) {
+Value v2_document(const std::vector<api::ResourcePtr>& resources, const std::string& version,
+                  std::vector<Value> others) {
   Value doc = Value::object({{"swagger", "2.0"}, {"info", info(version)}});
   doc.set("paths", openapi::paths(Dialect::v2, resources));
   Value schemas = openapi::definitions(Dialect::v2, openapi::types_of(resources));
