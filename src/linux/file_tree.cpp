@@ -138,7 +138,8 @@ Result<void> remove_tree(const std::string& path) {
       return false;
     }
     if ((status.st_mode & S_IRWXU) != S_IRWXU && ::geteuid() != 0) {
-      ::fchmodat(directory, name, S_IRWXU, AT_SYMLINK_NOFOLLOW);
+      // If this fails, so does the removal, which reports the error.
+      std::ignore = ::fchmodat(directory, name, S_IRWXU, AT_SYMLINK_NOFOLLOW);
     }
     return true;
   };
