@@ -9,6 +9,7 @@
 #include "cmd/commands.hpp"
 #include "diagnostics/check_firewall.hpp"
 #include "diagnostics/check_security.hpp"
+#include "localcluster/delegation.hpp"
 #include "localcluster/namespace_init.hpp"
 #include "localcluster/user.hpp"
 #include "options/options.hpp"
@@ -90,9 +91,10 @@ int check_requirements(const std::string& data_dir, bool rootless) {
   findings.push_back(check_firewall(data_dir));
   std::size_t missing = 0;
   for (const sys::Finding& f : findings) {
-    if (rootless && !f.ok && f.what == "cgroups") {
-      std::printf(
-          "note  cgroups: not available without root; CPU and memory limits are not enforced\n");
+    if (rootless && f.what == "cgroups") {
+      const std::string limits = unenforced_limits(find_delegated_scope());
+      std::printf("%-5s cgroups: %s\n", limits.empty() ? "ok" : "note",
+                  limits.empty() ? "version 2, delegated by systemd" : limits.c_str());
       continue;
     }
     std::printf("%-5s %s: %s\n", f.ok ? "ok" : "MISS", f.what.c_str(), f.detail.c_str());

@@ -61,10 +61,10 @@ void print_clusters(const Value& clusters) {
   }
 }
 
-Result<void> stop_cluster(const LocalCluster& cluster) {
+Result<void> end_supervisor(const LocalCluster& cluster, int signal) {
   // The supervisor may be blocked on a message to the paused namespace init.
   if (cluster.paused()) SKIFF_CHECK(signal_inside(cluster, SIGCONT));
-  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) ::kill(supervisor, SIGTERM);
+  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) ::kill(supervisor, signal);
   constexpr int kTries = 12'000;
   constexpr useconds_t kPause = 5'000;
   for (int i = 0; cluster.supervisor() != 0; ++i) {
@@ -77,7 +77,7 @@ Result<void> stop_cluster(const LocalCluster& cluster) {
 
 Result<void> down(const LocalCluster& cluster) {
   SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
-  SKIFF_CHECK(stop_cluster(cluster));
+  SKIFF_CHECK(end_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
   const auto own = cluster.read_kubeconfig();
   SKIFF_CHECK(remove_cluster(cluster));
   Result<void> result;
@@ -185,8 +185,8 @@ int resume_main(std::vector<std::string> args) {
 
 int stop_main(std::vector<std::string> args) {
   return for_each(
-      "stop", "usage: skiff stop [NAME...]      end a local cluster's processes and keep its data",
-      args, "is stopped", stop_cluster);
+      "stop", "usage: skiff stop [NAME...]      shut a local cluster down gracefully and keep its data",
+      args, "is stopped", [](const LocalCluster& c) { return end_supervisor(c, SIGTERM); });
 }
 
 int start_main(std::vector<std::string> args) {

@@ -14,6 +14,7 @@
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "cmd/up_arguments.hpp"
+#include "localcluster/delegation.hpp"
 #include "localcluster/namespace_init.hpp"
 #include "localcluster/node_root.hpp"
 #include "localcluster/user.hpp"
@@ -37,8 +38,11 @@ std::string self_executable() {
 Result<pid_t> start_supervisor(const LocalCluster& cluster) {
   const std::string program = self_executable();
   std::error_code ec;  // nodes cannot follow symbolic links on the host
-  std::string words[] = {program, "keep", fs::canonical(cluster.directory(), ec), program};
-  char* argv[] = {words[0].data(), words[1].data(), words[2].data(), words[3].data(), nullptr};
+  const DelegatedScope scope = find_delegated_scope();
+  std::vector<std::string> words = scope.command;
+  words.insert(words.end(), {program, "keep", fs::canonical(cluster.directory(), ec), program});
+  std::vector<char*> argv(words.size() + 1);
+  for (std::size_t i = 0; i < words.size(); ++i) argv[i] = words[i].data();
   // The cluster inherits only the proxy settings from this shell.
   if (const auto saved = save_proxy_environment(cluster.file("proxy.env")); !saved) {
     std::fprintf(stderr, "warning: ignoring the proxy: %s\n", saved.error().message.c_str());
@@ -47,6 +51,7 @@ Result<pid_t> start_supervisor(const LocalCluster& cluster) {
                                            kBridgeNetwork + std::string(",") + kHostName,
                                            kHostLoopbackName, kHostRoot);
   variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
+  variables.insert(variables.end(), scope.environment.begin(), scope.environment.end());
   std::vector<char*> environment(variables.size() + 1);
   for (std::size_t i = 0; i < variables.size(); ++i) environment[i] = variables[i].data();
   const std::string log = cluster.file("log");
@@ -60,7 +65,7 @@ Result<pid_t> start_supervisor(const LocalCluster& cluster) {
   posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID);
   pid_t pid = 0;
   const int error =
-      ::posix_spawn(&pid, program.c_str(), &files, &attributes, argv, environment.data());
+      ::posix_spawn(&pid, argv[0], &files, &attributes, argv.data(), environment.data());
   posix_spawnattr_destroy(&attributes);
   posix_spawn_file_actions_destroy(&files);
   if (error != 0) return errno_error(error, "failed to start " + program);
@@ -233,17 +238,18 @@ Task<Result<void>> converge(Env env, LocalCluster cluster, LocalClusterSettings 
   co_return Result<void>();
 }
 
-// Returns a one-line summary of the features unavailable on this host, or "".
+// Returns one line for each feature that is unavailable on this host.
 std::string unavailable_features() {
   if (::geteuid() == 0) return "";
-  std::string out = "Rootless mode: CPU and memory limits are not enforced";
+  std::string out;
+  if (const std::string limits = unenforced_limits(find_delegated_scope()); !limits.empty()) {
+    out += "Rootless mode: " + limits + ".\n";
+  }
   // See find_id_mappings(): without a range of its own, the cluster has no user but this one.
   if (find_id_mappings().count == 0) {
-    out +=
-        ", and pods can only run as UID 0 (other UIDs need the uidmap package and ranges in "
-        "/etc/subuid and /etc/subgid)";
+    out += "Rootless mode: pods can only run as UID 0 (other UIDs need the uidmap package and ranges in /etc/subuid and /etc/subgid).\n";
   }
-  return out + ".\n";
+  return out;
 }
 
 bool has_kubectl() {

@@ -87,6 +87,10 @@ Result<void> InitClient::stop_machine(const std::string& name) {
   return send_init_message(init_.control, {{"stop", name}, {}});
 }
 
+Result<void> InitClient::shut_down_machines() {
+  return send_init_message(init_.control, {{"shutdown"}, {}});
+}
+
 Result<void> InitClient::start_machine(const std::vector<std::string>& words) {
   InitMessage message{{"machine"}, {}};
   message.words.insert(message.words.end(), words.begin(), words.end());

@@ -31,6 +31,8 @@ class InitClient {
   Result<void> start_machine(const std::vector<std::string>& words);
   // Kills the machine. `ended` reports when it is gone.
   Result<void> stop_machine(const std::string& name);
+  // Starts a graceful shutdown of every machine.
+  Result<void> shut_down_machines();
 
   // The egress listener. SO_ORIGINAL_DST gives each connection's destination.
   int outbound() const noexcept { return listeners_[0]; }

@@ -11,6 +11,7 @@
 
 #include "localcluster/namespace_init.hpp"
 #include "localcluster/node_root.hpp"
+#include "process/process.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/linux/nftables.hpp"
 #include "skiff/linux/system.hpp"
@@ -106,6 +107,19 @@ pid_t start_command(std::vector<std::string> command) {
   return -1;
 }
 
+// The node's process, and whether the machine is shutting down. Shared with the signal handler.
+volatile std::sig_atomic_t node_process = 0;
+volatile std::sig_atomic_t machine_stopping = 0;
+
+void shut_down_machine(int) {
+  if (node_process <= 0) ::_exit(0);
+  const int saved = errno;
+  machine_stopping = 1;
+  ::close(::open(kShutdownMarker, O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
+  ::kill(node_process, SIGTERM);
+  errno = saved;
+}
+
 // Waits for `pid` and reaps other processes, because PID 1 inherits all orphans.
 int wait_for_command(pid_t pid) {
   for (;;) {
@@ -119,6 +133,7 @@ int wait_for_command(pid_t pid) {
 }  // namespace
 
 int run_machine(const MachineStart& start) {
+  std::signal(SIGTERM, shut_down_machine);
   if (const Result<void> ready = set_up(start); !ready) {
     std::fprintf(stderr, "skiff: %s: %s\n", start.name.c_str(), ready.error().message.c_str());
     return 1;
@@ -130,8 +145,10 @@ int run_machine(const MachineStart& start) {
     const TimePoint began = clock.now();
     const pid_t pid = start_command(start.command);
     if (pid < 0) return 1;
+    node_process = pid;
     const int status = wait_for_command(pid);
-    if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return 0;
+    node_process = 0;
+    if (machine_stopping != 0 || (WIFEXITED(status) && WEXITSTATUS(status) == 0)) return 0;
     early_crashes = clock.now() - began < kLived ? early_crashes + 1 : 0;
     if (early_crashes > (WIFSIGNALED(status) ? kMaxEarlyCrashes : 0)) return 1;
     std::fprintf(stderr, "skiff: the node crashed and is restarting; its pods keep running\n");

@@ -17,7 +17,8 @@ struct MachineStart {
 };
 
 // Sets up mounts, host name and network, then runs the command and starts it again should it crash.
-// Returns the exit code of a command that ends by itself, or that cannot even start.
+// Returns the exit code of a command that ends by itself, or that cannot even start. SIGTERM
+// starts a graceful node shutdown.
 int run_machine(const MachineStart& start);
 
 }  // namespace skiff::app

@@ -238,6 +238,10 @@ class NamespaceInit {
       (void)send_init_message(control_, {words, {fd.get()}});
       return;
     }
+    if (words[0] == "shutdown") {
+      for (const auto& [pid, name] : machines_) ::kill(pid, SIGTERM);
+      return;
+    }
     if (words[0] == "stop") {
       for (const auto& [pid, name] : machines_) {
         if (name == words.back()) ::kill(pid, SIGKILL);

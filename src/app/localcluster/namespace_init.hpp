@@ -42,6 +42,7 @@ inline constexpr const char* kHostLoopbackAddress = "10.41.1.2";
 //                   machine NUMBER NAME DIRECTORY GROUPS... "" ARGV...
 //                                          start a machine; GROUPS are cgroup files to write "0" to
 //                   stop NAME              kill a machine and its pods
+//                   shutdown               shut all machines down gracefully
 //   to supervisor   ready + descriptors    listeners for egress TCP, DNS over TCP and DNS over UDP,
 //                                          and the packet socket of syn_gate.hpp
 //                   socket tcp|udp + descriptor

@@ -12,6 +12,7 @@
 
 #include "cluster/join.hpp"
 #include "cmd/connection.hpp"
+#include "localcluster/delegation.hpp"
 #include "localcluster/egress.hpp"
 #include "localcluster/local_cluster.hpp"
 #include "localcluster/node_config.hpp"
@@ -32,8 +33,11 @@ namespace fs = std::filesystem;
 // Creates the parent cgroup of all the cluster's nodes, so that they can be removed together.
 // Returns null if this user cannot create cgroups.
 Result<std::unique_ptr<sys::Cgroups>> make_groups(const LocalCluster& cluster) {
-  if (::geteuid() != 0) return std::unique_ptr<sys::Cgroups>();
   sys::System& system = sys::real_system();
+  if (::geteuid() != 0) {
+    if (!has_delegated_cgroup()) return std::unique_ptr<sys::Cgroups>();
+    return sys::make_cgroups(system, "nodes");
+  }
   const auto seen = sys::detect_cgroup_layout(system);
   if (!seen && seen.error().code == Code::unavailable) {
     // `ip netns exec` hides these mounts, so recreate them in a private mount namespace.
@@ -111,7 +115,7 @@ class Supervisor {
     SKIFF_CO_CHECK(start_server());
     tasks_.spawn("nodes", add_nodes());
     tasks_.spawn("signals", wait_for_signals());
-    tasks_.spawn("slim down", trim_memory(&clock_));
+    tasks_.spawn("memory trimming", trim_memory(&clock_));
     co_return Result<void>();
   }
 
@@ -151,6 +155,7 @@ class Supervisor {
       if (token.empty()) {
         SKIFF_CO_TRY(token, co_await make_token());
       }
+      if (shutting_down_) break;
       const std::string server =
           "https://" + machine_address(1) + ":" + std::to_string(settings_.port);
       const std::vector<std::string> flags = {"--server", server, "--token", token};
@@ -191,7 +196,6 @@ class Supervisor {
       }
       const Result<void> started = co_await start_agents();
       if (!started) log::error("up", "failed to start node", {{"error", started.error()}});
-      connected_ = true;
       while (!recheck_) co_await over_.wait();
       recheck_ = false;
     }
@@ -199,13 +203,25 @@ class Supervisor {
 
   void machine_ended(const std::string& name) {
     running_.erase(name);
+    if (shutting_down_ && !name.empty() && !running_.empty()) return;
+    if (shutting_down_) return end();
     if (!name.empty()) log::warn("up", "node process exited", {{"node", name}});
-    if (!name.empty() && name != node_name(1)) return;
-    ending_ = true;  // without its server there is no cluster
+    if (name.empty() || name == node_name(1)) end();  // without its server there is no cluster
+  }
+
+  void end() {
+    ending_ = true;
     over_.notify_all();
   }
 
-  // SIGHUP: the settings have changed.
+  // Pods get the grace period of a node shutdown. The supervisor ends with the last node.
+  Task<void> shut_down() {
+    constexpr Duration kLimit = 45s;
+    if (init_client_.shut_down_machines()) co_await clock_.sleep_for(kLimit);
+    end();
+  }
+
+  // SIGHUP applies changed settings, SIGTERM shuts the nodes down, and SIGINT kills them.
   Task<void> wait_for_signals() {
     asio::signal_set signals(env_.executor, SIGINT, SIGTERM, SIGHUP);
     for (;;) {
@@ -215,7 +231,8 @@ class Supervisor {
         outbound_->allow_host_ports(fresh->allow_host_ports);
         recheck_ = true;
       }
-      if (number != SIGHUP) ending_ = true;
+      if (number == SIGINT) ending_ = true;
+      if (number == SIGTERM && !std::exchange(shutting_down_, true)) tasks_.spawn("shutdown", shut_down());
       over_.notify_all();
     }
   }
@@ -237,7 +254,7 @@ class Supervisor {
   TaskGroup tasks_;
   Signal over_;
   std::set<std::string> running_;
-  bool connected_ = false;
+  bool shutting_down_ = false;
   bool recheck_ = false;
   bool ending_ = false;
 };

@@ -61,7 +61,10 @@ std::string variable(const char* name) {
 
 std::string user_home() {
   const std::optional<LocalUser> user = sudo_user();
-  return user ? user->home : variable("HOME");
+  if (user) return user->home;
+  if (const std::string home = variable("HOME"); !home.empty()) return home;
+  const std::optional<LocalUser> own = user_by_id(::geteuid());
+  return own ? own->home : ".";
 }
 
 std::string userns_blocker() {

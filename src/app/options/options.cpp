@@ -14,6 +14,7 @@
 #include "options/node_identity.hpp"
 #include "options/runtime_handlers.hpp"
 #include "process/data_dir.hpp"
+#include "localcluster/user.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"
@@ -519,8 +520,7 @@ std::string default_data_dir() {
   if (::geteuid() == 0) return "/var/lib/skiff";
   const char* data = std::getenv("XDG_DATA_HOME");
   if (data != nullptr && *data != '\0') return std::string(data) + "/skiff";
-  const char* home = std::getenv("HOME");
-  return std::string(home != nullptr ? home : ".") + "/.local/share/skiff";
+  return user_home() + "/.local/share/skiff";
 }
 
 std::vector<std::pair<std::string, std::string>> settings_in_environment(

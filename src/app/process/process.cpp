@@ -104,6 +104,7 @@ int reexec() {
 }
 
 bool host_shutting_down() {
+  if (::access(kShutdownMarker, F_OK) == 0) return true;
   // OpenRC enters this runlevel, also for a reboot, before it stops the services.
   const Result<std::string> runlevel = files::read("/run/openrc/softlevel");
   if (runlevel && runlevel->starts_with("shutdown")) return true;

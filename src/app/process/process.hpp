@@ -30,7 +30,10 @@ Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir);
 // returns free heap memory to the kernel about once a minute, until it is cancelled.
 Task<void> trim_memory(Clock* clock);
 
-// Whether the whole machine is being shut down, as far as systemd or OpenRC says. Blocking.
+// The init process of a local cluster's node creates this file before it stops the node.
+inline constexpr const char* kShutdownMarker = "/run/skiff-shutdown";
+// Whether the whole machine is being shut down, according to systemd, OpenRC or kShutdownMarker.
+// Blocking.
 bool host_shutting_down();
 
 // Cancels the tasks of `group`, including ones spawned meanwhile, and waits for all to end.

@@ -7,14 +7,22 @@
 #include <cerrno>
 
 #include "cgroup/impl.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::sys {
 
 using Hierarchy = CgroupLayout::Hierarchy;
 
+// Where the processes of an intermediate cgroup are moved.
+constexpr std::string_view kLeafCgroup = "/skiff-init";
+
 CgroupsImpl::CgroupsImpl(System& system, CgroupLayout layout, std::string parent,
                          const std::string& name)
     : system_(system), layout_(std::move(layout)) {
+  // A restarted process inherits the leaf, and must find the cgroups of its predecessor.
+  for (auto& h : layout_.hierarchies) {
+    if (h.own_path.ends_with(kLeafCgroup)) h.own_path.resize(h.own_path.size() - kLeafCgroup.size());
+  }
   if (parent.empty()) {
     bool managed = false;
     for (const auto& h : layout_.hierarchies) {
@@ -103,6 +111,9 @@ Result<void> CgroupsImpl::enable_in_ancestors(const Hierarchy& h, const std::str
        end = target.find('/', end + 1)) {
     std::string group = target.substr(0, end);
     std::string file = group + "/cgroup.subtree_control";
+    // Above a delegated cgroup the controllers are enabled, and the file is not writable.
+    const auto enabled = split_nonempty<std::string>(read_or_empty(file), " \n");
+    if (std::ranges::all_of(h.controllers, [&](const auto& c) { return std::ranges::count(enabled, c) != 0; })) continue;
     int r = system_.write_file(file.c_str(), wanted);
     if (r == -EBUSY) {
       SKIFF_CHECK(move_to_leaf(group));
@@ -114,7 +125,7 @@ Result<void> CgroupsImpl::enable_in_ancestors(const Hierarchy& h, const std::str
 }
 
 Result<void> CgroupsImpl::move_to_leaf(const std::string& group) {
-  std::string leaf = group + "/skiff-init";
+  std::string leaf = group + std::string(kLeafCgroup);
   int r = system_.make_directory(leaf.c_str(), 0755);
   if (r < 0 && r != -EEXIST) return errno_error(-r, "failed to create the cgroup " + leaf);
   SKIFF_TRY(std::string list, read(group + "/cgroup.procs"));

@@ -7,6 +7,7 @@
 #include <cerrno>
 
 #include "cgroup/impl.hpp"
+#include "skiff/linux/users.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::sys {
@@ -188,6 +189,9 @@ Result<void> CgroupsImpl::set_devices(const std::string& group,
                                       const std::vector<DeviceRule>& rules) {
   auto dir = path_of("devices", group);
   if (!dir) {
+    // A user namespace may neither load a filter nor create devices. It can open only those that
+    // its owner can.
+    if (!user_range().everybody) return {};
     for (std::size_t i = 0; i < roots_.size(); ++i) {
       if (layout_.hierarchies[i].unified) return attach_device_program(path(i, group), rules);
     }

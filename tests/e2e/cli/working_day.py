@@ -363,10 +363,15 @@ def stop_restore_and_start():
     dev.kubectl("delete", "ingress", "shop")
     restore = ["snapshot", "restore", "shop.age", "--passphrase-file", "passphrase"]
     dev.refused("skiff stop shop", *restore)
+    start_pod("graceful", "node-2", command=["sh", "-c", "trap 'touch /host/terminated; exit' TERM; touch /ready; sleep 1000 & wait"],
+              spec={"terminationGracePeriodSeconds": 30, "volumes": [{"name": "host", "hostPath": {"path": "/var/tmp"}}]},
+              volumeMounts=[{"name": "host", "mountPath": "/host"}])
+    wait_for("the pod's signal handler", lambda: shell("graceful", "ls /ready") == "/ready")
     dev.up("pause")
     dev.refused("skiff resume shop", "status")
     dev.up("up", "shop")
     dev.up("stop")
+    check((dev.cluster / "node-2/root/var/tmp/terminated").exists(), "skiff stop did not send SIGTERM to a pod")
     dev.refused("skiff start shop", "image", "ls")
     dev.sudo(*restore)
     dev.sudo("start")

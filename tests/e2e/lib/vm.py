@@ -77,6 +77,9 @@ def initramfs(root, release, modules, init, script):
 
 
 def main(names):
+    if names == ["rootless"]:
+        import vm_rootless
+        return vm_rootless.main()
     if names == ["systemd"]:
         import vm_systemd
         return vm_systemd.main()
