@@ -77,7 +77,8 @@ Result<void> end_supervisor(const LocalCluster& cluster, int signal) {
 
 Result<void> down(const LocalCluster& cluster) {
   SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
-  SKIFF_CHECK(end_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
+  SKIFF_CHECK(
+      end_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
   const auto own = cluster.read_kubeconfig();
   SKIFF_CHECK(remove_cluster(cluster));
   Result<void> result;
@@ -185,7 +186,8 @@ int resume_main(std::vector<std::string> args) {
 
 int stop_main(std::vector<std::string> args) {
   return for_each(
-      "stop", "usage: skiff stop [NAME...]      shut a local cluster down gracefully and keep its data",
+      "stop",
+      "usage: skiff stop [NAME...]      shut a local cluster down gracefully and keep its data",
       args, "is stopped", [](const LocalCluster& c) { return end_supervisor(c, SIGTERM); });
 }
 

@@ -25,12 +25,22 @@ DelegatedScope find_delegated_scope() {
   const auto hierarchy = unified_hierarchy();
   if (::geteuid() == 0 || !hierarchy || ::access(kSystemdRun, X_OK) != 0) return {};
   DelegatedScope scope;
-  scope.command = {kSystemdRun, "--user", "--scope", "--quiet", "--collect", "--description=skiff cluster", "--property=Delegate=yes", "--"};
+  scope.command = {kSystemdRun,
+                   "--user",
+                   "--scope",
+                   "--quiet",
+                   "--collect",
+                   "--description=skiff cluster",
+                   "--property=Delegate=yes",
+                   "--"};
   // XDG_RUNTIME_DIR is another user's, or unset, after su and sudo.
-  scope.environment = {"DBUS_SESSION_BUS_ADDRESS=unix:path=/run/user/" + std::to_string(::geteuid()) + "/bus"};
+  scope.environment = {"DBUS_SESSION_BUS_ADDRESS=unix:path=/run/user/" +
+                       std::to_string(::geteuid()) + "/bus"};
   sys::Program probe{.words = scope.command, .environment = scope.environment, .limit = 20s};
-  probe.words.insert(probe.words.end(), {"/bin/sh", "-c", R"(IFS=: read _ _ own </proc/self/cgroup; cat "$0$own/cgroup.controllers")",
-                                         hierarchy->mount_point});
+  probe.words.insert(
+      probe.words.end(),
+      {"/bin/sh", "-c", R"(IFS=: read _ _ own </proc/self/cgroup; cat "$0$own/cgroup.controllers")",
+       hierarchy->mount_point});
   const auto result = sys::run_program(probe);
   if (!result || result->status != 0) return {};
   scope.controllers = split_nonempty<std::string>(result->output, " \n");
@@ -39,7 +49,8 @@ DelegatedScope find_delegated_scope() {
 
 std::string unenforced_limits(const DelegatedScope& scope) {
   if (scope.command.empty()) {
-    return "CPU and memory limits are not enforced and there are no pod metrics (they need cgroups v2 and a systemd user session)";
+    return "CPU and memory limits are not enforced and there are no pod metrics (they need cgroups "
+           "v2 and a systemd user session)";
   }
   if (std::ranges::count(scope.controllers, "cpu") != 0) return "";
   return "CPU limits are not enforced (add cpu to Delegate= of user@.service)";

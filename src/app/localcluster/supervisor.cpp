@@ -232,7 +232,8 @@ class Supervisor {
         recheck_ = true;
       }
       if (number == SIGINT) ending_ = true;
-      if (number == SIGTERM && !std::exchange(shutting_down_, true)) tasks_.spawn("shutdown", shut_down());
+      if (number == SIGTERM && !std::exchange(shutting_down_, true))
+        tasks_.spawn("shutdown", shut_down());
       over_.notify_all();
     }
   }

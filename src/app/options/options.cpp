@@ -8,13 +8,13 @@
 #include <charconv>
 
 #include "cluster/shared_tokens.hpp"
+#include "localcluster/user.hpp"
 #include "options/access_options.hpp"
 #include "options/config_files.hpp"
 #include "options/flag_list.hpp"
 #include "options/node_identity.hpp"
 #include "options/runtime_handlers.hpp"
 #include "process/data_dir.hpp"
-#include "localcluster/user.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"

@@ -12,8 +12,8 @@
 
 #include "skiff/base/files.hpp"
 #include "skiff/linux/system.hpp"
-#include "skiff/runtime/mount_targets.hpp"
 #include "skiff/linux/users.hpp"
+#include "skiff/runtime/mount_targets.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
@@ -43,7 +43,9 @@ Result<void> write_file(const fs::path& path, const VolumeFile& file, std::int64
   if (error == 0 && ::fchmod(fd, static_cast<mode_t>(mode)) != 0) error = errno;
   ::close(fd);
   if (error == EINVAL && !sys::user_range().everybody) {
-    return invalid("the pod's runAsUser or fsGroup is outside the ID range of this rootless node; install uidmap and give the node's user a large enough range in /etc/subuid and /etc/subgid");
+    return invalid(
+        "the pod's runAsUser or fsGroup is outside the ID range of this rootless node; install "
+        "uidmap and give the node's user a large enough range in /etc/subuid and /etc/subgid");
   }
   if (error != 0) return errno_error(error, "write " + path.string());
   return {};

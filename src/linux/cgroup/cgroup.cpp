@@ -21,7 +21,8 @@ CgroupsImpl::CgroupsImpl(System& system, CgroupLayout layout, std::string parent
     : system_(system), layout_(std::move(layout)) {
   // A restarted process inherits the leaf, and must find the cgroups of its predecessor.
   for (auto& h : layout_.hierarchies) {
-    if (h.own_path.ends_with(kLeafCgroup)) h.own_path.resize(h.own_path.size() - kLeafCgroup.size());
+    if (h.own_path.ends_with(kLeafCgroup))
+      h.own_path.resize(h.own_path.size() - kLeafCgroup.size());
   }
   if (parent.empty()) {
     bool managed = false;
@@ -113,7 +114,9 @@ Result<void> CgroupsImpl::enable_in_ancestors(const Hierarchy& h, const std::str
     std::string file = group + "/cgroup.subtree_control";
     // Above a delegated cgroup the controllers are enabled, and the file is not writable.
     const auto enabled = split_nonempty<std::string>(read_or_empty(file), " \n");
-    if (std::ranges::all_of(h.controllers, [&](const auto& c) { return std::ranges::count(enabled, c) != 0; })) continue;
+    if (std::ranges::all_of(h.controllers,
+                            [&](const auto& c) { return std::ranges::count(enabled, c) != 0; }))
+      continue;
     int r = system_.write_file(file.c_str(), wanted);
     if (r == -EBUSY) {
       SKIFF_CHECK(move_to_leaf(group));

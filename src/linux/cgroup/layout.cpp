@@ -129,7 +129,8 @@ Result<CgroupLayout> detect_cgroup_layout(System& system) {
     if (mount.type != "cgroup2") continue;
     std::string path = mount.mount_point + "/cgroup.controllers";
     // Without write access to the root, only the controllers of the own cgroup can be used.
-    if (::access((mount.mount_point + "/cgroup.subtree_control").c_str(), W_OK) != 0 && errno == EACCES) {
+    if (::access((mount.mount_point + "/cgroup.subtree_control").c_str(), W_OK) != 0 &&
+        errno == EACCES) {
       const auto memberships = parse_memberships(self);
       if (const std::string* own = own_path(memberships, "")) {
         path = mount.mount_point + below_mount(*own, mount.root) + "/cgroup.controllers";

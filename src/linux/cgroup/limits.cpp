@@ -7,8 +7,8 @@
 #include <cerrno>
 
 #include "cgroup/impl.hpp"
-#include "skiff/linux/users.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/linux/users.hpp"
 
 namespace skiff::sys {
 namespace {
