@@ -85,6 +85,8 @@ def metrics_have_upstream_names():
                      ("kubelet_runtime_operations_total", "start_container"), ("kubelet_pod_start_duration_seconds_count",),
                      ("kubelet_terminated_containers_total", 'exit_code="1"'), ("kubelet_certificate_manager_server_ttl_seconds",),
                      ("apiserver_request_total", 'resource="pods"', 'scope="namespace"', 'verb="LIST"'),
+                     ("scheduler_pod_scheduling_sli_duration_seconds_count",),
+                     ("scheduler_scheduling_attempt_duration_seconds_count", 'result="scheduled"'),
                      ("apiserver_request_sli_duration_seconds_bucket", 'le="30"')],
         "/metrics/probes": [("prober_probe_total", app, 'probe_type="Readiness"', 'result="successful"')],
         "/metrics/resource": [("pod_cpu_usage_seconds_total", app)],
@@ -100,6 +102,20 @@ def metrics_have_upstream_names():
     check('kubernetes_healthcheck{name="store",type="readyz"} 1' in cluster.kubectl("get", "--raw", "/metrics/slis").stdout, "no SLIs")
     pod = next(p for p in json.loads(node_get("/stats/summary").stdout)["pods"] if p["podRef"]["name"] == "app")
     check(pod["network"]["rxBytes"] > 0 and pod["volume"][0]["pvcRef"]["name"] == "data", str(pod))
+
+
+def an_unavailable_api_service_is_reported():
+    name = "v1.missing.example"
+    cluster.apply({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": name},
+                   "spec": {"group": "missing.example", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
+                            "insecureSkipTLSVerify": True, "service": {"namespace": "default", "name": "missing"}}})
+
+    def value(metric):
+        return value_of(cluster.kubectl("get", "--raw", "/metrics").stdout, metric, name)
+    wait_for("the gauge", lambda: value("aggregator_unavailable_apiservice") == 1)
+    check(value("aggregator_unavailable_apiservice_total") == 1, "the outage was not counted once")
+    cluster.kubectl("delete", "apiservice", name)
+    wait_for("the reset of the gauge", lambda: value("aggregator_unavailable_apiservice") == 0)
 
 
 def a_crash_loop_keeps_two_logs():
@@ -126,4 +142,4 @@ def logs_are_removed_with_their_pods():
 
 raise SystemExit(harness.run_steps("node_layout", [
     start, a_collector_reads_logs_through_var_log, volumes_have_upstream_names, metrics_have_upstream_names,
-    a_crash_loop_keeps_two_logs, logs_are_removed_with_their_pods], cluster))
+    an_unavailable_api_service_is_reported, a_crash_loop_keeps_two_logs, logs_are_removed_with_their_pods], cluster))
