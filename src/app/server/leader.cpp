@@ -174,11 +174,7 @@ controllers::Options Leader::controller_options() const {
   // A fork's nodes send no heartbeats, which must not cause evictions.
   if (fork_) o.disabled = {"nodelifecycle", "taint-eviction"};
   if (!run_controllers_) o.disabled = all_except(no_controller_managers());
-  if (api_only_) {
-    Names own = apiserver_controllers();
-    own.insert("serviceaccount");  // pods require their ServiceAccount
-    o.disabled = all_except(own);
-  }
+  if (api_only_) o.disabled = all_except(apiserver_controllers());
   if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
   if (!serves_ingresses_) o.disabled.insert({"ingress", "gateway"});
   const auto pair = pki::load_key_pair(pki_directory_, "ca");

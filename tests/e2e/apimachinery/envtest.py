@@ -134,6 +134,7 @@ def an_api_server_and_nothing_else():
     check(status == 201, text)
     check(ask("guest", "GET", "/api/v1/secrets")[0] == 403, "a guest reads Secrets")
     check(not json.loads(ask("admin", "GET", "/apis/apps/v1/replicasets")[1])["items"], "somebody acts on Deployments")
+    check(not json.loads(ask("admin", "GET", "/api/v1/serviceaccounts")[1])["items"], "a ServiceAccount was created")
 
 
 def state_outlives_the_api_server():
