@@ -3,10 +3,10 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <condition_variable>
 #include <csignal>
 
 #include "skiff/base/clock.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/base/unique_fd.hpp"
 #include "stack_dump.hpp"
 
@@ -15,6 +15,8 @@ namespace {
 
 // Counts the starts and ends of iterations, so it is odd while one is in progress.
 thread_local std::atomic<std::uint64_t>* loop_phase = nullptr;  // NOLINT: see LoopLatency
+
+int wake_signal() { return SIGRTMIN + 1; }
 
 void advance_loop_phase() noexcept {
   if (loop_phase == nullptr) return;
@@ -31,9 +33,8 @@ struct Watchdog::State {
   pthread_t loop = ::pthread_self();
   clockid_t loop_clock{};
   UniqueFd loop_stat{::open("/proc/thread-self/stat", O_RDONLY | O_CLOEXEC)};
-  std::mutex mutex;
-  std::condition_variable stop_requested;
-  bool stopping = false;
+  UniqueFd statm{::open("/proc/self/statm", O_RDONLY | O_CLOEXEC)};
+  std::atomic<bool> stopping = false;
   std::thread thread;
 
   struct Stall {
@@ -43,6 +44,8 @@ struct Watchdog::State {
     Duration on_disk{};
     bool logged = false;
   } stall;
+  std::uint64_t memory_phase = 0;
+  std::size_t memory_at_start = 0;  // of the iteration `memory_phase`
 
   Duration loop_cpu() const {
     timespec time{};
@@ -59,6 +62,49 @@ struct Watchdog::State {
     return name_end != text.npos && name_end + 2 < text.size() ? text[name_end + 2] : '?';
   }
 
+  [[noreturn]] void abort_loop(const char* cause) const {
+    abort_thread(loop, cause);
+    std::this_thread::sleep_for(15s);
+    ::_exit(1);  // the thread does not handle signals
+  }
+
+  // Resident bytes that are not backed by a file.
+  std::size_t anonymous_memory() const {
+    char buffer[128];
+    const ssize_t n = ::pread(statm.get(), buffer, sizeof buffer, 0);
+    std::string_view text(buffer, static_cast<std::size_t>(std::max<ssize_t>(n, 0)));
+    next_token(text, ' ');
+    const auto resident = parse_integer<std::size_t>(next_token(text, ' ')).value_or(0);
+    const auto shared = parse_integer<std::size_t>(next_token(text, ' ')).value_or(resident);
+    return (resident - std::min(shared, resident)) * static_cast<std::size_t>(::getpagesize());
+  }
+
+  void inspect_memory() {
+    constexpr std::size_t kMinGrowth = 16U << 20U;
+    const std::uint64_t seen = phase.load(std::memory_order_relaxed);
+    const std::size_t used = anonymous_memory();
+    if (std::exchange(memory_phase, seen) != seen) memory_at_start = used;
+    if (used < memory_at_start + kMinGrowth) return;
+    const std::size_t limit = options.memory_limit();
+    if (used - memory_at_start < limit / 4 || used < limit / 8 * 7) return;
+    if (seen % 2 == 0 || phase.load(std::memory_order_relaxed) != seen) return;
+    abort_loop("watchdog: the event loop is exhausting the memory");
+  }
+
+  // Wakes this thread whenever the loop has used some CPU time, so an idle process pays nothing.
+  std::optional<timer_t> start_cpu_timer() const {
+    sigevent event{};
+    event.sigev_notify = SIGEV_THREAD_ID;
+    event.sigev_signo = wake_signal();
+    event._sigev_un._tid = ::gettid();
+    timer_t timer{};
+    if (::timer_create(loop_clock, &event, &timer) != 0) return std::nullopt;
+    constexpr timespec kPeriod{0, 10'000'000};
+    const itimerspec schedule{kPeriod, kPeriod};
+    ::timer_settime(timer, 0, &schedule, nullptr);
+    return timer;
+  }
+
   void inspect() {
     const std::uint64_t seen = phase.load(std::memory_order_relaxed);
     if (seen % 2 == 0) return;
@@ -72,26 +118,30 @@ struct Watchdog::State {
     if (state == 'S') stall.asleep += period;
     if (state == 'D') stall.on_disk += period;
     const Duration stalled = loop_cpu() - stall.cpu_at_start + stall.asleep;
-    if (stalled >= options.timeout) {
-      abort_thread(loop, "watchdog: the event loop stalled");
-      std::this_thread::sleep_for(15s);
-      ::_exit(1);  // the thread does not handle signals
-    }
+    if (stalled >= options.timeout) abort_loop("watchdog: the event loop stalled");
     if (stalled + stall.on_disk >= options.timeout / 6 && !std::exchange(stall.logged, true)) {
       dump_thread(loop, "watchdog: the event loop is not responding");
     }
   }
 
   void run() {
-    sigset_t all;
-    sigfillset(&all);
-    ::pthread_sigmask(SIG_BLOCK, &all, nullptr);
     ::pthread_setname_np(::pthread_self(), "watchdog");
-    std::unique_lock lock(mutex);
-    do {
-      if (options.keep_alive) options.keep_alive();
-      if (options.timeout > Duration::zero()) inspect();
-    } while (!stop_requested.wait_for(lock, period, [this] { return stopping; }));
+    const bool inspects = options.timeout > Duration::zero();
+    const auto timer = inspects && options.memory_limit ? start_cpu_timer() : std::nullopt;
+    sigset_t wake;
+    sigemptyset(&wake);
+    sigaddset(&wake, wake_signal());
+    for (TimePoint next{}; !stopping;) {
+      const TimePoint now = std::chrono::steady_clock::now();
+      if (now >= next) {
+        if (options.keep_alive) options.keep_alive();
+        if (inspects) inspect();
+        next = now + period;
+      }
+      const timespec wait{(next - now) / 1s, ((next - now) % 1s).count()};
+      if (::sigtimedwait(&wake, nullptr, &wait) > 0 && timer) inspect_memory();
+    }
+    if (timer) ::timer_delete(*timer);
   }
 };
 
@@ -103,17 +153,19 @@ Watchdog::Watchdog(Options options) : state_(std::make_unique<State>()) {
   if (s.period == Duration::max()) return;
   ::pthread_getcpuclockid(s.loop, &s.loop_clock);
   loop_phase = &s.phase;
+  // The thread inherits the mask, so it cannot be woken before it has blocked the signal.
+  sigset_t all, previous;
+  sigfillset(&all);
+  ::pthread_sigmask(SIG_BLOCK, &all, &previous);
   s.thread = std::thread([&s] { s.run(); });
+  ::pthread_sigmask(SIG_SETMASK, &previous, nullptr);
 }
 
 Watchdog::~Watchdog() {
   if (!state_->thread.joinable()) return;
   loop_phase = nullptr;
-  {
-    const std::scoped_lock lock(state_->mutex);
-    state_->stopping = true;
-  }
-  state_->stop_requested.notify_one();
+  state_->stopping = true;
+  ::pthread_kill(state_->thread.native_handle(), wake_signal());
   state_->thread.join();
 }
 

@@ -4,6 +4,9 @@
 // in which the watchdog finds that thread asleep. Time in which the process is stopped, frozen,
 // suspended or waiting for a CPU does not count. Waiting for a disk is logged, but does not end the
 // process, because a new one would have to wait as well.
+//
+// It also ends an iteration that is about to exhaust the memory. The kernel's out-of-memory kill
+// would leave no report, so the object that causes it would never be quarantined.
 #pragma once
 
 #include <chrono>
@@ -21,6 +24,9 @@ class Watchdog {
     // If set, called on the watchdog's thread at least once per `keep_alive_period`.
     std::function<void()> keep_alive;
     std::chrono::nanoseconds keep_alive_period = std::chrono::seconds(5);
+    // If set, returns the bytes at which the kernel kills the process. Called on the watchdog's
+    // thread. One iteration may not both take a quarter of that and leave less than an eighth.
+    std::function<std::size_t()> memory_limit;
   };
 
   // Watches the event loop of the calling thread until destroyed. At most one instance per thread.

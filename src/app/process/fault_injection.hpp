@@ -3,8 +3,8 @@
 //
 //   throw:COMPONENT                  on SIGUSR1, a task of the component throws
 //   FAULT:COMPONENT:OPERATION:NAME   whenever the component works on an object of that name, it
-//                                    does FAULT: exception, crash, overflow (the stack), spin or
-//                                    sleep
+//                                    does FAULT: exception, crash, overflow (the stack), spin,
+//                                    sleep or allocate (without end)
 //
 // The file is read at startup and on SIGUSR1.
 #pragma once

@@ -86,6 +86,7 @@ Task<void> trim_memory(Clock* clock) {
 std::shared_ptr<void> watch_process(const std::string& data_dir) {
   install_crash_handler(CrashHistory(data_dir).latest_report(), SKIFF_VERSION);
   auto options = watchdog_options();
+  if (options) options->memory_limit = sys::MemoryLimitReader();
   if (options) return std::make_shared<Watchdog>(std::move(*options));
   std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
   return nullptr;

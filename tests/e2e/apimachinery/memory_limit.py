@@ -10,6 +10,7 @@ import os
 import pathlib
 import re
 import resource
+import signal
 import socket
 import ssl
 import subprocess
@@ -228,6 +229,24 @@ def replica_counts():
         wait_for("no pods", lambda: not expect(200, "GET", CORE + "pods?limit=1")["items"], 120)
 
 
+def exhausting_object_is_quarantined():
+    if "--rlimit" in sys.argv:
+        return  # the allocation throws instead
+    faults = cluster.data / "faults"
+    faults.write_text("allocate:serviceaccount-controller:reconcile:greedy")
+    os.environ["SKIFF_TEST_FAULTS"] = str(faults)
+    restart()
+    send("POST", "/api/v1/namespaces", json.dumps({"metadata": {"name": "greedy"}}))
+    check(cluster.process.wait(120) == -signal.SIGABRT, "the kernel killed the server first")
+    check("exhausting the memory" in (cluster.data / "crashes" / "latest.txt").read_text(), "the cause")
+    with contextlib.suppress(harness.Failure):  # it may crash before it is ready
+        start()
+    check(cluster.process.wait(120) == -signal.SIGABRT, "the kernel killed the server first")
+    start()
+    wait_for("an Event", lambda: expect(200, "GET", "/api/v1/events?fieldSelector=reason=Quarantined")["items"], 90)
+    check_serving()
+
+
 def restart():
     print("     peak memory:", re.search(r"VmHWM:\s*(.*)", harness.text_of(f"/proc/{cluster.process.pid}/status"))[1])
     cluster.stop()
@@ -238,7 +257,7 @@ def restart():
 def main():
     names = [argument for argument in sys.argv[1:] if argument != "--rlimit"]
     steps = [unfinished_bodies, other_users_keep_their_share, large_documents, deep_indentation, large_default, slow_watchers, large_history,
-             large_lists, replica_counts, stored_objects, full_namespace]
+             large_lists, replica_counts, stored_objects, full_namespace, exhausting_object_is_quarantined]
     with contextlib.nullcontext() if "--rlimit" in sys.argv else memory_cgroup() as procs:
         cluster.before_exec = lambda: procs.write_text("0") if procs else resource.setrlimit(resource.RLIMIT_DATA, (LIMIT, LIMIT))
         return harness.run_steps("memory_limit", [start] + [s for s in steps if s.__name__ in names or not names], cluster)
