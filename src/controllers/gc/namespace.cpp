@@ -10,6 +10,9 @@ namespace {
 
 constexpr std::string_view kFinalizer = "kubernetes";
 constexpr std::int64_t kPage = 500;
+// As upstream. `kubectl delete -f` of a manifest that starts with its Namespace goes on to delete
+// the contents, and fails if they are already gone.
+constexpr Duration kContentDeletionDelay = 5s;
 // Backoff for content held by finalizers or grace periods. Pods are watched; other resources are
 // polled.
 constexpr Duration kInitialRecheck = 500ms;
@@ -51,6 +54,7 @@ class NamespaceController final : public LoopController {
     namespaces_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (!current) {
         recheck_delays_.erase(previous->name());
+        start_times_.erase(previous->name());
       } else if (current->deleting() && holds(current->root())) {
         queue.add(current->key());
       }
@@ -78,12 +82,19 @@ class NamespaceController final : public LoopController {
   Informer& services_;
   ReadApi read_api_;
   std::map<std::string, Duration> recheck_delays_;  // recheck backoff
+  std::map<std::string, TimePoint> start_times_;  // of deleting the content
 };
 
 Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
   Outcome outcome;
   ObjectPtr ns = namespaces_.get(key);
   if (!ns || !ns->deleting() || !holds(ns->root())) co_return outcome;
+  const TimePoint current = context_.env.clock->now();
+  const TimePoint start = start_times_.try_emplace(ns->name(), current + kContentDeletionDelay).first->second;
+  if (current < start) {
+    outcome.requeue_after = start - current;
+    co_return outcome;
+  }
   SKIFF_CO_TRY(const RemainingContent remains, co_await empty(ns->name()));
   Value status = namespace_status(ns->root(), remains, now());
   if (!(status == (*ns)["status"])) {

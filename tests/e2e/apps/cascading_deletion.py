@@ -66,10 +66,19 @@ def delete_owners():
     check(len(names("orphan", "pod")) == 7 and len(names("orphan", "pvc")) == 9, f"wrong orphans: {names('orphan', ALL)}")
 
 
+def delete_a_manifest_that_starts_with_its_namespace():
+    objects = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "bundle"}},
+               *({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"c{i}", "namespace": "bundle"}} for i in range(20))]
+    cluster.apply(*objects)
+    cluster.kubectl("delete", "--wait=false", "-f", "-", stdin="".join(map(json.dumps, objects)))
+
+
 def delete_namespaces():
     for namespace, mode in zip(MODES, reversed(MODES)):
-        cluster.kubectl("delete", "namespace", namespace, f"--cascade={mode}", "--timeout=60s")
+        cluster.kubectl("delete", "namespace", namespace, f"--cascade={mode}", "--wait=false")
+    wait_for("no namespaces", lambda: not cluster.kubectl("get", "namespaces", *MODES, "--ignore-not-found").stdout, 90)
     wait_for("no PersistentVolumes", lambda: not names("default", "pv"))
 
 
-sys.exit(harness.run_steps("cascading_deletion", [start_server, create_owners, delete_owners, delete_namespaces], cluster))
+sys.exit(harness.run_steps("cascading_deletion", [start_server, create_owners, delete_owners,
+                                                  delete_a_manifest_that_starts_with_its_namespace, delete_namespaces], cluster))
