@@ -82,7 +82,7 @@ class NamespaceController final : public LoopController {
   Informer& services_;
   ReadApi read_api_;
   std::map<std::string, Duration> recheck_delays_;  // recheck backoff
-  std::map<std::string, TimePoint> start_times_;  // of deleting the content
+  std::map<std::string, TimePoint> start_times_;    // of deleting the content
 };
 
 Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
@@ -90,7 +90,8 @@ Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
   ObjectPtr ns = namespaces_.get(key);
   if (!ns || !ns->deleting() || !holds(ns->root())) co_return outcome;
   const TimePoint current = context_.env.clock->now();
-  const TimePoint start = start_times_.try_emplace(ns->name(), current + kContentDeletionDelay).first->second;
+  const TimePoint start =
+      start_times_.try_emplace(ns->name(), current + kContentDeletionDelay).first->second;
   if (current < start) {
     outcome.requeue_after = start - current;
     co_return outcome;
