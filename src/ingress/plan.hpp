@@ -22,7 +22,7 @@ struct PoolSource {
   NamespacedName service;
   std::string port;  // a number or a name of the Service's ports
 
-  std::string name() const { return service.to_string() + ":" + port; }
+  std::string name() const { return service.ns + "/" + service.name + ":" + port; }
   static PoolSource parse(const std::string& name);
 };
 
