@@ -293,6 +293,13 @@ Task<bool> PolicyController::State::sync() {
   const std::uint64_t up_to = wanted;
   dirty = false;
   if (!active && tables.front().policies() > 0) co_await activate();
+  for (PolicyTable& table : tables) {
+    // The number of slices is bounded, because other changes may keep adding pods.
+    for (std::size_t slices = active ? table.settle_some() : 0; slices > 0; --slices) {
+      co_await yield();
+      if (table.settle_some() == 0) break;
+    }
+  }
   const bool whole = std::exchange(rebuild, false);
   std::vector<nft::Batch> batches;
   for (PolicyTable& table : tables) batches.push_back(batch_for(table, whole));

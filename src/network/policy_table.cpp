@@ -234,6 +234,7 @@ void PolicyTable::set_policy(const NamespacedName& key, const Value* document) {
   }
   if (previous) use(previous.mapped().policy, false);
   chains_.clear();
+  overflowing_.erase(key.ns);
   touch_pods(key.ns);
 }
 
@@ -419,14 +420,14 @@ void PolicyTable::close(const NamespacedName& key, const PolicyPod& pod, Directi
 }
 
 void PolicyTable::add_memberships(const NamespacedName& key, const PolicyPod& pod,
-                                  nft::Items& items) const {
+                                  nft::Items& items) {
   // Elements only allow traffic, so leaving some out fails closed. A group that several namespaces
   // use is not limited, or one of them could displace it for the others.
   std::map<std::string_view, std::size_t> counts;
   const auto fits = [&](const std::map<std::string, std::size_t>& uses) {
     if (uses.size() > 1) return true;
     const std::size_t count = ++counts[uses.begin()->first];
-    if (count == kMaxGroupsOfPod + 1) {
+    if (count == kMaxGroupsOfPod + 1 && overflowing_.insert(uses.begin()->first).second) {
       log::error("network",
                  "failed to apply some NetworkPolicy rules: too many match one pod; merge them",
                  {{"namespace", uses.begin()->first}, {"pod", key.to_string()}});
@@ -473,9 +474,19 @@ void PolicyTable::update_pod(const NamespacedName& key) {
   ruleset_.set(key.to_string(), std::move(items));
 }
 
-void PolicyTable::settle() {
+std::size_t PolicyTable::settle_some() {
+  constexpr std::size_t kComparisons = 50'000, kCostOfPod = 50;
   for (const std::string& ns : std::exchange(touched_namespaces_, {})) touch_pods(ns);
-  for (const NamespacedName& key : std::exchange(dirty_, {})) update_pod(key);
+  for (std::size_t spent = 0; spent < kComparisons && !dirty_.empty();) {
+    update_pod(dirty_.extract(dirty_.begin()).value());
+    spent += kCostOfPod + groups_.size() + names_.size() + policies_.size();
+  }
+  return dirty_.size();
+}
+
+void PolicyTable::settle() {
+  while (settle_some() > 0) {
+  }
 }
 
 nft::Changes PolicyTable::take_changes() {

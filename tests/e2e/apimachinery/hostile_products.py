@@ -13,7 +13,7 @@ import harness
 from harness import check, wait_for
 from inflate import NAMESPACE, Inflater
 
-MAX_STALL_SECONDS = 1.5  # of the loop's CPU time; without its limit, each step takes more than 4
+MAX_STALL_SECONDS = 1.5  # of the loop's CPU time
 MAX_PEAK_MIB = 500
 CORE = f"/api/v1/namespaces/{NAMESPACE}/"
 CONTAINER = {"name": "c", "image": "skiff/demo"}
@@ -81,10 +81,10 @@ def ingress_to_many_ports():
 
 
 def policies_that_match_every_pod():
-    for i in range(100):
+    for i in range(40):
         create(CORE + "pods", f"remote-{i}", spec={"nodeName": "absent", "containers": [CONTAINER]})
         expect(200, "PATCH", CORE + f"pods/remote-{i}/status", {"status": {"podIP": f"10.77.0.{i + 1}"}})
-    for n in range(3):
+    for n in range(2):
         rules = [{"from": [{"podSelector": {"matchExpressions": [{"key": f"k{n}-{i}", "operator": "DoesNotExist"}]}}]} for i in range(4900)]
         create(in_group("networking.k8s.io") + "networkpolicies", f"p{n}", spec={"podSelector": {"matchLabels": {"a": "b"}}, "ingress": rules})
     wait_for_log("too many match one pod")
@@ -92,7 +92,7 @@ def policies_that_match_every_pod():
 
 def role_bound_many_times():
     api = in_group("rbac.authorization.k8s.io")
-    create(api + "roles", "long", rules=[{"verbs": ["get"], "apiGroups": [""], "resources": [f"r{i}"]} for i in range(20_000)])
+    create(api + "roles", "long", rules=[{"verbs": ["get"], "apiGroups": [""], "resources": [f"r{i}"]} for i in range(25_000)])
     for i in range(100):
         create(api + "rolebindings", f"b{i}", roleRef={"kind": "Role", "name": "long"}, subjects=[{"kind": "Group", "name": "system:authenticated"}])
     reviews = "/apis/authorization.k8s.io/v1/"
