@@ -41,8 +41,8 @@ class PolicyTable {
   // `local`: it runs on this node.
   void set_pod(const api::NamespacedName& key, std::optional<PolicyPod> pod, bool local);
 
-  // Recomputes the rules of changed pods for a few milliseconds, and returns how many pods are left.
-  // The next two functions recompute those at once.
+  // Recomputes the rules of changed pods for a few milliseconds, and returns how many pods are
+  // left. The next two functions recompute those at once.
   std::size_t settle_some();
   nft::Changes take_changes();
   nft::Changes take_everything();
@@ -81,8 +81,7 @@ class PolicyTable {
   void touch_pods(const std::string& ns);  // "": of all namespaces
   void settle();
   void update_pod(const api::NamespacedName& key);
-  void add_memberships(const api::NamespacedName& key, const PolicyPod& pod,
-                       nft::Items& items);
+  void add_memberships(const api::NamespacedName& key, const PolicyPod& pod, nft::Items& items);
   void close(const api::NamespacedName& key, const PolicyPod& pod, Direction direction,
              nft::Items& items);
   // False if the policy exceeds a limit.
@@ -102,7 +101,7 @@ class PolicyTable {
   std::map<std::string, nft::RulesPtr> chains_;  // made since the last change of a policy
   std::set<api::NamespacedName> dirty_;
   std::set<std::string> touched_namespaces_;  // whose pods are dirty too; "" for all
-  std::set<std::string> overflowing_;  // namespaces logged since the last change of a policy
+  std::set<std::string> overflowing_;         // namespaces logged since the last change of a policy
   std::uint32_t next_id_ = 1;
   nft::RulesetState ruleset_;
 };
