@@ -4,6 +4,7 @@ and refuses to start without its database or CA."""
 import contextlib
 import json
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -36,6 +37,7 @@ def refusal():
 
 
 def start():
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)  # in the test's mount namespace
     cluster.data.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", cluster.data], check=True)
     (HOME / "systemctl").write_text('#!/bin/sh\ntest -e "$0.down" && echo stopping || echo running\n')
@@ -67,12 +69,13 @@ def derived_files_are_reissued_and_the_name_is_kept():
     check(verified.returncode == 0, verified.stdout + verified.stderr)
 
 
-def a_shutdown_stops_pods_and_they_resume():
+def a_shutdown_stops_pods_and_they_resume(marker=HOME / "systemctl.down"):
+    (HOME / "trace").unlink(missing_ok=True)
     run_pod("bare", "echo start >> /host/trace; trap 'echo term >> /host/trace; exit 0' TERM; while true; do sleep 0.1; done",
             lifecycle={"preStop": {"exec": {"command": ["sh", "-c", "echo preStop >> /host/trace"]}}})
-    (HOME / "systemctl.down").touch()
+    marker.write_text("shutdown")
     cluster.stop(60)
-    (HOME / "systemctl.down").unlink()
+    marker.unlink()
     check(text_of(HOME / "trace") == "start\npreStop\nterm\n", text_of(HOME / "trace"))
     for shim in cluster.shims():
         os.kill(shim, signal.SIGTERM)
@@ -81,6 +84,11 @@ def a_shutdown_stops_pods_and_they_resume():
     cluster.start()
     wait_for("the pod to resume", lambda: text_of(HOME / "trace").count("start") == 2)
     cluster.kubectl("delete", "pod", "bare", "--timeout=60s")
+
+
+def an_openrc_shutdown_does_the_same():
+    os.mkdir("/run/openrc")
+    a_shutdown_stops_pods_and_they_resume(pathlib.Path("/run/openrc/softlevel"))
 
 
 def rotated_logs_are_removed_from_a_full_disk():
@@ -139,7 +147,7 @@ def lost_state_stops_the_server():
 
 try:
     code = harness.run_steps("self-repair", [
-        start, derived_files_are_reissued_and_the_name_is_kept, a_shutdown_stops_pods_and_they_resume,
+        start, derived_files_are_reissued_and_the_name_is_kept, a_shutdown_stops_pods_and_they_resume, an_openrc_shutdown_does_the_same,
         rotated_logs_are_removed_from_a_full_disk, a_full_disk_is_freed, a_full_disk_without_a_reserve_is_freed, lost_state_stops_the_server], cluster)
 finally:
     shutil.rmtree(HOME, ignore_errors=True)
