@@ -56,7 +56,6 @@ def start_agent(agent):
 def start_csi_driver():
     """In the agent's mount namespace, as a driver's pod with mount propagation would be."""
     wait_for("the plugin directory", (b.data / "kubelet/device-plugins/kubelet.sock").exists)
-    wait_for("the agent's mount namespace", lambda: os.readlink(f"/proc/{b.process.pid}/exe").endswith("skiff"))
     helpers["driver"] = subprocess.Popen(
         ["nsenter", "-t", str(b.process.pid), "-m", "/usr/bin/python3", harness.ROOT / "tests/support/plugins.py", "csi", b.data / "kubelet",
          "disk.test", HOME / "disks"], stdout=subprocess.DEVNULL)

@@ -108,7 +108,7 @@ class Machine:
         (self.home / "initrd").write_bytes(vm.initramfs(self.home / "root", self.release, modules, INIT, prepare))
         vm.output("mke2fs", "-q", "-t", "ext4", self.home / "disk", "2G")
         harness.docker_archive(self.home / "box.tar", "local/box:1", ["sh"])
-        vm.output(sys.executable, harness.ROOT / "packaging" / "make.py", SKIFF, self.home)
+        vm.output(sys.executable, harness.ROOT / "packaging" / "make.py", SKIFF, self.home / "package")
 
     def boot(self, clock="utc", kernel_flags=""):
         self.shell, guest = socket.socketpair()
@@ -175,7 +175,7 @@ def the_package_is_installed_in_1970():
     machine.boot()
     machine.run("test -e /sys/fs/cgroup/cgroup.controllers")
     machine.until("systemctl is-active systemd-resolved")
-    machine.run(f"date -s @1000; mkdir -p /tmp/dpkg; dpkg --admindir /tmp/dpkg -i {machine.home}/skiff_*.deb; systemctl enable --now skiff")
+    machine.run(f"date -s @1000; mkdir -p /tmp/dpkg; dpkg --admindir /tmp/dpkg -i {machine.home}/package/skiff_*.deb; systemctl enable --now skiff")
     machine.until(READY)
     machine.until(f"mkdir -p /var/lib/skiff/test; skiff image import {machine.home}/box.tar")
     create(POD)
