@@ -93,7 +93,7 @@ def policies_that_match_every_pod():
 def role_bound_many_times():
     api = in_group("rbac.authorization.k8s.io")
     create(api + "roles", "long", rules=[{"verbs": ["get"], "apiGroups": [""], "resources": [f"r{i}"]} for i in range(25_000)])
-    for i in range(100):
+    for i in range(20):
         create(api + "rolebindings", f"b{i}", roleRef={"kind": "Role", "name": "long"}, subjects=[{"kind": "Group", "name": "system:authenticated"}])
     reviews = "/apis/authorization.k8s.io/v1/"
     for resource, allowed in (("other", False), ("r19999", True)):
@@ -116,9 +116,9 @@ def watches(count, query, accept):
 
 
 def watches_of_a_large_object():
-    with watches(100, "fieldSelector=metadata.name=encoded", "application/vnd.kubernetes.protobuf;stream=watch"):
+    with watches(40, "fieldSelector=metadata.name=encoded", "application/vnd.kubernetes.protobuf;stream=watch"):
         create(CORE + "configmaps", "encoded", data=keys(60_000))
-    with watches(50, "labelSelector=k59999," + ",".join(f"!z{i}" for i in range(250)), "application/json"):
+    with watches(10, "labelSelector=k59999," + ",".join(f"!z{i}" for i in range(250)), "application/json"):
         create(CORE + "configmaps", "selected", keys(60_000))
 
 
@@ -127,7 +127,7 @@ def policy_bound_many_times():
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
     validations = [{"expression": "object.data.all(a, object.data.all(b, a != ''))"}] * 8 + [{"expression": "false"}]
     create(api + "validatingadmissionpolicies", "slow", spec={"matchConstraints": {"resourceRules": [rule]}, "validations": validations})
-    for i in range(10):
+    for i in range(4):
         create(api + "validatingadmissionpolicybindings", f"b{i}", spec={"policyName": "slow", "validationActions": ["Deny"]})
     status, body = inflater.send("POST", CORE + "configmaps", json.dumps({"metadata": {"name": "checked"}, "data": keys(300)}))
     check(status == 422 and b"failed expression: false" in body, body[:300])

@@ -109,12 +109,22 @@ def other_users_keep_their_share():
 
     def ask(user):
         return send("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review, {"Authorization": "Bearer " + user})
-    with contextlib.ExitStack() as held:
+    # Requests that wait for a webhook cannot be evicted, unlike those of stalled clients.
+    webhooks = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
+    body = json.dumps({"metadata": {"name": "held"}}).encode().ljust(3_000_000)
+    with socket.create_server(("127.0.0.1", 0)) as silent, contextlib.ExitStack() as held:
+        rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]}
+        webhook = {"name": "silent.example.com", "clientConfig": {"url": f"https://127.0.0.1:{silent.getsockname()[1]}"}, "rules": [rule],
+                   "sideEffects": "None", "admissionReviewVersions": ["v1"], "timeoutSeconds": 30}
+        expect(201, "POST", webhooks, {"metadata": {"name": "silent"}, "webhooks": [webhook]})
+
         def fill_until_refused():
-            held.enter_context(stalled_clients(20, f"POST {CORE}configmaps{HEAD}Content-Length: 1000000\r\n\r\n".encode() + bytes(900_000)))
-            check(ask("other") == 201, "another user is refused")
+            held.enter_context(stalled_clients(4, f"POST {CORE}secrets{HEAD}Content-Length: {len(body)}\r\n\r\n".encode() + body))
             return ask("admin") != 201
         wait_for("the budget to be full", fill_until_refused, 90)
+        check(ask("other") == 201, "another user is refused")
+    expect(200, "DELETE", webhooks + "/silent")
+    check_serving()
 
 
 def definition(item):
