@@ -115,7 +115,7 @@ Result<Name> canonical_step(std::string_view step) {
 Name field_step(std::string_view name) {
   char usual[128] = "f:";
   if (name.size() > sizeof usual - 2) return Name("f:" + std::string(name));
-  std::memcpy(usual + 2, name.data(), name.size());
+  name.copy(usual + 2, name.size());
   return Name(std::string_view(usual, name.size() + 2));
 }
 

@@ -166,7 +166,7 @@ class Writer {
       return;
     }
     reserve_bytes(s.size());
-    std::memcpy(at_, s.data(), s.size());
+    s.copy(at_, s.size());  // not memcpy(), because an empty name has no data
     at_ += s.size();
   }
 
