@@ -81,15 +81,7 @@ void expect_equal(const Value& a, const Value& b, const char* what) {
   SKIFF_ASSERT(false, what);
 }
 
-void check_decoding(const api::Resource& resource, const Value& stored) {
-  Value decoded = stored;
-  std::vector<std::string> unknown;
-  SKIFF_ASSERT(api::decode(*resource.type, decoded, &unknown) && unknown.empty(),
-               "the stored object decodes strictly");
-  expect_equal(stored, decoded, "decoding does not change the stored object");
-}
-
-// Protobuf cannot tell an empty list from an absent one.
+// Protobuf cannot tell an empty list from an absent one, and JSON encodes some absent ones as null.
 Value without_empty_lists(Value value) {
   if (value.is_array()) {
     for (Value& item : value.mutable_items()) item = without_empty_lists(std::move(item));
@@ -97,9 +89,19 @@ Value without_empty_lists(Value value) {
   if (!value.is_object()) return value;
   Value out = Value::object();
   for (const api::Member& member : value.members()) {
-    if (member.value != Value::array()) out.set(member.name, without_empty_lists(member.value));
+    if (member.value != Value::array() && !member.value.is_null())
+      out.set(member.name, without_empty_lists(member.value));
   }
   return out;
+}
+
+void check_decoding(const api::Resource& resource, const Value& stored) {
+  Value decoded = stored;
+  std::vector<std::string> unknown;
+  SKIFF_ASSERT(api::decode(*resource.type, decoded, &unknown) && unknown.empty(),
+               "the stored object decodes strictly");
+  expect_equal(without_empty_lists(stored), without_empty_lists(decoded),
+               "decoding does not change the stored object");
 }
 
 class Writer {

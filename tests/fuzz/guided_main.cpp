@@ -28,6 +28,7 @@ namespace {
 
 constexpr std::size_t kMaxKeptBytes = 16 * 1024;  // per target
 constexpr double kMinQuietSeconds = 5;
+constexpr std::uint64_t kMinRuns = 50'000;
 constexpr std::size_t kCallBytes = 4;  // no call instruction is shorter
 
 // libFuzzer clears and reads this section for every input. A basic block gets the next counter when
@@ -76,7 +77,8 @@ int run_until_level(const std::uint8_t* data, std::size_t size) {
     progress.blocks_at_last_gain = blocks;
     progress.last_gain = now;
   }
-  const bool level = now - progress.last_gain > std::max(progress.last_gain, kMinQuietSeconds);
+  const bool level = progress.runs >= kMinRuns &&
+                     now - progress.last_gain > std::max(progress.last_gain, kMinQuietSeconds);
   if (level || now > progress.budget) {
     fmt::print("{} blocks ({} from the seeds), {} inputs, {:.0f} s, {}\n", blocks,
                progress.seed_blocks, progress.runs, now, level ? "leveled off" : "out of time");

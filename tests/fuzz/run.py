@@ -1,5 +1,6 @@
 """Runs fuzz targets under libFuzzer, AddressSanitizer and UBSan, each until its coverage levels off."""
 import argparse
+import os
 import pathlib
 import subprocess
 import sys
@@ -32,6 +33,7 @@ def main():
     options = parser.parse_args()
     if unknown := set(options.names) - set(TARGETS):
         parser.error(f"unknown fuzz target: {', '.join(sorted(unknown))}")
+    os.environ["SKIFF_SANITIZER_REPORTS"] = os.devnull  # they are in each target's log
     sys.exit(0 if all([fuzz(name, options) for name in options.names or TARGETS]) else 1)
 
 

@@ -46,6 +46,9 @@ sys::SeccompProfile unpack_profile() {
       "linkat unlinkat fchownat fchmod fchmodat utimensat ftruncate fsetxattr fremovexattr brk "
       "munmap mremap madvise futex getrandom geteuid clock_gettime exit_group",
       " "));
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+  allow({"sigaltstack", "rt_sigprocmask", "getpid", "gettid", "sched_yield"});  // for the runtime
+#endif
   allow({"mmap", "mprotect"}, {{2, PROT_EXEC, 0, "SCMP_CMP_MASKED_EQ"}});
   allow({"fcntl"}, {{1, F_GETFL, 0, "SCMP_CMP_EQ"}});
   allow({"fcntl"}, {{1, F_SETFD, 0, "SCMP_CMP_EQ"}});

@@ -136,7 +136,7 @@ def large_bodies_arrive():
             for chunked in (True, False):
                 told = post(open_one(), path, chunked)
                 check(told == (200, SUM), f"{open_one.__name__} {path} chunked={chunked}: {told}")
-    check(peak() - before < 8_000, f"the server grew by {peak() - before} KiB")
+    harness.check_memory(peak() - before < 8_000, f"the server grew by {peak() - before} KiB")
 
 
 def connections_are_reused():
@@ -173,7 +173,7 @@ def a_slow_pod_slows_its_client():
         cluster.kubectl("get", f"--raw={PODS}/")
         thread.join(60)
         check(told == [SUM], f"{told}, sent {sent[0]}")
-        check(peak() - before < 8_000, f"the server grew by {peak() - before} KiB")
+        harness.check_memory(peak() - before < 8_000, f"the server grew by {peak() - before} KiB")
 
 
 def an_early_response_is_delivered():

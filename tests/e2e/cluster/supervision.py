@@ -24,6 +24,7 @@ CORE, APPS = "/api/v1/namespaces/default/", "/apis/apps/v1/namespaces/default/"
 # An exception in these aborts the process, or ends only the operation that threw it.
 UNSUPERVISED = {"main", "store", "runtime", "images", "tunnel"}
 SLOW = 90
+SYMBOLS = SKIFF if harness.SANITIZER else SKIFF + ".debug"  # only the release binary is stripped
 agent_flags = []
 containers = {}
 
@@ -76,7 +77,7 @@ def await_crash(node):
     check(node.process.wait(SLOW) < 0, "the process did not end with a signal")
     report = (node.data / "crashes" / "latest.txt").read_text()
     stack = re.search(r"^stack: (.*)$", report, re.M)[1].split()
-    return report, subprocess.run(["addr2line", "-Cfe", SKIFF + ".debug", *stack], capture_output=True, text=True, check=True).stdout
+    return report, subprocess.run(["addr2line", "-Cfe", SYMBOLS, *stack], capture_output=True, text=True, check=True).stdout
 
 
 def running_containers():
@@ -181,7 +182,7 @@ def crashing_objects_are_quarantined():
     check("component: deployment-controller\n" in report and "resource: apps/v1/deployments\nnamespace: default\nname: bad\n" in report, report)
     check("inject_fault" in stack and "DeploymentController::reconcile" in stack, stack)
     build_id = re.search(r"^build-id: (\w+)$", report, re.M)[1]
-    check(build_id in subprocess.run(["readelf", "-n", SKIFF + ".debug"], capture_output=True, text=True).stdout, "wrong build ID")
+    check(build_id in subprocess.run(["readelf", "-n", SYMBOLS], capture_output=True, text=True).stdout, "wrong build ID")
     a.start(seconds=SLOW)
     check("skiff kubectl delete deployments.apps bad -n default" in status() and "restarted after a crash" in status(), status())
     wait_for("an Event", lambda: [e for e in events("Quarantined") if e["involvedObject"]["kind"] == "Deployment"], SLOW)

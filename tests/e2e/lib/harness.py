@@ -105,17 +105,29 @@ def check(condition, what):
         raise Failure(what)
 
 
+def check_memory(condition, what):
+    """Checks a bound on resident memory, which does not hold with a sanitizer."""
+    if SANITIZER:
+        return skip_case("not with a sanitizer: a bound on resident memory")
+    check(condition, what)
+
+
 def wait_for(what, probe, seconds=30.0, pause=0.1):
     """Returns the first true result of probe()."""
     seconds = slowdown.scaled(seconds)
     end = time.monotonic() + seconds
     last = None
+    absent = ""
     while time.monotonic() < end:
-        last = probe()
+        try:
+            last = probe()
+        except (KeyError, IndexError) as missing:  # a status field that has not been written yet
+            last = None
+            absent = f"; missing: {missing!r}"
         if last:
             return last
         time.sleep(pause)
-    raise Failure(f"{what}: timed out after {seconds:g} s (last result: {last!r})")
+    raise Failure(f"{what}: timed out after {seconds:g} s (last result: {last!r}{absent})")
 
 
 def text_of(path):

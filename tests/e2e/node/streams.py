@@ -112,9 +112,7 @@ def output_waits_for_its_reader():
     grown = resident() - before
     reader.kill()
     reader.wait()
-    if harness.SANITIZER:
-        return harness.skip_case("not with a sanitizer: the bound on resident memory")
-    check(grown < 2_000, f"the server grew by {grown} KiB while nobody read")
+    harness.check_memory(grown < 2_000, f"the server grew by {grown} KiB while nobody read")
 
 
 def resident():
