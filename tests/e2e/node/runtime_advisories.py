@@ -38,7 +38,7 @@ def start():
     start.canary = canary_state()
     # A runtime that loses the race: a mount point becomes a link after skiff has checked it.
     swapping = SHARED / "swapping"
-    swapping.write_text(f'#!/bin/sh\ncd {SHARED}/swapped && rm -r d && ln -s /proc/sys d\nexec crun "$@"\n')
+    swapping.write_text(f'#!/bin/sh\ncd {SHARED}/swapped && mv d moved && ln -s /proc/sys d\nexec crun "$@"\n')
     swapping.chmod(0o755)
     as_root.flags += ["--runtime-handler", f"swapping={swapping}"]
     signal.signal(signal.SIGIO, signal.SIG_IGN)  # announces that a lease blocks a process
