@@ -43,7 +43,7 @@ TYPED_ONLY = ("api/helpers/", "api/reference_grant.", "apiserver/authz/", "apise
               "kubelet/pod/container_config.")
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
 FIELD = r'"(?!(?:cpu|memory|storage)")[a-z][A-Za-z0-9]*"'
-STRING_KEY = re.compile(rf"\[{FIELD}\]|(?<!expressions)(?:\.|->)(?:set|member|has|erase|find)\({FIELD}|Value::object\(\{{\{{{FIELD}|scan::find")
+STRING_KEY = re.compile(rf"\[{FIELD}\]|(?<!expressions)(?:\.|->)(?:set|member|has|erase|find)\({FIELD}|Value::object\(\{{\{{{FIELD}|scan::find\([^;]*\{{{FIELD}")
 
 ACCESS = r'(?:\[|\.(?:member|has|erase)\()"([A-Za-z$][A-Za-z0-9]*)"[\])]'
 LINK = re.compile(ACCESS)

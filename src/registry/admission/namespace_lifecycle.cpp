@@ -1,10 +1,26 @@
 // The NamespaceLifecycle admission plugin: rejects creates in a missing or terminating namespace.
 #include "errors.hpp"
 #include "keys.hpp"
-#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/registry/scan.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
+namespace {
+
+// Runs for every create, so it scans the stored JSON instead of parsing it. The field names come
+// from a typed editor, so that the compiler checks them.
+bool is_namespace_terminating(const store::Item& ns) {
+  static const Value example = [] {
+    Value out;
+    api::edit<api::metav1::PartialObjectMetadata>(out).metadata().set_deletion_timestamp("");
+    return out;
+  }();
+  const api::Member& metadata = example.members().front();
+  return !scan::find(ns.value, {metadata.name, metadata.value.members().front().name}).empty();
+}
+
+}  // namespace
 
 Result<void> namespace_usable(Core& core, const api::Resource& resource, std::string_view ns,
                               std::string_view name) {
@@ -15,9 +31,7 @@ Result<void> namespace_usable(Core& core, const api::Resource& resource, std::st
     static const api::Resource* namespaces = api::find_resource("", "v1", "namespaces");
     return errors::not_found(*namespaces, ns);
   }
-  if (!lifecycle) return {};
-  const ObjectPtr object = object_of(item);
-  if (!api::object_meta(object->root()).has_deletion_timestamp()) return {};
+  if (!lifecycle || !is_namespace_terminating(*item)) return {};
   Error rejection = errors::forbidden(resource, name,
                                       "unable to create new content in namespace " +
                                           std::string(ns) + " because it is being terminated");
