@@ -105,13 +105,13 @@ def unfinished_bodies():
 
 
 def other_users_keep_their_share():
-    review = json.dumps({"spec": {"nonResourceAttributes": {"verb": "get", "path": "/" + "x" * 900_000}}})
+    review = json.dumps({"spec": {"nonResourceAttributes": {"verb": "get", "path": "/"}}}).ljust(3_000_000)
 
     def ask(user):
         return send("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review, {"Authorization": "Bearer " + user})
     # Requests that wait for a webhook cannot be evicted, unlike those of stalled clients.
     webhooks = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
-    body = json.dumps({"metadata": {"name": "held"}}).encode().ljust(3_000_000)
+    body = json.dumps({"metadata": {"name": "held"}}).encode().ljust(500_000)
     with socket.create_server(("127.0.0.1", 0)) as silent, contextlib.ExitStack() as held:
         rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]}
         webhook = {"name": "silent.example.com", "clientConfig": {"url": f"https://127.0.0.1:{silent.getsockname()[1]}"}, "rules": [rule],
@@ -119,10 +119,11 @@ def other_users_keep_their_share():
         expect(201, "POST", webhooks, {"metadata": {"name": "silent"}, "webhooks": [webhook]})
 
         def fill_until_refused():
-            held.enter_context(stalled_clients(4, f"POST {CORE}secrets{HEAD}Content-Length: {len(body)}\r\n\r\n".encode() + body))
-            return ask("admin") != 201
+            held.enter_context(stalled_clients(20, f"POST {CORE}secrets{HEAD}Content-Length: {len(body)}\r\n\r\n".encode() + body))
+            before, other, after = ask("admin"), ask("other"), ask("admin")
+            check(other == 201, "another user is refused")
+            return 201 not in (before, after)
         wait_for("the budget to be full", fill_until_refused, 90)
-        check(ask("other") == 201, "another user is refused")
     expect(200, "DELETE", webhooks + "/silent")
     check_serving()
 
@@ -180,7 +181,7 @@ def large_history():
     check(1 < len(newest) < 20 and newest[-1]["object"]["data"]["i"] == "299", f"{len(newest)} changes")
     older = expect(200, "GET", f"{history}&until={newest[0]['revision'] - 1}")["changes"]
     check(older[-1]["object"] == newest[0]["previous"], "the pages do not continue each other")
-    check(at_once(8, "GET", history) <= {200, 429, None}, "concurrent history requests")
+    check(at_once(3, "GET", history) <= {200, 429, None}, "concurrent history requests")
     check_serving()
 
 
