@@ -65,28 +65,31 @@ Finding check_user_namespaces() {
 }
 
 // In `directory`, in a mount namespace that ends with the child.
-int try_overlay(const char* directory) {
+int try_overlay(const char* directory, const char* options) {
   if (::unshare(CLONE_NEWNS) != 0) return errno;
   if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
   if (::chdir(directory) != 0) return errno;
   for (const char* dir : {"l", "u", "w", "m"}) {
     if (::mkdir(dir, 0755) != 0 && errno != EEXIST) return errno;
   }
-  const std::string options = overlay_options({"l"}, "u", "w");
-  if (::mount("overlay", "m", "overlay", 0, options.c_str()) != 0) return errno;
+  if (::mount("overlay", "m", "overlay", 0, options) != 0) return errno;
   int fd = ::open("m/probe", O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
   return fd >= 0 ? 0 : errno;
 }
 
-int try_overlay_on_tmpfs() {
+std::string probe_options() { return overlay_options({"l"}, "u", "w"); }
+
+int try_overlay_on_tmpfs(const char* options) {
   if (::unshare(CLONE_NEWNS) != 0) return errno;
   if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
   if (::mount("tmpfs", "/tmp", "tmpfs", 0, nullptr) != 0) return errno;
-  return try_overlay("/tmp");
+  return try_overlay("/tmp", options);
 }
 
 Finding check_overlay() {
-  return finding("overlayfs", run_in_child(try_overlay_on_tmpfs), "mounted and written to",
+  const std::string options = probe_options();
+  const int error = run_in_child([&] { return try_overlay_on_tmpfs(options.c_str()); });
+  return finding("overlayfs", error, "mounted and written to",
                  "each container gets a full copy of its image instead: slower starts, more disk; "
                  "load the overlay module, or use a data directory that overlayfs accepts");
 }
@@ -236,7 +239,8 @@ Result<void> probe_overlay(const std::string& directory) {
   std::error_code ignored;
   std::filesystem::remove_all(probe, ignored);
   if (::mkdir(probe.c_str(), 0700) != 0) return errno_error(errno, "failed to create " + probe);
-  int error = run_in_child([&probe] { return try_overlay(probe.c_str()); });
+  const std::string options = probe_options();
+  int error = run_in_child([&] { return try_overlay(probe.c_str(), options.c_str()); });
   std::filesystem::remove_all(probe, ignored);
   if (error) return errno_error(error, "failed to mount an overlay below " + directory);
   return {};
