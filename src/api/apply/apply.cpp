@@ -276,7 +276,7 @@ class Applier {
   Value add_back_owned_items(Value merged, const Value& pruned,
                              std::string_view api_version) const {
     const Shape shape = Shape::of(*type_in(api_version));
-    FieldSet owned;
+    FieldSet owned = unowned_fields();  // metadata stays when its last owned field is removed
     for (const Manager& m : managers_) {
       if (m.api_version == api_version) owned.add(m.fields);
     }

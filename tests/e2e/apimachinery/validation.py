@@ -128,6 +128,7 @@ def updates():
         for status, subresource, patch in patches:
             cluster.expect(status, "PATCH", url + subresource, patch)
     cluster.expect(400, "PUT", CORE + "configmaps/a", {"metadata": {}})
+    send(422, "PATCH", CORE + "services/a?fieldManager=a", "apiVersion: v1, kind: Service, metadata: {name: a}, spec: {ports: [{name: b}]}")
 
 
 def generations():
@@ -145,6 +146,13 @@ def string_data_is_owned_as_data():
     secret = "apiVersion: v1, kind: Secret, metadata: {name: a}, %s"
     send(409, "PATCH", CORE + "secrets/a?fieldManager=b", secret % "data: {k: Yg==}")
     send(200, "PATCH", CORE + "secrets/a?fieldManager=b", secret % "stringData: {k: b}")
+
+
+def applying_without_the_last_label_keeps_other_metadata():
+    claim = "apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: a, %s}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1}}}"
+    send(201, "PATCH", CORE + "persistentvolumeclaims/a?fieldManager=a", claim % "labels: {a: b}")
+    metadata = send(200, "PATCH", CORE + "persistentvolumeclaims/a?fieldManager=a", claim % "")["metadata"]
+    harness.check("labels" not in metadata and metadata.get("finalizers") == ["kubernetes.io/pvc-protection"], metadata)
 
 
 def custom_status_default():
@@ -171,4 +179,4 @@ def initial_events_without_bookmarks():
 
 sys.exit(harness.run_steps("validation", [
     cluster.start, creates, system_priority_classes, initial_events_without_bookmarks, stored_objects, warnings, updates, generations,
-    string_data_is_owned_as_data, custom_status_default, reads], cluster))
+    string_data_is_owned_as_data, applying_without_the_last_label_keeps_other_metadata, custom_status_default, reads], cluster))

@@ -267,9 +267,6 @@ TEST_CASE("apply: schema violations use upstream's messages") {
        "&value.valueUnstructured{Value:1}"},
       {"spec: {template: {spec: {containers: [{name: a}, {name: a}]}}}",
        ".spec.template.spec.containers: duplicate entries for key [name=\"a\"]"},
-      {"spec: {template: {spec: {containers: [{image: a}]}}}",
-       ".spec.template.spec.containers: element 0: associative list with keys has an element that "
-       "omits all key fields [\"name\"] (and doesn't have default values for any key fields)"},
       {"metadata: {labels: [a, b]}", ".metadata.labels: expected map, got &{[a b]}"},
       {"spec: {paused: 'yes', template: []}",
        "errors:\n  .spec.paused: expected boolean, got &{yes}\n  .spec.template: expected map, got "

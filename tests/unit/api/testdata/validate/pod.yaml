@@ -67,10 +67,10 @@ causes:
 row: volumes
 merge: {spec: {volumes: [{name: data, emptyDir: {}}, {name: data, emptyDir: {}, hostPath: {path: /x}}, {name: p, hostPath: {path: /a/../b, type: Odd}}, {name: q, configMap: {}}, {name: r, secret: {secretName: s, items: [{key: k, path: ../x, mode: 512}]}}]}}
 causes:
+- "spec.volumes[2].hostPath.path: Invalid value: \"/a/../b\": must not contain '..'"
 - "spec.volumes[2].hostPath.type: Unsupported value: \"Odd\": supported values: \"\", \"BlockDevice\", \"CharDevice\", \"Directory\", \"DirectoryOrCreate\", \"File\", \"FileOrCreate\", \"Socket\""
 - "spec.volumes[1].emptyDir: Forbidden: may not specify more than 1 volume type"
 - "spec.volumes[1].name: Duplicate value: \"data\""
-- "spec.volumes[2].hostPath.path: Invalid value: \"/a/../b\": must not contain '..'"
 - "spec.volumes[3].configMap.name: Required value"
 - "spec.volumes[4].secret.items[0].path: Invalid value: \"../x\": must not contain '..'"
 - "spec.volumes[4].secret.items[0].mode: Invalid value: 512: must be a number between 0 and 0777 (octal), both inclusive"
@@ -81,6 +81,7 @@ causes:
 - "spec.volumes[0].projected.sources[1].serviceAccountToken.expirationSeconds: Invalid value: 60: may not specify a duration less than 10 minutes"
 - "spec.volumes[0].projected.sources[2].downwardAPI.items[0]: Required value: one of fieldRef and resourceFieldRef is required"
 - "spec.volumes[0].projected.sources[2].downwardAPI.items[1].fieldRef.fieldPath: Unsupported value: \"status.podIP\": supported values: \"metadata.annotations\", \"metadata.labels\", \"metadata.name\", \"metadata.namespace\", \"metadata.uid\""
+- "spec.volumes[0].projected: Forbidden: a token requires spec.serviceAccountName"
 ---
 row: env
 ops: [{op: add, path: /spec/containers/0/env, value: [{name: "a=b"}, {value: x}, {name: a, valueFrom: {}}, {name: b, value: x, valueFrom: {fieldRef: {fieldPath: metadata.name}}}, {name: c, valueFrom: {fieldRef: {fieldPath: metadata.foo}}}, {name: d, valueFrom: {fieldRef: {fieldPath: "metadata.labels['a']"}}}, {name: e, valueFrom: {configMapKeyRef: {key: k}}}]}]

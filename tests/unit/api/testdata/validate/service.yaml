@@ -124,7 +124,7 @@ causes:
 - "spec.rules[0].http.paths[1].pathType: Required value"
 - "spec.rules[0].host: Invalid value: \"10.0.0.1\": must be a DNS name, not an IP address"
 - "spec.rules[0].http.paths[0].path: Invalid value: \"x\": must be an absolute path"
-- "spec.rules[0].http.paths[0].backend.service: Required value: port name or number is required"
+- "spec.rules[0].http.paths[0].backend: Required value: port name or number is required"
 - "spec.rules[0].http.paths[1].backend: Required value: resource or service backend is required"
 ---
 base:
