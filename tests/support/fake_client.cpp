@@ -197,6 +197,8 @@ Result<ObjectPtr> FakeClient::replace(const Ref& ref, Value object, const Object
   Value next = old->root();
   if (ref.subresource == "status") {
     next.set("status", object["status"]);
+    if (ref.resource == "deployments" && object["metadata"].has("annotations"))
+      next.member("metadata").set("annotations", object["metadata"]["annotations"]);
   } else if (ref.subresource == "finalize") {
     next.member("spec").set("finalizers", object["spec"]["finalizers"]);
   } else {
