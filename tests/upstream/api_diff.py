@@ -27,10 +27,14 @@ RBAC_RESOURCES = ("clusterroles", "clusterrolebindings", "roles", "rolebindings"
 MARKERS = ("list-type", "list-map-keys", "map-type", "patch-strategy", "patch-merge-key")
 
 
+def resource_paths(document):
+    """The paths of an OpenAPI v2 document, without discovery, proxies and the deprecated /watch/ paths."""
+    return {path: item for path, item in document["paths"].items()
+            if path.startswith("/api") and not re.search(r"/$|/watch/|/proxy", path) and not IGNORED.search(path)}
+
+
 def operations(document):
-    """The set of (method, path) of an OpenAPI v2 document, without discovery, proxies and the deprecated /watch/ paths."""
-    return {(method.upper(), path): True for path, item in document["paths"].items() for method in item
-            if method != "parameters" and path.startswith("/api") and not re.search(r"/$|/watch/|/proxy", path) and not IGNORED.search(path)}
+    return {(method.upper(), path): True for path, item in resource_paths(document).items() for method in item if method != "parameters"}
 
 
 def shape(schema):
@@ -46,7 +50,7 @@ def shape(schema):
 def fields(document):
     """(type, field) -> its properties, for the types that stable resources use. The type itself has the field ""."""
     definitions, found = document["definitions"], {}
-    pending = re.findall(r'#/definitions/([^"]+)', json.dumps([item for path, item in document["paths"].items() if not IGNORED.search(path)]))
+    pending = re.findall(r'#/definitions/([^"]+)', json.dumps(resource_paths(document)))
     while pending:
         name = pending.pop()
         if (name, "") in found or name not in definitions or FREE_FORM.search(name):
