@@ -247,7 +247,7 @@ void Shim::launch_failed(Container* c, Exec* e, const std::string& reason) {
 }
 
 void Shim::ended(Container& c, int status) {
-  if (c.report) c.report->drain();
+  if (c.report) c.report->drain(true);
   if (c.state == State::exited) {  // it could not be launched, and that is on record
     c.pid = 0;
     return;
@@ -260,7 +260,7 @@ void Shim::ended(Container& c, int status) {
 }
 
 void Shim::ended(Exec& e, int status) {
-  if (e.report) e.report->drain();
+  if (e.report) e.report->drain(true);
   if (e.client) {
     int code = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
     Frame frame(Type::exited, 0);

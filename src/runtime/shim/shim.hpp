@@ -86,8 +86,9 @@ class Report final : public Watcher {
   Report(Shim& shim, UniqueFd fd, Container* container, Exec* exec)
       : shim_(shim), fd_(std::move(fd)), container_(container), exec_(exec) {}
   void ready() override { drain(); }
-  // Reads what there is. Ends in Shim::launched or Shim::launch_failed once the far end is closed.
-  void drain();
+  // Reads what there is. Ends in Shim::launched or Shim::launch_failed once the far end is closed,
+  // or in any case if the process has `exited`: its creator in a late fork may still hold that end.
+  void drain(bool exited = false);
   int fd() const noexcept { return fd_.get(); }
 
  private:

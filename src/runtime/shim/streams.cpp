@@ -55,7 +55,7 @@ void Output::close() {
   sinks.clear();
 }
 
-void Report::drain() {
+void Report::drain(bool exited) {
   while (fd_) {
     char buffer[4096];
     alignas(cmsghdr) char control[CMSG_SPACE(sizeof(int))];
@@ -69,7 +69,7 @@ void Report::drain() {
     }
     ssize_t n = ::recvmsg(fd_.get(), &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
     if (n < 0 && errno == EINTR) continue;
-    if (n < 0 && errno == EAGAIN) return;
+    if (n < 0 && errno == EAGAIN && !exited) return;
     if (n <= 0) break;
     cmsghdr* header = CMSG_FIRSTHDR(&message);
     if (header && header->cmsg_type == SCM_RIGHTS) {
