@@ -105,6 +105,7 @@ def send(status, method, path, fields):
 
 
 def creates():
+    send(201, "POST", CORE + "serviceaccounts", "metadata: {name: default}")
     for status, path, fields in CREATES:
         send(status, "POST", path + "?dryRun=All", fields)
 
