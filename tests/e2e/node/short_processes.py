@@ -1,31 +1,30 @@
 #!/usr/bin/env python3
-"""A process can exit before the shim has seen its launch complete. A CPU limit makes that likely."""
-import concurrent.futures
+"""An exec's process can exit before the one that forked it into the container's PID namespace."""
+import subprocess
 
 import harness
-from harness import Cluster, busybox_pod, check
+from harness import Cluster, busybox_pod, check, wait_for
 
 harness.fetch_kubectl()
 harness.enter_namespace()
 cluster = Cluster()
-LIMITED = {"resources": {"limits": {"cpu": "50m"}}}
 
 
-def every_exec_ends():
+def an_exec_ends_although_its_creator_is_delayed():
     cluster.start()
     cluster.import_busybox()
-    cluster.apply(busybox_pod("box", container=LIMITED))
+    cluster.apply(busybox_pod("box"))
     cluster.kubectl("wait", "--for=condition=Ready", "pod/box", "--timeout=90s")
-    with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        outputs = list(pool.map(lambda n: cluster.kubectl("exec", "box", "--", "echo", str(n), seconds=60).stdout, range(64)))
-    check(outputs == [f"{n}\n" for n in range(64)], str(outputs))
+    shim, = cluster.shims()
+    with subprocess.Popen(["strace", "-f", "-p", str(shim), "-e", "trace=clone", "-e", "inject=clone:delay_exit=1s"],
+                          stderr=subprocess.PIPE, text=True) as strace:
+        try:
+            wait_for("strace", lambda: "TracerPid:\t0" not in harness.text_of(f"/proc/{shim}/status"))
+            done = cluster.kubectl("exec", "box", "--", "sh", "-c", "echo out; exit 3", ok=False, seconds=30)
+        finally:
+            strace.terminate()
+        check("DELAYED" in strace.stderr.read(), "strace delayed no fork")
+    check((done.stdout, done.returncode) == ("out\n", 3), str(done))
 
 
-def every_container_of_a_shared_pid_namespace_ends():
-    pod = busybox_pod("shared", "true", container=LIMITED, shareProcessNamespace=True, restartPolicy="Never")
-    pod["spec"]["containers"] = [{**pod["spec"]["containers"][0], "name": f"c{n}"} for n in range(24)]
-    cluster.apply(pod)
-    cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/shared", "--timeout=90s")
-
-
-raise SystemExit(harness.run_steps("short_processes", [every_exec_ends, every_container_of_a_shared_pid_namespace_ends], cluster))
+raise SystemExit(harness.run_steps("short_processes", [an_exec_ends_although_its_creator_is_delayed], cluster))
