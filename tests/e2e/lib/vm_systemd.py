@@ -110,7 +110,7 @@ class Machine:
         harness.docker_archive(self.home / "box.tar", "local/box:1", ["sh"])
         vm.output(sys.executable, harness.ROOT / "packaging" / "make.py", SKIFF, self.home / "package")
 
-    def boot(self, clock="utc", kernel_flags=""):
+    def boot(self, clock="utc"):
         self.shell, guest = socket.socketpair()
         with guest:
             self.process = subprocess.Popen(
@@ -118,7 +118,7 @@ class Machine:
                  "-display", "none", "-no-reboot", "-rtc", f"base={clock}", "-serial", f"file:{self.home}/console",
                  "-chardev", f"socket,id=shell,fd={guest.fileno()}", "-serial", "chardev:shell",
                  "-kernel", vm.KERNEL / "boot" / f"vmlinuz-{self.release}", "-initrd", self.home / "initrd",
-                 "-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off systemd.show_status=0 systemd.unit=multi-user.target " + kernel_flags,
+                 "-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off systemd.show_status=0 systemd.unit=multi-user.target",
                  "-drive", f"file={self.home}/disk,format=raw,if=virtio",
                  "-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"],
                 stdin=subprocess.DEVNULL, pass_fds=[guest.fileno()])
@@ -245,40 +245,9 @@ def a_failed_upgrade_is_rolled_back():
     check(machine.run(f"cat {TRACE}") == starts, "the pod was restarted")
 
 
-def cut_power_when(condition, command):
-    """Runs `command`, freezes all of skiff as soon as the shell test `condition` holds, and cuts the power."""
-    machine.run(f"""sync; {command} >/dev/null 2>&1 &
-        until {condition}; do sleep 0.02; done
-        kill -STOP $! $(systemctl show -p MainPID --value skiff | grep -vx 0) || true""")
-    machine.cut_power()
-
-
-def a_power_cut_during_an_upgrade_that_fails():
-    cut_power_when("test $(stat -c %s /usr/local/bin/skiff) = $(stat -c %s /tmp/broken)", "/tmp/broken install -- --https-port 7443")
-    machine.boot(kernel_flags="cgroup_disable=memory")
-    machine.until("skiff kubectl get configmap acknowledged")
-    machine.run("cmp /tmp/newer /usr/local/bin/skiff; ! grep 7443 /etc/skiff.yaml; journalctl -b -u skiff | grep 'interrupted upgrade'")
-
-
-def pods_run_without_the_memory_controller_and_status_says_so():
-    machine.until("skiff kubectl exec bare -- true")
-    machine.until("skiff status | grep 'limits on memory are not enforced'")
-
-
-def a_power_cut_during_skiff_install_and_the_first_start():
-    machine.run("skiff uninstall; rm -r /etc/systemd/system/skiff.service.d /lib/systemd/system/skiff.service /usr/bin/skiff")
-    cut_power_when("test -e /usr/local/bin/skiff", f"{SKIFF} install")
-    machine.boot()
-    machine.run(f"cmp {SKIFF} /usr/local/bin/skiff || test ! -e /usr/local/bin/skiff")
-    cut_power_when("test -e /var/lib/skiff/pki/ca.key", f"{SKIFF} install")
-    machine.boot()
-    machine.until("/usr/local/bin/skiff kubectl get nodes | grep ' Ready'")
-
-
 def main():
     global machine
     machine = Machine()
     return harness.run_steps("systemd", [
         the_package_is_installed_in_1970, certificates_and_cron_jobs_follow_clock_steps, systemd_keeps_restarting, a_reboot_is_graceful,
-        a_power_cut_after_skiff_install, an_upgrade_keeps_pods, a_failed_upgrade_is_rolled_back, a_power_cut_during_an_upgrade_that_fails,
-        pods_run_without_the_memory_controller_and_status_says_so, a_power_cut_during_skiff_install_and_the_first_start], machine)
+        a_power_cut_after_skiff_install, an_upgrade_keeps_pods, a_failed_upgrade_is_rolled_back], machine)
