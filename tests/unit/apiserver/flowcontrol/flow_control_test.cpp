@@ -183,7 +183,7 @@ TEST_CASE("a queued request waits for a seat until it times out") {
     "limitResponse":{"type":"Queue","queuing":{"queues":1,"handSize":1,"queueLengthLimit":1}}}}})");
   REQUIRE(created.status == 201);
   const auto schema = cluster.send("POST", base + "flowschemas", R"({"metadata":{"name":"all"},
-    "spec":{"matchingPrecedence":1,"priorityLevelConfiguration":{"name":"narrow"},"rules":[
+    "spec":{"matchingPrecedence":2,"priorityLevelConfiguration":{"name":"narrow"},"rules":[
     {"subjects":[{"kind":"Group","group":{"name":"*"}}],
     "nonResourceRules":[{"verbs":["*"],"nonResourceURLs":["*"]}]}]}})");
   REQUIRE(schema.status == 201);
