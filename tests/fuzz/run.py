@@ -34,6 +34,7 @@ def main():
     if unknown := set(options.names) - set(TARGETS):
         parser.error(f"unknown fuzz target: {', '.join(sorted(unknown))}")
     os.environ["SKIFF_SANITIZER_REPORTS"] = os.devnull  # they are in each target's log
+    os.environ.setdefault("ASAN_OPTIONS", "malloc_context_size=0")  # faster; replay a crash to see these stacks
     sys.exit(0 if all([fuzz(name, options) for name in options.names or TARGETS]) else 1)
 
 

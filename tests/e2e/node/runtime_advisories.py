@@ -240,7 +240,7 @@ def memory_exhaustion():
     config = harness.image_config([], ["x" * 1_000_000])
     (as_root.data / "many.tar").write_bytes(layer(entry("c.json", config), entry("manifest.json", json.dumps([{"Config": "c.json"}] * 400).encode())))
     check("too many images" in as_root.image("import", str(as_root.data / "many.tar"), ok=False).stderr, "the archive was accepted")
-    check(peak_memory() - before < 300 << 20, f"the server grew by {peak_memory() - before} bytes")
+    harness.check_memory(peak_memory() - before < 300 << 20, f"the server grew by {peak_memory() - before} bytes")
 
 
 def local_users():
