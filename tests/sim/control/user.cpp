@@ -494,6 +494,11 @@ void User::repair() {
   apply(kLateSecret);
   if (applied_.contains("resourceslices/gpus")) device_slice(false);
   remove(kCronJobs.at(kNamespace, "tick"));
+  // Without its Job, a pod that always fails has no backoff limit and would restart forever.
+  for (const api::ObjectPtr& pod : cluster_.list(kPods)) {
+    if (!pod->name().starts_with("failing-")) continue;
+    if (api::controller_of(pod->root()) == nullptr) remove(kPods.at(pod->key()));
+  }
   // Its claim may be terminating, and waits for its pods.
   remove(kDeployments.at(kNamespace, "mine"));
 }
