@@ -64,6 +64,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
 }
 
 std::span<const std::string_view> fuzz_seeds() {
-  static const std::string_view seeds[] = {conversation(), conversation().substr(0, 40)};
+  static const std::string_view seeds[] = {conversation(),
+                                           std::string_view(conversation()).substr(0, 40)};
   return seeds;
 }
