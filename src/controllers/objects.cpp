@@ -6,23 +6,6 @@
 
 namespace skiff::controllers {
 
-bool set_condition(Value& status, Value desired) {
-  const std::string type = desired["type"].as_string();
-  for (Value& c : status.member("conditions").mutable_items()) {
-    if (c["type"].as_string() != type) continue;
-    if (c["status"] == desired["status"]) {
-      if (c["reason"] == desired["reason"] && c["message"] == desired["message"]) return false;
-      if (c.has("lastTransitionTime")) {
-        desired.set("lastTransitionTime", c["lastTransitionTime"]);
-      }
-    }
-    c = std::move(desired);
-    return true;
-  }
-  status.member("conditions").push_back(std::move(desired));
-  return true;
-}
-
 bool erase_condition(Value& status, std::string_view type) {
   if (api::find_condition(status, type).is_null()) return false;
   auto& all = status.member("conditions").mutable_items();

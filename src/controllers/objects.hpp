@@ -8,6 +8,7 @@
 #include <string_view>
 #include <vector>
 
+#include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/object.hpp"
@@ -17,10 +18,9 @@
 namespace skiff::controllers {
 
 using api::ObjectPtr;
+using api::set_condition;
 using api::Value;
 
-// Sets a condition and returns true if it changed. lastTransitionTime changes only with the status.
-bool set_condition(Value& status, Value condition);
 bool erase_condition(Value& status, std::string_view type);
 Value make_condition(std::string_view type, std::string_view status, std::string_view reason,
                      std::string_view message, WallTime now);

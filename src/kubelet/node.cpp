@@ -9,6 +9,7 @@
 #include <filesystem>
 #include "eviction/pressure.hpp"
 #include "pod/status_writer.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/linux/cgroup.hpp"
@@ -146,9 +147,7 @@ Value NodeReporter::conditions(const Value& before) const {
     const char* status = value ? "True" : "False";
     Value c = Value::object({{"type", type}, {"status", status}});
     c.set("lastHeartbeatTime", now);
-    c.set("lastTransitionTime", now);
-    const Value& old = api::find_condition(before, type);
-    if (old["status"].as_string() == status) c.set("lastTransitionTime", old["lastTransitionTime"]);
+    c.set("lastTransitionTime", api::transition_time(api::find_condition(before, type), status, now));
     c.set("reason", reason);
     c.set("message", std::move(message));
     list.push_back(std::move(c));

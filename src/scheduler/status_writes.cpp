@@ -1,4 +1,5 @@
 #include "status_writes.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 
 namespace skiff::scheduler {
@@ -16,12 +17,11 @@ const Value& condition_of(const PodInfo& pod, std::string_view type) {
 Value condition(const PodInfo& pod, std::string_view type, std::string_view status,
                 std::string_view reason, std::string_view message, WallTime now) {
   const Value& before = condition_of(pod, type);
-  const bool same = before["status"].as_string() == status;
   Value out = Value::object({{"type", type}, {"status", status}});
   out.set("reason", reason);
   out.set("message", message);
   out.set("lastProbeTime", nullptr);
-  out.set("lastTransitionTime", same ? before["lastTransitionTime"] : Value(format_time(now)));
+  out.set("lastTransitionTime", api::transition_time(before, status, format_time(now)));
   out.set("observedGeneration", pod.object->generation());
   return out;
 }

@@ -1,6 +1,7 @@
 #include "pod_plan.hpp"
 
 #include <algorithm>
+#include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/fnv.hpp"
@@ -44,12 +45,10 @@ std::int64_t restarts(const api::Object& pod) {
   return pod["status"]["containerStatuses"][kFirst]["restartCount"].as_int();
 }
 
-// Keeps the transition time of a condition that says the same as before.
 Value condition(const Value& before, std::string_view type, bool holds, const std::string& now) {
   const char* status = holds ? "True" : "False";
-  const Value& old = api::find_condition(before, type);
-  if (old["status"].as_string() == status) return old;
-  return Value::object({{"type", type}, {"status", status}, {"lastTransitionTime", now}});
+  const std::string since = api::transition_time(api::find_condition(before, type), status, now);
+  return Value::object({{"type", type}, {"status", status}, {"lastTransitionTime", since}});
 }
 
 bool gates_open(const api::Object& pod) {

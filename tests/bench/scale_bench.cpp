@@ -190,7 +190,7 @@ int run(const std::string& svg, bool quick) {
   std::vector<Panel> panels;
   panels.push_back(sweep(by_nodes, true));
   panels.push_back(sweep(by_pods, false));
-  if (!svg.empty()) std::ofstream(svg) << plot("processor time, us", panels);
+  if (!svg.empty()) std::ofstream(svg) << plot("CPU time, us", panels);
   return 0;
 }
 

@@ -5,6 +5,7 @@
 // concurrent writer may have changed the object.
 #pragma once
 
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/registry/registry.hpp"
 
 namespace skiff::registry {
@@ -25,7 +26,7 @@ struct AdmissionRequest {
   std::function<Result<void>()> readmit;
 
   const std::string& name() const {
-    return target->name.empty() && object ? (*object)["metadata"]["name"].as_string()
+    return target->name.empty() && object ? api::object_meta(object).name()
                                           : target->name;
   }
   bool dry_run() const { return context->dry_run || (delete_options && delete_options->dry_run); }

@@ -1,6 +1,9 @@
 // Helpers for status conditions.
 #include "skiff/api/helpers/conditions.hpp"
 
+#include "skiff/api/editors/common.hpp"
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/views/common.hpp"
 
 namespace skiff::api {
@@ -26,5 +29,30 @@ bool is_condition_true(const Value& object, std::string_view type) {
 }
 
 bool is_ready(const Value& object) { return is_condition_true(object, "Ready"); }
+
+std::string transition_time(const Value& previous, std::string_view status, std::string now) {
+  const metav1::Condition before(previous);
+  const bool keeps = before.status() == status && !before.last_transition_time().empty();
+  return keeps ? before.last_transition_time() : now;
+}
+
+bool set_condition(Value& status, Value condition) {
+  const metav1::Condition wanted(condition);
+  const auto conditions = edit<commonv1::Status>(status).conditions();
+  for (const auto item : conditions.items()) {
+    const metav1::Condition present = item.view();
+    if (present.type() != wanted.type()) continue;
+    if (present.status() == wanted.status() && present.reason() == wanted.reason() &&
+        present.message() == wanted.message()) {
+      return false;
+    }
+    const std::string time = transition_time(item.json(), wanted.status(), wanted.last_transition_time());
+    if (!time.empty()) edit<metav1::Condition>(condition).set_last_transition_time(time);
+    item.json() = std::move(condition);
+    return true;
+  }
+  conditions.add(wanted);
+  return true;
+}
 
 }  // namespace skiff::api

@@ -1,3 +1,4 @@
+// Parses an Ingress's ingress-nginx annotations.
 #include <re2/re2.h>
 
 #include <algorithm>

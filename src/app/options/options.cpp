@@ -57,7 +57,7 @@ void add_network_flags(kubectl::Flags& f, ServerOptions& o) {
         "Service IP range: IPv4, IPv6, or both for dual-stack (default 10.43.0.0/16, or "
         "fd00:43::/112 if --node-ip is IPv6 only)");
   f.add("service-node-port-range", &o.node_ports, "MIN-MAX",
-        "port range for NodePort Services (default 30000-32767)");
+        "NodePort range for Services (default 30000-32767)");
   f.add("cluster-domain", &o.cluster_domain, "NAME", "cluster DNS domain (default cluster.local)");
 }
 
@@ -210,7 +210,7 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
 void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Node");
   f.add("kubelet-config", &o.kubelet_config, "FILE",
-        "KubeletConfiguration file: max pods, eviction, image garbage collection, static pods");
+        "KubeletConfiguration file: max pods, eviction thresholds, image garbage collection, static pods");
   f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels to set on this node");
   f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
         "taints to set when this node first registers");

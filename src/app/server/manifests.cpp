@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/linux/directory_watcher.hpp"
 #include "skiff/registry/scan.hpp"
 
@@ -373,7 +374,7 @@ Task<Result<void>> ManifestController::note(const ManifestFile* file, Outcome ou
   const Value& last = applied_condition(before);
   const bool same_status = last["status"] == condition["status"];
   condition.set("lastTransitionTime",
-                same_status ? last["lastTransitionTime"] : Value(format_time(env_.clock->wall())));
+                api::transition_time(last, good ? "True" : "False", format_time(env_.clock->wall())));
   Value next = Value::object({{"apiVersion", "k3s.cattle.io/v1"}, {"kind", "Addon"}});
   next.set("metadata", before["metadata"]);
   next.member("metadata").set("name", file->name);

@@ -229,7 +229,7 @@ class Server {
         dash == std::string::npos ? 0 : std::atoi(options_.node_ports.c_str() + dash + 1);
     if (o.node_port_min < 1 || o.node_port_max > 65535 || o.node_port_max < o.node_port_min) {
       return Error{Code::bad_request, "--service-node-port-range " + options_.node_ports +
-                                          ": expected FIRST-LAST, such as 30000-32767"};
+                                          ": expected MIN-MAX, such as 30000-32767"};
     }
     o.shared = membership_->shared();
     // With high availability, the leader lists the reachable servers. default/kubernetes has the

@@ -1,5 +1,6 @@
 #include "pod/status.hpp"
 
+#include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
@@ -175,9 +176,7 @@ class Conditions {
     c.set("observedGeneration", pod_["metadata"]["generation"].as_int());
     c.set("lastProbeTime", nullptr);
     const Value& before = api::find_condition(pod_["status"], type);
-    const bool same =
-        before["status"].as_string() == status && before["lastTransitionTime"].is_string();
-    c.set("lastTransitionTime", same ? before["lastTransitionTime"] : Value(now_));
+    c.set("lastTransitionTime", api::transition_time(before, status, now_));
     // Conditions are merged by type, so stale fields must be cleared explicitly.
     if (!reason.empty()) {
       c.set("reason", reason);

@@ -1,6 +1,7 @@
 // The pod subresources binding and eviction.
 #include "errors.hpp"
 #include "keys.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/selector.hpp"
@@ -22,22 +23,12 @@ const api::Resource& pods_resource() {
   return *found;
 }
 
-// Sets a condition of `doc`, leaving others as they are.
-void set_condition(Value& doc, std::string_view type, std::string_view reason,
+void set_true_condition(Value& doc, std::string_view type, std::string_view reason,
                    std::string_view message, const std::string& now) {
   Value fresh = Value::object({{"type", type}, {"status", "True"}, {"lastTransitionTime", now}});
   if (!reason.empty()) fresh.set("reason", reason);
   if (!message.empty()) fresh.set("message", message);
-  Value& conditions = doc.member("status").member("conditions");
-  for (Value& c : conditions.mutable_items()) {
-    if (c["type"].as_string() != type) continue;
-    if (c["status"].as_string() == "True") {
-      fresh.set("lastTransitionTime", c["lastTransitionTime"]);
-    }
-    c = std::move(fresh);
-    return;
-  }
-  conditions.push_back(std::move(fresh));
+  api::set_condition(doc.member("status"), std::move(fresh));
 }
 
 Error cannot_bind(const std::string& pod, std::string reason) {
@@ -168,7 +159,7 @@ Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
   }
   admission::copy_topology(call.core, binding["target"]["name"].as_string(), doc);
   doc.member("status").erase("nominatedNodeName");
-  set_condition(doc, "PodScheduled", "", "", call.core.now());
+  set_true_condition(doc, "PodScheduled", "", "", call.core.now());
   plan.ops.push_back(put_op(pods_resource(), *item, doc));
   plan.created = true;
   plan.render = success_status;
@@ -212,7 +203,7 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
   Value doc = object_of(plan.replaces)->root();
   Plan charges;
   SKIFF_CHECK(check_pdbs(call.core, doc, write.target.ns, charges));
-  set_condition(doc, "DisruptionTarget", "EvictionByEvictionAPI", "Eviction API: evicting",
+  set_true_condition(doc, "DisruptionTarget", "EvictionByEvictionAPI", "Eviction API: evicting",
                 call.core.now());
   Target pod_target = write.target;
   pod_target.subresource.clear();

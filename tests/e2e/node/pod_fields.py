@@ -332,7 +332,7 @@ def a_running_pod_is_resized():
     run_pod("shrinks", pod(sh("sleep 1000", resources={"requests": {"cpu": "10m"}, "limits": {"cpu": "500m"}},
                               resizePolicy=restart), restartPolicy="Always"))
     patch("shrinks", "resize", {"containers": [{"name": "main", "resources": {"limits": {"cpu": "200m"}}}]})
-    wait_for("less processor time", lambda: "ResizeCompleted" in cluster.kubectl("events", "--for=pod/shrinks").stdout)
+    wait_for("less CPU time", lambda: "ResizeCompleted" in cluster.kubectl("events", "--for=pod/shrinks").stdout)
 
 
 def readiness_follows_redirects_to_the_end():

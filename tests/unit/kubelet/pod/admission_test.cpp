@@ -79,7 +79,7 @@ TEST_CASE("node resources are not allocated twice") {
   state.reserve_resources("a", {1000, 100});
   CHECK(notified == "cebd");  // by priority, QoS class and waiting time
   state.release("a");
-  CHECK(notified == "cbdbd");
+  CHECK(notified == "cebdebd");
 }
 
 TEST_CASE("a host port belongs to one pod") {
