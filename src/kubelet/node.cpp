@@ -147,7 +147,8 @@ Value NodeReporter::conditions(const Value& before) const {
     const char* status = value ? "True" : "False";
     Value c = Value::object({{"type", type}, {"status", status}});
     c.set("lastHeartbeatTime", now);
-    c.set("lastTransitionTime", api::transition_time(api::find_condition(before, type), status, now));
+    c.set("lastTransitionTime",
+          api::transition_time(api::find_condition(before, type), status, now));
     c.set("reason", reason);
     c.set("message", std::move(message));
     list.push_back(std::move(c));

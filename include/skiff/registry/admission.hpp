@@ -26,8 +26,7 @@ struct AdmissionRequest {
   std::function<Result<void>()> readmit;
 
   const std::string& name() const {
-    return target->name.empty() && object ? api::object_meta(object).name()
-                                          : target->name;
+    return target->name.empty() && object ? api::object_meta(object).name() : target->name;
   }
   bool dry_run() const { return context->dry_run || (delete_options && delete_options->dry_run); }
 };

@@ -46,7 +46,8 @@ bool set_condition(Value& status, Value condition) {
         present.message() == wanted.message()) {
       return false;
     }
-    const std::string time = transition_time(item.json(), wanted.status(), wanted.last_transition_time());
+    const std::string time =
+        transition_time(item.json(), wanted.status(), wanted.last_transition_time());
     if (!time.empty()) edit<metav1::Condition>(condition).set_last_transition_time(time);
     item.json() = std::move(condition);
     return true;

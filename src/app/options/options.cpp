@@ -210,7 +210,8 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
 void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
   f.group("Node");
   f.add("kubelet-config", &o.kubelet_config, "FILE",
-        "KubeletConfiguration file: max pods, eviction thresholds, image garbage collection, static pods");
+        "KubeletConfiguration file: max pods, eviction thresholds, image garbage collection, "
+        "static pods");
   f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels to set on this node");
   f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
         "taints to set when this node first registers");

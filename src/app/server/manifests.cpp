@@ -373,8 +373,8 @@ Task<Result<void>> ManifestController::note(const ManifestFile* file, Outcome ou
   condition.set("message", outcome.message);
   const Value& last = applied_condition(before);
   const bool same_status = last["status"] == condition["status"];
-  condition.set("lastTransitionTime",
-                api::transition_time(last, good ? "True" : "False", format_time(env_.clock->wall())));
+  condition.set("lastTransitionTime", api::transition_time(last, good ? "True" : "False",
+                                                           format_time(env_.clock->wall())));
   Value next = Value::object({{"apiVersion", "k3s.cattle.io/v1"}, {"kind", "Addon"}});
   next.set("metadata", before["metadata"]);
   next.member("metadata").set("name", file->name);

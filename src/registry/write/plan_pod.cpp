@@ -24,7 +24,7 @@ const api::Resource& pods_resource() {
 }
 
 void set_true_condition(Value& doc, std::string_view type, std::string_view reason,
-                   std::string_view message, const std::string& now) {
+                        std::string_view message, const std::string& now) {
   Value fresh = Value::object({{"type", type}, {"status", "True"}, {"lastTransitionTime", now}});
   if (!reason.empty()) fresh.set("reason", reason);
   if (!message.empty()) fresh.set("message", message);
@@ -204,7 +204,7 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
   Plan charges;
   SKIFF_CHECK(check_pdbs(call.core, doc, write.target.ns, charges));
   set_true_condition(doc, "DisruptionTarget", "EvictionByEvictionAPI", "Eviction API: evicting",
-                call.core.now());
+                     call.core.now());
   Target pod_target = write.target;
   pod_target.subresource.clear();
   Call deletion{call.core, pod_target, pods_resource(), call.context, call.reservations};
