@@ -4,6 +4,7 @@
 
 #include "namespace_budget.hpp"
 #include "plan.hpp"
+#include "skiff/api/regex_cost.hpp"
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/base/activity.hpp"
@@ -96,6 +97,19 @@ std::size_t expanded_size(const ParsedIngress& ingress) {
   return routes * (kRouteBytes + copied) + ingress.spec.tls().size() * kRouteBytes;
 }
 
+// What compiling the Ingress's paths and patterns could cost, as the equivalent in bytes.
+std::size_t pattern_size(const api::Object& ingress) {
+  constexpr std::size_t kBytesPerUnit = 32;
+  std::size_t cost = 0;
+  for (const auto rule : networkingv1::Ingress(ingress.root()).spec().rules()) {
+    for (const auto path : rule.http().paths()) cost += api::regex_cost(path.path());
+  }
+  for (const auto& [name, value] : ingress.annotations().members()) {
+    if (name.ends_with("-pattern") || name.ends_with("-match-cn")) cost += api::regex_cost(value.as_string());
+  }
+  return cost * kBytesPerUnit;
+}
+
 void isolate_ingress(const api::Object& ingress, const std::function<void()>& work) {
   isolate({"rules", "networking.k8s.io/v1/ingresses", ingress.ns(), ingress.name(), ingress.uid()},
           work);
@@ -107,7 +121,7 @@ class IngressPlanner {
 
   IngressPlan run(const std::vector<api::ObjectPtr>& ingresses) {
     for (const api::ObjectPtr& ingress : ingresses) {
-      isolate_ingress(*ingress, [&] { admit(ParsedIngress(ingress)); });
+      isolate_ingress(*ingress, [&] { admit_within_budget(ingress); });
     }
     for (const ParsedIngress& ingress : ingresses_) {
       isolate_ingress(*ingress.object, [&] { add_ingress(ingress); });
@@ -129,6 +143,18 @@ class IngressPlanner {
   struct CanaryBackend {
     std::string policy, pool;
   };
+
+  // Parsing compiles the patterns, so their cost is checked first.
+  void admit_within_budget(const api::ObjectPtr& ingress) {
+    if (pattern_budget_.take(ingress->ns(), pattern_size(*ingress))) return admit(ParsedIngress(ingress));
+    const std::string name = "ingress/" + ingress->key().to_string();
+    plan_.oversized.push_back(name);
+    const auto annotations = ingress->annotations().members();
+    if (std::ranges::none_of(annotations, [](const auto& a) { return is_host_wide(std::string(a.name)); })) return;
+    for (const auto rule : networkingv1::Ingress(ingress->root()).spec().rules()) {
+      plan_.refused_hosts.emplace(rule.host(), name);
+    }
+  }
 
   void admit(ParsedIngress ingress) {
     if (!budget_.take(ingress.object->ns(), expanded_size(ingress))) {
@@ -317,7 +343,7 @@ class IngressPlanner {
   }
 
   WebPorts ports_;
-  NamespaceBudget budget_;
+  NamespaceBudget budget_, pattern_budget_;
   std::vector<ParsedIngress> ingresses_;  // without the canaries
   std::set<std::string> hosts_;
   std::set<HostKey> regex_hosts_, tls_hosts_;

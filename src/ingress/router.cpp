@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "skiff/api/regex_cost.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
@@ -90,6 +91,7 @@ struct Router::Patterns {
   // Returns null for an invalid pattern, which then matches nothing.
   static Pattern compile(const std::string& text, bool match_bytes = false) {
     constexpr std::int64_t kMemory = 1 << 20;
+    if (api::regex_cost(text) > api::kMaxRegexCost) return nullptr;
     re2::RE2::Options options;
     options.set_dot_nl(true);  // a decoded path may contain line breaks
     if (match_bytes) options.set_encoding(re2::RE2::Options::EncodingLatin1);

@@ -4,6 +4,7 @@
 
 #include "cel/functions.hpp"
 #include "crd/custom.hpp"
+#include "skiff/api/regex_cost.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/formats.hpp"
 
@@ -55,6 +56,7 @@ Result<Data> find_all(Scope& scope, Arguments a, std::size_t limit, std::vector<
   const Text pattern = a[1].get<std::string>();
   if (!s || !pattern) return no_overload();
   if (!scope.charge_cost(s->size() * pattern->size() / 40)) return cost_limit_error();
+  if (regex_cost(*pattern) > kMaxRegexCost) return failed(custom::pattern_error(*pattern));
   re2::RE2::Options options;
   options.set_log_errors(false);
   const re2::RE2 re("(" + *pattern + ")", options);

@@ -5,6 +5,7 @@
 #include <unordered_map>
 
 #include "crd/custom.hpp"
+#include "skiff/api/regex_cost.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/formats.hpp"
 
@@ -115,11 +116,13 @@ bool is_credit_card(std::string_view text) {
 }  // namespace
 
 bool matches(const std::string& pattern, std::string_view text) {
+  if (regex_cost(pattern) > kMaxRegexCost) return false;
   const re2::RE2& re = compiled_regex(pattern);
   return re.ok() && re2::RE2::PartialMatch({text.data(), text.size()}, re);
 }
 
 std::string pattern_error(const std::string& pattern) {
+  if (regex_cost(pattern) > kMaxRegexCost) return "error parsing regexp: expression too large";
   const re2::RE2& re = compiled_regex(pattern);
   return re.ok() ? std::string() : "error parsing regexp: " + re.error();
 }

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "nginx/sections.hpp"
+#include "skiff/api/regex_cost.hpp"
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/api/views/networking.hpp"
 
@@ -17,7 +18,7 @@ bool has_nginx_prefix(const Member& annotation) { return annotation.name.starts_
 
 void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& settings) {
   const char* regex_cause = settings.use_regex ? "use-regex" : "rewrite-target";
-  std::size_t regex_paths = 0;
+  std::size_t regex_paths = 0, cost = 0;
   bool any_host = spec.rules().empty(), wildcard = false;
   for (const auto rule : spec.rules()) {
     any_host = any_host || rule.host().empty();
@@ -27,6 +28,8 @@ void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& 
         continue;
       if (++regex_paths > kMaxRegexPaths) {
         in.reject(regex_cause, "allows at most " + std::to_string(kMaxRegexPaths) + " paths");
+      } else if ((cost += regex_cost(path.path())) > kMaxRegexCost) {
+        in.reject(regex_cause, "has paths that are too expensive to compile");
       } else if (!is_valid_pattern(path.path())) {
         in.reject(regex_cause, "requires paths in RE2 syntax, unlike " + path.path().substr(0, 80));
       }
@@ -95,6 +98,8 @@ Value annotation_source(const Value& ingress) {
 
 bool is_valid_pattern(std::string_view pattern) {
   constexpr std::int64_t kMaxProgramBytes = 128 * 1024;
+  constexpr std::size_t kMaxCost = 32 * 1024;
+  if (regex_cost(pattern) > kMaxCost) return false;
   re2::RE2::Options options(re2::RE2::Latin1);
   options.set_log_errors(false);
   options.set_max_mem(kMaxProgramBytes);

@@ -104,15 +104,17 @@ void check_pod_status(const Subject& s) {
   check_device_health(s.errors, "status.containerStatuses", pod.status().container_statuses());
   const std::string& policy = s.doc["spec"]["restartPolicy"].as_string();
   if (policy == "Always") return;
+  std::map<std::string_view, std::int64_t> exit_codes;  // of the terminated containers, by name
+  for (const auto before : old.status().container_statuses()) {
+    if (before.state().has_terminated()) exit_codes.emplace(before.name(), before.state().terminated().exit_code());
+  }
   std::size_t index = 0;
-  for (const Value& now : s.doc["status"]["containerStatuses"].items()) {
-    Path path = child(at("status.containerStatuses", index++), "state");
-    for (const Value& before : s.before()["status"]["containerStatuses"].items()) {
-      if (before["name"] != now["name"] || !before["state"]["terminated"].is_object()) continue;
-      const std::int64_t code = before["state"]["terminated"]["exitCode"].as_int();
-      if (!may_restart(s.doc["spec"], now["name"], code) && !now["state"]["terminated"].is_object())
-        s.errors.forbidden(path, "may not be transitioned to non-terminated state");
-    }
+  for (const auto now : pod.status().container_statuses()) {
+    const Path path = child(at("status.containerStatuses", index++), "state");
+    if (now.state().has_terminated()) continue;
+    const auto ended = exit_codes.extract(now.name());
+    if (ended && !may_restart(s.doc["spec"], Value(now.name()), ended.mapped()))
+      s.errors.forbidden(path, "may not be transitioned to non-terminated state");
   }
 }
 

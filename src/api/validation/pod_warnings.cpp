@@ -50,8 +50,11 @@ void warn_duplicates(FieldErrors& errors, const Path& path, const Value& list, c
   std::set<std::string_view> seen;
   for (std::size_t i = 0; i < list.size(); ++i) {
     const std::string& name = list[i][by].as_string();
-    const bool extends = list[i]["value"].as_string().find("$(" + name + ")") != std::string::npos;
-    if (!seen.insert(name).second && !extends)
+    if (seen.insert(name).second) continue;
+    // Unlike std::string::find, memmem takes linear time.
+    const std::string& value = list[i]["value"].as_string();
+    const std::string reference = "$(" + name + ")";
+    if (::memmem(value.data(), value.size(), reference.data(), reference.size()) == nullptr)
       errors.warn(fmt::format(fmt::runtime(text), path, i, name));
   }
 }

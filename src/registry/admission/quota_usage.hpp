@@ -50,11 +50,18 @@ class QuotaUsage {
   Page& page_of(const Call& call, const api::Resource& resource,
                 const std::vector<store::ItemPtr>& quotas);
   void update_accounts(Page& page, const std::vector<store::ItemPtr>& quotas);
-  // Extended resources are shared by pods and ResourceClaims. Adds to `wanted` what writing the
-  // claim `doc` would take, and returns the usage that the page of the written kind does not count.
-  api::ResourceList extended_usage(const Call& call, const std::vector<store::ItemPtr>& quotas,
-                                   const std::string& quota, const api::Value& doc,
-                                   api::ResourceList& wanted);
+  // Extended resources are shared by pods and ResourceClaims.
+  struct ExtendedUsage {
+    const Page* other = nullptr;  // of the kind that is not written; null if no quota is concerned
+    const Page* pods = nullptr;
+    api::ResourceList claimed;  // by the namespace's claims
+    api::ResourceList added;    // by the claim that is written
+
+    // Adds to `wanted` what the write takes of this quota, and returns the usage that the page of
+    // the written kind does not count.
+    api::ResourceList apply(const std::string& quota, api::ResourceList& wanted) const;
+  };
+  ExtendedUsage extended_usage(const Call& call, const std::vector<store::ItemPtr>& quotas, const api::Value& doc);
   void follow(Page& page);
   void recount(Page& page, Account* only);
   static Result<void> check(const Call& call, const std::string& quota, const Account& account,

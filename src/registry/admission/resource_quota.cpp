@@ -22,6 +22,10 @@ Quantity of(const ResourceList& amounts, const std::string& name) {
   return at == amounts.end() ? Quantity() : at->second;
 }
 
+bool has_extended(const ResourceList& amounts) {
+  return std::ranges::any_of(amounts, [](const auto& entry) { return api::is_extended_quota(entry.first); });
+}
+
 // "cpu=1,pods=2" for the names in `which`.
 std::string list(const ResourceList& amounts, const ResourceList& which) {
   std::string out;
@@ -150,16 +154,14 @@ Result<void> QuotaUsage::check(const Call& call, const std::string& quota, const
                                ", limited: " + list(hard, exceeded));
 }
 
-ResourceList QuotaUsage::extended_usage(const Call& call, const std::vector<ItemPtr>& quotas,
-                                        const std::string& quota, const Value& doc,
-                                        ResourceList& wanted) {
+QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Call& call, const std::vector<ItemPtr>& quotas, const Value& doc) {
   constexpr std::string_view kGroup = "resource.k8s.io";
   const bool claim = call.resource.is(kGroup, "resourceclaims");
-  const auto extended = [](const auto& entry) { return api::is_extended_quota(entry.first); };
-  if (!claim && std::ranges::none_of(wanted, extended)) return {};
-  const Account& of_pods =
-      page_of(call, *api::storage_resource("", "pods"), quotas).accounts.at(quota);
-  if (std::ranges::none_of(of_pods.tally.used(), extended)) return {};
+  if (!claim && !(call.resource.is("", "pods") && has_extended(api::quota_usage({"", "pods"}, doc)))) return {};
+  ExtendedUsage out;
+  out.pods = &page_of(call, *api::storage_resource("", "pods"), quotas);
+  if (std::ranges::none_of(out.pods->accounts, [](const auto& entry) { return has_extended(entry.second.tally.used()); })) return {};
+  out.other = claim ? out.pods : &page_of(call, *api::storage_resource(kGroup, "resourceclaims"), quotas);
   const auto objects = [&](std::string_view plural, std::string_view ns) {
     std::vector<ObjectPtr> out;
     for (const ItemPtr& item : call.core.all(kGroup, plural, ns)) out.push_back(object_of(item));
@@ -171,24 +173,24 @@ ResourceList QuotaUsage::extended_usage(const Call& call, const std::vector<Item
   };
   const std::vector<ObjectPtr> classes = objects("deviceclasses", "");
   std::vector<ObjectPtr> claims = objects("resourceclaims", call.target.ns);
-  ResourceList taken = api::claimed_extended_resources(claims, classes, find_pod);
-  if (claim) {
-    std::erase_if(claims,
-                  [&](const ObjectPtr& c) { return c->name() == api::object_meta(doc).name(); });
-    claims.push_back(api::Object::make(doc));
-    for (const auto& [name, count] : api::claimed_extended_resources(claims, classes, find_pod)) {
-      if (count > of(taken, name) && of_pods.tally.used().contains(name))
-        wanted[name] = count - of(taken, name);
-    }
+  out.claimed = api::claimed_extended_resources(claims, classes, find_pod);
+  if (!claim) return out;
+  std::erase_if(claims, [&](const ObjectPtr& c) { return c->name() == api::object_meta(doc).name(); });
+  claims.push_back(api::Object::make(doc));
+  for (const auto& [name, count] : api::claimed_extended_resources(claims, classes, find_pod)) {
+    if (count > of(out.claimed, name)) out.added[name] = count - of(out.claimed, name);
   }
-  const Account& other =
-      claim ? of_pods
-            : page_of(call, *api::storage_resource(kGroup, "resourceclaims"), quotas)
-                  .accounts.at(quota);
-  for (const ResourceList* amounts : {&other.tally.used(), &other.total_reserved}) {
-    for (const auto& entry : *amounts) {
-      if (extended(entry)) taken[entry.first] += entry.second;
-    }
+  return out;
+}
+
+ResourceList QuotaUsage::ExtendedUsage::apply(const std::string& quota, ResourceList& wanted) const {
+  ResourceList taken;
+  if (other == nullptr) return taken;
+  const Account& account = other->accounts.at(quota);
+  for (const auto& [name, ignored] : pods->accounts.at(quota).tally.used()) {
+    if (!api::is_extended_quota(name)) continue;
+    if (added.contains(name)) wanted[name] = added.at(name);
+    taken[name] = of(claimed, name) + of(account.tally.used(), name) + of(account.total_reserved, name);
   }
   return taken;
 }
@@ -216,6 +218,7 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   Page& page = page_of(call, resource, quotas);
 
   const std::string key = prefix + api::object_meta(doc).name();
+  const ExtendedUsage extended = extended_usage(call, quotas, doc);
   std::vector<std::pair<Account*, ResourceList>> charges;
   for (auto& [name, account] : page.accounts) {
     account.tally.forget_stuck(call.core.env.clock->wall());
@@ -223,7 +226,7 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
       SKIFF_CHECK(check_specified(call, name, account.tally, doc));
     }
     ResourceList wanted = account.tally.increase(page.kind, old, &doc);
-    ResourceList elsewhere = extended_usage(call, quotas, name, doc, wanted);
+    ResourceList elsewhere = extended.apply(name, wanted);
     if (wanted.empty()) continue;
     SKIFF_CHECK(check(call, name, account, doc, wanted, std::move(elsewhere)));
     charges.emplace_back(&account, std::move(wanted));

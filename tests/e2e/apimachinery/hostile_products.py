@@ -80,6 +80,29 @@ def ingress_to_many_ports():
     wait_for_log(f"service/{NAMESPACE}/wide")
 
 
+def ingresses_with_expensive_patterns():
+    def ingress(name, paths, annotation, value):
+        backend = {"service": {"name": "s", "port": {"number": 80}}}
+        collection = in_group("networking.k8s.io") + "ingresses"
+        rules = [{"host": f"{name}.example", "http": {"paths": [{"path": p, "pathType": "ImplementationSpecific", "backend": backend} for p in paths]}}]
+        expect(201, "POST", collection,
+               {"metadata": {"name": name, "annotations": {f"nginx.ingress.kubernetes.io/{annotation}": value}}, "spec": {"rules": rules}})
+        created.append(f"{collection}/{name}")
+    ingress("classes", ["/" + r"\PL" * 300_000], "use-regex", "true")
+    ingress("restricted", ["/" + r"\PL" * 300_000], "allowlist-source-range", "10.0.0.0/8")
+    ingress("repeats", [f"/{i}" + ".{1000}" * 5 for i in range(1000)], "use-regex", "true")
+    for n in range(30):
+        ingress(f"many-{n}", [f"/{i}" + r"\PL" * 10 for i in range(15)], "use-regex", "true")
+    wait_for_log(f"ingress/{NAMESPACE}/many-")
+
+
+def definition_with_an_expensive_pattern():
+    schema = {"type": "object", "properties": {"a": {"type": "string", "pattern": "(?i)" + r"\PL" * 300_000}}}
+    expect(422, "POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {"metadata": {"name": "ps.p.example"}, "spec": {
+        "group": "p.example", "scope": "Cluster", "names": {"plural": "ps", "kind": "P"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}]}})
+
+
 def policies_that_match_every_pod():
     for i in range(40):
         create(CORE + "pods", f"remote-{i}", spec={"nodeName": "absent", "containers": [CONTAINER]})
@@ -178,5 +201,5 @@ def measured(step):
 
 STEPS = [route_on_many_listeners, ingress_with_a_long_chain, ingress_to_many_ports, policies_that_match_every_pod, role_bound_many_times,
          watches_of_a_large_object, policy_bound_many_times, limit_ranges_for_many_containers, expensive_device_selectors,
-         references_to_a_large_secret]
+         references_to_a_large_secret, ingresses_with_expensive_patterns, definition_with_an_expensive_pattern]
 sys.exit(harness.run_steps("hostile_products", [measured(s) for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))
