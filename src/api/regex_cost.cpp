@@ -25,7 +25,8 @@ std::size_t regex_cost(std::string_view pattern) noexcept {
     }
     previous = c;
   }
-  return pattern.size() + std::min(pattern.size() * (repeats - 1), kMaxRepeatedCost) + classes * kUnicodeClass;
+  return pattern.size() + std::min(pattern.size() * (repeats - 1), kMaxRepeatedCost) +
+         classes * kUnicodeClass;
 }
 
 }  // namespace skiff::api

@@ -4,8 +4,8 @@
 
 #include "namespace_budget.hpp"
 #include "plan.hpp"
-#include "skiff/api/regex_cost.hpp"
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/api/regex_cost.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
@@ -105,7 +105,8 @@ std::size_t pattern_size(const api::Object& ingress) {
     for (const auto path : rule.http().paths()) cost += api::regex_cost(path.path());
   }
   for (const auto& [name, value] : ingress.annotations().members()) {
-    if (name.ends_with("-pattern") || name.ends_with("-match-cn")) cost += api::regex_cost(value.as_string());
+    if (name.ends_with("-pattern") || name.ends_with("-match-cn"))
+      cost += api::regex_cost(value.as_string());
   }
   return cost * kBytesPerUnit;
 }
@@ -146,11 +147,14 @@ class IngressPlanner {
 
   // Parsing compiles the patterns, so their cost is checked first.
   void admit_within_budget(const api::ObjectPtr& ingress) {
-    if (pattern_budget_.take(ingress->ns(), pattern_size(*ingress))) return admit(ParsedIngress(ingress));
+    if (pattern_budget_.take(ingress->ns(), pattern_size(*ingress)))
+      return admit(ParsedIngress(ingress));
     const std::string name = "ingress/" + ingress->key().to_string();
     plan_.oversized.push_back(name);
     const auto annotations = ingress->annotations().members();
-    if (std::ranges::none_of(annotations, [](const auto& a) { return is_host_wide(std::string(a.name)); })) return;
+    if (std::ranges::none_of(annotations,
+                             [](const auto& a) { return is_host_wide(std::string(a.name)); }))
+      return;
     for (const auto rule : networkingv1::Ingress(ingress->root()).spec().rules()) {
       plan_.refused_hosts.emplace(rule.host(), name);
     }

@@ -4,8 +4,8 @@
 #include <algorithm>
 
 #include "nginx/sections.hpp"
-#include "skiff/api/regex_cost.hpp"
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/api/regex_cost.hpp"
 #include "skiff/api/views/networking.hpp"
 
 namespace skiff::api::nginx {

@@ -106,7 +106,8 @@ void check_pod_status(const Subject& s) {
   if (policy == "Always") return;
   std::map<std::string_view, std::int64_t> exit_codes;  // of the terminated containers, by name
   for (const auto before : old.status().container_statuses()) {
-    if (before.state().has_terminated()) exit_codes.emplace(before.name(), before.state().terminated().exit_code());
+    if (before.state().has_terminated())
+      exit_codes.emplace(before.name(), before.state().terminated().exit_code());
   }
   std::size_t index = 0;
   for (const auto now : pod.status().container_statuses()) {

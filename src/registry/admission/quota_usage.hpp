@@ -61,7 +61,8 @@ class QuotaUsage {
     // the written kind does not count.
     api::ResourceList apply(const std::string& quota, api::ResourceList& wanted) const;
   };
-  ExtendedUsage extended_usage(const Call& call, const std::vector<store::ItemPtr>& quotas, const api::Value& doc);
+  ExtendedUsage extended_usage(const Call& call, const std::vector<store::ItemPtr>& quotas,
+                               const api::Value& doc);
   void follow(Page& page);
   void recount(Page& page, Account* only);
   static Result<void> check(const Call& call, const std::string& quota, const Account& account,

@@ -23,7 +23,8 @@ Quantity of(const ResourceList& amounts, const std::string& name) {
 }
 
 bool has_extended(const ResourceList& amounts) {
-  return std::ranges::any_of(amounts, [](const auto& entry) { return api::is_extended_quota(entry.first); });
+  return std::ranges::any_of(amounts,
+                             [](const auto& entry) { return api::is_extended_quota(entry.first); });
 }
 
 // "cpu=1,pods=2" for the names in `which`.
@@ -154,14 +155,22 @@ Result<void> QuotaUsage::check(const Call& call, const std::string& quota, const
                                ", limited: " + list(hard, exceeded));
 }
 
-QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Call& call, const std::vector<ItemPtr>& quotas, const Value& doc) {
+QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Call& call,
+                                                     const std::vector<ItemPtr>& quotas,
+                                                     const Value& doc) {
   constexpr std::string_view kGroup = "resource.k8s.io";
   const bool claim = call.resource.is(kGroup, "resourceclaims");
-  if (!claim && !(call.resource.is("", "pods") && has_extended(api::quota_usage({"", "pods"}, doc)))) return {};
+  if (!claim &&
+      !(call.resource.is("", "pods") && has_extended(api::quota_usage({"", "pods"}, doc))))
+    return {};
   ExtendedUsage out;
   out.pods = &page_of(call, *api::storage_resource("", "pods"), quotas);
-  if (std::ranges::none_of(out.pods->accounts, [](const auto& entry) { return has_extended(entry.second.tally.used()); })) return {};
-  out.other = claim ? out.pods : &page_of(call, *api::storage_resource(kGroup, "resourceclaims"), quotas);
+  if (std::ranges::none_of(out.pods->accounts, [](const auto& entry) {
+        return has_extended(entry.second.tally.used());
+      }))
+    return {};
+  out.other =
+      claim ? out.pods : &page_of(call, *api::storage_resource(kGroup, "resourceclaims"), quotas);
   const auto objects = [&](std::string_view plural, std::string_view ns) {
     std::vector<ObjectPtr> out;
     for (const ItemPtr& item : call.core.all(kGroup, plural, ns)) out.push_back(object_of(item));
@@ -175,7 +184,8 @@ QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Call& call, const std
   std::vector<ObjectPtr> claims = objects("resourceclaims", call.target.ns);
   out.claimed = api::claimed_extended_resources(claims, classes, find_pod);
   if (!claim) return out;
-  std::erase_if(claims, [&](const ObjectPtr& c) { return c->name() == api::object_meta(doc).name(); });
+  std::erase_if(claims,
+                [&](const ObjectPtr& c) { return c->name() == api::object_meta(doc).name(); });
   claims.push_back(api::Object::make(doc));
   for (const auto& [name, count] : api::claimed_extended_resources(claims, classes, find_pod)) {
     if (count > of(out.claimed, name)) out.added[name] = count - of(out.claimed, name);
@@ -183,14 +193,16 @@ QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Call& call, const std
   return out;
 }
 
-ResourceList QuotaUsage::ExtendedUsage::apply(const std::string& quota, ResourceList& wanted) const {
+ResourceList QuotaUsage::ExtendedUsage::apply(const std::string& quota,
+                                              ResourceList& wanted) const {
   ResourceList taken;
   if (other == nullptr) return taken;
   const Account& account = other->accounts.at(quota);
   for (const auto& [name, ignored] : pods->accounts.at(quota).tally.used()) {
     if (!api::is_extended_quota(name)) continue;
     if (added.contains(name)) wanted[name] = added.at(name);
-    taken[name] = of(claimed, name) + of(account.tally.used(), name) + of(account.total_reserved, name);
+    taken[name] =
+        of(claimed, name) + of(account.tally.used(), name) + of(account.total_reserved, name);
   }
   return taken;
 }
