@@ -328,10 +328,18 @@ class Kubelet::Impl {
   }
 
   Task<void> start_api_pods() {
+    const std::vector<ObjectPtr> adopted = list();
     co_await adopt(false);
     pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
       on_pod(old, now && !is_mirror_pod(*now) ? now : nullptr);
     });
+    // The handler does not hear of pods that were deleted during the adoption.
+    for (const ObjectPtr& pod : adopted) {
+      const ObjectPtr cached = pods_.get(pod->key());
+      if (is_static_uid(pod->uid()) || (cached && cached->uid() == pod->uid())) continue;
+      on_pod(nullptr, pod);
+      on_pod(pod, nullptr);
+    }
   }
 
   // Allow time for pod CIDR allocation before reporting NotReady, which would taint the node.
