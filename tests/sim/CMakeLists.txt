@@ -41,5 +41,7 @@ endforeach()
 
 # Seed 50 spans more than a year.
 add_test(NAME sim.cluster COMMAND control --seed 21 --seeds 30)
+# A pod is deleted while a restarted kubelet adopts it.
+add_test(NAME sim.cluster_adoption COMMAND control --seed 30083)
 add_test(NAME sim.cluster_replay COMMAND control --seed 1 --seeds 2 --twice)
-set_tests_properties(sim.cluster sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)
+set_tests_properties(sim.cluster sim.cluster_adoption sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)
