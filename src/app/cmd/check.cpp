@@ -80,7 +80,8 @@ void print_writes(const std::string& data_dir) {
   if (rest > 0) std::printf("  %-40s %s\n", "other", format_bytes(rest).c_str());
 }
 
-int check_requirements(const std::string& data_dir, bool rootless) {
+// `rootless` is the scope that a rootless cluster would get, or null for a node that runs as root.
+int check_requirements(const std::string& data_dir, const DelegatedScope* rootless) {
   std::vector<sys::Finding> findings = sys::check_host();
   findings.push_back(
       finding("pod network", network::check(), "only pods with hostNetwork will run"));
@@ -92,7 +93,7 @@ int check_requirements(const std::string& data_dir, bool rootless) {
   std::size_t missing = 0;
   for (const sys::Finding& f : findings) {
     if (rootless && f.what == "cgroups") {
-      const std::string limits = unenforced_limits(find_delegated_scope());
+      const std::string limits = unenforced_limits(*rootless);
       std::printf("%-5s cgroups: %s\n", limits.empty() ? "ok" : "note",
                   limits.empty() ? "version 2, delegated by systemd" : limits.c_str());
       continue;
@@ -118,8 +119,9 @@ int check_for_local_clusters(const std::string& data_dir) {
   const IdMappings users = find_id_mappings();
   std::printf("Requirements for %slocal clusters (skiff up):\n", users.own ? "rootless " : "");
   std::fflush(stdout);
+  const DelegatedScope scope = find_delegated_scope();  // not possible inside the user namespace
   const auto code = run_as_namespace_root(users, CLONE_NEWNS | CLONE_NEWNET,
-                                          [&] { return check_requirements(data_dir, users.own); });
+                                          [&] { return check_requirements(data_dir, users.own ? &scope : nullptr); });
   if (code) return *code;
   const std::string reason = userns_blocker();
   std::printf("MISS  namespaces: %s\n", (reason.empty() ? code.error().message : reason).c_str());
@@ -170,7 +172,7 @@ int check_main(std::vector<std::string> args) {
   // Without root, pods can run only in a local cluster.
   const bool local = target->local || (::geteuid() != 0 && selector.data_dir.empty());
   const int code = local ? check_for_local_clusters(target->data_dir)
-                         : check_requirements(target->data_dir, false);
+                         : check_requirements(target->data_dir, nullptr);
   if (!target->local || target->local->require_running()) print_writes(target->data_dir);
   return code;
 }
