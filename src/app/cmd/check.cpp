@@ -120,8 +120,9 @@ int check_for_local_clusters(const std::string& data_dir) {
   std::printf("Requirements for %slocal clusters (skiff up):\n", users.own ? "rootless " : "");
   std::fflush(stdout);
   const DelegatedScope scope = find_delegated_scope();  // not possible inside the user namespace
-  const auto code = run_as_namespace_root(users, CLONE_NEWNS | CLONE_NEWNET,
-                                          [&] { return check_requirements(data_dir, users.own ? &scope : nullptr); });
+  const auto code = run_as_namespace_root(users, CLONE_NEWNS | CLONE_NEWNET, [&] {
+    return check_requirements(data_dir, users.own ? &scope : nullptr);
+  });
   if (code) return *code;
   const std::string reason = userns_blocker();
   std::printf("MISS  namespaces: %s\n", (reason.empty() ? code.error().message : reason).c_str());
