@@ -63,10 +63,10 @@ def start():
             "service": {"name": "adapter", "namespace": "default"}})
 
 
-def autoscale(source, metric, least=1, **more):
+def autoscale(source, metric, **more):
     cluster.kubectl("create", "deployment", source, "--image=any")
     create("autoscaling/v2", "HorizontalPodAutoscaler", source, spec={
-        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": source}, "minReplicas": least, "maxReplicas": 9,
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": source}, "minReplicas": 1, "maxReplicas": 9,
         "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0, "policies": [{"type": "Percent", "value": 100, "periodSeconds": 1}]},
                      "scaleUp": {"policies": [{"type": "Pods", "value": 9, "periodSeconds": 1}]}},
         "metrics": [{"type": source.title(), source: {"metric": {"name": metric}, "target": {"type": "AverageValue", "averageValue": "10"}, **more}}]})
@@ -89,11 +89,14 @@ def scales_on_an_object_metric():
     comes_to("object", 4)
 
 
-def scales_to_and_from_zero():
-    autoscale("external", "messages", least=0)
-    for messages in (50, 0, 20):
+def scales_on_an_external_metric():
+    autoscale("external", "messages")
+    for messages, replicas in ((50, 5), (0, 1), (20, 2)):
         load["messages"] = messages
-        comes_to("external", messages // 10)
+        comes_to("external", replicas)
+    # As upstream, where HPAScaleToZero is disabled.
+    refused = cluster.kubectl("patch", "hpa", "external", "-p", '{"spec": {"minReplicas": 0}}', ok=False)
+    harness.check("must be greater than or equal to 1" in refused.stderr, refused.stderr)
 
 
-sys.exit(harness.run_steps("autoscale_adapter", [start, scales_on_a_pods_metric, scales_on_an_object_metric, scales_to_and_from_zero], cluster))
+sys.exit(harness.run_steps("autoscale_adapter", [start, scales_on_a_pods_metric, scales_on_an_object_metric, scales_on_an_external_metric], cluster))

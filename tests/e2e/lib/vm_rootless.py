@@ -6,7 +6,7 @@ import vm_systemd
 from harness import busybox_pod, check
 from vm_systemd import SKIFF
 
-AS_USER = "setpriv --reuid 60000 --regid 60000 --clear-groups env -i PATH=/usr/bin SKIFF_CLUSTERS=/var/lib/skiff/dev/clusters /usr/local/bin/skiff"
+AS_USER = "setpriv --reuid 60000 --regid 60000 --clear-groups env -i PATH=/usr/bin HOME=/var/lib/skiff/dev SKIFF_CLUSTERS=/var/lib/skiff/dev/clusters /usr/local/bin/skiff"
 machine = None
 
 

@@ -320,8 +320,9 @@ def exec_keeps_restrictions():
         first = wait_for("exec", lambda: as_root.kubectl("exec", name, "--", "sh", "-c", script, "1", ok=False).stdout)
         second = as_root.kubectl("exec", name, "--", "sh", "-c", script, "self").stdout
         check(first == second, f"{name}: the container has\n{first}and exec has\n{second}")
-        output = exec_with_terminal(as_root, name, "--", "sh", "-c", "test -t 0 && id -u")
-        check(output.stdout.split() == ["1000"], f"{name}: with a terminal: {output}")
+        output = exec_with_terminal(as_root, name, "--", "sh", "-c", "test -t 0 && test $(id -u) = 1000 && exit 42")
+        # crun turns the last terminal output of a short process into a log message, so the exit code carries the result.
+        check(output.returncode == 42, f"{name}: with a terminal: {output}")
         check(as_root.kubectl("exec", name, "--", "--user=0", "id", "-u", ok=False).returncode != 0, "a command was taken for an option")
 
 

@@ -103,10 +103,17 @@ def stdin_ends():
 @each_protocol
 def output_waits_for_its_reader():
     """Whoever does not read holds the process up, not the server's memory."""
-    reader = subprocess.Popen(command("exec", "box", "--", "sh", "-c", "while true; do echo 0123456789abcdef; done"),
-                              stdout=subprocess.PIPE)
+    script = f"while true; do echo 0123456789abcdef; done # {os.getpid()}"
+    reader = subprocess.Popen(command("exec", "box", "--", "sh", "-c", script), stdout=subprocess.PIPE)
     reader.stdout.read(100_000)
-    time.sleep(1)
+    writer = int(subprocess.check_output(["pgrep", "-f", f"^sh -c while.* # {os.getpid()}$"]))
+
+    def is_blocked():
+        counters = harness.text_of(f"/proc/{writer}/io")
+        time.sleep(1)
+        return harness.text_of(f"/proc/{writer}/io") == counters
+    # How long the socket buffers take to fill depends on the machine's load.
+    wait_for("the writer to block", is_blocked, 60)
     before = resident()
     time.sleep(1.5)
     grown = resident() - before
