@@ -195,7 +195,8 @@ Task<void> SimRuntime::exit_after(std::string id, Duration delay, int code) {
   const auto it = containers_.find(id);
   if (it == containers_.end() || it->second.state != ContainerState::running) co_return;
   const std::string& uid = sandboxes_.at(it->second.sandbox_id).config.uid;
-  if (code == 0) monitor_.container_succeeded(uid, it->second.config.name);
+  // The kubelet cannot tell an exit during its attempt to stop a container from an interruption.
+  if (code == 0 && !stopping_.contains(id)) monitor_.container_succeeded(uid, it->second.config.name);
   exit(id, code);
 }
 
@@ -203,6 +204,7 @@ void SimRuntime::exit(const std::string& id, int code) {
   const auto it = containers_.find(id);
   if (it == containers_.end() || it->second.state != ContainerState::running) return;
   runtime::ContainerStatus& container = it->second;
+  stopping_.erase(id);
   container.state = ContainerState::exited;
   container.exit_code = code;
   container.reason = code == 0 ? "Completed" : "Error";
@@ -212,6 +214,8 @@ void SimRuntime::exit(const std::string& id, int code) {
 
 // Half of the containers exit cleanly on SIGTERM. The others are killed after the grace period.
 Task<Result<void>> SimRuntime::stop_container(std::string id, Duration grace) {
+  const auto status = container_status(id);
+  if (status && status->state == ContainerState::running) stopping_.insert(id);
   SKIFF_CO_CHECK(co_await faults_.call());
   const bool clean = chance_.percent(50);
   if (!clean) co_await env_.clock->sleep_for(grace);

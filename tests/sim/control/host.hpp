@@ -98,6 +98,7 @@ class SimRuntime final : public runtime::Runtime {
   ServiceFaults& faults_;
   Chance chance_;
   std::map<std::string, runtime::SandboxStatus> sandboxes_;
+  std::set<std::string> stopping_;  // running containers that the kubelet has tried to stop
   std::map<std::string, runtime::ContainerStatus> containers_;
   std::deque<runtime::RuntimeEvent> events_;
   Signal announced_;

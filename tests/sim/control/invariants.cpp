@@ -259,6 +259,21 @@ void counts_are_right(State& state) {
   }
 }
 
+// As upstream, nothing removes the orphaned pod of a DaemonSet whose node was deleted before the
+// pod was scheduled.
+bool is_orphan_for_deleted_node(const api::Object& pod, State& state) {
+  const Value& spec = pod["spec"];
+  if (spec.has("nodeName") || !pod.metadata()["ownerReferences"].empty()) return false;
+  const Value& required =
+      spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+  for (const Value& term : required["nodeSelectorTerms"].items()) {
+    for (const Value& field : term["matchFields"].items()) {
+      if (!state.find("nodes", "", field["values"][std::size_t{0}].as_string())) return true;
+    }
+  }
+  return false;
+}
+
 // Every pod has ended or is ready, and the nodes run exactly the containers that the API shows.
 void pods_match_nodes(SimCluster& cluster, State& state) {
   std::map<std::string, std::int64_t> running;  // containers by pod UID
@@ -280,6 +295,7 @@ void pods_match_nodes(SimCluster& cluster, State& state) {
   }
   for (const ObjectPtr& pod : state.of("pods")) {
     const Value& spec = (*pod)["spec"];
+    if (is_orphan_for_deleted_node(*pod, state)) continue;
     if (!is_terminal(*pod) && !api::is_ready(pod->root())) state.report_error(*pod, "is not ready");
     if (!spec["nodeName"].as_string().starts_with("node-")) continue;
     const auto wanted = std::ssize(spec["containers"].items()) +
