@@ -196,7 +196,8 @@ Task<void> SimRuntime::exit_after(std::string id, Duration delay, int code) {
   if (it == containers_.end() || it->second.state != ContainerState::running) co_return;
   const std::string& uid = sandboxes_.at(it->second.sandbox_id).config.uid;
   // The kubelet cannot tell an exit during its attempt to stop a container from an interruption.
-  if (code == 0 && !stopping_.contains(id)) monitor_.container_succeeded(uid, it->second.config.name);
+  if (code == 0 && !stopping_.contains(id))
+    monitor_.container_succeeded(uid, it->second.config.name);
   exit(id, code);
 }
 
