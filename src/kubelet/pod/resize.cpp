@@ -28,6 +28,8 @@ Value resources_by_name(const Value& pod) {
 // Recovers the allocated resources from the pod's status after a kubelet restart.
 Value reported_resources(const Value& pod) {
   Value out = resources_by_name(pod);
+  const Value of_pod = pod["status"]["resources"];
+  if (out.has("") && of_pod.is_object()) out.set("", of_pod);
   for (const char* list : {"containerStatuses", "initContainerStatuses"}) {
     for (const Value& status : pod["status"][list].items()) {
       Value* mine = out.find(status["name"].as_string());
@@ -89,6 +91,18 @@ runtime::Resources looser(const runtime::Resources& a, const runtime::Resources&
   return out;
 }
 
+bool lowers_memory_limit(const runtime::Resources& now, const runtime::Resources& wanted) {
+  return looser(now, wanted).memory_limit_bytes != wanted.memory_limit_bytes;
+}
+
+Result<void> check_memory_limit(const std::string& of, const runtime::Resources& wanted,
+                                const runtime::Usage& usage) {
+  if (std::cmp_less(usage.memory_working_set, wanted.memory_limit_bytes)) return {};
+  return Error{Code::conflict,
+               fmt::format("attempting to set {} memory limit ({}) below current usage ({})", of,
+                           wanted.memory_limit_bytes, usage.memory_working_set)};
+}
+
 }  // namespace
 
 void PodWorker::set_resize_status(const char* type, const char* reason, const std::string& what,
@@ -123,6 +137,8 @@ void PodWorker::allocate() {
                                                       : ctx_.allocations.try_allocate(uid, wanted);
   if (response.kind == AllocationManager::AdmitResult::Kind::fits) {
     if (requested != given_) {
+      // The status shows the previous resources until the cgroups have changed.
+      for (const auto& [name, had] : given_.members()) in_effect_.emplace(name, had);
       given_ = requested;
       resize_.in_progress = true;
       resize_.error.clear();
@@ -153,28 +169,27 @@ void PodWorker::try_resize() {
   request_sync();
 }
 
-// A limit below current usage would cause an immediate OOM kill.
+// A limit below current usage would cause an immediate OOM kill on cgroup v2. The pod can use more
+// than each of its containers, so both are checked.
 Task<Result<void>> PodWorker::check_memory_in_use(std::vector<std::string> names) {
   const std::string sandbox = sandbox_id_;
-  const auto usages = co_await ctx_.runtime.container_stats(sandbox);
-  if (!usages) co_return Result<void>();  // leave the check to the kernel
   for (const std::string& name : names) {
     const Value* container = find_container(pod_->root(), name);
     const auto status = instance(name, false);
     if (container == nullptr || !status) continue;
-    const std::int64_t limit = container_resources(pod_->root(), *container).memory_limit_bytes;
-    const std::int64_t had = status->config.resources.memory_limit_bytes;
-    if (limit == 0 || (had != 0 && limit >= had)) continue;
-    for (const runtime::ContainerUsage& usage : *usages) {
-      const auto used = static_cast<std::int64_t>(usage.usage.memory_working_set);
-      if (usage.container_id != status->id || used < limit) continue;
-      co_return Error{Code::conflict,
-                      fmt::format("attempting to set container \"{}\" memory limit ({}) below "
-                                  "current usage ({})",
-                                  name, limit, used)};
-    }
+    const runtime::Resources wanted = container_resources(pod_->root(), *container);
+    if (!lowers_memory_limit(status->config.resources, wanted)) continue;
+    const std::string id = status->id;
+    SKIFF_CO_TRY(const auto usages, co_await ctx_.runtime.container_stats(sandbox));
+    const auto own = std::ranges::find(usages, id, &runtime::ContainerUsage::container_id);
+    if (own == usages.end()) continue;  // it has exited
+    SKIFF_CO_CHECK(check_memory_limit("container \"" + name + "\"", wanted, own->usage));
   }
-  co_return Result<void>();
+  const auto now = ctx_.runtime.sandbox_status(sandbox);
+  const runtime::Resources wanted = pod_resources(pod_->root());
+  if (!now || !lowers_memory_limit(now->config.resources, wanted)) co_return Result<void>();
+  SKIFF_CO_TRY(const runtime::Usage usage, co_await ctx_.runtime.sandbox_stats(sandbox));
+  co_return check_memory_limit("pod", wanted, usage);
 }
 
 // The pod's group is never tighter than its containers' while they change.

@@ -84,8 +84,10 @@ runtime::Resources container_resources(const Value& pod, const Value& container)
   const Value& limits = container["resources"]["limits"];
   const Value& of_pod = pod["spec"]["resources"]["limits"];
   runtime::Resources r;
-  r.cpu_shares = shares_of(milli_of(requests, "cpu"));
-  r.cpu_quota_us = quota_of(milli_of(limits.has("cpu") ? limits : of_pod, "cpu"));
+  const std::int64_t cpu_limit = milli_of(limits.has("cpu") ? limits : of_pod, "cpu");
+  // With the minimum weight, a container that relies on the pod's resources would starve.
+  r.cpu_shares = shares_of(requests.has("cpu") ? milli_of(requests, "cpu") : cpu_limit);
+  r.cpu_quota_us = quota_of(cpu_limit);
   r.cpu_period_us = kPeriodUs;
   r.memory_limit_bytes = bytes_of(limits.has("memory") ? limits : of_pod, "memory");
   const bool critical = pod["spec"]["priorityClassName"].as_string() == "system-node-critical";

@@ -353,16 +353,16 @@ Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resou
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(work));
   c->status.config.resources = resources;
-  co_return co_await save_container(c);
+  const std::string path = layout_.container(c->status.sandbox_id, id) + "/container.json";
+  co_return co_await save_config(path, to_value(c->status.config));
 }
 
-// Persists the container, so that its latest resources are reported after a restart.
-Task<Result<void>> RuntimeImpl::save_container(ContainerPtr c) {
-  std::string path = layout_.container(c->status.sandbox_id, c->status.id) + "/container.json";
-  auto work = [path, config = c->status.config]() -> Result<void> {
+// Replaces the configuration in a record, so that a resize is known after a restart.
+Task<Result<void>> RuntimeImpl::save_config(std::string path, api::Value config) {
+  auto work = [path, config]() -> Result<void> {
     SKIFF_TRY(std::string text, read_text(path));
     SKIFF_TRY(api::Value record, api::parse_json(text));
-    record.set("config", to_value(config));
+    record.set("config", config);
     return write_text(path, api::to_json(record));
   };
   co_return co_await env_.blocking->run(work);

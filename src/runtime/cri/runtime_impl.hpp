@@ -126,7 +126,7 @@ class RuntimeImpl final : public Runtime {
   Task<Result<void>> connect(SandboxPtr sandbox, std::string directory);
   Task<Result<void>> send_stop_signal(ContainerPtr container, Duration grace);
   Task<Result<void>> wait_exited(ContainerPtr container);
-  Task<Result<void>> save_container(ContainerPtr container);
+  Task<Result<void>> save_config(std::string path, api::Value config);
 
   Task<Result<void>> list_running(SandboxPtr sandbox, std::set<std::string>* running);
   Task<void> adopt(SandboxPtr sandbox);

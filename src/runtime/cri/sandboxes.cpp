@@ -4,6 +4,7 @@
 #include <cerrno>
 #include <csignal>
 
+#include "cri/codec.hpp"
 #include "cri/runtime_impl.hpp"
 #include "cri/shim_client.hpp"
 #include "skiff/base/fnv.hpp"
@@ -390,7 +391,8 @@ Task<Result<void>> RuntimeImpl::update_sandbox_resources(std::string id, Resourc
   SKIFF_CO_CHECK(co_await env_.blocking->run(work));
   sandbox->status.config.resources = resources;
   co_await update_qos_shares();
-  co_return Result<void>();
+  const std::string path = layout_.sandbox(id) + "/sandbox.json";
+  co_return co_await save_config(path, to_value(sandbox->status.config));
 }
 
 }  // namespace skiff::runtime

@@ -17,6 +17,7 @@ harness.enter_namespace()
 cluster = Cluster(flags=["--node-label=disk=fast", "--node-taint=old=yes:PreferNoSchedule"])
 IMAGE = "busybox:e2e"
 CGROUP = "cat /sys/fs/cgroup/memory.max 2>/dev/null || cat /sys/fs/cgroup/memory/memory.limit_in_bytes"
+SHARES = "cat /sys/fs/cgroup/cpu.weight 2>/dev/null || cat /sys/fs/cgroup/cpu/cpu.shares"
 QUOTA = "cat /sys/fs/cgroup/cpu.max 2>/dev/null || cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us"
 
 
@@ -335,6 +336,41 @@ def a_running_pod_is_resized():
     wait_for("less CPU time", lambda: "ResizeCompleted" in cluster.kubectl("events", "--for=pod/shrinks").stdout)
 
 
+def pod_level_resources_are_resized():
+    """The containers' 40 MiB do not fit in 32 MiB, although each container's 20 MiB would."""
+    def fill(name):
+        return sh(f"dd if=/dev/zero of=/dev/shm/{name} bs=1M count=20; {SHARES}; echo full; exec sleep 1000", name,
+                  resources={"requests": {"memory": "1Mi"}, "limits": {"memory": "30Mi"}})
+
+    def resize(memory):
+        patch("shared", "resize", {"resources": {"limits": {"memory": memory}}})
+
+    def status():
+        return cluster.json("get", "pod", "shared")["status"]
+
+    def limit_is(memory, size):
+        wait_for(f"{memory} in the status", lambda: status()["resources"]["limits"]["memory"] == memory, 30, 0.2)
+        found = subprocess.run(["find", "/run/skiff/cgroup", "-regex", f".*/pod{uid}/memory.\\(max\\|limit_in_bytes\\)", "-exec", "cat", "{}", ";"],
+                               capture_output=True, text=True).stdout
+        check(found == f"{size << 20}\n", f"the pod's cgroup has {found!r} instead of {memory}")
+
+    run_pod("shared", pod(fill("main"), fill("other"), resources={"requests": {"memory": "8Mi"}, "limits": {"cpu": "500m", "memory": "128Mi"}}))
+    uid = cluster.json("get", "pod", "shared")["metadata"]["uid"]
+    wait_for("the files", lambda: cluster.kubectl("logs", "shared", "--all-containers", ok=False).stdout.count("full") == 2, 30, 0.2)
+    check(re.search(r"^(512|20)$", cluster.kubectl("logs", "shared", "-c", "main").stdout, re.M), "the CPU weight is not that of the pod's limit")
+    resize("32Mi")
+    wait_for("the refusal", lambda: "pod memory limit (33554432) below current usage" in str(status()["conditions"]), 30, 0.2)
+    limit_is("128Mi", 128)
+    resize("96Mi")
+    limit_is("96Mi", 96)
+    cluster.stop()
+    cluster.start()
+    resize("128Mi")
+    limit_is("128Mi", 128)
+    check(all("running" in container["state"] for container in status()["containerStatuses"]), str(status()))
+    cluster.kubectl("delete", "pod", "shared", "--now")
+
+
 def readiness_follows_redirects_to_the_end():
     """/ready leads to /ready/, which is no page any more when the pod drains."""
     serve = ("mkdir /www/ready; touch /www/ready/index.html; trap 'rm /www/ready/index.html' TERM; "
@@ -474,7 +510,7 @@ def volumes_of_servers():
 
 
 STEPS = [start_server, everything_shows, volumes_of_servers, an_ephemeral_container_joins, a_running_pod_is_resized,
-         readiness_follows_redirects_to_the_end,
+         pod_level_resources_are_resized, readiness_follows_redirects_to_the_end,
     prestop_runs_before_the_end, a_claim_is_for_one_pod_alone, static_pods_run, the_node_reports_resource_usage,
          a_disk_is_formatted_once, huge_pages_are_a_volume, the_machine_is_shut_down]
 sys.exit(harness.run_steps("pod_fields", STEPS, cluster))
