@@ -80,9 +80,9 @@ def main(names):
     if names == ["rootless"]:
         import vm_rootless
         return vm_rootless.main()
-    if names == ["systemd"]:
+    if names[0] == "systemd":
         import vm_systemd
-        return vm_systemd.main()
+        return vm_systemd.main(names[1:])
     harness.fetch_kubectl()
     release = fetch_kernel()
     with tempfile.TemporaryDirectory() as tmp, tempfile.NamedTemporaryFile() as archive:

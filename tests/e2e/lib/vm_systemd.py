@@ -1,8 +1,12 @@
-"""./dev vm systemd: skiff as a service on Debian's kernel, systemd and systemd-resolved, with cgroups v2 alone.
+"""./dev vm systemd [STEP...]: skiff as a service on Debian's kernel, systemd and systemd-resolved, with cgroups v2 alone.
 
 The guest's root is an overlay of this machine's files and an ext4 disk, which keeps what the guest
-writes across boots. A power cut kills QEMU, so the guest's page cache is lost."""
+writes across boots. A power cut kills QEMU, so the guest's page cache is lost.
+
+The first step always runs, and the others depend on that one only."""
 import base64
+import contextlib
+import json
 import os
 import pathlib
 import re
@@ -16,9 +20,12 @@ import time
 
 import harness
 import vm
-from harness import check, wait_for
+from harness import busybox_pod, check, wait_for
 
 SKIFF = os.environ.get("SKIFF", str(harness.ROOT / "build" / "skiff"))
+# Under -icount, an instruction takes a nanosecond of the guest's time however slow the emulation is, so timeouts and CPU limits
+# in the guest behave as on real hardware. The string and vector instructions of newer CPU models are slow to emulate.
+ACCELERATION = ["-accel", "kvm", "-cpu", "host"] if os.environ.get("SKIFF_VM_ACCEL") == "kvm" else ["-icount", "shift=0", "-cpu", "Westmere"]
 INIT = """#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done
 /busybox mkdir -p /host /disk /new /dev
@@ -110,15 +117,15 @@ class Machine:
         harness.docker_archive(self.home / "box.tar", "local/box:1", ["sh"])
         vm.output(sys.executable, harness.ROOT / "packaging" / "make.py", SKIFF, self.home / "package")
 
-    def boot(self, clock="utc"):
+    def boot(self, clock="utc", kernel_flags=""):
         self.shell, guest = socket.socketpair()
         with guest:
             self.process = subprocess.Popen(
-                ["qemu-system-x86_64", "-accel", os.environ.get("SKIFF_VM_ACCEL", "tcg"), "-cpu", "max", "-m", "1G", "-nodefaults",
+                ["qemu-system-x86_64", *ACCELERATION, "-m", "1G", "-nodefaults",
                  "-display", "none", "-no-reboot", "-rtc", f"base={clock}", "-serial", f"file:{self.home}/console",
                  "-chardev", f"socket,id=shell,fd={guest.fileno()}", "-serial", "chardev:shell",
                  "-kernel", vm.KERNEL / "boot" / f"vmlinuz-{self.release}", "-initrd", self.home / "initrd",
-                 "-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off systemd.show_status=0 systemd.unit=multi-user.target",
+                 "-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off systemd.show_status=0 systemd.unit=multi-user.target " + kernel_flags,
                  "-drive", f"file={self.home}/disk,format=raw,if=virtio",
                  "-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"],
                 stdin=subprocess.DEVNULL, pass_fds=[guest.fileno()])
@@ -152,6 +159,11 @@ class Machine:
         journal = self.run(f"journalctl -u skiff -n {lines} -o cat", ok=False) if self.process.poll() is None else ""
         return harness.text_of(self.home / "console")[-3000:] + (journal or "")
 
+    def shut_down(self, command):
+        self.shell.sendall(f"systemctl {command}\n".encode())
+        self.process.wait(600)
+        self.shell.close()
+
     def remove(self):
         if self.process:
             self.cut_power()
@@ -160,6 +172,7 @@ class Machine:
 
 machine = None
 READY = "skiff kubectl get --raw /readyz"
+INSTALLED = "/usr/local/bin/skiff"
 TRACE = "/var/lib/skiff/test/trace"
 
 
@@ -205,49 +218,163 @@ def systemd_keeps_restarting():
     pod_has_started(1)
 
 
-def a_reboot_is_graceful():
+def the_pod_runs():
     machine.until("skiff kubectl exec bare -- true")
-    began = time.monotonic()
-    machine.shell.sendall(b"systemctl reboot\n")
-    machine.process.wait(300)
-    print(f"     the shutdown took {time.monotonic() - began:.0f} s")
-    check("Waiting for process" not in harness.text_of(machine.home / "console"), "systemd waited for a process")
-    machine.boot()
-    pod_has_started(2)
-    check(machine.run(f"cat {TRACE}") == "start\npreStop\nterm\nstart\n", machine.run(f"cat {TRACE}"))
+
+
+@contextlib.contextmanager
+def pod_events(expected):
+    """Checks what the pod adds to its trace."""
+    the_pod_runs()
+    before = machine.run(f"cat {TRACE}")
+    yield
+    pod_has_started((before + expected).count("start"))
+    the_pod_runs()
+    check((after := machine.run(f"cat {TRACE}")) == before + expected, after)
+
+
+def a_package_upgrade_keeps_pods():
+    process = machine.run("systemctl show -p MainPID skiff")
+    with pod_events(""):
+        machine.run(f"dpkg --admindir /tmp/dpkg -i {machine.home}/package/skiff_*.deb")
+    check(machine.run("systemctl show -p MainPID skiff") != process, "skiff was not restarted")
+
+
+def limits_are_set_and_enforced():
+    def limited(name, script):
+        resources = {"limits": {"cpu": "500m", "memory": "32Mi"}}
+        create(json.dumps(busybox_pod(name, script, restartPolicy="Never", container={"image": "local/box:1", "resources": resources})))
+
+    # The shell survives unless the kernel kills the whole container.
+    limited("large", "tail /dev/zero; sleep 9999")
+    limited("idle", "exec sleep 9999")
+    machine.until("skiff kubectl get pod large | grep OOMKilled")
+    machine.until("skiff kubectl exec idle -- true")
+    machine.run("systemctl daemon-reexec")  # systemd must leave the pods' cgroups alone
+    seen = machine.run("skiff kubectl exec idle -- sh -c 'cd /sys/fs/cgroup; cat cpu.max cpu.weight memory.max /proc/1/oom_score_adj'")
+    check(seen == "50000 100000\n20\n33554432\n-997\n", seen)
+    machine.until("skiff kubectl top pod idle | grep Mi")
+    machine.run("skiff kubectl delete pod large idle --now")
+
+
+def restart_gracefully(command, **boot):
+    with pod_events("preStop\nterm\nstart\n"):
+        machine.shut_down(command)
+        check("Waiting for process" not in harness.text_of(machine.home / "console"), "systemd waited for a process")
+        machine.boot(**boot)
+
+
+def a_reboot_is_graceful():
+    restart_gracefully("reboot")
+
+
+def a_shutdown_is_graceful_and_the_clock_may_be_lost():
+    restart_gracefully("poweroff", clock="2000-01-01")
+    check(int(machine.run("date +%s")) < time.time() - 86400, "the guest has the right time")
+    machine.run(f"date -s @{int(time.time())}")
+    the_pod_runs()
+
+
+def binary():
+    """The packaged copy, which a concurrent build does not replace."""
+    return machine.home / "package" / "skiff-linux-amd64"
 
 
 def a_power_cut_after_skiff_install():
-    machine.run(f"sync; systemctl disable --now skiff; sync; SKIFF_NODE_LABEL=from=environment {SKIFF} install")
+    machine.run(f"systemctl disable --now skiff; sync; SKIFF_NODE_LABEL=from=environment {binary()} install")
     machine.run("skiff kubectl create configmap acknowledged")
     machine.cut_power()
     machine.boot()
     machine.until("skiff kubectl get configmap acknowledged")
     machine.run("skiff kubectl get nodes -l from=environment -o name | grep box; systemctl cat skiff | grep /usr/local/bin/skiff")
-    machine.until("skiff kubectl exec bare -- true")
+    the_pod_runs()
+
+
+def prepare_upgrade():
+    """Makes /tmp/old a copy of the installed binary, and /tmp/new one that differs from it."""
+    machine.run(f"""test -e {INSTALLED} || {binary()} install
+        cp {INSTALLED} /tmp/old; cp /tmp/old /tmp/new; echo >> /tmp/new; sync""")
 
 
 def an_upgrade_keeps_pods():
-    starts = machine.run(f"cat {TRACE}")
-    machine.run("cp /usr/local/bin/skiff /tmp/newer; echo newer >> /tmp/newer; /tmp/newer install; cmp /tmp/newer /usr/local/bin/skiff")
-    machine.until("skiff kubectl exec bare -- true")
-    check(machine.run(f"cat {TRACE}") == starts, "the pod was restarted")
+    prepare_upgrade()
+    with pod_events(""):
+        machine.run(f"/tmp/new install; cmp /tmp/new {INSTALLED}")
 
 
 def a_failed_upgrade_is_rolled_back():
-    starts = machine.run(f"cat {TRACE}")
-    # The service fails for as long as the binary differs from the installed one.
-    machine.run("""mkdir /etc/systemd/system/skiff.service.d
-        printf '[Service]\\nExecStartPre=cmp -s /tmp/newer /usr/local/bin/skiff\\n' > /etc/systemd/system/skiff.service.d/fail.conf
-        cp /tmp/newer /tmp/broken; echo broken >> /tmp/broken
-        /tmp/broken install 2>&1 | grep 'rolled back to the previous version'
-        skiff kubectl get configmap acknowledged""")
-    check(machine.run(f"cat {TRACE}") == starts, "the pod was restarted")
+    prepare_upgrade()
+    with pod_events(""):
+        # The service fails for as long as the binary differs from the installed one.
+        machine.run(f"""mkdir /etc/systemd/system/skiff.service.d
+            printf '[Service]\\nExecStartPre=test {INSTALLED} -ef {INSTALLED}.previous\\n' > /etc/systemd/system/skiff.service.d/fail.conf
+            /tmp/new install 2>&1 | tee /dev/stderr | grep 'rolled back to the previous version'
+            rm -r /etc/systemd/system/skiff.service.d; systemctl daemon-reload; cmp /tmp/old {INSTALLED}""")
 
 
-def main():
+def cut_power_when(condition, command):
+    """Runs `command` and cuts the power as soon as the bash test `condition` holds.
+
+    A real-time process polls, and then stops skiff, so the moment does not depend on how fast the host reacts."""
+    machine.run(f"""sync; {command} >/dev/null 2>&1 &
+        chrt -f 1 bash -c 'exec 3<> <(:)
+            until [[ {condition} ]]; do kill -0 $0 || exit 1; read -t 0.001 -u 3; done
+            kill -STOP $0 $(< /sys/fs/cgroup/system.slice/skiff.service/cgroup.procs) || true' $!""")
+    machine.cut_power()
+
+
+def interrupt_upgrade(condition, name, **boot):
+    prepare_upgrade()
+    machine.run(f"skiff kubectl create configmap {name}")
+    cut_power_when(condition, "/tmp/new install -- --https-port 7443")
+    machine.boot(**boot)
+    machine.until(f"skiff kubectl get configmap {name}")
+    machine.run(f"cmp /tmp/old {INSTALLED}; test $(grep -c 7443 /etc/skiff.yaml) = 0")
+    the_pod_runs()
+
+
+def a_power_cut_while_an_upgrade_saves_the_state():
+    interrupt_upgrade("-e /var/lib/skiff/before-upgrade/skiff.yaml", "saving")
+
+
+def a_power_cut_before_the_new_version_has_started():
+    interrupt_upgrade(f"-e /var/lib/skiff/before-upgrade/pending && ! {INSTALLED} -ef {INSTALLED}.previous", "starting")
+    machine.run("journalctl -b -u skiff | grep 'rolled back an interrupted upgrade'")
+    machine.run(f"/tmp/new install; cmp /tmp/new {INSTALLED}")
+
+
+def pods_run_without_the_memory_controller_and_status_says_so():
+    machine.cut_power()
+    machine.boot(kernel_flags="cgroup_disable=memory")
+    the_pod_runs()
+    machine.until("skiff status | grep 'limits on memory are not enforced'")
+
+
+def power_cuts_during_skiff_install_and_the_first_start():
+    machine.run("dpkg --admindir /tmp/dpkg -r skiff")
+    machine.run(f"{binary()} uninstall; test -z \"$(ls -A /var/lib/skiff)\"")
+    cut_power_when(f"-e {INSTALLED}", f"{binary()} install")
+    machine.boot()
+    machine.run(f"test ! -e {INSTALLED} || cmp {binary()} {INSTALLED}")
+    cut_power_when("-e /var/lib/skiff/pki/ca.key", f"{binary()} install")
+    machine.boot()
+    machine.until(f"skiff image import {machine.home}/box.tar")
+    machine.run("mkdir /var/lib/skiff/test")
+    create(POD)
+    the_pod_runs()
+
+
+STEPS = [the_package_is_installed_in_1970, certificates_and_cron_jobs_follow_clock_steps, systemd_keeps_restarting,
+         a_package_upgrade_keeps_pods, limits_are_set_and_enforced, a_reboot_is_graceful, a_shutdown_is_graceful_and_the_clock_may_be_lost,
+         a_power_cut_after_skiff_install, an_upgrade_keeps_pods, a_failed_upgrade_is_rolled_back,
+         a_power_cut_while_an_upgrade_saves_the_state, a_power_cut_before_the_new_version_has_started,
+         pods_run_without_the_memory_controller_and_status_says_so, power_cuts_during_skiff_install_and_the_first_start]
+
+
+def main(names):
     global machine
+    known = [step.__name__ for step in STEPS]
+    if not set(names) <= set(known):
+        return "the steps are:\n  " + "\n  ".join(known)
     machine = Machine()
-    return harness.run_steps("systemd", [
-        the_package_is_installed_in_1970, certificates_and_cron_jobs_follow_clock_steps, systemd_keeps_restarting, a_reboot_is_graceful,
-        a_power_cut_after_skiff_install, an_upgrade_keeps_pods, a_failed_upgrade_is_rolled_back], machine)
+    return harness.run_steps("systemd", STEPS[:1] + [step for step in STEPS[1:] if not names or step.__name__ in names], machine)
