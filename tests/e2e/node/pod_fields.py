@@ -350,8 +350,9 @@ def pod_level_resources_are_resized():
 
     def limit_is(memory, size):
         wait_for(f"{memory} in the status", lambda: status()["resources"]["limits"]["memory"] == memory, 30, 0.2)
-        found = subprocess.run(["find", "/run/skiff/cgroup", "-regex", f".*/pod{uid}/memory.\\(max\\|limit_in_bytes\\)", "-exec", "cat", "{}", ";"],
-                               capture_output=True, text=True).stdout
+        groups = subprocess.run("cat /proc/[0-9]*/cgroup", shell=True, capture_output=True, text=True).stdout
+        path = re.search(f":(/.*/pod{uid})/", "\n".join(re.findall(".*:memory:.*", groups)) or groups)[1]
+        found = harness.text_of(f"/run/skiff/cgroup/memory{path}/memory.limit_in_bytes") or harness.text_of(f"/run/skiff/cgroup/unified{path}/memory.max")
         check(found == f"{size << 20}\n", f"the pod's cgroup has {found!r} instead of {memory}")
 
     run_pod("shared", pod(fill("main"), fill("other"), resources={"requests": {"memory": "8Mi"}, "limits": {"cpu": "500m", "memory": "128Mi"}}))
