@@ -31,7 +31,6 @@ struct Field {
 constexpr Field kSourceMac{Base::link, 6, 6};
 constexpr Field kArpSenderMac{Base::network, 8, 6}, kArpSender{Base::network, 14, 4};
 constexpr Field kIpv4Source{Base::network, 12, 4}, kIpv6Source{Base::network, 8, 16};
-constexpr Field kNeighborTarget{Base::transport, 8, 16};
 
 Rule from_pod(Compare op) {
   return Rule()
@@ -61,6 +60,16 @@ Rule owns(Rule rule, const Field& field, const char* set, bool inverted = false)
       .in_set(set, Reg{0}, inverted);
 }
 
+// The same for the target of a neighbor advertisement, at offset 8. nft(8) has no name for that
+// field, and cannot load its listing of a raw one. It attributes a load only to its first register,
+// so loading from one word earlier makes it list the placeholder, the source address, instead.
+Rule owns_target(Rule rule) {
+  return rule.payload(kIpv6Source.base, kIpv6Source.offset, kIpv6Source.size, Reg{5})
+      .payload(Base::transport, 4, 20, Reg{4})
+      .meta(Meta::iifname, Reg{1})
+      .in_set("neighbors", Reg{1});
+}
+
 Rule not_for_host(Rule rule) {
   return rule.meta(Meta::pkttype, Reg{0}).compare(Compare::neq, Reg{0}, Bytes{0});
 }
@@ -78,8 +87,8 @@ void write_prerouting(nft::Batch& batch) {
   add(owns(icmpv6(kNeighborSolicitation, kNeighborSolicitation), kIpv6Source, "neighbors"),
       kAcceptFrame, "neighbor solicitation");
   const Rule advertisement = icmpv6(kNeighborAdvertisement, kNeighborAdvertisement);
-  add(owns(owns(advertisement, kIpv6Source, "neighbors"), kNeighborTarget, "neighbors"),
-      kAcceptFrame, "neighbor advertisement for the pod's own addresses");
+  add(owns_target(owns(advertisement, kIpv6Source, "neighbors")),
+      kAcceptFrame, "the pod's own neighbor advertisement; the second saddr stands for the target");
   add(icmpv6(kRouterSolicitation, kRedirect), kDrop, "other neighbor discovery");
   add(not_for_host(Rule()), kDrop, "not addressed to the gateway");
   add(owns(frame_of(kEtherIpv4), kIpv4Source, "senders"), kAcceptFrame, "");

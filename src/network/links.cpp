@@ -189,17 +189,16 @@ std::vector<sys::Sysctl> forwarding_sysctls(const std::string& bridge, bool v6) 
           {"net/ipv4/conf/" + bridge + "/send_redirects", "0"}};
 }
 
-// IPv6 forwarding disables router advertisements, which would drop the default route. accept_ra=2
-// keeps them enabled.
+// IPv6 forwarding makes the kernel ignore router advertisements, unless accept_ra is 2. This
+// includes links that have not received one yet. Those that a network manager handles have 0.
 Result<void> keep_router_advertisements(netlink::Route& route) {
-  SKIFF_TRY(const auto routes, route.routes());
   SKIFF_TRY(const auto links, route.links());
-  for (const RouteEntry& r : routes) {
-    if (r.protocol != RTPROT_RA || r.destination) continue;
-    for (const netlink::Link& link : links) {
-      if (link.index != r.interface) continue;
-      SKIFF_CHECK(netlink::write_sysctl("net/ipv6/conf/" + link.name + "/accept_ra", "2"));
-    }
+  for (const netlink::Link& link : links) {
+    if (link.index == 1 || link.master != 0 || link.name.starts_with("skiff")) continue;
+    const std::string base = "net/ipv6/conf/" + link.name;
+    const sys::Sysctl accepts{base + "/accept_ra", "1"}, is_host{base + "/forwarding", "0"};
+    if (accepts.differs() || is_host.differs()) continue;
+    SKIFF_CHECK(write_ipv6_sysctl(link.name, "accept_ra", "2"));
   }
   return {};
 }

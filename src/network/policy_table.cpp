@@ -27,6 +27,17 @@ netlink::Bytes mark(std::uint32_t v) {
   return bytes;
 }
 
+// Loads the first part of a key into register 1. nft(8) cannot parse its own listing of a constant
+// in a key. It attributes a load only to its first register, so it lists the placeholder instead.
+Rule with_id(Rule rule, std::uint32_t id) {
+  netlink::Bytes value = mark(0);
+  nft::append_mark(value, id);
+  const std::string_view before = rule.comment_text();
+  const std::string comment =
+      fmt::format("{} {:#x}", before.empty() ? "meta mark stands for" : before, id);
+  return rule.meta(nft::Meta::mark, Reg{1}).load(Reg{0}, value).comment(comment);
+}
+
 const nft::Verdict kPass{nft::Verdict::Type::accept, ""};
 
 // Per policy and direction. The kernel looks sets up in a list, and every group may have an element
@@ -309,10 +320,9 @@ std::vector<Rule> PolicyTable::match_peers(const PolicyRule& rule, Direction dir
   const std::uint32_t offset = direction == Direction::in ? ip_.source : ip_.destination;
   std::vector<Rule> out;
   if (!rule.pods.empty()) {
-    out.push_back(Rule()
-                      .load(Reg{0}, mark(groups_.at(group_key(rule.pods)).id))
-                      .payload(Base::network, offset, ip_.size, Reg{1})
-                      .in_set("peers", Reg{0}));
+    out.push_back(with_id(Rule(), groups_.at(group_key(rule.pods)).id)
+                      .payload(Base::network, offset, ip_.size, Reg{2})
+                      .in_set("peers", Reg{1}));
   }
   nft::Intervals allowed;
   for (const PolicyBlock& block : rule.blocks) {
@@ -332,14 +342,13 @@ std::vector<Rule> PolicyTable::match_ports(const PolicyRule& rule, const Rule& p
   if (rule.ports.empty()) return {peer};
   std::vector<Rule> out;
   if (const auto names = named_ports(rule); !names.empty()) {
-    const Reg protocol = ip_.behind(Reg{1});
+    const Reg protocol = ip_.behind(Reg{2});
     const Reg number{static_cast<std::uint8_t>(protocol.index + 1)};
-    out.push_back(Rule(peer)
-                      .load(Reg{0}, mark(names_.at(names).id))
-                      .payload(Base::network, ip_.destination, ip_.size, Reg{1})
+    out.push_back(with_id(peer, names_.at(names).id)
+                      .payload(Base::network, ip_.destination, ip_.size, Reg{2})
                       .meta(nft::Meta::l4proto, protocol)
                       .payload(Base::transport, kDestinationPort, 2, number)
-                      .in_set("named", Reg{0}));
+                      .in_set("named", Reg{1}));
   }
   std::map<std::uint8_t, nft::Intervals> by_protocol;
   for (const PolicyPort& port : rule.ports) {

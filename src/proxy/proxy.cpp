@@ -25,7 +25,7 @@ constexpr const char* kZoneLabel = "topology.kubernetes.io/zone";
 constexpr const char* kServiceLabel = "kubernetes.io/service-name";
 constexpr const char* kIndex = "service-name";  // DNS has the same
 constexpr Duration kInitialRetry = 1s, kLastRetry = 1min;
-constexpr Duration kSysctlPeriod = 5s;
+constexpr Duration kSysctlPeriod = 5s, kLinkEventDelay = 1s;
 
 // Sets the proxy's sysctls and returns the names of those that changed. `localnet` requires the
 // IPv4 table, which guards 127.0.0.0/8.
@@ -245,6 +245,7 @@ struct Proxy::State {
   Task<void> follow();
   Task<void> watch_ruleset();
   Task<void> watch_sysctls();
+  Task<void> watch_links();
   Task<void> verify();
   Task<void> balance();
   Task<bool> sync();
@@ -273,6 +274,21 @@ Task<void> Proxy::State::watch_sysctls() {
     if (restored.empty()) continue;
     log::warn("proxy", "restored sysctls that were changed externally",
               {{"sysctls", join(restored, ", ")}});
+  }
+}
+
+// For the userspace proxy, which verifies its link in every sync.
+Task<void> Proxy::State::watch_links() {
+  const auto monitor = netlink::RouteMonitor::open(env.executor);
+  if (!monitor) {
+    log::warn("proxy", "failed to watch for link changes", {{"error", monitor.error()}});
+    co_return;
+  }
+  for (;;) {
+    co_await (*monitor)->next();
+    co_await env.clock->sleep_for(kLinkEventDelay);
+    rebuild = true;
+    changed.notify_all();
   }
 }
 
@@ -482,7 +498,10 @@ Proxy::~Proxy() = default;
 
 void Proxy::start(TaskGroup& group) {
   group.spawn("proxy", state_->run());
-  if (state_->options.userspace) return;
+  if (state_->options.userspace) {
+    group.spawn("proxy link watcher", state_->watch_links());
+    return;
+  }
   group.spawn("proxy ruleset watcher", state_->watch_ruleset());
   group.spawn("proxy sysctl watcher", state_->watch_sysctls());
 }

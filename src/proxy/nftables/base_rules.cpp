@@ -35,7 +35,7 @@ void write_sets(nft::Batch& batch, Part address) {
   batch.add_set({.name = "refused-node-ports", .key = node_port});
   batch.add_set({.name = "dropped", .key = front});
   batch.add_set({.name = "dropped-node-ports", .key = node_port});
-  const std::vector<Part> member{Part::mark, address, Part::port};  // a pool and one of its targets
+  const std::vector<Part> member{Part::mark, Part::port, address};  // a pool and one of its targets
   batch.add_set({.name = "sticky", .key = member});
   batch.add_set({.name = "sticky-endpoints", .key = {Part::mark, Part::mark}, .value = member});
   batch.add_set({.name = "affinity",

@@ -9,28 +9,32 @@
 namespace skiff::proxy {
 namespace {
 
-// The endpoint of that pool and number.
-Rule& map_to_endpoint(Rule& rule) { return rule.map("endpoints", kPool, kTarget); }
-
-Rule& dnat(Rule& rule, const IpHeader& ip) {
-  return rule.dnat(ip.family, kTarget, ip.behind(kTarget));
-}
-
-// Rules cannot share registers, so each repeats the frontend lookup.
-Rule look_up(const IpHeader& ip, FrontendKind front) {
+// Rules cannot share registers, so each repeats the frontend lookup. `nft -f` accepts the
+// translation of a port only in a rule that matches one protocol.
+Rule look_up(const IpHeader& ip, FrontendKind front, Protocol protocol) {
   Rule rule;
+  rule.meta(Meta::l4proto, kScratch)
+      .compare(Compare::eq, kScratch, netlink::Bytes{static_cast<std::uint8_t>(protocol)});
   look_up_frontend(rule, ip, front);
-  return rule.comment(fmt::format("meta mark stands for the pool in @{}", name_of(front)));
+  return rule.comment(
+      fmt::format("meta mark stands for the pool in @{} and a random index", name_of(front)));
 }
 
-Rule draw(const IpHeader& ip, FrontendKind front, std::uint32_t count) {
-  return look_up(ip, front).random(count, kCount);
+// kDrawn.. = the pool and a random index. The copy hides the number behind a placeholder, because
+// `nft -f` has no key type that matches it; see look_up_frontend().
+Rule draw(Rule rule, std::uint32_t count) {
+  return rule.random(count, kCount)
+      .bitwise(kPool, kDrawn, netlink::Bytes(8, 0xff), netlink::Bytes(8, 0));
+}
+
+Rule to_endpoint(Rule rule, const IpHeader& ip) {
+  return rule.map("endpoints", kDrawn, kTarget).dnat(ip.family, kTarget, ip.behind(kTarget));
 }
 
 // kSticky.. = the pool and target in `map`. The placeholders are as in look_up_frontend().
 Rule& map_to_member(Rule& rule, const IpHeader& ip, std::string_view map, Reg key) {
-  return rule.payload(Base::network, ip.destination, ip.size, kTarget)
-      .payload(Base::transport, kDestinationPort, 2, ip.behind(kTarget))
+  return rule.payload(Base::transport, kDestinationPort, 2, kStickyPort)
+      .payload(Base::network, ip.destination, ip.size, kStickyAddress)
       .map(map, key, kSticky)
       .bitwise(kPool, kSticky, word(~0U), word(0));
 }
@@ -41,22 +45,22 @@ Rule& load_client(Rule& rule, const IpHeader& ip) {
       .payload(Base::network, ip.source, ip.size, Reg{1});
 }
 
-void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, FrontendKind front,
+void add_affinity(std::vector<Rule>& rules, const IpHeader& ip, const Rule& found,
                   const PoolShape& shape) {
   const std::uint64_t timeout = std::uint64_t{shape.affinity_seconds} * 1000;
   // The client's last endpoint, as long as the pool still has it.
-  Rule again = look_up(ip, front);
+  Rule again = found;
   map_to_member(load_client(again, ip), ip, "affinity", kKey)
       .in_set("sticky", kSticky)
       .change_set(Rule::SetOp::update, "affinity", kKey, kSticky, timeout);
-  rules.push_back(dnat(again, ip));
+  rules.push_back(again.dnat(ip.family, kStickyAddress, kStickyPort));
   // An update does not replace an existing element's value, so delete it first. If the map is full,
   // the next rule serves the client without affinity.
-  Rule remember = draw(ip, front, shape.count);
-  map_to_member(load_client(remember, ip), ip, "sticky-endpoints", kPool)
+  Rule remember = draw(found, shape.count);
+  map_to_member(load_client(remember, ip), ip, "sticky-endpoints", kDrawn)
       .change_set(Rule::SetOp::remove, "affinity", kKey, kSticky, 0)
       .change_set(Rule::SetOp::update, "affinity", kKey, kSticky, timeout);
-  rules.push_back(dnat(remember, ip));
+  rules.push_back(remember.dnat(ip.family, kStickyAddress, kStickyPort));
 }
 
 }  // namespace
@@ -91,14 +95,13 @@ RulesPtr Pickers::get(FrontendKind front, const PoolShape& shape) {
   auto& cached = cache_[picker_name(front, shape)];
   if (cached) return cached;
   std::vector<Rule> rules;
-  if (shape.affinity_seconds != 0) add_affinity(rules, ip_, front, shape);
-  Rule drawn = draw(ip_, front, shape.count);
-  rules.push_back(dnat(map_to_endpoint(drawn), ip_));
-  // The pool may shrink between lookups. Fall back to index 0, which every nonempty pool has.
-  Rule first = look_up(ip_, front);
-  first.random(1, kCount);
-  map_to_endpoint(first);
-  rules.push_back(dnat(first, ip_));
+  for (const Protocol protocol : {Protocol::tcp, Protocol::udp, Protocol::sctp}) {
+    const Rule found = look_up(ip_, front, protocol);
+    if (shape.affinity_seconds != 0) add_affinity(rules, ip_, found, shape);
+    rules.push_back(to_endpoint(draw(found, shape.count), ip_));
+    // The pool may shrink between lookups. Fall back to index 0, which every nonempty pool has.
+    if (shape.count > 1) rules.push_back(to_endpoint(draw(found, 1), ip_));
+  }
   cached = std::make_shared<const std::vector<Rule>>(std::move(rules));
   return cached;
 }

@@ -92,7 +92,8 @@ class Writer {
       items_.elements[slot] = {bytes, std::nullopt};
       if (port_.affinity_seconds == 0) continue;
       Slot sticky{"sticky", word(pool.id)};
-      sticky.key.insert(sticky.key.end(), bytes.begin(), bytes.end());
+      nft::append_port(sticky.key, pool.targets[i].port);
+      nft::append_part(sticky.key, pool.targets[i].address);
       items_.elements[{"sticky-endpoints", slot.key}] = {sticky.key, std::nullopt};
       items_.elements[std::move(sticky)] = {};
     }

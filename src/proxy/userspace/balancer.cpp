@@ -42,7 +42,14 @@ Result<std::set<IpAddress>> own_addresses() {
 
 // Both families' links: a service may get an address of either later.
 Result<void> make_space(KernelState& kernel_state) {
-  if (kernel_state.space) return {};
+  if (kernel_state.space) {
+    const std::string change = kernel_state.space->drift();
+    if (change.empty()) return {};
+    SKIFF_CHECK(kernel_state.space->reconnect());
+    log::warn("proxy", "restored the link to Service IPs, which was changed externally",
+              {{"change", change}});
+    return {};
+  }
   auto created = ServiceNamespace::make(true, true);
   if (!created) created = ServiceNamespace::make(true, false);  // a machine without IPv6
   if (!created) return created.error();

@@ -5,6 +5,7 @@
 #include <sched.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <thread>
 #include <vector>
@@ -65,8 +66,8 @@ Result<std::unique_ptr<ServiceNamespace>> ServiceNamespace::make(bool v4, bool v
     if (fd < 0) number = errno;
   }).join();
   if (fd < 0) return errno_error(number, "failed to create a network namespace for services");
-  std::unique_ptr<ServiceNamespace> space(new ServiceNamespace(fd));
-  SKIFF_CHECK(space->connect(v4, v6));
+  std::unique_ptr<ServiceNamespace> space(new ServiceNamespace(fd, v4, v6));
+  SKIFF_CHECK(space->reconnect());
   return space;
 }
 
@@ -81,7 +82,28 @@ bool ServiceNamespace::passes() const {
 
 std::string ServiceNamespace::path() const { return fmt::format("/proc/self/fd/{}", fd_.get()); }
 
-Result<void> ServiceNamespace::connect(bool v4, bool v6) {
+std::string ServiceNamespace::drift() const {
+  auto outside = Route::open();
+  if (!outside) return "";
+  const auto link = outside->link(kOuter);
+  if (!link && link.error().code != Code::not_found) return "";
+  if (!link || link->index != outer_ || !link->up) return std::string(kOuter) + " is missing or down";
+  const auto addresses = outside->addresses(outer_);
+  const auto routes = outside->routes();
+  if (!addresses || !routes) return "";
+  for (const bool v6 : {false, true}) {
+    if (!(v6 ? v6_ : v4_) || std::ranges::count(*addresses, end_of(v6, 1)) > 0) continue;
+    return "address " + end_of(v6, 1).to_string() + " is missing";
+  }
+  std::set<IpAddress> unrouted = held_;
+  for (const RouteEntry& r : *routes) {
+    if (r.destination) unrouted.erase(r.destination->address);
+  }
+  return unrouted.empty() ? "" : "the route to " + unrouted.begin()->to_string() + " is missing";
+}
+
+Result<void> ServiceNamespace::reconnect() {
+  held_.clear();
   SKIFF_TRY(Route outside, Route::open());
   if (const auto former = outside.link(kOuter)) {
     SKIFF_CHECK(outside.delete_link(former->index));
@@ -96,7 +118,7 @@ Result<void> ServiceNamespace::connect(bool v4, bool v6) {
   SKIFF_TRY(const auto inner, inside.link(kInner));
   outer_ = outer.index;
   inner_ = inner.index;
-  if (v6) {
+  if (v6_) {
     SKIFF_CHECK(prepare_v6(kOuter));
     SKIFF_CHECK(netlink::in_netns(path(), [] { return prepare_v6(kInner); }));
   }
@@ -104,7 +126,7 @@ Result<void> ServiceNamespace::connect(bool v4, bool v6) {
   SKIFF_CHECK(up(inside, inner_));
   SKIFF_CHECK(up(outside, outer_));
   for (const bool family : {false, true}) {
-    if (!(family ? v6 : v4)) continue;
+    if (!(family ? v6_ : v4_)) continue;
     SKIFF_CHECK(outside.add_address(outer_, end_of(family, 1)));
     SKIFF_CHECK(inside.add_address(inner_, end_of(family, 2)));
     RouteEntry back;

@@ -27,6 +27,10 @@ class ServiceNamespace {
 
   // Assigns exactly these addresses.
   Result<void> hold(const std::set<netlink::IpAddress>& addresses);
+  // Returns what another program has changed about the link and its routes, or "".
+  std::string drift() const;
+  // Replaces the link. Sockets stay open, and work again after the next hold().
+  Result<void> reconnect();
   // Returns true once the link forwards packets, shortly after make().
   bool passes() const;
   // For netlink::in_netns.
@@ -35,12 +39,12 @@ class ServiceNamespace {
   static netlink::Ranges node();
 
  private:
-  explicit ServiceNamespace(int fd) : fd_(fd) {}
-  Result<void> connect(bool v4, bool v6);
+  ServiceNamespace(int fd, bool v4, bool v6) : fd_(fd), v4_(v4), v6_(v6) {}
   Result<void> change(netlink::Route& inside, netlink::Route& outside,
                       const netlink::IpAddress& address, bool held) const;
 
   UniqueFd fd_;
+  bool v4_, v6_;
   int outer_ = 0, inner_ = 0;  // the link's ends
   std::set<netlink::IpAddress> held_;
 };

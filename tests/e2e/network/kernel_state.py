@@ -72,7 +72,7 @@ def nft_lists_every_feature():
     check("Error" not in text, text)
     listed = [item["rule"] for item in json.loads(sh("nft -j list ruleset"))["nftables"] if "rule" in item]
     tables = {(rule["family"], rule["table"]) for rule in listed}
-    check(len(tables) == 7, f"tables with rules: {tables}")
+    check(len(tables) == 9, f"tables with rules: {tables}")
     check(any("affinity" in json.dumps(rule["expr"]) for rule in listed), "the affinity rules are missing")
     if os.environ.get("SKIFF_E2E_VERBOSE"):
         print(text)
@@ -130,12 +130,23 @@ def restores(command, count=1, verify="true"):
     return step
 
 
+def a_saved_ruleset_loads():
+    """As /etc/nftables.conf does at boot. The listing has placeholders, so skiff must replace what it loads."""
+    saved, before = node.data / "saved.nft", repairs()
+    saved.write_text("flush ruleset\n" + sh("nft list ruleset"))
+    with node.paused():
+        sh(f"nft -f {saved}")
+        check(not pods["client"].get(pods["closed"].ip, timeout=0.1), "the loaded rules allow what a policy denies")
+    wait_for("the repairs are logged", lambda: repairs() >= before + 3, 60)
+    wait_until_working()
+
+
 def ports():
     return [link["ifname"] for link in json.loads(sh("ip -j link show master skiff0"))]
 
 
 sys.exit(harness.run_steps("kernel_state", [
-    start, nft_lists_every_feature, health_port, steady_udp_senders, own_and_unrelated_changes_cause_no_repair, flush,
+    start, nft_lists_every_feature, health_port, steady_udp_senders, own_and_unrelated_changes_cause_no_repair, flush, a_saved_ruleset_loads,
     named("elements", restores("nft 'flush map ip skiff-proxy endpoints; flush map ip6 skiff-policy ingress; flush set bridge skiff-guard senders'", 3)),
     named("rules", restores("nft 'flush chain ip6 skiff-proxy services; insert rule ip skiff-policy forward-ingress accept;"
                             " flush chain ip skiff-network postrouting'", 3)),

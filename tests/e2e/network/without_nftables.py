@@ -4,6 +4,7 @@ unready endpoints."""
 import collections
 import json
 import socket
+import subprocess
 import threading
 import time
 
@@ -97,6 +98,14 @@ def udp_flows_leave_removed_endpoints():
     wait_for("the other answers", lambda: ask_udp(client) == sum(PORTS) - first, 10)
 
 
+def the_link_to_service_ips_is_restored():
+    for command in ("link del skiff-services", "link set skiff-services down", "addr flush dev skiff-services", f"route del {TCP}"):
+        before = cluster.log_file.read_text().count("restored the link")
+        subprocess.run(["ip", *command.split()], check=True)
+        wait_for(f"the repair after ip {command}", lambda: cluster.log_file.read_text().count("restored the link") > before)
+        wait_for("TCP and UDP", lambda: ask(TCP) and ask_udp(socket.socket(socket.AF_INET, socket.SOCK_DGRAM)))
+
+
 def no_request_is_lost_or_misrouted():
     answers, over = [], threading.Event()
 
@@ -122,5 +131,6 @@ def no_request_is_lost_or_misrouted():
     check(len(answers) > 100 and all(answers), f"{answers.count(0)} of {len(answers)} requests had no answer")
 
 
-raise SystemExit(harness.run_steps("without_nftables", [services_route_to_all_endpoints, udp_flows_leave_removed_endpoints,
+raise SystemExit(harness.run_steps("without_nftables", [services_route_to_all_endpoints, the_link_to_service_ips_is_restored,
+    udp_flows_leave_removed_endpoints,
                                                         no_request_is_lost_or_misrouted], cluster))
