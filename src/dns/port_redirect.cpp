@@ -58,9 +58,9 @@ nft::Batch PortRedirect::table() const {
   const nft::IpHeader ip = nft::ip_header(address_.v6);
   const PortRewrite queries{"queries",      nft::Hook::input,       kPriorityAfterFilters,
                             ip.destination, kDestinationPortOffset, port_,
-                            kFallbackPort};
+                            kRedirectedPort};
   const PortRewrite replies{"replies", nft::Hook::output, nft::kPriorityRaw,
-                            ip.source, kSourcePortOffset, kFallbackPort,
+                            ip.source, kSourcePortOffset, kRedirectedPort,
                             port_};
   nft::Batch batch = deletion();
   batch.add_table();

@@ -1,5 +1,5 @@
-// Lets cluster DNS answer on its usual port while another DNS server, such as dnsmasq, listens on
-// that port of all addresses.
+// Lets cluster DNS answer on its usual port without binding it, which would keep another DNS
+// server, such as dnsmasq or a hostNetwork pod, from listening on that port of all addresses.
 //
 // nftables rules rewrite the port of queries after all filters, and that of replies before
 // connection tracking. Unlike with DNAT, NetworkPolicies and host firewalls see the usual port.
@@ -11,7 +11,7 @@
 namespace skiff::dns {
 
 // Privileged, so that no ordinary user can answer queries while skiff is stopped.
-inline constexpr std::uint16_t kFallbackPort = 753;
+inline constexpr std::uint16_t kRedirectedPort = 753;
 
 class PortRedirect {
  public:

@@ -183,7 +183,7 @@ struct Server::State {
   std::map<Name, std::vector<netlink::IpAddress>> hosts;
   struct Port {
     Descriptor datagrams, listener;
-    std::optional<PortRedirect> redirect;  // if the usual port is in use
+    std::optional<PortRedirect> redirect;  // unless nftables is unavailable
   };
   std::vector<std::unique_ptr<Port>> ports;  // one an address
   TaskGroup* tasks = nullptr;
@@ -395,19 +395,15 @@ Result<void> Server::listen() {
   for (const netlink::IpAddress& address : o.addresses) {
     SKIFF_CHECK(hold_address(address));
     const PortRedirect redirect(address, o.port);
-    const Result<void> usual = state_->open(address, o.port);
-    if (usual) {
-      (void)redirect.remove();  // fails only without nftables, where there are no rules
-      continue;
+    if (state_->open(address, kRedirectedPort)) {
+      if (redirect.install()) {
+        state_->ports.back()->redirect = redirect;
+        continue;
+      }
+      state_->ports.pop_back();
     }
-    if (usual.error().code != Code::conflict) return usual;
-    SKIFF_CHECK(state_->open(address, kFallbackPort));
-    if (const Result<void> installed = redirect.install(); !installed) {
-      return annotate(installed.error(), usual.error().message + "; failed to redirect the port");
-    }
-    state_->ports.back()->redirect = redirect;
-    log::info("dns", "another DNS server uses the port; redirecting cluster DNS queries",
-              {{"address", address.to_string()}, {"port", kFallbackPort}});
+    (void)redirect.remove();  // fails only without nftables, where there are no rules
+    SKIFF_CHECK(state_->open(address, o.port));
   }
   return {};
 }

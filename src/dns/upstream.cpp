@@ -1,5 +1,7 @@
 #include "upstream.hpp"
 
+#include <net/if.h>
+
 #include <algorithm>
 
 #include <boost/asio/ip/tcp.hpp>
@@ -8,6 +10,7 @@
 #include <boost/asio/redirect_error.hpp>
 #include <boost/asio/write.hpp>
 
+#include "skiff/base/text.hpp"
 #include "skiff/linux/resolv_conf.hpp"
 
 namespace skiff::dns {
@@ -16,12 +19,12 @@ namespace {
 using boost::system::error_code;
 
 constexpr Duration kTimeout = 1500ms;  // for one server; stub resolvers wait 5 s
-constexpr Duration kReloadPeriod = 30s;
+constexpr Duration kReloadPeriod = 30s, kReloadPeriodAfterFailure = 1s;
 constexpr std::size_t kMaxAttempts = 3;
 
-asio::ip::address address_of(const netlink::IpAddress& ip) {
-  if (ip.v6) return asio::ip::address_v6(ip.bytes);
-  return asio::ip::address_v4(ip.v4_value());
+asio::ip::address address_of(const Peer& peer) {
+  if (peer.address.v6) return asio::ip::address_v6(peer.address.bytes, peer.zone);
+  return asio::ip::address_v4(peer.address.v4_value());
 }
 
 Error failed(const error_code& ec) { return {Code::unavailable, "DNS: " + ec.message()}; }
@@ -37,7 +40,7 @@ bool answers(const Message& m, const QueryKey& requested, std::uint16_t id) {
 Task<Result<Message>> query_udp(Executor executor, Peer peer, std::string packet,
                                 QueryKey requested, std::uint16_t id) {
   asio::ip::udp::socket socket(executor);
-  const asio::ip::udp::endpoint to(address_of(peer.address), peer.port);
+  const asio::ip::udp::endpoint to(address_of(peer), peer.port);
   error_code ec;
   socket.open(to.protocol(), ec);
   if (!ec) socket.connect(to, ec);
@@ -57,7 +60,7 @@ Task<Result<Message>> query_tcp(Executor executor, Peer peer, std::string packet
                                 QueryKey requested, std::uint16_t id) {
   asio::ip::tcp::socket socket(executor);
   error_code ec;
-  const asio::ip::tcp::endpoint to(address_of(peer.address), peer.port);
+  const asio::ip::tcp::endpoint to(address_of(peer), peer.port);
   co_await socket.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
   if (ec) co_return failed(ec);
   std::string framed;
@@ -91,17 +94,19 @@ Upstream::Upstream(Env env, std::vector<netlink::IpAddress> own, std::string res
 
 Task<void> Upstream::refresh() {
   const TimePoint now = env_.clock->now();
-  if (read_at_ && now - *read_at_ < kReloadPeriod) co_return;
+  if (read_at_ && now - *read_at_ < (failed_ ? kReloadPeriodAfterFailure : kReloadPeriod)) co_return;
   read_at_ = now;
   auto read = [path = resolv_conf_] {
     return path.empty() ? sys::read_resolv_conf() : sys::read_resolv_conf(path);
   };
-  const sys::ResolvConf conf = co_await env_.blocking->run(std::move(read));
+  sys::ResolvConf conf = co_await env_.blocking->run(std::move(read));
+  if (conf.servers.empty()) conf.servers = {"127.0.0.1"};  // the default in resolv.conf(5)
   std::vector<Peer> peers;
-  for (const std::string& text : conf.servers) {
-    const auto address = netlink::IpAddress::parse(text);
+  for (std::string_view text : conf.servers) {
+    const auto address = netlink::IpAddress::parse(next_token(text, '%'));
     if (!address || std::ranges::find(own_, *address) != own_.end()) continue;
-    peers.push_back({*address, 53});
+    const unsigned named = text.empty() ? 0 : ::if_nametoindex(std::string(text).c_str());
+    peers.push_back({*address, 53, parse_integer<unsigned>(text).value_or(named)});
   }
   if (peers == peers_) co_return;
   peers_ = std::move(peers);
@@ -143,6 +148,7 @@ Task<Result<Message>> Upstream::exchange(QueryKey requested) {
     if (usual && index < peers_.size()) good_ = index;
     break;
   }
+  if (usual) failed_ = !answer;
   co_return answer;
 }
 

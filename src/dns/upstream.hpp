@@ -16,6 +16,7 @@ namespace skiff::dns {
 struct Peer {
   netlink::IpAddress address;
   std::uint16_t port = 53;
+  unsigned zone = 0;  // the interface index of a link-local address
   bool operator==(const Peer&) const = default;
 };
 
@@ -55,6 +56,7 @@ class Upstream {
   Settings settings_;
   std::vector<Peer> peers_;
   std::size_t good_ = 0;  // index of the one that answered last
+  bool failed_ = false;   // none of them answered the last query
   std::optional<TimePoint> read_at_;
 };
 

@@ -8,7 +8,7 @@
 namespace skiff::sys {
 
 struct ResolvConf {
-  std::vector<std::string> servers;   // numeric addresses
+  std::vector<std::string> servers;   // numeric addresses, possibly with a zone: "fe80::1%eth0"
   std::vector<std::string> searches;  // from the last line that lists any
   std::vector<std::string> options;   // "ndots:5"
 };

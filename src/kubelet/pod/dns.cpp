@@ -1,7 +1,8 @@
 #include "pod/dns.hpp"
 
 #include <algorithm>
-#include <sstream>
+
+#include "skiff/base/text.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -33,6 +34,11 @@ bool uses_cluster_dns(const Value& pod, const Options& options) {
   if (options.cluster_dns.empty()) return false;
   const std::string_view policy = pod["spec"]["dnsPolicy"].as_string_or("ClusterFirst");
   return policy == "ClusterFirstWithHostNet" || (policy == "ClusterFirst" && !is_host_network(pod));
+}
+
+// Loopback and link-local addresses mean something else in a pod's network namespace.
+bool is_host_only(const std::string& server) {
+  return server.starts_with("127.") || server == "::1" || server.find('%') != std::string::npos;
 }
 
 std::string fit(runtime::DnsConfig& dns) {
@@ -67,14 +73,19 @@ PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& 
   runtime::DnsConfig& dns = out.config;
   if (uses_cluster_dns(pod, options)) {
     const std::string& domain = options.cluster_domain;
-    std::istringstream servers(options.cluster_dns);
-    for (std::string server; std::getline(servers, server, ',');) dns.servers.push_back(server);
+    dns.servers = split_nonempty<std::string>(options.cluster_dns, ",");
     dns.searches = {pod["metadata"]["namespace"].as_string() + ".svc." + domain, "svc." + domain,
                     domain};
     for (const std::string& search : host.searches) add_once(dns.searches, search);
     dns.options = {"ndots:5"};
   } else if (pod["spec"]["dnsPolicy"].as_string() != "None") {
-    for (const std::string& server : host.servers) add_once(dns.servers, server);
+    for (const std::string& server : host.servers) {
+      if (is_host_network(pod) || !is_host_only(server)) add_once(dns.servers, server);
+    }
+    // Cluster DNS runs on the host, and forwards to those that the pod cannot reach.
+    if (dns.servers.empty() && !host.servers.empty()) {
+      dns.servers = split_nonempty<std::string>(options.cluster_dns, ",");
+    }
     for (const std::string& search : host.searches) add_once(dns.searches, search);
     dns.options = host.options;
   }

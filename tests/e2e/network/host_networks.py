@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
 """A node beside the host's own networks and DNS server."""
+import os
+import re
 import socket
 import subprocess
 import sys
@@ -7,23 +9,25 @@ import sys
 import harness
 from harness import check, wait_for
 from image_lab import Testbeds
-from node_network import DUAL_STACK, NODE, Node, exchange, policy, sh
+from node_network import DUAL_STACK, EXTERNAL, IMAGE, NODE, Node, exchange, policy, sh
 
 harness.fetch_kubectl()
 harness.enter_namespace()
 sh("ip link add docker0 type bridge && ip addr add 172.17.0.1/16 dev docker0 && ip link set docker0 up")
 node = Node(DUAL_STACK)
 QUESTION = b"\0\1\1\0\0\1\0\0\0\0\0\0\x0akubernetes\7default\3svc\7cluster\5local\0\0\1\0\1"
+RESOLV_CONF = node.data / "resolv.conf"
 CLUSTER_ANSWER, HOST_ANSWER = "10.43.0.1", "192.0.2.99"
 
 
 class Dnsmasq:
     process = None
 
-    def start(self):
-        self.process = subprocess.Popen(["dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", f"--address=/#/{HOST_ANSWER}"],
-                                        stderr=subprocess.DEVNULL)
-        wait_for("dnsmasq", lambda: answers(node.host, NODE) == {HOST_ANSWER})
+    def start(self, space=node.host, address=NODE):
+        with space.entered():
+            self.process = subprocess.Popen(["dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", f"--address=/#/{HOST_ANSWER}"],
+                                            stderr=subprocess.DEVNULL)
+        wait_for("dnsmasq", lambda: answers(node.host, address) == {HOST_ANSWER})
 
     def remove(self):
         if self.process:
@@ -70,6 +74,8 @@ def a_new_cluster_refuses_the_network_of_the_host():
 
 def the_node_ip_is_not_that_of_dockers_bridge():
     sh("ip route del default")
+    sh("ip link add later type veth peer name managed && sysctl -w net.ipv6.conf.managed.accept_ra=0")
+    sh(f"touch {RESOLV_CONF} && mount --bind {RESOLV_CONF} /etc/resolv.conf")  # in the test's mount namespace
     dnsmasq.start()
     node.start()
     wait_for("the Node", lambda: node.json("get", "nodes")["items"])
@@ -90,13 +96,54 @@ def cluster_dns_works_beside_dnsmasq():
     wait_for("cluster DNS after a flush", lambda: cluster_dns_works(node.pods["open"]))
 
 
-def the_redirect_ends_with_the_conflict():
+def resolves_outside_names():
+    with node.pods["open"].socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+        reply = exchange(client, ("10.43.0.10", 53), QUESTION[:12] + b"\x08" + os.urandom(4).hex().encode() + b"\4test\0\0\1\0\1")
+    return reply and reply.endswith(socket.inet_aton(HOST_ANSWER))
+
+
+def an_empty_resolv_conf_means_the_host_itself():
+    wait_for("an outside name", resolves_outside_names)
+
+
+def a_link_local_nameserver():
+    dnsmasq.remove()
+    node.external.sh("ip addr add fe80::53/64 dev eth0 nodad")
+    dnsmasq.start(node.external, EXTERNAL)
+    RESOLV_CONF.write_text("nameserver fe80::53%uplink\n")
+    wait_for("an outside name", resolves_outside_names)
+
+
+def pods_get_only_nameservers_that_they_can_reach():
+    for name, servers, host_network, expected in (("stub", "127.0.0.1 fe80::53%uplink", False, "10.43.0.10 fd00:43::a"),
+                                                  ("mixed", "::1 192.0.2.53", False, "192.0.2.53"), ("host", "127.0.0.1", True, "127.0.0.1")):
+        RESOLV_CONF.write_text("".join(f"nameserver {server}\n" for server in servers.split()))
+        node.apply(harness.busybox_pod(name, "cat /etc/resolv.conf", {"image": IMAGE}, dnsPolicy="Default", hostNetwork=host_network, restartPolicy="Never"))
+        text = wait_for("the log", lambda: node.kubectl("logs", name, ok=False).stdout, 60)
+        check(text.replace("nameserver", "").split() == expected.split(), text)
+
+
+def links_still_accept_router_advertisements():
+    values = sh("sysctl -n net.ipv6.conf.later.accept_ra net.ipv6.conf.managed.accept_ra net.ipv6.conf.skiff0.accept_ra").split()
+    check(values == ["2", "0", "0"], str(values))
+
+
+def dnsmasq_starts_after_skiff():
     dnsmasq.remove()
     node.stop()
     sh("ip addr add 10.42.200.1/24 dev docker0")  # an existing cluster starts in spite of it
     harness.Cluster.start(node)
     wait_for("cluster DNS", lambda: cluster_dns_works(node.pods["open"]))
-    check("skiff-dns" not in sh("nft list tables"), "the rules remain")
+    dnsmasq.start()
+    check(cluster_dns_works(node.pods["open"]), "dnsmasq took over cluster DNS")
+
+
+def status_names_a_vpn_that_takes_pod_traffic():
+    sh("ip route add default dev uplink table 52 && ip rule add lookup 52 priority 5270")
+    command = wait_for("the warning", lambda: re.search(r"run: (ip rule .*)", status()), 60, 0.5)[1]
+    check(not node.host.get(node.pods["open"].ip), "the pod is reachable")
+    sh(command)
+    wait_for("the pod", lambda: node.host.get(node.pods["open"].ip))
 
 
 def status_names_an_overlap():
@@ -105,4 +152,6 @@ def status_names_an_overlap():
 
 sys.exit(harness.run_steps("host_networks", [
     a_new_cluster_refuses_the_network_of_the_host, the_node_ip_is_not_that_of_dockers_bridge, cluster_dns_works_beside_dnsmasq,
-    the_redirect_ends_with_the_conflict, status_names_an_overlap], Testbeds([dnsmasq, node])))
+    an_empty_resolv_conf_means_the_host_itself, a_link_local_nameserver, pods_get_only_nameservers_that_they_can_reach,
+    links_still_accept_router_advertisements, dnsmasq_starts_after_skiff, status_names_a_vpn_that_takes_pod_traffic,
+    status_names_an_overlap], Testbeds([dnsmasq, node])))
