@@ -173,6 +173,10 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
   hints.ai_flags = AI_ADDRCONFIG;
   addrinfo* found = nullptr;
   const int rc = ::getaddrinfo(host.c_str(), std::to_string(port).c_str(), &hints, &found);
+  // Some hosts leave these names (RFC 6761) to an NSS module, which a static binary cannot load.
+  if (rc != 0 && (host == "localhost" || host.ends_with(".localhost"))) {
+    return resolve("127.0.0.1", port);
+  }
   if (rc != 0) {
     return Error{Code::unavailable, "failed to resolve \"" + host + "\": " + ::gai_strerror(rc)};
   }

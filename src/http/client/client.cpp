@@ -2,6 +2,7 @@
 #include "skiff/http/client.hpp"
 
 #include <algorithm>
+#include <span>
 
 #include "client/response_reader.hpp"
 #include "skiff/base/text.hpp"
@@ -54,6 +55,37 @@ Task<Result<void>> open_tunnel(Stream* stream, Url url, std::string authorizatio
   std::string message = "CONNECT failed with status " + std::to_string(status);
   if (status == 407) message += "; check the user and password in HTTPS_PROXY";
   co_return Error{Code::unavailable, std::move(message)};
+}
+
+using Connected = Result<std::unique_ptr<Stream>>;
+Task<Connected> connect_any(Pool* pool, std::span<const Endpoint> endpoints);
+
+Task<void> connect_later(Pool* pool, std::span<const Endpoint> endpoints,
+                         std::optional<Connected>* out) {
+  constexpr Duration kAttemptDelay = 300ms;
+  co_await pool->env.clock->sleep_for(kAttemptDelay);
+  Connected connected = co_await connect_any(pool, endpoints);
+  out->emplace(std::move(connected));
+}
+
+// Connects to the first of `endpoints`. If that takes long, the others are tried meanwhile (RFC
+// 8305), because packets to an address may be dropped, typically those of one IP family.
+Task<Connected> connect_any(Pool* pool, std::span<const Endpoint> endpoints) {
+  const std::span<const Endpoint> rest = endpoints.subspan(1);
+  const Result<int> fd = start_connect(endpoints.front());
+  Error problem = fd ? Error{Code::unavailable, ""} : fd.error();
+  std::optional<Connected> other;
+  if (fd) {
+    auto stream = std::make_unique<Stream>(pool->env.executor, *fd, pool->scratch);
+    if (!rest.empty()) co_await race(stream->writable(), connect_later(pool, rest, &other));
+    if (other && *other) co_return std::move(*other);
+    if (rest.empty() || other) co_await stream->writable();
+    const int number = connect_error(*fd);
+    if (number == 0) co_return std::move(stream);
+    problem.message = errno_error(number, "failed to connect to " + endpoints.front().text).message;
+  }
+  if (rest.empty() || other) co_return problem;
+  co_return co_await connect_any(pool, rest);
 }
 
 }  // namespace
@@ -113,23 +145,14 @@ Task<Result<std::vector<Endpoint>>> Pool::look_up(Url url) {
 Task<Result<std::unique_ptr<Stream>>> Pool::connect_tcp(Url url) {
   auto found = co_await look_up(url);
   if (!found) co_return found.error();
-  Error problem{Code::unavailable, "\"" + url.host + "\" has no address"};
-  for (const Endpoint& endpoint : *found) {
-    const Result<int> fd = start_connect(endpoint);
-    if (!fd) {
-      problem = fd.error();
-      continue;
-    }
-    auto stream = std::make_unique<Stream>(env.executor, *fd, scratch);
-    co_await stream->writable();
-    if (const int number = connect_error(*fd); number != 0) {
-      const std::string text = errno_error(number, "failed to connect to " + endpoint.text).message;
-      problem = Error{Code::unavailable, text};
-      continue;
-    }
-    co_return stream;
-  }
-  co_return problem;
+  if (found->empty()) co_return unavailable("\"" + url.host + "\" has no address");
+  // The second attempt is in the other IP family, whose socket addresses differ in size.
+  const auto other = std::ranges::find_if(
+      *found, [&](const Endpoint& e) { return e.bytes.size() != found->front().bytes.size(); });
+  if (other != found->end()) std::rotate(found->begin() + 1, other, other + 1);
+  constexpr std::size_t kMaxAddresses = 16;
+  found->resize(std::min(found->size(), kMaxAddresses));
+  co_return co_await connect_any(this, *found);
 }
 
 Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<ProxyServer> proxy) {

@@ -74,7 +74,7 @@ Result<void> check_shared(const std::string& path) {
   }
   if (best.shared) return {};
   return Error{Code::invalid, "path \"" + path + "\" is mounted on \"" + best.mount_point +
-                                  "\" but it is not a shared mount"};
+                                  "\" but it is not a shared mount; on the node, run: mount --make-rshared " + best.mount_point};
 }
 
 }  // namespace

@@ -5,6 +5,7 @@
 
 #include "image/digest.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -26,6 +27,26 @@ std::vector<std::string> names(const Value& object) {
   return out;
 }
 
+// Other runtimes are written in Go, whose JSON decoder ignores the case of names and keeps the last
+// match. Handwritten configurations, as for Nix's image builder, rely on that.
+const Value& field_in_any_case(const Value& object, std::string_view name) {
+  const Value* found = &object[name];
+  for (const auto& m : object.members()) {
+    if (iequals(m.name, name)) found = &m.value;
+  }
+  return *found;
+}
+
+// Translates the names of uname(2), which image indexes contain too.
+std::string go_architecture(std::string_view name) {
+  const std::string machine = lower(name);
+  if (machine == "x86_64" || machine == "x86-64") return "amd64";
+  if (machine == "aarch64" || machine == "arm64") return "arm64";
+  if (machine.starts_with("arm")) return "arm";
+  if (machine == "i686" || machine == "i386") return "386";
+  return machine;  // ppc64le, s390x, riscv64 and loong64 go by the same names
+}
+
 Error damaged(std::string reason) { return {Code::invalid, "corrupt image: " + std::move(reason)}; }
 
 Result<Value> object(std::string_view json, std::string_view what) {
@@ -41,8 +62,8 @@ Result<Descriptor> descriptor(const Value& v) {
   d.digest = v["digest"].as_string();
   d.size = static_cast<std::uint64_t>(std::max<std::int64_t>(0, v["size"].as_int()));
   const Value& platform = v["platform"];
-  d.architecture = platform["architecture"].as_string();
-  d.os = platform["os"].as_string();
+  d.architecture = go_architecture(platform["architecture"].as_string());
+  d.os = lower(platform["os"].as_string());
   d.variant = platform["variant"].as_string();
   const Value& notes = v["annotations"];
   d.name = notes["io.containerd.image.name"].as_string();
@@ -58,16 +79,17 @@ Result<Descriptor> descriptor(const Value& v) {
 Result<ConfigDocument> parse_config(std::string_view json) {
   SKIFF_TRY(const auto doc, object(json, "its configuration"));
   ConfigDocument out;
-  const Value& c = doc["config"];
-  out.config.entrypoint = strings(c["Entrypoint"]);
-  out.config.cmd = strings(c["Cmd"]);
-  out.config.env = strings(c["Env"]);
-  out.config.working_dir = c["WorkingDir"].as_string();
-  out.config.user = c["User"].as_string();
-  out.config.stop_signal = c["StopSignal"].as_string();
-  out.config.exposed_ports = names(c["ExposedPorts"]);
-  out.config.volumes = names(c["Volumes"]);
-  for (const auto& m : c["Labels"].members()) out.config.labels[m.name] = m.value.as_string();
+  const Value& config = field_in_any_case(doc, "config");
+  const auto c = [&](const char* name) -> const Value& { return field_in_any_case(config, name); };
+  out.config.entrypoint = strings(c("Entrypoint"));
+  out.config.cmd = strings(c("Cmd"));
+  out.config.env = strings(c("Env"));
+  out.config.working_dir = c("WorkingDir").as_string();
+  out.config.user = c("User").as_string();
+  out.config.stop_signal = c("StopSignal").as_string();
+  out.config.exposed_ports = names(c("ExposedPorts"));
+  out.config.volumes = names(c("Volumes"));
+  for (const auto& m : c("Labels").members()) out.config.labels[m.name] = m.value.as_string();
   out.architecture = doc["architecture"].as_string();
   out.os = doc["os"].as_string();
   for (const auto& id : strings(doc["rootfs"]["diff_ids"])) {
@@ -126,18 +148,16 @@ const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
     if (best == nullptr || beyond(d) < beyond(*best)) best = &d;
   }
   if (best != nullptr) return best;
+  // Like containerd, fall back to the 32-bit architecture that these CPUs also run.
+  if (architecture == "amd64") return choose_platform(manifests, "386");
+  if (architecture == "arm64") return choose_platform(manifests, "arm");
   return manifests.size() == 1 ? unnamed : nullptr;
 }
 
 std::string machine_architecture() {
   utsname name{};
   ::uname(&name);
-  const std::string machine = name.machine;
-  if (machine == "x86_64") return "amd64";
-  if (machine == "aarch64") return "arm64";
-  if (machine.starts_with("arm")) return "arm";
-  if (machine == "i686" || machine == "i386") return "386";
-  return machine;  // ppc64le, s390x, riscv64 and loong64 go by the same names
+  return go_architecture(name.machine);
 }
 
 Result<std::vector<SavedImage>> parse_saved(std::string_view json) {

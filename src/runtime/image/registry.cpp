@@ -50,6 +50,34 @@ std::optional<Challenge> best_challenge(const http::Headers& headers) {
   return best;
 }
 
+// Returns the URL that a response to `url` redirects to.
+Result<std::string> redirect_target(const std::string& url, const http::Headers& headers, int hops) {
+  std::string to(headers.get("Location"));
+  if (hops == kMaxRedirects || to.empty()) return unavailable(url + ": too many redirects");
+  SKIFF_TRY(const http::Url from, http::Url::parse(url));
+  to = http::resolve_location(from, std::move(to));
+  SKIFF_TRY(const http::Url target, http::Url::parse(to));
+  if (from.tls && !target.tls) {
+    return unavailable(url + " redirects from HTTPS to plain HTTP: refused");
+  }
+  return to;
+}
+
+// Follows redirects. Credentials stay with the origin that the registry named.
+Task<Result<http::ClientResponse>> request_token(http::Client* http, http::ClientRequest request) {
+  http::allow_proxy(request);
+  for (int hops = 0;; ++hops) {
+    auto response = co_await http->request(request);
+    if (!response || !redirect(response->status)) co_return response;
+    SKIFF_CO_TRY(std::string to, redirect_target(request.url, response->headers, hops));
+    if (!http::same_origin(to, request.url)) {
+      if (!request.body.empty()) co_return response;
+      request.headers.erase("Authorization");
+    }
+    request.url = std::move(to);
+  }
+}
+
 }  // namespace
 
 std::string_view Challenge::get(std::string_view name) const {
@@ -217,20 +245,7 @@ Task<Result<Repository::Response>> Repository::follow(std::string url, http::Hea
   for (int hops = 0;; ++hops) {
     auto response = co_await send_authorized(url, headers);
     if (!response || !redirect(response->stream->status())) co_return std::move(response);
-    std::string to(response->stream->headers().get("Location"));
-    if (hops == kMaxRedirects || to.empty()) {
-      co_return Error{Code::unavailable, fmt::format("{}: too many redirects", url)};
-    }
-    const auto from = http::Url::parse(url);
-    if (!from) co_return from.error();
-    to = http::resolve_location(*from, std::move(to));
-    const auto target = http::Url::parse(to);
-    if (!target) co_return target.error();
-    if (from->tls && !target->tls) {
-      co_return Error{Code::unavailable,
-                      fmt::format("{} redirects from HTTPS to plain HTTP: refused", url)};
-    }
-    url = std::move(to);
+    SKIFF_CO_TRY(url, redirect_target(url, response->stream->headers(), hops));
   }
 }
 
@@ -289,8 +304,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
     request.url = realm + separator + query.to_string();
     if (auth) request.headers.add("Authorization", basic(*auth));
   }
-  http::allow_proxy(request);
-  auto response = co_await http_.request(std::move(request));
+  auto response = co_await request_token(&http_, std::move(request));
   if (!response)
     co_return annotate(with_message(response.error(), "Get", realm), "failed to authorize");
   if (response->status != 200) {

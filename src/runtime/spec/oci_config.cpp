@@ -63,7 +63,8 @@ std::vector<std::string> environment(const OciInputs& in) {
     if (equals != std::string::npos) set(entry.substr(0, equals), entry.substr(equals + 1));
   }
   for (const auto& [name, value] : c.env) set(name, value);
-  if (!positions.contains("HOME")) set("HOME", in.user.home);
+  const auto home = positions.find("HOME");
+  if (home == positions.end() || env[home->second] == "HOME=") set("HOME", in.user.home);
   return env;
 }
 
@@ -331,6 +332,8 @@ bool is_within(const std::string& path, const std::string& directory) {
 
 Result<std::vector<std::string>> effective_command(const ContainerConfig& c) {
   std::vector<std::string> out = !c.command.empty() ? c.command : c.image_config.entrypoint;
+  // ENTRYPOINT [""] clears the entrypoint of a base image.
+  if (c.command.empty() && out.size() == 1 && out.front().empty()) out.clear();
   const auto& args = !c.args.empty() || !c.command.empty() ? c.args : c.image_config.cmd;
   out.insert(out.end(), args.begin(), args.end());
   if (out.empty()) {

@@ -46,6 +46,11 @@ def passwd_across_layers():
         testbed.expect_refusal("unable to find user", testbed.load(store, linked, layer(entry(removal)), User="app"))
 
 
+def unusual_configurations():
+    testbed.expect("cleared", testbed.load(Entrypoint=[""], Cmd=["echo", "cleared"]), command=None)
+    testbed.expect("/tmp 7 /", testbed.load(cmd=["sh", "-c", "echo $PWD $(id -u) $HOME"], workingdir="/tmp", user="7", env=["HOME="]), command=None)
+
+
 def spellings_of_a_name():
     testbed.load(layer(entry("f", b"old")), name="docker.io/x:1")
     testbed.load(layer(entry("f", b"new")), name="docker.io/library/x:1")
@@ -173,7 +178,8 @@ def import_after_the_pod_was_created():
     testbed.kubectl("wait", "pod/early", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=30s")
 
 
-STEPS = [start, repeated_layers, implicit_directories, passwd_across_layers, spellings_of_a_name, buildah_image,
+STEPS = [start, repeated_layers, implicit_directories, passwd_across_layers, unusual_configurations,
+    spellings_of_a_name, buildah_image,
          imported_digest, volume_instruction, redirect_to_storage, redirect_to_another_registry,
          digest_does_not_move_the_tag, concurrent_pulls_of_one_layer, import_after_the_pod_was_created]
 raise SystemExit(harness.run_steps("image_formats", STEPS, testbed))

@@ -5,6 +5,7 @@ import http.client
 import http.server
 import json
 import os
+import socket
 import ssl
 import subprocess
 import threading
@@ -24,10 +25,12 @@ CONFIGURATION = f"""
 mirrors:
   project.test: {{endpoint: ["https://127.0.0.1:5443/v2/project"]}}
   bare.test: {{endpoint: ["127.0.0.1:5443"]}}
+  "v6.test": {{endpoint: ["http://[::1]:5002"]}}
+  dual.test: {{endpoint: ["http://dual.test:5002"]}}
   broken.test: {{endpoint: ["http://127.0.0.1:5001"]}}
   "*": {{endpoint: ["https://127.0.0.1:5443"]}}
 configs:
-  "127.0.0.1:5443": {{tls: {{ca_file: {HOME}/private.crt}}}}
+  "127.0.0.1:5443": {{tls: {{ca_file: {HOME}/private.crt}}, auth: {{username: me, password: secret}}}}
   "*": {{tls: {{ca_file: {HOME}/private.crt}}}}
 """
 registry = None
@@ -52,6 +55,14 @@ class Gateway(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         requests.append(self.path)
+        if self.path.startswith("/moved"):
+            return self.respond(301, headers=[("Location", self.path.replace("/moved", "/away"))] if self.headers["Authorization"] else [])
+        if self.path.startswith("/away"):
+            return self.respond(307, headers=[("Location", "https://127.0.0.1:5444/anonymous")] if self.headers["Authorization"] else [])
+        if self.path.startswith("/anonymous"):
+            return self.respond(400 if self.headers["Authorization"] else 200, b'{"access_token": "good"}')
+        if "/realm/" in self.path and self.headers["Authorization"] != "Bearer good":
+            return self.respond(401, headers=[("WWW-Authenticate", 'Bearer realm="https://127.0.0.1:5443/moved"')])
         if self.path.startswith("/token"):
             return self.respond(200 if self.path.count("scope=") == 2 else 400, b'{"token": "good"}')
         if "/challenges/" in self.path and self.headers["Authorization"] != "Bearer good":
@@ -88,6 +99,8 @@ def start():
         serve(port, certificate)
     os.environ["SSL_CERT_FILE"] = str(HOME / "public.crt")  # takes the place of the system's CAs
     (HOME / "registries.yaml").write_text(CONFIGURATION)
+    (HOME / "hosts").write_text("127.0.0.1 localhost\n")
+    subprocess.run(["mount", "--bind", HOME / "hosts", "/etc/hosts"], check=True)  # in the test's mount namespace
     node.start()
     node.import_busybox()
 
@@ -134,6 +147,33 @@ def nested_indexes():
     node.image("pull", "any.test/nested:1")
 
 
+def a_token_service_that_redirects():
+    """The credentials follow within the origin, and not to another."""
+    pull("any.test", "realm")
+
+
+def other_names_and_32_bit_platforms():
+    digests = {name: registry.push("platforms", name, ["true"], [layer(entry(name))]) for name in ("s390x", "i386", "x86_64")}
+    for tag, names in (("alias", ("s390x", "i386", "x86_64")), ("old", ("s390x", "i386"))):
+        children = [{"mediaType": MANIFEST, "digest": digests[name], "size": 1, "platform": {"os": "linux", "architecture": name}} for name in names]
+        registry.call("PUT", f"/v2/platforms/manifests/{tag}", json.dumps({"schemaVersion": 2, "mediaType": INDEX, "manifests": children}), INDEX)
+        requests.clear()
+        node.image("pull", f"any.test/platforms:{tag}")
+        check(any(digests[names[-1]] in path for path in requests), f"{tag}: {requests}")
+
+
+def an_ipv6_endpoint_and_dropped_ipv6_packets():
+    class DualStack(http.server.ThreadingHTTPServer):
+        address_family = socket.AF_INET6
+    threading.Thread(target=DualStack(("::", 5002), Gateway).serve_forever, daemon=True).start()
+    pull("v6.test", "literal")
+    (HOME / "hosts").write_text("2001:db8::1 dual.test\n192.0.2.1 dual.test\n")
+    subprocess.run("ip addr add 2001:db8::1/128 dev lo && ip addr add 192.0.2.1/32 dev lo && nft 'table ip6 broken"
+                   " { chain in { type filter hook input priority 0; ip6 daddr 2001:db8::1 counter drop; }; }'", shell=True, check=True)
+    pull("dual.test", "fallback")
+    check("packets 0 " not in subprocess.check_output(["nft", "list table ip6 broken"], text=True), "IPv6 was not tried")
+
+
 def the_error_names_the_mirror():
     error = node.image("pull", "broken.test/app:1", ok=False).stderr
     check("mirror http://127.0.0.1:5001" in error and "connection refused" in error, error)
@@ -151,7 +191,8 @@ def mistakes_in_the_file_are_refused():
 try:
     code = harness.run_steps("registry_mirrors", [
         start, responses_without_length_type_or_digest, a_mirror_is_told_the_registry, an_endpoint_with_a_project_path, an_endpoint_without_a_scheme,
-        a_private_ca_and_public_blob_storage, several_challenges_and_scopes, nested_indexes, the_error_names_the_mirror,
+        a_private_ca_and_public_blob_storage, several_challenges_and_scopes, nested_indexes, a_token_service_that_redirects,
+        other_names_and_32_bit_platforms, an_ipv6_endpoint_and_dropped_ipv6_packets, the_error_names_the_mirror,
         tls_settings_for_all_registries, mistakes_in_the_file_are_refused], node)
 finally:
     if registry:
