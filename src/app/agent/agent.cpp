@@ -1,7 +1,6 @@
 #include "agent/agent.hpp"
 
 #include <boost/asio/signal_set.hpp>
-#include <cstdio>
 #include <filesystem>
 
 #include "agent/offline_client.hpp"
@@ -12,6 +11,7 @@
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
 #include "process/proxy_environment.hpp"
+#include "process/start_error.hpp"
 #include "process/supervision.hpp"
 #include "process/upgrade.hpp"
 #include "server/addresses.hpp"
@@ -37,8 +37,8 @@ class Agent {
     asio::signal_set signals(env_.executor, SIGINT, SIGTERM);
     // Joining may take as long as the server is away.
     const auto started = co_await race_for(start(), wait_for(&signals));
+    if (started) report_start(options_.data_dir, *started);
     if (started && !*started) {
-      std::fprintf(stderr, "skiff: %s\n", started->error().message.c_str());
       *exit_code = 1;
     } else if (started) {
       confirm_upgrade(options_.data_dir);

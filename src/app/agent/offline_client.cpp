@@ -172,9 +172,21 @@ Task<Result<api::ObjectPtr>> OfflineClient::read_object(std::string key, Verb ve
     cached = *result;
     co_return result;
   }
+  const Code code = result.error().code;
+  // A pod with an optional reference needs to know that the object is absent. This entry goes when
+  // the node may no longer ask for it.
+  if (code == Code::not_found && (ref.resource == "secrets" || ref.resource == "configmaps")) {
+    const bool known = store_.find(key) != nullptr;
+    const CachedResponsePtr absent = store_.find_or_add(key, verb, std::move(ref));
+    if (!known || !absent->objects.empty()) store_.changed(absent);
+    absent->objects.clear();
+    co_return result;
+  }
   const CachedResponsePtr response = store_.find(key);
   if (!response) co_return result;
-  const Code code = result.error().code;
+  if (is_outage(result.error()) && response->objects.empty()) {
+    co_return Error{Code::not_found, ref.resource + " \"" + ref.name + "\" not found"};
+  }
   if (is_outage(result.error())) co_return localized(response->objects.begin()->second);
   if (code == Code::not_found || code == Code::forbidden) co_await store_.remove(response);
   co_return result;

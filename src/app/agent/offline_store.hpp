@@ -18,7 +18,7 @@ struct CachedResponse {
   std::string key;  // identifies the request
   Verb verb = Verb::get;
   client::Ref ref;
-  std::map<api::NamespacedName, api::ObjectPtr> objects;
+  std::map<api::NamespacedName, api::ObjectPtr> objects;  // for a get: empty if it was not found
 
   // The rest is not stored.
   std::int64_t revision = 0;  // of a list; 0 if it was read from disk

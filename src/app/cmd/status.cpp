@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <cstdio>
+#include <filesystem>
 #include <functional>
 
 #include "cluster/join.hpp"
@@ -10,6 +11,8 @@
 #include "cmd/connection.hpp"
 #include "diagnostics/health.hpp"
 #include "options/options.hpp"
+#include "process/data_dir.hpp"
+#include "process/start_error.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/pki/certificate.hpp"
@@ -115,6 +118,15 @@ Task<void> print_manifests(client::HttpClient* client) {
   }
 }
 
+void print_warnings(const std::string& summary, const Health& health) {
+  std::printf("%s. %s\n", summary.c_str(),
+              health.warnings.empty() ? "Nothing needs attention." : "Warnings:");
+  for (const Health::Warning& w : health.warnings) {
+    std::printf("! %s\n    %s\n", w.what.c_str(), w.advice.c_str());
+  }
+  std::printf("\n");
+}
+
 // Prints node, pod and server health, with a remedy for each problem.
 Task<void> print_health(Env env, client::HttpClient* client, const api::Value* server) {
   const auto nodes = co_await send_request(client, http::Method::get, "/api/v1/nodes");
@@ -126,16 +138,25 @@ Task<void> print_health(Env env, client::HttpClient* client, const api::Value* s
     co_return;
   }
   const Health health = cluster_health(*server, *nodes, *workloads);
-  std::printf("%s; %s. %s\n", health.nodes.c_str(), health.pods.c_str(),
-              health.warnings.empty() ? "Nothing needs attention." : "Warnings:");
-  for (const Health::Warning& w : health.warnings) {
-    std::printf("! %s\n    %s\n", w.what.c_str(), w.advice.c_str());
-  }
-  std::printf("\n");
+  print_warnings(health.nodes + "; " + health.pods, health);
 }
 
-Task<Result<void>> show_status(Env env, StatusArguments requested) {
-  if (!requested.words.empty()) SKIFF_CO_CHECK(requested.cluster.set_name(requested.words[0]));
+// An agent's credentials give access only to its own Node.
+Task<Result<void>> show_agent_status(Env env, StatusArguments requested, std::string name) {
+  SKIFF_CO_TRY(const auto client, co_await connect(env, requested));
+  const client::Ref ref = client::resources::kNodes.at("", name);
+  const auto node = co_await client->get(ref);
+  if (!node && node.error().code == Code::not_found) {
+    co_return annotate(node.error(), "this agent is not registered; restart it, or see its log");
+  }
+  if (!node) co_return annotate(node.error(), "this agent cannot reach its cluster");
+  const api::Value nodes = api::Value::object({{"items", api::Value::array({(*node)->root()})}});
+  print_warnings("This is the agent " + name, cluster_health(api::Value(), nodes, Workloads()));
+  std::printf("For the whole cluster, run skiff status on a server.\n");
+  co_return Result<void>();
+}
+
+Task<Result<void>> show_cluster_status(Env env, StatusArguments requested) {
   SKIFF_CO_TRY(const auto client, co_await connect(env, requested));
   SKIFF_CO_TRY(const api::Value status,
                co_await send_request(client.get(), http::Method::get, "/skiff/v1/status"));
@@ -147,6 +168,27 @@ Task<Result<void>> show_status(Env env, StatusArguments requested) {
     co_await print_manifests(client.get());
   }
   co_return Result<void>();
+}
+
+Task<Result<void>> show_status(Env env, StatusArguments requested) {
+  if (!requested.words.empty()) SKIFF_CO_CHECK(requested.cluster.set_name(requested.words[0]));
+  const Result<ClusterTarget> selected = requested.cluster.select();
+  const Result<ClusterTarget> own = requested.cluster.select_data_dir();
+  const std::string data_dir = own && !own->local ? own->data_dir : "";
+  std::error_code ec;
+  Result<void> shown;
+  if (selected && !selected->data_dir.empty() && requested.output.empty() &&
+      std::filesystem::exists(selected->data_dir + "/agent.json", ec)) {
+    const std::string name = NodeRecord::read(selected->data_dir).node_name;
+    shown = co_await show_agent_status(env, requested, name);
+  } else {
+    shown = co_await show_cluster_status(env, requested);
+  }
+  const std::string cause = data_dir.empty() ? "" : last_start_error(data_dir);
+  // A server that answers is running, whatever happened to another process.
+  const bool is_agent = std::filesystem::exists(data_dir + "/agent.json", ec);
+  if (cause.empty() || (shown && !is_agent)) co_return shown;
+  co_return unavailable("skiff failed to start on this machine: " + cause);
 }
 
 Task<Result<void>> remove_server(Env env, StatusArguments requested) {

@@ -64,6 +64,11 @@ void check_node(const Value& node, Health& out) {
 }
 
 void check_server(const Value& server, Health& out) {
+  if (server.has("quorum") && !server["quorum"].as_bool()) {
+    out.warnings.push_back({"server " + server["servedBy"].as_string() +
+                                " cannot write, so the state of nodes and pods may be outdated",
+                            "restart the failed servers, or restore the connection to them"});
+  }
   add_reported_warnings(server["warnings"], out);
   for (const Value& failure : server["snapshotTroubles"].items()) {
     out.warnings.push_back(

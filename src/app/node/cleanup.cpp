@@ -7,6 +7,7 @@
 #include <filesystem>
 
 #include "options/options.hpp"
+#include "process/start_error.hpp"
 #include "skiff/kubelet/pod_logs.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/linux/firewall.hpp"
@@ -154,6 +155,7 @@ Task<Result<void>> clean_up_node(Env env, std::string data_dir) {
   }
   remove_cgroups(state);
   remove_alias(data_dir);
+  report_start(data_dir, {});
   kubelet::remove_pod_logs(data_dir + "/kubelet", [](const std::string&) { return true; });
   std::error_code ec;
   if (state_unmounted) fs::remove_all(state, ec);

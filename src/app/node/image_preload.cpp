@@ -1,11 +1,11 @@
 #include "node/image_preload.hpp"
 
-#include <unistd.h>
-
 #include <algorithm>
 #include <filesystem>
-#include <fstream>
+#include <map>
 #include <set>
+
+#include "skiff/base/files.hpp"
 
 namespace skiff::app {
 namespace {
@@ -13,51 +13,66 @@ namespace {
 namespace fs = std::filesystem;
 
 struct Archives {
-  std::set<std::string> done;                             // identities
-  std::vector<std::pair<std::string, std::string>> left;  // identity, path
+  std::map<std::string, std::string> versions;  // by file name; a replaced file has another
+  api::Value record;                            // {FILE: {"version": TEXT, "images": [NAME]}}
 };
 
 std::string record_of(const std::string& directory) { return directory + "/.imported"; }
 
-Archives scan_archives(const std::string& directory, bool store_is_empty) {
+Archives scan_archives(const std::string& directory) {
   Archives out;
-  // The store may have lost the images that the record lists.
-  if (store_is_empty) ::unlink(record_of(directory).c_str());
-  std::ifstream record(record_of(directory));
-  for (std::string line; std::getline(record, line);) out.done.insert(line);
+  const auto text = files::read(record_of(directory));
+  if (auto record = text ? api::parse_json(*text) : text.error()) out.record = std::move(*record);
   std::error_code ec;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
     const std::string name = entry.path().filename();
     if (name.starts_with('.') || !entry.is_regular_file(ec)) continue;
-    // A file that was replaced is another one.
     const auto changed = entry.last_write_time(ec).time_since_epoch().count();
-    const std::string identity =
-        name + " " + std::to_string(entry.file_size(ec)) + " " + std::to_string(changed);
-    if (!out.done.contains(identity)) out.left.emplace_back(identity, entry.path());
+    out.versions[name] = std::to_string(entry.file_size(ec)) + " " + std::to_string(changed);
   }
   return out;
 }
 
+// The tags of the images, or the ID of one that has none.
+std::set<std::string> names_of_images(const std::vector<runtime::Image>& images) {
+  std::set<std::string> names;
+  for (const runtime::Image& image : images) {
+    names.insert(image.tags.begin(), image.tags.end());
+    if (image.tags.empty()) names.insert(image.id);
+  }
+  return names;
+}
+
 }  // namespace
 
-Task<void> preload_images(Env env, runtime::ImageStore* images, std::string directory) {
-  const auto present = co_await images->list();
-  const auto is_named = [](const runtime::Image& i) { return !i.pinned && !i.tags.empty(); };
-  const bool empty = present && std::ranges::none_of(*present, is_named);
-  auto read = [directory, empty] { return scan_archives(directory, empty); };
+Task<void> preload_images(Env env, runtime::ImageStore* images, NodeProblems* problems,
+                          std::string directory) {
+  const auto listed = co_await images->list();
+  std::set<std::string> present;
+  if (listed) present = names_of_images(*listed);
+  const auto is_present = [&](const api::Value& name) { return present.contains(name.as_string()); };
+  auto read = [directory] { return scan_archives(directory); };
   const Archives archives = co_await env.blocking->run(std::move(read));
-  for (const auto& [identity, path] : archives.left) {
-    const std::string archive = path;
-    const auto imported = co_await images->import_archive(archive);
+  api::Value record = archives.record.is_object() ? archives.record : api::Value::object();
+  for (const auto& [name, version] : archives.versions) {
+    const api::Value& known = archives.record[name];
+    const bool unchanged = known["version"].as_string() == version;
+    if (unchanged && std::ranges::all_of(known["images"].items(), is_present)) continue;
+    const std::string path = directory + "/" + name;
+    const auto imported = co_await images->import_archive(path);
     if (!imported) {
-      log::warn("app", "failed to import image archive",
-                {{"file", path}, {"error", imported.error()}});
+      log::warn("app", "failed to import image archive", {{"error", imported.error()}});
+      problems->add({"failed to import an image archive: " + imported.error().message,
+                     "replace or remove the file, and restart skiff"});
       continue;
     }
-    auto note = [directory, line = identity] {
-      std::ofstream(record_of(directory), std::ios::app) << line << '\n';
+    api::Value& entry = record.set(name, api::Value::object({{"version", version}}));
+    for (const std::string& image : names_of_images(*imported)) entry.member("images").push_back(image);
+    // If this fails, as on a read-only directory, the next start only imports the archive again.
+    auto save = [path = record_of(directory), text = api::to_json(record)] {
+      (void)files::write_private(path, text);
     };
-    co_await env.blocking->run(std::move(note));
+    co_await env.blocking->run(std::move(save));
   }
 }
 

@@ -1,5 +1,6 @@
 #include "node/problems.hpp"
 
+#include "server/addresses.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/network/network.hpp"
@@ -91,6 +92,18 @@ sys::Finding check_controllers() {
       "limits on " + join(missing, ", ") + " are not enforced: the cgroup controller is missing",
       "enable it and reboot; a Raspberry Pi needs cgroup_enable=memory on the kernel command "
       "line"};
+}
+
+NodeProblems::Problem check_route_to_pods(const netlink::IpAddress& gateway,
+                                          const netlink::Ranges& cluster) {
+  const netlink::Prefix* range = cluster.of(gateway.v6);
+  const netlink::Prefix first_four{gateway, static_cast<std::uint8_t>(gateway.v6 ? 126 : 30)};
+  const netlink::IpAddress pod = netlink::nth_address(netlink::network_of(first_four), 2);
+  const std::string source = address_towards(pod.to_string());
+  if (range == nullptr || source.empty() || source == gateway.to_string()) return {};
+  return {"a routing rule, such as a VPN's, sends traffic for pods to the interface with " + source,
+          std::string("on that node, run: ip ") + (gateway.v6 ? "-6 " : "") + "rule add to " +
+              range->to_string() + " lookup main priority 100"};
 }
 
 void append_ca_expiry(const std::string& ca_pem, WallTime now, api::Value& warnings) {

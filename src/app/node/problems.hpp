@@ -55,6 +55,10 @@ class NodeProblems {
 // Whether the cgroup controllers that enforce resource limits exist. Blocks briefly.
 sys::Finding check_controllers();
 
+// Reports a routing rule, such as a VPN's, that diverts traffic for the pods behind `gateway`.
+NodeProblems::Problem check_route_to_pods(const netlink::IpAddress& gateway,
+                                          const netlink::Ranges& cluster);
+
 // Appends a warning to `warnings` if the first certificate in `ca_pem` expires within 90 days.
 void append_ca_expiry(const std::string& ca_pem, WallTime now, api::Value& warnings);
 

@@ -181,13 +181,20 @@ void Worker::collect_problems() {
     log::warn("app", cgroups.detail, {{"advice", cgroups.advice}});
     problems_.add({cgroups.detail, cgroups.advice});
   }
-  if (!network_) return;
-  problems_.reserve(ranges_.cluster);
-  problems_.reserve(ranges_.service);
   const auto retried = [](const char* what, const std::string& error) {
     return NodeProblems::Problem{error.empty() ? "" : what + error,
                                  "remove the cause; skiff retries"};
   };
+  problems_.add_source([this, retried] {
+    return retried("failed to write the rules for Services: ", proxy_ ? proxy_->failure() : "");
+  });
+  if (!network_) return;
+  problems_.reserve(ranges_.cluster);
+  problems_.reserve(ranges_.service);
+  problems_.add_source([this] {
+    if (!network_->ready() || !network_->failure().empty()) return NodeProblems::Problem();
+    return check_route_to_pods(network_->gateway(), ranges_.cluster);
+  });
   problems_.add_source([this, retried] {
     return retried("failed to restore the pod network: ", network_->failure());
   });
@@ -247,7 +254,7 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
   if (images_open_) {
     supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {
       tasks.spawn("preload images",
-                  preload_images(env_, images_.get(), options_.data_dir + "/preload"));
+                  preload_images(env_, images_.get(), &problems_, options_.data_dir + "/preload"));
     });
   }
   co_return Result<void>();

@@ -16,6 +16,10 @@ Result<void> merge_config_file(const std::string& path, api::Value& settings) {
     return bad_request(path + ": expected a mapping of flag names to values");
   }
   for (const auto& [key, value] : document.members()) {
+    // The digits of a number are not kept as they were written.
+    if (key.ends_with("token") && value.is_number()) {
+      return bad_request(path + ": " + std::string(key) + " is a number; put it in quotes");
+    }
     if (!key.ends_with('+')) {
       settings.set(key, value);
       continue;

@@ -5,6 +5,7 @@
 #include <sys/file.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -53,6 +54,8 @@ Result<void> make_data_dir(const std::string& path) {
                     "choose another with --data-dir");
   }
   ::chmod(path.c_str(), 0700);
+  // Images and volumes would inherit a default ACL, which changes what pods may access.
+  ::removexattr(path.c_str(), "system.posix_acl_default");
   return created ? files::sync_parent_directory(path) : Result<void>();
 }
 

@@ -17,6 +17,7 @@
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
 #include "process/proxy_environment.hpp"
+#include "process/start_error.hpp"
 #include "process/supervision.hpp"
 #include "process/upgrade.hpp"
 #include "server/addresses.hpp"
@@ -74,8 +75,8 @@ class Server {
 
   Task<void> run(int* exit_code) {
     const Result<void> started = co_await start();
+    report_start(options_.data_dir, started);
     if (!started) {
-      std::fprintf(stderr, "skiff: %s\n", started.error().message.c_str());
       *exit_code = 1;
     } else if (options_.cluster_reset) {
       std::printf(

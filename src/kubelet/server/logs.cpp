@@ -127,12 +127,21 @@ std::int64_t tail_offset(int fd, std::int64_t lines) {
 // Waits for writes to, or renames in, the log's directory.
 class DirectoryWatch {
  public:
-  DirectoryWatch(const Executor& executor, const std::string& directory)
-      : descriptor_(executor, ::inotify_init1(IN_NONBLOCK | IN_CLOEXEC)) {
-    ::inotify_add_watch(descriptor_.native_handle(), directory.c_str(),
-                        IN_MODIFY | IN_CREATE | IN_MOVED_TO);
+  explicit DirectoryWatch(const Executor& executor) : descriptor_(executor) {}
+  // Does nothing if the host is out of inotify instances, which pods use too.
+  void add(const std::string& directory) {
+    const int fd = ::inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
+    if (fd < 0) return;
+    descriptor_.assign(fd);
+    ::inotify_add_watch(fd, directory.c_str(), IN_MODIFY | IN_CREATE | IN_MOVED_TO);
   }
-  Task<void> wait() {
+  Task<void> wait(Clock* clock, Duration limit) {
+    if (!descriptor_.is_open()) return clock->sleep_for(limit);
+    return race(next_event(), clock->sleep_for(limit));
+  }
+
+ private:
+  Task<void> next_event() {
     boost::system::error_code ec;
     co_await descriptor_.async_wait(asio::posix::stream_descriptor::wait_read,
                                     asio::redirect_error(asio::use_awaitable, ec));
@@ -141,7 +150,6 @@ class DirectoryWatch {
     }
   }
 
- private:
   asio::posix::stream_descriptor descriptor_;
 };
 
@@ -176,7 +184,8 @@ Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
                             std::function<bool()> running,
                             std::function<Task<bool>(std::string)> write) {
   std::vector<std::string> files = files_of(path);
-  DirectoryWatch watch(env.executor, fs::path(path).parent_path());
+  DirectoryWatch watch(env.executor);
+  if (options.follow) watch.add(fs::path(path).parent_path());
   Formatter formatter(options);
   std::string buffer(kChunk, '\0');
   // A tail is taken from the newest file alone, as upstream does.
@@ -213,7 +222,7 @@ Task<Result<void>> read_log(Env env, std::string path, LogOptions options,
         if (fd.get() >= 0) continue;
       }
       // A container exit causes no log event, so poll as well.
-      co_await race(watch.wait(), env.clock->sleep_for(1s));
+      co_await watch.wait(env.clock, 1s);
     }
     ++i;
   }

@@ -89,6 +89,7 @@ def agents_boot_before_the_server():
     a.start("--token", SERVER_TOKEN, "--agent-token", AGENT_TOKEN)
     wait_for("three nodes", lambda: a.kubectl("get", "nodes", "--no-headers").stdout.count(" Ready ") == 3, 90)
     check(a.kubectl("get", "nodes", "-l", "one=1,two=2", "-o", "name").stdout == "node/b\n", "the drop-in files were not merged")
+    check("This is the agent b" in testbed.command("status", at="b").stdout, "no status on an agent")
 
 
 def a_server_must_prove_that_it_knows_the_token():
@@ -113,6 +114,9 @@ def pods_run():
                pod("deleted", pod_spec("b", counted("deleted"))),
                pod("client", pod_spec("b", f"while true; do {fetch}; sleep 0.3; done", [{"name": "login", "secret": {"secretName": "login"}}])),
                *(pod(f"impatient-{node}", pod_spec(node, "exec sleep 1000", tolerations=impatient)) for node in "bc")]
+    optional = pod_spec("b", "echo start $password >> /host/optional; exec sleep 1000", [{"name": "none", "configMap": {"name": "none", "optional": True}}])
+    optional["containers"][0]["envFrom"] = [{"secretRef": {"name": "login"}}, {"secretRef": {"name": "none", "optional": True}}]
+    objects.append(pod("optional", optional))
     web = pod("web", pod_spec("b", "exec httpd -f -p 8080 -h /page", [{"name": "page", "configMap": {"name": "page"}}]))
     (c.data / "static-pods/early.yaml").write_text(json.dumps(pod("early", pod_spec("c", counted("early")))))
     for batch in (objects, [web]):  # web gets the last address, which no pod has after the reboot
@@ -182,6 +186,8 @@ def agents_reboot_without_the_server():
     wait_for("the pod with a claim", lambda: starts("stateful") == 2, 60)
     wait_for("the pod with a CSI volume", lambda: starts("csi") == 2, 90)
     wait_for("the pod whose registry is unreachable", lambda: starts("always") == 2, 90)
+    wait_for("the pod with optional references", lambda: text_of(HOME / "optional") == f"start {PASSWORD}\n" * 2, 60)
+    check("cannot reach its cluster" in testbed.command("status", at="b", ok=False).stderr, "skiff status does not name the outage")
     check(starts("ordinary") == 1 and starts("deleted") == 1, "a pod started that may run elsewhere")
     encoded = base64.b64encode(PASSWORD.encode()).decode()
     found = subprocess.run(["grep", "-rlsF", "-D", "skip", "-e", PASSWORD, "-e", encoded, b.data], capture_output=True, text=True).stdout
