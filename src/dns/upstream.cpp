@@ -94,7 +94,8 @@ Upstream::Upstream(Env env, std::vector<netlink::IpAddress> own, std::string res
 
 Task<void> Upstream::refresh() {
   const TimePoint now = env_.clock->now();
-  if (read_at_ && now - *read_at_ < (failed_ ? kReloadPeriodAfterFailure : kReloadPeriod)) co_return;
+  if (read_at_ && now - *read_at_ < (failed_ ? kReloadPeriodAfterFailure : kReloadPeriod))
+    co_return;
   read_at_ = now;
   auto read = [path = resolv_conf_] {
     return path.empty() ? sys::read_resolv_conf() : sys::read_resolv_conf(path);

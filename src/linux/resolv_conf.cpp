@@ -46,7 +46,8 @@ ResolvConf parse_resolv_conf(std::string_view text) {
     text.remove_prefix(std::min(end + 1, text.size()));
     if (words.size() < 2) continue;
     if (words[0] == "nameserver") {
-      if (netlink::IpAddress::parse(words[1].substr(0, words[1].find('%')))) conf.servers.push_back(words[1]);
+      if (netlink::IpAddress::parse(words[1].substr(0, words[1].find('%'))))
+        conf.servers.push_back(words[1]);
     } else if (words[0] == "search" || words[0] == "domain") {
       conf.searches.assign(words.begin() + 1, words.end());
       for (std::string& domain : conf.searches) {

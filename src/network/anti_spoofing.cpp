@@ -87,8 +87,8 @@ void write_prerouting(nft::Batch& batch) {
   add(owns(icmpv6(kNeighborSolicitation, kNeighborSolicitation), kIpv6Source, "neighbors"),
       kAcceptFrame, "neighbor solicitation");
   const Rule advertisement = icmpv6(kNeighborAdvertisement, kNeighborAdvertisement);
-  add(owns_target(owns(advertisement, kIpv6Source, "neighbors")),
-      kAcceptFrame, "the pod's own neighbor advertisement; the second saddr stands for the target");
+  add(owns_target(owns(advertisement, kIpv6Source, "neighbors")), kAcceptFrame,
+      "the pod's own neighbor advertisement; the second saddr stands for the target");
   add(icmpv6(kRouterSolicitation, kRedirect), kDrop, "other neighbor discovery");
   add(not_for_host(Rule()), kDrop, "not addressed to the gateway");
   add(owns(frame_of(kEtherIpv4), kIpv4Source, "senders"), kAcceptFrame, "");

@@ -50,7 +50,9 @@ Task<void> preload_images(Env env, runtime::ImageStore* images, NodeProblems* pr
   const auto listed = co_await images->list();
   std::set<std::string> present;
   if (listed) present = names_of_images(*listed);
-  const auto is_present = [&](const api::Value& name) { return present.contains(name.as_string()); };
+  const auto is_present = [&](const api::Value& name) {
+    return present.contains(name.as_string());
+  };
   auto read = [directory] { return scan_archives(directory); };
   const Archives archives = co_await env.blocking->run(std::move(read));
   api::Value record = archives.record.is_object() ? archives.record : api::Value::object();
@@ -67,7 +69,8 @@ Task<void> preload_images(Env env, runtime::ImageStore* images, NodeProblems* pr
       continue;
     }
     api::Value& entry = record.set(name, api::Value::object({{"version", version}}));
-    for (const std::string& image : names_of_images(*imported)) entry.member("images").push_back(image);
+    for (const std::string& image : names_of_images(*imported))
+      entry.member("images").push_back(image);
     // If this fails, as on a read-only directory, the next start only imports the archive again.
     auto save = [path = record_of(directory), text = api::to_json(record)] {
       (void)files::write_private(path, text);

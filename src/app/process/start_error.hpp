@@ -1,5 +1,6 @@
-// Keeps the cause of a failed start for `skiff status`, which then has no server to ask. The file is
-// beside the runtime state, so it needs no disk space and ends with the boot. All functions block.
+// Keeps the cause of a failed start for `skiff status`, which then has no server to ask. The file
+// is beside the runtime state, so it needs no disk space and ends with the boot. All functions
+// block.
 #pragma once
 
 #include <string>

@@ -87,7 +87,8 @@ std::string ServiceNamespace::drift() const {
   if (!outside) return "";
   const auto link = outside->link(kOuter);
   if (!link && link.error().code != Code::not_found) return "";
-  if (!link || link->index != outer_ || !link->up) return std::string(kOuter) + " is missing or down";
+  if (!link || link->index != outer_ || !link->up)
+    return std::string(kOuter) + " is missing or down";
   const auto addresses = outside->addresses(outer_);
   const auto routes = outside->routes();
   if (!addresses || !routes) return "";

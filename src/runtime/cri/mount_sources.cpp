@@ -73,8 +73,10 @@ Result<void> check_shared(const std::string& path) {
     if (holds && point.size() >= best.mount_point.size()) best = std::move(entry);
   }
   if (best.shared) return {};
-  return Error{Code::invalid, "path \"" + path + "\" is mounted on \"" + best.mount_point +
-                                  "\" but it is not a shared mount; on the node, run: mount --make-rshared " + best.mount_point};
+  return Error{Code::invalid,
+               "path \"" + path + "\" is mounted on \"" + best.mount_point +
+                   "\" but it is not a shared mount; on the node, run: mount --make-rshared " +
+                   best.mount_point};
 }
 
 }  // namespace

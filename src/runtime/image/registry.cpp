@@ -51,7 +51,8 @@ std::optional<Challenge> best_challenge(const http::Headers& headers) {
 }
 
 // Returns the URL that a response to `url` redirects to.
-Result<std::string> redirect_target(const std::string& url, const http::Headers& headers, int hops) {
+Result<std::string> redirect_target(const std::string& url, const http::Headers& headers,
+                                    int hops) {
   std::string to(headers.get("Location"));
   if (hops == kMaxRedirects || to.empty()) return unavailable(url + ": too many redirects");
   SKIFF_TRY(const http::Url from, http::Url::parse(url));
