@@ -44,6 +44,7 @@ class NodeLifecycleController final : public LoopController {
  private:
   struct Health {
     TimePoint seen{};
+    TimePoint extended{};      // the value that allow_for_stall() last gave `seen`
     bool pods_marked = false;  // for the present spell of not being ready
     // The state currently counted in zones_.
     std::string zone;
@@ -61,6 +62,7 @@ class NodeLifecycleController final : public LoopController {
   void node_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue);
   void count(Health& health, const api::Object* node);
   bool full_disruption() const;
+  void allow_for_stall(Health& health) const;
   std::optional<Duration> time_left(const api::Object& node, const Health& health) const;
   std::optional<Duration> eviction_delay(const std::string& node);
   void cancel_eviction(const std::string& node);
@@ -158,6 +160,16 @@ void NodeLifecycleController::cancel_eviction(const std::string& node) {
   if (zone.waiting.erase(node) > 0 && first) wake_first(zone);
 }
 
+// A deadline that is noticed late means that this process was suspended, as by `skiff pause`, and
+// could not receive heartbeats. The node then gets time for one more, once.
+void NodeLifecycleController::allow_for_stall(Health& health) const {
+  constexpr Duration kLate = 2s;
+  constexpr Duration kExtension = 15s;
+  const TimePoint moment = context_.env.clock->now();
+  if (moment < health.seen + grace_ + kLate || health.seen == health.extended) return;
+  health.extended = health.seen = moment - grace_ + std::min(grace_, kExtension);
+}
+
 // Returns the rest of the node's grace period, or nothing if it has expired.
 std::optional<Duration> NodeLifecycleController::time_left(const api::Object& node,
                                                            const Health& health) const {
@@ -174,6 +186,7 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   if (!node || health == health_.end()) co_return outcome;
   // A simulated node has no kubelet that could fall silent, and no Lease.
   const bool simulated = api::is_simulated(node->root());
+  if (node_readiness(node->root()) == "True") allow_for_stall(health->second);
   if (!simulated) outcome.requeue_after = time_left(*node, health->second);
   if (!simulated && !outcome.requeue_after) {
     SKIFF_CO_TRY(node, co_await mark_unknown(node, &outcome));
