@@ -16,6 +16,26 @@ std::string balancer(const Value& status) {
   return join(out, ",");
 }
 
+// The host ports of a local cluster, which its controllers list, in order, if they differ from the
+// object's own `ports`. Empty for any other status.
+std::vector<std::string> host_ports(const Value& status, std::vector<std::string> ports) {
+  const Value& entries = status["loadBalancer"]["ingress"];
+  const Value& entry = entries[std::size_t{0}];
+  if (entries.size() != 1 || !entry.has("ip") || entry["ports"].size() != ports.size()) return {};
+  std::vector<std::string> listed;
+  for (const Value& p : entry["ports"].items()) listed.push_back(integer_cell(p["port"]));
+  std::vector<std::string> sorted = listed;
+  std::ranges::sort(sorted);
+  std::ranges::sort(ports);
+  if (sorted == ports) listed.clear();
+  return listed;
+}
+
+std::string with_port(const std::string& ip, const std::string& port) {
+  if (port.empty()) return ip;
+  return ip.find(':') == std::string::npos ? ip + ":" + port : "[" + ip + "]:" + port;
+}
+
 std::string external_ip(const Value& o) {
   const Value& spec = o["spec"];
   const std::string& type = spec["type"].as_string();
@@ -23,6 +43,11 @@ std::string external_ip(const Value& o) {
   if (type == "ExternalName") return spec["externalName"].as_string();
   if (type != "LoadBalancer") return or_none(given);
   std::string ips = balancer(o["status"]);
+  std::vector<std::string> own;
+  for (const Value& p : spec["ports"].items()) own.push_back(integer_cell(p["port"]));
+  std::vector<std::string> addresses = host_ports(o["status"], std::move(own));
+  for (std::string& port : addresses) port = with_port(ips, port);
+  if (!addresses.empty()) ips = join(addresses, ",");
   if (!given.empty()) ips += (ips.empty() ? "" : ",") + given;
   return ips.empty() ? "<pending>" : ips;
 }
@@ -35,11 +60,6 @@ std::string service_ports(const Value& ports) {
     parts.push_back(one + "/" + p["protocol"].as_string());
   }
   return or_none(join(parts, ","));
-}
-
-std::string with_port(const std::string& ip, const std::string& port) {
-  if (port.empty()) return ip;
-  return ip.find(':') == std::string::npos ? ip + ":" + port : "[" + ip + "]:" + port;
 }
 
 }  // namespace
@@ -106,7 +126,10 @@ Cells ingress(const Value& o, WallTime now) {
   cells.emplace_back(or_none(spec["ingressClassName"].as_string()));
   cells.emplace_back(hosts.empty() ? "*" : first_three(hosts));
   cells.emplace_back(balancer(o["status"]));
-  cells.emplace_back(spec["tls"].empty() ? "80" : "80, 443");
+  const std::vector<std::string> standard = {"80", "443"};
+  std::vector<std::string> ports = host_ports(o["status"], standard);
+  if (ports.empty()) ports = standard;
+  cells.emplace_back(spec["tls"].empty() ? ports[0] : join(ports, ", "));
   cells.emplace_back(age(o, now));
   return cells;
 }

@@ -7,6 +7,7 @@
 #include "localcluster/node_root.hpp"
 #include "options/flag_list.hpp"
 #include "options/options.hpp"
+#include "skiff/api/forwarded_ports.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 
@@ -91,7 +92,7 @@ Result<std::string> write_node_config(const LocalCluster& cluster,
   }
   auto labels = split_nonempty<std::string>(config["node-label"].as_string(), ",");
   labels.push_back(std::string(kClusterLabel) + "=" + cluster.name());
-  labels.push_back("skiff.io/forwarded-from=" +
+  labels.push_back(std::string(api::kForwardedFrom) + "=" +
                    (settings.address == "0.0.0.0" ? "127.0.0.1" : settings.address));
   config.set("node-label", join(labels, ","));
   const std::string directory = cluster.file(node_name(number));

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "options/options.hpp"
+#include "skiff/api/forwarded_ports.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/ingress/gateway_informers.hpp"
 
@@ -38,6 +39,7 @@ struct PortForwarder::Listener {
   udp::socket datagrams;
   std::map<udp::endpoint, std::shared_ptr<UdpFlow>> flows;
   std::string address;  // "127.0.0.1:8080"
+  std::uint16_t host_port = 0;
   PortTarget target;
 };
 
@@ -46,6 +48,7 @@ PortForwarder::PortForwarder(Env env, InitClient& inside, std::string address, s
       init_client_(inside),
       address_(std::move(address)),
       file_(std::move(file)),
+      changed_(env.executor),
       tasks_(env.executor) {}
 PortForwarder::~PortForwarder() = default;
 
@@ -83,6 +86,7 @@ Result<void> PortForwarder::start(const LocalClusterSettings& settings) {
     const PortTarget target{PortTarget::Kind::ingress, std::string("ingress:") + name,
                             machine_address(1), port};
     if (ingress_) add_target(fixed, {port, false}, target);
+    ingress_ports_[name] = port;
   }
   reconcile();
   return {};
@@ -92,6 +96,7 @@ Result<PortForwarder::ListenerPtr> PortForwarder::open(const std::string& addres
                                                        const PortTarget& target) {
   auto listener = std::make_shared<Listener>(env_.executor);
   listener->address = address + ":" + std::to_string(port.number);
+  listener->host_port = port.number;
   listener->target = target;
   boost::system::error_code ec;
   const asio::ip::address ip = asio::ip::make_address(address, ec);
@@ -125,6 +130,7 @@ Result<PortForwarder::ListenerPtr> PortForwarder::open_any(ClusterPort port,
 
 void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
   if (informers_.empty()) {
+    tasks_.spawn("node annotation", annotate_node(&client));
     add_informer(client, client::resources::kServices, "", ports_of_service);
     if (ingress_) add_informer(client, ingress::gateway_kind("gateways"), "", ports_of_gateway);
   }
@@ -177,6 +183,41 @@ void PortForwarder::reconcile() {
     }
   }
   write_file();
+  changed_.notify_all();
+}
+
+api::Value PortForwarder::host_ports() const {
+  api::Value out = api::Value::object();
+  for (const auto& [port, listener] : listeners_) {
+    const std::int64_t on_host = listener->host_port;
+    const std::string key = (port.udp ? "UDP/" : "TCP/") + std::to_string(port.number);
+    if (on_host != port.number) out.set(key, on_host);
+    for (const auto& [name, number] : ingress_ports_) {
+      if (port == ClusterPort{number, false}) out.set(name, on_host);
+    }
+  }
+  return out;
+}
+
+Task<void> PortForwarder::annotate_node(client::Client* client) {
+  const client::Ref node = client::resources::kNodes.at("", node_name(1));
+  client::WriteOptions options;
+  options.field_manager = "skiff-supervisor";
+  api::Value written;
+  for (Duration pause = 20ms; !stopping_;) {
+    const api::Value ports = host_ports();
+    if (ports == written) {
+      co_await changed_.wait();
+      continue;
+    }
+    api::Value patch;
+    patch.member("metadata").member("annotations").set(api::kForwardedPorts, api::to_json(ports));
+    const auto patched = co_await client->patch(node, api::PatchType::merge, patch, options);
+    if (patched) written = ports;
+    if (patched) continue;
+    co_await env_.clock->sleep_for(pause);  // the node may not have registered yet
+    pause = std::min<Duration>(2 * pause, 2s);
+  }
 }
 
 void PortForwarder::write_file() const {

@@ -3,7 +3,7 @@
 //
 // A port keeps its number on the host if possible. If it is in use, the next free one is chosen,
 // and if it needs root, the first free one from 9000 above it. The cluster's file `ports` lists the
-// result.
+// result, and so does the node annotation api::kForwardedPorts.
 #pragma once
 
 #include <map>
@@ -42,6 +42,8 @@ class PortForwarder {
                     PortPlan (*ports_of)(const api::Value& object));
   void reconcile();
   void write_file() const;
+  api::Value host_ports() const;
+  Task<void> annotate_node(client::Client* client);
   Task<void> serve_tcp(ListenerPtr listener);
   Task<void> forward_inbound(TcpSocket outside, PortTarget target);
   Task<void> serve_udp(ListenerPtr listener);
@@ -58,6 +60,8 @@ class PortForwarder {
   std::map<std::string, PortPlan> plans_;  // by object UID; "" for those from the settings
   std::multimap<ClusterPort, ListenerPtr> listeners_;
   std::vector<std::unique_ptr<client::Informer>> informers_;
+  std::map<std::string, std::uint16_t> ingress_ports_;  // "http" and "https", in the cluster
+  Signal changed_;
   TaskGroup tasks_;
 };
 

@@ -179,7 +179,7 @@ class Supervisor {
     for (;; co_await clock_.sleep_for(kPause)) {
       auto access = co_await client::load_kubeconfig(env_, cluster_.kubeconfig(), "");
       if (!access) continue;
-      client_ = std::make_unique<client::HttpClient>(env_, std::move(*access), "skiff-up");
+      client_ = std::make_unique<client::HttpClient>(env_, std::move(*access), "skiff-supervisor");
       http::ClientRequest request;
       request.url = "/readyz";
       const auto response = co_await client_->request(std::move(request));

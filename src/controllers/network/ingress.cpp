@@ -113,7 +113,11 @@ class IngressController final : public LoopController {
     const Value every = Value::object({{"spec", std::move(spec)}});
     Value status = balancer_status(every, nodes, {});
     if (status.empty()) return status;
-    for (Value& address : status.member("ingress").mutable_items()) address.erase("ipMode");
+    const ExposedPort ports[] = {{"http", "TCP", 80}, {"https", "TCP", 443}};
+    for (Value& address : status.member("ingress").mutable_items()) {
+      if (address["ipMode"].as_string() == "Proxy") add_host_ports(address, ports, nodes);
+      address.erase("ipMode");
+    }
     return status;
   }
 

@@ -1,14 +1,13 @@
 #include "network/load_balancer_plan.hpp"
 
 #include "network/endpoint_plan.hpp"
+#include "skiff/api/forwarded_ports.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 constexpr const char* kExcluded = "node.kubernetes.io/exclude-from-external-load-balancers";
-// Set on the nodes of a local cluster: the host's address from which their ports are forwarded.
-constexpr const char* kForwardedFrom = "skiff.io/forwarded-from";
 
 bool accepts_traffic(const ObjectPtr& node) {
   return node && !node->labels().has(kExcluded) && !node->deleting() && api::is_ready(node->root());
@@ -25,7 +24,35 @@ std::string address_of(const Value& node, std::string_view family) {
   return "";
 }
 
+std::string port_key(const Value& port) {
+  return std::string(port["protocol"].as_string_or("TCP")) + "/" +
+         std::to_string(port["port"].as_int());
+}
+
+// Only the server's node counts: other nodes can write their own annotations.
+std::string_view forwarded_ports(const ObjectPtr& node) {
+  if (!node || !node->labels().has("node-role.kubernetes.io/control-plane")) return "";
+  return node->annotations()[api::kForwardedPorts].as_string();
+}
+
 }  // namespace
+
+void add_host_ports(Value& entry, std::span<const ExposedPort> ports,
+                    std::span<const ObjectPtr> nodes) {
+  const auto node =
+      std::ranges::find_if(nodes, [](const ObjectPtr& n) { return !forwarded_ports(n).empty(); });
+  if (node == nodes.end()) return;
+  const Result<Value> on_host = api::parse_json(forwarded_ports(*node));
+  if (!on_host) return;
+  Value list = Value::array();
+  bool differs = false;
+  for (const ExposedPort& port : ports) {
+    const std::int64_t number = (*on_host)[port.key].as_int(port.number);
+    differs |= number != port.number;
+    list.push_back(Value::object({{"port", number}, {"protocol", port.protocol}}));
+  }
+  if (differs) entry.set("ports", std::move(list));
+}
 
 bool wants_balancer(const Value& service) {
   const Value& spec = service["spec"];
@@ -35,8 +62,7 @@ bool wants_balancer(const Value& service) {
 std::vector<std::string> balancer_ports(const Value& service) {
   std::vector<std::string> ports;
   for (const Value& port : service["spec"]["ports"].items()) {
-    ports.push_back(std::string(port["protocol"].as_string_or("TCP")) + "/" +
-                    std::to_string(port["port"].as_int()));
+    ports.push_back(port_key(port));
   }
   return ports;
 }
@@ -48,10 +74,11 @@ bool is_older(const api::Object& a, const api::Object& b) {
 }
 
 bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current) {
+  if (forwarded_ports(previous) != forwarded_ports(current)) return true;
   const bool takes = accepts_traffic(current);
   if (takes != accepts_traffic(previous)) return true;
   return takes && ((*previous)["status"]["addresses"] != (*current)["status"]["addresses"] ||
-                   previous->labels()[kForwardedFrom] != current->labels()[kForwardedFrom]);
+                   previous->labels()[api::kForwardedFrom] != current->labels()[api::kForwardedFrom]);
 }
 
 Value balancer_status(const Value& service, std::span<const ObjectPtr> nodes,
@@ -59,9 +86,15 @@ Value balancer_status(const Value& service, std::span<const ObjectPtr> nodes,
   const bool local = service["spec"]["externalTrafficPolicy"].as_string() == "Local";
   Value ingress = Value::array();
   for (const ObjectPtr& node : nodes) {
-    const std::string& host = node->labels()[kForwardedFrom].as_string();
+    const std::string& host = node->labels()[api::kForwardedFrom].as_string();
     if (host.empty() || !accepts_traffic(node)) continue;
-    ingress.push_back(Value::object({{"ip", host}, {"ipMode", "Proxy"}}));
+    Value entry = Value::object({{"ip", host}, {"ipMode", "Proxy"}});
+    std::vector<ExposedPort> ports;
+    for (const Value& port : service["spec"]["ports"].items()) {
+      ports.push_back({port_key(port), port["protocol"].as_string(), port["port"].as_int()});
+    }
+    add_host_ports(entry, ports, nodes);
+    ingress.push_back(std::move(entry));
     return Value::object({{"ingress", std::move(ingress)}});
   }
   for (const ObjectPtr& node : nodes) {

@@ -27,6 +27,16 @@ bool is_older(const api::Object& a, const api::Object& b);
 // Whether a change of a node may change such a status. Either may be null.
 bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current);
 
+struct ExposedPort {
+  std::string key;  // in the annotation api::kForwardedPorts
+  std::string protocol;
+  std::int64_t number = 0;
+};
+// If a local cluster forwards any of `ports` from another number, lists the host's numbers for all
+// of them, in order, in this element of status.loadBalancer.ingress.
+void add_host_ports(Value& entry, std::span<const ExposedPort> ports,
+                    std::span<const ObjectPtr> nodes);
+
 // status.loadBalancer. Under externalTrafficPolicy Local only nodes in `with_endpoints` count.
 Value balancer_status(const Value& service, std::span<const ObjectPtr> nodes,
                       const std::set<std::string>& with_endpoints);
