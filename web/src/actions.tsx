@@ -75,10 +75,10 @@ export function Actions({ kind, doc }: ObjectProps): JSX.Element {
           run={async () => {
             await request(path, { method: "DELETE", body: JSON.stringify({ propagationPolicy: "Background" }) });
             go(linkToList(kind));
-            notify(`${name} was deleted. Undo can restore API objects, but not volume data.`);
+            notify(`${name} was deleted. Its History shows whether that can be undone.`);
           }}
         >
-          <p>Dependent objects are also deleted. Deleted volume data cannot be restored.</p>
+          <p>Dependent objects are also deleted. Undo can restore volume data only from local and retained volumes.</p>
         </Confirm>
       )}
     </>

@@ -61,7 +61,7 @@ export function Nav(): JSX.Element {
   const open = useSignal(false); // on narrow screens
   const custom = useMemo(() => kinds.value.filter((k) => isCustom(k) && k.verbs.includes("list")), [kinds.value]);
   const next = { "": "dark", dark: "light", light: "" } as const;
-  const themeName = { "": "System", dark: "Dark", light: "Light" }[theme.value];
+  const themeName = { "": "Theme", dark: "Dark", light: "Light" }[theme.value];
   return (
     <nav class={"side-nav" + (open.value ? " open" : "")} aria-label="Views">
       <div class="brand">

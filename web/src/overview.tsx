@@ -129,7 +129,7 @@ function Totals({ nodes, pods, usage, hidden }: ClusterMapProps & { hidden: bool
   const good = active.filter((p) => p.tone === "good").length;
   const metrics = linkTo("metrics");
   const podTotal = (
-    <Total name="Pods" value={String(good)} of={!active.length ? "none active" : good === active.length ? "all running" : `of ${active.length} running`} href={linkTo("list", "core", "pods")} />
+    <Total name="Pods" value={String(good)} of={!active.length ? "none active" : good === active.length ? "all ready" : `of ${active.length} ready`} href={linkTo("list", "core", "pods")} />
   );
   if (hidden) return <div class="totals">{podTotal}</div>;
   return (
@@ -150,10 +150,10 @@ interface Diagnosis {
 }
 
 const MAX_PROBLEMS = 20;
-const TAB_FOR: Record<string, string> = { CrashLoopBackOff: "logs", Error: "logs", OOMKilled: "", Unschedulable: "why" };
+const TAB_FOR: Record<string, string> = { CrashLoopBackOff: "logs", Error: "logs", OOMKilled: "", Node: "", Unschedulable: "why" };
 
 // The same diagnosis that `skiff status` prints.
-function Warnings({ nodes }: { nodes: Node[] }): JSX.Element {
+function Warnings(): JSX.Element {
   const query = { namespace: namespace.value, revision: viewRevision.value };
   const result = usePolled(() => callDashboard<Diagnosis>("diagnosis", query), 2000, JSON.stringify(query)).value;
   if (unresponsive.value || !result || result instanceof Error) {
@@ -165,17 +165,10 @@ function Warnings({ nodes }: { nodes: Node[] }): JSX.Element {
     );
   }
   const { problems, unreadable } = result;
-  const down = nodes.filter((n) => !n.ready);
   return (
-    <Panel title="Needs attention" side={problems.length > MAX_PROBLEMS ? `${MAX_PROBLEMS} of ${problems.length}` : ""}>
-      {down.slice(0, MAX_PROBLEMS).map((n) => (
-        <a class="line" key={n.uid} href={linkToObject(NODES, "", n.name)}>
-          <State tone="bad">NotReady</State>
-          <span>node {n.name} is not ready</span>
-        </a>
-      ))}
+    <Panel title="Needs attention" side={problems.length > MAX_PROBLEMS ? `${MAX_PROBLEMS} of ${problems.length}` : problems.length || ""}>
       {problems.slice(0, MAX_PROBLEMS).map((p) => (
-        <a class="line problem" key={p.plural + p.namespace + p.name} href={linkToObject(p, p.namespace, p.name, TAB_FOR[p.reason] ?? "events")}>
+        <a class="line problem" key={p.what} href={p.name ? linkToObject(p, p.namespace, p.name, TAB_FOR[p.reason] ?? "events") : undefined}>
           <State tone="bad">{p.reason}</State>
           <span>
             {p.what}
@@ -188,7 +181,7 @@ function Warnings({ nodes }: { nodes: Node[] }): JSX.Element {
           {message}
         </div>
       ))}
-      {!problems.length && !down.length && !unreadable.length && <Empty>No problems detected.</Empty>}
+      {!problems.length && !unreadable.length && <Empty>No problems detected.</Empty>}
     </Panel>
   );
 }
@@ -230,8 +223,8 @@ export function Overview(): JSX.Element {
         {current && <Totals nodes={all.nodes} pods={scoped} usage={all.usage} hidden={hidden} />}
         {error && <Empty>{error}</Empty>}
         {current && <ClusterMapView {...all} />}
-        <div class="columns">
-          <Warnings nodes={known} />
+        <div class="columns findings">
+          <Warnings />
           <LastChanges />
         </div>
       </div>

@@ -2,12 +2,14 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect } from "preact/hooks";
-import { getJson } from "./api";
+import { callDashboard, getJson } from "./api";
 import { findKind, kindOf, pathOf } from "./kinds";
 import { type Doc, useLive } from "./live";
 import { podSelector, type ObjectProps } from "./object-props";
 import { Panel, State } from "./components";
 import { Rows } from "./list";
+import { usePolled } from "./poll";
+import { forwardingOf, routesOf } from "./routes";
 import { revisionQuery, linkToObject, viewRevision, now } from "./state";
 import { type Column, TABLE, table, type TablePage, toneOf } from "./table";
 import { age, countOf, short } from "./text";
@@ -57,7 +59,7 @@ function Conditions({ doc }: { doc: Doc }): JSX.Element | null {
   // Some conditions, such as MemoryPressure, are healthy when False.
   const bad = (type: string, status: string) => (/Pressure|Unavailable|Failure|Failed|Disruption/.test(type) ? status === "True" : status !== "True");
   return (
-    <Panel title="Conditions">
+    <Panel title="Conditions" class="conditions">
       {all.map((c) => (
         <div class="line" key={c.type}>
           <State tone={bad(c.type, c.status) ? "wait" : "good"}>{c.type}</State>
@@ -81,7 +83,7 @@ function Containers({ doc }: { doc: Doc }): JSX.Element | null {
   const containers: Container[] = [...(spec?.initContainers ?? []), ...(spec?.containers ?? [])];
   if (!containers.length) return null;
   type States = Record<string, { reason?: string; exitCode?: number; message?: string }>;
-  type Status = { name: string; restartCount: number; state?: States; lastState?: States };
+  type Status = { name: string; ready: boolean; restartCount: number; state?: States; lastState?: States };
   const statuses: Status[] = [...(doc.status?.initContainerStatuses ?? []), ...(doc.status?.containerStatuses ?? [])];
   const formatResources = (r?: Record<string, string>) => Object.entries(r ?? {}).map(([k, v]) => `${k} ${v}`).join(", ");
   return (
@@ -91,21 +93,28 @@ function Containers({ doc }: { doc: Doc }): JSX.Element | null {
         const state = Object.entries(status?.state ?? {})[0];
         const word = state ? (state[1]?.reason ?? state[0]) : "";
         const exit = status?.state?.terminated ?? status?.lastState?.terminated;
+        const message = status?.state?.waiting?.reason === "CrashLoopBackOff" ? exit?.message : state?.[1]?.message;
+        const requests = formatResources(c.resources?.requests);
+        const limits = formatResources(c.resources?.limits);
+        const tone = state?.[0] === "running" && !status?.ready ? "wait" : toneOf("Status", word) || "wait";
         return (
-          <div class="line" key={c.name}>
+          <div class="line container" key={c.name}>
             <b>{c.name}</b>
-            {word && <State tone={toneOf("Status", word) || "good"}>{word}</State>}
+            {spec.initContainers?.includes(c) && <span class="dim">init</span>}
+            {word && <State tone={tone}>{word === "running" && !status?.ready ? "running, not ready" : word}</State>}
             {exit && (
-              <span title={exit.message}>
+              <span>
                 {status?.state?.terminated ? "exit code" : "last exit code"} {exit.exitCode}
                 {exit.reason === "OOMKilled" && " (OOMKilled)"}
               </span>
             )}
-            <span class="dim grow mono">{c.image}</span>
-            <span class="dim">
-              {formatResources(c.resources?.requests)}
-              {status?.restartCount ? ` · ${countOf(status.restartCount, "restart")}` : ""}
-            </span>
+            {!!status?.restartCount && <span class="dim">{countOf(status.restartCount, "restart")}</span>}
+            {message && <p>{message}</p>}
+            <p class="dim">
+              <span class="mono">{c.image}</span>
+              {requests && ` · requests ${requests}`}
+              {limits && ` · limits ${limits}`}
+            </p>
           </div>
         );
       })}
@@ -142,42 +151,18 @@ function Pods(shown: ObjectProps): JSX.Element | null {
 
 const SERVICES = { group: "", plural: "services" };
 
-interface Route {
-  name: string;
-  href?: string;
-  service?: string;
-}
-
-// How an Ingress or Service is reached. A link needs an address that the cluster has published.
-function routesOf(doc: Doc): Route[] {
-  const published = doc.status?.loadBalancer?.ingress?.[0];
-  const address: string = published?.hostname ?? (published?.ip?.includes(":") ? `[${published.ip}]` : published?.ip) ?? "";
-  if (doc.kind === "Ingress") {
-    type Rule = { host?: string; http?: { paths: { path?: string; backend: { service?: { name: string } } }[] } };
-    const port = published?.ports?.[0]?.port;
-    return ((doc.spec?.rules ?? []) as Rule[]).flatMap((rule) =>
-      (rule.http?.paths ?? []).map(({ path = "/", backend }) => {
-        const host = rule.host ?? address;
-        const href = address && !host.includes("*") ? `http://${host}${port && port !== 80 ? ":" + port : ""}${path}` : undefined;
-        return { name: (rule.host ?? "*") + path, href, service: backend.service?.name };
-      }),
-    );
-  }
-  if (doc.kind !== "Service") return [];
-  return ((doc.spec?.ports ?? []) as { port: number; protocol: string }[])
-    .filter((p) => p.protocol === "TCP")
-    .map(({ port }) =>
-      address
-        ? { name: `${address}:${port}`, href: `${port === 443 ? "https" : "http"}://${address}:${port}/` }
-        : { name: `skiff kubectl port-forward -n ${doc.metadata.namespace} service/${doc.metadata.name} :${port}` },
-    );
-}
+const FIRST_LOCAL_NODE = "/api/v1/nodes?labelSelector=skiff.io/local-cluster,node-role.kubernetes.io/control-plane";
 
 function Routes({ doc }: { doc: Doc }): JSX.Element | null {
-  const routes = routesOf(doc);
+  const read = async () => {
+    const nodes = await getJson<{ items: Doc[] }>(FIRST_LOCAL_NODE).catch(() => undefined);
+    return { forwarding: forwardingOf(nodes?.items[0]), ...(await callDashboard<{ flags: string }>("flags", {})) };
+  };
+  const known = usePolled(read, 5000, "").value;
+  const routes = known && !(known instanceof Error) ? routesOf(doc, known.forwarding, known.flags) : [];
   if (!routes.length) return null;
   return (
-    <Panel title={doc.kind === "Ingress" ? "Rules" : "Access"}>
+    <Panel title={doc.kind === "Ingress" ? "Rules" : "Access"} class="routes">
       {routes.map(({ name, href, service }) => (
         <div class="line" key={name}>
           <span class="grow mono">
@@ -270,7 +255,7 @@ export function Summary(shown: ObjectProps): JSX.Element {
         <div class="stack">
           <Conditions doc={doc} />
           <Containers doc={doc} />
-          <Routes doc={doc} />
+          {(doc.kind === "Ingress" || doc.kind === "Service") && <Routes doc={doc} />}
           <Data doc={doc} />
         </div>
       </div>

@@ -90,7 +90,9 @@ export function graphOf(ingresses: Doc[], services: Doc[], policies: Doc[], pods
     const id = `service/${ns}/${name}`;
     const ports = ((s.spec.ports ?? []) as { port: number }[]).map((p) => p.port).join(", ");
     boxes.set(id, { id, column: 1, title: name, note: `${s.spec.type} ${ports}`, href: linkToObject(kinds.services!, ns, name) });
-    if (s.spec.selector) for (const pod of selected(ns, { matchLabels: s.spec.selector })) link(id, pod);
+    const targets = s.spec.selector ? selected(ns, { matchLabels: s.spec.selector }) : [];
+    for (const pod of targets) link(id, pod);
+    if (s.spec.selector && !targets.length) Object.assign(boxes.get(id)!, { tone: "wait", note: "selects no pods" });
     if (s.spec.type === "NodePort" || s.spec.type === "LoadBalancer") {
       boxes.set("outside", { id: "outside", column: 0, title: "External", note: "node ports" });
       link("outside", id);
@@ -132,7 +134,7 @@ export function Traffic(): JSX.Element {
   const services = useKind(kinds.services);
   const ingresses = useKind(kinds.ingresses);
   const policies = useKind(kinds.policies);
-  const graph = useMemo(() => graphOf(ingresses, services, policies, pods, kinds), [ingresses.length, services.length, policies.length, pods]);
+  const graph = useMemo(() => graphOf(ingresses, services, policies, pods, kinds), [[...ingresses, ...services, ...policies].map((d) => d.metadata.resourceVersion).join(), pods]);
   const lines = useSignal<(Edge & { d: string })[]>([]);
   const hovered = useSignal("");
   const place = useRef<HTMLDivElement>(null);
@@ -163,6 +165,7 @@ export function Traffic(): JSX.Element {
   }, [graph]);
 
   const near = new Set(graph.edges.filter((e) => e.from === hovered.value || e.to === hovered.value).flatMap((e) => [e.from, e.to]));
+  const linked = new Set(graph.edges.flatMap((e) => [e.from, e.to]));
   const faint = (id: string) => hovered.value !== "" && id !== hovered.value && !near.has(id);
   return (
     <Page title="Traffic" note="dashed: allowed by NetworkPolicy">
@@ -187,7 +190,7 @@ export function Traffic(): JSX.Element {
               <h2>{title}</h2>
               {graph.boxes
                 .filter((b) => b.column === column)
-                .sort((a, b) => (a.id.slice(a.id.indexOf("/")) < b.id.slice(b.id.indexOf("/")) ? -1 : 1))
+                .sort((a, b) => Number(linked.has(b.id)) - Number(linked.has(a.id)) || (a.id.slice(a.id.indexOf("/")) < b.id.slice(b.id.indexOf("/")) ? -1 : 1))
                 .map((b) => (
                   <a key={b.id} data-box={b.id} href={b.href} class={"box" + (faint(b.id) ? " faint" : "")} onMouseEnter={() => (hovered.value = b.id)} onMouseLeave={() => (hovered.value = "")}>
                     <b class={b.tone ? "state " + b.tone : ""}>{b.title}</b>

@@ -10,6 +10,11 @@ test("colors and bold apply until they are reset", () => {
   ]);
 });
 
+test("extended colors become basic ones", () => {
+  const colors = parseAnsi("\x1b[38;5;196ma\x1b[38;5;10mb\x1b[38;2;250;240;0mc\x1b[38;5;244md").map((p) => p.color);
+  assert.deepEqual(colors, [1, 2, 3, -1]);
+});
+
 test("other sequences are dropped", () => {
-  assert.deepEqual(parseAnsi("\x1b[2K\x1b[38;5;31mx"), [{ text: "x", color: -1, bold: false }]);
+  assert.deepEqual(parseAnsi("\x1b[2K\x1b[48;5;31mx"), [{ text: "x", color: -1, bold: false }]);
 });

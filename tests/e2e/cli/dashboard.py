@@ -78,6 +78,11 @@ spec:
   initContainers: [{name: setup, image: local/busybox:1, command: [sh, -c, 'echo -e "\\e[31mno database\\e[0m"; exit 3']}]
   containers: [{name: app, image: skiff/demo}]
 ---
+apiVersion: v1
+kind: Pod
+metadata: {name: absent, namespace: broken}
+spec: {containers: [{name: app, image: local/absent:1, imagePullPolicy: Never}]}
+---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: boats.harbor.example}
@@ -200,6 +205,8 @@ def main():
         cluster.kubectl("apply", "-f", "-", stdin=APPS)
         wait_for("the custom resource", lambda: cluster.kubectl("apply", "-f", "-", stdin=BOAT, ok=False).returncode == 0)
         cluster.kubectl("-n", "shop", "rollout", "status", "deployment/web", "--timeout=60s")
+        for words in ("create namespace gone", "create configmap kept -n gone", "delete namespace gone"):
+            cluster.kubectl(*words.split())
         for part in (hostile, flows):
             page = Open(cluster)
             try:

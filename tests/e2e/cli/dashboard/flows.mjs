@@ -207,6 +207,25 @@ const flows = {
     await see("Memory (Mi)");
     await open("object/core/services/shop/web");
     await see("port-forward -n shop service/web");
+    await open("object/core/pods/broken/absent");
+    await main.locator(".container", { hasText: "is not present" }).waitFor();
+  },
+
+  async "warnings about nodes are shown, and a deleted namespace is restored with its objects"() {
+    await open("list/core/nodes");
+    await page.locator(".rows .row").first().click();
+    await page.getByRole("button", { name: "Cordon" }).click();
+    await page.getByRole("button", { name: "Uncordon" }).waitFor();
+    await open("overview");
+    await page.locator(".problem", { hasText: "is cordoned" }).click();
+    await page.getByRole("button", { name: "Uncordon" }).click();
+    await open("history");
+    const change = page.locator("article", { hasText: "Namespace gone" }).first();
+    await change.hover();
+    await change.getByRole("button", { name: "Undo this" }).click();
+    await page.locator(".plan", { hasText: "configmap/kept recreated" }).waitFor();
+    await page.locator("dialog").getByRole("button", { name: "Undo" }).click();
+    await see("Undone.");
   },
 
   async "a server that does not respond is not shown as healthy"() {
