@@ -84,11 +84,19 @@ Result<void> check_arguments(const Request& r) {
   return {};
 }
 
+Task<Result<client::ClusterAccess>> find_access(Env env, const Request* r) {
+  ClusterFlags flags{r->cluster, r->data_dir.empty() ? r->kubeconfig : r->data_dir + "/kubeconfig",
+                     r->context};
+  const bool works_offline = r->dry_run == "client" || r->verb == "version" || r->verb == "explain";
+  if (r->resolver != nullptr && !works_offline) {
+    SKIFF_CO_TRY(flags, r->resolver(flags));
+  }
+  const std::string path = find_kubeconfig(flags.kubeconfig);
+  co_return co_await client::load_kubeconfig(env, path, flags.context);
+}
+
 Task<void> run(Env env, Request request, Verb verb, int* exit_code) {
-  const std::string path = find_kubeconfig(
-      request.data_dir.empty() ? request.kubeconfig : request.data_dir + "/kubeconfig");
-  const std::string context = request.context;
-  auto access = co_await client::load_kubeconfig(env, path, context);
+  auto access = co_await find_access(env, &request);
   Result<int> result = 1;
   if (access) {
     Session session(env, std::move(*access), std::move(request));
@@ -106,8 +114,9 @@ Task<void> run(Env env, Request request, Verb verb, int* exit_code) {
 
 }  // namespace
 
-int kubectl_main(std::vector<std::string> args) {
+int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
   Request request;
+  request.resolver = resolver;
   bool show_help = false;
   const auto dashes = std::find(args.begin(), args.end(), "--");
   if (dashes != args.end()) {
@@ -133,6 +142,7 @@ int kubectl_main(std::vector<std::string> args) {
   Flags flags;
   add_flags(flags, request, &show_help);
   auto words = flags.parse(args);
+  if (!words && std::ranges::count(args, "-k") > 0) return unknown_verb("kustomize");
   if (!words) {
     std::fprintf(stderr, "error: %s\n", words.error().message.c_str());
     return 1;

@@ -8,6 +8,7 @@
 #include "diff.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/local_path.hpp"
+#include "skiff/api/views/core.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -204,6 +205,26 @@ class StatefulClaims {
 };
 
 }  // namespace
+
+Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>& now) {
+  std::map<std::string, const Value*> current;
+  for (const Dated& d : now) current[key_of(d)] = &d.object;
+  Omissions out;
+  for (const Dated& d : was) {
+    const std::string& name = d.object["metadata"]["name"].as_string();
+    const auto there = current.find(key_of(d));
+    if (there == current.end()) {
+      if (is_finished(d) && !is_controlled(*d.resource, d.object)) out.finished_jobs.push_back(name);
+    } else if (had_data(d)) {
+      const api::corev1::PersistentVolumeClaim claim(*there->second);
+      const std::string& volume = api::corev1::PersistentVolumeClaim(d.object).spec().volume_name();
+      if (claim.spec().volume_name() == volume) continue;
+      if (claim.metadata().annotations()[api::local_path::kRestoreFrom] == volume) continue;
+      out.replaced_claims.push_back(name);
+    }
+  }
+  return out;
+}
 
 std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was,
                                       const std::vector<Dated>& now) {

@@ -44,4 +44,11 @@ struct Dated {
 };
 std::vector<RestoreStep> plan_restore(const std::vector<Dated>& was, const std::vector<Dated>& now);
 
+// The objects of `was` that plan_restore() does not bring back.
+struct Omissions {
+  std::vector<std::string> finished_jobs;
+  std::vector<std::string> replaced_claims;  // a PVC of that name exists, with another volume
+};
+Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>& now);
+
 }  // namespace skiff::kubectl

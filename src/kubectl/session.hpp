@@ -11,6 +11,7 @@
 #include "skiff/api/schema.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/kubectl/flags.hpp"
+#include "skiff/kubectl/kubectl.hpp"
 
 namespace skiff::kubectl {
 
@@ -46,6 +47,8 @@ struct Request {
   Options options;
   std::string kubeconfig;
   std::string context;
+  std::string cluster;
+  ClusterResolver resolver = nullptr;
   std::string ns;
   bool all_namespaces = false;
   std::string output;  // "", wide, name, json, yaml, jsonpath=..., custom-columns=...

@@ -6,11 +6,12 @@
 #include <vector>
 
 #include "skiff/client/http_client.hpp"
+#include "skiff/kubectl/kubectl.hpp"
 
 namespace skiff::kubectl {
 
-int history_main(std::vector<std::string> args);
-int undo_main(std::vector<std::string> args);
+int history_main(std::vector<std::string> args, ClusterResolver resolver);
+int undo_main(std::vector<std::string> args, ClusterResolver resolver);
 
 struct UndoRequest {
   std::string resource;  // "deployments.apps"; "" for everything in the namespace
@@ -24,7 +25,7 @@ struct UndoReport {
   std::int64_t changes = 0;
   std::vector<std::string> rejections;  // per-object errors when undoing a namespace
 };
-// Programmatic form of `skiff undo`. Connects using `access`.
+// Programmatic form of `skiff undo --partial`, for callers that show a dry run first. Connects using `access`.
 Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest request);
 
 }  // namespace skiff::kubectl

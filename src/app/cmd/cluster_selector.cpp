@@ -161,6 +161,36 @@ Result<LocalCluster> ClusterSelector::select_local() const {
   return bad_request(message);
 }
 
+std::string ClusterSelector::as_flags() const {
+  std::string name = context;
+  if (const auto target = select(); target && !cluster.empty()) {
+    const auto config = user_kubeconfig();
+    const auto settings =
+        target->local ? target->local->settings() : Result<LocalClusterSettings>(LocalClusterSettings());
+    name = settings && !settings->contexts.empty() ? settings->contexts.back().name
+                                                   : target->context;
+    if (!config || !has_context(*config, name)) return "--kubeconfig " + target->kubeconfig;
+  }
+  std::vector<std::string> words;
+  if (!kubeconfig.empty()) words.push_back("--kubeconfig " + kubeconfig);
+  if (!name.empty()) words.push_back("--context " + name);
+  return join(words, " ");
+}
+
+Result<kubectl::ClusterFlags> resolve_cluster(kubectl::ClusterFlags given) {
+  const bool named = !given.cluster.empty();
+  const bool in_users_file = sudo_user() && given.kubeconfig.empty() && !given.context.empty();
+  const auto target =
+      named || in_users_file
+          ? ClusterSelector{given.cluster, given.context, given.kubeconfig, ""}.select()
+          : target_of_context(kubectl::find_kubeconfig(given.kubeconfig), given.context);
+  if (!target && named) return target.error();
+  if (!target) return given;  // the caller reports a bad kubeconfig
+  if (target->local) SKIFF_CHECK(target->local->require_running());
+  if (!named && !(in_users_file && target->local)) return given;
+  return kubectl::ClusterFlags{"", target->kubeconfig, target->context};
+}
+
 void use_invoking_users_cluster() {
   if (!variable("KUBECONFIG").empty()) return;
   const bool custom = own_data_dir() != default_data_dir();  // kubectl knows only the default

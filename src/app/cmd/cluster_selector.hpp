@@ -14,6 +14,7 @@
 
 #include "localcluster/user_kubeconfig.hpp"
 #include "skiff/kubectl/flags.hpp"
+#include "skiff/kubectl/kubectl.hpp"
 
 namespace skiff::app {
 
@@ -42,10 +43,17 @@ struct ClusterSelector {
   Result<ClusterTarget> select_data_dir() const;
   // For commands that manage local clusters: never selects anything else.
   Result<LocalCluster> select_local() const;
+  // The flags with which `skiff kubectl` and other commands reach the cluster that was named, such
+  // as "--context skiff-two"; "" if no cluster, context or kubeconfig was named.
+  std::string as_flags() const;
 };
 
 // Under sudo, points $KUBECONFIG at the invoking user's kubeconfig if that selects a local cluster.
 // For the built-in kubectl, which has its own flags.
 void use_invoking_users_cluster();
+
+// The kubectl::ClusterResolver of `skiff kubectl`, `history` and `undo`. Fails for a local cluster
+// that is stopped or paused.
+Result<kubectl::ClusterFlags> resolve_cluster(kubectl::ClusterFlags given);
 
 }  // namespace skiff::app

@@ -15,6 +15,7 @@
 #include "cmd/demo.hpp"
 #include "cmd/envtest.hpp"
 #include "localcluster/supervisor.hpp"
+#include "localcluster/user.hpp"
 #include "options/config_files.hpp"
 #include "options/options.hpp"
 #include "server/server.hpp"
@@ -70,6 +71,13 @@ int version(std::vector<std::string> args) {
   return 0;
 }
 
+// Runs a command of the kubectl module, which knows nothing of local clusters.
+template <int (*Main)(std::vector<std::string>, skiff::kubectl::ClusterResolver)>
+int with_local_clusters(std::vector<std::string> args) {
+  if (skiff::app::variable("HOME").empty()) ::setenv("HOME", skiff::app::user_home().c_str(), 1);
+  return Main(std::move(args), skiff::app::resolve_cluster);
+}
+
 struct Command {
   const char* name;
   int (*run)(std::vector<std::string> args);
@@ -107,11 +115,11 @@ constexpr Command kCommands[] = {
      "show and rotate the keys for encryption at rest"},
     {"open", skiff::app::open_main, kManagement, "open the dashboard in a browser"},
     {"status", skiff::app::status_main, kManagement, "show cluster health"},
-    {"kubectl", skiff::kubectl::kubectl_main, kManagement,
+    {"kubectl", with_local_clusters<skiff::kubectl::kubectl_main>, kManagement,
      "run the built-in kubectl (also when invoked as kubectl)"},
     {"why", skiff::app::why_main, kManagement, "explain the scheduling of a pod"},
-    {"history", skiff::kubectl::history_main, kManagement, "show who changed an object, and when"},
-    {"undo", skiff::kubectl::undo_main, kManagement, "roll back an object or a namespace"},
+    {"history", with_local_clusters<skiff::kubectl::history_main>, kManagement, "show who changed an object, and when"},
+    {"undo", with_local_clusters<skiff::kubectl::undo_main>, kManagement, "roll back an object or a namespace"},
     {"fork", skiff::app::fork_main, kManagement,
      "run a temporary copy of the cluster on another port"},
     {"snapshot", skiff::app::snapshot_main, kManagement,
@@ -182,7 +190,7 @@ int main(int argc, char** argv) {
   std::vector<std::string> args(argv + 1, argv + argc);
   const std::string called = argc > 0 ? argv[0] : "skiff";
   const std::string name = called.substr(called.rfind('/') + 1);
-  if (name == "kubectl") return skiff::kubectl::kubectl_main(args);
+  if (name == "kubectl") return with_local_clusters<skiff::kubectl::kubectl_main>(args);
   if (name == "etcd") return skiff::app::etcd_main(args);
   if (name == "kube-apiserver") return skiff::app::kube_apiserver_main(args);
   const std::string command = args.empty() ? "" : args.front();

@@ -13,13 +13,35 @@ using api::Value;
 
 constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
 
+void sort_members(Value& value) {
+  if (value.is_array()) std::ranges::for_each(value.mutable_items(), sort_members);
+  if (!value.is_object()) return;
+  std::map<std::string, Value> members;
+  for (const api::Member& m : value.members()) members.emplace(m.name, m.value);
+  value = Value::object();
+  for (auto& [name, member] : members) sort_members(value.set(name, std::move(member)));
+}
+
+// The text that kubectl writes, so that neither program sees a change in the other's annotation.
+std::string last_applied_text(Value object) {
+  Value& metadata = object.member("metadata");
+  if (metadata["annotations"].is_null()) metadata.set("annotations", Value::object());
+  sort_members(object);
+  std::string out;
+  for (const char c : api::to_json(object)) {
+    const char* escaped = c == '<' ? "\\u003c" : c == '>' ? "\\u003e" : c == '&' ? "\\u0026" : "";
+    out += *escaped != '\0' ? std::string_view(escaped) : std::string_view(&c, 1);
+  }
+  return out + "\n";
+}
+
 // Adds the last-applied-configuration annotation, which the next apply compares with.
 Value annotated(const Value& object) {
   Value plain = object;
   Value& metadata = plain.member("metadata");
   if (Value* annotations = metadata.find("annotations")) annotations->erase(kLastApplied);
   Value noted = plain;
-  noted.member("metadata").member("annotations").set(kLastApplied, api::to_json(plain) + "\n");
+  noted.member("metadata").member("annotations").set(kLastApplied, last_applied_text(plain));
   return noted;
 }
 

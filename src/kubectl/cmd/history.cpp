@@ -30,8 +30,9 @@ constexpr const char* kUndoUsage =
     "An undo is a new write and can itself be undone. skiff history shows the revisions.\n\n"
     "Flags:\n";
 
-int own_main(const std::string& verb, std::vector<std::string> args) {
+int own_main(const std::string& verb, std::vector<std::string> args, ClusterResolver resolver) {
   Request request;
+  request.resolver = resolver;
   request.verb = verb;
   bool help = false;
   Flags f;
@@ -39,6 +40,7 @@ int own_main(const std::string& verb, std::vector<std::string> args) {
         "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
   f.add("data-dir", &request.data_dir, "DIR", "use the kubeconfig in this server data directory",
         'd');
+  f.add("cluster", &request.cluster, "NAME", "local cluster to use");
   f.add("context", &request.context, "NAME", "kubeconfig context to use");
   f.add("namespace", &request.ns, "NS", "namespace to use (default: from the kubeconfig context)",
         'n');
@@ -55,6 +57,8 @@ int own_main(const std::string& verb, std::vector<std::string> args) {
           "revision to roll back to (default: the one before the last change)");
     f.add("allow-empty-volumes", &request.force, "",
           "recreate PersistentVolumeClaims even if their data cannot be restored");
+    f.add("partial", request.options.add_switch("partial"), "",
+          "roll back a namespace even if some of its objects cannot be restored");
     f.add("dry-run", &request.all, "",
           "print the changes and validate them on the server without applying them");
   }
@@ -180,12 +184,18 @@ Error nothing_found(const Session& s, const Named& named, std::int64_t compacted
 bool by_component(const Change& c) {
   static constexpr std::string_view kComponents[] = {
       "system:kube-", "system:node:", "system:apiserver", "system:serviceaccount:kube-system:"};
+  if (c.author == "system:admin/skiff-supervisor") return true;  // of a local cluster
   return std::any_of(std::begin(kComponents), std::end(kComponents),
                      [&](std::string_view name) { return c.author.starts_with(name); });
 }
 
-int history_main(std::vector<std::string> args) { return own_main("history", std::move(args)); }
-int undo_main(std::vector<std::string> args) { return own_main("undo", std::move(args)); }
+int history_main(std::vector<std::string> args, ClusterResolver resolver) {
+  return own_main("history", std::move(args), resolver);
+}
+
+int undo_main(std::vector<std::string> args, ClusterResolver resolver) {
+  return own_main("undo", std::move(args), resolver);
+}
 
 Result<Named> parse_one(const std::vector<std::string>& words, bool kind_alone) {
   SKIFF_TRY(const std::vector<Named> names, parse_names(words));
@@ -211,6 +221,12 @@ Task<Result<History>> fetch_history(Session* s, Named named, std::int64_t limit)
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
   SKIFF_CO_TRY(const Value doc, api::parse_json(response.body, limits));
+  const auto is_custom = [](const Value& v) {
+    return api::find_resource(v["group"].as_string(), v["version"].as_string(),
+                              v["resource"].as_string()) == nullptr;
+  };
+  const bool has_custom = std::ranges::any_of(doc["changes"].items(), is_custom);
+  if (has_custom) SKIFF_CO_CHECK(co_await discover_kinds(s));
   History out;
   out.revision = doc["revision"].as_int();
   out.compacted = doc["compacted"].as_int();
@@ -223,7 +239,11 @@ Task<Result<History>> fetch_history(Session* s, Named named, std::int64_t limit)
     c.verb = v["verb"].as_string();
     c.resource = api::find_resource(v["group"].as_string(), v["version"].as_string(),
                                     v["resource"].as_string());
-    if (c.resource == nullptr) continue;  // a newer server's kind
+    for (const api::Resource& r : discovered_kinds()) {
+      const bool same = r.is(v["group"].as_string(), v["resource"].as_string());
+      if (c.resource == nullptr && same) c.resource = &r;
+    }
+    if (c.resource == nullptr) continue;  // its CRD has been deleted
     c.object = v["object"];
     const Value& metadata = c.object["metadata"];
     const std::string key = std::string(c.resource->group) + "/" + std::string(c.resource->plural) +
@@ -249,6 +269,7 @@ Task<Result<int>> run_history(Session* s) {
   if (r.limit < 0) co_return Error{Code::bad_request, "--limit: expected 0 or more"};
   Named named;
   if (!r.words.empty()) {
+    SKIFF_CO_CHECK(co_await find_names(s, r.words));  // discovers custom resources
     SKIFF_CO_TRY(named, parse_one(r.words, true));
   }
   // Changes are filtered on the client, so request more than the limit.

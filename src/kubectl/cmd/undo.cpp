@@ -14,6 +14,7 @@ namespace {
 using api::Value;
 
 constexpr const char* kManager = "skiff-undo";
+constexpr const char* kDefinitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 constexpr int kMaxAttempts = 10;
 
 std::string compacted_error(std::int64_t revision, std::int64_t compacted) {
@@ -69,13 +70,19 @@ Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref
   place.name.clear();
   Value document = step->document;
   auto done = co_await s->client.create(place, std::move(document), options);
-  const bool address = !done && done.error().code == Code::invalid &&
-                       done.error().message.find("clusterIP") != std::string::npos;
-  if (address) {  // the address is now in use, so let the cluster allocate another
-    Value other = step->document;
-    other.member("spec").erase("clusterIP");
-    other.member("spec").erase("clusterIPs");
-    done = co_await s->client.create(place, std::move(other), options);
+  Value other = step->document;
+  for (int attempt = 0; attempt < 2 && !done && done.error().code == Code::invalid; ++attempt) {
+    // If an address or node port is now in use, let the cluster allocate another.
+    const std::string& message = done.error().message;
+    if (message.find("clusterIP") != std::string::npos) {
+      other.member("spec").erase("clusterIP");
+      other.member("spec").erase("clusterIPs");
+    } else if (message.find("nodePort") != std::string::npos) {
+      for (Value& port : other.member("spec").member("ports").mutable_items()) port.erase("nodePort");
+    } else {
+      break;
+    }
+    done = co_await s->client.create(place, other, options);
   }
   if (done) co_return Result<void>();
   if (done.error().code == Code::already_exists) {
@@ -166,8 +173,13 @@ void emit(const Session& s, const RestoreStep& step, UndoReport* report) {
 
 // Finds the data of the PVCs that `steps` recreate. Fails before anything is written if some of it
 // is lost, unless the user has accepted that.
-Task<Result<void>> plan_volumes(Session* s, std::span<RestoreStep> steps, UndoReport* report) {
+Task<Result<void>> plan_volumes(Session* s, std::span<RestoreStep> steps, const Omissions* omitted,
+                                UndoReport* report) {
   std::string losses;
+  for (const std::string& name : omitted->replaced_claims) {
+    losses += "the data of persistentvolumeclaim/" + name +
+              " cannot be restored: a newer claim has that name; delete it first\n";
+  }
   for (RestoreStep& step : steps) {
     SKIFF_CO_TRY(const std::string reason, co_await plan_volume(s, &step));
     if (reason.empty()) continue;
@@ -175,7 +187,7 @@ Task<Result<void>> plan_volumes(Session* s, std::span<RestoreStep> steps, UndoRe
               " cannot be restored: " + reason + "\n";
   }
   if (!losses.empty() && !s->request.force && !s->request.all) {
-    co_return Error{Code::conflict, losses +
+    co_return Error{Code::bad_request, losses +
                                         "Nothing was changed. To continue with empty volumes, run "
                                         "skiff undo with --allow-empty-volumes"};
   }
@@ -216,6 +228,14 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
                       "nothing to undo: " + name + " has not changed since revision " +
                           std::to_string(h.compacted) + ", the oldest retained revision"};
     }
+    const auto deletion = std::ranges::find(h.changes.rbegin(), h.changes.rend(), "deleted", &Change::verb);
+    if (c->verb == "created" && deletion != h.changes.rend()) {
+      History earlier = h;
+      earlier.changes.resize(static_cast<std::size_t>(h.changes.rend() - deletion));
+      const Change* began = change_to_undo(earlier);
+      co_return bad_request(name + " was deleted and created again; to restore the earlier one, delete this one and run the same command with --to-revision " +
+                            std::to_string((began != nullptr ? began : &*deletion)->revision - 1));
+    }
     if (c->verb == "created") {
       co_return Error{Code::bad_request, "nothing to undo: " + name + " was created at revision " +
                                              std::to_string(c->revision) +
@@ -227,7 +247,8 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
       co_return Error{Code::bad_request, compacted_error(c->revision - 1, h.compacted)};
     }
   }
-  if (!now.is_null() && equal_ignoring_volatile(r, was, now)) {
+  const Omissions omitted = now.is_null() ? Omissions() : find_omissions({{&r, was}}, {{&r, now}});
+  if (!now.is_null() && omitted.replaced_claims.empty() && equal_ignoring_volatile(r, was, now)) {
     report->text += name + " unchanged\n";
     co_return Result<void>();
   }
@@ -243,7 +264,7 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
   step.document = now.is_null() ? recreated(r, was) : restored(r, was, now);
   step.before = now.is_null() ? was : now;
   const std::span<RestoreStep> steps(&step, 1);
-  SKIFF_CO_CHECK(co_await plan_volumes(s, steps, report));
+  SKIFF_CO_CHECK(co_await plan_volumes(s, steps, &omitted, report));
   SKIFF_CO_CHECK(co_await perform(s, &step));
   emit(*s, step, report);
   co_return Result<void>();
@@ -254,7 +275,7 @@ Task<Result<std::vector<Dated>>> read_namespace(Session* s, std::int64_t revisio
                                                 UndoReport* report) {
   SKIFF_CO_CHECK(co_await discover_kinds(s));
   // An aggregated API server has no history, so only CRDs count.
-  auto reading = read(s, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions");
+  auto reading = read(s, kDefinitions);
   const Result<Value> crds = co_await std::move(reading);
   if (!crds && crds.error().code != Code::forbidden) co_return crds.error();
   if (!crds && revision > 0) {
@@ -327,6 +348,46 @@ Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
   co_return deletion != nullptr ? deletion->revision - 1 : 0;
 }
 
+// Names the namespaced CRDs of `revision` that no longer exist. Their objects cannot even be listed.
+Task<std::string> deleted_definitions(Session* s, std::int64_t revision) {
+  const std::string path = kDefinitions;
+  const Result<Value> now = co_await read(s, path);
+  const std::string earlier = path + exactly(revision);
+  const Result<Value> was = co_await read(s, earlier);
+  std::string out;
+  if (!was || !now) co_return out;  // read_namespace() reports this
+  for (const Value& crd : (*was)["items"].items()) {
+    const Value& name = crd["metadata"]["name"];
+    const auto same = [&](const Value& other) { return other["metadata"]["name"] == name; };
+    if (crd["spec"]["scope"].as_string() != "Namespaced") continue;
+    if (std::ranges::any_of((*now)["items"].items(), same)) continue;
+    out += name.as_string() + " cannot be restored, if there were any: first run skiff undo crd " +
+           name.as_string() + "\n";
+  }
+  co_return out;
+}
+
+// Fails before anything is written if the undo would be incomplete, unless the user accepts that.
+Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int64_t revision,
+                              UndoReport* report) {
+  std::string problems = co_await deleted_definitions(s, revision);
+  if (s->request.all || s->request.options.on("partial")) {
+    if (!problems.empty()) report->text += "warning: " + problems;
+    co_return Result<void>();
+  }
+  s->request.all = true;
+  for (const RestoreStep& step : steps) {
+    const Result<void> tried = co_await perform(s, &step);
+    if (tried || tried.error().code == Code::conflict) continue;
+    // A creation can also fail for want of an object that an earlier step creates.
+    if (step.type == RestoreStep::Type::create && tried.error().code != Code::invalid) continue;
+    problems += tried.error().message + "\n";
+  }
+  s->request.all = false;
+  if (problems.empty()) co_return Result<void>();
+  co_return Error{Code::bad_request, problems + "Nothing was changed. To restore the other objects, run skiff undo with --partial"};
+}
+
 Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
   std::int64_t to = s->request.to_revision;
   if (to == 0) {
@@ -346,7 +407,12 @@ Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
   SKIFF_CO_TRY(const std::vector<Dated> now, co_await read_namespace(s, 0, report));
   std::vector<RestoreStep> steps = plan_restore(*was, now);
   const std::span<RestoreStep> all(steps);
-  SKIFF_CO_CHECK(co_await plan_volumes(s, all, report));
+  const Omissions omitted = find_omissions(*was, now);
+  SKIFF_CO_CHECK(co_await plan_volumes(s, all, &omitted, report));
+  SKIFF_CO_CHECK(co_await check_plan(s, all, to, report));
+  for (const std::string& name : omitted.finished_jobs) {
+    report->text += "job.batch/" + name + " is not recreated: it had finished, and would run again\n";
+  }
   SKIFF_CO_TRY(const bool created, co_await restore_namespace(s, to, report));
   if (steps.empty() && !created) {
     report->text += "namespace " + s->ns + " unchanged\n";
@@ -411,6 +477,7 @@ Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest
   request.ns = query.ns;
   request.to_revision = query.to_revision;
   request.all = query.dry_run;
+  *request.options.add_switch("partial") = true;
   if (!query.resource.empty()) request.words = {query.resource, query.name};
   Session session(env, std::move(access), std::move(request));
   co_return co_await undo_requested(&session);

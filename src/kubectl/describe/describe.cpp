@@ -121,6 +121,13 @@ Task<Result<void>> describe_kind(Session* s, ObjectPtr object, Description* out)
     client::Ref ref = client::resources::kPods.in(object->ns());
     SKIFF_CO_TRY(const auto pods, co_await made_by(s, std::move(ref), object));
     describe_replica_set(*out, root, pods);
+  } else if (kind == "networking.k8s.io/v1/Ingress") {
+    const client::ListOptions all;
+    client::Ref ref = client::resources::kServices.in(object->ns());
+    SKIFF_CO_TRY(const auto services, co_await listed(s, ref, all));
+    ref = client::resources::kEndpointSlices.in(object->ns());
+    SKIFF_CO_TRY(const auto slices, co_await listed(s, ref, all));
+    describe_ingress(*out, root, services, slices);
   } else if (kind == "v1/Pod") {
     describe_pod(*out, root, s->env.clock->wall());
   } else if (kind == "v1/ConfigMap") {

@@ -1,10 +1,12 @@
-// kubectl describe for Deployments, ReplicaSets, Services, ConfigMaps and Secrets.
+// kubectl describe for Deployments, ReplicaSets, Services, Ingresses, ConfigMaps and Secrets.
 #include <fmt/format.h>
 
 #include <algorithm>
 
 #include "describe/description.hpp"
 #include "skiff/api/object.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/api/views/networking.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -98,6 +100,29 @@ void service_addresses(Description& out, const Value& object) {
     if (!mode.empty()) ingress += " (" + mode + ")";
   }
   if (!ingress.empty()) out.field(0, "LoadBalancer Ingress", ingress);
+}
+
+// "web:80 (10.42.0.2:8080)"
+std::string backend_text(api::networkingv1::IngressBackend backend,
+                         const std::vector<Value>& services, const std::vector<Value>& slices) {
+  if (!backend.has_service()) return backend.resource().kind() + "/" + backend.resource().name();
+  const std::string& name = backend.service().name();
+  const auto wanted = backend.service().port();
+  const std::string text =
+      name + ":" + (wanted.name().empty() ? std::to_string(wanted.number()) : wanted.name());
+  const auto service = std::ranges::find_if(
+      services, [&](const Value& s) { return api::corev1::Service(s).metadata().name() == name; });
+  if (service == services.end()) return text + " (<error: services \"" + name + "\" not found>)";
+  std::vector<Value> own;
+  std::ranges::copy_if(slices, std::back_inserter(own), [&](const Value& slice) {
+    return slice["metadata"]["labels"]["kubernetes.io/service-name"].as_string() == name;
+  });
+  for (const auto port : api::corev1::Service(*service).spec().ports()) {
+    const bool same =
+        wanted.name().empty() ? port.port() == wanted.number() : port.name() == wanted.name();
+    if (same) return text + " (" + endpoint_text(own, port.name()) + ")";
+  }
+  return text + " ()";
 }
 
 }  // namespace
@@ -195,6 +220,40 @@ void describe_service(Description& out, const Value& object, const std::vector<V
   if (!spec["loadBalancerSourceRanges"].empty()) {
     out.field(0, "LoadBalancer Source Ranges", joined(spec["loadBalancerSourceRanges"]));
   }
+}
+
+void describe_ingress(Description& out, const Value& object, const std::vector<Value>& services,
+                      const std::vector<Value>& slices) {
+  const api::networkingv1::Ingress ingress(object);
+  const auto spec = ingress.spec();
+  out.field(0, "Name", ingress.metadata().name());
+  out.labels(0, "Labels", object["metadata"]["labels"]);
+  out.field(0, "Namespace", ingress.metadata().namespace_());
+  std::string addresses;
+  for (const auto entry : ingress.status().load_balancer().ingress()) {
+    addresses += (addresses.empty() ? "" : ",") + (entry.ip().empty() ? entry.hostname() : entry.ip());
+  }
+  out.field(0, "Address", addresses);
+  out.field(0, "Ingress Class", spec.has_ingress_class_name() ? spec.ingress_class_name() : "<none>");
+  const std::string fallback =
+      spec.has_default_backend() ? backend_text(spec.default_backend(), services, slices) : "<default>";
+  out.field(0, "Default backend", fallback);
+  if (!spec.tls().empty()) out.line(0, "TLS:");
+  for (const auto tls : spec.tls()) {
+    const std::string& secret = tls.secret_name();
+    out.line(1, (secret.empty() ? "SNI routes " : secret + " terminates ") + joined(tls.json()["hosts"]));
+  }
+  out.line(0, "Rules:");
+  out.line(1, "Host\tPath\tBackends");
+  out.line(1, "----\t----\t--------");
+  for (const auto rule : spec.rules()) {
+    out.line(1, (rule.host().empty() ? "*" : rule.host()) + "\t");
+    for (const auto path : rule.http().paths()) {
+      out.line(2, "\t" + path.path() + " \t" + backend_text(path.backend(), services, slices));
+    }
+  }
+  if (spec.rules().empty()) out.line(1, "*\t*\t" + fallback);
+  out.annotations(0, "Annotations", object["metadata"]["annotations"]);
 }
 
 void describe_config_map(Description& out, const Value& object) {

@@ -70,6 +70,48 @@ def a_namespace_comes_back_with_its_data():
         cluster.kubectl("-n", "app", "get", "widget", "w")
 
 
+def revision():
+    return str(json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"])
+
+
+def a_recreated_namespace_is_not_taken_for_the_old_one():
+    cluster.kubectl("-n", "app", "create", "job", "once", "--image=local/busybox:1", "--", "true")
+    cluster.kubectl("-n", "app", "wait", "--for=condition=Complete", "job/once")
+    cluster.kubectl("-n", "app", "create", "service", "nodeport", "web", "--tcp=80", "--node-port=30080")
+    before = revision()
+    cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
+    cluster.kubectl("create", "service", "nodeport", "rival", "--tcp=80", "--node-port=30080")
+    cluster.kubectl("create", "namespace", "app")
+    cluster.apply(claim("files", "app"))
+    for words in (["-n", "app"], ["-n", "app", "pvc/files"]):
+        refused = skiff("undo", *words, "--to-revision", before, ok=False)
+        check("persistentvolumeclaim/files cannot be restored" in refused.stderr, refused.stdout + refused.stderr)
+    advised = skiff("undo", "namespace", "app", ok=False).stderr.split()[-2:]
+    cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
+    said = skiff("undo", "namespace", "app", *advised).stdout
+    check("job.batch/once is not recreated" in said and "service/web recreated" in said, said)
+    check(shell("app", "files", "cat /data/row") == "files", "the claim has lost its data")
+
+
+def an_incomplete_undo_is_refused():
+    cluster.kubectl("-n", "app", "create", "configmap", "sealed", "--from-literal=a=1")
+    before = revision()
+    cluster.kubectl("-n", "app", "patch", "configmap", "sealed", "-p", '{"data": {"a": "2"}, "immutable": true}')
+    cluster.kubectl("-n", "app", "label", "widget", "w", "a=b")
+    check("widget.test.example/w" in skiff("history", "-n", "app").stdout, "the history lacks custom resources")
+    skiff("undo", "widget", "w", "-n", "app")
+    check("skiff-undo" in skiff("history", "widget", "w", "-n", "app").stdout, "a custom resource has no history")
+    cluster.kubectl("delete", "crd", "widgets.test.example")
+    cluster.kubectl("-n", "app", "delete", "service", "web")
+    refused = skiff("undo", "-n", "app", "--to-revision", before, ok=False).stderr
+    check("configmap/sealed" in refused and "skiff undo crd widgets.test.example" in refused, refused)
+    check(cluster.kubectl("-n", "app", "get", "service", "web", ok=False).returncode != 0, "the refused undo changed something")
+    skiff("undo", "crd", "widgets.test.example")
+    cluster.kubectl("wait", "--for=condition=Established", "crd/widgets.test.example")
+    skiff("undo", "-n", "app", "--to-revision", before, "--partial", ok=False)
+    cluster.kubectl("-n", "app", "get", "service/web", "widget/w")
+
+
 def another_namespace_cannot_take_the_data():
     volume = volume_of("files")
     cluster.kubectl("-n", "app", "delete", "pod/files", "pvc/files")
@@ -110,5 +152,6 @@ def disk_pressure_removes_retained_data():
 
 
 raise SystemExit(harness.run_steps("undo_volumes", [
-    an_application_has_data, a_namespace_comes_back_with_its_data, another_namespace_cannot_take_the_data,
+    an_application_has_data, a_namespace_comes_back_with_its_data, a_recreated_namespace_is_not_taken_for_the_old_one,
+    an_incomplete_undo_is_refused, another_namespace_cannot_take_the_data,
     lost_data_is_reported_before_anything_is_done, disk_pressure_removes_retained_data], cluster))
