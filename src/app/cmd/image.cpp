@@ -43,6 +43,7 @@ struct Arguments {
   std::string data_dir;  // of the selected node, unless it is a local cluster's
   std::int64_t kubelet_port = 10250;
   std::string name;
+  std::string output;
   bool help = false;
   std::vector<std::string> words;
 };
@@ -284,6 +285,9 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
   if (verb != "import" && !args.name.empty()) {
     co_return bad_request("--name can only be used with import and load");
   }
+  if (!args.output.empty() && (verb != "ls" || args.output != "json")) {
+    co_return bad_request("--output can only be used as in skiff image ls -o json");
+  }
   SKIFF_CO_TRY(const ClusterTarget target, args.cluster.select());
   if (!target.local) args.data_dir = target.data_dir;
   const bool by_api = args.data_dir.empty();
@@ -338,7 +342,8 @@ Task<void> run(Env env, Arguments args, int* exit_code) {
     co_return;
   }
   if (verb == "ls") {
-    print_images(*result);
+    if (args.output.empty()) print_images(*result);
+    if (!args.output.empty()) std::printf("%s\n", api::to_json(*result, 2).c_str());
     co_return;
   }
   for (const api::Value& image : (*result)["items"].items()) {
@@ -355,6 +360,7 @@ int image_main(std::vector<std::string> args) {
   flags.add("kubelet-port", &parsed.kubelet_port, "PORT", "kubelet API port (default 10250)");
   flags.add("name", &parsed.name, "NAME",
             "name for the imported image (default: the name in the archive)");
+  flags.add("output", &parsed.output, "json", "print the list of images as JSON", 'o');
   flags.add("help", &parsed.help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) {

@@ -6,10 +6,44 @@
 #include <filesystem>
 
 #include "localcluster/user.hpp"
+#include "skiff/api/value.hpp"
 #include "skiff/base/atomic_file.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/linux/program.hpp"
 
 namespace skiff::app {
+
+namespace {
+
+// What `ENGINE image inspect` reports, or null if the engine is missing or lacks the image.
+api::Value inspect_image(const std::string& engine, const std::string& image) {
+  sys::Program inspect;
+  inspect.words = {engine, "image", "inspect", "--", image};
+  const auto result = sys::run_program(inspect);
+  if (!result || result->status != 0) return {};
+  const auto list = api::parse_json(result->output);
+  return list ? (*list)[std::size_t{0}] : api::Value();
+}
+
+// The engines in the order to try. If both have the image, the one that built it last comes first.
+std::vector<std::string> engines_for(const std::string& image) {
+  const api::Value docker = inspect_image("docker", image);
+  if (docker.is_null()) return {"podman", "docker"};
+  const api::Value podman = inspect_image("podman", image);
+  if (podman.is_null() || docker["RootFS"]["Layers"] == podman["RootFS"]["Layers"]) {
+    return {"docker", "podman"};
+  }
+  const auto created = [](const api::Value& of) {
+    const auto time = parse_clamped_time(of["Created"].as_string());
+    return time ? *time : WallTime();
+  };
+  const char* newer = created(podman) > created(docker) ? "podman" : "docker";
+  std::fprintf(stderr, "docker and podman both have %s; loading the newer one, from %s\n",
+               image.c_str(), newer);
+  return {newer};
+}
+
+}  // namespace
 
 ImageSpool::~ImageSpool() {
   if (!path_.empty()) ::unlink(path_.c_str());
@@ -46,7 +80,7 @@ Result<std::string> ImageSpool::save_from_engine(const std::string& image,
   SKIFF_CHECK(create(directory));
   constexpr int kNotInstalled = 127;
   std::string causes;
-  for (const std::string engine : {"docker", "podman"}) {
+  for (const std::string& engine : engines_for(image)) {
     // With --output, Docker would replace the file and its owner, and its snap could not write it.
     sys::Program save;
     save.words = {"/bin/sh", "-c", R"(exec "$0" save -- "$1" >"$2")", engine, image, path_};
@@ -56,6 +90,7 @@ Result<std::string> ImageSpool::save_from_engine(const std::string& image,
     causes += (causes.empty() ? "" : "; ") + engine +
               (result.status == kNotInstalled ? " is not installed" : ": " + result.errors);
   }
+  if (sudo_user()) causes += "; for images in your own Podman, run skiff image load without sudo";
   return Error{Code::not_found, "failed to load " + image + ": " + causes};
 }
 

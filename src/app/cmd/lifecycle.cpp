@@ -205,9 +205,18 @@ int start_main(std::vector<std::string> args) {
 }
 
 int down_main(std::vector<std::string> args) {
-  return for_each("down",
-                  "usage: skiff down [NAME...]      delete a local cluster and all its data", args,
-                  "deleted", down);
+  const auto current_context = [] {
+    const auto config = user_kubeconfig();
+    return config ? (*config)["current-context"].as_string() : std::string();
+  };
+  const std::string before = current_context();
+  const int code =
+      for_each("down", "usage: skiff down [NAME...]      delete a local cluster and all its data",
+               args, "deleted", down);
+  if (const std::string now = current_context(); !now.empty() && now != before) {
+    std::printf("kubectl now uses the context %s.\n", now.c_str());
+  }
+  return code;
 }
 
 }  // namespace skiff::app

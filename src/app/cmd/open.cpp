@@ -11,7 +11,7 @@
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "cmd/why.hpp"
-#include "diagnostics/workloads.hpp"
+#include "diagnostics/health.hpp"
 #include "skiff/dashboard/dashboard.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/kubectl/history.hpp"
@@ -57,12 +57,13 @@ Value document_of(const scheduler::Explanation& e, const api::NamespacedName& po
 // Serves the dashboard requests that the API server does not handle.
 class DashboardBackend {
  public:
-  DashboardBackend(Env env, client::HttpClient* client, std::string scheduler_config)
-      : env_(env), client_(client), scheduler_config_(std::move(scheduler_config)) {}
+  DashboardBackend(Env env, client::HttpClient* client, const OpenArguments& requested)
+      : env_(env), client_(client), scheduler_config_(requested.scheduler_config), cluster_flags_(requested.cluster.as_flags()) {}
 
   Task<Result<Value>> handle_call(std::string name, Value request) {
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
     if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
+    if (name == "flags") co_return Value::object({{"flags", cluster_flags_}});
     if (name == "undo") co_return co_await undo(std::move(request));
     co_return Error{Code::not_found, "dashboard path not found"};
   }
@@ -78,17 +79,30 @@ class DashboardBackend {
 
   Task<Result<Value>> diagnosis(Value request) {
     const std::string ns = request["namespace"].as_string();
-    SKIFF_CO_TRY(const Workloads workloads,
-                 co_await read_workloads(env_, client_, ns, request["revision"].as_int()));
+    const std::int64_t revision = request["revision"].as_int();
+    SKIFF_CO_TRY(Workloads workloads, co_await read_workloads(env_, client_, ns, revision));
+    std::string path = "/api/v1/nodes";
+    if (revision != 0) path += "?resourceVersionMatch=Exact&resourceVersion=" + std::to_string(revision);
+    const Result<Value> nodes = co_await read_list(client_, path);
+    if (!nodes) workloads.unreadable.push_back("the state of nodes is unknown: " + nodes.error().message);
+    // Other distributions have no such status, and it has no history.
+    Result<Value> server = Value();
+    path = "/skiff/v1/status";
+    if (revision == 0) server = co_await call_remote(client_, path);
+    std::vector<WorkloadProblem> found;
+    for (const auto& w : machine_warnings(server ? *server : Value(), nodes ? *nodes : Value())) {
+      found.push_back({"", "nodes", "", w.node, w.node.empty() ? "Server" : "Node", w.what, w.advice});
+    }
+    std::ranges::move(diagnose(workloads), std::back_inserter(found));
     Value problems = Value::array();
-    for (const WorkloadProblem& p : diagnose(workloads)) {
+    for (const WorkloadProblem& p : found) {
       problems.push_back(Value::object({{"group", p.group},
                                         {"plural", p.resource},
                                         {"namespace", p.ns},
                                         {"name", p.name},
                                         {"reason", p.reason},
                                         {"what", p.what},
-                                        {"advice", p.advice}}));
+                                        {"advice", with_cluster_flags(p.advice, cluster_flags_)}}));
     }
     Value unreadable = Value::array();
     for (const std::string& message : workloads.unreadable) unreadable.push_back(message);
@@ -117,6 +131,7 @@ class DashboardBackend {
   Env env_;
   client::HttpClient* client_;
   std::string scheduler_config_;
+  std::string cluster_flags_;
 };
 
 // Opens the link in the default browser. Does nothing without a graphical session.
@@ -150,7 +165,7 @@ Task<Result<void>> serve(Env env, OpenArguments requested) {
   SKIFF_CO_TRY(auto access, co_await load_access(env, requested.cluster));
   client::HttpClient client(env, std::move(access), "skiff-page");
   SKIFF_CO_TRY(const Value version, co_await call_remote(&client, "/version"));
-  DashboardBackend responses(env, &client, requested.scheduler_config);
+  DashboardBackend responses(env, &client, requested);
   dashboard::DashboardOptions options;
   options.address = requested.address;
   options.port = static_cast<std::uint16_t>(requested.port);

@@ -118,6 +118,17 @@ Task<void> print_manifests(client::HttpClient* client) {
   }
 }
 
+// `flags` select the cluster in the advised commands.
+Task<Result<Health>> read_health(Env env, client::HttpClient* client, const api::Value* server,
+                                 std::string flags) {
+  SKIFF_CO_TRY(const auto nodes, co_await send_request(client, http::Method::get, "/api/v1/nodes"));
+  const std::string all_namespaces;
+  SKIFF_CO_TRY(const auto workloads, co_await read_workloads(env, client, all_namespaces, 0));
+  Health health = cluster_health(*server, nodes, workloads);
+  for (Health::Warning& w : health.warnings) w.advice = with_cluster_flags(w.advice, flags);
+  co_return health;
+}
+
 void print_warnings(const std::string& summary, const Health& health) {
   std::printf("%s. %s\n", summary.c_str(),
               health.warnings.empty() ? "Nothing needs attention." : "Warnings:");
@@ -128,17 +139,19 @@ void print_warnings(const std::string& summary, const Health& health) {
 }
 
 // Prints node, pod and server health, with a remedy for each problem.
-Task<void> print_health(Env env, client::HttpClient* client, const api::Value* server) {
-  const auto nodes = co_await send_request(client, http::Method::get, "/api/v1/nodes");
-  const std::string all_namespaces;
-  const auto workloads = co_await read_workloads(env, client, all_namespaces, 0);
-  if (!nodes || !workloads) {
-    const Error& error = nodes ? workloads.error() : nodes.error();
-    std::printf("The health of nodes and pods is unknown: %s\n\n", error.message.c_str());
-    co_return;
+void print_health(const Result<Health>& health) {
+  if (health) return print_warnings(health->nodes + "; " + health->pods, *health);
+  std::printf("The health of nodes and pods is unknown: %s\n\n", health.error().message.c_str());
+}
+
+api::Value describe_health(const Result<Health>& health) {
+  if (!health) return api::Value::object({{"unknown", health.error().message}});
+  api::Value out = api::Value::object({{"nodes", health->nodes}, {"pods", health->pods}});
+  api::Value& warnings = out.set("warnings", api::Value::array());
+  for (const Health::Warning& w : health->warnings) {
+    warnings.push_back(api::Value::object({{"what", w.what}, {"advice", w.advice}}));
   }
-  const Health health = cluster_health(*server, *nodes, *workloads);
-  print_warnings(health.nodes + "; " + health.pods, health);
+  return out;
 }
 
 // An agent's credentials give access only to its own Node.
@@ -158,12 +171,25 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments requested, std::st
 
 Task<Result<void>> show_cluster_status(Env env, StatusArguments requested) {
   SKIFF_CO_TRY(const auto client, co_await connect(env, requested));
-  SKIFF_CO_TRY(const api::Value status,
+  SKIFF_CO_TRY(api::Value status,
                co_await send_request(client.get(), http::Method::get, "/skiff/v1/status"));
-  if (requested.output == "json") {
+  // The address that a local cluster's server reports exists only inside the cluster.
+  if (const auto target = requested.cluster.select(); target && (target->local || target->of_root)) {
+    for (api::Value& s : status.member("servers").mutable_items()) {
+      s.set("address", client->access().server);
+    }
+  }
+  const bool json = requested.output == "json";
+  Result<Health> health = unavailable("the datastore has no quorum");
+  const std::string flags = requested.cluster.as_flags();
+  if (!json || status["quorum"].as_bool()) {
+    health = co_await read_health(env, client.get(), &status, flags);
+  }
+  if (json) {
+    status.set("health", describe_health(health));
     std::printf("%s\n", api::to_json(status).c_str());
   } else {
-    co_await print_health(env, client.get(), &status);
+    print_health(health);
     print_table(status);
     co_await print_manifests(client.get());
   }

@@ -322,6 +322,7 @@ Task<Result<void>> up(Env env, UpArguments requested) {
 
 int bring_up(const char* command, const UpArguments& requested) {
   int code = run_command(command, [&](Env env) { return up(env, requested); });
+  std::fflush(stdout);
   for (const std::string& image : requested.images) {
     const char* verb = image.starts_with('/') ? "import" : "load";
     if (code == 0) code = image_main({verb, "--cluster", requested.name, "--", image});

@@ -8,6 +8,7 @@
 #include "localcluster/namespace_init.hpp"
 #include "localcluster/node_config.hpp"
 #include "localcluster/user.hpp"
+#include "skiff/api/selector.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/kubectl/flags.hpp"
@@ -137,6 +138,9 @@ Result<void> check_labels(const LocalClusterSettings& s) {
   for (const std::string& label : s.labels) {
     std::string_view rest = label;
     const std::int64_t node = node_number(next_token(rest, ':'));
+    if (const auto valid = api::LabelSelector::parse(rest); !valid) {
+      return annotate(valid.error(), "--labels " + label);
+    }
     if (node >= 1 && node <= s.nodes && rest.find('=') != std::string_view::npos) continue;
     return bad_request("--labels " + label +
                        ": expected NODE:KEY=VALUE, with a node from node-1 to " +

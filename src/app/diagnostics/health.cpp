@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "localcluster/local_cluster.hpp"
 #include "node/problems.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/conditions.hpp"
@@ -41,7 +42,11 @@ void check_node(const Value& node, Health& out) {
   }
   const std::string& name = node["metadata"]["name"].as_string();
   const Value& ready = condition(node, "Ready");
-  if (ready["status"].as_string() != "True") {
+  const std::string& local_cluster = node["metadata"]["labels"][kClusterLabel].as_string();
+  if (ready["status"].as_string() != "True" && !local_cluster.empty()) {
+    out.warnings.push_back({"node " + name + " is not ready: " + ready["message"].as_string(),
+                            "skiff up " + local_cluster + " starts nodes that have stopped"});
+  } else if (ready["status"].as_string() != "True") {
     out.warnings.push_back({"node " + name + " is not ready: " + ready["message"].as_string(),
                             "restart skiff on that node; if the machine is permanently lost: skiff "
                             "kubectl delete node " +
@@ -91,14 +96,32 @@ std::string counted(std::size_t n, const char* what) {
 
 }  // namespace
 
+std::vector<Health::Warning> machine_warnings(const Value& server, const Value& nodes) {
+  Health out;
+  check_server(server, out);
+  for (const Value& node : nodes["items"].items()) {
+    std::size_t next = out.warnings.size();
+    check_node(node, out);
+    while (next < out.warnings.size()) out.warnings[next++].node = node["metadata"]["name"].as_string();
+  }
+  return std::move(out.warnings);
+}
+
+std::string with_cluster_flags(std::string advice, const std::string& flags) {
+  for (const std::string_view command : {"skiff kubectl ", "skiff why ", "skiff image load "}) {
+    const std::size_t at = advice.find(command);
+    if (at != std::string::npos && !flags.empty()) advice.insert(at + command.size(), flags + " ");
+  }
+  return advice;
+}
+
 Health cluster_health(const Value& server, const Value& nodes, const Workloads& workloads) {
   const Value& pods = workloads.pods;
   Health out;
-  check_server(server, out);
+  out.warnings = machine_warnings(server, nodes);
   std::size_t ready = 0;
   for (const Value& node : nodes["items"].items()) {
     ready += condition(node, "Ready")["status"].as_string() == "True" ? 1U : 0U;
-    check_node(node, out);
   }
   out.nodes = counted(nodes["items"].size(), "node") + ", " + std::to_string(ready) + " ready";
   std::map<std::string, std::size_t> phases;

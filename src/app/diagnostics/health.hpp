@@ -14,10 +14,17 @@ struct Health {
   struct Warning {
     std::string what;
     std::string advice;  // a command, or what to do
+    std::string node = "";  // if it is about one
   };
   std::vector<Warning> warnings;  // at most kMaxWarnings; the rest is counted in the last
 };
 inline constexpr std::size_t kMaxWarnings = 20;
+
+// The warnings about servers and nodes, which the dashboard shows too. Either value may be null.
+std::vector<Health::Warning> machine_warnings(const api::Value& server, const api::Value& nodes);
+
+// Adds `flags`, which select a cluster, to the commands in `advice`.
+std::string with_cluster_flags(std::string advice, const std::string& flags);
 
 // Computes the health from the server's status (/skiff/v1/status) and the object lists. Pure.
 Health cluster_health(const api::Value& server, const api::Value& nodes,

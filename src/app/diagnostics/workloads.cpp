@@ -27,6 +27,16 @@ struct Symptom {
   std::string advice;
 };
 
+// A pull error repeats the image's name and URL several times before it gives the cause.
+std::string pull_failure_cause(const std::string& message) {
+  std::size_t start = 0;
+  for (const char* repeated : {"reference \"", "://"}) {
+    const std::size_t end = message.find(": ", message.rfind(repeated));
+    if (end != std::string::npos) start = std::max(start, end + 2);
+  }
+  return message.substr(start);
+}
+
 class Diagnosis {
  public:
   explicit Diagnosis(const Workloads& workloads) : in_(workloads) {
@@ -35,6 +45,10 @@ class Diagnosis {
       const Value*& latest = warnings_[event.involved_object().uid()];
       if (latest == nullptr || corev1::Event(*latest).last_timestamp() <= event.last_timestamp()) {
         latest = &item;
+      }
+      if (event.message().starts_with("Liveness probe") ||
+          event.message().starts_with("Startup probe")) {
+        failed_probes_.emplace(event.involved_object().uid(), &item);
       }
     }
   }
@@ -63,6 +77,18 @@ class Diagnosis {
     static const Value none;
     const auto found = warnings_.find(object.uid());
     return corev1::Event(found == warnings_.end() ? none : *found->second);
+  }
+
+  // The message of a liveness or startup probe that has failed since `time`, or "".
+  std::string failed_probe(corev1::Pod pod, const std::string& container,
+                           const std::string& time) const {
+    const auto [first, last] = failed_probes_.equal_range(pod.metadata().uid());
+    for (auto it = first; it != last; ++it) {
+      const corev1::Event event(*it->second);
+      const bool same = event.involved_object().field_path().ends_with("{" + container + "}");
+      if (same && event.last_timestamp() >= time) return event.message();
+    }
+    return "";
   }
 
   static std::string address_of(api::metav1::ObjectMeta object) {
@@ -99,6 +125,10 @@ class Diagnosis {
       std::string text = loops ? "is in CrashLoopBackOff" : "failed";
       if (exit.is_set()) text += fmt::format(": {} exited with code {}", who, exit.exit_code());
       if (exit.reason() == "StartError") return Symptom{"StartError", text + ": " + exit.message()};
+      // A container that fails by itself also fails its probes, but not with these exit codes.
+      const bool stopped = exit.exit_code() == 0 || exit.exit_code() > 128;
+      const std::string probe = stopped ? failed_probe(pod, c.name(), exit.started_at()) : "";
+      if (!probe.empty()) text += " after: " + probe;
       return Symptom{
           loops ? "CrashLoopBackOff" : "Error", text,
           fmt::format("skiff kubectl logs {}{}{}", restarted ? "-p " : "",
@@ -106,8 +136,10 @@ class Diagnosis {
     }
     if (reason == "ErrImagePull" || reason == "ImagePullBackOff" || reason == "ErrImageNeverPull" ||
         reason == "InvalidImageName") {
-      return Symptom{"ImagePullBackOff", "failed to pull its image: " + waiting.message(),
-                     "skiff image import FILE, or correct the image name"};
+      const std::string image = c.image().empty() ? "" : " " + c.image();
+      return Symptom{"ImagePullBackOff",
+                     "failed to pull its image" + image + ": " + pull_failure_cause(waiting.message()),
+                     "correct the image name or, for a local build: skiff image load" + image};
     }
     if (reason.empty() || reason == "ContainerCreating" || reason == "PodInitializing") return {};
     return Symptom{reason, "failed to start: " + reason + ": " + waiting.message()};
@@ -133,7 +165,8 @@ class Diagnosis {
     }
     const corev1::PodCondition scheduled(api::find_condition(status.json(), "PodScheduled"));
     if (scheduled.reason() == "Unschedulable") {
-      return Symptom{"Unschedulable", "is unschedulable: " + scheduled.message(),
+      const std::string& message = scheduled.message();
+      return Symptom{"Unschedulable", "is unschedulable: " + message.substr(0, message.find(" preemption: ")),
                      "skiff why " + address_of(pod.metadata())};
     }
     if (api::is_ready(pod.json())) return {};
@@ -219,8 +252,11 @@ class Diagnosis {
 
   const Workloads& in_;
   std::map<std::string, const Value*> warnings_;  // the latest warning Event by object UID
+  std::multimap<std::string, const Value*> failed_probes_;  // Events by pod UID
   std::vector<WorkloadProblem> out_;
 };
+
+}  // namespace
 
 Task<Result<Value>> read_list(client::HttpClient* client, std::string url) {
   http::ClientRequest request;
@@ -231,8 +267,6 @@ Task<Result<Value>> read_list(client::HttpClient* client, std::string url) {
   const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
   co_return api::parse_json(response.body, limits);
 }
-
-}  // namespace
 
 Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std::string ns,
                                        std::int64_t revision) {

@@ -36,6 +36,25 @@ std::string context_before(const std::string& path, const Value& config) {
   return current;
 }
 
+// The context that replaces a removed one: that of the running local cluster that was used last,
+// so that kubectl does not turn to a remote cluster unasked, else the one from before `skiff up`,
+// else that of a stopped local cluster.
+std::string next_context(const AddedContext& removed) {
+  std::tuple<bool, fs::file_time_type, std::string> best{false, fs::file_time_type::min(), ""};
+  for (const LocalCluster& cluster : LocalCluster::all()) {
+    const auto settings = cluster.settings();
+    if (!settings) continue;
+    std::error_code ec;
+    const auto used = fs::last_write_time(cluster.file("cluster.yaml"), ec);
+    for (const AddedContext& added : settings->contexts) {
+      if (added.kubeconfig != removed.kubeconfig) continue;
+      best = std::max(best, std::tuple(cluster.supervisor() != 0, used, added.name));
+    }
+  }
+  const auto& [running, used, name] = best;
+  return running || removed.previous_context.empty() ? name : removed.previous_context;
+}
+
 }  // namespace
 
 std::string user_kubeconfig_paths() {
@@ -86,7 +105,7 @@ Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& own) {
   const auto others = user_kubeconfig();
   bool empty = false;
   SKIFF_CHECK(kubectl::change_kubeconfig(added.kubeconfig, [&](Value& config) {
-    const bool changed = kubectl::remove_context(config, own, added.name, added.previous_context,
+    const bool changed = kubectl::remove_context(config, own, added.name, next_context(added),
                                                  others ? *others : Value());
     empty = config["contexts"].empty() && config["clusters"].empty() && config["users"].empty();
     return changed;

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
 """`skiff status` names each kind of broken workload with its cause, and the commands that it advises work."""
+import json
+
 import harness
 from harness import Cluster, busybox_pod, check, wait_for
 
@@ -23,6 +25,8 @@ BROKEN = [
     (busybox_pod("env", container={"envFrom": [{"secretRef": {"name": "no-secret"}}]}), "no-secret"),
     (busybox_pod("volume", volumes=[{"name": "v", "configMap": {"name": "no-map"}}]), "no-map"),
     (busybox_pod("unready", container={"readinessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1}}), "Readiness probe failed"),
+    (busybox_pod("killed", container={"livenessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1, "failureThreshold": 1}}), "Liveness probe failed"),
+    (busybox_pod("pull", container={"image": "127.0.0.1:1/absent:1"}), "image 127.0.0.1:1/absent:1: failed to connect"),
     (busybox_pod("memory", "x=0123456789; while true; do x=$x$x; done", {"resources": {"limits": {"memory": "16Mi"}}}), "OOMKilled"),
     (workload("Deployment", "no-account", serviceAccountName="absent"), "cannot create"),
     (workload("StatefulSet", "no-class", priorityClassName="absent"), "cannot create pods"),
@@ -48,6 +52,8 @@ def every_broken_workload_is_named():
     for document, cause in BROKEN:
         name = " default/" + document["metadata"]["name"]
         wait_for(f"{name}: {cause}", lambda: any(name in w and cause in w for w in warnings()), 60, 0.5)
+    health = json.loads(cluster.skiff_command("status", "-o", "json", "--data-dir", str(cluster.data)).stdout)["health"]
+    check(any("no-map" in w["what"] for w in health["warnings"]), f"the JSON lacks the diagnosis: {health}")
 
 
 def the_advised_log_commands_show_the_cause():

@@ -6,6 +6,7 @@ import os
 import pathlib
 import signal
 import subprocess
+import time
 
 import harness
 from harness import check, http_get, wait_for
@@ -54,9 +55,24 @@ def nodes_are_added():
 def paused_and_resumed():
     local_cluster.up("pause", "other")
     check(" paused " in local_cluster.up("ls"), "not paused")
+    refused = local_cluster.run(local_cluster.skiff, "kubectl", "--context", "skiff-other", "get", "pods", ok=False)
+    check("skiff resume other" in refused.stderr, refused.stderr)
+    time.sleep(44)  # longer than the grace period for a node's heartbeat
     local_cluster.up("resume", "other")
     check(" paused " not in local_cluster.up("ls"), "not resumed")
     check(answers(local_cluster, "other") in local_cluster.ready_pods("skiff-other"), "it does not go on")
+    check("NodeNotReady" not in local_cluster.kubectl("--context", "skiff-other", "get", "events"), "the pause counted as a node failure")
+
+
+def the_builtin_kubectl_agrees_with_kubectl():
+    manifest = local_cluster.home / "map.yaml"
+    manifest.write_text("{kind: ConfigMap, apiVersion: v1, metadata: {name: m}, data: {b: '<&>', a: é}}")
+    local_cluster.kubectl("apply", "-f", manifest)
+    check(local_cluster.up("kubectl", "diff", "-f", manifest) == "", "diff finds a change in what kubectl applied")
+    local_cluster.kubectl("create", "ingress", "web", "--rule=a.localhost/*=web:80,tls=secret", "--rule=/old=absent:http")
+    wait_for("an address", lambda: "127.0.0.1" in local_cluster.kubectl("get", "ingress", "web"))
+    ours, theirs = local_cluster.up("kubectl", "describe", "ingress", "web"), local_cluster.kubectl("describe", "ingress", "web")
+    check(ours.split() == theirs.split(), ours + theirs)
 
 
 def crashed_server_is_restarted():
@@ -80,7 +96,8 @@ def unusable_arguments_are_refused():
                  "up other --address 127.0.0.2", "up other --sim-nodes 1", "up other -- --disable dns", "version extra",
                  "up other --publish 8000:80", "up other --mounts /srv", "up other --labels node-3:a=b", "up new -- --data-dir /x",
                  "up new -- --nonsense", "up new --manifests missing", "up new --mounts missing", "up new --address nowhere",
-                 "up new --publish 80:x", "up new --allow-host-ports x", "up new -f missing", "ls -o xml", "start other default",
+                 "up new --publish 80:x", "up new --allow-host-ports x", "up new -f missing",
+                 "up new --labels node-1:a?=b", "image rm x -o json", "history -n default --cluster missing", "ls -o xml", "start other default",
                  "status missing", "status other --context skiff", "status --context missing", "stop --context work",
                  "image ls --context work", "image ls --name x", "check --context work", "support --cluster missing",
                  "kubectl version extra", "kubectl config view extra", "kubectl config get-contexts missing",
@@ -102,6 +119,7 @@ def commands_follow_the_current_context():
     for command in ("pause", "resume", "down"):
         check('"other"' in local_cluster.up(command), f"{command} chose another cluster")
     check("default " in local_cluster.up("ls"), "the default cluster is gone")
+    check(local_cluster.kubectl("config", "current-context").strip() == "skiff", "kubectl turned to a remote cluster")
 
 
 def foreign_entries_are_kept():
@@ -207,6 +225,6 @@ def readable(user):
     return copy
 
 
-STEPS = [two_clusters_side_by_side, nodes_are_added, paused_and_resumed, crashed_server_is_restarted,
+STEPS = [two_clusters_side_by_side, nodes_are_added, paused_and_resumed, the_builtin_kubectl_agrees_with_kubectl, crashed_server_is_restarted,
          unusable_arguments_are_refused, commands_follow_the_current_context, nothing_is_left, foreign_entries_are_kept, the_tour, without_root]
 raise SystemExit(harness.run_steps("up", STEPS, local_cluster))

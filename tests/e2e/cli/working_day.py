@@ -212,6 +212,7 @@ def push_and_open_in_a_browser():
     page = dev.run("chromium", "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom", facts["url"]).stdout
     check("version-1" in page, page)
     check(dev.get("ingress/shop", ".status.loadBalancer.ingress[*].ip") == "127.0.0.1", "the Ingress shows another address")
+    wait_for("the Ingress to show its port", lambda: "9080" in dev.kubectl("get", "ingress/shop").split())
     dev.kubectl("apply", "-f", "project/gateway.yaml")
     wait_for("the Gateway on its published port", lambda: fetch("http://localhost:7000/") == "version-1")
 
@@ -255,7 +256,9 @@ def ports_open_on_the_host():
         dev.kubectl("expose", "pod/web", f"--name={name}", "--type=LoadBalancer", f"--port={port}", "--target-port=80",
                     "--overrides", json.dumps({"spec": spec}))
     shown = wait_for("an address", lambda: dev.get("service/web", ".status.loadBalancer.ingress[*].ip"))
-    for address in ("127.0.0.1:7001", f"{shown}:7003", f"{shown}:7005", dev.address_of("store/direct:81")):
+    moved = dev.address_of("store/direct:81")
+    wait_for("the Service to show its port", lambda: moved in dev.kubectl("get", "service/direct").split())
+    for address in ("127.0.0.1:7001", f"{shown}:7003", f"{shown}:7005", moved):
         wait_for(address, lambda: fetch(f"http://{address}/") == "busybox says hello", 60)
 
     def echoes(port):
@@ -315,12 +318,17 @@ for address in ("host.skiff.internal", 5432), ("{LAN}", 8000):
 def break_and_diagnose():
     start_pod("broken", "node-1", "localhost:5005/missing:1")
     wait_for("a diagnosis", lambda: "broken" in dev.up("status", "shop"))
+    said = dev.up("status", "shop")
+    check("skiff image load --context skiff-shop localhost:5005/missing:1" in said and "https://127.0.0.1:6443 " in said, said)
     dev.kubectl("delete", "pod", "broken")
+    check("node-1" in dev.run("env", "-u", "HOME", "-C", "/", dev.skiff, "kubectl", "get", "nodes").stdout, "kubectl needs $HOME")
+    check(any("docker.io/library/tools:1" in i["tags"] or "tools:1" in i["tags"] for i in json.loads(dev.up("image", "ls", "-o", "json"))["items"]), "no image")
     check("meets all requirements" in dev.up("check"), "check finds fault with a working cluster")
     check("CIS" in dev.run(dev.skiff, "check", "security", ok=False).stdout, "check security found no cluster")
     dev.kubectl("config", "use-context", "work")
     for words in (["--context", "skiff-shop"], ["--cluster", "shop"]):
-        for command in ("status", "image ls", "user ls", "encryption status", "snapshot ls", "check network", "why node-2 -n store"):
+        for command in ("status", "image ls", "user ls", "encryption status", "snapshot ls", "check network", "why node-2 -n store",
+                        "history -n store", "undo deployment/shop -n store --dry-run"):
             done = dev.run(dev.skiff, *command.split(), *words, ok=command != "check network")
             check(done.stdout and not done.stderr, f"{command}: {done.stderr}")
     dev.refused("", "image", "import", "project/tools.tar")
