@@ -214,7 +214,8 @@ Omissions find_omissions(const std::vector<Dated>& was, const std::vector<Dated>
     const std::string& name = d.object["metadata"]["name"].as_string();
     const auto there = current.find(key_of(d));
     if (there == current.end()) {
-      if (is_finished(d) && !is_controlled(*d.resource, d.object)) out.finished_jobs.push_back(name);
+      if (is_finished(d) && !is_controlled(*d.resource, d.object))
+        out.finished_jobs.push_back(name);
     } else if (had_data(d)) {
       const api::corev1::PersistentVolumeClaim claim(*there->second);
       const std::string& volume = api::corev1::PersistentVolumeClaim(d.object).spec().volume_name();

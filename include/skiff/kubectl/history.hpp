@@ -25,7 +25,8 @@ struct UndoReport {
   std::int64_t changes = 0;
   std::vector<std::string> rejections;  // per-object errors when undoing a namespace
 };
-// Programmatic form of `skiff undo --partial`, for callers that show a dry run first. Connects using `access`.
+// Programmatic form of `skiff undo --partial`, for callers that show a dry run first. Connects
+// using `access`.
 Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest request);
 
 }  // namespace skiff::kubectl

@@ -165,10 +165,10 @@ std::string ClusterSelector::as_flags() const {
   std::string name = context;
   if (const auto target = select(); target && !cluster.empty()) {
     const auto config = user_kubeconfig();
-    const auto settings =
-        target->local ? target->local->settings() : Result<LocalClusterSettings>(LocalClusterSettings());
-    name = settings && !settings->contexts.empty() ? settings->contexts.back().name
-                                                   : target->context;
+    const auto settings = target->local ? target->local->settings()
+                                        : Result<LocalClusterSettings>(LocalClusterSettings());
+    name =
+        settings && !settings->contexts.empty() ? settings->contexts.back().name : target->context;
     if (!config || !has_context(*config, name)) return "--kubeconfig " + target->kubeconfig;
   }
   std::vector<std::string> words;

@@ -58,7 +58,10 @@ Value document_of(const scheduler::Explanation& e, const api::NamespacedName& po
 class DashboardBackend {
  public:
   DashboardBackend(Env env, client::HttpClient* client, const OpenArguments& requested)
-      : env_(env), client_(client), scheduler_config_(requested.scheduler_config), cluster_flags_(requested.cluster.as_flags()) {}
+      : env_(env),
+        client_(client),
+        scheduler_config_(requested.scheduler_config),
+        cluster_flags_(requested.cluster.as_flags()) {}
 
   Task<Result<Value>> handle_call(std::string name, Value request) {
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
@@ -82,16 +85,19 @@ class DashboardBackend {
     const std::int64_t revision = request["revision"].as_int();
     SKIFF_CO_TRY(Workloads workloads, co_await read_workloads(env_, client_, ns, revision));
     std::string path = "/api/v1/nodes";
-    if (revision != 0) path += "?resourceVersionMatch=Exact&resourceVersion=" + std::to_string(revision);
+    if (revision != 0)
+      path += "?resourceVersionMatch=Exact&resourceVersion=" + std::to_string(revision);
     const Result<Value> nodes = co_await read_list(client_, path);
-    if (!nodes) workloads.unreadable.push_back("the state of nodes is unknown: " + nodes.error().message);
+    if (!nodes)
+      workloads.unreadable.push_back("the state of nodes is unknown: " + nodes.error().message);
     // Other distributions have no such status, and it has no history.
     Result<Value> server = Value();
     path = "/skiff/v1/status";
     if (revision == 0) server = co_await call_remote(client_, path);
     std::vector<WorkloadProblem> found;
     for (const auto& w : machine_warnings(server ? *server : Value(), nodes ? *nodes : Value())) {
-      found.push_back({"", "nodes", "", w.node, w.node.empty() ? "Server" : "Node", w.what, w.advice});
+      found.push_back(
+          {"", "nodes", "", w.node, w.node.empty() ? "Server" : "Node", w.what, w.advice});
     }
     std::ranges::move(diagnose(workloads), std::back_inserter(found));
     Value problems = Value::array();

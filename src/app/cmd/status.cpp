@@ -174,7 +174,8 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments requested) {
   SKIFF_CO_TRY(api::Value status,
                co_await send_request(client.get(), http::Method::get, "/skiff/v1/status"));
   // The address that a local cluster's server reports exists only inside the cluster.
-  if (const auto target = requested.cluster.select(); target && (target->local || target->of_root)) {
+  if (const auto target = requested.cluster.select();
+      target && (target->local || target->of_root)) {
     for (api::Value& s : status.member("servers").mutable_items()) {
       s.set("address", client->access().server);
     }

@@ -102,7 +102,8 @@ std::vector<Health::Warning> machine_warnings(const Value& server, const Value& 
   for (const Value& node : nodes["items"].items()) {
     std::size_t next = out.warnings.size();
     check_node(node, out);
-    while (next < out.warnings.size()) out.warnings[next++].node = node["metadata"]["name"].as_string();
+    while (next < out.warnings.size())
+      out.warnings[next++].node = node["metadata"]["name"].as_string();
   }
   return std::move(out.warnings);
 }

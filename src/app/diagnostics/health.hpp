@@ -13,7 +13,7 @@ struct Health {
   std::string pods;   // "12 pods: 11 running, 1 pending"
   struct Warning {
     std::string what;
-    std::string advice;  // a command, or what to do
+    std::string advice;     // a command, or what to do
     std::string node = "";  // if it is about one
   };
   std::vector<Warning> warnings;  // at most kMaxWarnings; the rest is counted in the last

@@ -137,9 +137,10 @@ class Diagnosis {
     if (reason == "ErrImagePull" || reason == "ImagePullBackOff" || reason == "ErrImageNeverPull" ||
         reason == "InvalidImageName") {
       const std::string image = c.image().empty() ? "" : " " + c.image();
-      return Symptom{"ImagePullBackOff",
-                     "failed to pull its image" + image + ": " + pull_failure_cause(waiting.message()),
-                     "correct the image name or, for a local build: skiff image load" + image};
+      return Symptom{
+          "ImagePullBackOff",
+          "failed to pull its image" + image + ": " + pull_failure_cause(waiting.message()),
+          "correct the image name or, for a local build: skiff image load" + image};
     }
     if (reason.empty() || reason == "ContainerCreating" || reason == "PodInitializing") return {};
     return Symptom{reason, "failed to start: " + reason + ": " + waiting.message()};
@@ -166,7 +167,8 @@ class Diagnosis {
     const corev1::PodCondition scheduled(api::find_condition(status.json(), "PodScheduled"));
     if (scheduled.reason() == "Unschedulable") {
       const std::string& message = scheduled.message();
-      return Symptom{"Unschedulable", "is unschedulable: " + message.substr(0, message.find(" preemption: ")),
+      return Symptom{"Unschedulable",
+                     "is unschedulable: " + message.substr(0, message.find(" preemption: ")),
                      "skiff why " + address_of(pod.metadata())};
     }
     if (api::is_ready(pod.json())) return {};

@@ -77,8 +77,9 @@ bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current) {
   if (forwarded_ports(previous) != forwarded_ports(current)) return true;
   const bool takes = accepts_traffic(current);
   if (takes != accepts_traffic(previous)) return true;
-  return takes && ((*previous)["status"]["addresses"] != (*current)["status"]["addresses"] ||
-                   previous->labels()[api::kForwardedFrom] != current->labels()[api::kForwardedFrom]);
+  return takes &&
+         ((*previous)["status"]["addresses"] != (*current)["status"]["addresses"] ||
+          previous->labels()[api::kForwardedFrom] != current->labels()[api::kForwardedFrom]);
 }
 
 Value balancer_status(const Value& service, std::span<const ObjectPtr> nodes,

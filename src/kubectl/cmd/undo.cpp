@@ -78,7 +78,8 @@ Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref
       other.member("spec").erase("clusterIP");
       other.member("spec").erase("clusterIPs");
     } else if (message.find("nodePort") != std::string::npos) {
-      for (Value& port : other.member("spec").member("ports").mutable_items()) port.erase("nodePort");
+      for (Value& port : other.member("spec").member("ports").mutable_items())
+        port.erase("nodePort");
     } else {
       break;
     }
@@ -187,9 +188,10 @@ Task<Result<void>> plan_volumes(Session* s, std::span<RestoreStep> steps, const 
               " cannot be restored: " + reason + "\n";
   }
   if (!losses.empty() && !s->request.force && !s->request.all) {
-    co_return Error{Code::bad_request, losses +
-                                        "Nothing was changed. To continue with empty volumes, run "
-                                        "skiff undo with --allow-empty-volumes"};
+    co_return Error{Code::bad_request,
+                    losses +
+                        "Nothing was changed. To continue with empty volumes, run "
+                        "skiff undo with --allow-empty-volumes"};
   }
   if (!losses.empty()) report->text += "warning: " + losses;
   co_return Result<void>();
@@ -228,12 +230,15 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
                       "nothing to undo: " + name + " has not changed since revision " +
                           std::to_string(h.compacted) + ", the oldest retained revision"};
     }
-    const auto deletion = std::ranges::find(h.changes.rbegin(), h.changes.rend(), "deleted", &Change::verb);
+    const auto deletion =
+        std::ranges::find(h.changes.rbegin(), h.changes.rend(), "deleted", &Change::verb);
     if (c->verb == "created" && deletion != h.changes.rend()) {
       History earlier = h;
       earlier.changes.resize(static_cast<std::size_t>(h.changes.rend() - deletion));
       const Change* began = change_to_undo(earlier);
-      co_return bad_request(name + " was deleted and created again; to restore the earlier one, delete this one and run the same command with --to-revision " +
+      co_return bad_request(name +
+                            " was deleted and created again; to restore the earlier one, delete "
+                            "this one and run the same command with --to-revision " +
                             std::to_string((began != nullptr ? began : &*deletion)->revision - 1));
     }
     if (c->verb == "created") {
@@ -348,7 +353,8 @@ Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
   co_return deletion != nullptr ? deletion->revision - 1 : 0;
 }
 
-// Names the namespaced CRDs of `revision` that no longer exist. Their objects cannot even be listed.
+// Names the namespaced CRDs of `revision` that no longer exist. Their objects cannot even be
+// listed.
 Task<std::string> deleted_definitions(Session* s, std::int64_t revision) {
   const std::string path = kDefinitions;
   const Result<Value> now = co_await read(s, path);
@@ -385,7 +391,10 @@ Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int
   }
   s->request.all = false;
   if (problems.empty()) co_return Result<void>();
-  co_return Error{Code::bad_request, problems + "Nothing was changed. To restore the other objects, run skiff undo with --partial"};
+  co_return Error{
+      Code::bad_request,
+      problems +
+          "Nothing was changed. To restore the other objects, run skiff undo with --partial"};
 }
 
 Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
@@ -411,7 +420,8 @@ Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
   SKIFF_CO_CHECK(co_await plan_volumes(s, all, &omitted, report));
   SKIFF_CO_CHECK(co_await check_plan(s, all, to, report));
   for (const std::string& name : omitted.finished_jobs) {
-    report->text += "job.batch/" + name + " is not recreated: it had finished, and would run again\n";
+    report->text +=
+        "job.batch/" + name + " is not recreated: it had finished, and would run again\n";
   }
   SKIFF_CO_TRY(const bool created, co_await restore_namespace(s, to, report));
   if (steps.empty() && !created) {

@@ -58,7 +58,8 @@ void describe_service(Description& out, const api::Value& object,
                       const std::vector<api::Value>& slices);
 // `slices` are all EndpointSlices of the namespace.
 void describe_ingress(Description& out, const api::Value& object,
-                      const std::vector<api::Value>& services, const std::vector<api::Value>& slices);
+                      const std::vector<api::Value>& services,
+                      const std::vector<api::Value>& slices);
 void describe_config_map(Description& out, const api::Value& object);
 void describe_secret(Description& out, const api::Value& object);
 void describe_node(Description& out, const api::Value& node, const api::Value& lease,

@@ -231,17 +231,21 @@ void describe_ingress(Description& out, const Value& object, const std::vector<V
   out.field(0, "Namespace", ingress.metadata().namespace_());
   std::string addresses;
   for (const auto entry : ingress.status().load_balancer().ingress()) {
-    addresses += (addresses.empty() ? "" : ",") + (entry.ip().empty() ? entry.hostname() : entry.ip());
+    addresses +=
+        (addresses.empty() ? "" : ",") + (entry.ip().empty() ? entry.hostname() : entry.ip());
   }
   out.field(0, "Address", addresses);
-  out.field(0, "Ingress Class", spec.has_ingress_class_name() ? spec.ingress_class_name() : "<none>");
-  const std::string fallback =
-      spec.has_default_backend() ? backend_text(spec.default_backend(), services, slices) : "<default>";
+  out.field(0, "Ingress Class",
+            spec.has_ingress_class_name() ? spec.ingress_class_name() : "<none>");
+  const std::string fallback = spec.has_default_backend()
+                                   ? backend_text(spec.default_backend(), services, slices)
+                                   : "<default>";
   out.field(0, "Default backend", fallback);
   if (!spec.tls().empty()) out.line(0, "TLS:");
   for (const auto tls : spec.tls()) {
     const std::string& secret = tls.secret_name();
-    out.line(1, (secret.empty() ? "SNI routes " : secret + " terminates ") + joined(tls.json()["hosts"]));
+    out.line(1, (secret.empty() ? "SNI routes " : secret + " terminates ") +
+                    joined(tls.json()["hosts"]));
   }
   out.line(0, "Rules:");
   out.line(1, "Host\tPath\tBackends");
