@@ -197,6 +197,20 @@ Task<Result<void>> plan_volumes(Session* s, std::span<RestoreStep> steps, const 
   co_return Result<void>();
 }
 
+// Explains why undo does not revert the creation of `name` at `revision`.
+Error creation_error(const std::string& name, History h, std::int64_t revision) {
+  while (!h.changes.empty() && h.changes.back().verb != "deleted") h.changes.pop_back();
+  if (const Change* deletion = change_to_undo(h)) {
+    return bad_request(name +
+                       " was deleted and created again; to restore the earlier one, delete this "
+                       "one and run the same command with --to-revision " +
+                       std::to_string(deletion->revision - 1));
+  }
+  return bad_request("nothing to undo: " + name + " was created at revision " +
+                     std::to_string(revision) +
+                     " and has not changed since; kubectl delete removes it");
+}
+
 Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
   const api::Resource& r = *named.resource;
   const std::string name = display_name(r, named.name);
@@ -230,23 +244,7 @@ Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
                       "nothing to undo: " + name + " has not changed since revision " +
                           std::to_string(h.compacted) + ", the oldest retained revision"};
     }
-    const auto deletion =
-        std::ranges::find(h.changes.rbegin(), h.changes.rend(), "deleted", &Change::verb);
-    if (c->verb == "created" && deletion != h.changes.rend()) {
-      History earlier = h;
-      earlier.changes.resize(static_cast<std::size_t>(h.changes.rend() - deletion));
-      const Change* began = change_to_undo(earlier);
-      co_return bad_request(name +
-                            " was deleted and created again; to restore the earlier one, delete "
-                            "this one and run the same command with --to-revision " +
-                            std::to_string((began != nullptr ? began : &*deletion)->revision - 1));
-    }
-    if (c->verb == "created") {
-      co_return Error{Code::bad_request, "nothing to undo: " + name + " was created at revision " +
-                                             std::to_string(c->revision) +
-                                             " and has not changed since; kubectl delete "
-                                             "removes it"};
-    }
+    if (c->verb == "created") co_return creation_error(name, h, c->revision);
     was = c->verb == "deleted" && c->previous.is_null() ? c->object : c->previous;
     if (was.is_null()) {
       co_return Error{Code::bad_request, compacted_error(c->revision - 1, h.compacted)};
