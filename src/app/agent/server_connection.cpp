@@ -133,6 +133,7 @@ Task<void> ServerConnection::rotate_certificates() {
     return moved || !identity_.valid_at(clock_.wall()) || identity_.renew_at() <= clock_.wall();
   };
   count_renewal_errors(env_, 0);
+  Duration backoff{};
   for (std::string last_failure;;) {
     if (!needs_renewal() && !identity_.saved) {
       co_await clock_.sleep_for(kRetry);
@@ -159,10 +160,15 @@ Task<void> ServerConnection::rotate_certificates() {
       log::error("app", "failed to renew certificates; retrying", {{"error", used.error()}});
     }
     // New certificates are already due if the CA is about to expire or this clock is ahead.
-    if (!needs_renewal()) continue;
+    if (!needs_renewal()) {
+      backoff = {};
+      continue;
+    }
     const Code code = used ? Code::internal : used.error().code;
     const bool outage = code == Code::unavailable || code == Code::timeout;
-    auto pause = clock_.sleep_for(outage ? kOutageRetry : kRetry);
+    // Other errors may pass too, as when the certificate in use expired during a suspend.
+    backoff = outage ? Duration() : std::clamp(2 * backoff, kOutageRetry, kRetry);
+    auto pause = clock_.sleep_for(std::max(backoff, kOutageRetry));
     co_await race(std::move(pause), changed_.wait());
   }
 }
