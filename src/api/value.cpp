@@ -7,6 +7,7 @@
 #include <set>
 
 #include "skiff/base/memory.hpp"
+#include "skiff/base/time_limit.hpp"
 
 namespace skiff::api {
 namespace {
@@ -24,6 +25,12 @@ std::size_t own_bytes(const std::vector<Member>& members) {
   std::size_t bytes = kAllocation + members.size() * sizeof(Member);
   for (const Member& m : members) bytes += m.name.size();
   return bytes;
+}
+
+// Nearly every long computation on documents builds values, so this is where it can be ended.
+void charge_value(std::size_t bytes) {
+  TimeLimit::check();
+  AllocationLimit::charge(bytes);
 }
 
 const Value& shared_null() noexcept {
@@ -75,7 +82,7 @@ struct Value::Members {
   }
 
   Value& append(std::string_view key) {
-    AllocationLimit::charge(sizeof(Member) + key.size());
+    charge_value(sizeof(Member) + key.size());
     list.push_back({Name(key), Value()});
     if (Index* current = index.load(std::memory_order_relaxed)) {
       if (current->size() + 1 == list.size()) {
@@ -99,13 +106,13 @@ struct Value::Members {
 };
 
 Value::Value(std::string_view s) : Value() {
-  AllocationLimit::charge(own_bytes(s));
+  charge_value(own_bytes(s));
   data_.string = new std::string(s);
   type_ = Type::string;
 }
 
 Value::Value(std::string s) : Value() {
-  AllocationLimit::charge(own_bytes(s));
+  charge_value(own_bytes(s));
   data_.string = new std::string(std::move(s));
   type_ = Type::string;
 }
@@ -113,15 +120,15 @@ Value::Value(std::string s) : Value() {
 Value::Value(const Value& other) : Value() {
   switch (other.type_) {
     case Type::string:
-      AllocationLimit::charge(own_bytes(*other.data_.string));
+      charge_value(own_bytes(*other.data_.string));
       data_.string = new std::string(*other.data_.string);
       break;
     case Type::array:
-      AllocationLimit::charge(own_bytes(*other.data_.array));
+      charge_value(own_bytes(*other.data_.array));
       data_.array = new std::vector<Value>(*other.data_.array);
       break;
     case Type::object:
-      AllocationLimit::charge(own_bytes(other.data_.object->list));
+      charge_value(own_bytes(other.data_.object->list));
       data_.object = new Members(other.data_.object->list);
       break;
     default:
@@ -131,7 +138,7 @@ Value::Value(const Value& other) : Value() {
 }
 
 Value Value::array(std::vector<Value> items) {
-  AllocationLimit::charge(own_bytes(items));
+  charge_value(own_bytes(items));
   Value v;
   v.data_.array = new std::vector<Value>(std::move(items));
   v.type_ = Type::array;
@@ -139,7 +146,7 @@ Value Value::array(std::vector<Value> items) {
 }
 
 Value Value::object(std::vector<Member> members) {
-  AllocationLimit::charge(own_bytes(members));
+  charge_value(own_bytes(members));
   Value v;
   v.data_.object = new Members(std::move(members));
   v.type_ = Type::object;
@@ -240,7 +247,7 @@ std::vector<Value>& Value::mutable_items() {
 }
 
 Value& Value::push_back(Value v) {
-  AllocationLimit::charge(sizeof(Value));
+  charge_value(sizeof(Value));
   return mutable_items().emplace_back(std::move(v));
 }
 

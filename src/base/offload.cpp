@@ -5,6 +5,8 @@
 
 #include "fiber_annotations.hpp"
 #include "skiff/base/memory.hpp"
+#include "skiff/base/time_limit.hpp"
+#include "watched_step.hpp"
 
 namespace skiff {
 namespace {
@@ -36,6 +38,7 @@ class Worker {
   void suspend(std::function<void()> step);
 
   static inline thread_local Worker* running = nullptr;  // NOLINT: whose stack this thread is on
+  std::string flow;  // of the function that it runs
 
  private:
   void* stack() const { return static_cast<char*>(memory_) + kGuardBytes; }
@@ -201,6 +204,7 @@ Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()
     ticket.worker = std::move(ticket.pool.idle.back());
     ticket.pool.idle.pop_back();
   }
+  ticket.worker->flow = std::move(flow);
   Task<Result<void>> running = ticket.worker->run(std::move(function));
   co_return co_await std::move(running);
 }
@@ -215,7 +219,11 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
   const std::size_t bytes = std::min(max_bytes, std::max(spare / 3, kMinStepBytes));
   // An unused server has less than the whole limit available, too.
   const bool is_short = bytes < max_bytes && spare < limit / 2;
+  const char* remedy = output == StepOutput::document
+                           ? "make the object smaller"
+                           : "request fewer objects with the limit parameter, or compact JSON";
   Result<void> result;
+  bool timed_out = false;
   const auto run = [&] {
     struct Scope {
       Scope() { in_step = true; }
@@ -225,24 +233,27 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
       const AllocationLimit allocations(bytes);
       result = call(step);
     } catch (const AllocationLimit::Exceeded&) {
-      const char* remedy = output == StepOutput::document
-                               ? "make the object smaller"
-                               : "request fewer objects with the limit parameter, or compact JSON";
       result = is_short ? low_memory_error()
                         : Error{Code::too_large,
                                 fmt::format("the request needs more than {} MiB of memory; {}",
                                             bytes / kMiB, remedy)};
+    } catch (const TimeLimit::Exceeded&) {
+      timed_out = true;
     }
   };
   if (Worker::running == nullptr) {
     run();
   } else {
-    Worker::running->suspend([&run] {
+    Worker::running->suspend([&run, output] {
       on_worker = true;
+      const WatchedStep watched(output);
       run();
     });
   }
-  return result;
+  if (!timed_out) return result;
+  log::warn("watchdog", "ended a request that used too much CPU time",
+            {{"user", Worker::running->flow}});
+  return Error{Code::too_large, fmt::format("the request needs too much CPU time; {}", remedy)};
 }
 
 bool is_on_worker() noexcept { return on_worker; }

@@ -9,6 +9,8 @@
 #include "skiff/base/text.hpp"
 #include "skiff/base/unique_fd.hpp"
 #include "stack_dump.hpp"
+#include "watched_step.hpp"
+#include "skiff/base/time_limit.hpp"
 
 namespace skiff {
 namespace {
@@ -23,7 +25,65 @@ void advance_loop_phase() noexcept {
   loop_phase->store(loop_phase->load(std::memory_order_relaxed) + 1, std::memory_order_relaxed);
 }
 
+Duration cpu_time(clockid_t clock) {
+  timespec time{};
+  ::clock_gettime(clock, &time);
+  return std::chrono::seconds(time.tv_sec) + Duration(time.tv_nsec);
+}
+
+// The state field of a thread's stat file (proc(5)), or '?'.
+char thread_state(const UniqueFd& stat) {
+  char buffer[128];
+  const ssize_t n = ::pread(stat.get(), buffer, sizeof buffer, 0);
+  const std::string_view text(buffer, static_cast<std::size_t>(std::max<ssize_t>(n, 0)));
+  const std::size_t name_end = text.rfind(')');
+  return name_end != text.npos && name_end + 2 < text.size() ? text[name_end + 2] : '?';
+}
+
+[[noreturn]] void abort_and_wait(pthread_t thread, const char* cause) {
+  abort_thread(thread, cause);
+  std::this_thread::sleep_for(15s);
+  ::_exit(1);  // the thread does not handle signals
+}
+
+std::mutex watched_mutex;               // NOLINT: a step cannot end while the watchdog holds it
+std::list<WatchedStep*> watched_steps;  // NOLINT
+
 }  // namespace
+
+WatchedStep::WatchedStep(StepOutput output)
+    : output_(output), expired_(TimeLimit::expired_) {
+  ::pthread_getcpuclockid(thread_, &clock_);
+  cpu_at_start_ = cpu_time(clock_);
+  const std::lock_guard lock(watched_mutex);
+  watched_steps.push_back(this);
+}
+
+WatchedStep::~WatchedStep() {
+  const std::lock_guard lock(watched_mutex);
+  watched_steps.remove(this);
+  expired_ = false;
+}
+
+bool WatchedStep::inspect_all(Duration timeout, Duration period) {
+  const std::lock_guard lock(watched_mutex);
+  for (WatchedStep* step : watched_steps) step->inspect(timeout, period);
+  return !watched_steps.empty();
+}
+
+void WatchedStep::inspect(Duration timeout, Duration period) {
+  if (period > Duration::zero() && std::exchange(sampled_, true)) {
+    char path[64];
+    std::snprintf(path, sizeof path, "/proc/self/task/%d/stat", static_cast<int>(id_));
+    if (thread_state(UniqueFd(::open(path, O_RDONLY | O_CLOEXEC))) == 'S') asleep_ += period;
+  }
+  const Duration used = cpu_time(clock_) - cpu_at_start_ + asleep_;
+  // The size of a response depends on the cluster, but that of a document is limited.
+  if (used < (output_ == StepOutput::document ? timeout / 3 : timeout)) return;
+  if (used >= 5 * timeout) abort_and_wait(thread_, "watchdog: a worker thread stalled");
+  if (!std::exchange(logged_, true)) dump_thread(thread_, "watchdog: a worker thread is too slow");
+  expired_ = true;
+}
 
 // The thread does not log: the stalled loop may hold the log's lock.
 struct Watchdog::State {
@@ -47,26 +107,7 @@ struct Watchdog::State {
   std::uint64_t memory_phase = 0;
   std::size_t memory_at_start = 0;  // of the iteration `memory_phase`
 
-  Duration loop_cpu() const {
-    timespec time{};
-    ::clock_gettime(loop_clock, &time);
-    return std::chrono::seconds(time.tv_sec) + Duration(time.tv_nsec);
-  }
-
-  // The state field of proc(5), or '?'.
-  char loop_state() const {
-    char buffer[128];
-    const ssize_t n = ::pread(loop_stat.get(), buffer, sizeof buffer, 0);
-    const std::string_view text(buffer, static_cast<std::size_t>(std::max<ssize_t>(n, 0)));
-    const std::size_t name_end = text.rfind(')');
-    return name_end != text.npos && name_end + 2 < text.size() ? text[name_end + 2] : '?';
-  }
-
-  [[noreturn]] void abort_loop(const char* cause) const {
-    abort_thread(loop, cause);
-    std::this_thread::sleep_for(15s);
-    ::_exit(1);  // the thread does not handle signals
-  }
+  Duration loop_cpu() const { return cpu_time(loop_clock); }
 
   // Resident bytes that are not backed by a file.
   std::size_t anonymous_memory() const {
@@ -88,7 +129,7 @@ struct Watchdog::State {
     const std::size_t limit = options.memory_limit();
     if (used - memory_at_start < limit / 4 || used < limit / 8 * 7) return;
     if (seen % 2 == 0 || phase.load(std::memory_order_relaxed) != seen) return;
-    abort_loop("watchdog: the event loop is exhausting the memory");
+    abort_and_wait(loop, "watchdog: the event loop is exhausting the memory");
   }
 
   // Wakes this thread whenever the loop has used some CPU time, so an idle process pays nothing.
@@ -113,12 +154,12 @@ struct Watchdog::State {
       return;
     }
     // One period per inspection, however late it is: the whole process may have been stopped.
-    const char state = loop_state();
+    const char state = thread_state(loop_stat);
     if (phase.load(std::memory_order_relaxed) != seen) return;
     if (state == 'S') stall.asleep += period;
     if (state == 'D') stall.on_disk += period;
     const Duration stalled = loop_cpu() - stall.cpu_at_start + stall.asleep;
-    if (stalled >= options.timeout) abort_loop("watchdog: the event loop stalled");
+    if (stalled >= options.timeout) abort_and_wait(loop, "watchdog: the event loop stalled");
     if (stalled + stall.on_disk >= options.timeout / 6 && !std::exchange(stall.logged, true)) {
       dump_thread(loop, "watchdog: the event loop is not responding");
     }
@@ -133,12 +174,17 @@ struct Watchdog::State {
     sigaddset(&wake, wake_signal());
     for (TimePoint next{}; !stopping;) {
       const TimePoint now = std::chrono::steady_clock::now();
-      if (now >= next) {
+      const bool due = now >= next;
+      if (due) {
         if (options.keep_alive) options.keep_alive();
         if (inspects) inspect();
         next = now + period;
       }
-      const timespec wait{(next - now) / 1s, ((next - now) % 1s).count()};
+      Duration pause = next - now;
+      if (inspects && WatchedStep::inspect_all(options.timeout, due ? period : Duration::zero())) {
+        pause = std::min(pause, period / 10);
+      }
+      const timespec wait{pause / 1s, (pause % 1s).count()};
       if (::sigtimedwait(&wake, nullptr, &wait) > 0 && timer) inspect_memory();
     }
     if (timer) ::timer_delete(*timer);

@@ -4,6 +4,7 @@
 #include "handlers/encoding.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/registry/tenant.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -103,7 +104,7 @@ Task<void> AuditEntry::capture_request(const http::Request* request, std::string
   };
   Result<void> parsed;
   if (is_large_body(request->body)) {
-    Task<Result<void>> parsing = run_offloading(std::move(flow), std::move(parse));
+    Task<Result<void>> parsing = run_offloading(registry::tenant_of(flow), std::move(parse));
     parsed = co_await std::move(parsing);
   } else {
     parsed = parse();

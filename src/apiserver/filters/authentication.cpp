@@ -2,6 +2,7 @@
 
 #include "access/state.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/registry/tenant.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -85,9 +86,7 @@ std::string AuthenticationFilter::tenant_of(const http::Request& header) {
     const auto* known = access_->state().known_tokens.find(bearer_token(header), env_.clock->now());
     if (known != nullptr) user = *known;
   }
-  if (!user) return "";
-  const std::string& name = user->name;
-  return name.starts_with("system:serviceaccount:") ? name.substr(0, name.rfind(':')) : name;
+  return user ? registry::tenant_of(user->name) : "";
 }
 
 }  // namespace skiff::apiserver

@@ -4,6 +4,7 @@
 #include "serializer/protobuf.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/registry/tenant.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -15,7 +16,7 @@ Task<Result<void>> run_step(const Context* c, bool large, StepOutput output,
                             std::function<Result<void>()> step) {
   std::function<Result<void>()> limited = [&] { return offload(std::ref(step), output); };
   if (!large) co_return limited();
-  Task<Result<void>> running = run_offloading(c->user->name, std::move(limited));
+  Task<Result<void>> running = run_offloading(registry::tenant_of(c->user->name), std::move(limited));
   co_return co_await std::move(running);
 }
 

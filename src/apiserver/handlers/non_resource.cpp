@@ -3,6 +3,7 @@
 #include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/registry/tenant.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -110,7 +111,7 @@ Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
     SKIFF_TRY(response, respond(*c, std::move(documents)));
     return {};
   };
-  Task<Result<void>> building = run_offloading(c->user->name, std::move(build));
+  Task<Result<void>> building = run_offloading(registry::tenant_of(c->user->name), std::move(build));
   SKIFF_CO_CHECK(co_await std::move(building));
   co_return response;
 }

@@ -6,6 +6,7 @@
 
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/base/offload.hpp"
 
 namespace skiff::app {
 namespace {
@@ -45,13 +46,24 @@ std::vector<std::string> load_faults(Supervisor* supervisor, const std::string& 
   return lines;
 }
 
+Task<void> inject_on_worker(std::string fault) {
+  std::function<Result<void>()> step = [&] { return offload([&] { inject_fault(fault); }); };
+  Task<Result<void>> running = run_offloading("fault injection", std::move(step));
+  (void)co_await std::move(running);
+}
+
 Task<void> inject_on_signal(Supervisor* supervisor, std::string path) {
   asio::signal_set signals(supervisor->env().executor, SIGUSR1);
   for (;;) {
     co_await signals.async_wait(asio::use_awaitable);
     const std::vector<std::string> lines = load_faults(supervisor, path);
     for (std::string_view line : lines) {
-      if (next_token(line, ':') != "throw" || supervisor->inject_exception(line)) continue;
+      const std::string_view kind = next_token(line, ':');
+      if (kind == "worker") {
+        Task<void> injecting = inject_on_worker(std::string(line));
+        co_await std::move(injecting);
+      }
+      if (kind != "throw" || supervisor->inject_exception(line)) continue;
       log::warn("app", "failed to inject an exception: no such component", {{"component", line}});
     }
     log::warn("app", "faults loaded", {{"count", lines.size()}});

@@ -5,6 +5,7 @@
 //   FAULT:COMPONENT:OPERATION:NAME   whenever the component works on an object of that name, it
 //                                    does FAULT: exception, crash, overflow (the stack), spin,
 //                                    sleep or allocate (without end)
+//   worker:FAULT                     on SIGUSR1, an offloaded step does FAULT
 //
 // The file is read at startup and on SIGUSR1.
 #pragma once

@@ -10,6 +10,7 @@
 #include "skiff/registry/deletion.hpp"
 #include "write/allocations.hpp"
 #include "write/encode.hpp"
+#include "skiff/registry/tenant.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -234,7 +235,7 @@ Result<void> run_halves(Half half, Core& core, Write& write, const WriteContext&
 
 Task<Result<void>> offload_halves(Half half, Core* core, Write* write, const WriteContext* context,
                                   Plan* plan) {
-  return run_offloading(context->user ? context->user->name : std::string(),
+  return run_offloading(context->user ? tenant_of(context->user->name) : std::string(),
                         [=] { return run_halves(half, *core, *write, *context, *plan); });
 }
 
