@@ -167,12 +167,16 @@ void Activity::identify(std::string_view ns, std::string_view name, std::string_
 
 bool Activity::quarantined() const {
   if (context_ == nullptr) return false;
-  const auto [first, last] = context_->strand->supervisor->quarantine.equal_range(view_.name);
-  return std::any_of(first, last, [&](const auto& entry) {
+  const auto applies = [&](const auto& entry) {
     const Subject& s = entry.second.subject;
     if (s.component != context_->strand->name || s.operation != view_.operation) return false;
     if (s.ns != view_.ns) return false;
-    return view_.uid.empty() ? !entry.second.released : s.uid == view_.uid;
+    if (!s.name.empty()) return view_.uid.empty() ? !entry.second.released : s.uid == view_.uid;
+    return !entry.second.released && (view_.resource.empty() || view_.resource == s.resource);
+  };
+  return std::ranges::any_of(std::array{view_.name, std::string_view()}, [&](auto name) {
+    const auto [first, last] = context_->strand->supervisor->quarantine.equal_range(name);
+    return std::any_of(first, last, applies);
   });
 }
 

@@ -50,7 +50,8 @@ struct Supervisor::State {
     Subject subject;
     bool released = false;
   };
-  std::multimap<std::string, Quarantined, std::less<>> quarantine;  // by object name
+  // By object name. A subject without a name stands for all of its resource in its namespace.
+  std::multimap<std::string, Quarantined, std::less<>> quarantine;
 };
 
 // The strand of `executor`, or null.

@@ -10,6 +10,9 @@
 
 namespace skiff::app {
 
+// `subject` without its name and UID, which stands for all such objects in its namespace.
+Subject whole_namespace(Subject subject);
+
 class CrashHistory {
  public:
   explicit CrashHistory(const std::string& data_dir) : directory_(data_dir + "/crashes") {}
@@ -22,7 +25,8 @@ class CrashHistory {
   // Counts the previous process's crash, if it left a report, and renames the report after `now`.
   // Returns the report's path, or "". Call once at startup.
   std::string archive_latest(WallTime now) const;
-  // Returns the subjects that have crashed this build repeatedly.
+  // Returns the subjects that have crashed this build repeatedly. They are followed by the
+  // whole_namespace() of those that have several others beside them.
   std::vector<Subject> quarantined() const;
   Result<void> forget(const Subject& subject) const;
 

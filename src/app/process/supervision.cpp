@@ -27,6 +27,10 @@ std::string qualified_resource(const client::Ref& ref) {
 
 std::string describe_subject(const Subject& subject) {
   const auto ref = ref_of_subject(subject);
+  if (ref && subject.name.empty()) {
+    return "every other object of " + qualified_resource(*ref) +
+           (subject.ns.empty() ? "" : " in the namespace " + subject.ns);
+  }
   return (ref ? qualified_resource(*ref) : "key") + " " +
          api::NamespacedName{subject.ns, subject.name}.to_string();
 }
@@ -54,6 +58,7 @@ Supervision::Supervision(Env env, const std::string& data_dir, std::string node_
     log::error("app", "quarantining an object that crashed skiff repeatedly",
                {{"object", describe_subject(subject)}, {"component", subject.component}});
     supervisor_.quarantine(subject);
+    if (subject.name.empty()) continue;
     enqueue({subject, "Quarantined",
              subject.component + ": skipping the object, which crashed skiff repeatedly"});
   }
@@ -116,6 +121,11 @@ Task<void> Supervision::watch_quarantine(bool annotate_node) {
 Task<void> Supervision::release_if_deleted(Subject subject) {
   const auto ref = ref_of_subject(subject);
   if (!ref) co_return;
+  if (subject.name.empty()) {
+    const auto is_cause = [&](const Subject& s) { return !s.name.empty() && whole_namespace(s) == subject; };
+    if (std::ranges::none_of(supervisor_.quarantined(), is_cause)) supervisor_.release(subject);
+    co_return;
+  }
   const auto object = co_await client_->get(*ref);
   // A node may not read a pod that is no longer bound to it.
   const bool gone =
@@ -159,7 +169,14 @@ api::Value Supervision::quarantine_warnings() const {
   api::Value out = api::Value::array();
   for (const Subject& subject : supervisor_.quarantined()) {
     std::string advice = "upgrade skiff, or remove " + history_.counts_file() + " and restart it";
-    if (const auto ref = ref_of_subject(subject)) {
+    const auto ref = ref_of_subject(subject);
+    if (ref && subject.name.empty()) {
+      out.push_back(status_warning(
+          describe_subject(subject) + " is quarantined: several crashed " + subject.component + " on " + node_name_,
+          "delete the objects that are named here, and all others like them; or " + advice));
+      continue;
+    }
+    if (ref) {
       // Nothing would stop the containers and confirm a graceful deletion.
       const bool force =
           subject.component == "kubelet" && ref->resource == "pods" && subject.operation != "sync";

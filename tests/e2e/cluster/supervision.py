@@ -268,6 +268,29 @@ def quarantine_in_the_scheduler():
     a.kubectl("delete", "pod", "deep")
 
 
+def many_crashing_objects_are_quarantined_together():
+    names, pods = [f"replica-{i}" for i in range(12)], "/api/v1/namespaces/copies/pods"
+    create("/api/v1/namespaces", "copies")
+    for name in names:
+        create(pods, name, spec={**pod_spec(), "nodeSelector": {"absent": "x"}})
+    a.stop()
+    faults.write_text("\n".join(f"crash:scheduler:scheduling:{name}" for name in names))
+    crashes = 0
+    while "every other object of pods in the namespace copies" not in log_of(a):
+        check(crashes <= 5, "the quarantine does not converge")
+        seen = log_of(a).count("skiff crashed\n")
+        a.begin()
+        wait_for("a crash or the quarantine", lambda: a.process.poll() is not None or "every other object" in log_of(a), SLOW)
+        crashes += log_of(a).count("skiff crashed\n") - seen
+    wait_for("the warning", lambda: a.get("/readyz")[0] == 200 and "every other object of pods in the namespace copies" in status(), SLOW)
+    deploy("elsewhere")
+    wait_available("elsewhere")
+    a.ask("DELETE", pods)
+    wait_for("the release", lambda: "quarantined" not in status(), SLOW)
+    create(pods, "healthy", spec=pod_spec())
+    wait_for("scheduling", lambda: get(pods + "/healthy")["spec"].get("nodeName"), SLOW)
+
+
 def quarantine_on_an_agent():
     crash_twice(b, "crash:kubelet:sync:odd", lambda: create(CORE + "pods", "odd", spec=pod_spec("b")), *agent_flags)
     b.begin(*agent_flags)
@@ -311,8 +334,36 @@ def watchdog():
     del os.environ["SKIFF_WATCHDOG_SECONDS"]
 
 
+def watchdog_of_workers():
+    a.stop()
+    faults.write_text("")
+    os.environ["SKIFF_WATCHDOG_SECONDS"] = "3"
+    a.start(seconds=SLOW)
+    items = {"type": "array", "items": {"type": "integer", "enum": list(range(100_000))}}
+    create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "slows.example.com", spec={
+        "group": "example.com", "scope": "Cluster", "names": {"plural": "slows", "kind": "Slow"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object", "properties": {"a": items}}}}]})
+    wait_for("the CRD", lambda: get("/apis/example.com/v1/slows"), SLOW)
+    slow = {"apiVersion": "example.com/v1", "kind": "Slow", "metadata": {"name": "a"}, "a": [99_999] * 100_000}
+    answer = a.ask("POST", "/apis/example.com/v1/slows", slow, timeout=SLOW)
+    check(answer[0] == 413 and "too much CPU time" in str(answer[2]), str(answer)[:300])
+    check("cause: watchdog: a worker thread is too slow" in log_of(a), "the stack was not logged")
+    create("/apis/example.com/v1/slows", "b", apiVersion="example.com/v1", kind="Slow", a=[1])
+    for fault, cause in (("overflow", "Segmentation fault"), ("sleep", "watchdog: a worker thread stalled")):
+        faults.write_text("worker:" + fault)
+        a.process.send_signal(signal.SIGUSR1)
+        if fault == "sleep":
+            create(CORE + "configmaps", "beside-a-hung-worker", data={"a": "a" * 200_000})
+        report, stack = await_crash(a)
+        check(f"cause: {cause}\n" in report and "inject_" in stack, report + stack)
+        a.start(seconds=SLOW)
+    pods_kept_running()
+    del os.environ["SKIFF_WATCHDOG_SECONDS"]
+
+
 steps = [exception_in_each_server_component, exception_outside_components, exception_in_each_agent_component,
          restarted_components_work, runtime_recovers_a_lost_exit, one_object_fails_alone_in_the_proxies,
          readyz_names_the_failed_component, conflict_with_a_controller_is_limited, crashing_objects_are_quarantined,
-         quarantine_in_the_scheduler, quarantined_policy_allows_nothing, quarantine_on_an_agent, watchdog]
+         quarantine_in_the_scheduler, many_crashing_objects_are_quarantined_together, quarantined_policy_allows_nothing,
+         quarantine_on_an_agent, watchdog, watchdog_of_workers]
 raise SystemExit(harness.run_steps("supervision", [start] + [s for s in steps if s.__name__ in sys.argv[1:] or len(sys.argv) == 1], testbed))
