@@ -38,11 +38,12 @@ struct JsonPath::Filter {
     }
   }
 
-  bool holds(const Value& element) const {
-    const std::vector<const Value*> found = left.find(element);
+  bool holds(const Value& element, Budget& budget) const {
+    const std::vector<const Value*> found = left.find(element, budget);
     if (op == Operator::exists || found.empty()) return !found.empty();
+    if (!budget.spend(found.front()->footprint())) return false;
     if (!right) return compare(op, *found.front(), literal);
-    const std::vector<const Value*> other = right->find(element);
+    const std::vector<const Value*> other = right->find(element, budget);
     return !other.empty() && compare(op, *found.front(), *other.front());
   }
 };
@@ -241,6 +242,8 @@ Result<JsonPath> JsonPath::parse(std::string_view text) {
 
 namespace {
 
+constexpr std::size_t kVisitCost = 16;
+
 void append_children(const Value& value, std::vector<const Value*>& out) {
   for (const Member& m : value.members()) out.push_back(&m.value);
   for (const Value& v : value.items()) out.push_back(&v);
@@ -255,7 +258,8 @@ void append_all_below(const Value& value, std::vector<const Value*>& out) {
 
 }  // namespace
 
-void JsonPath::take(const Step& step, const Value& value, std::vector<const Value*>& out) const {
+void JsonPath::take(const Step& step, const Value& value, std::vector<const Value*>& out,
+                    Budget& budget) const {
   const auto items = value.items();
   const auto size = static_cast<std::int64_t>(items.size());
   const auto position = [&](std::int64_t i) { return i < 0 ? i + size : i; };
@@ -271,7 +275,7 @@ void JsonPath::take(const Step& step, const Value& value, std::vector<const Valu
     case Step::Type::slice: {
       const std::int64_t end = std::min(size, position(step.to.value_or(size)));
       for (std::int64_t i = std::max<std::int64_t>(0, position(step.from.value_or(0))); i < end;
-           i += step.stride) {
+           i += std::min(step.stride, size)) {
         out.push_back(&items[static_cast<std::size_t>(i)]);
       }
       break;
@@ -286,7 +290,8 @@ void JsonPath::take(const Step& step, const Value& value, std::vector<const Valu
       std::vector<const Value*> elements;
       append_children(value, elements);
       for (const Value* e : elements) {
-        if (step.filter->holds(*e)) out.push_back(e);
+        if (!budget.spend(kVisitCost)) break;
+        if (step.filter->holds(*e, budget)) out.push_back(e);
       }
       break;
     }
@@ -294,10 +299,19 @@ void JsonPath::take(const Step& step, const Value& value, std::vector<const Valu
 }
 
 std::vector<const Value*> JsonPath::find(const Value& root) const {
+  Budget unlimited(SIZE_MAX);
+  return find(root, unlimited);
+}
+
+std::vector<const Value*> JsonPath::find(const Value& root, Budget& budget) const {
   std::vector<const Value*> here{&root};
   for (const Step& step : steps_) {
     std::vector<const Value*> next;
-    for (const Value* v : here) take(step, *v, next);
+    for (const Value* v : here) {
+      const std::size_t before = next.size();
+      take(step, *v, next, budget);
+      if (!budget.spend(kVisitCost * (1 + next.size() - before) + step.name.size())) return {};
+    }
     here = std::move(next);
   }
   return here;

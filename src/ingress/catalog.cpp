@@ -109,8 +109,12 @@ std::vector<ObjectPtr> Catalog::served_ingresses() const {
   return out;
 }
 
-void Catalog::refresh(TaskGroup& group) {
-  if (std::exchange(routes_stale_, false)) refresh_routes(group);
+Task<void> Catalog::refresh(TaskGroup* group) {
+  if (std::exchange(routes_stale_, false)) {
+    Task<IngressPlan> planning = plan_ingresses_in_turns(served_ingresses(), web_);
+    IngressPlan served = co_await std::move(planning);
+    refresh_routes(std::move(served), *group);
+  }
   if (std::exchange(identities_stale_, false)) {
     refresh_identities();
     refresh_policies();
@@ -137,8 +141,7 @@ void Catalog::log_oversized(const std::string& object) {
              {{"object", object}});
 }
 
-void Catalog::refresh_routes(TaskGroup& group) {
-  IngressPlan served = plan_ingresses(served_ingresses(), web_);
+void Catalog::refresh_routes(IngressPlan served, TaskGroup& group) {
   routes_ = std::move(served.routes);
   policy_ingresses_ = std::move(served.policies);
   client_auth_hosts_ = std::move(served.client_auth_hosts);

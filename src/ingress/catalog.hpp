@@ -25,7 +25,7 @@ class Catalog {
   Task<void> wait_synced();
   bool changed() const noexcept { return routes_stale_ || identities_stale_ || pools_.changed(); }
   // Processes changes, and watches the required Secrets in `group`.
-  void refresh(TaskGroup& group);
+  Task<void> refresh(TaskGroup* group);
 
   const std::vector<Route>& routes() const noexcept { return routes_; }
   // The ports to open, and whether each uses TLS.
@@ -49,7 +49,7 @@ class Catalog {
     bool for_all = false;  // also the default for other or missing SNI names
   };
 
-  void refresh_routes(TaskGroup& group);
+  void refresh_routes(IngressPlan served, TaskGroup& group);
   void refresh_identities();
   void refresh_policies();
   void log_refused_hosts(const std::map<std::string, std::string>& hosts);

@@ -7,6 +7,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/api/regex.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -227,14 +228,16 @@ class Planner {
     }
     std::size_t hosts = 0;
     for (const auto& attachment : attachments) hosts += attachment.second.size();
+    std::string excess;
     if (hosts > 0 && !budget_.take(route.ns(), hosts * size_per_host(route))) {
-      attachments.clear();
-      for (ParentResult& parent : parents) {
-        if (!parent.conditions.front().good) continue;
-        parent.conditions.front() = {
-            "Accepted", false, "UnsupportedValue",
-            "The namespace has too many combinations of listeners, hostnames and matches"};
-      }
+      excess = "The namespace has too many combinations of listeners, hostnames and matches";
+    } else if (hosts > 0 && !has_affordable_patterns(route)) {
+      excess = "The regular expressions of the namespace's routes are too expensive";
+    }
+    if (!excess.empty()) attachments.clear();
+    for (ParentResult& parent : parents) {
+      if (excess.empty() || !parent.conditions.front().good) continue;
+      parent.conditions.front() = {"Accepted", false, "UnsupportedValue", excess};
     }
     const auto usable = [&](const Value& b) { return backend_problem(route, b).good; };
     for (const auto& [l, names] : attachments) {
@@ -246,6 +249,22 @@ class Planner {
       }
     }
     if (!parents.empty()) plan_.verdicts.routes[route_name(route)] = std::move(parents);
+  }
+
+  // The proxy compiles a pattern once, however many listeners and hosts share it.
+  bool has_affordable_patterns(const api::Object& object) {
+    const auto affordable = [&](const std::string& pattern) {
+      return pattern_budget_.spend(
+          object.ns(), [&] { return api::check_regex(pattern, api::RegexUse::route).cost; });
+    };
+    const auto no_backend = [](const Value&) { return false; };
+    for (const Route& route : ingress::routes_of(object, {""}, 0, no_backend)) {
+      if (route.pattern && !affordable(route.path)) return false;
+      for (const Fields* fields : {&route.header_patterns, &route.query_patterns}) {
+        if (!std::ranges::all_of(*fields, affordable, &Fields::value_type::second)) return false;
+      }
+    }
+    return true;
   }
 
   Condition attach(const api::Object& route, const Value& parent, std::vector<Listener>& listeners,
@@ -328,6 +347,7 @@ class Planner {
   const WebPorts& web_;
   std::map<NamespacedName, std::vector<Listener>> listeners_;  // by Gateway
   NamespaceBudget budget_;
+  PatternBudget pattern_budget_;
   GatewayPlan plan_;
 };
 

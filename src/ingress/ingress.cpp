@@ -48,7 +48,7 @@ struct Ingress::State {
     group->spawn("gateways", catalog.watch_gateways(group));
     group->spawn("external names", catalog.resolve_names());
     for (;;) {
-      catalog.refresh(*group);
+      co_await catalog.refresh(group);
       const Result<void> reported = co_await report();
       if (!reported) {
         if (reported.error().message != failure) {

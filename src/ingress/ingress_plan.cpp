@@ -5,10 +5,10 @@
 #include "namespace_budget.hpp"
 #include "plan.hpp"
 #include "skiff/api/ingress_support.hpp"
-#include "skiff/api/regex_cost.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/api/nginx_patterns.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -88,27 +88,30 @@ std::size_t expanded_size(const ParsedIngress& ingress) {
   const api::nginx::Annotations& nginx = ingress.nginx;
   const std::size_t rules = ingress.spec.rules().size();
   std::size_t routes = ingress.spec.default_backend().is_set() ? rules + 1 : 0;
-  for (const auto rule : ingress.spec.rules()) routes += rule.http().paths().size();
+  std::size_t path_bytes = 0;
+  for (const auto rule : ingress.spec.rules()) {
+    routes += rule.http().paths().size();
+    for (const auto path : rule.http().paths()) path_bytes += path.path().size();
+  }
   if (nginx.in_use) routes = 4 * routes + 2 * rules;  // redirects and patterns
+  if (nginx.in_use || ingress.unsupported.refuses()) path_bytes *= 16;  // compiled
   const std::size_t copied = nginx.rewrite_target.size() + nginx.app_root.size() +
                              nginx.backend.host.size() + nginx.backend.forwarded_prefix.size() +
                              (nginx.redirect ? nginx.redirect->url.size() : 0) +
                              (nginx.external_auth ? nginx.external_auth->host.size() : 0);
-  return routes * (kRouteBytes + copied) + ingress.spec.tls().size() * kRouteBytes;
+  return routes * (kRouteBytes + copied) + path_bytes + ingress.spec.tls().size() * kRouteBytes;
 }
 
-// What compiling the Ingress's paths and patterns could cost, as the equivalent in bytes.
-std::size_t pattern_size(const api::Object& ingress) {
-  constexpr std::size_t kBytesPerUnit = 32;
-  std::size_t cost = 0;
+// The texts that planning may compile: paths and some annotations.
+std::vector<std::string_view> patterns_of(const api::Object& ingress) {
+  std::vector<std::string_view> out;
   for (const auto rule : networkingv1::Ingress(ingress.root()).spec().rules()) {
-    for (const auto path : rule.http().paths()) cost += api::regex_cost(path.path());
+    for (const auto path : rule.http().paths()) out.push_back(path.path());
   }
   for (const auto& [name, value] : ingress.annotations().members()) {
-    if (name.ends_with("-pattern") || name.ends_with("-match-cn"))
-      cost += api::regex_cost(value.as_string());
+    if (name.ends_with("-pattern") || name.ends_with("-match-cn")) out.push_back(value.as_string());
   }
-  return cost * kBytesPerUnit;
+  return out;
 }
 
 void isolate_ingress(const api::Object& ingress, const std::function<void()>& work) {
@@ -118,15 +121,28 @@ void isolate_ingress(const api::Object& ingress, const std::function<void()>& wo
 
 class IngressPlanner {
  public:
-  explicit IngressPlanner(const WebPorts& ports) : ports_(ports) {}
+  IngressPlanner(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports)
+      : pending_(ingresses), ports_(ports) {}
 
-  IngressPlan run(const std::vector<api::ObjectPtr>& ingresses) {
-    for (const api::ObjectPtr& ingress : ingresses) {
-      isolate_ingress(*ingress, [&] { admit_within_budget(ingress); });
+  // Plans for a few milliseconds, or for one Ingress. Returns false once only finish() remains.
+  bool advance() {
+    constexpr std::size_t kWorkPerTurn = 100'000;
+    for (work_ = 0; work_ < kWorkPerTurn;) {
+      if (!pending_.empty()) {
+        isolate_ingress(*pending_.front(), [&] { admit_within_budget(pending_.front()); });
+        pending_ = pending_.subspan(1);
+      } else if (added_ < ingresses_.size()) {
+        const ParsedIngress& ingress = ingresses_[added_++];
+        isolate_ingress(*ingress.object, [&] { add_ingress(ingress); });
+        work_ += expanded_size(ingress) / 16;
+      } else {
+        return false;
+      }
     }
-    for (const ParsedIngress& ingress : ingresses_) {
-      isolate_ingress(*ingress.object, [&] { add_ingress(ingress); });
-    }
+    return true;
+  }
+
+  IngressPlan finish() {
     std::erase_if(plan_.routes,
                   [&](const Route& r) { return plan_.refused_hosts.contains(r.host); });
     for (const auto& [host, name] : plan_.refused_hosts) {
@@ -147,8 +163,17 @@ class IngressPlanner {
 
   // Parsing compiles the patterns, so their cost is checked first.
   void admit_within_budget(const api::ObjectPtr& ingress) {
-    if (pattern_budget_.take(ingress->ns(), pattern_size(*ingress)))
-      return admit(ParsedIngress(ingress));
+    work_ += ingress->json().size();
+    const auto affordable = [&](std::string_view pattern) {
+      // A plain path costs nothing to check, so it is served after the budget is used up.
+      if (api::nginx::is_plain_path(pattern)) return true;
+      return pattern_budget_.spend(ingress->ns(), [&] {
+        const std::size_t cost = api::nginx::pattern_cost(pattern);
+        work_ += cost;
+        return cost;
+      });
+    };
+    if (std::ranges::all_of(patterns_of(*ingress), affordable)) return admit(ParsedIngress(ingress));
     const std::string name = "ingress/" + ingress->key().to_string();
     plan_.oversized.push_back(name);
     const auto annotations = ingress->annotations().members();
@@ -346,8 +371,12 @@ class IngressPlanner {
     plan_.routes.push_back(std::move(route));
   }
 
+  std::span<const api::ObjectPtr> pending_;
+  std::size_t added_ = 0;  // of `ingresses_`
+  std::size_t work_ = 0;   // of this turn, in units of about 0.1 microseconds
   WebPorts ports_;
-  NamespaceBudget budget_, pattern_budget_;
+  NamespaceBudget budget_;
+  PatternBudget pattern_budget_;
   std::vector<ParsedIngress> ingresses_;  // without the canaries
   std::set<std::string> hosts_;
   std::set<HostKey> regex_hosts_, tls_hosts_;
@@ -358,7 +387,15 @@ class IngressPlanner {
 }  // namespace
 
 IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports) {
-  return IngressPlanner(ports).run(ingresses);
+  IngressPlanner planner(ingresses, ports);
+  while (planner.advance()) continue;
+  return planner.finish();
+}
+
+Task<IngressPlan> plan_ingresses_in_turns(std::vector<api::ObjectPtr> ingresses, WebPorts ports) {
+  IngressPlanner planner(ingresses, ports);
+  while (planner.advance()) co_await yield();
+  co_return planner.finish();
 }
 
 }  // namespace skiff::ingress

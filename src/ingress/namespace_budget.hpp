@@ -27,4 +27,21 @@ class NamespaceBudget {
   std::map<std::string, std::size_t> used_;
 };
 
+// Limits the regular expressions that are compiled for one namespace. Their cost is known only
+// afterwards, so it stays spent if the object is refused.
+class PatternBudget {
+ public:
+  // `cost` returns the cost (api/regex.hpp) of one pattern. It is not called, and the result is
+  // false, once the namespace has used up its share.
+  template <class F>
+  bool spend(const std::string& ns, F cost) {
+    std::size_t& spent = spent_[ns];
+    return spent <= kLimit && (spent += cost()) <= kLimit;
+  }
+
+ private:
+  static constexpr std::size_t kLimit = 2'000'000;
+  std::map<std::string, std::size_t> spent_;
+};
+
 }  // namespace skiff::ingress

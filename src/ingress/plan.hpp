@@ -6,6 +6,7 @@
 
 #include "route.hpp"
 #include "skiff/api/object.hpp"
+#include "skiff/base/task.hpp"
 
 namespace skiff::ingress {
 
@@ -53,5 +54,7 @@ struct IngressPlan {
 };
 // `ingresses` are those that skiff serves, oldest first.
 IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const WebPorts& ports);
+// The same, but lets other tasks run between Ingresses.
+Task<IngressPlan> plan_ingresses_in_turns(std::vector<api::ObjectPtr> ingresses, WebPorts ports);
 
 }  // namespace skiff::ingress

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <tuple>
 
-#include "skiff/api/regex_cost.hpp"
+#include "skiff/api/regex.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
@@ -84,30 +84,32 @@ std::string host_name(std::string_view authority) {
 }
 
 struct Router::Patterns {
-  using Pattern = std::unique_ptr<const re2::RE2>;
+  using Pattern = std::shared_ptr<const api::Regex>;  // an invalid one matches nothing
   Pattern path;
   std::vector<std::pair<std::string, Pattern>> headers, query;
 
-  // Returns null for an invalid pattern, which then matches nothing.
+  // A router shares its patterns with the one that it replaces, so a change compiles only new ones.
+  static inline thread_local std::map<std::pair<std::string, bool>, std::weak_ptr<const api::Regex>>
+      in_use;  // NOLINT
+
   static Pattern compile(const std::string& text, bool match_bytes = false) {
-    constexpr std::int64_t kMemory = 1 << 20;
-    if (api::regex_cost(text) > api::kMaxRegexCost) return nullptr;
-    re2::RE2::Options options;
-    options.set_dot_nl(true);  // a decoded path may contain line breaks
-    if (match_bytes) options.set_encoding(re2::RE2::Options::EncodingLatin1);
-    options.set_log_errors(false);
-    options.set_max_mem(kMemory);
-    auto created = std::make_unique<const re2::RE2>(text, options);
-    return created->ok() ? std::move(created) : nullptr;
+    std::weak_ptr<const api::Regex>& known = in_use[{text, match_bytes}];
+    if (Pattern pattern = known.lock()) return pattern;
+    const Pattern created = std::make_shared<const api::Regex>(
+        text, match_bytes ? api::RegexUse::byte_route : api::RegexUse::route);
+    known = created;
+    return created;
   }
-  static bool covers(const Pattern& pattern, std::string_view text) {
-    return pattern && re2::RE2::FullMatch(re2::StringPiece(text.data(), text.size()), *pattern);
+  static bool covers(const Pattern& pattern, std::string_view text, Budget& steps) {
+    return pattern->get() != nullptr && steps.spend(pattern->match_steps(text)) &&
+           re2::RE2::FullMatch(re2::StringPiece(text.data(), text.size()), *pattern->get());
   }
 };
 
 Router::~Router() = default;
 
 Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
+  std::erase_if(Patterns::in_use, [](const auto& entry) { return entry.second.expired(); });
   for (const Route& route : routes_) {
     if (!route.pattern && route.header_patterns.empty() && route.query_patterns.empty()) continue;
     auto patterns = std::make_unique<Patterns>();
@@ -134,13 +136,13 @@ Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
 }
 
 bool Router::matches(const Route& route, std::string_view path,
-                     const http::Request& request) const {
+                     const http::Request& request, Budget& steps) const {
   const auto known = patterns_.find(&route);
   const Patterns* patterns = known == patterns_.end() ? nullptr : known->second.get();
   if (route.pattern) {
     // No other pattern matches invalid UTF-8, which must not be a way around a refusal.
     const bool undecidable = route.refused && !is_ingress_pattern(route) && !api::is_utf8(path);
-    if (!undecidable && !Patterns::covers(patterns->path, path)) return false;
+    if (!undecidable && !Patterns::covers(patterns->path, path, steps)) return false;
   } else if (route.exact ? route.path != path : !covers(route.path, path)) {
     return false;
   }
@@ -149,9 +151,9 @@ bool Router::matches(const Route& route, std::string_view path,
     const std::string* value = fields.find(wanted.first);
     return value != nullptr && *value == wanted.second;
   };
-  const auto fits = [](const auto& fields, const auto& wanted) {
+  const auto fits = [&steps](const auto& fields, const auto& wanted) {
     const std::string* value = fields.find(wanted.first);
-    return value != nullptr && Patterns::covers(wanted.second, *value);
+    return value != nullptr && Patterns::covers(wanted.second, *value, steps);
   };
   const auto header = [&](const auto& f) { return has(request.headers, f); };
   const auto parameter = [&](const auto& f) { return has(request.query, f); };
@@ -165,9 +167,9 @@ bool Router::matches(const Route& route, std::string_view path,
 }
 
 const Route* Router::first_match(const std::vector<const Route*>& routes, std::string_view path,
-                                 const http::Request& request, bool deep) const {
+                                 const http::Request& request, bool deep, Budget& steps) const {
   for (const Route* route : routes) {
-    if ((!deep || route->deep) && matches(*route, path, request)) return route;
+    if ((!deep || route->deep) && matches(*route, path, request, steps)) return route;
   }
   return nullptr;
 }
@@ -176,13 +178,15 @@ const Route* Router::find(std::uint16_t number, const http::Request& request) co
   const auto port = ports_.find(number);
   if (port == ports_.end()) return nullptr;
   const std::string path = plain_path(request.path);
-  const Route* route = find_path(port->second, path, request);
+  constexpr std::size_t kMaxSteps = 100'000'000;
+  Budget steps(kMaxSteps);
+  const Route* route = find_path(port->second, path, request, steps);
   constexpr std::string_view kAmbiguous(";\\\0", 3);
   if (route == nullptr || route->refused || path.find_first_of(kAmbiguous) == std::string::npos) {
     return route;
   }
   // The request must be routable in both readings, unless the route names this very path.
-  const Route* other = find_path(port->second, lenient_path(path), request);
+  const Route* other = find_path(port->second, lenient_path(path), request, steps);
   if (route->path == path) return route;
   if (other == nullptr || other->refused) return other;
   return other->restricted && other->name != route->name ? nullptr : route;
@@ -190,8 +194,8 @@ const Route* Router::find(std::uint16_t number, const http::Request& request) co
 
 std::vector<std::string> Router::groups(const Route& route, std::string_view path) const {
   const auto known = patterns_.find(&route);
-  if (known == patterns_.end() || !known->second->path) return {};
-  const re2::RE2& pattern = *known->second->path;
+  if (known == patterns_.end() || !known->second->path || !known->second->path->get()) return {};
+  const re2::RE2& pattern = *known->second->path->get();
   constexpr int kMaxGroups = 9;
   re2::StringPiece found[kMaxGroups + 1];
   const int count = std::min(pattern.NumberOfCapturingGroups(), kMaxGroups) + 1;
@@ -202,12 +206,12 @@ std::vector<std::string> Router::groups(const Route& route, std::string_view pat
 }
 
 const Route* Router::find_path(const Port& port, std::string_view path,
-                               const http::Request& request) const {
+                               const http::Request& request, Budget& steps) const {
   const std::string host = host_name(request.headers.get("Host"));
   const auto find_route = [&](std::string_view pattern, bool deep) -> const Route* {
     const auto found = port.hosts.find(pattern);
     if (found == port.hosts.end()) return nullptr;
-    return first_match(found->second, path, request, deep);
+    return first_match(found->second, path, request, deep, steps);
   };
   const Route* route = host.empty() ? nullptr : find_route(host, false);
   bool deep = false;
@@ -217,8 +221,9 @@ const Route* Router::find_path(const Port& port, std::string_view path,
     deep = true;
   }
   if (route == nullptr) route = find_route("", false);
-  if (route == nullptr) route = first_match(port.is_default_backend, path, request, false);
-  return route;
+  if (route == nullptr) route = first_match(port.is_default_backend, path, request, false, steps);
+  // A route that was skipped may have been a restricted one.
+  return steps.exceeded() ? nullptr : route;
 }
 
 }  // namespace skiff::ingress

@@ -10,6 +10,7 @@
 
 #include "route.hpp"
 #include "skiff/http/message.hpp"
+#include "skiff/base/budget.hpp"
 
 namespace skiff::ingress {
 
@@ -29,7 +30,8 @@ class Router {
   Router& operator=(const Router&) = delete;
 
   // Returns null if no route matches. Precedence: the most specific host, then an exact path, the
-  // longest prefix, a method, the most headers, the most query parameters.
+  // longest prefix, a method, the most headers, the most query parameters. Also returns null
+  // if matching the patterns of the request's host could take too long.
   const Route* find(std::uint16_t port, const http::Request& request) const;
   // What the groups $0 to $9 of the route's pattern match in `path`, a plain_path().
   std::vector<std::string> groups(const Route& route, std::string_view path) const;
@@ -42,11 +44,12 @@ class Router {
   };
 
   struct Patterns;  // a route's regular expressions
-  bool matches(const Route& route, std::string_view path, const http::Request& request) const;
+  // These spend `steps` on patterns, which match nothing once it is exceeded.
+  bool matches(const Route& route, std::string_view path, const http::Request& request, Budget& steps) const;
   const Route* find_path(const Port& port, std::string_view path,
-                         const http::Request& request) const;
+                         const http::Request& request, Budget& steps) const;
   const Route* first_match(const std::vector<const Route*>& routes, std::string_view path,
-                           const http::Request& request, bool deep) const;
+                           const http::Request& request, bool deep, Budget& steps) const;
 
   std::vector<Route> routes_;
   std::map<const Route*, std::unique_ptr<const Patterns>> patterns_;  // of those that have any

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "skiff/api/value.hpp"
+#include "skiff/base/budget.hpp"
 
 namespace skiff::api {
 
@@ -20,6 +21,10 @@ class JsonPath {
 
   // Returns all matching values in order. A step without a match yields no values.
   std::vector<const Value*> find(const Value& root) const;
+  // The same for a path from another user, which can match a value exponentially often. Spends 16
+  // for each value that it visits and 1 for each byte that it compares. Returns no values once
+  // `budget` is exceeded.
+  std::vector<const Value*> find(const Value& root, Budget& budget) const;
 
   // Returns the member names if the path consists only of members (`.spec.replicas`); else empty.
   std::vector<std::string> members() const;
@@ -36,7 +41,8 @@ class JsonPath {
     std::int64_t stride = 1;
     std::shared_ptr<const Filter> filter;
   };
-  void take(const Step& step, const Value& value, std::vector<const Value*>& out) const;
+  void take(const Step& step, const Value& value, std::vector<const Value*>& out,
+            Budget& budget) const;
 
   std::vector<Step> steps_;
 };

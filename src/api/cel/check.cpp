@@ -3,6 +3,8 @@
 #include "cel/lexer.hpp"
 #include "cel/signatures.hpp"
 #include "cel/syntax.hpp"
+#include "skiff/base/budget.hpp"
+#include "skiff/base/time_limit.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -31,6 +33,12 @@ Kind kind_of(const Data& literal) {
   return literal.is<Bytes>() ? Kind::bytes : Kind::string;
 }
 
+// Types share their parts, so a few steps can build one of exponential size.
+bool fits_in(const Type& type, Budget& parts) {
+  return parts.spend(1) &&
+         std::ranges::all_of(type.inner, [&](const TypePtr& t) { return fits_in(*t, parts); });
+}
+
 class Checker {
  public:
   Checker(std::string_view text, const Variables& variables) : text_(text), variables_(variables) {
@@ -43,7 +51,12 @@ class Checker {
   }
 
   Result<Part> run(const Node& n) {
+    TimeLimit::check();
     SKIFF_TRY(Part out, part(n));
+    constexpr std::size_t kMaxTypeParts = 140;  // a schema nests at most 64 maps
+    if (Budget parts(kMaxTypeParts); !fits_in(*out.type, parts)) {
+      return bad(n, "the type of the expression is too complex");
+    }
     if (!out.size) out.size = size_at(out.path);
     if (!out.size && is_scalar(*out.type)) out.size = Range::exactly(1);
     if (!out.path.empty()) {

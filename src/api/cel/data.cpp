@@ -6,6 +6,7 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/base/time_limit.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -56,6 +57,35 @@ int order(const T& a, const T& b) {
   return a < b ? -1 : b < a ? 1 : 0;
 }
 
+thread_local WorkMeter* work_meter = nullptr;  // NOLINT: the functions on values have no context
+
+void charge_visit(std::size_t bytes = 0) {
+  constexpr std::size_t kVisit = 32;
+  WorkMeter::charge(kVisit + bytes);
+}
+
+const Data& charged(const Data& d) {
+  charge_visit(text_bytes(d));
+  return d;
+}
+
+// The depth of a container that has `element`.
+int depth_around(const Data& element) {
+  constexpr int kMaxValueDepth = 250;
+  int depth = 0;
+  if (const auto* list = element.get<List>()) depth = list->depth;
+  if (const auto* map = element.get<Map>()) depth = map->depth;
+  if (const auto* optional = element.get<Optional>()) depth = optional->depth;
+  if (depth == kMaxValueDepth) throw WorkMeter::Exceeded();
+  return depth + 1;
+}
+
+Data list_with_schema(std::vector<Data> items, const Value* schema) {
+  int depth = 1;
+  for (const Data& item : items) depth = std::max(depth, depth_around(item));
+  return Data(List{std::make_shared<const std::vector<Data>>(std::move(items)), schema, depth});
+}
+
 std::shared_ptr<const Data> share(Data d) { return std::make_shared<const Data>(std::move(d)); }
 
 Data by_format(const std::string& text, const std::string& format) {
@@ -88,8 +118,10 @@ const Value* unordered(const Data& list) {
 std::string identity(const Value& schema, const Data& item) {
   const Value whole = to_json_value(item);
   std::string out;
-  for (const Value& key : schema["x-kubernetes-list-map-keys"].items())
+  for (const Value& key : schema["x-kubernetes-list-map-keys"].items()) {
+    charge_visit();
     out += to_json(whole[key.as_string()]) + ',';
+  }
   return out.empty() ? to_json(whole) : out;
 }
 
@@ -108,7 +140,31 @@ bool equal_lists(const Data& a, const Data& b) {
 
 }  // namespace
 
+WorkMeter::WorkMeter(std::uint64_t cost_limit) noexcept
+    : left_(cost_limit * kPerCostUnit), outer_(std::exchange(work_meter, this)) {}
+
+WorkMeter::~WorkMeter() { work_meter = outer_; }
+
+void WorkMeter::charge(std::size_t work) {
+  if (work_meter == nullptr) return;
+  TimeLimit::check();
+  const bool enough = work <= work_meter->left_;
+  work_meter->left_ = enough ? work_meter->left_ - work : 0;
+  if (!enough) throw Exceeded();
+}
+
+std::size_t text_bytes(const Data& d) {
+  if (const auto* text = d.get<std::string>()) return text->size();
+  if (const auto* bytes = d.get<Bytes>()) return bytes->value.size();
+  const auto* opaque = d.get<std::shared_ptr<const Opaque>>();
+  if (opaque == nullptr) return 0;
+  std::size_t size = (*opaque)->text.size();
+  for (const auto& [name, part] : (*opaque)->parts) size += part.size();
+  return size;
+}
+
 Data from_json(const Value& value, const Value* schema) {
+  charge_visit(value.as_string().size());
   switch (value.type()) {
     case Value::Type::null:
       return {};
@@ -128,6 +184,8 @@ Data from_json(const Value& value, const Value* schema) {
 }
 
 Value to_json_value(const Data& d) {
+  constexpr std::size_t kAllocationWork = 128;
+  charge_visit(kAllocationWork + (d.is<Json>() ? 2 * d.get<Json>()->value->footprint() : text_bytes(d)));
   if (const auto* b = d.get<bool>()) return *b;
   if (const auto* i = d.get<std::int64_t>()) return *i;
   if (const auto* u = d.get<Unsigned>()) return u->value;
@@ -156,13 +214,18 @@ Value to_json_value(const Data& d) {
   return {};
 }
 
-Data make_list(std::vector<Data> items) {
-  return Data(List{std::make_shared<const std::vector<Data>>(std::move(items))});
-}
+Data make_list(std::vector<Data> items) { return list_with_schema(std::move(items), nullptr); }
 Data make_map(std::vector<Entry> entries) {
-  return Data(Map{std::make_shared<const std::vector<Entry>>(std::move(entries))});
+  int depth = 1;
+  for (const Entry& e : entries) {
+    depth = std::max({depth, depth_around(e.key), depth_around(e.value)});
+  }
+  return Data(Map{std::make_shared<const std::vector<Entry>>(std::move(entries)), nullptr, depth});
 }
-Data make_optional(Data value) { return Data(Optional{share(std::move(value))}); }
+Data make_optional(Data value) {
+  const int depth = depth_around(value);
+  return Data(Optional{share(std::move(value)), depth});
+}
 Data make_opaque(Opaque item) { return Data(std::make_shared<const Opaque>(std::move(item))); }
 
 const Opaque* opaque_of(const Data& data, Opaque::Kind kind) {
@@ -181,16 +244,15 @@ bool is_map(const Data& d) {
 }
 
 std::vector<Data> items_of(const Data& d) {
-  if (const auto* l = d.get<List>()) return *l->items;
   std::vector<Data> out;
-  if (const auto* j = d.get<Json>()) {
-    for (std::size_t i = 0; i < j->value->items().size(); ++i) out.push_back(item_of(d, i));
-  }
+  const std::size_t size = is_list(d) ? size_of(d) : 0;
+  out.reserve(size);
+  for (std::size_t i = 0; i < size; ++i) out.push_back(item_of(d, i));
   return out;
 }
 
 Data item_of(const Data& list, std::size_t index) {
-  if (const auto* l = list.get<List>()) return (*l->items)[index];
+  if (const auto* l = list.get<List>()) return charged((*l->items)[index]);
   const Json& j = *list.get<Json>();
   return from_json((*j.value)[index], j.schema ? j.schema->find("items") : nullptr);
 }
@@ -207,18 +269,26 @@ Data joined(const Data& a, const Data& b) {
       out[at] = std::move(item);
     }
   }
-  return Data(List{std::make_shared<const std::vector<Data>>(std::move(out)), schema});
+  return list_with_schema(std::move(out), schema);
 }
 
 std::vector<Entry> entries_of(const Data& d) {
-  if (const auto* m = d.get<Map>()) return *m->entries;
   std::vector<Entry> out;
-  if (const auto* j = d.get<Json>()) {
-    for (const Member& m : j->value->members()) {
-      out.push_back({Data(std::string(m.name)), from_json(m.value, member_schema(*j, m.name))});
-    }
-  }
+  const std::size_t size = is_map(d) ? size_of(d) : 0;
+  out.reserve(size);
+  for (std::size_t i = 0; i < size; ++i) out.push_back(entry_of(d, i));
   return out;
+}
+
+Entry entry_of(const Data& map, std::size_t index) {
+  if (const auto* m = map.get<Map>()) {
+    const Entry& e = (*m->entries)[index];
+    return {charged(e.key), charged(e.value)};
+  }
+  const Json& j = *map.get<Json>();
+  const Member& m = j.value->members()[index];
+  charge_visit(m.name.size());
+  return {Data(std::string(m.name)), from_json(m.value, member_schema(j, m.name))};
 }
 
 std::size_t size_of(const Data& d) {
@@ -241,7 +311,7 @@ std::shared_ptr<const Data> lookup(const Data& map, const Data& key) {
   }
   if (const auto* m = map.get<Map>()) {
     for (const Entry& e : *m->entries) {
-      if (equal(e.key, key)) return share(e.value);
+      if (equal(e.key, key)) return share(charged(e.value));
     }
   }
   return nullptr;
@@ -280,6 +350,7 @@ std::optional<std::string> escaped(std::string_view field) {
 }
 
 bool equal(const Data& a, const Data& b) {
+  charge_visit();
   if (a.is<std::int64_t>() && b.is<std::int64_t>()) {
     return *a.get<std::int64_t>() == *b.get<std::int64_t>();
   }
@@ -315,6 +386,7 @@ std::optional<int> compare(const Data& a, const Data& b) {
   }
   if (const auto x = number(a), y = number(b); x && y) return order(*x, *y);
   if (a.v.index() != b.v.index()) return std::nullopt;
+  charge_visit(std::min(text_bytes(a), text_bytes(b)) / 8);
   if (const auto* x = a.get<bool>()) return order(*x, *b.get<bool>());
   if (const auto* x = a.get<std::string>()) return order(*x, *b.get<std::string>());
   if (const auto* x = a.get<Bytes>()) return order(x->value, b.get<Bytes>()->value);
@@ -323,6 +395,7 @@ std::optional<int> compare(const Data& a, const Data& b) {
   const Opaque* x = opaque_of(a, Opaque::Kind::quantity);
   const Opaque* y = opaque_of(b, Opaque::Kind::quantity);
   if (x && y) {
+    WorkMeter::charge(WorkMeter::kPerCostUnit);
     const auto left = Quantity::parse(x->text);
     const auto right = Quantity::parse(y->text);
     if (left && right) return *left < *right ? -1 : *right < *left ? 1 : 0;

@@ -41,14 +41,17 @@ struct Json {
 struct List {
   std::shared_ptr<const std::vector<Data>> items;
   const Value* schema = nullptr;  // schema of the list that this was derived from
+  int depth = 1;                  // levels of lists, maps and optionals
 };
 struct Entry;
 struct Map {
   std::shared_ptr<const std::vector<Entry>> entries;
   std::shared_ptr<const Data> otherwise = nullptr;  // value for missing keys; may be null
+  int depth = 1;
 };
 struct Optional {
   std::shared_ptr<const Data> value;  // null: none
+  int depth = 1;
 };
 // An opaque value of a Kubernetes CEL library: its type and data.
 struct Opaque {
@@ -81,6 +84,34 @@ struct Entry {
   Data value;
 };
 
+// Limits the real work of one evaluation on this thread. Upstream's cost counts operations, but here
+// the time of most operations depends on the size of their operands. The unit is one copied byte.
+//
+// The functions below charge their own work. They throw Exceeded beyond the limit, and for a value
+// that is nested too deeply to be traversed by recursion.
+class WorkMeter {
+ public:
+  struct Exceeded {};
+  static constexpr std::size_t kPerCostUnit = 128;
+
+  explicit WorkMeter(std::uint64_t cost_limit) noexcept;
+  ~WorkMeter();
+  WorkMeter(const WorkMeter&) = delete;
+  WorkMeter& operator=(const WorkMeter&) = delete;
+
+  // Does nothing outside an evaluation.
+  static void charge(std::size_t work);
+  // What remains of `cost_limit`.
+  std::uint64_t cost_left() const noexcept { return left_ / kPerCostUnit; }
+
+ private:
+  std::uint64_t left_;
+  WorkMeter* outer_;
+};
+
+// The bytes of text in a string, bytes or opaque value; 0 for other types.
+std::size_t text_bytes(const Data& data);
+
 // A document's value: scalars are copied, lists and maps pointed to.
 Data from_json(const Value& value, const Value* schema = nullptr);
 Value to_json_value(const Data& data);
@@ -99,6 +130,7 @@ Data item_of(const Data& list, std::size_t index);  // below size_of()
 // `a + b`. If `a` is a set or map list, an element of `b` replaces the matching element.
 Data joined(const Data& a, const Data& b);
 std::vector<Entry> entries_of(const Data& map);
+Entry entry_of(const Data& map, std::size_t index);  // below size_of()
 std::size_t size_of(const Data& data);
 // The value under a key; empty when there is none.
 std::shared_ptr<const Data> lookup(const Data& map, const Data& key);

@@ -22,11 +22,6 @@ constexpr std::size_t kNodeBytes = 64;
 constexpr std::size_t kMaxValueBytes = 32U << 20U;
 constexpr std::size_t kTraversedBytesPerCost = 1024;
 
-std::size_t text_bytes(const Data& d) {
-  if (const auto* text = d.get<std::string>()) return text->size();
-  return d.is<Bytes>() ? d.get<Bytes>()->value.size() : 0;
-}
-
 // Adds the expanded size of `d` to `bytes`, but stops beyond kMaxValueBytes.
 void add_expanded_size(const Data& d, std::size_t& bytes) {
   if (bytes > kMaxValueBytes) return;
@@ -50,6 +45,7 @@ bool pay_for_traversal(Scope& scope, const Data& d) {
   if (!d.is<List>() && !d.is<Map>()) return true;
   std::size_t bytes = 0;
   add_expanded_size(d, bytes);
+  WorkMeter::charge(bytes / 4);
   return scope.charge_cost(bytes > kMaxValueBytes ? scope.budget + 1
                                                   : bytes / kTraversedBytesPerCost);
 }
@@ -76,9 +72,17 @@ class Evaluator {
     return result;
   }
 
+  // Each step copies the text that it returns.
   Result<Data> run(const Node& n) {
-    using Type = Node::Type;
     if (!scope_.charge_cost(1)) return cost_limit_error();
+    Result<Data> result = step(n);
+    WorkMeter::charge(n.text.size() + (result ? text_bytes(*result) : result.error().message.size()));
+    return result;
+  }
+
+ private:
+  Result<Data> step(const Node& n) {
+    using Type = Node::Type;
     switch (n.type) {
       case Type::literal:
         return n.literal;
@@ -120,7 +124,6 @@ class Evaluator {
     return no_overload();
   }
 
- private:
   static std::shared_ptr<const Data> or_default(std::shared_ptr<const Data> found,
                                                 const Data& map) {
     const auto* m = map.get<Map>();
@@ -152,6 +155,7 @@ class Evaluator {
   Result<Data> variable(const std::string& name) {
     constexpr std::size_t kDeepest = 64;  // variables that wait for each other: bounds the stack
     const Bindings& bindings = scope_.bindings;
+    WorkMeter::charge(visible_.size() * sizeof(Variable) / 8);
     const auto at = std::ranges::find(visible_, name, &Variable::name);
     if (at == visible_.end()) return failed("no such key: " + name);
     const auto index = static_cast<std::size_t>(at - visible_.begin());
@@ -220,7 +224,6 @@ class Evaluator {
       from = Data(*o->value);
     }
     std::shared_ptr<const Data> found;
-    std::string missing = "no such key: " + to_json(to_json_value(key));
     if (is_map(from)) {
       found = or_default(lookup(from, key), from);
     } else if (is_list(from)) {
@@ -229,19 +232,23 @@ class Evaluator {
       if (*i >= 0 && static_cast<std::size_t>(*i) < size_of(from)) {
         found = std::make_shared<const Data>(item_of(from, static_cast<std::size_t>(*i)));
       }
-      missing = "index out of bounds: " + std::to_string(*i);
     } else {
       return no_overload();
     }
     if (optional) return found ? make_optional(*found) : Data(Optional{});
-    if (!found) return failed(std::move(missing));
-    return *found;
+    if (found) return *found;
+    return failed((is_map(from) ? "no such key: " : "index out of bounds: ") +
+                  to_json(to_json_value(key)));
   }
 
   Result<Data> call(const Node& n) {
     std::vector<Data> arguments;
     for (const NodePtr& child : n.children) {
       SKIFF_TRY(Data a, n.text == "size" ? run(*child) : run_traversed(*child));
+      // Methods and named functions may process a string character by character.
+      constexpr std::size_t kWorkPerCharacter = 8;
+      const bool reads_text = std::isalpha(static_cast<unsigned char>(n.text[0])) != 0;
+      if (reads_text && n.text != "size") WorkMeter::charge(kWorkPerCharacter * text_bytes(a));
       arguments.push_back(std::move(a));
     }
     const std::size_t count = arguments.size() - (n.method ? 1 : 0);
@@ -304,15 +311,10 @@ class Evaluator {
   // Calls `each` with the body's value for every element until it returns false.
   template <class F>
   Result<void> for_each(const Node& n, const Data& range, F&& each) {
-    std::vector<Entry> entries;
-    if (is_map(range)) {
-      entries = entries_of(range);
-    } else {
-      std::int64_t i = 0;
-      for (Data& item : items_of(range)) entries.push_back({Data(i++), std::move(item)});
-    }
     const bool two = n.names.size() == 2;
-    for (Entry& e : entries) {
+    for (std::size_t i = 0; i < size_of(range); ++i) {
+      const Entry e = is_map(range) ? entry_of(range, i)
+                                    : Entry{Data(static_cast<std::int64_t>(i)), item_of(range, i)};
       const std::size_t before = locals_.size();
       if (two) locals_.emplace_back(n.names[0], e.key);
       // Alone, a variable is an element of a list or a key of a map.
@@ -421,6 +423,20 @@ class Evaluator {
   std::vector<std::pair<std::string, Data>> locals_;
 };
 
+// Takes the higher of the evaluation's cost and its work from `budget`.
+template <class F>
+std::invoke_result_t<F> metered(std::uint64_t& budget, F evaluate) {
+  const WorkMeter meter(budget);
+  std::invoke_result_t<F> result = cost_limit_error();
+  try {
+    result = evaluate();
+  } catch (const WorkMeter::Exceeded&) {
+    budget = 0;
+  }
+  budget = std::min(budget, meter.cost_left());
+  return result;
+}
+
 }  // namespace
 
 Function find_function(std::string_view name, bool method, std::size_t arguments) {
@@ -455,10 +471,12 @@ Result<Program> Program::compile(std::string_view text, const std::set<std::stri
 Result<Value> Program::evaluate(const Bindings& bindings, std::uint64_t& budget) const {
   std::uint64_t share = std::min(budget, kExpressionBudget);
   budget -= share;
-  const Result<Data> result = Evaluator(bindings, share).run_traversed(*root_);
+  Result<Value> result = metered(share, [&]() -> Result<Value> {
+    SKIFF_TRY(const Data data, Evaluator(bindings, share).run_traversed(*root_));
+    return to_json_value(data);
+  });
   budget += share;
-  if (!result) return result.error();
-  return to_json_value(*result);
+  return result;
 }
 
 Result<Data> evaluate_with(const Node& root, const std::string& name, Data value,
@@ -466,7 +484,7 @@ Result<Data> evaluate_with(const Node& root, const std::string& name, Data value
   const Bindings none;
   Evaluator evaluator(none, budget);
   evaluator.define(name, std::move(value));
-  return evaluator.run(root);
+  return metered(budget, [&] { return evaluator.run(root); });
 }
 
 std::string as_message(const Result<Value>& reported) {

@@ -416,6 +416,7 @@ Result<Data> url_query(Scope&, Arguments a) {
   std::map<std::string, std::vector<Data>> found;
   std::string_view rest = at == t->parts.end() ? std::string_view() : at->second;
   while (!rest.empty()) {
+    WorkMeter::charge(4 * WorkMeter::kPerCostUnit);
     const auto end = rest.find('&');
     const std::string_view pair = rest.substr(0, end);
     const auto equals = pair.find('=');

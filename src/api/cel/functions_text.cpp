@@ -4,7 +4,7 @@
 
 #include "cel/functions.hpp"
 #include "crd/custom.hpp"
-#include "skiff/api/regex_cost.hpp"
+#include "skiff/api/regex.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/formats.hpp"
 
@@ -29,6 +29,14 @@ std::int64_t character_at(std::string_view text, std::size_t byte) {
                        [](char c) { return (c & 0xc0) != 0x80; });
 }
 
+// In the worst case, a search compares `part` at every position.
+void charge_search(const std::string& text, const std::string& part) {
+  WorkMeter::charge(text.size() * (part.size() / 32));
+}
+
+// For each element of a list that is made from a string.
+constexpr std::size_t kPieceWork = 2 * WorkMeter::kPerCostUnit;
+
 template <bool (*test)(const std::string&, const std::string&)>
 Result<Data> text_test(Scope& scope, Arguments a) {
   const Text s = a[0].get<std::string>();
@@ -37,37 +45,47 @@ Result<Data> text_test(Scope& scope, Arguments a) {
   if (!scope.charge_cost(s->size() / 10)) return cost_limit_error();
   return Data(test(*s, *t));
 }
-bool has_part(const std::string& s, const std::string& t) { return s.find(t) != std::string::npos; }
+bool has_part(const std::string& s, const std::string& t) {
+  charge_search(s, t);
+  return s.find(t) != std::string::npos;
+}
 bool begins(const std::string& s, const std::string& t) { return s.starts_with(t); }
 bool ends(const std::string& s, const std::string& t) { return s.ends_with(t); }
 
-Result<Data> matches(Scope& scope, Arguments a) {
+// Compiles the pattern in a[1], and charges for one search in the string a[0].
+Result<std::shared_ptr<const Regex>> regex_for(Scope& scope, Arguments a) {
   const Text s = a[0].get<std::string>();
   const Text pattern = a[1].get<std::string>();
   if (!s || !pattern) return no_overload();
   if (!scope.charge_cost(s->size() * pattern->size() / 40)) return cost_limit_error();
-  if (const std::string reason = custom::pattern_error(*pattern); !reason.empty())
-    return failed(reason);
-  return Data(custom::matches(*pattern, *s));
+  // Only the rules of CRDs have a schema, and only they run on worker threads.
+  const RegexUse use = scope.bindings.schema != nullptr ? RegexUse::schema : RegexUse::expression;
+  std::size_t compiling = 0;
+  auto regex = Regex::cached(*pattern, use, &compiling);
+  // A single valid pattern must fit, or the result would depend on what the cache holds.
+  WorkMeter::charge(std::min<std::size_t>(compiling, kExpressionBudget * 2 / 5) *
+                    WorkMeter::kPerCostUnit);
+  if (regex->get() == nullptr) return failed(regex->error());
+  WorkMeter::charge(regex->match_steps(*s));
+  return regex;
+}
+
+Result<Data> matches(Scope& scope, Arguments a) {
+  SKIFF_TRY(const auto regex, regex_for(scope, a));
+  return Data(regex->is_in(*a[0].get<std::string>()));
 }
 
 Result<Data> find_all(Scope& scope, Arguments a, std::size_t limit, std::vector<Data>& out) {
-  const Text s = a[0].get<std::string>();
-  const Text pattern = a[1].get<std::string>();
-  if (!s || !pattern) return no_overload();
-  if (!scope.charge_cost(s->size() * pattern->size() / 40)) return cost_limit_error();
-  if (regex_cost(*pattern) > kMaxRegexCost) return failed(custom::pattern_error(*pattern));
-  re2::RE2::Options options;
-  options.set_log_errors(false);
-  const re2::RE2 re("(" + *pattern + ")", options);
-  if (!re.ok()) return failed("error parsing regexp: " + re.error());
-  re2::StringPiece rest(*s);
+  SKIFF_TRY(const auto regex, regex_for(scope, a));
+  const std::string& text = *a[0].get<std::string>();
   re2::StringPiece found;
-  while (out.size() < limit && re2::RE2::FindAndConsume(&rest, re, &found)) {
+  for (std::size_t at = 0; at <= text.size() && out.size() < limit;) {
+    if (!regex->get()->Match(text, at, text.size(), re2::RE2::UNANCHORED, &found, 1)) break;
     out.emplace_back(std::string(found));
-    if (!found.empty()) continue;
-    if (rest.empty()) break;
-    rest.remove_prefix(1);
+    // A search may read to the end before it settles for a short match.
+    const std::string_view searched = std::string_view(text).substr(at);
+    WorkMeter::charge(kPieceWork + searched.size() + regex->match_steps(searched) / 8);
+    at = static_cast<std::size_t>(found.data() - text.data()) + std::max<std::size_t>(found.size(), 1);
   }
   return Data();
 }
@@ -116,6 +134,7 @@ Result<Data> index_of(Scope&, Arguments a) {
     }
     from = at[static_cast<std::size_t>(*i)];
   }
+  charge_search(*s, *t);
   const std::size_t found = last ? s->rfind(*t, from) : s->find(*t, from);
   return Data(found == std::string::npos ? std::int64_t{-1} : character_at(*s, found));
 }
@@ -147,6 +166,7 @@ Result<Data> replace(Scope& scope, Arguments a) {
     if (!n) return no_overload();
     left = *n;
   }
+  charge_search(*s, *from);
   std::string out;
   std::size_t at = 0;
   while (left != 0 && !from->empty()) {
@@ -173,8 +193,10 @@ Result<Data> split_string(Scope& scope, Arguments a) {
   std::vector<Data> out;
   if (limit == 0) return make_list({});
   if (!scope.charge_cost(s->size() / 10)) return cost_limit_error();
+  charge_search(*s, *by);
   std::size_t at = 0;
   while (limit < 0 || static_cast<std::int64_t>(out.size()) + 1 < limit) {
+    WorkMeter::charge(kPieceWork);
     const std::size_t found =
         by->empty() ? (at + 1 < s->size() ? at + 1 : std::string::npos) : s->find(*by, at);
     if (found == std::string::npos) break;
@@ -201,7 +223,7 @@ Result<Data> join(Scope& scope, Arguments a) {
     if (!first) out += between;
     first = false;
     out += *s;
-    if (!scope.charge_cost(1 + s->size() / 10)) return cost_limit_error();
+    if (!scope.charge_cost(1 + (between.size() + s->size()) / 10)) return cost_limit_error();
   }
   return Data(std::move(out));
 }

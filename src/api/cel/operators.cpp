@@ -67,6 +67,7 @@ Result<Data> add(Scope& scope, Arguments a) {
     return Data(*x + *y);
   }
   if (const auto* x = a[0].get<Bytes>(), *y = a[1].get<Bytes>(); x && y) {
+    if (!scope.charge_cost((x->value.size() + y->value.size()) / 10)) return cost_limit_error();
     return Data(Bytes{x->value + y->value});
   }
   if (is_list(a[0]) && is_list(a[1])) {
@@ -261,6 +262,8 @@ std::optional<std::chrono::seconds> offset_in(const std::string& zone, WallTime 
   const auto colon = text.find(':');
   const auto h = parse_number<int>(text.substr(0, colon));
   if (!h || colon == std::string::npos) {
+    constexpr std::size_t kParsingWork = 32 * WorkMeter::kPerCostUnit;
+    WorkMeter::charge(kParsingWork);
     const Result<TimeZone> named = TimeZone::find(zone);
     if (!named) return std::nullopt;
     return named->at(std::chrono::floor<std::chrono::seconds>(when)).offset;

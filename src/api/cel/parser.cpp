@@ -8,6 +8,8 @@ namespace skiff::api::cel {
 namespace {
 
 constexpr int kMaxDepth = 64;
+// Chains such as a.b.c and 1 + 2 + 3 are parsed in a loop, but checked and evaluated by recursion.
+constexpr int kMaxHeight = 250;
 
 struct MacroShape {
   std::string_view name;
@@ -87,8 +89,16 @@ class Parser {
     auto node = std::make_shared<Node>();
     node->type = type;
     node->at = at;
-    node->children = std::move(children);
+    for (NodePtr& child : children) add_child(*node, std::move(child));
     return node;
+  }
+  Result<void> check_height(const Node& node) const {
+    if (node.height <= kMaxHeight) return {};
+    return bad(node.at, "max recursion depth exceeded");
+  }
+  static void add_child(Node& node, NodePtr child) {
+    node.height = std::max(node.height, child->height + 1);
+    node.children.push_back(std::move(child));
   }
   static NodePtr operation(std::string name, std::size_t at, std::vector<NodePtr> children) {
     auto node = make(Type::call, at, std::move(children));
@@ -108,26 +118,27 @@ class Parser {
     return NodePtr(make(Type::choice, at, {std::move(condition), std::move(yes), std::move(no)}));
   }
 
-  Result<NodePtr> logical_or() {
-    SKIFF_TRY(NodePtr left, logical_and());
-    while (is("||")) {
-      const std::size_t at = here().at;
-      ++at_;
-      SKIFF_TRY(NodePtr right, logical_and());
-      left = make(Type::logical_or, at, {std::move(left), std::move(right)});
-    }
-    return left;
+  Result<NodePtr> logical_or() { return logic("||", Type::logical_or); }
+
+  // Builds a balanced tree, as cel-go does, so that any number of operands is allowed.
+  Result<NodePtr> logic(std::string_view symbol, Type type) {
+    std::vector<NodePtr> operands;
+    std::vector<std::size_t> positions;  // of the operator after each operand
+    do {
+      SKIFF_TRY(NodePtr operand, type == Type::logical_or ? logic("&&", Type::logical_and) : binary(0));
+      operands.push_back(std::move(operand));
+      positions.push_back(here().at);
+    } while (take(symbol));
+    return balanced(type, operands, positions);
   }
 
-  Result<NodePtr> logical_and() {
-    SKIFF_TRY(NodePtr left, binary(0));
-    while (is("&&")) {
-      const std::size_t at = here().at;
-      ++at_;
-      SKIFF_TRY(NodePtr right, binary(0));
-      left = make(Type::logical_and, at, {std::move(left), std::move(right)});
-    }
-    return left;
+  static NodePtr balanced(Type type, std::span<const NodePtr> operands,
+                          std::span<const std::size_t> positions) {
+    if (operands.size() == 1) return operands.front();
+    const std::size_t left = (operands.size() + 1) / 2;
+    return make(type, positions[left - 1],
+                {balanced(type, operands.first(left), positions),
+                 balanced(type, operands.subspan(left), positions.subspan(left))});
   }
 
   // The operators of a level of precedence, the loosest first.
@@ -144,6 +155,7 @@ class Parser {
     if (level == 3) return unary();
     SKIFF_TRY(NodePtr left, binary(level + 1));
     for (;;) {
+      SKIFF_CHECK(check_height(*left));
       const Token& t = here();
       const auto ops = operators(level);
       const bool fits = (t.type == Token::Type::symbol || t.text == "in") &&
@@ -175,6 +187,7 @@ class Parser {
   Result<NodePtr> member() {
     SKIFF_TRY(NodePtr left, primary());
     for (;;) {
+      SKIFF_CHECK(check_height(*left));
       const std::size_t at = here().at;
       if (take(".")) {
         const bool optional = take("?");
@@ -390,8 +403,8 @@ class Parser {
       ++at_;
       SKIFF_CHECK(expect(":"));
       SKIFF_TRY(NodePtr value, expression());
-      node->children.push_back(std::move(key));
-      node->children.push_back(std::move(value));
+      add_child(*node, std::move(key));
+      add_child(*node, std::move(value));
     }
     return NodePtr(std::move(node));
   }
@@ -438,7 +451,7 @@ class Parser {
       }
       node->flags.push_back(take("?"));
       SKIFF_TRY(NodePtr item, expression());
-      node->children.push_back(std::move(item));
+      add_child(*node, std::move(item));
     }
     return NodePtr(std::move(node));
   }
@@ -454,8 +467,8 @@ class Parser {
       SKIFF_TRY(NodePtr key, expression());
       SKIFF_CHECK(expect(":"));
       SKIFF_TRY(NodePtr value, expression());
-      node->children.push_back(std::move(key));
-      node->children.push_back(std::move(value));
+      add_child(*node, std::move(key));
+      add_child(*node, std::move(value));
     }
     return NodePtr(std::move(node));
   }

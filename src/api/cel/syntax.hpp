@@ -39,6 +39,7 @@ struct Node {
   bool method = false;    // call: children[0] is the receiver
   bool optional = false;  // select and index: `.?` and `[?`
   std::size_t at = 0;     // offset in the source text
+  int height = 1;         // of the tree from here down
 };
 using NodePtr = std::shared_ptr<const Node>;
 

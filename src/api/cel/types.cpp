@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <optional>
+#include <set>
 #include <unordered_map>
 
 #include "cel/data.hpp"
@@ -81,12 +82,12 @@ void add_header(Type& object) {
 TypePtr object_type(const Value& schema, bool root) {
   auto out = measured(Kind::object, 0, 2);
   out->name = "object";
-  const auto required = schema["required"].items();
+  std::set<std::string_view> required;
+  for (const Value& name : schema["required"].items()) required.insert(name.as_string());
   for (const Member& m : schema["properties"].members()) {
     TypePtr type = type_of_schema(m.value, m.value["x-kubernetes-embedded-resource"].as_bool());
     if (!type) continue;
-    const bool always = std::any_of(required.begin(), required.end(),
-                                    [&](const Value& r) { return r.as_string() == m.name; });
+    const bool always = required.contains(m.name);
     if (always && !m.value.has("default")) out->min_bytes += m.name.size() + type->min_bytes + 4;
     if (auto name = escaped(m.name)) out->fields.emplace(std::move(*name), std::move(type));
   }

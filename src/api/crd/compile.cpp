@@ -163,9 +163,6 @@ void add_kind(Definition& d, const Value& version) {
       metadata["uid"].as_string() + "/" + std::to_string(metadata["generation"].as_int());
   const std::string& revision = metadata["resourceVersion"].as_string();
   std::from_chars(revision.data(), revision.data() + revision.size(), k.revision);
-  k.one_schema = std::ranges::all_of(spec["versions"].items(), [&](const Value& other) {
-    return other["schema"] == version["schema"];
-  });
   k.terminating = !metadata["deletionTimestamp"].is_null();
   if (version["deprecated"].as_bool()) {
     k.deprecation_warning = version["deprecationWarning"].as_string();
@@ -253,9 +250,12 @@ std::vector<ResourcePtr> compile_crd(const Value& document, const ObjectPtr& def
     add_version(*d, v);
     if (v["storage"].as_bool()) stored = &d->resources.back();
   }
+  const bool one_schema = std::ranges::all_of(
+      versions, [&](const Value& v) { return v["schema"] == versions.front()["schema"]; });
   std::vector<ResourcePtr> out;
   for (std::size_t i = 0; i < versions.size(); ++i) {
     d->kinds[i].stored = stored;
+    d->kinds[i].one_schema = one_schema;
     if (stored) d->resources[i].storage_version = stored->version;
     if (versions[i]["served"].as_bool()) out.emplace_back(&d->resources[i], d);
   }

@@ -56,9 +56,9 @@ void validate_list_types(const Value& schema, const Value& doc, const Value* old
 bool has_format(std::string_view format, const std::string& text);
 // Whether has_format() checks the format, or it is one that only annotates a value.
 bool is_known_format(std::string_view format);
-// Matches a regular expression in Go's RE2 syntax. Returns false for an invalid pattern.
+// Matches a constant regular expression. Patterns from users need the limits of api::Regex.
 bool matches(const std::string& pattern, std::string_view text);
-// Returns the pattern's syntax error, or "".
-std::string pattern_error(const std::string& pattern);
+// Whether the distinct patterns in all of a CRD's `versions` are cheap enough to compile together.
+bool has_affordable_patterns(const Value& versions);
 
 }  // namespace skiff::api::custom

@@ -1,35 +1,13 @@
 // String formats and patterns in CRD schemas. The formats follow kube-openapi's strfmt.
-#include <re2/re2.h>
-
 #include <algorithm>
-#include <unordered_map>
 
 #include "crd/custom.hpp"
-#include "skiff/api/regex_cost.hpp"
+#include "skiff/api/regex.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/formats.hpp"
 
 namespace skiff::api::custom {
 namespace {
-
-// Per-thread cache of compiled patterns, bounded so that CRD churn cannot exhaust memory.
-constexpr std::size_t kMaxPatterns = 4096;
-constexpr std::size_t kMaxPatternSize = 512 * 1024;  // characters and instructions, in total
-
-const re2::RE2& compiled_regex(const std::string& pattern) {
-  static thread_local std::unordered_map<std::string, std::unique_ptr<re2::RE2>> known;
-  if (const auto at = known.find(pattern); at != known.end()) return *at->second;
-  static thread_local std::size_t size = 0;
-  if (known.size() >= kMaxPatterns || size > kMaxPatternSize) {
-    known.clear();
-    size = 0;
-  }
-  re2::RE2::Options options;
-  options.set_log_errors(false);
-  auto created = std::make_unique<re2::RE2>(pattern, options);
-  size += pattern.size() + static_cast<std::size_t>(std::max(created->ProgramSize(), 0));
-  return *known.emplace(pattern, std::move(created)).first->second;
-}
 
 struct Pattern {
   std::string_view name;
@@ -116,15 +94,7 @@ bool is_credit_card(std::string_view text) {
 }  // namespace
 
 bool matches(const std::string& pattern, std::string_view text) {
-  if (regex_cost(pattern) > kMaxRegexCost) return false;
-  const re2::RE2& re = compiled_regex(pattern);
-  return re.ok() && re2::RE2::PartialMatch({text.data(), text.size()}, re);
-}
-
-std::string pattern_error(const std::string& pattern) {
-  if (regex_cost(pattern) > kMaxRegexCost) return "error parsing regexp: expression too large";
-  const re2::RE2& re = compiled_regex(pattern);
-  return re.ok() ? std::string() : "error parsing regexp: " + re.error();
+  return Regex::cached(pattern, RegexUse::schema)->is_in(text);
 }
 
 bool is_known_format(std::string_view format) {

@@ -5,6 +5,7 @@
 #include "crd/custom.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/base/time_limit.hpp"
 
 namespace skiff::api::custom {
 namespace {
@@ -45,6 +46,7 @@ class RuleWalk {
   void walk(const Value& schema, const Value& value, const Value* old, const std::string& path,
             bool unchanged) {
     if (value.is_null()) return;
+    TimeLimit::check();
     if (old && old->is_null()) old = nullptr;
     for (const Value& rule : schema["x-kubernetes-validations"].items()) {
       if (!over_) check(rule, {schema, value, old, path, unchanged});

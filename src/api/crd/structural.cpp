@@ -7,6 +7,9 @@
 #include "crd/rules.hpp"
 #include "skiff/api/crd.hpp"
 #include "validation/validation.hpp"
+#include "skiff/api/regex.hpp"
+#include "skiff/base/time_limit.hpp"
+#include "skiff/base/budget.hpp"
 
 namespace skiff::api {
 namespace {
@@ -35,6 +38,7 @@ class Checker {
   // Checks a schema that defines a field's structure.
   void structural(const Path& path, const Value& schema, Level level, int depth) {
     if (depth > kMaxDepth) return errors_.forbidden(path, "must not be nested more than 64 deep");
+    TimeLimit::check();
     type(path, schema, level);
     features(path, schema);
     list_type(path, schema);
@@ -130,7 +134,7 @@ class Checker {
   void pattern(const Path& path, const Value& schema) {
     const std::string& pattern = schema["pattern"].as_string();
     if (pattern.empty()) return;
-    if (const std::string reason = custom::pattern_error(pattern); !reason.empty()) {
+    if (const std::string reason = Regex::cached(pattern, RegexUse::schema)->error(); !reason.empty()) {
       errors_.invalid(child(path, "pattern"), pattern,
                       "must be a valid regular expression, but isn't: " + reason);
     }
@@ -192,7 +196,8 @@ class Checker {
       return errors_.invalid(child(path, "items.type"), items["type"].as_string(),
                              "must be object if parent array's x-kubernetes-list-type is map");
     }
-    const auto required = items["required"].items();
+    std::set<std::string_view> required;
+    for (const Value& name : items["required"].items()) required.insert(name.as_string());
     std::set<std::string> seen;
     for (const Value& name : keys.items()) {
       if (!seen.insert(name.as_string()).second) {
@@ -209,8 +214,7 @@ class Checker {
         errors_.invalid(child(at_property, "type"), type,
                         "must be a scalar type if parent array's x-kubernetes-list-type is map");
       }
-      const bool given = std::find(required.begin(), required.end(), name) != required.end();
-      if (!given && !property->has("default")) {
+      if (!required.contains(name.as_string()) && !property->has("default")) {
         errors_.required(child(at_property, "default"),
                          "this property is in x-kubernetes-list-map-keys, so it must have a "
                          "default or be a required property");
@@ -293,6 +297,7 @@ class Checker {
 
   void rule_schema(const Path& path, const Value& schema, const Value& structure,
                    const Path& structure_path, int depth) {
+    TimeLimit::check();
     for (const auto& [name, reason] :
          {std::pair("type", "must be empty to be structural"),
           std::pair("default", "must be undefined to be structural"),
@@ -356,7 +361,31 @@ class Checker {
   std::uint64_t default_budget_ = custom::kObjectBudget;  // for the rules of all defaults
 };
 
+void collect_patterns(const Value& value, std::set<std::string_view>& out) {
+  for (const Value& item : value.items()) collect_patterns(item, out);
+  for (const Member& m : value.members()) {
+    if (m.name == "pattern" && m.value.is_string()) out.insert(m.value.as_string());
+    collect_patterns(m.value, out);
+  }
+}
+
 }  // namespace
+
+bool custom::has_affordable_patterns(const Value& versions) {
+  constexpr std::size_t kMaxCost = 10'000'000, kMaxParsingCost = kMaxCost / 4;
+  std::set<std::string_view> patterns;
+  collect_patterns(versions, patterns);
+  // A pattern that is too expensive by itself is not compiled, and gets an error of its own.
+  std::erase_if(patterns, [](std::string_view p) { return min_regex_cost(p) > kMaxRegexCost; });
+  Budget parsing(kMaxParsingCost), total(kMaxCost);
+  for (const std::string_view pattern : patterns) {
+    if (!parsing.spend(min_regex_cost(pattern))) return false;
+  }
+  constexpr std::size_t kFixedCost = 200;
+  return std::ranges::all_of(patterns, [&](std::string_view pattern) {
+    return total.spend(kFixedCost + Regex::cached(pattern, RegexUse::schema)->cost());
+  });
+}
 
 void validate_custom_schema(const std::string& path, const Value& schema, FieldErrors& errors) {
   const std::size_t before = errors.causes().size();

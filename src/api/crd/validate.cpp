@@ -3,6 +3,8 @@
 #include <set>
 
 #include "crd/custom.hpp"
+#include "skiff/api/regex.hpp"
+#include "skiff/base/time_limit.hpp"
 
 namespace skiff::api::custom {
 namespace {
@@ -24,11 +26,20 @@ struct ValidationResult {
   std::vector<SchemaViolation> problems;
   int checks = 0;  // checks performed; selects the closest alternative to report
 
+  std::size_t bytes = 0;  // of the texts in `problems`
+
   bool good() const { return problems.empty(); }
-  bool full() const { return problems.size() >= FieldErrors::kMaxEntries; }
+  bool full() const { return problems.size() >= FieldErrors::kMaxEntries || bytes > 1U << 20U; }
+  void add(SchemaViolation problem) {
+    TimeLimit::check();
+    if (full()) return;
+    bytes += problem.path.size() + problem.detail.size();
+    for (const std::string& text : problem.allowed) bytes += sizeof text + text.size();
+    problems.push_back(std::move(problem));
+  }
   void merge(ValidationResult other) {
     checks += other.checks;
-    std::move(other.problems.begin(), other.problems.end(), std::back_inserter(problems));
+    for (SchemaViolation& problem : other.problems) add(std::move(problem));
   }
 };
 
@@ -72,6 +83,7 @@ class Validator {
  public:
   ValidationResult check(const Value& schema, const Value& value, const Value* old,
                          const std::string& path) {
+    TimeLimit::check();
     ValidationResult out;
     if (is_unchanged(schema, value, old)) return out;
     if (!type_fits(schema, value, path, out) || value.is_null()) {
@@ -87,10 +99,14 @@ class Validator {
     return out;
   }
 
+  // The path of a string that was not matched against its pattern. Unlike other errors, this one
+  // also counts inside `not` and `anyOf`.
+  std::optional<std::string> unmatched;
+
  private:
   static void add_error(ValidationResult& out, const std::string& path, const Value& value,
                         const std::string& reason) {
-    out.problems.push_back(
+    out.add(
         {SchemaViolation::Type::other, path, value, path + " in body " + reason, {}, 0, 0});
   }
 
@@ -115,7 +131,7 @@ class Validator {
     }
     if (fits) return true;
     const std::string name = either ? "integer,string" : wanted;
-    out.problems.push_back(
+    out.add(
         {SchemaViolation::Type::type,
          path,
          have,
@@ -129,7 +145,7 @@ class Validator {
   void alternatives(const Value& schema, const Value& value, const Value* old,
                     const std::string& path, ValidationResult& out) {
     const auto say = [&](const std::string& reason) {
-      out.problems.push_back({SchemaViolation::Type::other,
+      out.add({SchemaViolation::Type::other,
                               std::string(kNoPath),
                               "",
                               '"' + path + "\" " + reason,
@@ -188,14 +204,14 @@ class Validator {
     return fitting;
   }
 
-  static void string(const Value& schema, const Value& value, const std::string& path,
+  void string(const Value& schema, const Value& value, const std::string& path,
                      ValidationResult& out) {
     ++out.checks;
     const std::string& text = value.as_string();
     if (const Value& maximum = schema["maxLength"]; maximum.is_int()) {
       const auto limit = static_cast<std::size_t>(std::max<std::int64_t>(maximum.as_int(), 0));
       if (characters(text) > limit) {
-        out.problems.push_back({SchemaViolation::Type::too_long, path, value, "", {}, 0, limit});
+        out.add({SchemaViolation::Type::too_long, path, value, "", {}, 0, limit});
       }
     }
     if (const Value& minimum = schema["minLength"]; minimum.is_int()) {
@@ -204,13 +220,18 @@ class Validator {
                   "should be at least " + std::to_string(minimum.as_int()) + " chars long");
       }
     }
-    if (const std::string& pattern = schema["pattern"].as_string();
-        !pattern.empty() && !matches(pattern, text)) {
-      add_error(out, path, value, "should match '" + pattern + "'");
+    if (const std::string& pattern = schema["pattern"].as_string(); !pattern.empty()) {
+      constexpr std::size_t kMaxSteps = 1'000'000'000;  // a match cannot be interrupted
+      const auto regex = Regex::cached(pattern, RegexUse::schema);
+      if (regex->match_steps(text) > kMaxSteps) {
+        unmatched = path;
+      } else if (!regex->is_in(text)) {
+        add_error(out, path, value, "should match '" + pattern + "'");
+      }
     }
     const std::string& format = schema["format"].as_string();
     if (!format.empty() && !is_int_or_string(schema) && !has_format(format, text)) {
-      out.problems.push_back({SchemaViolation::Type::type,
+      out.add({SchemaViolation::Type::type,
                               path,
                               value,
                               path + " in body must be of type " + format + ": " + to_json(value),
@@ -227,7 +248,7 @@ class Validator {
     const std::string& format = schema["format"].as_string();
     if (format == "int32" && schema["type"].as_string() == "integer" &&
         (n < INT32_MIN || n > INT32_MAX)) {
-      out.problems.push_back({SchemaViolation::Type::other,
+      out.add({SchemaViolation::Type::other,
                               std::string(kNoPath),
                               "",
                               "Checked value must be of type integer with format int32 in " + path,
@@ -268,7 +289,7 @@ class Validator {
     }
     std::vector<std::string> texts;
     for (const Value& a : allowed) texts.push_back(a.is_string() ? a.as_string() : to_json(a));
-    out.problems.push_back(
+    out.add(
         {SchemaViolation::Type::enumeration, path, value, "", std::move(texts), 0, 0});
   }
 
@@ -278,7 +299,7 @@ class Validator {
     const Value& limit = schema["max" + std::string(what)];
     const auto n = static_cast<std::int64_t>(size);
     if (limit.is_int() && n > limit.as_int()) {
-      out.problems.push_back({SchemaViolation::Type::too_many,
+      out.add({SchemaViolation::Type::too_many,
                               path,
                               n,
                               "",
@@ -324,12 +345,13 @@ class Validator {
     }
     for (const char* name : {"apiVersion", "kind"}) {
       if (!is_embedded(schema) || !value[name].as_string().empty()) continue;
-      out.problems.push_back(
+      out.add(
           {SchemaViolation::Type::required, child_path(path, name), {}, "", {}, 0, 0});
     }
     for (const Value& name : schema["required"].items()) {
+      if (out.full()) break;
       if (value.has(name.as_string())) continue;
-      out.problems.push_back(
+      out.add(
           {SchemaViolation::Type::required, child_path(path, name.as_string()), {}, "", {}, 0, 0});
     }
     ++out.checks;
@@ -366,6 +388,7 @@ void report_duplicates(const std::string& path, const std::vector<Value>& keys,
 
 void list_types(const Value& schema, const Value& value, const std::string& path,
                 FieldErrors& errors) {
+  TimeLimit::check();
   if (value.is_object()) {
     for (const Member& m : value.members()) {
       const Value* known = schema["properties"].find(m.name);
@@ -408,6 +431,7 @@ Counterparts::Counterparts(const Value& schema, const Value* old) {
 }
 
 std::string Counterparts::key_of(const Value& item) const {
+  TimeLimit::check();
   std::string out;
   for (const Value& key : keys_) out += to_json(item[key.as_string()]) + ',';
   return out;
@@ -430,7 +454,11 @@ bool is_unchanged(const Value& schema, const Value& value, const Value* old) {
 }
 
 void validate(const Value& schema, const Value& doc, const Value* old, FieldErrors& errors) {
-  ValidationResult verdict = Validator().check(schema, doc, old, "");
+  Validator validator;
+  ValidationResult verdict = validator.check(schema, doc, old, "");
+  if (validator.unmatched) {
+    errors.forbidden(*validator.unmatched, "is too long to be matched against its pattern");
+  }
   for (SchemaViolation& p : verdict.problems) report(std::move(p), errors);
 }
 

@@ -1,12 +1,11 @@
 // Parses an Ingress's ingress-nginx annotations.
-#include <re2/re2.h>
-
 #include <algorithm>
 
 #include "nginx/sections.hpp"
 #include "skiff/api/ingress_support.hpp"
-#include "skiff/api/regex_cost.hpp"
+#include "skiff/api/regex.hpp"
 #include "skiff/api/views/networking.hpp"
+#include "skiff/api/nginx_patterns.hpp"
 
 namespace skiff::api::nginx {
 namespace {
@@ -15,6 +14,15 @@ constexpr std::uint64_t kDefaultMaxBodyBytes = 1024 * 1024;
 constexpr std::size_t kMaxRegexPaths = 1000;
 
 bool has_nginx_prefix(const Member& annotation) { return annotation.name.starts_with(kPrefix); }
+
+// Checks the pattern that the router makes of a path.
+RegexVerdict check_path_pattern(std::string_view pattern) {
+  constexpr std::size_t kMaxParsingCost = 32 * 1024, kMaxCost = 4 * kMaxParsingCost;
+  if (min_regex_cost(pattern) > kMaxParsingCost) return {false, pattern.size()};
+  if (is_plain_path(pattern)) return {true, pattern.size()};
+  const auto verdict = check_regex("(?i)(?:" + std::string(pattern) + ").*", RegexUse::byte_route);
+  return {verdict.valid && verdict.cost <= kMaxCost, verdict.cost};
+}
 
 void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& settings) {
   const char* regex_cause = settings.use_regex ? "use-regex" : "rewrite-target";
@@ -28,7 +36,7 @@ void check_rules(networkingv1::IngressSpec spec, Reader& in, const Annotations& 
         continue;
       if (++regex_paths > kMaxRegexPaths) {
         in.reject(regex_cause, "allows at most " + std::to_string(kMaxRegexPaths) + " paths");
-      } else if ((cost += regex_cost(path.path())) > kMaxRegexCost) {
+      } else if (cost > kMaxRegexCost || (cost += pattern_cost(path.path())) > kMaxRegexCost) {
         in.reject(regex_cause, "has paths that are too expensive to compile");
       } else if (!is_valid_pattern(path.path())) {
         in.reject(regex_cause, "requires paths in RE2 syntax, unlike " + path.path().substr(0, 80));
@@ -96,15 +104,12 @@ Value annotation_source(const Value& ingress) {
   return out;
 }
 
-bool is_valid_pattern(std::string_view pattern) {
-  constexpr std::int64_t kMaxProgramBytes = 128 * 1024;
-  constexpr std::size_t kMaxCost = 32 * 1024;
-  if (regex_cost(pattern) > kMaxCost) return false;
-  re2::RE2::Options options(re2::RE2::Latin1);
-  options.set_log_errors(false);
-  options.set_max_mem(kMaxProgramBytes);
-  // The router embeds paths in a group.
-  return re2::RE2("(?i)(?:" + std::string(pattern) + ")", options).ok();
+bool is_valid_pattern(std::string_view pattern) { return check_path_pattern(pattern).valid; }
+
+bool is_plain_path(std::string_view pattern) {
+  return pattern.find_first_of("\\()[]{}*+?|") == std::string_view::npos;
 }
+
+std::size_t pattern_cost(std::string_view pattern) { return check_path_pattern(pattern).cost; }
 
 }  // namespace skiff::api::nginx

@@ -4,6 +4,7 @@
 
 #include "member_index.hpp"
 #include "patch/strategic_directives.hpp"
+#include "skiff/base/budget.hpp"
 
 namespace skiff::api {
 namespace strategic {
@@ -47,6 +48,7 @@ class Merger {
   Result<void> merge_maps(List& original, List patch, const Strategy& strategy);
 
   bool on_server_;
+  Budget repeated_{2U << 20U};  // bytes of elements that are merged into more than once
 };
 
 // Removes nulls and directives from `v`. With `drop` (there was no merge target), also removes
@@ -378,6 +380,7 @@ Result<void> Merger::merge_maps(List& original, List patch, const Strategy& stra
       places.emplace(identity(original[i], strategy.merge_key), i);
     }
   }
+  std::set<std::size_t> merged;
   for (Value& element : patch) {
     if (!element.has(strategy.merge_key)) return missing_merge_key(element, strategy.merge_key);
     const auto [found, added] =
@@ -388,6 +391,9 @@ Result<void> Merger::merge_maps(List& original, List patch, const Strategy& stra
       continue;
     }
     Value& live = original[found->second];
+    if (!merged.insert(found->second).second && !repeated_.spend(live.footprint())) {
+      return Error{Code::too_large, "the patch repeats the merge key " + found->first.substr(0, 80) + " too often"};
+    }
     SKIFF_TRY(live, object(std::move(live), std::move(element), strategy.type));
   }
   return {};

@@ -79,9 +79,10 @@ void validate_conversion(FieldErrors& errors, const Value& conversion) {
 // Objects that are stored in a version could not be read without it.
 void check_stored_versions(const Subject& s) {
   const Value& stored = s.doc["status"]["storedVersions"];
+  std::set<std::string_view> names;
+  for (const Value& v : s.doc["spec"]["versions"].items()) names.insert(v["name"].as_string());
   for (std::size_t i = 0; i < stored.size(); ++i) {
-    const auto is_it = [&](const Value& version) { return version["name"] == stored[i]; };
-    if (std::ranges::none_of(s.doc["spec"]["versions"].items(), is_it))
+    if (!names.contains(stored[i].as_string()))
       s.errors.invalid(at("status.storedVersions", i), stored[i],
                        "missing from spec.versions; migrate all stored objects and remove the "
                        "version from status.storedVersions first");
@@ -90,6 +91,13 @@ void check_stored_versions(const Subject& s) {
 
 void validate_crd_versions(FieldErrors& errors, const Value& versions) {
   if (versions.empty()) return errors.required("spec.versions", "must have at least one version");
+  constexpr std::size_t kMaxVersions = 100;
+  if (!check_max_items(errors, "spec.versions", versions, kMaxVersions)) return;
+  if (!custom::has_affordable_patterns(versions)) {
+    return errors.forbidden("spec.versions",
+                            "the patterns of the schemas are too expensive to compile; use fewer "
+                            "Unicode classes and counted repetitions");
+  }
   std::size_t stored = 0, index = 0;
   std::set<std::string_view> names;
   const auto all = versions.items();

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/schema.hpp"
+#include "skiff/base/budget.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -12,6 +13,9 @@ using api::cel::TypePtr;
 using api::cel::Variables;
 
 constexpr std::size_t kMaxTypes = 10;
+// Warnings are advice, so a huge policy is checked only in part.
+constexpr std::size_t kMaxTypeLookups = 2000;
+constexpr std::size_t kMaxCheckedBytes = 256 * 1024;  // of expressions, times their types
 
 TypePtr object(std::string_view name, std::map<std::string, TypePtr, std::less<>> fields) {
   auto out = std::make_shared<Type>();
@@ -69,13 +73,16 @@ bool has_wildcard(const std::vector<std::string>& names) {
 // Only explicitly named resources are checked, not wildcards.
 std::vector<NamedType> types_of(const Value& policy, const FindType& find) {
   std::vector<NamedType> out;
+  Budget lookups(kMaxTypeLookups);
   for (const Value& rule : policy["spec"]["matchConstraints"]["resourceRules"].items()) {
     const auto groups = sorted(rule["apiGroups"]);
     const auto versions = sorted(rule["apiVersions"]);
+    const auto resources = sorted(rule["resources"]);
     if (has_wildcard(groups) || has_wildcard(versions)) continue;
+    if (!lookups.spend(groups.size() * versions.size() * (resources.size() + 1))) break;
     for (const std::string& group : groups) {
       for (const std::string& version : versions) {
-        for (const std::string& resource : sorted(rule["resources"])) {
+        for (const std::string& resource : resources) {
           if (resource.find_first_of("*/") != std::string::npos || out.size() == kMaxTypes) {
             continue;
           }
@@ -100,7 +107,7 @@ Result<TypePtr> type_of_expression(const std::string& text, const Variables& var
 }
 
 // Returns the CEL variables of a policy that matches `type`.
-Variables variables_for(const Value& policy, const TypePtr& type, const FindType& find) {
+Variables variables_for(const Value& policy, const TypePtr& type, const FindType& find, Budget& bytes) {
   static const TypePtr request = request_type();
   static const TypePtr ns = api::cel::type_of(*api::find_kind("", "v1", "Namespace")->type);
   Variables out{{"object", type},
@@ -118,10 +125,12 @@ Variables variables_for(const Value& policy, const TypePtr& type, const FindType
     out.emplace("params", params ? params : plain_type(Type::Kind::dyn));
   }
   // Each may use those before it.
-  std::map<std::string, TypePtr, std::less<>> fields;
   out.emplace("variables", object("kubernetes.variables", {}));
+  std::map<std::string, TypePtr, std::less<>> fields;
   for (const Value& v : policy["spec"]["variables"].items()) {
-    const auto known = type_of_expression(v["expression"].as_string(), out);
+    const std::string& text = v["expression"].as_string();
+    if (!bytes.spend(text.size() + fields.size() / 8)) break;  // the fields are copied each time
+    const auto known = type_of_expression(text, out);
     fields.insert_or_assign(v["name"].as_string(), known ? *known : plain_type(Type::Kind::dyn));
     out.insert_or_assign("variables", object("kubernetes.variables", fields));
   }
@@ -132,10 +141,11 @@ Variables variables_for(const Value& policy, const TypePtr& type, const FindType
 
 Value expression_warnings(const Value& policy, const FindType& find) {
   std::vector<std::pair<std::string, Variables>> subjects;
+  Budget bytes(kMaxCheckedBytes);
   for (const NamedType& t : types_of(policy, find)) {
     const std::string version = api::GroupVersion{t.group, t.version}.to_string();
     subjects.emplace_back((t.group.empty() ? "/" : "") + version + ", Kind=" + t.kind,
-                          variables_for(policy, t.type, find));
+                          variables_for(policy, t.type, find, bytes));
   }
   Value out = Value::array();
   std::size_t index = 0;
@@ -145,7 +155,7 @@ Value expression_warnings(const Value& policy, const FindType& find) {
       const std::string& text = v[field].as_string();
       std::string warning;
       for (const auto& [subject, variables] : subjects) {
-        if (text.empty()) break;
+        if (text.empty() || !bytes.spend(text.size())) break;
         const auto known = type_of_expression(text, variables);
         if (known) continue;
         if (!warning.empty()) warning += "\n";

@@ -8,7 +8,7 @@
 namespace skiff::controllers {
 
 IndexSet IndexSet::parse(std::string_view text, std::int64_t end) {
-  IndexSet out;
+  std::vector<std::pair<std::int64_t, std::int64_t>> parts;
   while (!text.empty()) {
     const std::string_view part = text.substr(0, text.find(','));
     text.remove_prefix(std::min(text.size(), part.size() + 1));
@@ -16,8 +16,11 @@ IndexSet IndexSet::parse(std::string_view text, std::int64_t end) {
     const auto first = parse_integer(part.substr(0, dash));
     const auto last = dash == std::string_view::npos ? first : parse_integer(part.substr(dash + 1));
     if (!first || !last || *first < 0 || *first > *last || *first >= end) continue;
-    out.insert(*first, std::min(*last, end - 1));
+    parts.emplace_back(*first, std::min(*last, end - 1));
   }
+  std::ranges::sort(parts);  // only an insertion at the end takes constant time
+  IndexSet out;
+  for (const auto& [first, last] : parts) out.insert(first, last);
   return out;
 }
 
@@ -34,7 +37,10 @@ void IndexSet::insert(std::int64_t first, std::int64_t last) {
 }
 
 void IndexSet::insert(const IndexSet& others) {
-  for (const Interval& i : others.intervals_) insert(i.first, i.last);
+  std::vector<Interval> all;
+  std::ranges::merge(intervals_, others.intervals_, std::back_inserter(all), {}, &Interval::first, &Interval::first);
+  intervals_.clear();
+  for (const Interval& i : all) insert(i.first, i.last);
 }
 
 bool IndexSet::contains(std::int64_t index) const {

@@ -16,6 +16,8 @@ from inflate import NAMESPACE, Inflater
 MAX_STALL_SECONDS = 1.5  # of the loop's CPU time
 MAX_PEAK_MIB = 500
 CORE = f"/api/v1/namespaces/{NAMESPACE}/"
+ADMISSION = "/apis/admissionregistration.k8s.io/v1/"
+DEFINITIONS, CUSTOM = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "/apis/p.example/v1/ps"
 CONTAINER = {"name": "c", "image": "skiff/demo"}
 
 harness.fetch_kubectl()
@@ -96,11 +98,114 @@ def ingresses_with_expensive_patterns():
     wait_for_log(f"ingress/{NAMESPACE}/many-")
 
 
-def definition_with_an_expensive_pattern():
-    schema = {"type": "object", "properties": {"a": {"type": "string", "pattern": "(?i)" + r"\PL" * 300_000}}}
-    expect(422, "POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {"metadata": {"name": "ps.p.example"}, "spec": {
-        "group": "p.example", "scope": "Cluster", "names": {"plural": "ps", "kind": "P"},
-        "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}]}})
+def routes_with_expensive_patterns():
+    api, version = in_group("gateway.networking.k8s.io"), "gateway.networking.k8s.io/v1"
+    create(api + "gateways", "g", apiVersion=version, kind="Gateway",
+           spec={"gatewayClassName": "skiff", "listeners": [{"name": "l", "port": 8000, "protocol": "HTTP"}]})
+    headers = [{"type": "RegularExpression", "name": f"h{i}", "value": f"(?i){i}[" + r"\PL" * 150 + "]"} for i in range(16)]
+    for name, matches in (("patterns", [{"headers": headers}] * 8), ("plain", [])):
+        create(api + "httproutes", name, apiVersion=version, kind="HTTPRoute", spec={"parentRefs": [{"name": "g"}], "rules": [{"matches": matches}]})
+    wait_for_text(api + "httproutes/patterns", "too expensive")
+    wait_for_text(api + "httproutes/plain", "The route is accepted")
+
+
+def definition(properties, versions=1, **version):
+    """The spec of the CRD ps.p.example."""
+    schema = {"openAPIV3Schema": {"type": "object", "properties": properties}}
+    return {"group": "p.example", "scope": "Cluster", "names": {"plural": "ps", "kind": "P"},
+            "versions": [{"name": f"v{i + 1}", "served": True, "storage": i == 0, "schema": schema, **version} for i in range(versions)]}
+
+
+def define(properties, **version):
+    create(DEFINITIONS, "ps.p.example", spec=definition(properties, **version))
+    wait_for("the CRD", lambda: inflater.send("GET", CUSTOM)[0] == 200, 120)
+
+
+def custom(status, **fields):
+    return expect(status, "POST", CUSTOM, {"apiVersion": "p.example/v1", "kind": "P", "metadata": {"generateName": "p"}, **fields})
+
+
+def refused_definition(reason, *arguments):
+    status = expect(422, "POST", DEFINITIONS, {"metadata": {"name": "ps.p.example"}, "spec": definition(*arguments)})
+    check(reason in status["message"], status["message"][-300:])
+
+
+def definitions_with_expensive_patterns():
+    def strings(patterns):
+        return {f"p{i}": {"type": "string", "pattern": pattern} for i, pattern in enumerate(patterns)}
+    for pattern in ("(?i)" + r"\PL" * 300_000, "a?" * 200_000, "a{0,1000}" * 100):
+        refused_definition("too large", strings([pattern]))
+    refused_definition("too expensive", strings(f"(?i){i}[" + r"\PL" * 150 + "]" for i in range(100)))
+    refused_definition("too expensive", strings(str(i) + r"\pL{1,250}" for i in range(100)))
+    define(strings([r"^[\p{L}\p{Z}\p{N}_.:/=+@-]{1,256}$"] * 100 + ["a" + "[ab]{999}" * 50 + "c"]))
+    custom(201, p0="Größe 1")
+    check("too long to be matched" in custom(422, p100="ab" * 500_000)["message"], "the reason")
+
+
+def definition_with_many_versions():
+    refused_definition("at most 100 items", {}, 15_000)
+
+
+def long_error_lists():
+    define({"required": {"type": "object", "additionalProperties": {"type": "object", "required": list(keys(50_000))}},
+            "enum": {"type": "array", "items": {"type": "string", "enum": list(keys(100_000))}}})
+    custom(422, required={"k" * 500_000: {}})
+    custom(422, enum=["other"] * 256)
+
+
+def printer_columns():
+    paths = [".a" + "..*" * 8, ".b[1::9223372036854775807].c", ".b[1::4611686018427387905].c"]
+    free = {"x-kubernetes-preserve-unknown-fields": True}
+    define({"a": free, "b": free}, additionalPrinterColumns=[{"name": f"c{i}", "type": "string", "jsonPath": p} for i, p in enumerate(paths[::-1])])
+    custom(201, a=json.loads("[" * 200 + "]" * 200), b=[{"c": "first"}, {"c": "second"}])
+    table = expect(200, "GET", CUSTOM, headers={"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"})
+    check(table["rows"][0]["cells"][1:] == ["second", "second", None], str(table["rows"][0]["cells"])[:300])
+
+
+def patch_with_a_repeated_merge_key():
+    template = {"spec": {"containers": [{**CONTAINER, "env": [{"name": f"V{i}"} for i in range(5000)]}]}}
+    create(CORE + "podtemplates", "patched", template=template)
+    patch = {"template": {"spec": {"containers": [{"name": "c", "env": []}] * 20_000}}}
+    expect(413, "PATCH", CORE + "podtemplates/patched", patch, headers={"Content-Type": "application/strategic-merge-patch+json"})
+
+
+def selectors_with_complex_types():
+    for expression in ("[1]" + ".map(x,{x:x})" * 40, "device" + ".a" * 5000, "1" + "+1" * 5000):
+        request = {"name": "r", "exactly": {"deviceClassName": "any", "selectors": [{"cel": {"expression": expression}}]}}
+        status = expect(422, "POST", in_group("resource.k8s.io") + "resourceclaims", {"metadata": {"name": "a"}, "spec": {"devices": {"requests": [request]}}})
+        check(re.search("too complex|recursion depth", status["message"]), status["message"][:300])
+
+
+def expressions_on_large_operands():
+    loop = "lists.range(100000).all(i, %s)"
+    expressions = [
+        loop % "object.data.text != ''", loop % "object.data.text.lowerAscii() != ''", loop % "object.data == object.data",
+        loop % r"!'a'.matches('(?i)' + string(i) + '[\\PL\\PL\\PL]')",
+        "[b'aaaaaaaa']" + ".map(x, x + x)" * 40 + ".size() > 0",
+        "lists.range(20000).map(i, '').join(object.data.text) != ''",
+        "object.data.text.contains(object.data.text.substring(400000) + 'b')",
+        "object.data.text.matches('a{1000}a{1000}b')", "object.data.text.findAll('a*b|a').size() > 0",
+        "cel.bind(m, lists.range(50000).transformMap(i, v, v), m == m)"]
+    cheap = loop % "object.metadata.annotations.exists(k, true)" + " && false"  # stops at the first key
+    for number, expression in enumerate(expressions + [cheap]):
+        reason = b"failed expression" if expression == cheap else b"cost limit exceeded"
+        rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
+        constraints = {"resourceRules": [rule], "objectSelector": {"matchLabels": {"case": str(number)}}}
+        create(ADMISSION + "validatingadmissionpolicies", f"e{number}", spec={"matchConstraints": constraints, "validations": [{"expression": expression}]})
+        create(ADMISSION + "validatingadmissionpolicybindings", f"e{number}", spec={"policyName": f"e{number}", "validationActions": ["Deny"]})
+        metadata = {"name": "a", "labels": {"case": str(number)}, "annotations": keys(5000)}
+        status, body = inflater.send("POST", CORE + "configmaps", json.dumps({"metadata": metadata, "data": {"text": "a" * 800_000}}))
+        check(status == 422 and reason in body, f"{expression}: {status} {body[:400]}")
+
+
+def policy_on_many_types():
+    names = list(keys(1000))
+    rule = {"apiGroups": names, "apiVersions": names, "operations": ["CREATE"], "resources": names}
+    known = {**rule, "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods", "secrets", "services"]}
+    create(ADMISSION + "validatingadmissionpolicies", "wide", spec={
+        "matchConstraints": {"resourceRules": [known, rule]}, "validations": [{"expression": "true"}],
+        "variables": [{"name": name, "expression": "1"} for name in keys(10_000)]})
+    wait_for_text(ADMISSION + "validatingadmissionpolicies/wide", "observedGeneration")
 
 
 def policies_that_match_every_pod():
@@ -146,12 +251,11 @@ def watches_of_a_large_object():
 
 
 def policy_bound_many_times():
-    api = "/apis/admissionregistration.k8s.io/v1/"
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
     validations = [{"expression": "object.data.all(a, object.data.all(b, a != ''))"}] * 8 + [{"expression": "false"}]
-    create(api + "validatingadmissionpolicies", "slow", spec={"matchConstraints": {"resourceRules": [rule]}, "validations": validations})
+    create(ADMISSION + "validatingadmissionpolicies", "slow", spec={"matchConstraints": {"resourceRules": [rule]}, "validations": validations})
     for i in range(4):
-        create(api + "validatingadmissionpolicybindings", f"b{i}", spec={"policyName": "slow", "validationActions": ["Deny"]})
+        create(ADMISSION + "validatingadmissionpolicybindings", f"b{i}", spec={"policyName": "slow", "validationActions": ["Deny"]})
     status, body = inflater.send("POST", CORE + "configmaps", json.dumps({"metadata": {"name": "checked"}, "data": keys(300)}))
     check(status == 422 and b"failed expression: false" in body, body[:300])
 
@@ -190,6 +294,7 @@ def measured(step):
         inflater.settle(0.5)
         while created:
             inflater.send("DELETE", created.pop() + "?gracePeriodSeconds=0")
+        wait_for("the CRD to be deleted", lambda: inflater.send("GET", DEFINITIONS + "/ps.p.example")[0] == 404, 120)
         inflater.settle(2)
         peak = int(re.search(r"VmHWM:\s*(\d+)", harness.text_of(f"/proc/{cluster.process.pid}/status"))[1]) >> 10
         print(f"     longest stall: {inflater.prober.longest * 1000:.0f} ms; peak memory so far: {peak} MiB")
@@ -201,5 +306,7 @@ def measured(step):
 
 STEPS = [route_on_many_listeners, ingress_with_a_long_chain, ingress_to_many_ports, policies_that_match_every_pod, role_bound_many_times,
          watches_of_a_large_object, policy_bound_many_times, limit_ranges_for_many_containers, expensive_device_selectors,
-         references_to_a_large_secret, ingresses_with_expensive_patterns, definition_with_an_expensive_pattern]
+         references_to_a_large_secret, ingresses_with_expensive_patterns, routes_with_expensive_patterns,
+         definitions_with_expensive_patterns, definition_with_many_versions, long_error_lists, printer_columns,
+         patch_with_a_repeated_merge_key, selectors_with_complex_types, expressions_on_large_operands, policy_on_many_types]
 sys.exit(harness.run_steps("hostile_products", [measured(s) for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))

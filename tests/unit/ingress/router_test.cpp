@@ -198,3 +198,11 @@ TEST_CASE("regular expressions are for whole paths and values") {
   with.query.add("color", "gray");
   CHECK(found(router, with) == "query");
 }
+
+TEST_CASE("a request that is too expensive to match gets no route") {
+  Route pattern = route("pattern", "", "/.*a[ab]{999}[ab]{999}[ab]{999}c");
+  pattern.pattern = true;
+  const Router router({pattern, route("any", "", "/")});
+  CHECK(found(router, request("a", "/" + std::string(100, 'a'))) == "any");
+  CHECK(found(router, request("a", "/" + std::string(60'000, 'a'))).empty());
+}

@@ -172,4 +172,29 @@ TEST_CASE("CEL evaluation is bounded") {
   CHECK(run(dear, 1000) == "error: operation cancelled: actual cost limit exceeded");
 }
 
+TEST_CASE("CEL chains are limited, except those of logical operators") {
+  const auto chain = [](std::string text, std::string_view link, int count) {
+    for (int i = 0; i < count; ++i) text += link;
+    return text;
+  };
+  CHECK(run(chain("0", "+1", 200)) == "200");
+  CHECK(run(chain("0", "+1", 8000)).find("max recursion depth exceeded") != std::string::npos);
+  CHECK(run(chain("object", ".a", 8000)).find("max recursion depth") != std::string::npos);
+  CHECK(run(chain("1/0>0", "||false", 2000) + "||true") == "true");
+  CHECK(run(chain("true", "&&true", 2000) + "&&1/0>0") == "error: division by zero");
+  CHECK(run(chain("[1]", ".map(x,[[[x]]])", 100)).ends_with("cost limit exceeded"));
+}
+
+TEST_CASE("CEL charges the work on large operands, but not twice") {
+  const auto cost = [](const std::string& text) {
+    std::uint64_t budget = kExpressionBudget;
+    REQUIRE(Program::compile(text, {})->evaluate({}, budget).has_value());
+    return kExpressionBudget - budget;
+  };
+  CHECK(cost("lists.range(1000).all(x, true)") < 2100);
+  CHECK(cost("lists.range(1000).all(x, '" + std::string(12'800, 'a') + "' != '')") > 100'000);
+  CHECK(run("'abab'.findAll('^ab')") == R"(["ab"])");
+  CHECK(run("'ab'.findAll('x*')") == R"(["","",""])");
+}
+
 }  // namespace skiff::api::cel

@@ -1,0 +1,46 @@
+#include "skiff/api/regex.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+namespace skiff::api {
+namespace {
+
+std::string repeated_pattern(std::string_view part, int count) {
+  std::string out;
+  for (int i = 0; i < count; ++i) out += part;
+  return out;
+}
+
+TEST_CASE("ordinary patterns are cheap, and repetitions and Unicode classes are not") {
+  const auto cost = [](std::string_view pattern) { return Regex(pattern, RegexUse::route).cost(); };
+  CHECK(cost("/api(/|$)(.*)") < 200);
+  CHECK(cost("/[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}") < 500);
+  CHECK(cost(".{1,1000}") > 20'000);
+  CHECK(cost("(a{30}){30}") > 2000);
+  CHECK(cost(R"(\pL{40})") > 100'000);
+  CHECK(cost(R"(\pL{1000})") > 100'000);  // although it is invalid
+  CHECK(min_regex_cost(R"(\PL\pN)") > 6000);
+  CHECK(min_regex_cost(R"((?i)[a-\x{10FFFF}])") > 3000);
+}
+
+TEST_CASE("patterns that RE2 compiles in quadratic time are invalid") {
+  for (const std::string& pattern :
+       {repeated_pattern("a?", 15'000), repeated_pattern("a{0,1000}", 30),
+        "[" + repeated_pattern("[:", 15'000) + "a]"}) {
+    CHECK(Regex(pattern, RegexUse::schema).error().find("too large") != std::string::npos);
+  }
+  CHECK(Regex(R"(^[\pL\pN]{1,256}$)", RegexUse::schema).is_in("Größe"));
+  CHECK_FALSE(check_regex(R"(^[\pL\pN]{1,256}$)", RegexUse::route).valid);
+}
+
+TEST_CASE("a cached pattern costs nothing, and its use selects the syntax") {
+  std::size_t first = 0, second = 0;
+  CHECK(Regex::cached("^cached.$", RegexUse::route, &first)->is_in("cached\n"));
+  CHECK_FALSE(Regex::cached("^cached.$", RegexUse::route, &second)->is_in("cached\xff"));
+  CHECK((first > 0 && second == 0));
+  CHECK(Regex::cached("^cached.$", RegexUse::byte_route)->is_in("cached\xff"));
+  CHECK_FALSE(Regex::cached("^cached.$", RegexUse::schema)->is_in("cached\n"));
+}
+
+}  // namespace
+}  // namespace skiff::api
