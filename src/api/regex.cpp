@@ -13,10 +13,10 @@ constexpr std::size_t kMaxExpansion = 20'000;
 // Upper bounds that do not depend on parsing the pattern exactly as RE2 does.
 struct PatternShape {
   std::size_t unicode_classes = 0;
-  std::size_t expansion = 0;  // characters that repetitions add, up to kMaxExpansion
+  std::size_t expansion = 0;    // characters that repetitions add, up to kMaxExpansion
   std::size_t repetitions = 0;  // the sum of their counts
   std::size_t named_classes = 0;
-  std::size_t branches = 0;   // optional parts and alternatives
+  std::size_t branches = 0;  // optional parts and alternatives
 };
 
 PatternShape shape_of_pattern(std::string_view pattern) {

@@ -38,7 +38,7 @@ class Worker {
   void suspend(std::function<void()> step);
 
   static inline thread_local Worker* running = nullptr;  // NOLINT: whose stack this thread is on
-  std::string flow;  // of the function that it runs
+  std::string flow;                                      // of the function that it runs
 
  private:
   void* stack() const { return static_cast<char*>(memory_) + kGuardBytes; }

@@ -7,10 +7,10 @@
 
 #include "skiff/base/clock.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/base/time_limit.hpp"
 #include "skiff/base/unique_fd.hpp"
 #include "stack_dump.hpp"
 #include "watched_step.hpp"
-#include "skiff/base/time_limit.hpp"
 
 namespace skiff {
 namespace {
@@ -51,8 +51,7 @@ std::list<WatchedStep*> watched_steps;  // NOLINT
 
 }  // namespace
 
-WatchedStep::WatchedStep(StepOutput output)
-    : output_(output), expired_(TimeLimit::expired_) {
+WatchedStep::WatchedStep(StepOutput output) : output_(output), expired_(TimeLimit::expired_) {
   ::pthread_getcpuclockid(thread_, &clock_);
   cpu_at_start_ = cpu_time(clock_);
   const std::lock_guard lock(watched_mutex);

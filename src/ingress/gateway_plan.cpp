@@ -4,10 +4,10 @@
 
 #include "namespace_budget.hpp"
 #include "skiff/api/reference_grant.hpp"
+#include "skiff/api/regex.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/api/regex.hpp"
 
 namespace skiff::ingress {
 namespace {

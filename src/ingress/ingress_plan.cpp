@@ -5,10 +5,10 @@
 #include "namespace_budget.hpp"
 #include "plan.hpp"
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/api/nginx_patterns.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/api/nginx_patterns.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -93,7 +93,7 @@ std::size_t expanded_size(const ParsedIngress& ingress) {
     routes += rule.http().paths().size();
     for (const auto path : rule.http().paths()) path_bytes += path.path().size();
   }
-  if (nginx.in_use) routes = 4 * routes + 2 * rules;  // redirects and patterns
+  if (nginx.in_use) routes = 4 * routes + 2 * rules;                    // redirects and patterns
   if (nginx.in_use || ingress.unsupported.refuses()) path_bytes *= 16;  // compiled
   const std::size_t copied = nginx.rewrite_target.size() + nginx.app_root.size() +
                              nginx.backend.host.size() + nginx.backend.forwarded_prefix.size() +
@@ -173,7 +173,8 @@ class IngressPlanner {
         return cost;
       });
     };
-    if (std::ranges::all_of(patterns_of(*ingress), affordable)) return admit(ParsedIngress(ingress));
+    if (std::ranges::all_of(patterns_of(*ingress), affordable))
+      return admit(ParsedIngress(ingress));
     const std::string name = "ingress/" + ingress->key().to_string();
     plan_.oversized.push_back(name);
     const auto annotations = ingress->annotations().members();

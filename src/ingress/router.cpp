@@ -135,8 +135,8 @@ Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
   }
 }
 
-bool Router::matches(const Route& route, std::string_view path,
-                     const http::Request& request, Budget& steps) const {
+bool Router::matches(const Route& route, std::string_view path, const http::Request& request,
+                     Budget& steps) const {
   const auto known = patterns_.find(&route);
   const Patterns* patterns = known == patterns_.end() ? nullptr : known->second.get();
   if (route.pattern) {

@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "route.hpp"
-#include "skiff/http/message.hpp"
 #include "skiff/base/budget.hpp"
+#include "skiff/http/message.hpp"
 
 namespace skiff::ingress {
 
@@ -45,9 +45,10 @@ class Router {
 
   struct Patterns;  // a route's regular expressions
   // These spend `steps` on patterns, which match nothing once it is exceeded.
-  bool matches(const Route& route, std::string_view path, const http::Request& request, Budget& steps) const;
-  const Route* find_path(const Port& port, std::string_view path,
-                         const http::Request& request, Budget& steps) const;
+  bool matches(const Route& route, std::string_view path, const http::Request& request,
+               Budget& steps) const;
+  const Route* find_path(const Port& port, std::string_view path, const http::Request& request,
+                         Budget& steps) const;
   const Route* first_match(const std::vector<const Route*>& routes, std::string_view path,
                            const http::Request& request, bool deep, Budget& steps) const;
 

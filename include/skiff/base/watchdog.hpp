@@ -8,9 +8,10 @@
 // It also ends an iteration that is about to exhaust the memory. The kernel's out-of-memory kill
 // would leave no report, so the object that causes it would never be quarantined.
 //
-// Offloaded steps (offload.hpp) are measured in the same way. One that exceeds a third of the timeout,
-// or all of it for a response, has its stack logged and fails at its next TimeLimit::check(). If it
-// is still running after five times the timeout, the process ends with a crash report.
+// Offloaded steps (offload.hpp) are measured in the same way. One that exceeds a third of the
+// timeout, or all of it for a response, has its stack logged and fails at its next
+// TimeLimit::check(). If it is still running after five times the timeout, the process ends with a
+// crash report.
 #pragma once
 
 #include <chrono>

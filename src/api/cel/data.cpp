@@ -185,7 +185,8 @@ Data from_json(const Value& value, const Value* schema) {
 
 Value to_json_value(const Data& d) {
   constexpr std::size_t kAllocationWork = 128;
-  charge_visit(kAllocationWork + (d.is<Json>() ? 2 * d.get<Json>()->value->footprint() : text_bytes(d)));
+  charge_visit(kAllocationWork +
+               (d.is<Json>() ? 2 * d.get<Json>()->value->footprint() : text_bytes(d)));
   if (const auto* b = d.get<bool>()) return *b;
   if (const auto* i = d.get<std::int64_t>()) return *i;
   if (const auto* u = d.get<Unsigned>()) return u->value;

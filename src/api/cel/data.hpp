@@ -84,8 +84,9 @@ struct Entry {
   Data value;
 };
 
-// Limits the real work of one evaluation on this thread. Upstream's cost counts operations, but here
-// the time of most operations depends on the size of their operands. The unit is one copied byte.
+// Limits the real work of one evaluation on this thread. Upstream's cost counts operations, but
+// here the time of most operations depends on the size of their operands. The unit is one copied
+// byte.
 //
 // The functions below charge their own work. They throw Exceeded beyond the limit, and for a value
 // that is nested too deeply to be traversed by recursion.

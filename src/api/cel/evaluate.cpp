@@ -76,7 +76,8 @@ class Evaluator {
   Result<Data> run(const Node& n) {
     if (!scope_.charge_cost(1)) return cost_limit_error();
     Result<Data> result = step(n);
-    WorkMeter::charge(n.text.size() + (result ? text_bytes(*result) : result.error().message.size()));
+    WorkMeter::charge(n.text.size() +
+                      (result ? text_bytes(*result) : result.error().message.size()));
     return result;
   }
 

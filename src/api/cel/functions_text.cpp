@@ -85,7 +85,8 @@ Result<Data> find_all(Scope& scope, Arguments a, std::size_t limit, std::vector<
     // A search may read to the end before it settles for a short match.
     const std::string_view searched = std::string_view(text).substr(at);
     WorkMeter::charge(kPieceWork + searched.size() + regex->match_steps(searched) / 8);
-    at = static_cast<std::size_t>(found.data() - text.data()) + std::max<std::size_t>(found.size(), 1);
+    at = static_cast<std::size_t>(found.data() - text.data()) +
+         std::max<std::size_t>(found.size(), 1);
   }
   return Data();
 }

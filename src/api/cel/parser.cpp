@@ -125,7 +125,8 @@ class Parser {
     std::vector<NodePtr> operands;
     std::vector<std::size_t> positions;  // of the operator after each operand
     do {
-      SKIFF_TRY(NodePtr operand, type == Type::logical_or ? logic("&&", Type::logical_and) : binary(0));
+      SKIFF_TRY(NodePtr operand,
+                type == Type::logical_or ? logic("&&", Type::logical_and) : binary(0));
       operands.push_back(std::move(operand));
       positions.push_back(here().at);
     } while (take(symbol));

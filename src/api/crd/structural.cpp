@@ -6,10 +6,10 @@
 #include "crd/rule_types.hpp"
 #include "crd/rules.hpp"
 #include "skiff/api/crd.hpp"
-#include "validation/validation.hpp"
 #include "skiff/api/regex.hpp"
-#include "skiff/base/time_limit.hpp"
 #include "skiff/base/budget.hpp"
+#include "skiff/base/time_limit.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -134,7 +134,8 @@ class Checker {
   void pattern(const Path& path, const Value& schema) {
     const std::string& pattern = schema["pattern"].as_string();
     if (pattern.empty()) return;
-    if (const std::string reason = Regex::cached(pattern, RegexUse::schema)->error(); !reason.empty()) {
+    if (const std::string reason = Regex::cached(pattern, RegexUse::schema)->error();
+        !reason.empty()) {
       errors_.invalid(child(path, "pattern"), pattern,
                       "must be a valid regular expression, but isn't: " + reason);
     }

@@ -106,8 +106,7 @@ class Validator {
  private:
   static void add_error(ValidationResult& out, const std::string& path, const Value& value,
                         const std::string& reason) {
-    out.add(
-        {SchemaViolation::Type::other, path, value, path + " in body " + reason, {}, 0, 0});
+    out.add({SchemaViolation::Type::other, path, value, path + " in body " + reason, {}, 0, 0});
   }
 
   static bool type_fits(const Value& schema, const Value& value, const std::string& path,
@@ -131,14 +130,13 @@ class Validator {
     }
     if (fits) return true;
     const std::string name = either ? "integer,string" : wanted;
-    out.add(
-        {SchemaViolation::Type::type,
-         path,
-         have,
-         path + " in body must be of type " + name + ": \"" + std::string(have) + "\"",
-         {},
-         0,
-         0});
+    out.add({SchemaViolation::Type::type,
+             path,
+             have,
+             path + " in body must be of type " + name + ": \"" + std::string(have) + "\"",
+             {},
+             0,
+             0});
     return false;
   }
 
@@ -146,12 +144,12 @@ class Validator {
                     const std::string& path, ValidationResult& out) {
     const auto say = [&](const std::string& reason) {
       out.add({SchemaViolation::Type::other,
-                              std::string(kNoPath),
-                              "",
-                              '"' + path + "\" " + reason,
-                              {},
-                              0,
-                              0});
+               std::string(kNoPath),
+               "",
+               '"' + path + "\" " + reason,
+               {},
+               0,
+               0});
     };
     if (const auto any = schema["anyOf"].items(); !any.empty()) {
       ValidationResult best;
@@ -205,7 +203,7 @@ class Validator {
   }
 
   void string(const Value& schema, const Value& value, const std::string& path,
-                     ValidationResult& out) {
+              ValidationResult& out) {
     ++out.checks;
     const std::string& text = value.as_string();
     if (const Value& maximum = schema["maxLength"]; maximum.is_int()) {
@@ -232,12 +230,12 @@ class Validator {
     const std::string& format = schema["format"].as_string();
     if (!format.empty() && !is_int_or_string(schema) && !has_format(format, text)) {
       out.add({SchemaViolation::Type::type,
-                              path,
-                              value,
-                              path + " in body must be of type " + format + ": " + to_json(value),
-                              {},
-                              0,
-                              0});
+               path,
+               value,
+               path + " in body must be of type " + format + ": " + to_json(value),
+               {},
+               0,
+               0});
     }
   }
 
@@ -249,12 +247,12 @@ class Validator {
     if (format == "int32" && schema["type"].as_string() == "integer" &&
         (n < INT32_MIN || n > INT32_MAX)) {
       out.add({SchemaViolation::Type::other,
-                              std::string(kNoPath),
-                              "",
-                              "Checked value must be of type integer with format int32 in " + path,
-                              {},
-                              0,
-                              0});
+               std::string(kNoPath),
+               "",
+               "Checked value must be of type integer with format int32 in " + path,
+               {},
+               0,
+               0});
     }
     if (const Value& limit = schema["maximum"]; limit.is_number()) {
       const bool exclusive = schema["exclusiveMaximum"].as_bool();
@@ -289,8 +287,7 @@ class Validator {
     }
     std::vector<std::string> texts;
     for (const Value& a : allowed) texts.push_back(a.is_string() ? a.as_string() : to_json(a));
-    out.add(
-        {SchemaViolation::Type::enumeration, path, value, "", std::move(texts), 0, 0});
+    out.add({SchemaViolation::Type::enumeration, path, value, "", std::move(texts), 0, 0});
   }
 
   static void size(const Value& schema, std::string_view what, std::size_t size,
@@ -300,12 +297,12 @@ class Validator {
     const auto n = static_cast<std::int64_t>(size);
     if (limit.is_int() && n > limit.as_int()) {
       out.add({SchemaViolation::Type::too_many,
-                              path,
-                              n,
-                              "",
-                              {},
-                              size,
-                              static_cast<std::size_t>(std::max<std::int64_t>(limit.as_int(), 0))});
+               path,
+               n,
+               "",
+               {},
+               size,
+               static_cast<std::size_t>(std::max<std::int64_t>(limit.as_int(), 0))});
     }
     if (minimum.is_int() && n < minimum.as_int()) {
       add_error(out, path, n,
@@ -345,8 +342,7 @@ class Validator {
     }
     for (const char* name : {"apiVersion", "kind"}) {
       if (!is_embedded(schema) || !value[name].as_string().empty()) continue;
-      out.add(
-          {SchemaViolation::Type::required, child_path(path, name), {}, "", {}, 0, 0});
+      out.add({SchemaViolation::Type::required, child_path(path, name), {}, "", {}, 0, 0});
     }
     for (const Value& name : schema["required"].items()) {
       if (out.full()) break;

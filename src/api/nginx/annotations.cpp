@@ -3,9 +3,9 @@
 
 #include "nginx/sections.hpp"
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/api/nginx_patterns.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/api/views/networking.hpp"
-#include "skiff/api/nginx_patterns.hpp"
 
 namespace skiff::api::nginx {
 namespace {

@@ -392,7 +392,8 @@ Result<void> Merger::merge_maps(List& original, List patch, const Strategy& stra
     }
     Value& live = original[found->second];
     if (!merged.insert(found->second).second && !repeated_.spend(live.footprint())) {
-      return Error{Code::too_large, "the patch repeats the merge key " + found->first.substr(0, 80) + " too often"};
+      return Error{Code::too_large,
+                   "the patch repeats the merge key " + found->first.substr(0, 80) + " too often"};
     }
     SKIFF_TRY(live, object(std::move(live), std::move(element), strategy.type));
   }

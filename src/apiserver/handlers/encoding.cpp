@@ -16,7 +16,8 @@ Task<Result<void>> run_step(const Context* c, bool large, StepOutput output,
                             std::function<Result<void>()> step) {
   std::function<Result<void>()> limited = [&] { return offload(std::ref(step), output); };
   if (!large) co_return limited();
-  Task<Result<void>> running = run_offloading(registry::tenant_of(c->user->name), std::move(limited));
+  Task<Result<void>> running =
+      run_offloading(registry::tenant_of(c->user->name), std::move(limited));
   co_return co_await std::move(running);
 }
 

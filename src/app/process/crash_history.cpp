@@ -64,7 +64,8 @@ Result<void> write_crash_counts(const std::string& path, const std::vector<Crash
 
 // In a crash loop of one operation, an object's first crash is evidence enough.
 Result<void> count_crash(const std::string& path, const Subject& subject, WallTime time) {
-  const std::int64_t now = std::chrono::floor<std::chrono::seconds>(time).time_since_epoch().count();
+  const std::int64_t now =
+      std::chrono::floor<std::chrono::seconds>(time).time_since_epoch().count();
   std::vector<CrashCount> counts = read_crash_counts(path);
   std::int64_t recent = 0;
   for (const CrashCount& c : counts) {

@@ -5,8 +5,8 @@
 #include <boost/asio/signal_set.hpp>
 
 #include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::app {
 namespace {

@@ -122,7 +122,9 @@ Task<void> Supervision::release_if_deleted(Subject subject) {
   const auto ref = ref_of_subject(subject);
   if (!ref) co_return;
   if (subject.name.empty()) {
-    const auto is_cause = [&](const Subject& s) { return !s.name.empty() && whole_namespace(s) == subject; };
+    const auto is_cause = [&](const Subject& s) {
+      return !s.name.empty() && whole_namespace(s) == subject;
+    };
     if (std::ranges::none_of(supervisor_.quarantined(), is_cause)) supervisor_.release(subject);
     co_return;
   }
@@ -172,7 +174,8 @@ api::Value Supervision::quarantine_warnings() const {
     const auto ref = ref_of_subject(subject);
     if (ref && subject.name.empty()) {
       out.push_back(status_warning(
-          describe_subject(subject) + " is quarantined: several crashed " + subject.component + " on " + node_name_,
+          describe_subject(subject) + " is quarantined: several crashed " + subject.component +
+              " on " + node_name_,
           "delete the objects that are named here, and all others like them; or " + advice));
       continue;
     }

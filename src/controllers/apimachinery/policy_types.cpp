@@ -107,7 +107,8 @@ Result<TypePtr> type_of_expression(const std::string& text, const Variables& var
 }
 
 // Returns the CEL variables of a policy that matches `type`.
-Variables variables_for(const Value& policy, const TypePtr& type, const FindType& find, Budget& bytes) {
+Variables variables_for(const Value& policy, const TypePtr& type, const FindType& find,
+                        Budget& bytes) {
   static const TypePtr request = request_type();
   static const TypePtr ns = api::cel::type_of(*api::find_kind("", "v1", "Namespace")->type);
   Variables out{{"object", type},

@@ -38,7 +38,8 @@ void IndexSet::insert(std::int64_t first, std::int64_t last) {
 
 void IndexSet::insert(const IndexSet& others) {
   std::vector<Interval> all;
-  std::ranges::merge(intervals_, others.intervals_, std::back_inserter(all), {}, &Interval::first, &Interval::first);
+  std::ranges::merge(intervals_, others.intervals_, std::back_inserter(all), {}, &Interval::first,
+                     &Interval::first);
   intervals_.clear();
   for (const Interval& i : all) insert(i.first, i.last);
 }

@@ -8,9 +8,9 @@
 #include "skiff/base/contain.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/deletion.hpp"
+#include "skiff/registry/tenant.hpp"
 #include "write/allocations.hpp"
 #include "write/encode.hpp"
-#include "skiff/registry/tenant.hpp"
 
 namespace skiff::registry {
 namespace {
