@@ -3,8 +3,12 @@ project(skiff VERSION 0.1.0 LANGUAGES C CXX)
 
 option(SKIFF_STATIC "Link one fully static, stripped executable" OFF)
 option(SKIFF_UNITY "Compile each source folder as one translation unit" ON)
-option(SKIFF_WERROR "Treat compiler warnings as errors" OFF)
+option(SKIFF_WERROR "Treat compiler warnings as errors, if the compiler is GCC 12" OFF)
 option(SKIFF_TESTS "Build tests and benchmarks" ON)
+
+if(NOT CMAKE_BUILD_TYPE)
+  set(CMAKE_BUILD_TYPE Release CACHE STRING "Release or Debug" FORCE)
+endif()
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
@@ -64,6 +68,7 @@ if(SKIFF_STATIC)
     COMMAND ${CMAKE_STRIP} $<TARGET_FILE:skiff>)
 endif()
 
+install(TARGETS skiff COMPONENT program)
 include(cmake/sdk.cmake)
 
 if(SKIFF_TESTS)

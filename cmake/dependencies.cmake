@@ -9,7 +9,8 @@ find_program(SKIFF_MOLD mold)
 if(SKIFF_MOLD)
   add_link_options(-fuse-ld=mold)
 endif()
-if(SKIFF_WERROR)
+# Only GCC 12 is kept free of warnings. A new warning of another compiler must not stop a user's build.
+if(SKIFF_WERROR AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 13)
   add_compile_options(-Werror)
 endif()
 

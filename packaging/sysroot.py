@@ -13,10 +13,15 @@ ROOT = pathlib.Path(__file__).resolve().parents[1]
 LIBRARIES = ("lib", "rapidjson", "zlib", "nettle")  # name prefixes of linked packages
 
 
+def release():
+    """Returns the Debian release whose package names apply to this host."""
+    return "bookworm" if "VERSION_CODENAME=bookworm" in pathlib.Path("/etc/os-release").read_text().splitlines() else "trixie"
+
+
 def libraries():
-    """Returns (package, is from backports) for each library in third_party/packages.txt."""
+    """Returns (package, is from backports) for each library that third_party/packages.txt lists for this host."""
     words = [line.split() for line in (ROOT / "third_party" / "packages.txt").read_text().splitlines()]
-    names = [w[1] for w in words if w[:1] == ["build"] and w[1].startswith(LIBRARIES)]
+    names = [w[1] for w in words if w[:1] == ["build"] and w[1].startswith(LIBRARIES) and w[2:] in ([], [release()])]
     return [(name.partition("/")[0], name.endswith("/backports")) for name in names]
 
 
@@ -27,14 +32,9 @@ def apt_options(architecture, state):
             "-o", "Acquire::Languages=none", "-o", "APT::Sandbox::User=root"]
 
 
-def wanted(codename):
+def wanted():
     """Returns the arguments for `apt-get download`. Only Debian 12 needs backports."""
-    return [name + (f"/{codename}-backports" if backports and codename == "bookworm" else "") for name, backports in libraries()]
-
-
-def codename():
-    lines = pathlib.Path("/etc/os-release").read_text().splitlines()
-    return next((line.partition("=")[2].strip('"') for line in lines if line.startswith("VERSION_CODENAME=")), "")
+    return [name + ("/bookworm-backports" if backports and release() == "bookworm" else "") for name, backports in libraries()]
 
 
 def fill(architecture, target):
@@ -47,7 +47,7 @@ def fill(architecture, target):
     (state / "status").touch()
     options = apt_options(architecture, state)
     subprocess.run(["apt-get", *options, "update"], check=True, stdout=subprocess.DEVNULL)
-    subprocess.run(["apt-get", *options, "download", *wanted(codename())], check=True, stdout=subprocess.DEVNULL,
+    subprocess.run(["apt-get", *options, "download", *wanted()], check=True, stdout=subprocess.DEVNULL,
                    cwd=state / "packages")
     fresh.mkdir()
     # Merge /lib into /usr/lib. Files get the current time, so that dependent objects are rebuilt.
