@@ -128,13 +128,20 @@ def bill_of_materials(version, binary, when, listed):
         "packages": [own] + parts, "relationships": links}, indent=1).encode() + b"\n"
 
 
+def public_authorities():
+    """Returns Mozilla's CA certificates. The host's own bundle may also hold private CAs, which a release must not trust."""
+    files = sorted(pathlib.Path("/usr/share/ca-certificates/mozilla").glob("*.crt"))
+    if not files:
+        sys.exit("failed to find the public CA certificates; install the Debian package ca-certificates")
+    return b"".join(path.read_bytes().rstrip() + b"\n" for path in files)
+
+
 def container_image(version, architecture, binary, when):
     """Returns an OCI image layout that `docker load` and `podman load` both read."""
-    certificates = pathlib.Path("/etc/ssl/certs/ca-certificates.crt").read_bytes()
     layer = archive({
         "bin/skiff": (binary, 0o755), "bin/kubectl": ("skiff", 0o777),
         "etc/passwd": (b"root:x:0:0:root:/root:/bin/skiff\n", 0o644), "etc/group": (b"root:x:0:\n", 0o644),
-        "etc/ssl/certs/ca-certificates.crt": (certificates, 0o644),
+        "etc/ssl/certs/ca-certificates.crt": (public_authorities(), 0o644),
         **{directory: (None, 0o755) for directory in ("root", "run", "var/lib/skiff", "var/log")}, "tmp": (None, 0o1777)}, when)
     files = {"oci-layout": (b'{"imageLayoutVersion": "1.0.0"}', 0o644)}
 
@@ -168,6 +175,9 @@ def main():
     architecture = ARCHITECTURES.get(int.from_bytes(binary[18:20], "little"))
     if binary[:4] != b"\x7fELF" or architecture is None:
         sys.exit(f"{sys.argv[1]} is not an executable for {' or '.join(ARCHITECTURES.values())}")
+    symbols = pathlib.Path(sys.argv[1] + ".debug").read_bytes()
+    if b"skiff_page_asset0" not in symbols:
+        sys.exit(f"{sys.argv[1]} was built without the dashboard; make npm and its packages available, and build again")
     version = re.search(r"project\(skiff VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text()).group(1)
     when = epoch()
     listed = pathlib.Path(sys.argv[3]).read_text() if len(sys.argv) == 4 else None
@@ -203,7 +213,7 @@ def main():
         f"skiff-{version}-linux-{architecture}.spdx.json": materials,
         f"skiff-{version}-linux-{architecture}.oci.tar": container_image(version, architecture, binary, when),
         f"skiff-linux-{architecture}": binary,
-        f"skiff-linux-{architecture}.debug.gz": compressed(pathlib.Path(sys.argv[1] + ".debug").read_bytes()),
+        f"skiff-linux-{architecture}.debug.gz": compressed(symbols),
         "install.sh": (ROOT / "packaging" / "install.sh").read_bytes(),
         "skiff.apparmor": (ROOT / "configs" / "apparmor" / "skiff").read_bytes(),
     }

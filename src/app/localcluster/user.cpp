@@ -73,10 +73,12 @@ std::string userns_blocker() {
     const char* file;
     const char* forbids;
     const char* allows;
+    const char* alternative = "";
   };
   constexpr Switch kSwitches[] = {
       {"kernel.apparmor_restrict_unprivileged_userns",
-       "/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "0"},
+       "/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "0",
+       "\nTo enable them for skiff only, install its AppArmor profile (skiff.apparmor)."},
       {"kernel.unprivileged_userns_clone", "/proc/sys/kernel/unprivileged_userns_clone", "0", "1"},
       {"user.max_user_namespaces", "/proc/sys/user/max_user_namespaces", "0", "10000"},
   };
@@ -84,7 +86,8 @@ std::string userns_blocker() {
   for (const Switch& s : kSwitches) {
     if (trim(read(s.file)) != s.forbids) continue;
     return std::string("unprivileged user namespaces are disabled (") + s.name + " is " +
-           s.forbids + "). Use sudo, or enable them: sudo sysctl -w " + s.name + "=" + s.allows;
+           s.forbids + "). Use sudo, or enable them: sudo sysctl -w " + s.name + "=" + s.allows +
+           s.alternative;
   }
   return "";
 }

@@ -3,8 +3,8 @@
 container image under Podman."""
 import functools
 import http.server
-import json
 import os
+import pathlib
 import subprocess
 import sys
 import threading
@@ -48,31 +48,59 @@ def the_install_script_verifies_the_binary():
     server.shutdown()
 
 
-def the_image_runs_a_cluster():
-    podman = ["podman", "--root", cluster.data / "podman", "--runroot", cluster.data / "podman-run", "--tmpdir", cluster.data / "podman-tmp",
-              "--cgroup-manager", "cgroupfs", "--events-backend", "none", "--runtime", "runc"]
+def podman(*words, ok=True, **options):
     # `ip netns exec` hides the cgroups, so Podman runs in the mount namespace that this test was started in.
-    podman = ["nsenter", f"--mount=/proc/{os.getppid()}/ns/mnt", *podman]
-    loaded = run(*podman, "load", "--input", next(RELEASE.glob("*.oci.tar")))
-    check(loaded.returncode == 0, loaded.stderr)
-    image = loaded.stdout.split()[-1]
-    # The host network is the namespace of this test. Podman's default limits may exceed those that the test has.
-    started = run(*podman, "run", "--detach", "--name", "skiff", "--privileged", "--network", "host", "--ulimit", "nofile=4096", "--ulimit", "nproc=4096", image)
-    check(started.returncode == 0, started.stderr)
+    done = run("nsenter", f"--mount=/proc/{os.getppid()}/ns/mnt", "podman", "--root", cluster.data / "podman",
+               "--runroot", cluster.data / "podman-run", "--tmpdir", cluster.data / "podman-tmp",
+               "--cgroup-manager", "cgroupfs", "--events-backend", "none", "--runtime", "runc", *words, **options)
+    check(done.returncode == 0 or not ok, f"podman {words}: {done.stderr}")
+    return done
+
+
+def the_demo_answers():
+    """Through the published node port, and by the name of its Service from another pod."""
+    wait_for("the API server", lambda: cluster.kubectl("get", "--raw=/readyz", ok=False).returncode == 0, 60, 0.5)
+    wait_for("the node port", lambda: run("curl", "-fsS", "--max-time", "2", "http://127.0.0.1:30080").returncode == 0, 60, 0.5)
+    wait_for("the Service by its name", lambda: cluster.kubectl(
+        "exec", "client", "--", "wget", "-qO-", "http://web.default.svc.cluster.local", ok=False).returncode == 0, 60, 0.5)
+
+
+def the_image_runs_a_cluster():
+    image = podman("load", "--input", next(RELEASE.glob("*.oci.tar"))).stdout.split()[-1]
+
+    def create():
+        # Podman's default limits may exceed those that the test has.
+        podman("run", "--detach", "--name", "skiff", "--hostname", "skiff", "--privileged", "--volume", "skiff:/var/lib/skiff",
+               "--publish", "127.0.0.1:6443:6443", "--publish", "127.0.0.1:30080:30080",
+               "--ulimit", "nofile=4096", "--ulimit", "nproc=4096", image)
     try:
-        copy = [*podman, "cp", "skiff:/var/lib/skiff/kubeconfig", cluster.kubeconfig]
-        wait_for("the kubeconfig", lambda: run(*copy).returncode == 0, pause=0.5)
+        create()
+        wait_for("the kubeconfig", lambda: podman("cp", "skiff:/var/lib/skiff/kubeconfig", cluster.kubeconfig, ok=False).returncode == 0, pause=0.5)
         wait_for("the API server", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0)
+        harness.docker_archive(cluster.data / "busybox.tar", "local/busybox:1", ["sh"])
+        with open(cluster.data / "busybox.tar") as archive:
+            podman("exec", "--interactive", "skiff", "skiff", "image", "import", "-", stdin=archive)
         cluster.kubectl("create", "deployment", "web", "--image=skiff/demo")
-        cluster.kubectl("create", "service", "clusterip", "web", "--tcp=80:8080")
-        cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
-        check("Running" in run(*podman, "exec", "skiff", "kubectl", "get", "pods").stdout, "the image's kubectl does not work")
-        address = json.loads(cluster.kubectl("get", "service", "web", "-o", "json").stdout)["spec"]["clusterIP"]
-        wait_for("the Service", lambda: run("curl", "-fsS", "--noproxy", "*", "--max-time", "2", address).returncode == 0)
+        cluster.kubectl("create", "service", "nodeport", "web", "--tcp=80:8080", "--node-port=30080")
+        cluster.apply(harness.busybox_pod("client"))
+        the_demo_answers()
+        check("Running" in podman("exec", "skiff", "kubectl", "get", "pods").stdout, "the image's kubectl does not work")
+        podman("cp", "skiff:/etc/ssl/certs/ca-certificates.crt", cluster.data / "trusted")
+        trusted = set((cluster.data / "trusted").read_text().split())
+        public = {word for path in pathlib.Path("/usr/share/ca-certificates/mozilla").iterdir() for word in path.read_text().split()}
+        check(trusted == public, "the image must trust the public CAs, and no private CA of the build host")
+        # Unlike a reboot, this keeps /run and the boot ID.
+        podman("restart", "skiff")
+        the_demo_answers()
+        podman("stop", "skiff")
+        check(podman("inspect", "--format", "{{.State.ExitCode}}", "skiff").stdout == "0\n", "skiff did not exit by itself")
+        podman("rm", "--volumes", "skiff")
+        create()
+        the_demo_answers()
     finally:
-        cluster.log.write(run(*podman, "logs", "skiff").stderr.encode())
+        cluster.log.write(podman("logs", "skiff", ok=False).stderr.encode())
         cluster.log.flush()
-        run(*podman, "rm", "--force", "--volumes", "--time", "5", "skiff")
+        podman("rm", "--force", "--volumes", "--time", "5", "skiff", ok=False)
 
 
 raise SystemExit(harness.run_steps("release_files", [
