@@ -59,7 +59,11 @@ skiff_dependency(asio LIBS Threads::Threads
   DEFINITIONS BOOST_ASIO_SEPARATE_COMPILATION BOOST_BEAST_SEPARATE_COMPILATION BOOST_ASIO_NO_DEPRECATED
               BOOST_ALL_NO_LIB)
 skiff_dependency(fmt)
-skiff_dependency(tls LIBS ssl crypto)
+if(SKIFF_STATIC)
+  skiff_dependency(tls LIBS ssl crypto zstd z)  # OpenSSL 3.2 and later can compress certificates
+else()
+  skiff_dependency(tls LIBS ssl crypto)
+endif()
 skiff_dependency(crypt LIBS crypt)
 skiff_dependency(http2 LIBS nghttp2)
 skiff_dependency(zlib LIBS z)
@@ -67,6 +71,15 @@ skiff_dependency(seccomp LIBS seccomp)
 skiff_dependency(rapidjson DEFINITIONS RAPIDJSON_HAS_STDSTRING=1)
 skiff_dependency(yaml LIBS yaml)
 skiff_dependency(re2 LIBS re2)
+if(SKIFF_STATIC)
+  # Since 2023, RE2 depends on Abseil, whose CMake package lists only the shared libraries.
+  get_filename_component(library_dir ${SKIFF_LIB_re2} DIRECTORY)
+  file(GLOB abseil ${library_dir}/libabsl_*.a)
+  if(abseil)
+    list(JOIN abseil "," abseil)
+    target_link_libraries(skiff_dep_re2 INTERFACE "-Wl,--start-group,${abseil},--end-group")
+  endif()
+endif()
 skiff_dependency(sqlite LIBS sqlite3)
 skiff_dependency(xxhash LIBS xxhash)
 # Link only the core from the static archive, because the shared library depends on libuv.
