@@ -35,7 +35,7 @@ inline constexpr Reg kPool{6};      //   the pool,
 inline constexpr Reg kCount{7};     //   its size; the number drawn takes its place,
 inline constexpr Reg kAffinity{8};  //   seconds,
 inline constexpr Reg kFlags{9};     //   masquerading
-inline constexpr Reg kDrawn{8};     // in pickers: the pool and the number drawn
+inline constexpr Reg kDrawn{9};     // in pickers: the pool and the number drawn
 inline constexpr Reg kTarget{11};   // the endpoint's address and port
 // With affinity: the pool again, and the endpoint. nft 1.0 fails to load a rule that stores a field
 // after an IPv6 address, so the port comes first.

@@ -20,11 +20,12 @@ Rule look_up(const IpHeader& ip, FrontendKind front, Protocol protocol) {
       fmt::format("meta mark stands for the pool in @{} and a random index", name_of(front)));
 }
 
-// kDrawn.. = the pool and a random index. The copy hides the number behind a placeholder, because
-// `nft -f` has no key type that matches it; see look_up_frontend().
+// kDrawn.. = the pool and a random index. `nft -f` has no key type that matches a random number, so
+// it is copied behind placeholders, from one register earlier; see look_up_frontend().
 Rule draw(Rule rule, std::uint32_t count) {
   return rule.random(count, kCount)
-      .bitwise(kPool, kDrawn, netlink::Bytes(8, 0xff), netlink::Bytes(8, 0));
+      .meta(Meta::mark, kSticky)
+      .bitwise(kFrontend, kAffinity, netlink::Bytes(12, 0xff), netlink::Bytes(12, 0));
 }
 
 Rule to_endpoint(Rule rule, const IpHeader& ip) {
