@@ -14,11 +14,22 @@ struct HostFirewall::State {
   bool nftables;
   Signal changed;  // the report or the Node
   std::optional<firewall::Report> report;
+  nft::RulesetWatcher watcher{env};
+
+  // What must be allowed also depends on the routes to other nodes.
+  Task<void> watch_routes() {
+    const auto monitor = netlink::RouteMonitor::open(env.executor);
+    while (monitor) {
+      co_await (*monitor)->next();
+      co_await env.clock->sleep_for(3s);
+      watcher.postpone();
+    }
+  }
 
   Task<void> watch_ruleset() {
     // skiff's own transactions also cause inspections. This limits them to one in three seconds.
     constexpr std::size_t kMinSize = 5000;
-    nft::RulesetWatcher watcher(env);
+    watcher.postpone();  // after a restart of this task
     for (;;) {
       const nft::Check check = co_await watcher.next();
       if (check != nft::Check::contents) continue;
@@ -98,6 +109,7 @@ void HostFirewall::start(TaskGroup& group) {
   group.spawn("iptables-legacy watcher", state_->watch_legacy());
   if (!state_->nftables) return;
   group.spawn("host firewall watcher", state_->watch_ruleset());
+  group.spawn("host firewall route watcher", state_->watch_routes());
   group.spawn("host firewall status", state_->publish());
 }
 

@@ -17,6 +17,8 @@
 #include "localcluster/supervisor.hpp"
 #include "options/config_files.hpp"
 #include "options/options.hpp"
+#include "process/start_error.hpp"
+#include "process/upgrade.hpp"
 #include "server/server.hpp"
 #include "skiff/ingress/ingress.hpp"
 #include "skiff/kubectl/flags.hpp"
@@ -26,16 +28,23 @@
 
 namespace {
 
+int refuse_options(const std::vector<std::string>& args, const skiff::Error& error) {
+  // Nobody watches the installed service start, so skiff status has to show the error.
+  if (std::ranges::find(args, skiff::app::kInstalledConfig) != args.end()) {
+    skiff::app::report_start(skiff::app::installed_data_dir(), error);
+  } else {
+    std::fprintf(stderr, "skiff: %s\n", error.message.c_str());
+  }
+  return 1;
+}
+
 int server(std::vector<std::string> args) {
   if (!args.empty() && args.front() == "remove") {
     args.erase(args.begin());
     return skiff::app::server_remove_main(std::move(args));
   }
   auto options = skiff::app::parse_server_options(args, skiff::app::environment_variables());
-  if (!options) {
-    std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
-    return 1;
-  }
+  if (!options) return refuse_options(args, options.error());
   if (options->help) {
     std::fputs(skiff::app::server_help().c_str(), stdout);
     return 0;
@@ -45,10 +54,7 @@ int server(std::vector<std::string> args) {
 
 int agent(std::vector<std::string> args) {
   auto options = skiff::app::parse_agent_options(args, skiff::app::environment_variables());
-  if (!options) {
-    std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
-    return 1;
-  }
+  if (!options) return refuse_options(args, options.error());
   if (options->help) {
     std::fputs(skiff::app::agent_help().c_str(), stdout);
     return 0;

@@ -4,6 +4,7 @@
 #include <netinet/in.h>
 
 #include <algorithm>
+#include <set>
 
 #include "firewall/evaluator.hpp"
 #include "skiff/base/files.hpp"
@@ -81,7 +82,43 @@ bool is_iptables_chain(const HostTable& table, const std::string& chain) {
 struct Probe {
   const char* what;  // null: an administrator may block this on purpose, so it is not reported
   Packet packet;
+  std::optional<Prefix> source = std::nullopt;  // what to allow, if not the pod CIDR
 };
+
+// VXLAN packets from the nodes to which this host has tunnel routes, up to a fixed number.
+std::vector<Probe> tunnel_probes() {
+  constexpr std::size_t kMaxPeers = 16;
+  constexpr std::uint16_t kVxlanPort = 8472;
+  auto route = netlink::Route::open();
+  const auto routes = route ? route->routes() : route.error();
+  if (!routes) return {};
+  std::set<netlink::IpAddress> peers;
+  for (const netlink::RouteEntry& r : *routes) {
+    if (r.tunnel && peers.size() < kMaxPeers) peers.insert(*r.tunnel);
+  }
+  if (peers.empty()) return {};
+  const auto links = route->links();
+  const auto addresses = route->addresses();
+  if (!links || !addresses) return {};
+  std::vector<Probe> probes;
+  for (const netlink::IpAddress& peer : peers) {
+    const auto specificity = [&](const netlink::RouteEntry& r) {
+      if (!r.destination) return r.gateway && r.gateway->v6 != peer.v6 ? -1 : 0;
+      return netlink::Ranges(*r.destination).contains(peer) ? int{r.destination->length} : -1;
+    };
+    const int index = std::ranges::max_element(*routes, {}, specificity)->interface;
+    const auto link = std::ranges::find(*links, index, &netlink::Link::index);
+    const auto own = std::ranges::find_if(*addresses, [&](const netlink::LinkAddress& a) {
+      return a.link == index && a.prefix.address.v6 == peer.v6;
+    });
+    if (link == links->end() || own == addresses->end()) continue;
+    const Packet packet{Hook::input,         link->name,  "",         peer,
+                        own->prefix.address, IPPROTO_UDP, kVxlanPort, false};
+    const Prefix source{peer, static_cast<std::uint8_t>(peer.v6 ? 128 : 32)};
+    probes.push_back({"this node's VXLAN port", packet, source});
+  }
+  return probes;
+}
 
 std::vector<Probe> probes_for(const PodTraffic& traffic, const Prefix& cidr) {
   const auto host = netlink::nth_address(cidr, 1), pod = netlink::nth_address(cidr, 2);
@@ -160,7 +197,12 @@ class Inspection {
  private:
   void add_chain(const HostTable& table, const std::string& name, const Prefix& cidr) {
     const HostChain& chain = table.chains.at(name);
-    for (const Probe& probe : probes_for(traffic_, cidr)) {
+    std::vector<Probe> probes = probes_for(traffic_, cidr);
+    if (!tunnels_) tunnels_ = tunnel_probes();
+    for (const Probe& probe : *tunnels_) {
+      if (probe.packet.source.v6 == cidr.address.v6) probes.push_back(probe);
+    }
+    for (const Probe& probe : probes) {
       const Hook hook = probe.packet.hook;
       if (chain.hook != static_cast<std::uint32_t>(hook)) continue;
       const Decision decision = evaluate(socket_, table, chain, probe.packet);
@@ -175,7 +217,7 @@ class Inspection {
       if (probe.what == nullptr) continue;
       add_unique(blocked_, probe.what);
       add_unique(chains_, table.name + "/" + name);
-      for (std::string& c : commands_for(table, name, hook, cidr)) add_unique(commands_, c);
+      for (std::string& c : commands_for(table, name, hook, probe.source.value_or(cidr))) add_unique(commands_, c);
     }
   }
 
@@ -183,6 +225,7 @@ class Inspection {
   const PodTraffic& traffic_;
   bool configure_;
   std::vector<std::string> blocked_, chains_, commands_;
+  std::optional<std::vector<Probe>> tunnels_;  // read when first needed
   std::size_t rules_ = 0;
 };
 

@@ -317,7 +317,7 @@ def cluster_reset_on_the_last_server():
     line = a.refused("--cluster-reset")
     check("in use" in line or "another" in line or "locked" in line, line)
     a.stop()
-    done = subprocess.run(a.command("--cluster-reset"), capture_output=True, text=True, timeout=60)
+    done = subprocess.run(a.command("--cluster-reset", "--server", f"https://{b.ip}:6443"), capture_output=True, text=True, timeout=60)
     check(done.returncode == 0 and "now the only member" in done.stdout, done.stdout + done.stderr)
     a.start()
     write(a, "after-reset")

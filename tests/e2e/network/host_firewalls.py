@@ -91,6 +91,14 @@ def nftables_rules():
 def ufw():
     sh("sed -i 's/^IPT_SYSCTL=.*/IPT_SYSCTL=/; s/^IPT_MODULES=.*/IPT_MODULES=/; s/^IPV6=.*/IPV6=no/' /etc/default/ufw && ufw --force enable")
     follow_advice("ufw")
+    node.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "far"}, "spec": {"podCIDR": "10.52.7.0/24", "unschedulable": True},
+                "status": {"addresses": [{"type": "InternalIP", "address": "203.0.113.7"}]}})
+    command = wait_for("advice for a node behind a router", lambda: advice("status"), 60, 0.5)
+    check(command == "ufw prepend allow from 203.0.113.7/32", command)
+    sh("ufw allow in on uplink to any port 8472 proto udp")
+    wait_for("the warning is gone", lambda: not advice("status"), 60, 0.5)
+    node.kubectl("delete", "node", "far")
+    wait_for("the route is gone", lambda: not sh("ip route show 10.52.7.0/24"))
     sh("nft delete table ip filter; nft delete table ip6 filter || true")
 
 

@@ -158,6 +158,13 @@ def status_names_a_failed_start():
     node.start()
 
 
+def status_names_a_mistake_in_the_installed_configuration():
+    script = ("mount -t tmpfs none /run && mount -t tmpfs none /etc && echo 'data-dir: /nowhere' > /etc/skiff.yaml && mkdir /etc/skiff.yaml.d"
+              " && echo 'node-lable: a=b' > /etc/skiff.yaml.d/site.yaml && ! $0 server --config /etc/skiff.yaml 2> /dev/null && $0 status")
+    done = subprocess.run(["unshare", "--mount", "sh", "-c", script, node.skiff], capture_output=True, text=True, env={"PATH": os.defpath, "HOME": str(HOME)})
+    check("failed to start on this machine" in done.stderr and "node-lable" in done.stderr, done.stderr)
+
+
 def status_names_a_deleted_node():
     check("not registered" not in status(), status())
     node.kubectl("delete", "node", NODE_NAME)
@@ -178,7 +185,8 @@ try:
         start, a_long_host_name_becomes_a_node_name, an_unprivileged_pod_reads_its_files,
         logs_are_followed_without_inotify, localhost_needs_no_hosts_entry, other_spellings_of_the_data_directory_keep_the_pods,
         a_container_restarts_after_its_logs_were_removed, pods_start_after_a_power_cut_has_zeroed_their_files,
-        removed_images_are_preloaded_again, status_names_a_failed_start, status_names_a_deleted_node,
+        removed_images_are_preloaded_again, status_names_a_failed_start, status_names_a_mistake_in_the_installed_configuration,
+        status_names_a_deleted_node,
         invalid_names_and_labels_are_refused], node)
 finally:
     shutil.rmtree(HOME, ignore_errors=True)
