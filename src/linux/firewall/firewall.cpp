@@ -217,7 +217,8 @@ class Inspection {
       if (probe.what == nullptr) continue;
       add_unique(blocked_, probe.what);
       add_unique(chains_, table.name + "/" + name);
-      for (std::string& c : commands_for(table, name, hook, probe.source.value_or(cidr))) add_unique(commands_, c);
+      for (std::string& c : commands_for(table, name, hook, probe.source.value_or(cidr)))
+        add_unique(commands_, c);
     }
   }
 
