@@ -297,15 +297,20 @@ Error conflict_error(Managers conflicts) {
                    [](const Manager& a, const Manager& b) { return a.name < b.name; });
   auto details = std::make_shared<ErrorDetails>();
   std::string list;
+  constexpr std::size_t kMaxListedBytes = 128 * 1024;
+  Budget bytes(kMaxListedBytes);
+  std::size_t count = 0;
   for (const Manager& m : conflicts) {
+    count += m.fields.path_count();
+    if (bytes.exceeded()) continue;
     const std::string who = format_manager(m);
     list += (list.empty() ? "conflicts with " : "\nconflicts with ") + who + ":";
-    for (const std::string& path : m.fields.paths()) {
+    for (const std::string& path : m.fields.paths(bytes)) {
       details->causes.push_back({"FieldManagerConflict", "conflict with " + who, path});
       list += "\n- " + path;
     }
   }
-  const std::size_t count = details->causes.size();
+  if (count > details->causes.size()) list += "\nfurther conflicts are omitted";
   const Cause& first = details->causes.front();
   std::string message = "Apply failed with " + std::to_string(count);
   message +=

@@ -5,6 +5,7 @@
 #include <cstring>
 
 #include "codec/json_text.hpp"
+#include "skiff/base/time_limit.hpp"
 
 namespace skiff::api {
 namespace {
@@ -247,6 +248,7 @@ void FieldSet::add(FieldSet other) {
     nodes_ = std::move(other.nodes_);
     return;
   }
+  TimeLimit::check();
   std::vector<Node> merged;
   merged.reserve(nodes_.size() + other.nodes_.size());
   std::merge(std::move_iterator(nodes_.begin()), std::move_iterator(nodes_.end()),
@@ -288,18 +290,27 @@ void FieldSet::subtract_trees(const FieldSet& other) {
   });
 }
 
-std::vector<std::string> FieldSet::paths() const {
+std::vector<std::string> FieldSet::paths(Budget& bytes) const {
   std::vector<std::string> out;
-  list_paths("", out);
+  list_paths("", out, bytes);
   return out;
 }
 
-void FieldSet::list_paths(const std::string& prefix, std::vector<std::string>& out) const {
+std::size_t FieldSet::path_count() const noexcept {
+  std::size_t count = 0;
+  for (const Node& n : nodes_) count += (n.member ? 1 : 0) + n.below.path_count();
+  return count;
+}
+
+void FieldSet::list_paths(const std::string& prefix, std::vector<std::string>& out,
+                          Budget& bytes) const {
   for (const Node& n : nodes_) {
-    if (n.member) out.push_back(prefix + format_step(n.step));
+    if (bytes.exceeded()) return;
+    if (n.member) bytes.spend(out.emplace_back(prefix + format_step(n.step)).size());
   }
   for (const Node& n : nodes_) {
-    if (!n.below.empty()) n.below.list_paths(prefix + format_step(n.step), out);
+    if (bytes.exceeded()) return;
+    if (!n.below.empty()) n.below.list_paths(prefix + format_step(n.step), out, bytes);
   }
 }
 

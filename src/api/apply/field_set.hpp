@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "skiff/api/value.hpp"
+#include "skiff/base/budget.hpp"
 
 namespace skiff::api {
 
@@ -40,14 +41,16 @@ class FieldSet {
   void subtract_trees(const FieldSet& other);
 
   // Returns the paths as shown in messages: `.spec.containers[name="web"].image`.
-  std::vector<std::string> paths() const;
+  // Spends their bytes, and omits those after the one that exceeds `bytes`.
+  std::vector<std::string> paths(Budget& bytes) const;
+  std::size_t path_count() const noexcept;
 
   // To build a set, append in any order, then sort once. Duplicate path elements are merged.
   void append(Name step, bool member, FieldSet below);
   void sort();
 
  private:
-  void list_paths(const std::string& prefix, std::vector<std::string>& out) const;
+  void list_paths(const std::string& prefix, std::vector<std::string>& out, Budget& bytes) const;
   std::vector<Node> nodes_;  // sorted; each is a member or has something below it
 };
 

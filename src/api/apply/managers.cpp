@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <tuple>
 
+#include "skiff/base/time_limit.hpp"
+
 namespace skiff::api {
 namespace {
 
@@ -86,6 +88,7 @@ std::string write_managers(Managers managers) {
 }
 
 Manager* find_manager(Managers& managers, const Manager& like) {
+  TimeLimit::check();
   const auto found = std::find_if(managers.begin(), managers.end(),
                                   [&](const Manager& m) { return m.same_as(like); });
   return found == managers.end() ? nullptr : &*found;

@@ -62,7 +62,10 @@ class Checker {
 
  private:
   void add_error(const PathFrame* place, std::string_view what) {
+    constexpr std::size_t kMaxProblems = 256, kMaxBytes = 1U << 20U;
+    if (problems_.size() == kMaxProblems || bytes_ > kMaxBytes) return;
     const std::string path = path_to(place);
+    bytes_ += path.size() + what.size();
     problems_.push_back((path.empty() ? "" : path + ": ") + std::string(what));
   }
 
@@ -101,6 +104,7 @@ class Checker {
   }
 
   std::vector<std::string> problems_;
+  std::size_t bytes_ = 0;
 };
 
 }  // namespace

@@ -2,6 +2,9 @@
 
 #include <algorithm>
 
+#include "skiff/base/memory.hpp"
+#include "skiff/base/time_limit.hpp"
+
 namespace skiff::api {
 namespace {
 
@@ -138,6 +141,8 @@ Result<Name> item_step(const Shape& list, const std::vector<std::string_view>& k
   for (const std::string_view key : keys) {
     const Value* value = item.find(key);
     const std::string implied = value ? "" : list.default_of(key);
+    TimeLimit::check();
+    AllocationLimit::charge(implied.size());
     if (!value && implied.empty()) continue;
     if (out.size() > 3) out += ',';
     append_json(out, Value(key));

@@ -10,12 +10,12 @@
 #include "skiff/api/patch.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/text.hpp"
+#include "codec/field_reports.hpp"
 
 namespace skiff::api {
 namespace {
 
 constexpr std::size_t kTypicalFields = 64;  // larger structs (custom resources) need an allocation
-constexpr std::size_t kMaxUnknown = 100;    // reported, as upstream
 
 // The current field path, formatted only on error.
 struct PathFrame {
@@ -349,7 +349,7 @@ class Decoder {
   }
 
   void report(std::string_view name, const PathFrame* place) {
-    if (!unknown_ || unknown_->size() >= kMaxUnknown) return;
+    if (!takes_report(unknown_)) return;
     PathFrame here{place, name, 0, nullptr};
     std::string path;
     append_path(&here, path);

@@ -7,6 +7,7 @@
 
 #include "codec/json_text.hpp"
 #include "skiff/api/value.hpp"
+#include "codec/field_reports.hpp"
 
 namespace skiff::api {
 namespace {
@@ -177,7 +178,7 @@ void Builder::drop_duplicates(std::size_t start) {
 
 // `parents`: how many of the open frames lie around the object that holds `name`.
 void Builder::report_duplicate(std::string_view name, std::size_t parents) {
-  if (duplicates_->size() >= kMaxDuplicates) return;
+  if (!takes_report(duplicates_)) return;
   std::string path;
   for (std::size_t i = 0; i < parents; ++i) {
     const Frame& f = frames_[i];

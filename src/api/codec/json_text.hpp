@@ -97,6 +97,4 @@ std::string quote_byte(char byte);
 // only below 1e-6 and from 1e21. NaN and infinities have no JSON: `null`. At most 32 characters.
 char* write_double(char* out, double v) noexcept;
 
-inline constexpr std::size_t kMaxDuplicates = 100;
-
 }  // namespace skiff::api

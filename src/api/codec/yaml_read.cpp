@@ -13,6 +13,7 @@
 #include "skiff/api/value.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/text.hpp"
+#include "codec/field_reports.hpp"
 
 namespace skiff::api {
 namespace {
@@ -328,7 +329,7 @@ void Reader::set_member(Frame& frame, Value v) {
     return;
   }
   *existing = std::move(v);
-  if (duplicates_ != nullptr && duplicates_->size() < kMaxDuplicates) {
+  if (takes_report(duplicates_)) {
     duplicates_->push_back("line " + std::to_string(frame.key_line) + ": key " +
                            to_json(Value(frame.key)) + " already set in map");
   }

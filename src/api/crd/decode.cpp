@@ -3,11 +3,11 @@
 #include "crd/custom.hpp"
 #include "member_index.hpp"
 #include "skiff/base/memory.hpp"
+#include "codec/field_reports.hpp"
 
 namespace skiff::api::custom {
 namespace {
 
-constexpr std::size_t kMaxUnknown = 100;  // reported, as for built-in kinds
 constexpr std::string_view kUnknown = "unknown field \"";
 
 bool is_header(std::string_view member) {
@@ -79,7 +79,7 @@ class Pruner {
   }
 
   void report(const std::string& path) {
-    if (unknown_ && unknown_->size() < kMaxUnknown) {
+    if (takes_report(unknown_)) {
       unknown_->push_back(std::string(kUnknown) + path + '"');
     }
   }
