@@ -84,6 +84,8 @@ void collect_ports(const Value& spec, std::vector<HostPort>& out) {
       }
     }
   }
+  // NodePorts searches them.
+  std::ranges::sort(out, {}, [](const HostPort& p) { return std::tie(p.protocol, p.port, p.ip); });
 }
 
 // Normalizes an image name to the form in the node status.

@@ -9,29 +9,31 @@ namespace {
 
 constexpr std::size_t kMaxAddresses = 1000;  // per Endpoints object
 
-// The port that a service's target is on this pod; 0 for none. A name is looked up among the ports
-// of containers and of sidecars, where the protocol agrees.
-std::int64_t target_port(const Value& port, const Value& pod) {
+// The numbers of a pod's ports by name and protocol. Containers take precedence over sidecars.
+using NamedPorts = std::map<std::pair<std::string_view, std::string_view>, std::int64_t>;
+NamedPorts named_ports_of(const Value& pod) {
+  NamedPorts out;
+  const auto add = [&](const Value& container) {
+    for (const Value& p : container["ports"].items()) {
+      if (p["name"].as_string().empty()) continue;
+      out.try_emplace({p["name"].as_string(), p["protocol"].as_string_or("TCP")},
+                      p["containerPort"].as_int());
+    }
+  };
+  for (const Value& c : pod["spec"]["containers"].items()) add(c);
+  for (const Value& c : pod["spec"]["initContainers"].items()) {
+    if (api::is_sidecar(c)) add(c);
+  }
+  return out;
+}
+
+// The port that a service's target is on a pod; 0 for none.
+std::int64_t target_port(const Value& port, const NamedPorts& named) {
   const Value& target = port["targetPort"];
   if (target.is_int() && target.as_int() != 0) return target.as_int();
   if (!target.is_string() || target.as_string().empty()) return port["port"].as_int();
-  const std::string_view protocol = port["protocol"].as_string_or("TCP");
-  const auto find = [&](const Value& container) -> std::int64_t {
-    for (const Value& p : container["ports"].items()) {
-      if (p["name"] == target && p["protocol"].as_string_or("TCP") == protocol) {
-        return p["containerPort"].as_int();
-      }
-    }
-    return 0;
-  };
-  for (const Value& c : pod["spec"]["containers"].items()) {
-    if (const std::int64_t found = find(c); found != 0) return found;
-  }
-  for (const Value& c : pod["spec"]["initContainers"].items()) {
-    if (!api::is_sidecar(c)) continue;
-    if (const std::int64_t found = find(c); found != 0) return found;
-  }
-  return 0;
+  const auto found = named.find({target.as_string(), port["protocol"].as_string_or("TCP")});
+  return found != named.end() ? found->second : 0;
 }
 
 Value reference_to_pod(const api::Object& pod) {
@@ -112,9 +114,10 @@ bool belongs_in_endpoints(const Value& pod, bool terminating_too) {
 }
 
 Value resolve_ports(const Value& service, const Value& pod) {
+  const NamedPorts named = named_ports_of(pod);
   Value out = Value::array();
   for (const Value& port : service["spec"]["ports"].items()) {
-    const std::int64_t number = target_port(port, pod);
+    const std::int64_t number = target_port(port, named);
     if (number == 0) continue;
     Value resolved = Value::object({{"name", port["name"].as_string()},
                                     {"port", number},
@@ -127,8 +130,8 @@ Value resolve_ports(const Value& service, const Value& pod) {
 
 namespace {
 
-// The distinct results of resolve_ports() for a Service's pods. Without named target ports there is
-// only one, so the cost is not the product of ports and pods.
+// The distinct results of resolve_ports() for a Service's pods. It is called once for pods with
+// the same named ports, so the cost is not the product of ports and pods. The pods must outlive it.
 class PortLists {
  public:
   explicit PortLists(const Value& service)
@@ -139,17 +142,19 @@ class PortLists {
   // The list's canonical JSON and the list. Equal lists have the same address.
   using List = std::pair<const std::string, Value>;
   const List* of(const Value& pod) {
-    if (!by_pod_ && !lists_.empty()) return &*lists_.begin();
+    const List*& known = by_names_[by_pod_ ? named_ports_of(pod) : NamedPorts()];
+    if (known != nullptr) return known;
     Value ports = resolve_ports(service_, pod);
     std::string key;
     append_canonical_json(key, ports);
-    return &*lists_.try_emplace(std::move(key), std::move(ports)).first;
+    return known = &*lists_.try_emplace(std::move(key), std::move(ports)).first;
   }
 
  private:
   const Value& service_;
   bool by_pod_;
   std::map<std::string, Value> lists_;
+  std::map<NamedPorts, const List*> by_names_;
 };
 
 }  // namespace

@@ -68,12 +68,13 @@ bool AllocationManager::reserve_ports(const std::string& uid, const Value& pod) 
       wanted.push_back({{protocol, p["hostPort"].as_int()}, {std::move(address), uid}});
     }
   }
-  for (const auto& [port, mine] : wanted) {
+  std::map<std::pair<std::string, std::int64_t>, std::set<std::string_view>> addresses;
+  for (const auto& [port, mine] : wanted) addresses[port].insert(mine.address);
+  for (const auto& [port, mine] : addresses) {
     const auto [first, last] = ports_.equal_range(port);
     for (auto other = first; other != last; ++other) {
       const HostPort& theirs = other->second;
-      const bool meet =
-          theirs.address.empty() || mine.address.empty() || theirs.address == mine.address;
+      const bool meet = theirs.address.empty() || mine.contains("") || mine.contains(theirs.address);
       if (theirs.uid != uid && meet) return false;
     }
   }

@@ -145,6 +145,7 @@ struct VolumeManager::Content {
   }
   Budget* bytes;
   VolumeFiles files;
+  std::map<std::string, std::string> fields;  // by fieldPath; formatting all labels takes long
 };
 
 VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objects,
@@ -332,8 +333,13 @@ Result<void> VolumeManager::add_downward(const Value& pod, const Value& source, 
                                          const EnvironmentSources& sources, Content& content) {
   for (const Value& item : source["items"].items()) {
     const Value& field = item["fieldRef"];
+    const std::string& path = field["fieldPath"].as_string();
+    if (field.is_object() && !content.fields.contains(path)) {
+      SKIFF_TRY(std::string formatted, downward_field(pod, path, sources));
+      content.fields.emplace(path, std::move(formatted));
+    }
     Result<std::string> text = field.is_object()
-                                   ? downward_field(pod, field["fieldPath"].as_string(), sources)
+                                   ? Result<std::string>(content.fields.at(path))
                                    : downward_resource(pod, "", item["resourceFieldRef"], sources);
     if (!text) return text.error();
     SKIFF_CHECK(content.add(item["path"].as_string(),

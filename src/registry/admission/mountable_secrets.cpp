@@ -1,7 +1,7 @@
 // The validating part of ServiceAccount admission. With `kubernetes.io/enforce-mountable-secrets`,
 // pods may reference, by any means, only the Secrets that their ServiceAccount lists
 // (CVE-2023-2728, CVE-2024-3177).
-#include <algorithm>
+#include <set>
 
 #include "errors.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -14,8 +14,10 @@ namespace corev1 = api::corev1;
 
 constexpr const char* kMark = "kubernetes.io/enforce-mountable-secrets";
 
-bool names(auto references, const std::string& secret) {
-  return std::ranges::any_of(references, [&](auto r) { return r.name() == secret; });
+std::set<std::string_view> secret_names(auto references) {
+  std::set<std::string_view> out;
+  for (const auto reference : references) out.insert(reference.name());
+  return out;
 }
 
 // Complains of the first secret that the account does not lend.
@@ -23,8 +25,8 @@ class SecretChecker {
  public:
   explicit SecretChecker(corev1::ServiceAccount account)
       : name_(account.metadata().name()),
-        secrets_(account.secrets()),
-        pulls_(account.image_pull_secrets()) {}
+        secrets_(secret_names(account.secrets())),
+        pulls_(secret_names(account.image_pull_secrets())) {}
 
   void volumes(corev1::PodSpec spec) {
     for (const auto v : spec.volumes()) {
@@ -51,7 +53,7 @@ class SecretChecker {
   void pulls(corev1::PodSpec spec) {
     const auto all = spec.image_pull_secrets();
     for (std::size_t i = 0; i < all.size() && problem_.empty(); ++i) {
-      if (names(pulls_, all[i].name())) continue;
+      if (pulls_.contains(all[i].name())) continue;
       problem_ = "imagePullSecrets[" + std::to_string(i) + "].name=\"" + all[i].name() +
                  "\" is not allowed because service account " + name_ +
                  " does not reference that imagePullSecret";
@@ -61,14 +63,13 @@ class SecretChecker {
 
  private:
   void want(const std::string& secret, const std::string& what) {
-    if (!problem_.empty() || names(secrets_, secret)) return;
+    if (!problem_.empty() || secrets_.contains(secret)) return;
     problem_ = what + "=\"" + secret + "\" is not allowed because service account " + name_ +
                " does not reference that secret";
   }
 
   std::string name_;
-  api::ListView<corev1::ObjectReference> secrets_;
-  api::ListView<corev1::LocalObjectReference> pulls_;
+  std::set<std::string_view> secrets_, pulls_;
   std::string problem_;
 };
 

@@ -102,14 +102,26 @@ void NodeAffinity::normalize(const CycleState&, const PodInfo&, const std::vecto
   normalize_by_max(scores, false);
 }
 
+namespace {
+
+// Whether one of `wanted`, which is sorted by protocol, port and address, conflicts with `used`.
+bool wants_port(const std::vector<HostPort>& wanted, const HostPort& used) {
+  const auto key = [](const HostPort& p) { return std::tie(p.protocol, p.port, p.ip); };
+  static const std::string kFirst, kAny = "0.0.0.0";
+  return std::ranges::any_of(std::array{&kFirst, &kAny, &used.ip}, [&](const std::string* ip) {
+    const auto at = std::ranges::lower_bound(wanted, std::tie(used.protocol, used.port, *ip), {}, key);
+    return at != wanted.end() && at->conflicts(used);
+  });
+}
+
+}  // namespace
+
 Status NodePorts::filter(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
   if (pod.host_ports.empty()) return Status::yes();
   for (const PodInfoPtr& other : node.pods) {
     for (const HostPort& used : other->host_ports) {
-      for (const HostPort& wanted : pod.host_ports) {
-        if (wanted.conflicts(used)) {
-          return Status::no("node(s) didn't have free ports for the requested pod ports");
-        }
+      if (wants_port(pod.host_ports, used)) {
+        return Status::no("node(s) didn't have free ports for the requested pod ports");
       }
     }
   }
@@ -119,10 +131,8 @@ Status NodePorts::filter(const CycleState&, const PodInfo& pod, const NodeInfo& 
 std::string NodePorts::advice(const CycleState&, const PodInfo& pod, const NodeInfo& node) const {
   for (const PodInfoPtr& other : node.pods) {
     for (const HostPort& used : other->host_ports) {
-      for (const HostPort& wanted : pod.host_ports) {
-        if (!wanted.conflicts(used)) continue;
-        return other->key.to_string() + " uses host port " + std::to_string(used.port);
-      }
+      if (!wants_port(pod.host_ports, used)) continue;
+      return other->key.to_string() + " uses host port " + std::to_string(used.port);
     }
   }
   return "";

@@ -153,6 +153,21 @@ def long_error_lists():
     custom(422, enum=["other"] * 256)
 
 
+def errors_below_a_long_key():
+    def apply(status, path, body):
+        return expect(status, "PATCH", path, body, headers={"Content-Type": "application/apply-patch+yaml"})
+    long = "k" * 500_000
+    container = {**CONTAINER, "env": [{"name": long, **keys(50_000)}]}
+    apply(500, CORE + "pods/a?fieldManager=a", {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": {"containers": [container]}})
+    duplicates = '{"metadata": {"name": "a"}, "%s": {%s}}' % (long * 5, ",".join(['"a": 1'] * 200))
+    check(len(expect(400, "POST", CORE + "configmaps?fieldValidation=Strict", duplicates.encode())["message"]) < 6_000_000, "the message is too long")
+    define({"a": {"x-kubernetes-preserve-unknown-fields": True}})
+    for status, manager in ((201, "a"), (409, "b")):
+        body = {"apiVersion": "p.example/v1", "kind": "P", "metadata": {"name": "a"}, "a": {long: dict.fromkeys(keys(10_000), manager)}}
+        answer = apply(status, f"{CUSTOM}/a?fieldManager={manager}", body)
+    check("10000 conflicts" in answer["message"], answer["message"][:100])
+
+
 def printer_columns():
     paths = [".a" + "..*" * 8, ".b[1::9223372036854775807].c", ".b[1::4611686018427387905].c"]
     free = {"x-kubernetes-preserve-unknown-fields": True}
@@ -287,6 +302,37 @@ def references_to_a_large_secret():
     wait_for("the pod", lambda: expect(200, "GET", CORE + "pods/references")["status"]["phase"] == "Running", 120)
 
 
+def named_ports_of_a_service():
+    ports = [{"name": f"p{i}", "containerPort": i + 1} for i in range(15_000)]
+    create(CORE + "pods", "ports", {"a": "ports"}, spec={"nodeName": "absent", "containers": [{**CONTAINER, "ports": ports}]})
+    expect(200, "PATCH", CORE + "pods/ports/status", {"status": {"podIP": "10.77.0.1"}})
+    targets = [{"name": p["name"], "port": p["containerPort"], "targetPort": p["name"]} for p in ports]
+    create(CORE + "services", "named", spec={"clusterIP": "None", "selector": {"a": "ports"}, "ports": targets})
+    wait_for("the endpoints", lambda: b"10.77.0.1" in inflater.send("GET", CORE + "endpoints/named")[1], 120)
+
+
+def host_ports_of_two_pods():
+    for n, last in enumerate(("10.0.0.1", "10.0.0.2", "0.0.0.0")):
+        addresses = [f"10.{n + 1}.{i // 250}.{i % 250}" for i in range(15_000 if n < 2 else 0)] + [last]
+        ports = [{"containerPort": 80, "hostPort": 8080, "hostIP": address} for address in addresses]
+        create(CORE + "pods", f"host-{n}", spec={"containers": [{"name": "c", "image": "absent", "imagePullPolicy": "Never", "ports": ports}]})
+        wait_for_text(CORE + f"pods/host-{n}", "ErrImageNeverPull" if n < 2 else "free ports")
+
+
+def mountable_secrets():
+    metadata = {"name": "many", "annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}
+    expect(201, "POST", CORE + "serviceaccounts", {"metadata": metadata, "secrets": [{"name": name} for name in keys(50_000)]})
+    created.append(CORE + "serviceaccounts/many")
+    env = [{"name": f"V{i}", "valueFrom": {"secretKeyRef": {"name": "k49999", "key": "a"}}} for i in range(15_000)]
+    expect(201, "POST", CORE + "pods?dryRun=All", {"metadata": {"name": "a"}, "spec": {"serviceAccountName": "many", "containers": [{**CONTAINER, "env": env}]}})
+
+
+def labels_in_many_files():
+    items = [{"path": f"p{i}", "fieldRef": {"fieldPath": "metadata.labels"}} for i in range(5000)]
+    create(CORE + "pods", "labels", keys(30_000), spec={"containers": [CONTAINER], "volumes": [{"name": "v", "downwardAPI": {"items": items}}]})
+    wait_for_text(CORE + "events", "exceed 64 MiB")
+
+
 def measured(step):
     def run():
         inflater.prober.longest = 0.0
@@ -307,6 +353,7 @@ def measured(step):
 STEPS = [route_on_many_listeners, ingress_with_a_long_chain, ingress_to_many_ports, policies_that_match_every_pod, role_bound_many_times,
          watches_of_a_large_object, policy_bound_many_times, limit_ranges_for_many_containers, expensive_device_selectors,
          references_to_a_large_secret, ingresses_with_expensive_patterns, routes_with_expensive_patterns,
-         definitions_with_expensive_patterns, definition_with_many_versions, long_error_lists, printer_columns,
-         patch_with_a_repeated_merge_key, selectors_with_complex_types, expressions_on_large_operands, policy_on_many_types]
+         definitions_with_expensive_patterns, definition_with_many_versions, long_error_lists, errors_below_a_long_key, printer_columns,
+         patch_with_a_repeated_merge_key, selectors_with_complex_types, expressions_on_large_operands, policy_on_many_types,
+         named_ports_of_a_service, host_ports_of_two_pods, mountable_secrets, labels_in_many_files]
 sys.exit(harness.run_steps("hostile_products", [measured(s) for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))
