@@ -3,6 +3,7 @@
 #include <array>
 #include <cmath>
 
+#include "codec/field_reports.hpp"
 #include "codec/go_text.hpp"
 #include "codec/scalars.hpp"
 #include "crd/custom.hpp"
@@ -10,7 +11,6 @@
 #include "skiff/api/patch.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/text.hpp"
-#include "codec/field_reports.hpp"
 
 namespace skiff::api {
 namespace {

@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <charconv>
 
+#include "codec/field_reports.hpp"
 #include "codec/json_text.hpp"
 #include "skiff/api/value.hpp"
-#include "codec/field_reports.hpp"
 
 namespace skiff::api {
 namespace {

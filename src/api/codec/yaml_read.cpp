@@ -7,13 +7,13 @@
 #include <optional>
 #include <unordered_map>
 
+#include "codec/field_reports.hpp"
 #include "codec/json_text.hpp"
 #include "codec/yaml_scalar.hpp"
 #include "member_index.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/text.hpp"
-#include "codec/field_reports.hpp"
 
 namespace skiff::api {
 namespace {

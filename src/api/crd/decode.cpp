@@ -1,9 +1,9 @@
 // Prunes and defaults custom resources on write and on read. Semantics: KEP-1693 (structural
 // schemas, pruning, defaulting, nullable).
+#include "codec/field_reports.hpp"
 #include "crd/custom.hpp"
 #include "member_index.hpp"
 #include "skiff/base/memory.hpp"
-#include "codec/field_reports.hpp"
 
 namespace skiff::api::custom {
 namespace {

@@ -74,7 +74,8 @@ bool AllocationManager::reserve_ports(const std::string& uid, const Value& pod) 
     const auto [first, last] = ports_.equal_range(port);
     for (auto other = first; other != last; ++other) {
       const HostPort& theirs = other->second;
-      const bool meet = theirs.address.empty() || mine.contains("") || mine.contains(theirs.address);
+      const bool meet =
+          theirs.address.empty() || mine.contains("") || mine.contains(theirs.address);
       if (theirs.uid != uid && meet) return false;
     }
   }

@@ -109,7 +109,8 @@ bool wants_port(const std::vector<HostPort>& wanted, const HostPort& used) {
   const auto key = [](const HostPort& p) { return std::tie(p.protocol, p.port, p.ip); };
   static const std::string kFirst, kAny = "0.0.0.0";
   return std::ranges::any_of(std::array{&kFirst, &kAny, &used.ip}, [&](const std::string* ip) {
-    const auto at = std::ranges::lower_bound(wanted, std::tie(used.protocol, used.port, *ip), {}, key);
+    const auto at =
+        std::ranges::lower_bound(wanted, std::tie(used.protocol, used.port, *ip), {}, key);
     return at != wanted.end() && at->conflicts(used);
   });
 }

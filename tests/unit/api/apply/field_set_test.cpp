@@ -105,8 +105,8 @@ TEST_CASE("field set paths are formatted for messages") {
       set(R"({"f:metadata":{"f:finalizers":{"v:\"x/y\"":{}}},"f:spec":{".":{},"f:ports":)"
           R"({"k:{\"port\":80,\"protocol\":\"TCP\"}":{".":{},"f:name":{}}},"f:args":{"i:3":{}}}})");
   Budget bytes(1000);
-  CHECK(fields.paths(bytes) == std::vector<std::string>{".spec", R"(.metadata.finalizers[="x/y"])",
-                                                   ".spec.args[3]",
-                                                   R"(.spec.ports[port=80,protocol="TCP"])",
-                                                   R"(.spec.ports[port=80,protocol="TCP"].name)"});
+  CHECK(fields.paths(bytes) ==
+        std::vector<std::string>{".spec", R"(.metadata.finalizers[="x/y"])", ".spec.args[3]",
+                                 R"(.spec.ports[port=80,protocol="TCP"])",
+                                 R"(.spec.ports[port=80,protocol="TCP"].name)"});
 }
