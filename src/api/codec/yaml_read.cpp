@@ -7,6 +7,7 @@
 #include <optional>
 #include <unordered_map>
 
+#include "codec/field_reports.hpp"
 #include "codec/json_text.hpp"
 #include "codec/yaml_scalar.hpp"
 #include "member_index.hpp"
@@ -328,7 +329,7 @@ void Reader::set_member(Frame& frame, Value v) {
     return;
   }
   *existing = std::move(v);
-  if (duplicates_ != nullptr && duplicates_->size() < kMaxDuplicates) {
+  if (takes_report(duplicates_)) {
     duplicates_->push_back("line " + std::to_string(frame.key_line) + ": key " +
                            to_json(Value(frame.key)) + " already set in map");
   }
