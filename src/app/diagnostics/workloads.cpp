@@ -111,6 +111,11 @@ class Diagnosis {
     const std::string& reason = waiting.reason();
     const bool terminated = c.state().has_terminated();
     const auto exit = terminated ? c.state().terminated() : c.last_state().terminated();
+    // A container that ended with its node, as in `skiff stop` or a reboot, did not crash.
+    if (exit.reason() == "ContainerStatusUnknown" && reason.empty() &&
+        pod.status().phase() != "Failed") {
+      return {};
+    }
     const bool restarted = c.state().has_running() && exit.exit_code() != 0 &&
                            !older_than(c.state().running().started_at(), kRecoveryTime) &&
                            (c.restart_count() > 1 || exit.reason() == "OOMKilled");

@@ -26,7 +26,7 @@ BROKEN = [
     (busybox_pod("volume", volumes=[{"name": "v", "configMap": {"name": "no-map"}}]), "no-map"),
     (busybox_pod("unready", container={"readinessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1}}), "Readiness probe failed"),
     (busybox_pod("killed", container={"livenessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1, "failureThreshold": 1}}), "Liveness probe failed"),
-    (busybox_pod("pull", container={"image": "127.0.0.1:1/absent:1"}), "image 127.0.0.1:1/absent:1: failed to connect"),
+    (busybox_pod("pull", container={"image": "127.0.0.1:1/absent:1"}), "image 127.0.0.1:1/absent:1: dial tcp"),
     (busybox_pod("memory", "x=0123456789; while true; do x=$x$x; done", {"resources": {"limits": {"memory": "16Mi"}}}), "OOMKilled"),
     (workload("Deployment", "no-account", serviceAccountName="absent"), "cannot create"),
     (workload("StatefulSet", "no-class", priorityClassName="absent"), "cannot create pods"),

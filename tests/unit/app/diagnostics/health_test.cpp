@@ -49,6 +49,17 @@ items:
   CHECK(h.warnings[4].advice == "skiff why -n x r");
 }
 
+TEST_CASE("a container that restarted with its node has not crashed") {
+  const auto warnings = [](const std::string& reason) {
+    const std::string pods = R"(items: [{status: {phase: Running, containerStatuses: [{
+      restartCount: 3, state: {running: {}}, lastState: {terminated: {exitCode: 137, reason: )" +
+                             reason + "}}}]}}]";
+    return of("items: []", pods.c_str()).warnings.size();
+  };
+  CHECK(warnings("ContainerStatusUnknown") == 0);
+  CHECK(warnings("Error") == 1);
+}
+
 TEST_CASE("a blocked event loop is reported") {
   const api::Value none;
   const auto turn = [&](int ms) {
