@@ -215,11 +215,13 @@ class IngressPlanner {
         if (ingress.nginx.is_regex(path.path())) regex_hosts_.emplace(ns, rule.host());
       }
     }
+    bool covers_all_rules = false;
     for (const auto tls : ingress.spec.tls()) {
       for (const std::string& host : tls.hosts()) tls_hosts_.emplace(ns, host);
-      if (!tls.hosts().empty()) continue;
-      for (const auto rule : ingress.spec.rules()) tls_hosts_.emplace(ns, rule.host());
+      covers_all_rules = covers_all_rules || tls.hosts().empty();
     }
+    if (!covers_all_rules) return;
+    for (const auto rule : ingress.spec.rules()) tls_hosts_.emplace(ns, rule.host());
   }
 
   // A canary has no routes of its own. The path "" stands for the default backend.

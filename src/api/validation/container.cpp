@@ -4,6 +4,7 @@
 
 #include "skiff/api/helpers/pod.hpp"
 #include "validation/validation.hpp"
+#include "skiff/base/time_limit.hpp"
 
 namespace skiff::api {
 namespace {
@@ -34,6 +35,7 @@ void validate_ports(FieldErrors& errors, const Path& path, const Value& ports) {
 }
 
 const Value* named(const Value& list, const std::string& name) {
+  TimeLimit::check();  // validation goes on after it has found the list too long
   for (const Value& v : list.items())
     if (v["name"].as_string() == name) return &v;
   return nullptr;
@@ -44,13 +46,6 @@ void validate_mount(FieldErrors& errors, const Path& here, const Value& m, const
   const std::string& name = m["name"].as_string();
   if (!name.empty() && !named(context.spec["volumes"], name))
     errors.not_found(child(here, "name"), m["name"]);
-  for (const Value& d : container["volumeDevices"].items()) {
-    if (d["name"].as_string() == name && !name.empty())
-      errors.invalid(child(here, "name"), m["name"], "must not already exist in volumeDevices");
-    if (d["devicePath"].as_string() == m["mountPath"].as_string())
-      errors.invalid(child(here, "mountPath"), m["mountPath"],
-                     "must not already exist as a path in volumeDevices");
-  }
   const Value& sub = m["subPath"];
   const Value& expression = m["subPathExpr"];
   if (context.ephemeral) {
@@ -80,6 +75,11 @@ void validate_mount(FieldErrors& errors, const Path& here, const Value& m, const
 
 void validate_mounts(FieldErrors& errors, const Path& path, const Value& container,
                      const ContainerContext& context) {
+  std::set<std::string_view> device_names, device_paths;
+  for (const Value& d : container["volumeDevices"].items()) {
+    device_names.insert(d["name"].as_string());
+    device_paths.insert(d["devicePath"].as_string());
+  }
   std::set<std::string_view> paths;
   std::size_t index = 0;
   for (const Value& m : container["volumeMounts"].items()) {
@@ -87,6 +87,11 @@ void validate_mounts(FieldErrors& errors, const Path& path, const Value& contain
     const std::string& mount = m["mountPath"].as_string();
     if (!mount.empty() && !paths.insert(mount).second)
       errors.invalid(child(here, "mountPath"), m["mountPath"], "must be unique");
+    if (const std::string& name = m["name"].as_string(); !name.empty() && device_names.contains(name))
+      errors.invalid(child(here, "name"), m["name"], "must not already exist in volumeDevices");
+    if (device_paths.contains(mount))
+      errors.invalid(child(here, "mountPath"), m["mountPath"],
+                     "must not already exist as a path in volumeDevices");
     validate_mount(errors, here, m, container, context);
   }
   if (container["volumeDevices"].empty()) return;

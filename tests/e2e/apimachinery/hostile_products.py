@@ -333,6 +333,19 @@ def labels_in_many_files():
     wait_for_text(CORE + "events", "exceed 64 MiB")
 
 
+def certificates_for_many_rules():
+    spec = {"tls": [{"secretName": "absent"}] * 990, "rules": [{"host": f"h{i}.example"} for i in range(25_000)]}
+    create(in_group("networking.k8s.io") + "ingresses", "rules", spec=spec)
+    wait_for_log(f"{NAMESPACE}/absent")
+
+
+def mounts_and_devices():
+    container = {**CONTAINER, "volumeMounts": [{"name": "v", "mountPath": f"/m{i}"} for i in range(20_000)],
+                 "volumeDevices": [{"name": "d", "devicePath": f"/d{i}"} for i in range(20_000)]}
+    volumes = [{"name": "v"}, {"name": "d", "persistentVolumeClaim": {"claimName": "a"}}]
+    expect(422, "POST", CORE + "pods", {"metadata": {"name": "a"}, "spec": {"containers": [container], "volumes": volumes}})
+
+
 def measured(step):
     def run():
         inflater.prober.longest = 0.0
@@ -355,5 +368,6 @@ STEPS = [route_on_many_listeners, ingress_with_a_long_chain, ingress_to_many_por
          references_to_a_large_secret, ingresses_with_expensive_patterns, routes_with_expensive_patterns,
          definitions_with_expensive_patterns, definition_with_many_versions, long_error_lists, errors_below_a_long_key, printer_columns,
          patch_with_a_repeated_merge_key, selectors_with_complex_types, expressions_on_large_operands, policy_on_many_types,
-         named_ports_of_a_service, host_ports_of_two_pods, mountable_secrets, labels_in_many_files]
+         named_ports_of_a_service, host_ports_of_two_pods, mountable_secrets, labels_in_many_files, certificates_for_many_rules,
+         mounts_and_devices]
 sys.exit(harness.run_steps("hostile_products", [measured(s) for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))
