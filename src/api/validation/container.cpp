@@ -3,8 +3,8 @@
 #include <set>
 
 #include "skiff/api/helpers/pod.hpp"
-#include "validation/validation.hpp"
 #include "skiff/base/time_limit.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -87,7 +87,8 @@ void validate_mounts(FieldErrors& errors, const Path& path, const Value& contain
     const std::string& mount = m["mountPath"].as_string();
     if (!mount.empty() && !paths.insert(mount).second)
       errors.invalid(child(here, "mountPath"), m["mountPath"], "must be unique");
-    if (const std::string& name = m["name"].as_string(); !name.empty() && device_names.contains(name))
+    if (const std::string& name = m["name"].as_string();
+        !name.empty() && device_names.contains(name))
       errors.invalid(child(here, "name"), m["name"], "must not already exist in volumeDevices");
     if (device_paths.contains(mount))
       errors.invalid(child(here, "mountPath"), m["mountPath"],
