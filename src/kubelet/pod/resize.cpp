@@ -30,6 +30,8 @@ Value reported_resources(const Value& pod) {
   Value out = resources_by_name(pod);
   const Value of_pod = pod["status"]["resources"];
   if (out.has("") && of_pod.is_object()) out.set("", of_pod);
+  // A resize that adds pod-level resources may be pending.
+  if (of_pod.is_null() && pod["status"].has("allocatedResources")) out.erase("");
   for (const char* list : {"containerStatuses", "initContainerStatuses"}) {
     for (const Value& status : pod["status"][list].items()) {
       Value* mine = out.find(status["name"].as_string());
@@ -49,7 +51,11 @@ Value reported_resources(const Value& pod) {
 ObjectPtr with_resources(const ObjectPtr& pod, const Value& given) {
   Value root = pod->root();
   Value& spec = root.member("spec");
-  if (given.has("")) spec.set("resources", given[""]);
+  if (given.has("")) {
+    spec.set("resources", given[""]);
+  } else {
+    spec.erase("resources");
+  }
   for (const char* list : kLists) {
     Value* containers = spec.find(list);
     if (containers == nullptr) continue;

@@ -369,9 +369,9 @@ Value make_status(const Value& pod, const StatusInput& in) {
   if (!inits.empty()) status.set("initContainerStatuses", std::move(inits));
   status.set("containerStatuses", std::move(mains));
   if (!ephemerals.empty()) status.set("ephemeralContainerStatuses", std::move(ephemerals));
+  Value allocated = api::to_value(api::pod_requests(pod, {.use_status = false}));
+  if (!allocated.empty()) status.set("allocatedResources", std::move(allocated));
   if (const Value& of_pod = spec["resources"]; of_pod.is_object()) {
-    Value allocated = api::to_value(api::pod_requests(pod, {.use_status = false}));
-    if (!allocated.empty()) status.set("allocatedResources", std::move(allocated));
     const auto actual = in.resources.find("");
     status.set("resources", actual != in.resources.end() ? actual->second : of_pod);
   }

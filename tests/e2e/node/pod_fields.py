@@ -335,6 +335,13 @@ def a_running_pod_is_resized():
     patch("shrinks", "resize", {"containers": [{"name": "main", "resources": {"limits": {"cpu": "200m"}}}]})
     wait_for("less CPU time", lambda: "ResizeCompleted" in cluster.kubectl("events", "--for=pod/shrinks").stdout)
 
+    whole_node = cluster.json("get", "nodes")["items"][0]["status"]["allocatable"]["cpu"]
+    patch("grows", "resize", {"resources": {"requests": {"cpu": whole_node}}})
+    wait_for("a deferred resize", lambda: "Deferred" in str(cluster.json("get", "pod", "grows")["status"]), 30, 0.2)
+    status = cluster.json("get", "pod", "grows")["status"]
+    check(status.get("allocatedResources") == more["requests"] and "resources" not in status, str(status))
+    cluster.kubectl("delete", "pod", "grows", "--now")
+
 
 def pod_level_resources_are_resized():
     """The containers' 40 MiB do not fit in 32 MiB, although each container's 20 MiB would."""
