@@ -48,6 +48,7 @@ class Agent {
       if (chose_address_) {
         auto moved = watch_address(exit_code);
         co_await race(std::move(moved), std::move(signaled));
+        if (*exit_code == kRestartExitCode) signals.clear();  // one now ends the process instead
       } else {
         co_await std::move(signaled);
       }

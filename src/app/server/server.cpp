@@ -450,6 +450,7 @@ class Server {
     co_await address_lost(&clock_, options_.node_ip, "skiff0", falls_back);
     log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
+    if (stop_signals_) stop_signals_->clear();  // a signal now ends the process instead
     end();
   }
 

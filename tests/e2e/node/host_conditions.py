@@ -171,6 +171,18 @@ def status_names_a_deleted_node():
     wait_for("the warning", lambda: f"node {NODE_NAME} is not registered" in status())
 
 
+def a_stop_during_the_restart_for_a_new_address_is_obeyed():
+    with socket.create_server(("127.0.0.1", 5001)) as silent:  # a pull from there delays the restart
+        pull = subprocess.Popen([node.skiff, "image", "pull", "127.0.0.1:5001/app:1", "--data-dir", node.data], stderr=subprocess.DEVNULL)
+        silent.settimeout(60)
+        with silent.accept()[0]:
+            subprocess.run(["ip", "addr", "add", "192.0.2.1/32", "dev", "lo"], check=True)
+            wait_for("the restart", lambda: "address changed; restarting" in node.log_file.read_text(), 60)
+            node.stop()
+        pull.kill()
+        pull.wait()
+
+
 def invalid_names_and_labels_are_refused():
     for flag, value in (("--node-name", "Box_1"), ("--node-label", "site=Main Street"), ("--node-label", "a/b/c=d")):
         done = node.skiff_command("server", "--data-dir", str(HOME / "unused"), "--https-port", "7443", flag, value, ok=False, timeout=20)
@@ -187,7 +199,7 @@ try:
         a_container_restarts_after_its_logs_were_removed, pods_start_after_a_power_cut_has_zeroed_their_files,
         removed_images_are_preloaded_again, status_names_a_failed_start, status_names_a_mistake_in_the_installed_configuration,
         status_names_a_deleted_node,
-        invalid_names_and_labels_are_refused], node)
+        a_stop_during_the_restart_for_a_new_address_is_obeyed, invalid_names_and_labels_are_refused], node)
 finally:
     shutil.rmtree(HOME, ignore_errors=True)
 raise SystemExit(code)

@@ -100,6 +100,7 @@ def start():
     os.environ["SSL_CERT_FILE"] = str(HOME / "public.crt")  # takes the place of the system's CAs
     (HOME / "registries.yaml").write_text(CONFIGURATION)
     (HOME / "hosts").write_text("127.0.0.1 localhost\n")
+    subprocess.run("ip addr add 2001:db8::1/128 dev lo && ip addr add 192.0.2.1/32 dev lo", shell=True, check=True)
     subprocess.run(["mount", "--bind", HOME / "hosts", "/etc/hosts"], check=True)  # in the test's mount namespace
     node.start()
     node.import_busybox()
@@ -168,8 +169,7 @@ def an_ipv6_endpoint_and_dropped_ipv6_packets():
     threading.Thread(target=DualStack(("::", 5002), Gateway).serve_forever, daemon=True).start()
     pull("v6.test", "literal")
     (HOME / "hosts").write_text("2001:db8::1 dual.test\n192.0.2.1 dual.test\n")
-    subprocess.run("ip addr add 2001:db8::1/128 dev lo && ip addr add 192.0.2.1/32 dev lo && nft 'table ip6 broken"
-                   " { chain in { type filter hook input priority 0; ip6 daddr 2001:db8::1 counter drop; }; }'", shell=True, check=True)
+    subprocess.run("nft 'table ip6 broken { chain in { type filter hook input priority 0; ip6 daddr 2001:db8::1 counter drop; }; }'", shell=True, check=True)
     pull("dual.test", "fallback")
     check("packets 0 " not in subprocess.check_output(["nft", "list table ip6 broken"], text=True), "IPv6 was not tried")
 
