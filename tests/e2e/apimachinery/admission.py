@@ -3,6 +3,7 @@
 webhooks."""
 import base64
 import json
+import socket
 
 import harness
 from extension import Webhook
@@ -110,6 +111,16 @@ def rejection_keeps_causes():
     check('The ConfigMap "big" is invalid: data.size: too large' in told, told)
 
 
+def an_unresponsive_webhook_times_out():
+    with socket.create_server(("127.0.0.1", 0)) as listener:  # never accepts
+        create(ADMISSION, "ValidatingWebhookConfiguration", "unresponsive", webhooks=[{
+            "name": "unresponsive.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"], "timeoutSeconds": 1,
+            "clientConfig": {"url": f"https://127.0.0.1:{listener.getsockname()[1]}"}, "rules": rules("secrets")}])
+        error = cluster.kubectl("create", "secret", "generic", "delayed", ok=False).stderr
+    check('failed calling webhook "unresponsive.example.com"' in error and "deadline exceeded" in error, error)
+    cluster.kubectl("delete", "validatingwebhookconfiguration", "unresponsive")
+
+
 def a_webhook_sees_the_version_it_asked_for():
     def version(name, field):
         return {"name": name, "served": True, "storage": name == "v2",
@@ -170,7 +181,7 @@ def objects_survive_a_stricter_crd():
     check(trip["metadata"]["generation"] == 1 and trip["spec"]["flag"] == "red" and "cargo" not in trip["spec"], str(trip))
 
 
-STEPS = [an_injected_container_is_admitted_like_the_others, a_policy_may_only_warn_and_audit, rejection_keeps_causes,
+STEPS = [an_injected_container_is_admitted_like_the_others, a_policy_may_only_warn_and_audit, rejection_keeps_causes, an_unresponsive_webhook_times_out,
          a_webhook_sees_the_version_it_asked_for, writing_it_again_migrates_it, a_watch_after_a_list_reports_listed_objects,
          rules_know_the_types_of_their_schema, objects_survive_a_stricter_crd]
 raise SystemExit(harness.run_steps("admission", STEPS, cluster))

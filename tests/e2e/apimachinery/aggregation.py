@@ -77,6 +77,8 @@ def main():
         check(cluster.json("get", "sh", "batavia")["spec"] == {"flag": "NL"}, "kubectl get sh")
         user, groups, _ = harbor.askers[-1]
         check(user == "system:admin" and "system:masters" in groups, f"{user} {groups}")
+        token = cluster.kubectl("create", "token", "default").stdout.strip()
+        cluster.kubectl("--token", token, "get", "--raw", f"/apis/{GROUP}/{VERSION}")  # fails if the token is forwarded
 
     def watches_are_passed_on():
         watch = subprocess.Popen([str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(cluster.kubeconfig), "get", "ships", "-w", "-o", "name"],

@@ -89,6 +89,7 @@ class Test:
         for user, status in ("alice", 200), ("bob", 403), ("carol", 200):
             self.expect(status, "GET", CORE + "/secrets", user=user)
         self.expect(200, "GET", "/api/v1/nodes", headers=as_node("denied"))
+        self.expect(200, "GET", CORE + "/secrets", headers={"Impersonate-User": "bob", "Impersonate-Group": "system:masters"})
         wait_for("a review of an in-process controller", lambda: "system:kube-controller-manager" in Webhook.users)
 
     def webhook_receives_selectors(self):

@@ -51,6 +51,8 @@ class SampleApiServer:
                 names = [value for part in (self.connection.getpeercert() or {}).get("subject", ()) for key, value in part if key == "commonName"]
                 if names != ["front-proxy-client"]:
                     return self.answer(401, status(401, "Unauthorized", f"not the front proxy: {names}"))
+                if "Authorization" in self.headers:
+                    return self.answer(400, status(400, "BadRequest", "the client's credentials were forwarded"))
                 harbor.askers.append((self.headers["X-Remote-User"], self.headers.get_all("X-Remote-Group"), url.path))
                 if self.headers.get("Upgrade") == "echo":
                     return self.echo()
