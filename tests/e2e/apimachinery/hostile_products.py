@@ -13,7 +13,7 @@ import harness
 from harness import check, wait_for
 from inflate import NAMESPACE, Inflater
 
-MAX_STALL_SECONDS = 1.5  # of the loop's CPU time
+MAX_STALL_SECONDS = harness.cpu_limit(1.5)  # of the loop's CPU time
 MAX_PEAK_MIB = 500
 CORE = f"/api/v1/namespaces/{NAMESPACE}/"
 CONTAINER = {"name": "c", "image": "skiff/demo"}
@@ -193,7 +193,8 @@ def measured(step):
         inflater.settle(2)
         peak = int(re.search(r"VmHWM:\s*(\d+)", harness.text_of(f"/proc/{cluster.process.pid}/status"))[1]) >> 10
         print(f"     longest stall: {inflater.prober.longest * 1000:.0f} ms; peak memory so far: {peak} MiB")
-        check(inflater.prober.longest < MAX_STALL_SECONDS and peak < MAX_PEAK_MIB, "a limit was exceeded")
+        check(inflater.prober.longest < MAX_STALL_SECONDS, "the event loop stalled")
+        harness.check_memory(peak < MAX_PEAK_MIB, "the server used too much memory")
         check(not re.search("unexpected exception|component failed", cluster.log_file.read_text()), "an input caused an exception")
     run.__name__ = step.__name__
     return run

@@ -114,6 +114,14 @@ def check_memory(condition, what):
     check(condition, what)
 
 
+def cpu_limit(seconds):
+    """Returns a bound on the server's CPU time, which does not hold with a sanitizer."""
+    if SANITIZER:
+        skip_case("not with a sanitizer: a bound on CPU time")
+        return float("inf")
+    return seconds
+
+
 def wait_for(what, probe, seconds=30.0, pause=0.1):
     """Returns the first true result of probe()."""
     seconds = slowdown.scaled(seconds)
