@@ -6,6 +6,7 @@
 #include <cerrno>
 
 #include "seccomp_impl.hpp"
+#include "skiff/base/atomic_shared_ptr.hpp"
 
 namespace skiff::sys {
 namespace {
@@ -136,12 +137,12 @@ std::string fingerprint(const SeccompProfile& profile) {
 }
 
 // A node runs a handful of different profiles; past the limit the cache is cleared. Replaced whole,
-// so that threads share it without a lock; a lost race compiles a profile twice.
+// so that no lock is held during a compilation; a lost race compiles a profile twice.
 using Cache = std::map<std::string, SeccompProgram>;
 constexpr std::size_t cache_limit = 32;
 
-std::atomic<std::shared_ptr<const Cache>>& compiled() {
-  static std::atomic<std::shared_ptr<const Cache>> cache{std::make_shared<const Cache>()};
+AtomicSharedPtr<const Cache>& compiled() {
+  static AtomicSharedPtr<const Cache> cache{std::make_shared<const Cache>()};
   return cache;
 }
 

@@ -66,6 +66,7 @@ def check_includes(path, module, text, reach, out):
 
 FORBIDDEN = [
     (re.compile(r"std::(mutex|recursive_mutex|shared_mutex)\b"), "a mutex outside base"),
+    (re.compile(r"std::atomic<std::shared_ptr<"), "races in libstdc++ 12: use AtomicSharedPtr"),
     (re.compile(r"(system_clock|steady_clock)::now"), "reads a clock outside base"),
     (re.compile(r"std::random_device"), "reads randomness outside base"),
     (re.compile(r'^(?!.*\bgroup\b).*(\.|->)plural [!=]= "'), "a plural without its group: ask Resource::is"),

@@ -7,7 +7,6 @@
 // so rotation resumes after a restart.
 #pragma once
 
-#include <atomic>
 #include <functional>
 #include <memory>
 #include <string>
@@ -15,6 +14,7 @@
 
 #include "options/options.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/base/atomic_shared_ptr.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/pki/encryption.hpp"
 #include "skiff/store/store.hpp"
@@ -39,7 +39,7 @@ class KeyEncryptor final : public store::Encryptor {
  private:
   Random& random_;
   std::vector<std::string> prefixes_;
-  std::atomic<std::shared_ptr<const pki::EncryptionKeys>> keys_;
+  AtomicSharedPtr<const pki::EncryptionKeys> keys_;
 };
 
 // Maps resources to store key prefixes, e.g. "secrets" to "/core/secrets/". A group may follow

@@ -136,7 +136,7 @@ def wait_for(what, probe, seconds=30.0, pause=0.1):
             absent = f"; missing: {missing!r}"
         if last:
             return last
-        time.sleep(pause)
+        time.sleep(slowdown.scaled(pause))
     raise Failure(f"{what}: timed out after {seconds:g} s (last result: {last!r}{absent})")
 
 
