@@ -48,7 +48,8 @@ bool recording = false;
   std::int32_t distance = 0;
   std::memcpy(&distance, call + 1, sizeof distance);
   // After a tail call, `next` follows the call of another function.
-  if (*call != '\xe8' || next + distance != reinterpret_cast<char*>(__wrap___sanitizer_cov_trace_pc)) {
+  if (*call != '\xe8' ||
+      next + distance != reinterpret_cast<char*>(__wrap___sanitizer_cov_trace_pc)) {
     return;
   }
   const std::size_t offset = reinterpret_cast<std::uintptr_t>(call) % ::getpagesize();
