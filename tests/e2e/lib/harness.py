@@ -219,6 +219,7 @@ def remove_files(state, data):
                 link.unlink(missing_ok=True)
         shutil.rmtree(logs, ignore_errors=True)
     remove_network_namespaces(state)
+    pathlib.Path(f"{state}.error").unlink(missing_ok=True)
     shutil.rmtree(state, ignore_errors=True)
     shutil.rmtree(data, ignore_errors=True)
 
