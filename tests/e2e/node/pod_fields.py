@@ -335,12 +335,13 @@ def a_running_pod_is_resized():
     patch("shrinks", "resize", {"containers": [{"name": "main", "resources": {"limits": {"cpu": "200m"}}}]})
     wait_for("less CPU time", lambda: "ResizeCompleted" in cluster.kubectl("events", "--for=pod/shrinks").stdout)
 
+    run_pod("deferred", pod(sh("exec sleep 1000", resources=more)))
     whole_node = cluster.json("get", "nodes")["items"][0]["status"]["allocatable"]["cpu"]
-    patch("grows", "resize", {"resources": {"requests": {"cpu": whole_node}}})
-    wait_for("a deferred resize", lambda: "Deferred" in str(cluster.json("get", "pod", "grows")["status"]), 30, 0.2)
-    status = cluster.json("get", "pod", "grows")["status"]
+    patch("deferred", "resize", {"resources": {"requests": {"cpu": whole_node}}})
+    wait_for("a deferred resize", lambda: "Deferred" in str(cluster.json("get", "pod", "deferred")["status"]), 30, 0.2)
+    status = cluster.json("get", "pod", "deferred")["status"]
     check(status.get("allocatedResources") == more["requests"] and "resources" not in status, str(status))
-    cluster.kubectl("delete", "pod", "grows", "--now")
+    cluster.kubectl("delete", "pod", "deferred", "--now")
 
 
 def pod_level_resources_are_resized():
