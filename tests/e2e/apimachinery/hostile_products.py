@@ -155,7 +155,8 @@ def long_error_lists():
 
 def errors_below_a_long_key():
     def apply(status, path, body):
-        return expect(status, "PATCH", path, body, headers={"Content-Type": "application/apply-patch+yaml"})
+        text = json.dumps(body).replace(f'"{long}":', f'? "{long}" :')  # YAML limits implicit keys to 1,024 characters
+        return expect(status, "PATCH", path, text.encode(), headers={"Content-Type": "application/apply-patch+yaml"})
     long = "k" * 500_000
     container = {**CONTAINER, "env": [{"name": long, **keys(50_000)}]}
     apply(500, CORE + "pods/a?fieldManager=a", {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": {"containers": [container]}})
