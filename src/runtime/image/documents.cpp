@@ -13,6 +13,7 @@ namespace {
 using api::Value;
 
 constexpr std::size_t kMaxLayers = 512;  // overlayfs takes 500 lower directories
+constexpr std::size_t kMaxLayerUrls = 8;
 constexpr api::ParseLimits kLimits{8U << 20U, 100};
 
 std::vector<std::string> strings(const Value& array) {
@@ -61,6 +62,10 @@ Result<Descriptor> descriptor(const Value& v) {
   d.media_type = v["mediaType"].as_string();
   d.digest = v["digest"].as_string();
   d.size = static_cast<std::uint64_t>(std::max<std::int64_t>(0, v["size"].as_int()));
+  for (std::string& url : strings(v["urls"])) {
+    const bool supported = url.starts_with("https://") || url.starts_with("http://");
+    if (supported && d.urls.size() < kMaxLayerUrls) d.urls.push_back(std::move(url));
+  }
   const Value& platform = v["platform"];
   d.architecture = go_architecture(platform["architecture"].as_string());
   d.os = lower(platform["os"].as_string());

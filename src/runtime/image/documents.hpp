@@ -22,6 +22,7 @@ struct Descriptor {
   std::string media_type;
   std::string digest;  // "sha256:..."
   std::uint64_t size = 0;
+  std::vector<std::string> urls;  // other HTTP(S) locations of a layer, outside the registry
   // Set only in the entries of an image index:
   std::string architecture, os, variant;
   std::string name, ref_name;  // annotations of a layout's index

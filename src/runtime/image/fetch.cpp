@@ -85,7 +85,19 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
   co_return Result<void>{};
 }
 
-Task<Result<void>> from_registry(std::shared_ptr<Fetch> fetch, Descriptor layer, std::string path) {
+// From the registry if `url` is empty.
+Task<Result<std::unique_ptr<http::ResponseStream>>> request_layer(std::shared_ptr<Fetch> fetch,
+                                                                  std::string digest, std::string url,
+                                                                  std::uint64_t offset) {
+  if (url.empty()) co_return co_await fetch->repository->blob(digest, offset);
+  auto& http = fetch->state->clients[""];  // without the TLS settings of any registry
+  if (!http) {
+    SKIFF_CO_TRY(http, fetch->state->make_http(RegistrySettings()));
+  }
+  co_return co_await Repository::blob_at(http.get(), url, offset);
+}
+
+Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer, std::string url, std::string path) {
   auto& state = *fetch->state;
   Duration wait = 500ms;
   for (int attempt = 1;; ++attempt) {
@@ -94,7 +106,8 @@ Task<Result<void>> from_registry(std::shared_ptr<Fetch> fetch, Descriptor layer,
     if (layer.size != 0 && have == layer.size) co_return Result<void>{};
     const std::uint64_t offset = layer.size != 0 && have < layer.size ? have : 0;
     Result<void> done;
-    auto stream = co_await fetch->repository->blob(layer.digest, offset);
+    auto requesting = request_layer(fetch, layer.digest, url, offset);
+    auto stream = co_await std::move(requesting);
     if (stream) {
       done = co_await receive(fetch, std::move(*stream), layer, path, offset);
     } else {
@@ -139,6 +152,24 @@ Task<Result<NewLayer>> place(std::shared_ptr<Fetch> fetch, LayerName name, std::
   co_return unpacked;
 }
 
+// Tries the URLs in the layer's descriptor after the registry has failed with `error`. containerd
+// tries them first, but the content is the same, and a site without internet access then waits.
+Task<Result<NewLayer>> from_urls(std::shared_ptr<Fetch> fetch, Descriptor layer, LayerName name,
+                                 std::string path, Error error) {
+  for (const std::string& url : layer.urls) {
+    auto downloading = download_layer(fetch, layer, url, path);
+    Result<void> done = co_await std::move(downloading);
+    if (done) {
+      auto placed = co_await place(fetch, name, path);
+      if (placed || placed.error().code != Code::invalid) co_return placed;
+      // The error would show a pod's author the digest of a response from the node's network.
+      done = invalid("the content is not this layer, or is corrupt");
+    }
+    error.message += fmt::format("; {}: {}", url, done.error().message);
+  }
+  co_return error;
+}
+
 Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor layer,
                                    std::string diff_id) {
   auto& state = *fetch->state;
@@ -158,8 +189,12 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
     }
     fetch->note(layer.digest, 0);
   }
-  auto downloaded = co_await from_registry(fetch, layer, path);
-  if (!downloaded) co_return downloaded.error();
+  auto downloading = download_layer(fetch, layer, "", path);
+  const Result<void> downloaded = co_await std::move(downloading);
+  if (!downloaded) {
+    auto elsewhere = from_urls(fetch, layer, name, path, downloaded.error());
+    co_return co_await std::move(elsewhere);
+  }
   auto placed = co_await place(fetch, name, path);
   co_return placed;
 }

@@ -389,4 +389,20 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob(std::string
   co_return std::move(response->stream);
 }
 
+Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob_at(http::Client* http,
+                                                                        std::string url,
+                                                                        std::uint64_t offset) {
+  Repository anonymous(*http, ImageReference(), {}, RegistrySettings(), 0);
+  http::Headers headers;
+  if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
+  auto following = anonymous.follow(std::move(url), std::move(headers));
+  auto response = co_await std::move(following);
+  if (!response) co_return response.error();
+  const int status = response->stream->status();
+  if (status == 200 || status == 206 || status == 416) co_return std::move(response->stream);
+  // Without the body, which could show a pod's author a response from the node's network.
+  co_return Error{status >= 500 ? Code::unavailable : Code::not_found,
+                  fmt::format("unexpected status code {} {}", status, http::reason_of(status))};
+}
+
 }  // namespace skiff::runtime

@@ -48,6 +48,11 @@ class Repository {
   // A blob from `offset` on; status 200 means from the start all the same.
   Task<Result<std::unique_ptr<http::ResponseStream>>> blob(std::string digest,
                                                            std::uint64_t offset);
+  // The same from one of the `urls` in a manifest. The image's author chooses those, so the request
+  // carries none of the registry's credentials. `http` must have no client certificate.
+  static Task<Result<std::unique_ptr<http::ResponseStream>>> blob_at(http::Client* http,
+                                                                     std::string url,
+                                                                     std::uint64_t offset);
 
  private:
   struct Response {

@@ -35,6 +35,7 @@ configs:
 """
 registry = None
 requests = []
+files = {}  # responses by path, which docker-registry would refuse to store
 
 
 class Gateway(http.server.BaseHTTPRequestHandler):
@@ -70,6 +71,10 @@ class Gateway(http.server.BaseHTTPRequestHandler):
             return self.respond(401, headers=[("WWW-Authenticate", "Negotiate"), ("WWW-Authenticate", bearer)])
         if "/storage/blobs/" in self.path and self.server.server_port == 5443:
             return self.respond(307, headers=[("Location", f"https://127.0.0.1:5444{self.path}")])
+        if self.path.startswith("/files/") and self.headers["Authorization"]:
+            return self.respond(400)
+        if (path := self.path.split("?")[0]) in files:
+            return self.respond(200, files[path])
         upstream = http.client.HTTPConnection("127.0.0.1", registry.port)
         upstream.request("GET", self.path, headers={"Accept": self.headers["Accept"] or "*/*"})
         response = upstream.getresponse()
@@ -153,6 +158,23 @@ def a_token_service_that_redirects():
     pull("any.test", "realm")
 
 
+def layers_at_urls():
+    """The registry requires a token and lacks the layer."""
+    content = layer(entry("foreign"))
+    config = harness.image_config([content], ["true"])
+    registry.push_blob("challenges", config)
+    files.update({"/files/layer": content, "/files/other": layer(entry("private"))})
+    urls = ["ftp://127.0.0.1/layer", *(f"https://127.0.0.1:5444/files/{name}" for name in ("missing", "other", "layer"))]
+    for tag, listed in (("wrong", urls[:-1]), ("foreign", urls)):
+        files[f"/v2/challenges/manifests/{tag}"] = json.dumps({
+            "schemaVersion": 2, "mediaType": MANIFEST, "config": {"digest": harness.digest(config), "size": len(config)},
+            "layers": [{"mediaType": "application/vnd.oci.image.layer.nondistributable.v1.tar", "digest": harness.digest(content),
+                        "size": len(content), "urls": listed}]}).encode()
+    error = node.image("pull", "any.test/challenges:wrong", ok=False).stderr
+    check("/files/other: the content is not this layer" in error and harness.digest(files["/files/other"]) not in error, error)
+    node.image("pull", "any.test/challenges:foreign")
+
+
 def other_names_and_32_bit_platforms():
     digests = {name: registry.push("platforms", name, ["true"], [layer(entry(name))]) for name in ("s390x", "i386", "x86_64")}
     for tag, names in (("alias", ("s390x", "i386", "x86_64")), ("old", ("s390x", "i386"))):
@@ -192,7 +214,7 @@ try:
     code = harness.run_steps("registry_mirrors", [
         start, responses_without_length_type_or_digest, a_mirror_is_told_the_registry, an_endpoint_with_a_project_path, an_endpoint_without_a_scheme,
         a_private_ca_and_public_blob_storage, several_challenges_and_scopes, nested_indexes, a_token_service_that_redirects,
-        other_names_and_32_bit_platforms, an_ipv6_endpoint_and_dropped_ipv6_packets, the_error_names_the_mirror,
+        layers_at_urls, other_names_and_32_bit_platforms, an_ipv6_endpoint_and_dropped_ipv6_packets, the_error_names_the_mirror,
         tls_settings_for_all_registries, mistakes_in_the_file_are_refused], node)
 finally:
     if registry:
