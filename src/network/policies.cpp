@@ -6,6 +6,7 @@
 #include "policy_table.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/nft_drift.hpp"
+#include "skiff/network/policy_metrics.hpp"
 
 namespace skiff::network {
 
@@ -334,7 +335,9 @@ Task<void> PolicyController::State::run() {
     if (!dirty && !due_check) co_await changed.wait();
     co_await yield();  // the rest of this turn's events belong to the same transaction
     co_await verify();
-    if (co_await sync()) {
+    const bool synced = co_await sync();
+    if (env.metrics != nullptr) policy_sync_failing(*env.metrics).set(synced ? 0 : 1);
+    if (synced) {
       retry = kInitialRetry;
       first_failure = true;
       continue;

@@ -5,6 +5,7 @@
 #include "cluster/renewal_metrics.hpp"
 #include "cluster/shared_tokens.hpp"
 #include "process/data_dir.hpp"
+#include "process/start_error.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
 
@@ -62,19 +63,21 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
     co_return Error{Code::bad_request,
                     "--token is required to join; run skiff token create --agent on a server"};
   }
+  JoinWait wait(options_.data_dir);
+  wait.report("connecting to " + options_.server);
   std::string cluster_id;
   if (known) {
     SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(known->ca_pem));
     cluster_id = ca.fingerprint();
   } else {
-    auto resolving = resolve_join_token(env_, options_.servers, options_.token, JoinRole::agent);
+    auto resolving = resolve_join_token(env_, options_.servers, options_.token, JoinRole::agent, &wait);
     SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
     SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
     cluster_id = token.cluster_id;
   }
   const Duration limit = has_settings ? kServerTimeout : Duration(24h);
   auto handshake = with_timeout(clock_, limit, "waiting for a server",
-                                servers_.handshake(std::move(cluster_id)));
+                                servers_.handshake(std::move(cluster_id), &wait));
   Result<api::Value> words = co_await std::move(handshake);
   // rotate_certificates() renews the certificates once a server is reachable.
   if (!words && words.error().code == Code::timeout && has_settings) {
@@ -83,6 +86,7 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
   }
   if (!words) co_return words.error();
   options_.server = servers_.current();
+  wait.report("the node's certificates are not issued yet; on a server, run skiff kubectl get csr");
   if (!known) co_return co_await join_as_node(env_, options_, std::move(*words));
   if (!has_settings) {
     known->settings = (*words)["settings"];

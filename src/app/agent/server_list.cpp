@@ -5,6 +5,7 @@
 
 #include "agent/identity.hpp"
 #include "cluster/join.hpp"
+#include "process/start_error.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/seconds.hpp"
@@ -73,7 +74,7 @@ void ServerList::sync_clock(const api::Value& words) {
   if (callbacks_.time_set) callbacks_.time_set();
 }
 
-Task<Result<api::Value>> ServerList::handshake(std::string cluster_id) {
+Task<Result<api::Value>> ServerList::handshake(std::string cluster_id, JoinWait* wait) {
   bool warned = false;
   for (;;) {
     for (const std::string& url : std::vector<std::string>(all_)) {
@@ -87,6 +88,7 @@ Task<Result<api::Value>> ServerList::handshake(std::string cluster_id) {
       const bool passing =
           code == Code::unavailable || code == Code::timeout || code == Code::too_many_requests;
       if (!passing) co_return words;
+      if (wait != nullptr) wait->report_unreachable(url, words.error());
       if (!warned) log::warn("app", "waiting for the server", {{"error", words.error()}});
     }
     warned = true;

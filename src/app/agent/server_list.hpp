@@ -20,6 +20,8 @@
 
 namespace skiff::app {
 
+class JoinWait;
+
 class ServerList {
  public:
   // `env.clock` must be `clock`, which outlives this object. `file` caches the server list.
@@ -30,8 +32,8 @@ class ServerList {
 
   // Waits indefinitely for a server whose CA certificate has the SHA-256 `cluster_id`, returns its
   // public information (`request_ca`) and adopts its time. Fails with unauthorized if a server
-  // of another cluster responds.
-  Task<Result<api::Value>> handshake(std::string cluster_id);
+  // of another cluster responds. Failed attempts are reported to `wait`, if given.
+  Task<Result<api::Value>> handshake(std::string cluster_id, JoinWait* wait = nullptr);
 
   struct Callbacks {
     std::function<void()> moved;     // current() changed

@@ -6,6 +6,7 @@
 #include "cluster/join.hpp"
 #include "cluster/raft_membership.hpp"
 #include "cluster/shared_tokens.hpp"
+#include "process/start_error.hpp"
 #include "server/server.hpp"
 #include "server/store.hpp"
 #include "skiff/base/contain.hpp"
@@ -47,7 +48,8 @@ Task<Result<void>> EtcdMembership::prepare() {
                     "--token is required to join; run skiff token create on an existing server"};
   }
   std::vector<std::string> servers(1, options_.server);
-  auto resolving = resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server);
+  JoinWait wait(options_.data_dir);
+  auto resolving = resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait);
   SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
   bool same = token.cluster_id == cluster;

@@ -5,6 +5,7 @@
 
 #include "cluster/join.hpp"
 #include "cluster/shared_tokens.hpp"
+#include "process/start_error.hpp"
 #include "server/server.hpp"
 #include "server/store.hpp"
 #include "skiff/base/files.hpp"
@@ -137,7 +138,8 @@ Task<Result<void>> RaftMembership::prepare() {
                     "--token is required to join; run skiff token create on an existing server"};
   }
   std::vector<std::string> servers(1, options_.server);
-  auto resolving = resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server);
+  JoinWait wait(options_.data_dir);
+  auto resolving = resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait);
   SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
   // Persist the ID before joining, so that a retry after a lost response uses the same ID.
   SKIFF_CO_CHECK(me_.write(options_.data_dir));

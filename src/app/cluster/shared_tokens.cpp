@@ -1,5 +1,6 @@
 #include "cluster/shared_tokens.hpp"
 
+#include "process/start_error.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
@@ -98,7 +99,7 @@ bool is_shared_token(std::string_view text) {
 }
 
 Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> servers,
-                                             std::string token, JoinRole role) {
+                                             std::string token, JoinRole role, JoinWait* wait) {
   if (!is_shared_token(token)) co_return token;
   for (std::size_t attempt = 0;; ++attempt) {
     auto verifying = verify_proofs(env, servers[attempt % servers.size()], token, role);
@@ -107,6 +108,7 @@ Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> s
     if (code != Code::unavailable && code != Code::timeout && code != Code::too_many_requests) {
       co_return resolved;
     }
+    wait->report_unreachable(servers[attempt % servers.size()], resolved.error());
     if (attempt < servers.size())
       log::warn("app", "waiting for the server", {{"error", resolved.error()}});
     co_await env.clock->sleep_for(1s);

@@ -27,14 +27,17 @@ class Registry;
 
 namespace skiff::app {
 
+class JoinWait;
+
 // Returns true if `text` has at least 16 characters and is not a generated join token.
 bool is_shared_token(std::string_view text);
 
 // Returns `token` unchanged unless it is pre-shared. Otherwise waits until one of `servers`
 // responds, because the machines of a fleet boot in any order, and returns the join token derived
 // for its cluster. Fails with unauthorized if the server does not prove that it knows the token.
+// Failed attempts are reported to `wait`.
 Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> servers,
-                                             std::string token, JoinRole role);
+                                             std::string token, JoinRole role, JoinWait* wait);
 
 class SharedTokens final : public http::Handler {
  public:

@@ -9,6 +9,7 @@
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "diagnostics/check_firewall.hpp"
+#include "node/blocked_ports.hpp"
 #include "node/cleanup.hpp"
 #include "node/problems.hpp"
 #include "options/config_files.hpp"
@@ -51,7 +52,8 @@ Value as_settings(const std::vector<std::string>& flags) {
     } else if (i + 1 < flags.size() && !flags[i + 1].starts_with('-')) {
       value = flags[++i];
     }
-    if (key == "data-dir" && value.is_string()) value = normal_path(value.as_string());
+    const bool path = key == "data-dir" || key.ends_with("token-file");
+    if (path && value.is_string() && !value.as_string().empty()) value = normal_path(value.as_string());
     // A repeated flag is a list.
     if (out[key].is_string()) value = out[key].as_string() + "," + value.as_string();
     out.set(key, std::move(value));
@@ -245,7 +247,10 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
   if (!options.agent) {
     std::printf("\n  export KUBECONFIG=%s\n  kubectl get nodes\n", options.kubeconfig().c_str());
   }
-  for (const sys::Finding& finding : {check_firewall(options.data_dir), check_controllers()}) {
+  if (options.agent && !fs::exists(options.data_dir + "/agent.json", ec)) {
+    std::printf("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
+  }
+  for (const sys::Finding& finding : {check_firewall(options.data_dir), check_node_ports(options), check_controllers()}) {
     if (finding.ok) continue;
     std::printf("\nWarning: %s\n  %s\n", finding.detail.c_str(), finding.advice.c_str());
   }

@@ -162,7 +162,11 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments requested, std::st
   if (!node && node.error().code == Code::not_found) {
     co_return annotate(node.error(), "this agent is not registered; restart it, or see its log");
   }
-  if (!node) co_return annotate(node.error(), "this agent cannot reach its cluster");
+  if (!node) {
+    Error error = annotate(node.error(), "this agent cannot reach its cluster");
+    error.message += unreachable_advice(client->access().server, node.error());
+    co_return error;
+  }
   const api::Value nodes = api::Value::object({{"items", api::Value::array({(*node)->root()})}});
   print_warnings("This is the agent " + name, cluster_health(api::Value(), nodes, Workloads()));
   std::printf("For the whole cluster, run skiff status on a server.\n");
@@ -215,7 +219,7 @@ Task<Result<void>> show_status(Env env, StatusArguments requested) {
   // A server that answers is running, whatever happened to another process.
   const bool is_agent = std::filesystem::exists(data_dir + "/agent.json", ec);
   if (cause.empty() || (shown && !is_agent)) co_return shown;
-  co_return unavailable("skiff failed to start on this machine: " + cause);
+  co_return unavailable(cause);
 }
 
 Task<Result<void>> remove_server(Env env, StatusArguments requested) {

@@ -80,7 +80,7 @@ Result<std::string> write_node_config(const LocalCluster& cluster,
   api::Value config = api::Value::object();
   for (const FlagSetting& flag : flags) {
     // An agent's --token is its join token.
-    if (number != 1 && (!is_agent_flag(flag.name) || flag.name == "token")) continue;
+    if (number != 1 && (!is_agent_flag(flag.name) || flag.name.starts_with("token"))) continue;
     std::string value = convert_paths(flag, path_on_node);
     if (number != 1 && flag.name == "disable") {
       SKIFF_TRY(const ServerOptions options, parse_server_options(settings.server_flags));

@@ -8,6 +8,7 @@
 #include <sstream>
 
 #include "diagnostics/check_firewall.hpp"
+#include "node/blocked_ports.hpp"
 #include "node/cleanup.hpp"
 #include "node/image_preload.hpp"
 #include "node/images_lock.hpp"
@@ -18,6 +19,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/linux/users.hpp"
+#include "skiff/network/policy_metrics.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::app {
@@ -189,6 +191,12 @@ void Worker::collect_problems() {
     return retried("failed to write the rules for Services: ", proxy_ ? proxy_->failure() : "");
   });
   if (!network_) return;
+  problems_.add_source([this]() -> NodeProblems::Problem {
+    if (env_.metrics == nullptr || network::policy_sync_failing(*env_.metrics).value() == 0)
+      return {};
+    return {"failed to write the rules for NetworkPolicies, so they may not be enforced",
+            "remove the cause, which that node's log names; skiff retries"};
+  });
   problems_.reserve(ranges_.cluster);
   problems_.reserve(ranges_.service);
   problems_.add_source([this] {
@@ -249,8 +257,14 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
     });
   }
   if (kubelet_) SKIFF_CO_CHECK(co_await start_kubelet(&group));
-  supervise(env_, "node-problems", group,
-            [this](TaskGroup& tasks) { tasks.spawn("node problems", problems_.run()); });
+  const auto blocked = std::make_shared<NodeProblems::Problem>();
+  problems_.add_source([blocked] { return *blocked; });
+  supervise(env_, "node-problems", group, [this, blocked](TaskGroup& tasks) {
+    tasks.spawn("node problems", problems_.run());
+    if (!runtime_ || !nftables_) return;
+    const client::Informer& nodes = informers_.get(client::resources::kNodes);
+    tasks.spawn("blocked ports", watch_blocked_ports(env_, &options_, &nodes, blocked));
+  });
   if (images_open_) {
     supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {
       tasks.spawn("preload images",

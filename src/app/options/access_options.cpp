@@ -8,6 +8,7 @@
 #include "options/yaml_file.hpp"
 #include "skiff/api/editors/config.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::app {
 
@@ -196,6 +197,26 @@ void add_access_flags(kubectl::Flags& f, AccessOptions& o) {
   add_audit_flags(f, o.access.audit);
   add_oidc_flags(f, o);
   add_other_flags(f, o);
+}
+
+Result<void> read_join_token_files(ServerOptions& o) {
+  // A machine that has joined needs no token, and must still start after the file was deleted.
+  std::error_code ec;
+  const bool joined = (!o.server.empty() || !o.servers.empty()) &&
+                      std::filesystem::exists(o.data_dir + "/pki/ca.crt", ec);
+  for (const auto& [flag, path, token] :
+       {std::tuple("--token-file", o.access->join_token_file, &o.token),
+        std::tuple("--agent-token-file", o.access->agent_token_file, &o.agent_token)}) {
+    if (path.empty()) continue;
+    const Result<std::string> text = files::read(path);
+    if (!text && joined && text.error().code == Code::not_found) continue;
+    if (!text) return annotate(text.error(), flag);
+    *token = trim(*text, " \t\r\n");
+    if (token->empty() || token->find('\n') != std::string::npos) {
+      return bad_request(std::string(flag) + " " + path + ": expected one line with a token");
+    }
+  }
+  return {};
 }
 
 }  // namespace skiff::app

@@ -11,7 +11,12 @@
 
 namespace skiff::app {
 
+struct ServerOptions;
+
 struct AccessOptions {
+  std::string join_token_file;  // --token-file
+  std::string agent_token_file;
+
   std::vector<std::string> enabled_admission;  // plugins in addition to the defaults
   std::vector<std::string> disabled_admission;
   std::string admission_config;  // a file: AdmissionConfiguration
@@ -41,5 +46,8 @@ Result<std::shared_ptr<const registry::AdmissionSettings>> admission_settings(
     const AccessOptions& options);
 
 void add_access_flags(kubectl::Flags& flags, AccessOptions& options);
+
+// Replaces --token and --agent-token with the contents of their files, as k3s does. Blocks.
+Result<void> read_join_token_files(ServerOptions& options);
 
 }  // namespace skiff::app

@@ -152,6 +152,9 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("agent-token", &o.agent_token, "TOKEN",
         "pre-shared token of at least 16 characters that admits only agents; has no effect with "
         "--server");
+  f.add("token-file", &o.access->join_token_file, "FILE", "file with the token; overrides --token");
+  f.add("agent-token-file", &o.access->agent_token_file, "FILE",
+        "file with the token that admits only agents; overrides --agent-token");
   f.add("cluster-reset", &o.cluster_reset, "",
         "recover from permanent loss of quorum: make this server the only member, then exit");
   f.group("Node");
@@ -176,6 +179,7 @@ void add_agent_flags(kubectl::Flags& f, ServerOptions& o) {
   f.add("token", &o.token, "TOKEN",
         "pre-shared token, or join token from skiff token create --agent; required only on the "
         "first start");
+  f.add("token-file", &o.access->join_token_file, "FILE", "file with the token; overrides --token");
   f.group("General");
   f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + default_data_dir() + ")", 'd');
   f.add("config", &o.config, "FILE",
@@ -467,6 +471,7 @@ Result<ServerOptions> parse(std::span<const std::string> args,
   }
   if (options.data_dir.empty()) options.data_dir = default_data_dir();
   options.data_dir = normal_path(options.data_dir);
+  SKIFF_CHECK(read_join_token_files(options));
   if (options.node_name.empty()) options.node_name = NodeRecord::read(options.data_dir).node_name;
   if (options.node_name.empty()) options.node_name = default_node_name();
   if (options.cni_plugin_dirs.empty()) options.cni_plugin_dirs = {"/opt/cni/bin", "/usr/lib/cni"};

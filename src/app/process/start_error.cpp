@@ -1,5 +1,6 @@
 #include "process/start_error.hpp"
 
+#include <fmt/format.h>
 #include <unistd.h>
 
 #include <cstdio>
@@ -7,6 +8,7 @@
 #include "node/cleanup.hpp"
 #include "options/node_identity.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/http/client.hpp"
 
 namespace skiff::app {
 namespace {
@@ -26,7 +28,38 @@ void report_start(const std::string& data_dir, const Result<void>& outcome) {
   std::fprintf(stderr, "skiff: %s\n", outcome.error().message.c_str());
   // Without root, the file is in the data directory, which a failed start must not create.
   if (::access(data_dir.c_str(), F_OK) != 0 && ::geteuid() != 0) return;
-  (void)files::write_private(path, outcome.error().message);
+  (void)files::write_private(path,
+                             "skiff failed to start on this machine: " + outcome.error().message);
+}
+
+JoinWait::~JoinWait() {
+  if (!cause_.empty()) ::unlink(start_error_path(data_dir_).c_str());
+}
+
+void JoinWait::report(const std::string& cause) {
+  if (std::exchange(cause_, cause) == cause) return;
+  // A server that is not verified yet may have chosen the text, which must not control a terminal.
+  std::string text = "this machine is waiting to join its cluster: " + cause;
+  std::erase_if(text, [](char c) { return c < ' ' || c == '\x7f'; });
+  (void)files::write_private(start_error_path(data_dir_), text);
+}
+
+void JoinWait::report_unreachable(const std::string& server, const Error& error) {
+  report(error.message + unreachable_advice(server, error));
+}
+
+std::string unreachable_advice(const std::string& server, const Error& error) {
+  const auto says = [&](const char* text) { return error.message.find(text) != std::string::npos; };
+  const auto url = http::Url::parse(server);
+  if (!url) return "";
+  if (says(": proxy ")) return "; check HTTPS_PROXY, or add " + url->host + " to NO_PROXY";
+  if (says("onnection refused")) return "; check that skiff is running on " + url->host;
+  // ufw drops packets, and firewalld answers with an ICMP error.
+  if (error.code != Code::timeout && !says("o route to host")) return "";
+  return fmt::format(
+      "; if {0} is up, its firewall may block the port: there, run \"ufw allow {1}/tcp\" or "
+      "\"firewall-cmd --permanent --add-port={1}/tcp && firewall-cmd --reload\"",
+      url->host, url->port);
 }
 
 std::string last_start_error(const std::string& data_dir) {

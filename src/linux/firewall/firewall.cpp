@@ -10,6 +10,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/linux/firewall_ports.hpp"
 #include "skiff/linux/ip_header.hpp"
 #include "skiff/linux/program.hpp"
 
@@ -85,6 +86,35 @@ struct Probe {
   std::optional<Prefix> source = std::nullopt;  // what to allow, if not the pod CIDR
 };
 
+Prefix host_prefix(const netlink::IpAddress& address) {
+  return {address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
+}
+
+// A packet from each of `peers` as it would arrive at this host, without protocol and port.
+std::vector<Packet> packets_from(netlink::Route& route,
+                                 const std::vector<netlink::RouteEntry>& routes,
+                                 const std::set<netlink::IpAddress>& peers) {
+  if (peers.empty() || routes.empty()) return {};
+  const auto links = route.links();
+  const auto addresses = route.addresses();
+  if (!links || !addresses) return {};
+  std::vector<Packet> packets;
+  for (const netlink::IpAddress& peer : peers) {
+    const auto specificity = [&](const netlink::RouteEntry& r) {
+      if (!r.destination) return r.gateway && r.gateway->v6 != peer.v6 ? -1 : 0;
+      return netlink::Ranges(*r.destination).contains(peer) ? int{r.destination->length} : -1;
+    };
+    const netlink::RouteEntry& best = *std::ranges::max_element(routes, {}, specificity);
+    const auto link = std::ranges::find(*links, best.interface, &netlink::Link::index);
+    const auto own = std::ranges::find_if(*addresses, [&](const netlink::LinkAddress& a) {
+      return a.link == best.interface && a.prefix.address.v6 == peer.v6;
+    });
+    if (specificity(best) < 0 || link == links->end() || own == addresses->end()) continue;
+    packets.push_back({Hook::input, link->name, "", peer, own->prefix.address, 0, 0, false});
+  }
+  return packets;
+}
+
 // VXLAN packets from the nodes to which this host has tunnel routes, up to a fixed number.
 std::vector<Probe> tunnel_probes() {
   constexpr std::size_t kMaxPeers = 16;
@@ -96,26 +126,11 @@ std::vector<Probe> tunnel_probes() {
   for (const netlink::RouteEntry& r : *routes) {
     if (r.tunnel && peers.size() < kMaxPeers) peers.insert(*r.tunnel);
   }
-  if (peers.empty()) return {};
-  const auto links = route->links();
-  const auto addresses = route->addresses();
-  if (!links || !addresses) return {};
   std::vector<Probe> probes;
-  for (const netlink::IpAddress& peer : peers) {
-    const auto specificity = [&](const netlink::RouteEntry& r) {
-      if (!r.destination) return r.gateway && r.gateway->v6 != peer.v6 ? -1 : 0;
-      return netlink::Ranges(*r.destination).contains(peer) ? int{r.destination->length} : -1;
-    };
-    const int index = std::ranges::max_element(*routes, {}, specificity)->interface;
-    const auto link = std::ranges::find(*links, index, &netlink::Link::index);
-    const auto own = std::ranges::find_if(*addresses, [&](const netlink::LinkAddress& a) {
-      return a.link == index && a.prefix.address.v6 == peer.v6;
-    });
-    if (link == links->end() || own == addresses->end()) continue;
-    const Packet packet{Hook::input,         link->name,  "",         peer,
-                        own->prefix.address, IPPROTO_UDP, kVxlanPort, false};
-    const Prefix source{peer, static_cast<std::uint8_t>(peer.v6 ? 128 : 32)};
-    probes.push_back({"this node's VXLAN port", packet, source});
+  for (Packet& packet : packets_from(*route, *routes, peers)) {
+    packet.protocol = IPPROTO_UDP;
+    packet.port = kVxlanPort;
+    probes.push_back({"this node's VXLAN port", packet, host_prefix(packet.source)});
   }
   return probes;
 }
@@ -137,6 +152,10 @@ std::vector<Probe> probes_for(const PodTraffic& traffic, const Prefix& cidr) {
   return probes;
 }
 
+bool is_ufw_table(const HostTable& table, bool v6) {
+  return table.chains.contains(v6 ? "ufw6-user-input" : "ufw-user-input");
+}
+
 // Returns the commands that make `chain` accept pod traffic.
 std::vector<std::string> commands_for(const HostTable& table, const std::string& chain, Hook hook,
                                       const Prefix& range) {
@@ -145,7 +164,7 @@ std::vector<std::string> commands_for(const HostTable& table, const std::string&
   if (table.name == "firewalld") {
     return {"firewall-cmd --permanent --zone=trusted --add-source=" + cidr};
   }
-  const bool ufw = table.chains.contains(v6 ? "ufw6-user-input" : "ufw-user-input");
+  const bool ufw = is_ufw_table(table, v6);
   const bool inet = table.family == nft::Family::inet;
   const char* ip = v6 ? "ip6" : "ip";
   const auto command = [&](bool source) {
@@ -168,6 +187,61 @@ void add_unique(std::vector<std::string>& list, std::string item) {
   if (std::ranges::find(list, item) == list.end()) list.push_back(std::move(item));
 }
 
+// Returns the command that makes the input chain `chain` accept `port` from any address.
+std::string command_to_open(const HostTable& table, const std::string& chain, Port port, bool v6) {
+  const char* protocol = port.udp ? "udp" : "tcp";
+  if (table.name == "firewalld") {
+    return fmt::format("firewall-cmd --permanent --add-port={}/{}", port.number, protocol);
+  }
+  if (is_ufw_table(table, v6)) return fmt::format("ufw prepend allow {}/{}", port.number, protocol);
+  if (is_iptables_chain(table, chain)) {
+    return fmt::format("{} -I {} -p {} --dport {} -j ACCEPT", iptables_name(v6), chain, protocol,
+                       port.number);
+  }
+  const char* family = table.family == nft::Family::inet ? "inet" : v6 ? "ip6" : "ip";
+  return fmt::format("nft insert rule {} {} {} {} dport {} accept", family, table.name, chain,
+                     protocol, port.number);
+}
+
+// What is blocked, by which chains, and the commands that allow it.
+class Blocked {
+ public:
+  void add(std::string what, std::string chain, const std::vector<std::string>& commands) {
+    add_unique(what_, std::move(what));
+    add_unique(chains_, std::move(chain));
+    for (const std::string& command : commands) add_unique(commands_, command);
+  }
+
+  Report report(const char* senders, std::size_t rules) const {
+    if (what_.empty()) return {"", "", rules};
+    const auto is_firewalld = [](const std::string& c) { return c.starts_with("firewall-cmd"); };
+    const bool reload = std::ranges::any_of(commands_, is_firewalld);
+    return {fmt::format("the host firewall blocks traffic from {} to {} (chain {})", senders,
+                        join(what_, ", "), join(chains_, ", ")),
+            join(commands_, " && ") + (reload ? " && firewall-cmd --reload" : ""), rules};
+  }
+
+ private:
+  std::vector<std::string> what_, chains_, commands_;
+};
+
+void inspect_ports_in_chain(netlink::Socket& socket, const HostTable& table,
+                            const std::string& name, const NodeTraffic& traffic, Packet packet,
+                            Blocked& blocked) {
+  const bool v6 = packet.source.v6;
+  if (table.family != nft::Family::inet && table.family != nft::ip_header(v6).family) return;
+  for (const Port port : traffic.ports) {
+    packet.protocol = port.udp ? IPPROTO_UDP : IPPROTO_TCP;
+    packet.port = port.number;
+    if (evaluate(socket, table, table.chains.at(name), packet) == Decision::accept) continue;
+    blocked.add(fmt::format("{} port {}", port.udp ? "UDP" : "TCP", port.number),
+                table.name + "/" + name,
+                traffic.any_source
+                    ? std::vector<std::string>(1, command_to_open(table, name, port, v6))
+                    : commands_for(table, name, Hook::input, host_prefix(packet.source)));
+  }
+}
+
 class Inspection {
  public:
   Inspection(netlink::Socket& socket, const PodTraffic& traffic, bool configure)
@@ -184,15 +258,7 @@ class Inspection {
     }
   }
 
-  Report report() {
-    if (blocked_.empty()) return {"", "", rules_};
-    const auto is_firewalld = [](const std::string& c) { return c.starts_with("firewall-cmd"); };
-    if (std::ranges::any_of(commands_, is_firewalld))
-      commands_.emplace_back("firewall-cmd --reload");
-    return {fmt::format("the host firewall blocks traffic from pods to {} (chain {})",
-                        join(blocked_, ", "), join(chains_, ", ")),
-            join(commands_, " && "), rules_};
-  }
+  Report report() const { return blocked_.report("pods", rules_); }
 
  private:
   void add_chain(const HostTable& table, const std::string& name, const Prefix& cidr) {
@@ -215,17 +281,15 @@ class Inspection {
         log::debug("network", "failed to add iptables rules", {{"error", allowed.error()}});
       }
       if (probe.what == nullptr) continue;
-      add_unique(blocked_, probe.what);
-      add_unique(chains_, table.name + "/" + name);
-      for (std::string& c : commands_for(table, name, hook, probe.source.value_or(cidr)))
-        add_unique(commands_, c);
+      blocked_.add(probe.what, table.name + "/" + name,
+                   commands_for(table, name, hook, probe.source.value_or(cidr)));
     }
   }
 
   netlink::Socket& socket_;
   const PodTraffic& traffic_;
   bool configure_;
-  std::vector<std::string> blocked_, chains_, commands_;
+  Blocked blocked_;
   std::optional<std::vector<Probe>> tunnels_;  // read when first needed
   std::size_t rules_ = 0;
 };
@@ -242,6 +306,27 @@ Result<Report> run_inspection(const PodTraffic& traffic, bool configure) {
 
 Result<Report> inspect(const PodTraffic& traffic) { return run_inspection(traffic, false); }
 Result<Report> configure(const PodTraffic& traffic) { return run_inspection(traffic, true); }
+
+Result<Report> inspect_ports(const NodeTraffic& traffic) {
+  SKIFF_TRY(const auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  SKIFF_TRY(const auto tables, read_host_tables(*socket));
+  if (tables.empty()) return Report();
+  SKIFF_TRY(auto route, netlink::Route::open());
+  SKIFF_TRY(const auto routes, route.routes());
+  const auto packets = packets_from(route, routes, {traffic.sources.begin(), traffic.sources.end()});
+  Blocked blocked;
+  std::size_t rules = 0;
+  for (const HostTable& table : tables) {
+    for (const auto& [name, chain] : table.chains) {
+      rules += chain.rules.size();
+      if (chain.hook != static_cast<std::uint32_t>(Hook::input)) continue;
+      for (const Packet& packet : packets) {
+        inspect_ports_in_chain(*socket, table, name, traffic, packet, blocked);
+      }
+    }
+  }
+  return blocked.report(traffic.any_source ? "other machines" : "other nodes", rules);
+}
 
 Result<void> configure_legacy(const PodTraffic& traffic) {
   for (const Prefix& cidr : traffic.cluster_cidr.list) {

@@ -80,13 +80,30 @@ def agents_boot_before_the_server():
     (HOME / "b.yaml.d").mkdir()
     (HOME / "registries.yaml").write_text("mirrors: {hub.test: {endpoint: ['http://10.77.0.254:5000']}}")
     (HOME / "b.yaml").write_text(f"registries: {HOME}/registries.yaml\n")
-    (HOME / "b.yaml.d/10-join.yaml").write_text(f"server: https://{a.ip}:6443\ntoken: replaced-by-the-next-file\nnode-label: one=1\n")
-    (HOME / "b.yaml.d/20-site.yaml").write_text(f"token: {SERVER_TOKEN}\nautonomous: true\nnode-label+: [two=2]\n")
+    (HOME / "b.yaml.d/10-join.yaml").write_text(f"server: https://{a.ip}:6443\ntoken: overridden-by-the-file\n"
+                                                "token-file: replaced-by-the-next-file\nnode-label: one=1\n")
+    for name, token in (("server-token", SERVER_TOKEN), ("agent-token", AGENT_TOKEN)):
+        (HOME / name).write_text(token + "\n")
+    (HOME / "b.yaml.d/20-site.yaml").write_text(f"token-file: {HOME}/server-token\nautonomous: true\nnode-label+: [two=2]\n")
     for agent in (b, c):
         (agent.data / "preload").mkdir(parents=True)
         harness.docker_archive(agent.data / "preload/box.tar", IMAGE, ["sh"])
         start_agent(agent)
-    a.start("--token", SERVER_TOKEN, "--agent-token", AGENT_TOKEN)
+
+
+def status_says_why_an_agent_waits():
+    def says(text):
+        done = testbed.command("status", at="b", ok=False)
+        return done.returncode == 1 and "waiting to join" in done.stderr and text in done.stderr
+    wait_for("the stopped server", lambda: says(f"check that skiff is running on {a.ip}"), 60, 0.3)
+    nft = ("ip", "netns", "exec", a.space, "nft")
+    run(*nft, "table ip host { chain in { type filter hook input priority 0; tcp dport 6443 reject with icmp admin-prohibited; }; }")
+    wait_for("the firewall command", lambda: says("firewall-cmd --permanent --add-port=6443/tcp") and says("ufw allow 6443/tcp"), 60, 0.3)
+    run(*nft, "delete table ip host")
+
+
+def agents_join_when_the_server_starts():
+    a.start("--token", SERVER_TOKEN, "--agent-token-file", str(HOME / "agent-token"))
     wait_for("three nodes", lambda: a.kubectl("get", "nodes", "--no-headers").stdout.count(" Ready ") == 3, 90)
     check(a.kubectl("get", "nodes", "-l", "one=1,two=2", "-o", "name").stdout == "node/b\n", "the drop-in files were not merged")
     check("This is the agent b" in testbed.command("status", at="b").stdout, "no status on an agent")
@@ -98,6 +115,10 @@ def a_server_must_prove_that_it_knows_the_token():
     check("did not prove" in line, line)
     line = a.refused(*join, "--node-name", "spare", "--token", AGENT_TOKEN)
     check("admits only agents" in line, line)
+    (HOME / "empty").write_text("\n")
+    for name in ("empty", "missing"):
+        line = c.refused(*join, "--token-file", str(HOME / name))
+        check("--token-file" in line, line)
 
 
 def pods_run():
@@ -174,6 +195,7 @@ def agents_reboot_without_the_server():
     stop_helpers()
     shutil.rmtree(b.data / "kubelet/device-plugins")
     (HOME / "fetched").unlink()
+    (HOME / "server-token").unlink()  # an agent that has joined does not need it
     (c.data / "static-pods/late.yaml").write_text(json.dumps(pod("late", pod_spec("c", counted("late")))))
     expire(b)
     (c.data / "pki/node.key").write_text("")
@@ -208,7 +230,8 @@ def agents_reconcile_when_the_link_is_back():
     check(set(harness.shims_of(b.state)) == shims and starts("early") == 2, "pods were restarted")
 
 
-STEPS = [agents_boot_before_the_server, a_server_must_prove_that_it_knows_the_token, pods_run,
+STEPS = [agents_boot_before_the_server, status_says_why_an_agent_waits, agents_join_when_the_server_starts,
+         a_server_must_prove_that_it_knows_the_token, pods_run,
          pods_with_a_csi_volume_and_a_pulled_image_run, a_mirror_pod_is_only_a_view,
          only_ordinary_nodes_lose_their_pods, agents_reboot_without_the_server, agents_reconcile_when_the_link_is_back]
 try:

@@ -159,8 +159,9 @@ def no_proxy_rules():
             ("[2001:db8::1]", "[2001:db8:0::1]:9", True), ("[2001:db8::1]", "0.0.0.0/0", False)]:
         error = kubectl(f"https://{host}:9", with_proxy(HTTPS_PROXY="127.0.0.1:1", no_proxy=no_proxy))
         check(("proxy 127.0.0.1:1" not in error) == direct and "failed to connect" in error, f"{host} with NO_PROXY={no_proxy}: {error}")
-    error = kubectl("https://outside.example", with_proxy(HTTPS_PROXY="socks5://ali:sesame@127.0.0.1:1"))
-    check("HTTPS_PROXY: only http://" in error and "sesame" not in error, error)
+    for scheme in ("socks5", "https"):
+        error = kubectl("https://outside.example", with_proxy(HTTPS_PROXY=f"{scheme}://ali:sesame@127.0.0.1:1"))
+        check("HTTPS_PROXY: only http://" in error and "sesame" not in error, error)
 
 
 try:

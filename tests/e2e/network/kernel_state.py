@@ -4,6 +4,7 @@ deletes stale UDP conntrack entries."""
 import json
 import os
 import socket
+import subprocess
 import sys
 
 import harness
@@ -141,6 +142,18 @@ def a_saved_ruleset_loads():
     wait_until_working()
 
 
+def status_names_unwritable_policy_rules():
+    def named_by_status():
+        return "rules for NetworkPolicies" in node.skiff_command("status", "--data-dir", str(node.data)).stdout
+    check(not named_by_status(), "a warning without a cause")
+    with subprocess.Popen(["nft", "-i"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True) as owner:
+        # Only its owner can change such a table, which ends with that process.
+        print("delete table ip skiff-policy; add table ip skiff-policy { flags owner; }", file=owner.stdin, flush=True)
+        wait_for("the warning", named_by_status, 60, 0.5)
+    wait_until_working()
+    wait_for("the warning is gone", lambda: not named_by_status(), 60, 0.5)
+
+
 def ports():
     return [link["ifname"] for link in json.loads(sh("ip -j link show master skiff0"))]
 
@@ -159,4 +172,5 @@ sys.exit(harness.run_steps("kernel_state", [
     named("routes", restores("ip route del 10.42.0.0/24 && ip route del fd00:43::/112", verify="ip -6 route | grep -q fd00:43::/112")),
     named("tunnel", restores("ip link del skiff-vxlan", 0)),
     named("sysctls", restores("sysctl -w net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0 net.ipv4.conf.all.route_localnet=0", 2)),
+    status_names_unwritable_policy_rules,
 ], node))

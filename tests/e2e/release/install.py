@@ -69,8 +69,11 @@ def it_runs_as_a_service():
     prepare()
     subprocess.run(["iptables", "-P", "FORWARD", "DROP"], check=True)
     subprocess.run(["iptables", "-A", "INPUT", "-p", "udp", "-j", "DROP"], check=True)
+    subprocess.run("ip link add uplink type bridge && ip addr add 198.51.100.1/24 dev uplink && ip link set uplink up"
+                   " && iptables -A INPUT -i uplink -p tcp -j DROP", shell=True, check=True)
     told = skiff(SKIFF, "install", "--", "--data-dir", os.path.relpath(data), "--node-name", "box", "--https-port", "7443", https_proxy=PROXY)
     check("run: iptables -I INPUT -s 10.42.0.0/16 -j ACCEPT" in told.stdout, told.stdout)
+    check("run: iptables -I INPUT -p tcp --dport 7443 -j ACCEPT && iptables -I INPUT -p tcp --dport 10250 -j ACCEPT\n" in told.stdout, told.stdout)
     wait_for("the FORWARD rules", lambda: "skiff" in subprocess.check_output(["iptables", "-S"], text=True))
     check("skiff is running under systemd" in told.stdout, told.stdout)
     check("https-port: 7443" in pathlib.Path("/etc/skiff.yaml").read_text().replace('"', ""), "the settings are kept")
@@ -169,7 +172,11 @@ def nothing_is_left():
 
 
 def an_upgrade_keeps_an_agent_an_agent():
-    skiff(SKIFF, "install", "--agent", "--", "--data-dir", str(disk), "--server", "https://127.0.0.1:1", "--token", "chosen-for-the-agents")
+    (home / "token").write_text("chosen-for-the-agents")
+    told = skiff(SKIFF, "install", "--agent", "--", "--data-dir", str(disk), "--server", "https://127.0.0.1:1",
+                 "--token-file", os.path.relpath(home / "token"), "--pod-network", "wireguard")
+    check("has not joined" in told.stdout and "-p udp --dport 51820 -j ACCEPT" in told.stdout, told.stdout)
+    check(f"token-file: {home}/token" in harness.text_of("/etc/skiff.yaml").replace('"', ""), harness.text_of("/etc/skiff.yaml"))
     skiff(another_version("agent"), "install")
     check("skiff agent" in harness.text_of(UNIT), harness.text_of(UNIT))
 
