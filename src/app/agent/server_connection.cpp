@@ -70,7 +70,8 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
     SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(known->ca_pem));
     cluster_id = ca.fingerprint();
   } else {
-    auto resolving = resolve_join_token(env_, options_.servers, options_.token, JoinRole::agent, &wait);
+    auto resolving =
+        resolve_join_token(env_, options_.servers, options_.token, JoinRole::agent, &wait);
     SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
     SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
     cluster_id = token.cluster_id;

@@ -49,7 +49,8 @@ Task<Result<void>> EtcdMembership::prepare() {
   }
   std::vector<std::string> servers(1, options_.server);
   JoinWait wait(options_.data_dir);
-  auto resolving = resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait);
+  auto resolving =
+      resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait);
   SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
   bool same = token.cluster_id == cluster;

@@ -139,7 +139,8 @@ Task<Result<void>> RaftMembership::prepare() {
   }
   std::vector<std::string> servers(1, options_.server);
   JoinWait wait(options_.data_dir);
-  auto resolving = resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait);
+  auto resolving =
+      resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait);
   SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
   // Persist the ID before joining, so that a retry after a lost response uses the same ID.
   SKIFF_CO_CHECK(me_.write(options_.data_dir));

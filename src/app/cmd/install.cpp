@@ -53,7 +53,8 @@ Value as_settings(const std::vector<std::string>& flags) {
       value = flags[++i];
     }
     const bool path = key == "data-dir" || key.ends_with("token-file");
-    if (path && value.is_string() && !value.as_string().empty()) value = normal_path(value.as_string());
+    if (path && value.is_string() && !value.as_string().empty())
+      value = normal_path(value.as_string());
     // A repeated flag is a list.
     if (out[key].is_string()) value = out[key].as_string() + "," + value.as_string();
     out.set(key, std::move(value));
@@ -250,7 +251,8 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
   if (options.agent && !fs::exists(options.data_dir + "/agent.json", ec)) {
     std::printf("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
   }
-  for (const sys::Finding& finding : {check_firewall(options.data_dir), check_node_ports(options), check_controllers()}) {
+  for (const sys::Finding& finding :
+       {check_firewall(options.data_dir), check_node_ports(options), check_controllers()}) {
     if (finding.ok) continue;
     std::printf("\nWarning: %s\n  %s\n", finding.detail.c_str(), finding.advice.c_str());
   }

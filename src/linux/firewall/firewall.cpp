@@ -234,11 +234,10 @@ void inspect_ports_in_chain(netlink::Socket& socket, const HostTable& table,
     packet.protocol = port.udp ? IPPROTO_UDP : IPPROTO_TCP;
     packet.port = port.number;
     if (evaluate(socket, table, table.chains.at(name), packet) == Decision::accept) continue;
-    blocked.add(fmt::format("{} port {}", port.udp ? "UDP" : "TCP", port.number),
-                table.name + "/" + name,
-                traffic.any_source
-                    ? std::vector<std::string>(1, command_to_open(table, name, port, v6))
-                    : commands_for(table, name, Hook::input, host_prefix(packet.source)));
+    blocked.add(
+        fmt::format("{} port {}", port.udp ? "UDP" : "TCP", port.number), table.name + "/" + name,
+        traffic.any_source ? std::vector<std::string>(1, command_to_open(table, name, port, v6))
+                           : commands_for(table, name, Hook::input, host_prefix(packet.source)));
   }
 }
 
@@ -313,7 +312,8 @@ Result<Report> inspect_ports(const NodeTraffic& traffic) {
   if (tables.empty()) return Report();
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto routes, route.routes());
-  const auto packets = packets_from(route, routes, {traffic.sources.begin(), traffic.sources.end()});
+  const auto packets =
+      packets_from(route, routes, {traffic.sources.begin(), traffic.sources.end()});
   Blocked blocked;
   std::size_t rules = 0;
   for (const HostTable& table : tables) {

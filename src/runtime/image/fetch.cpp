@@ -87,7 +87,8 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
 
 // From the registry if `url` is empty.
 Task<Result<std::unique_ptr<http::ResponseStream>>> request_layer(std::shared_ptr<Fetch> fetch,
-                                                                  std::string digest, std::string url,
+                                                                  std::string digest,
+                                                                  std::string url,
                                                                   std::uint64_t offset) {
   if (url.empty()) co_return co_await fetch->repository->blob(digest, offset);
   auto& http = fetch->state->clients[""];  // without the TLS settings of any registry
@@ -97,7 +98,8 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> request_layer(std::shared_pt
   co_return co_await Repository::blob_at(http.get(), url, offset);
 }
 
-Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer, std::string url, std::string path) {
+Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer, std::string url,
+                                  std::string path) {
   auto& state = *fetch->state;
   Duration wait = 500ms;
   for (int attempt = 1;; ++attempt) {
