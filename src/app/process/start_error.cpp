@@ -3,11 +3,14 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <cerrno>
+#include <csignal>
 #include <cstdio>
 
 #include "node/cleanup.hpp"
 #include "options/node_identity.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/http/client.hpp"
 
 namespace skiff::app {
@@ -41,7 +44,7 @@ void JoinWait::report(const std::string& cause) {
   // A server that is not verified yet may have chosen the text, which must not control a terminal.
   std::string text = "this machine is waiting to join its cluster: " + cause;
   std::erase_if(text, [](char c) { return c < ' ' || c == '\x7f'; });
-  (void)files::write_private(start_error_path(data_dir_), text);
+  (void)files::write_private(start_error_path(data_dir_), fmt::format("{} {}", ::getpid(), text));
 }
 
 void JoinWait::report_unreachable(const std::string& server, const Error& error) {
@@ -64,7 +67,12 @@ std::string unreachable_advice(const std::string& server, const Error& error) {
 
 std::string last_start_error(const std::string& data_dir) {
   const Result<std::string> text = files::read(start_error_path(data_dir));
-  return text ? *text : "";
+  if (!text) return "";
+  // The record of a wait begins with a process ID, because a killed process leaves it behind.
+  std::string_view rest = *text;
+  const std::optional<int> pid = parse_integer<int>(next_token(rest, ' '));
+  if (!pid) return *text;
+  return ::kill(*pid, 0) == 0 || errno == EPERM ? std::string(rest) : "";
 }
 
 }  // namespace skiff::app

@@ -100,6 +100,9 @@ def status_says_why_an_agent_waits():
     run(*nft, "table ip host { chain in { type filter hook input priority 0; tcp dport 6443 reject with icmp admin-prohibited; }; }")
     wait_for("the firewall command", lambda: says("firewall-cmd --permanent --add-port=6443/tcp") and says("ufw allow 6443/tcp"), 60, 0.3)
     run(*nft, "delete table ip host")
+    b.kill()
+    check(not says(""), "a killed agent is still reported as waiting")
+    start_agent(b)
 
 
 def agents_join_when_the_server_starts():
