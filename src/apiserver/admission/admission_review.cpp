@@ -3,7 +3,9 @@
 #include "authn/user_info.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/admission.hpp"
+#include "skiff/base/offload.hpp"
 #include "skiff/base/pacer.hpp"
+#include "skiff/registry/tenant.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -135,7 +137,8 @@ api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest
 RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
                                        const VersionedAttributes& shown,
                                        const AdmissionRequest& request)
-    : pacer_(registry.pacer()),
+    : tenant_(registry::tenant_of(request.context->user->name)),
+      pacer_(registry.pacer()),
       checks_(authorizer),
       request_(request_document(*shown.requested_resource, request)),
       namespace_(namespace_of(registry, request)) {
@@ -171,7 +174,40 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
   };
 }
 
-Task<Result<Value>> RequestExpressions::evaluate(const api::cel::Program* program) {
+bool RequestExpressions::uses_authorizer(const api::cel::Program& program) const {
+  const auto uses = [](const api::cel::Variable& v) { return v.program.uses("authorizer"); };
+  return program.uses("authorizer") ||
+         (program.uses("variables") && std::ranges::any_of(bindings_.variables, uses));
+}
+
+std::optional<Result<Value>> RequestExpressions::evaluate_if_cheap(
+    const api::cel::Program& program) {
+  constexpr std::uint64_t kMaxCostOnLoop = 20'000;
+  if (budget_ <= kMaxCostOnLoop) return program.evaluate(bindings_, budget_);
+  if (expensive_) return std::nullopt;
+  std::uint64_t left = kMaxCostOnLoop;
+  Result<Value> value = program.evaluate(bindings_, left);
+  if (left > 0) {
+    budget_ -= kMaxCostOnLoop - left;
+    return value;
+  }
+  expensive_ = true;
+  bindings_.known.reset();  // a variable may have run into the lower limit
+  return std::nullopt;
+}
+
+Task<Result<Value>> RequestExpressions::evaluate_on_worker(const api::cel::Program* program) {
+  Result<Value> value = Value();
+  std::function<Result<void>()> step = [&] {
+    return offload([&] { value = program->evaluate(bindings_, budget_); });
+  };
+  Task<Result<void>> running = run_offloading(tenant_, std::move(step));
+  SKIFF_CO_CHECK(co_await std::move(running));
+  co_return value;
+}
+
+// The authorizer reads the event loop's state, so these expressions cannot move to a worker.
+Task<Result<Value>> RequestExpressions::evaluate_with_authorizer(const api::cel::Program* program) {
   const std::uint64_t budget = budget_;
   Result<Value> value = program->evaluate(bindings_, budget_);
   while (checks_.pending()) {
@@ -179,6 +215,19 @@ Task<Result<Value>> RequestExpressions::evaluate(const api::cel::Program* progra
     budget_ = budget;
     bindings_.known.reset();  // a variable may hold a provisional result
     value = program->evaluate(bindings_, budget_);
+  }
+  co_return value;
+}
+
+Task<Result<Value>> RequestExpressions::evaluate(const api::cel::Program* program) {
+  const std::uint64_t budget = budget_;
+  Result<Value> value = Value();
+  if (uses_authorizer(*program)) {
+    value = co_await evaluate_with_authorizer(program);
+  } else if (auto cheap = evaluate_if_cheap(*program)) {
+    value = std::move(*cheap);
+  } else {
+    value = co_await evaluate_on_worker(program);
   }
   constexpr std::size_t kWorkPerCostUnit = 4;
   work_ += kWorkPerCostUnit * (budget - budget_);

@@ -71,13 +71,22 @@ class RequestExpressions {
     bindings_.variables = variables;
     bindings_.known.reset();
   }
-  // Errors name the expression. Suspends to call an authorization webhook, and after much work.
+  // Errors name the expression. Suspends to call an authorization webhook, after much work, and
+  // while an expensive expression runs on a worker thread.
   Task<Result<api::Value>> evaluate(const api::cel::Program* program);
   // Returns true if all conditions hold. An evaluation error is returned unless another condition
   // is false.
   Task<Result<bool>> all_match(const std::vector<api::cel::Program>* conditions);
 
  private:
+  bool uses_authorizer(const api::cel::Program& program) const;
+  // Returns nothing, and spends no budget, if the expression is too expensive for the event loop.
+  std::optional<Result<api::Value>> evaluate_if_cheap(const api::cel::Program& program);
+  Task<Result<api::Value>> evaluate_on_worker(const api::cel::Program* program);
+  Task<Result<api::Value>> evaluate_with_authorizer(const api::cel::Program* program);
+
+  std::string tenant_;
+  bool expensive_ = false;  // the remaining expressions go to a worker without a first attempt
   Pacer& pacer_;
   std::size_t work_ = 0;  // that `pacer_` has not seen yet
   AccessChecks checks_;

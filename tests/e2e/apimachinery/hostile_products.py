@@ -214,6 +214,27 @@ def expressions_on_large_operands():
         check(status == 422 and reason in body, f"{expression}: {status} {body[:400]}")
 
 
+def expensive_expression_leaves_the_loop():
+    def cpu_ticks(path):
+        return sum(map(int, harness.text_of(path).rpartition(")")[2].split()[11:13]))
+
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
+    create(ADMISSION + "validatingadmissionpolicies", "costly", spec={
+        "matchConstraints": {"resourceRules": [rule], "objectSelector": {"matchLabels": {"case": "costly"}}},
+        # Without a new evaluation, this variable would keep the error of an attempt with a lower limit.
+        "variables": [{"name": "counted", "expression": "lists.range(80000).all(i, i >= 0)"}],
+        "validations": [{"expression": "variables.counted && object.metadata.name == 'good'"}]})
+    create(ADMISSION + "validatingadmissionpolicybindings", "costly", spec={"policyName": "costly", "validationActions": ["Deny"]})
+    process = f"/proc/{cluster.process.pid}"
+    stats = [f"{process}/stat", f"{process}/task/{cluster.process.pid}/stat"]
+    before = [cpu_ticks(path) for path in stats]
+    for name, status in [("good", 201), ("bad", 422)] * 15:
+        result = expect(status, "POST", CORE + "configmaps?dryRun=All", {"metadata": {"name": name, "labels": {"case": "costly"}}})
+        check(name == "good" or "failed expression" in result["message"], str(result)[:300])
+    total, loop = (cpu_ticks(path) - start for path, start in zip(stats, before))
+    check(loop < total / 2, f"the event loop used {loop} of {total} CPU ticks")
+
+
 def policy_on_many_types():
     names = list(keys(1000))
     rule = {"apiGroups": names, "apiVersions": names, "operations": ["CREATE"], "resources": names}
@@ -370,6 +391,7 @@ STEPS = [route_on_many_listeners, ingress_with_a_long_chain, ingress_to_many_por
          references_to_a_large_secret, ingresses_with_expensive_patterns, routes_with_expensive_patterns,
          definitions_with_expensive_patterns, definition_with_many_versions, long_error_lists, errors_below_a_long_key, printer_columns,
          patch_with_a_repeated_merge_key, selectors_with_complex_types, expressions_on_large_operands, policy_on_many_types,
+         expensive_expression_leaves_the_loop,
          named_ports_of_a_service, host_ports_of_two_pods, mountable_secrets, labels_in_many_files, certificates_for_many_rules,
          mounts_and_devices]
 sys.exit(harness.run_steps("hostile_products", [measured(s) for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))
