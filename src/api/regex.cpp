@@ -61,6 +61,13 @@ std::size_t parse_cost(std::string_view pattern, const PatternShape& shape) {
          shape.unicode_classes * kUnicodeClass + 2 * shape.repetitions;
 }
 
+// Whether the pattern is anchored and has one counted repetition as its only operator, such as
+// `^[a-z]{1,253}$`. Only one of the repetition's copies can then be active.
+bool is_single_repetition(std::string_view pattern) {
+  return pattern.starts_with('^') && std::ranges::count(pattern, '{') == 1 &&
+         pattern.find_first_of("(|?*+") == std::string_view::npos;
+}
+
 std::unique_ptr<const re2::RE2> compile_within(std::string_view pattern, RegexUse use,
                                                std::size_t max_bytes) {
   re2::RE2::Options options;
@@ -112,7 +119,8 @@ Regex::Regex(std::string_view pattern, RegexUse use) {
     cost_ = pattern.size() / 16;
     return;
   }
-  const bool large = use == RegexUse::schema;
+  // Policies use patterns such as `\pL{1,256}`, too. CEL's cost limit allows few compilations.
+  const bool large = use == RegexUse::schema || use == RegexUse::expression;
   const std::size_t max_product = large ? 160'000'000 : 24'000'000;  // instructions and branches
   const std::size_t limit = std::min<std::size_t>(
       large ? 8U << 20U : 1U << 20U, max_product / (shape.branches + 1) * kBytesPerInstruction);
@@ -138,6 +146,7 @@ Regex::Regex(std::string_view pattern, RegexUse use) {
   // A Unicode class has a thousand instructions, of which few are active.
   width_ = size();
   if (shape.expansion < kMaxExpansion) width_ = std::min(width_, pattern.size() + shape.expansion);
+  if (is_single_repetition(pattern)) width_ = std::min(width_, pattern.size());
   compiled_ = std::move(result);
 }
 

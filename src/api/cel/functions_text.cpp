@@ -62,9 +62,10 @@ Result<std::shared_ptr<const Regex>> regex_for(Scope& scope, Arguments a) {
   const RegexUse use = scope.bindings.schema != nullptr ? RegexUse::schema : RegexUse::expression;
   std::size_t compiling = 0;
   auto regex = Regex::cached(*pattern, use, &compiling);
-  // A single valid pattern must fit, or the result would depend on what the cache holds.
-  WorkMeter::charge(std::min<std::size_t>(compiling, kExpressionBudget * 2 / 5) *
-                    WorkMeter::kPerCostUnit);
+  // The valid patterns of an ordinary expression must fit, or the result would depend on what the
+  // cache holds. Worker threads can allow more, because they have a time limit.
+  const std::size_t max_charge = kExpressionBudget / 10 * (use == RegexUse::schema ? 1 : 4);
+  WorkMeter::charge(std::min(compiling, max_charge) * WorkMeter::kPerCostUnit);
   if (regex->get() == nullptr) return failed(regex->error());
   WorkMeter::charge(regex->match_steps(*s));
   return regex;
@@ -75,15 +76,24 @@ Result<Data> matches(Scope& scope, Arguments a) {
   return Data(regex->is_in(*a[0].get<std::string>()));
 }
 
+// Whether a search may read far beyond the match that it settles for, as for `a*b|a`. It cannot if
+// the pattern has a fixed length, or only repeats its last part.
+bool may_read_ahead(std::string_view pattern) {
+  const std::size_t at = pattern.find_first_of("|?*+{");
+  return at != std::string_view::npos && at + 1 < pattern.size();
+}
+
 Result<Data> find_all(Scope& scope, Arguments a, std::size_t limit, std::vector<Data>& out) {
   SKIFF_TRY(const auto regex, regex_for(scope, a));
   const std::string& text = *a[0].get<std::string>();
+  const std::string& pattern = *a[1].get<std::string>();
+  const bool reads_ahead = may_read_ahead(pattern);
   re2::StringPiece found;
   for (std::size_t at = 0; at <= text.size() && out.size() < limit;) {
     if (!regex->get()->Match(text, at, text.size(), re2::RE2::UNANCHORED, &found, 1)) break;
     out.emplace_back(std::string(found));
-    // A search may read to the end before it settles for a short match.
-    const std::string_view searched = std::string_view(text).substr(at);
+    const std::string_view searched =
+        std::string_view(text).substr(at, reads_ahead ? text.size() : pattern.size());
     WorkMeter::charge(kPieceWork + searched.size() + regex->match_steps(searched) / 8);
     at = static_cast<std::size_t>(found.data() - text.data()) +
          std::max<std::size_t>(found.size(), 1);

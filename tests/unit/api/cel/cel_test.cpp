@@ -197,4 +197,14 @@ TEST_CASE("CEL charges the work on large operands, but not twice") {
   CHECK(run("'ab'.findAll('x*')") == R"(["","",""])");
 }
 
+TEST_CASE("CEL does not charge ordinary patterns for work that they cannot cause") {
+  const std::string words = "lists.range(20000).map(i, 'word').join(' ')";
+  CHECK(run(words + ".findAll('[a-z]+').size()") == "20000");
+  CHECK(run(words + ".findAll('w.*!|w').size()").ends_with("cost limit exceeded"));
+  CHECK(run(R"('Größe'.matches(r'^[\p{L}\p{N} _.-]{1,128}$'))") == "true");
+  const std::string names = "lists.range(4000).all(i, '" + std::string(100, 'a') + "'.matches(";
+  CHECK(run(names + "'^[a-z0-9.-]{1,253}$'))") == "true");
+  CHECK(run(names + "'[a-z0-9.-]{1,253}$'))").ends_with("cost limit exceeded"));
+}
+
 }  // namespace skiff::api::cel
