@@ -21,6 +21,10 @@ add_link_options(-Wl,-z,relro,-z,now,-z,noexecstack -Wl,--build-id=sha1)
 
 add_compile_options(-Wall -Wextra -Wno-missing-field-initializers
                     "$<$<COMPILE_LANGUAGE:CXX>:-Wno-maybe-uninitialized;-Wno-mismatched-new-delete>" -fpch-preprocess)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 13)
+  # A typed view is a temporary, but the references that it returns point into the object that it views.
+  add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-dangling-reference>)
+endif()
 if(SKIFF_UNITY)
   # GCC treats an included source file as a header, which causes false linkage warnings. Its garbage
   # collection only costs time below 700 MB.
