@@ -1,8 +1,9 @@
 // Runs a fuzz target under libFuzzer, with coverage from GCC's -fsanitize-coverage=trace-pc.
 //
 //   fuzz_NAME                                  replays the seeds and the kept inputs
-//   fuzz_NAME run DIRECTORY SECONDS [FLAG...]  fuzzes until coverage levels off or the CPU time is
-//                                              used up; DIRECTORY is libFuzzer's corpus
+//   fuzz_NAME run DIRECTORY SECONDS [FLAG...]  fuzzes until coverage levels off, for at most
+//   SECONDS
+//                                              of CPU time; DIRECTORY is libFuzzer's corpus
 //   fuzz_NAME keep DIRECTORY                   rewrites the kept corpus from DIRECTORY
 //   fuzz_NAME FILE...                          runs the target on the files
 #include <fmt/format.h>
@@ -10,7 +11,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <cstring>
 #include <ctime>
 #include <filesystem>
 #include <fstream>
@@ -22,7 +22,6 @@
 extern "C" {
 int LLVMFuzzerRunDriver(int* argc, char*** argv, int (*run)(const std::uint8_t*, std::size_t));
 extern const char __executable_start[], etext[];
-void __wrap___sanitizer_cov_trace_pc();
 }
 
 namespace {
@@ -34,30 +33,10 @@ constexpr std::size_t kCallBytes = 4;  // no call instruction is shorter
 
 // libFuzzer clears and reads this section for every input. A basic block gets the next counter when
 // it is first reached, so there are no collisions until the counters run out.
-[[gnu::section("__libfuzzer_extra_counters"), gnu::used]] std::uint8_t counters[1U << 16U];
+[[gnu::section("__libfuzzer_extra_counters"), gnu::used]] std::uint8_t counters[1U << 17U];
 std::uint32_t* block_numbers = nullptr;  // by code address; 0 if not reached yet
 std::uint32_t blocks = 0;
 bool recording = false;
-
-// Replaces the call that returns to `next` with a no-op. A block whose counter has reached its
-// maximum can give no higher count, and such blocks make most of the calls.
-[[gnu::noinline]] void remove_coverage_call([[maybe_unused]] char* next) {
-#if defined(__x86_64__)
-  constexpr std::string_view kNoOp("\x0f\x1f\x44\0\0", 5);
-  char* call = next - kNoOp.size();
-  std::int32_t distance = 0;
-  std::memcpy(&distance, call + 1, sizeof distance);
-  // After a tail call, `next` follows the call of another function.
-  if (*call != '\xe8' ||
-      next + distance != reinterpret_cast<char*>(__wrap___sanitizer_cov_trace_pc)) {
-    return;
-  }
-  const std::size_t offset = reinterpret_cast<std::uintptr_t>(call) % ::getpagesize();
-  if (::mprotect(call - offset, offset + kNoOp.size(), PROT_READ | PROT_WRITE | PROT_EXEC) == 0) {
-    kNoOp.copy(call, kNoOp.size());
-  }
-#endif
-}
 
 double cpu_seconds() { return static_cast<double>(std::clock()) / CLOCKS_PER_SEC; }
 
@@ -161,11 +140,11 @@ int keep(const std::string& target, const char* directory) {
 // libFuzzer no longer accepts trace-pc, so the linker redirects GCC's calls here.
 extern "C" [[gnu::no_sanitize("address", "undefined")]] void __wrap___sanitizer_cov_trace_pc() {
   if (!recording) return;
-  auto* caller = static_cast<char*>(__builtin_return_address(0));
-  std::uint32_t& number = block_numbers[std::size_t(caller - __executable_start) / kCallBytes];
+  const auto* caller = static_cast<const char*>(__builtin_return_address(0));
+  std::uint32_t& number = block_numbers[(caller - __executable_start) / kCallBytes];
   if (number == 0) number = ++blocks;
   std::uint8_t& counter = counters[number % sizeof counters];
-  if (counter != UINT8_MAX && ++counter == UINT8_MAX) remove_coverage_call(caller);
+  counter += counter != UINT8_MAX;
 }
 
 int main(int argc, char** argv) {

@@ -74,7 +74,9 @@ def inject(node, *lines):
 
 def await_crash(node):
     """Returns the report, and the names of the functions on its stack."""
-    check(node.process.wait(SLOW) < 0, "the process did not end with a signal")
+    code = node.process.wait(SLOW)
+    # ThreadSanitizer blocks the signal while its handler runs, so the handler exits instead.
+    check(code < 0 or (harness.SANITIZER == "thread" and code > 128), f"the process did not end with a signal: {code}")
     report = (node.data / "crashes" / "latest.txt").read_text()
     stack = re.search(r"^stack: (.*)$", report, re.M)[1].split()
     return report, subprocess.run(["addr2line", "-Cfe", SYMBOLS, *stack], capture_output=True, text=True, check=True).stdout
