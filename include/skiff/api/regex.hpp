@@ -24,9 +24,9 @@ std::size_t min_regex_cost(std::string_view pattern) noexcept;
 inline constexpr std::size_t kMaxRegexCost = 500'000;
 
 enum class RegexUse : std::uint8_t {
-  schema,      // in a CRD; may take 0.3 s to compile, so it is for worker threads
-  expression,  // in other CEL expressions; this and the following take a tenth of that
-  route,       // "." also matches line breaks
+  schema,      // in a CRD; may take 0.3 s to compile, usually on a worker thread
+  expression,  // in other CEL expressions, with the same limit
+  route,       // a tenth of that limit; "." also matches line breaks
   byte_route,  // the same, for text that need not be UTF-8
 };
 
