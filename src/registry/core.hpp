@@ -2,6 +2,7 @@
 #pragma once
 
 #include <functional>
+#include <list>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -47,6 +48,14 @@ struct Core {
   bool bootstrapping = false;
   std::size_t work_bytes = 0;  // see should_yield()
   mutable Pacer pacer;
+  // Objects of earlier revisions that writes in progress have loaded from the log, because
+  // admission reads synchronously.
+  struct Pinned {
+    std::string key;
+    Revision revision = 0;
+    ItemPtr item;
+  };
+  std::list<Pinned> pinned;
 
   Core(Env env_, store::Store& store_, Catalog& catalog_, Options options_,
        ServiceAllocator services_)
@@ -63,6 +72,11 @@ struct Core {
   // The newest version of a stored object, or null.
   ItemPtr find(std::string_view group, std::string_view plural, std::string_view ns,
                std::string_view name) const;
+  // Returns the namespace or ServiceAccount that a write depends on, or null. For the dry run of an
+  // undo, this may be a deleted one (api/undo_trial.hpp).
+  ItemPtr find_for(const WriteContext& context, std::string_view plural, std::string_view ns,
+                   std::string_view name) const;
+  ItemPtr find_pinned(std::string_view key, Revision revision) const;
   // Every stored object of a kind, or of one namespace of it.
   std::vector<ItemPtr> all(std::string_view group, std::string_view plural,
                            std::string_view ns) const;

@@ -4,9 +4,11 @@
 #include "bootstrap/bootstrap.hpp"
 #include "custom_versions.hpp"
 #include "errors.hpp"
+#include "keys.hpp"
 #include "read/read.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/seconds.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/registry/scan.hpp"
 #include "write/allocations.hpp"
 #include "write/write.hpp"
@@ -200,6 +202,11 @@ Task<std::vector<Result<Written>>> Registry::batch(std::vector<Write> writes,
 }
 
 Result<ItemPtr> Registry::get(const Target& target, const ListOptions& options) const {
+  if (options.resource_version_match == "Exact") {
+    const auto revision = parse_integer<Revision>(options.resource_version).value_or(0);
+    const std::string key = keys::of(*target.resource, target.ns, target.name);
+    if (ItemPtr item = state_->core->find_pinned(key, revision)) return item;
+  }
   return read_one(*state_->core, target, options);
 }
 

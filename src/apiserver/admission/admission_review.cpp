@@ -3,6 +3,7 @@
 #include "authn/user_info.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/admission.hpp"
+#include "skiff/api/undo_trial.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/base/pacer.hpp"
 #include "skiff/registry/tenant.hpp"
@@ -130,7 +131,15 @@ Value request_document(const api::Resource& requested, const AdmissionRequest& r
 api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest& request) {
   const registry::Target& target = *request.target;
   if (!target.resource->namespaced || target.ns.empty()) return nullptr;
-  const auto ns = registry.get({api::find_resource("", "v1", "namespaces"), "", target.ns, ""});
+  const registry::Target wanted{api::find_resource("", "v1", "namespaces"), "", target.ns, ""};
+  auto ns = registry.get(wanted);
+  const auto undone = api::undo_trial_revision(request.context->manager, request.context->dry_run);
+  if (!ns && undone > 0) {
+    api::ListOptions earlier;
+    earlier.resource_version = std::to_string(undone);
+    earlier.resource_version_match = "Exact";
+    ns = registry.get(wanted, earlier);
+  }
   return ns ? registry::object_of(*ns) : nullptr;
 }
 

@@ -6,6 +6,7 @@
 #include "restore_volumes.hpp"
 #include "session.hpp"
 #include "skiff/api/local_path.hpp"
+#include "skiff/api/undo_trial.hpp"
 #include "skiff/kubectl/history.hpp"
 
 namespace skiff::kubectl {
@@ -132,12 +133,13 @@ Task<Result<void>> write_over(Session* s, const RestoreStep* step, client::Ref r
   }
 }
 
-Task<Result<void>> perform(Session* s, const RestoreStep* step) {
+// With `trial`, the revision that is restored, this is a dry run that does not need the namespace.
+Task<Result<void>> perform(Session* s, const RestoreStep* step, std::int64_t trial = 0) {
   client::Ref ref = s->ref_of(*step->resource, step->name);
   ref.ns = step->resource->namespaced ? step->ns : "";
   client::WriteOptions options;
   options.dry_run = s->request.all;
-  options.field_manager = kManager;
+  options.field_manager = trial > 0 ? api::undo_trial_manager(trial) : kManager;
   Result<void> done;
   if (step->type == RestoreStep::Type::create) {
     done = co_await recreate(s, step, ref, options);
@@ -371,6 +373,34 @@ Task<std::string> deleted_definitions(Session* s, std::int64_t revision) {
   co_return out;
 }
 
+// The dry run of one of `steps`. Whether the user may bind a Role is known only once it exists.
+Task<Result<void>> try_step(Session* s, const RestoreStep* step, std::span<RestoreStep> steps,
+                            std::int64_t revision) {
+  const Result<void> tried = co_await perform(s, step, revision);
+  if (tried || tried.error().message.find("cannot bind") == std::string::npos) co_return tried;
+  const auto creates_role = [step](const RestoreStep& other) {
+    return other.type == RestoreStep::Type::create &&
+           other.resource->is("rbac.authorization.k8s.io", "roles") &&
+           other.name == step->document["roleRef"]["name"].as_string();
+  };
+  if (std::ranges::any_of(steps, creates_role)) co_return Result<void>();
+  co_return tried;
+}
+
+// Quotas and LimitRanges never applied to what was there before them, and no dry run can include
+// them. So they are recreated as late as possible: just before the controllers of pods.
+void postpone_limits(std::vector<RestoreStep>& steps) {
+  const auto phase = [](const RestoreStep& step) {
+    const api::Resource& r = *step.resource;
+    if (step.type != RestoreStep::Type::create) return 2;
+    if (r.is("", "resourcequotas") || r.is("", "limitranges")) return 1;
+    const bool early = r.group.empty() ? r.plural != "replicationcontrollers"
+                                       : r.group == "policy" || r.group.ends_with(".k8s.io");
+    return early ? 0 : 2;
+  };
+  std::ranges::stable_sort(steps, {}, phase);
+}
+
 // Fails before anything is written if the undo would be incomplete, unless the user accepts that.
 Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int64_t revision,
                               UndoReport* report) {
@@ -381,10 +411,8 @@ Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int
   }
   s->request.all = true;
   for (const RestoreStep& step : steps) {
-    const Result<void> tried = co_await perform(s, &step);
+    const Result<void> tried = co_await try_step(s, &step, steps, revision);
     if (tried || tried.error().code == Code::conflict) continue;
-    // A creation can also fail for want of an object that an earlier step creates.
-    if (step.type == RestoreStep::Type::create && tried.error().code != Code::invalid) continue;
     problems += tried.error().message + "\n";
   }
   s->request.all = false;
@@ -413,6 +441,7 @@ Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
   if (!was) co_return was.error();
   SKIFF_CO_TRY(const std::vector<Dated> now, co_await read_namespace(s, 0, report));
   std::vector<RestoreStep> steps = plan_restore(*was, now);
+  postpone_limits(steps);
   const std::span<RestoreStep> all(steps);
   const Omissions omitted = find_omissions(*was, now);
   SKIFF_CO_CHECK(co_await plan_volumes(s, all, &omitted, report));
@@ -427,10 +456,12 @@ Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
     co_return Result<void>();
   }
   for (const RestoreStep& step : steps) {
-    // A dry run has not created the namespace, so the server would reject its objects.
-    const bool untried = created && s->request.all;
     Result<void> done;
-    if (!untried) done = co_await perform(s, &step);
+    if (s->request.all) {
+      done = co_await try_step(s, &step, all, to);
+    } else {
+      done = co_await perform(s, &step);
+    }
     if (done) {
       emit(*s, step, report);
     } else {

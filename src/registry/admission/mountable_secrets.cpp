@@ -78,7 +78,7 @@ class SecretChecker {
 Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral) {
   const auto spec = corev1::Pod(pod).spec();
   const std::string& name = spec.service_account_name();
-  const ItemPtr item = call.core.find("", "serviceaccounts", call.target.ns, name);
+  const ItemPtr item = call.core.find_for(call.context, "serviceaccounts", call.target.ns, name);
   if (!item || item->value.find(kMark) == std::string::npos) return {};
   const ObjectPtr account = object_of(item);
   if (api::object_meta(account->root()).annotations()[kMark] != "true") return {};

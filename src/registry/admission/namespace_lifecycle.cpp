@@ -22,12 +22,14 @@ bool is_namespace_terminating(const store::Item& ns) {
 
 }  // namespace
 
-Result<void> namespace_usable(Core& core, const api::Resource& resource, std::string_view ns,
+Result<void> namespace_usable(Core& core, const WriteContext& context,
+                              const api::Resource& resource, std::string_view ns,
                               std::string_view name) {
   const bool lifecycle = core.has(Plugin::namespace_lifecycle);
   if (core.bootstrapping || !(lifecycle || core.has(Plugin::namespace_exists))) return {};
   const ItemPtr item = core.find("", "namespaces", "", ns);
   if (!item) {
+    if (core.find_for(context, "namespaces", "", ns)) return {};
     static const api::Resource* namespaces = api::find_resource("", "v1", "namespaces");
     return errors::not_found(*namespaces, ns);
   }

@@ -43,7 +43,7 @@ Result<Labels> labels_of(const std::string& text) {
 }
 
 Value annotations_of_namespace(const Call& call) {
-  const ItemPtr ns = call.core.find("", "namespaces", "", call.target.ns);
+  const ItemPtr ns = call.core.find_for(call.context, "namespaces", "", call.target.ns);
   return ns ? api::object_meta(object_of(ns)->root()).annotations().json() : Value();
 }
 

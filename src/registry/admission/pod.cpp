@@ -100,7 +100,7 @@ Result<void> service_account(Call& call, Value& pod) {
   if (name.empty()) name = "default";
   spec.set_service_account_name(name).set_service_account(name);
   const std::string& ns = call.target.ns;
-  const ItemPtr item = call.core.find("", "serviceaccounts", ns, name);
+  const ItemPtr item = call.core.find_for(call.context, "serviceaccounts", ns, name);
   if (!item) {
     return errors::forbidden(call.resource, pod_name(pod),
                              "error looking up service account " + ns + "/" + name +

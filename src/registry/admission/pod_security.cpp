@@ -165,7 +165,7 @@ Result<void> pod_security(const Call& call, const AdmissionRequest& request) {
   const Value* created = subresource.empty() ? template_of(resource, *request.object) : nullptr;
   if (!pod && !created) return {};
   if (pod && request.old && !changes_containers(*request.object, *request.old)) return {};
-  const ItemPtr ns = call.core.find("", "namespaces", "", request.target->ns);
+  const ItemPtr ns = call.core.find_for(call.context, "namespaces", "", request.target->ns);
   const Policies& defaults = call.core.options.admission->pod_security;
   // Fast path: most namespaces have no Pod Security labels, so avoid parsing them.
   if (!ns || (ns->value.find(kLabels) == std::string::npos && is_privileged_policy(defaults)))

@@ -18,7 +18,7 @@ std::string key_of(const Value& device) {
 // Devices that others use are lent only in namespaces that are trusted with it.
 void check_admin(Call& call, const std::string& ns, const std::string& path,
                  api::FieldErrors& errors) {
-  const ItemPtr item = call.core.find("", "namespaces", "", ns);
+  const ItemPtr item = call.core.find_for(call.context, "namespaces", "", ns);
   if (item && scan::equals(scan::find(item->value, {"metadata", "labels", kAdminLabel}), "true")) {
     return;
   }

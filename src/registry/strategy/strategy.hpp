@@ -139,7 +139,8 @@ Result<void> pod_security(const Call& call, const AdmissionRequest& request);
 void keep_added(const Core& core, Value& pod, const Value& old);
 Result<void> limit_ranges(Call& call, Value& doc);
 Result<void> check_limit_ranges(Call& call, const Value& doc);  // without giving defaults
-Result<void> namespace_usable(Core& core, const api::Resource& resource, std::string_view ns,
+Result<void> namespace_usable(Core& core, const WriteContext& context,
+                              const api::Resource& resource, std::string_view ns,
                               std::string_view name);
 }  // namespace admission
 

@@ -59,14 +59,15 @@ Result<void> fill_status(const api::Resource& resource, const Strategy& strategy
   return {};
 }
 
-Result<void> check_can_hold(Core& core, const Target& target, std::string_view name) {
+Result<void> check_can_hold(Core& core, const WriteContext& context, const Target& target,
+                            std::string_view name) {
   const api::Resource& served = *target.resource;
   if (served.custom) {
     const api::ResourcePtr current = core.catalog.stored(served.group, served.plural);
     if (!current || current->custom->terminating) return terminating_definition();
   }
   if (!served.namespaced) return {};
-  return admission::namespace_usable(core, served, target.ns, name);
+  return admission::namespace_usable(core, context, served, target.ns, name);
 }
 
 void inherit_labels(Value& doc) {
@@ -95,7 +96,7 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   }
   SKIFF_CHECK(add_put(call, std::move(key), 0, plan));
   // The namespace or the CRD may have been deleted while steps were offloaded.
-  if (is_offloading()) SKIFF_CHECK(check_can_hold(call.core, write.target, name));
+  if (is_offloading()) SKIFF_CHECK(check_can_hold(call.core, call.context, write.target, name));
   plan.created = true;
   return {};
 }
@@ -129,7 +130,8 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   }
   SKIFF_CHECK(assign_name(core, target, metadata, plan));
   if (served.namespaced) {
-    SKIFF_CHECK(admission::namespace_usable(core, served, target.ns, metadata["name"].as_string()));
+    SKIFF_CHECK(admission::namespace_usable(core, context, served, target.ns,
+                                            metadata["name"].as_string()));
   }
   // The server sets these, so the creator does not own them.
   metadata.erase("deletionTimestamp");

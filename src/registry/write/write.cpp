@@ -5,6 +5,8 @@
 #include "errors.hpp"
 #include "keys.hpp"
 #include "read/read.hpp"
+#include "skiff/api/undo_trial.hpp"
+#include "write/trial_objects.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/deletion.hpp"
@@ -312,7 +314,10 @@ Task<void> settle_allocations(Core* core, Plan* plan, Result<ItemPtr> verdict) {
 
 Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
   if (core->store.leader_role() == store::LeaderRole::none) co_return no_quorum();
-  if (lacks_namespace(*core, write)) co_await make_namespace(core, write.target.ns);
+  TrialObjects trial(core);
+  const Revision undone = api::undo_trial_revision(context.manager, context.dry_run);
+  if (undone > 0) co_await trial.load(&write, undone);
+  if (undone <= 0 && lacks_namespace(*core, write)) co_await make_namespace(core, write.target.ns);
   if (waits_for_service_account(*core, write)) co_await wait_for_service_account(core, &write);
   const bool asks = needs_external_admission(*core, write);
   for (int attempt = 1;; ++attempt) {

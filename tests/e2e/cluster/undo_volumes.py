@@ -112,6 +112,41 @@ def an_incomplete_undo_is_refused():
     cluster.kubectl("-n", "app", "get", "service/web", "widget/w")
 
 
+def admission_is_asked_before_anything_is_done():
+    def policy(name, resource, expression, reason):
+        meta = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": name}}
+        rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": [resource]}
+        cluster.apply({**meta, "kind": "ValidatingAdmissionPolicy", "spec": {
+            "matchConstraints": {"resourceRules": [rule], "namespaceSelector": {"matchLabels": {"tier": "strict"}}},
+            "validations": [{"expression": expression, "reason": reason}]}},
+            {**meta, "kind": "ValidatingAdmissionPolicyBinding", "spec": {"policyName": name, "validationActions": ["Deny"]}})
+
+    for line in ("create namespace team", "label namespace team tier=strict", "-n team create serviceaccount worker",
+                 "-n team create configmap old", "-n team create configmap fine", "-n team create secret generic token",
+                 "-n team create quota lowered --hard=secrets=0", "-n team create role reader --verb=get --resource=pods",
+                 "-n team create rolebinding reader --role=reader --user=jane"):
+        cluster.kubectl(*line.split())
+    cluster.apply(busybox_pod("bare", namespace="team", serviceAccountName="worker"))
+    cluster.kubectl("label", "namespace", "team", "pod-security.kubernetes.io/enforce=restricted")
+    policy("no-old", "configmaps", "object.metadata.name != 'old' || namespaceObject.metadata.name != 'team'", "Forbidden")
+    before = revision()
+    cluster.kubectl("-n", "team", "delete", "configmap", "old", "fine")
+    refused = skiff("undo", "-n", "team", "--to-revision", before, ok=False).stderr
+    check("configmap/old" in refused and "Nothing was changed" in refused, refused)
+    cluster.kubectl("delete", "namespace", "team", "--timeout=60s")
+    cluster.stop()  # the earlier revisions are now only on disk
+    cluster.start()
+    for flags in ([], ["--dry-run"]):
+        done = skiff("undo", "namespace", "team", "--to-revision", before, *flags, ok=False)
+        named = sorted(line.removeprefix("error: ").split(":")[0] for line in done.stderr.splitlines() if "forbidden" in line)
+        check(done.returncode == 1 and named == ["configmap/old", "pod/bare"] and "PodSecurity" in done.stderr, done.stderr)
+        check(cluster.kubectl("get", "namespace", "team", ok=False).returncode != 0, "the refused undo changed something")
+    real = cluster.kubectl("-n", "team", "create", "configmap", "x", f"--field-manager=skiff-undo@{before}", ok=False)
+    check('namespaces "team" not found' in real.stderr, "an object was created without its namespace")
+    check("2 failed" in skiff("undo", "namespace", "team", "--to-revision", before, "--partial", ok=False).stdout, "others failed too")
+    cluster.kubectl("-n", "team", "get", "configmap/fine", "secret/token", "quota/lowered", "rolebinding/reader")
+
+
 def another_namespace_cannot_take_the_data():
     volume = volume_of("files")
     cluster.kubectl("-n", "app", "delete", "pod/files", "pvc/files")
@@ -153,5 +188,5 @@ def disk_pressure_removes_retained_data():
 
 raise SystemExit(harness.run_steps("undo_volumes", [
     an_application_has_data, a_namespace_comes_back_with_its_data, a_recreated_namespace_is_not_taken_for_the_old_one,
-    an_incomplete_undo_is_refused, another_namespace_cannot_take_the_data,
+    an_incomplete_undo_is_refused, admission_is_asked_before_anything_is_done, another_namespace_cannot_take_the_data,
     lost_data_is_reported_before_anything_is_done, disk_pressure_removes_retained_data], cluster))
