@@ -142,12 +142,14 @@ Task<std::string> StatsProvider::resource_metrics() {
       out.add(kStartTime, labels, in_seconds(*status->started_at), c.usage.at);
     }
   }
-  const NodeUsage node = co_await env_.blocking->run(read_node_usage);
-  const WallTime now = env_.clock->wall();
-  out.add({"node_cpu_usage_seconds_total", "CPU time used by the node, in seconds."}, {},
-          in_seconds(node.cpu_nanoseconds), now);
-  out.add({"node_memory_working_set_bytes", "Working set of the node in bytes."}, {},
-          real(node.memory_total - node.memory_available), now);
+  const NodeUsage host = co_await env_.blocking->run(read_node_usage);
+  if (const auto node = co_await own_usage(host)) {
+    const WallTime now = env_.clock->wall();
+    out.add({"node_cpu_usage_seconds_total", "CPU time used by the node, in seconds."}, {},
+            in_seconds(node->cpu_nanoseconds), now);
+    out.add({"node_memory_working_set_bytes", "Working set of the node in bytes."}, {},
+            real(node->memory_working_set), now);
+  }
   out.add({"resource_scrape_error", "1 if container statistics could not be read, else 0."}, {},
           containers ? 0 : 1);
   co_return out.text();

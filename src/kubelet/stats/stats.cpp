@@ -1,5 +1,8 @@
 #include "stats/stats.hpp"
 
+#include "skiff/api/forwarded_ports.hpp"
+#include "stats/process_usage.hpp"
+
 namespace skiff::kubelet {
 namespace {
 
@@ -108,18 +111,49 @@ Value StatsProvider::container_stats(const ContainerUsage& usage) {
   return out;
 }
 
-Value StatsProvider::node_stats(const NodeUsage& usage, WallTime at) {
+Task<std::optional<runtime::Usage>> StatsProvider::own_usage(NodeUsage host) {
+  runtime::Usage out;
+  if (!options_.node_labels.contains(api::kLocalCluster)) {
+    out.cpu_nanoseconds = host.cpu_nanoseconds;
+    out.memory_usage = host.memory_used;
+    out.memory_working_set = host.memory_total - host.memory_available;
+    out.memory_rss = host.memory_rss;
+    co_return out;
+  }
+  const auto processes = co_await env_.blocking->run(read_process_usage);
+  if (!processes) co_return std::nullopt;
+  const std::uint64_t before = std::exchange(process_cpu_, processes->cpu_nanoseconds);
+  own_cpu_ += process_cpu_ - std::min(before, process_cpu_);
+  out.cpu_nanoseconds = own_cpu_;
+  out.memory_usage = out.memory_working_set = processes->memory;
+  out.memory_rss = processes->anonymous_memory;
+  for (const SandboxStatus& sandbox : runtime_.list_sandboxes()) {
+    if (sandbox.state != runtime::SandboxState::ready) continue;
+    const std::string id = sandbox.id;
+    const auto pod = co_await runtime_.sandbox_stats(id);
+    if (!pod) continue;  // without cgroups, its processes were counted
+    out.memory_usage += pod->memory_usage;
+    out.memory_working_set += pod->memory_working_set;
+    out.memory_rss += pod->memory_rss;
+  }
+  co_return out;
+}
+
+Value StatsProvider::node_stats(const NodeUsage& usage, const std::optional<runtime::Usage>& own,
+                                WallTime at) {
   const std::string now = format_time(at);
   Value out = Value::object({{"nodeName", options_.node_name}, {"startTime", format_time(began_)}});
-  Value cpu = Value::object({{"time", Value(now)}});
-  cpu.set("usageNanoCores", number(rate_of("", at, usage.cpu_nanoseconds)));
-  cpu.set("usageCoreNanoSeconds", number(usage.cpu_nanoseconds));
-  out.set("cpu", std::move(cpu));
   Value memory = Value::object({{"time", Value(now)}});
   memory.set("availableBytes", number(usage.memory_available));
-  memory.set("usageBytes", number(usage.memory_used));
-  memory.set("workingSetBytes", number(usage.memory_total - usage.memory_available));
-  memory.set("rssBytes", number(usage.memory_rss));
+  if (own) {
+    Value cpu = Value::object({{"time", Value(now)}});
+    cpu.set("usageNanoCores", number(rate_of("", at, own->cpu_nanoseconds)));
+    cpu.set("usageCoreNanoSeconds", number(own->cpu_nanoseconds));
+    out.set("cpu", std::move(cpu));
+    memory.set("usageBytes", number(own->memory_usage));
+    memory.set("workingSetBytes", number(own->memory_working_set));
+    memory.set("rssBytes", number(own->memory_rss));
+  }
   out.set("memory", std::move(memory));
   Value swap = Value::object({{"time", Value(now)}});
   swap.set("swapAvailableBytes", number(usage.swap_total - usage.swap_used));
@@ -142,9 +176,10 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
     return Seen{read_node_usage(), read_disk_usage(root)};
   };
   const Seen seen = co_await env_.blocking->run(std::move(read_usage));
+  const auto own = co_await own_usage(seen.node);
   const WallTime at = env_.clock->wall();
   std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
-  Value node = node_stats(seen.node, at);
+  Value node = node_stats(seen.node, own, at);
   if (!only_cpu_and_memory) {
     const std::string now = format_time(at);
     const std::uint64_t used = seen.disk.capacity - seen.disk.available;

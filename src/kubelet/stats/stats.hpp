@@ -39,7 +39,10 @@ class StatsProvider {
   // Returns the CPU usage rate since the previous sample of `key`.
   std::uint64_t rate_of(const std::string& key, WallTime at, std::uint64_t cpu_nanoseconds);
   Value usage_of(const std::string& key, const runtime::Usage& usage);
-  Value node_stats(const NodeUsage& usage, WallTime at);
+  // The CPU and memory that the node uses, which is all that `host` does unless it is a node of a
+  // local cluster. Empty if unknown.
+  Task<std::optional<runtime::Usage>> own_usage(NodeUsage host);
+  Value node_stats(const NodeUsage& host, const std::optional<runtime::Usage>& own, WallTime at);
   Value container_stats(const runtime::ContainerUsage& usage);
   Task<Value> volume_stats(ObjectPtr pod);
   // Returns a process in the network namespace of each sandbox that has a running container.
@@ -53,6 +56,8 @@ class StatsProvider {
   VolumeManager& volumes_;
   ListPods pods_;
   WallTime began_;
+  std::uint64_t process_cpu_ = 0;          // nanoseconds, as last read from the node's processes
+  std::uint64_t own_cpu_ = 0;              // the sum of its increases
   std::map<std::string, Sample> samples_;  // by container, sandbox, "": the node
 };
 
