@@ -7,6 +7,7 @@
 
 #include "cmd/cluster_selector.hpp"
 #include "cmd/commands.hpp"
+#include "cmd/output_flag.hpp"
 #include "diagnostics/check_firewall.hpp"
 #include "diagnostics/check_security.hpp"
 #include "localcluster/delegation.hpp"
@@ -51,22 +52,40 @@ Task<void> read_metrics(Env env, std::string data_dir, std::string* out) {
   if (response && response->status == 200) *out = std::move(response->body);
 }
 
-void print_writes(const std::string& data_dir) {
+std::optional<store::WriteSummary> read_writes(const std::string& data_dir) {
   std::string text;
   run_standalone([&](Env env) { return read_metrics(env, data_dir, &text); });
-  if (text.empty()) {
+  if (text.empty()) return std::nullopt;
+  return store::summarize_writes(text, RealClock().wall());
+}
+
+// Startup writes a burst of data, so an early daily estimate would be misleading.
+bool has_daily_estimate(const store::WriteSummary& writes) {
+  constexpr std::uint64_t kHoursOfADay = 24;
+  return writes.per_day > 0 && writes.per_day <= kHoursOfADay * writes.bytes;
+}
+
+api::Value describe_writes(const store::WriteSummary& writes) {
+  api::Value out = api::Value::object({{"bytes", static_cast<std::int64_t>(writes.bytes)}});
+  if (has_daily_estimate(writes)) out.set("bytesPerDay", static_cast<std::int64_t>(writes.per_day));
+  api::Value& records = out.set("records", api::Value::object());
+  for (const auto& [what, bytes] : writes.records)
+    records.set(what, static_cast<std::int64_t>(bytes));
+  return out;
+}
+
+void print_writes(const std::string& data_dir) {
+  const auto summary = read_writes(data_dir);
+  if (!summary) {
     std::printf("\nNo server is running on %s, so disk write statistics are unavailable.\n",
                 data_dir.c_str());
     return;
   }
   constexpr std::size_t kShown = 8;
-  const store::WriteSummary writes = store::summarize_writes(text, RealClock().wall());
-  // Startup writes a burst of data, so an early daily estimate would be misleading.
-  constexpr std::uint64_t kHoursOfADay = 24;
-  const bool an_hour_old = writes.per_day > 0 && writes.per_day <= kHoursOfADay * writes.bytes;
+  const store::WriteSummary& writes = *summary;
   std::printf("\nThe server has written %s to its database since it started",
               format_bytes(writes.bytes).c_str());
-  if (an_hour_old) {
+  if (has_daily_estimate(writes)) {
     std::printf("; at this rate %s a day.\n", format_bytes(writes.per_day).c_str());
   } else {
     std::printf(". A daily estimate is available after one hour.\n");
@@ -80,8 +99,44 @@ void print_writes(const std::string& data_dir) {
   if (rest > 0) std::printf("  %-40s %s\n", "other", format_bytes(rest).c_str());
 }
 
+// Prints `checks` as text or, if `document` is not null, as a part of it. Returns the exit code.
+int report_requirements(const api::Value& checks, api::Value document) {
+  const auto missing = std::ranges::count_if(
+      checks.items(), [](const api::Value& c) { return c["result"].as_string() == "fail"; });
+  if (!document.is_null()) {
+    document.set("ok", missing == 0);
+    document.set("checks", checks);
+    print_json(document);
+    return missing == 0 ? 0 : 1;
+  }
+  for (const api::Value& c : checks.items()) {
+    const std::string& result = c["result"].as_string();
+    fmt::print("{:<5} {}: {}\n",
+               result == "pass"   ? "ok"
+               : result == "fail" ? "MISS"
+                                  : "note",
+               c["name"].as_string(), c["detail"].as_string());
+    if (c.has("advice")) fmt::print("      {}\n", c["advice"].as_string());
+  }
+  if (missing == 0) {
+    fmt::print("\nThis machine meets all requirements.\n");
+  } else {
+    fmt::print("\n{} of {} requirements are not met; the impact of each is shown above.\n", missing,
+               checks.size());
+  }
+  std::fflush(stdout);
+  return missing == 0 ? 0 : 1;
+}
+
+api::Value describe_finding(const sys::Finding& f) {
+  api::Value out = api::Value::object(
+      {{"name", f.what}, {"result", f.ok ? "pass" : "fail"}, {"detail", f.detail}});
+  if (!f.ok) out.set("advice", f.advice);
+  return out;
+}
+
 // `rootless` is the scope that a rootless cluster would get, or null for a node that runs as root.
-int check_requirements(const std::string& data_dir, const DelegatedScope* rootless) {
+api::Value check_requirements(const std::string& data_dir, const DelegatedScope* rootless) {
   std::vector<sys::Finding> findings = sys::check_host();
   findings.push_back(
       finding("pod network", network::check(), "only pods with hostNetwork will run"));
@@ -90,43 +145,37 @@ int check_requirements(const std::string& data_dir, const DelegatedScope* rootle
               "the userspace proxy is used: client IPs are not preserved, pod egress is not "
               "masqueraded, and pods selected by a NetworkPolicy cannot run on this node"));
   findings.push_back(check_firewall(data_dir));
-  std::size_t missing = 0;
+  api::Value checks = api::Value::array();
   for (const sys::Finding& f : findings) {
+    api::Value one = describe_finding(f);
     if (rootless && f.what == "cgroups") {
       const std::string limits = unenforced_limits(*rootless);
-      std::printf("%-5s cgroups: %s\n", limits.empty() ? "ok" : "note",
-                  limits.empty() ? "version 2, delegated by systemd" : limits.c_str());
-      continue;
+      one = describe_finding(
+          {f.what, true, limits.empty() ? "version 2, delegated by systemd" : limits, ""});
+      if (!limits.empty()) one.set("result", "note");
     }
-    std::printf("%-5s %s: %s\n", f.ok ? "ok" : "MISS", f.what.c_str(), f.detail.c_str());
-    if (!f.ok) {
-      ++missing;
-      std::printf("      %s\n", f.advice.c_str());
-    }
+    checks.push_back(std::move(one));
   }
-  if (missing == 0) {
-    std::printf("\nThis machine meets all requirements.\n");
-  } else {
-    std::printf("\n%zu of %zu requirements are not met; the impact of each is shown above.\n",
-                missing, findings.size());
-  }
-  std::fflush(stdout);
-  return missing == 0 ? 0 : 1;
+  return checks;
 }
 
 // Runs the checks in namespaces like those of a local cluster's nodes.
-int check_for_local_clusters(const std::string& data_dir) {
+int check_for_local_clusters(const std::string& data_dir, const api::Value& document) {
   const IdMappings users = find_id_mappings();
-  std::printf("Requirements for %slocal clusters (skiff up):\n", users.own ? "rootless " : "");
-  std::fflush(stdout);
+  if (document.is_null()) {
+    std::printf("Requirements for %slocal clusters (skiff up):\n", users.own ? "rootless " : "");
+    std::fflush(stdout);
+  }
   const DelegatedScope scope = find_delegated_scope();  // not possible inside the user namespace
   const auto code = run_as_namespace_root(users, CLONE_NEWNS | CLONE_NEWNET, [&] {
-    return check_requirements(data_dir, users.own ? &scope : nullptr);
+    return report_requirements(check_requirements(data_dir, users.own ? &scope : nullptr),
+                               document);
   });
   if (code) return *code;
   const std::string reason = userns_blocker();
-  std::printf("MISS  namespaces: %s\n", (reason.empty() ? code.error().message : reason).c_str());
-  return 1;
+  const sys::Finding blocked{"namespaces", false, reason.empty() ? code.error().message : reason,
+                             "local clusters cannot start"};
+  return report_requirements(api::Value::array({describe_finding(blocked)}), document);
 }
 
 }  // namespace
@@ -142,8 +191,11 @@ int check_main(std::vector<std::string> args) {
   bool help = false;
   kubectl::Flags flags;
   selector.add_flags(flags);
+  OutputFlag output;
+  output.add_to(flags);
   flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
+  auto rest = flags.parse(args);
+  if (const auto known = output.check(); !known) rest = known.error();
   const bool security = rest && *rest == std::vector<std::string>{"security"};
   if (!rest || (!rest->empty() && !security)) {
     std::fprintf(stderr, "skiff check: %s\n",
@@ -169,12 +221,19 @@ int check_main(std::vector<std::string> args) {
     std::fprintf(stderr, "skiff check: %s\n", usable.error().message.c_str());
     return 1;
   }
-  if (security) return check_security(target->data_dir);
+  if (security) return check_security(target->data_dir, output.json());
   // Without root, pods can run only in a local cluster.
   const bool local = target->local || (::geteuid() != 0 && selector.data_dir.empty());
-  const int code = local ? check_for_local_clusters(target->data_dir)
-                         : check_requirements(target->data_dir, nullptr);
-  if (!target->local || target->local->require_running()) print_writes(target->data_dir);
+  const bool may_run = !target->local || target->local->require_running();
+  api::Value document = output.json() ? api::Value::object() : api::Value();
+  if (output.json() && may_run) {
+    if (const auto writes = read_writes(target->data_dir))
+      document.set("writes", describe_writes(*writes));
+  }
+  const int code =
+      local ? check_for_local_clusters(target->data_dir, document)
+            : report_requirements(check_requirements(target->data_dir, nullptr), document);
+  if (may_run && !output.json()) print_writes(target->data_dir);
   return code;
 }
 

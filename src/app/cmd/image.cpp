@@ -11,11 +11,13 @@
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
 #include "cmd/image_spool.hpp"
+#include "cmd/output_flag.hpp"
 #include "cmd/pull_bar.hpp"
 #include "localcluster/node_root.hpp"
 #include "node/images_lock.hpp"
 #include "options/options.hpp"
 #include "process/process.hpp"
+#include "skiff/api/forwarded_ports.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/program.hpp"
@@ -43,7 +45,7 @@ struct Arguments {
   std::string data_dir;  // of the selected node, unless it is a local cluster's
   std::int64_t kubelet_port = 10250;
   std::string name;
-  std::string output;
+  OutputFlag output;
   bool help = false;
   std::vector<std::string> words;
 };
@@ -169,7 +171,7 @@ Task<Result<api::Value>> call_node(client::HttpClient* client, std::string node,
 // cluster of root's can be used without access to its files.
 Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client) {
   client::ListOptions options;
-  options.label_selector = kClusterLabel;
+  options.label_selector = api::kLocalCluster;
   SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kNodes, options));
   std::vector<std::string> nodes;
   for (const client::ObjectPtr& node : list.items) nodes.push_back(node->name());
@@ -285,9 +287,7 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
   if (verb != "import" && !args.name.empty()) {
     co_return bad_request("--name can only be used with import and load");
   }
-  if (!args.output.empty() && (verb != "ls" || args.output != "json")) {
-    co_return bad_request("--output can only be used as in skiff image ls -o json");
-  }
+  SKIFF_CO_CHECK(args.output.check(verb, "ls"));
   SKIFF_CO_TRY(const ClusterTarget target, args.cluster.select());
   if (!target.local) args.data_dir = target.data_dir;
   const bool by_api = args.data_dir.empty();
@@ -342,8 +342,8 @@ Task<void> run(Env env, Arguments args, int* exit_code) {
     co_return;
   }
   if (verb == "ls") {
-    if (args.output.empty()) print_images(*result);
-    if (!args.output.empty()) std::printf("%s\n", api::to_json(*result, 2).c_str());
+    if (!args.output.json()) print_images(*result);
+    if (args.output.json()) print_json(*result);
     co_return;
   }
   for (const api::Value& image : (*result)["items"].items()) {
@@ -360,7 +360,7 @@ int image_main(std::vector<std::string> args) {
   flags.add("kubelet-port", &parsed.kubelet_port, "PORT", "kubelet API port (default 10250)");
   flags.add("name", &parsed.name, "NAME",
             "name for the imported image (default: the name in the archive)");
-  flags.add("output", &parsed.output, "json", "print the list of images as JSON", 'o');
+  parsed.output.add_to(flags);
   flags.add("help", &parsed.help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) {

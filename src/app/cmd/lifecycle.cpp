@@ -8,6 +8,7 @@
 
 #include "cmd/cluster_selector.hpp"
 #include "cmd/commands.hpp"
+#include "cmd/output_flag.hpp"
 #include "cmd/up_arguments.hpp"
 
 namespace skiff::app {
@@ -147,23 +148,24 @@ int for_each(const char* command, const char* usage, const std::vector<std::stri
 }  // namespace
 
 int ls_main(std::vector<std::string> args) {
-  std::string output;
+  OutputFlag output;
   bool help = false;
   kubectl::Flags flags;
-  flags.add("output", &output, "FORMAT", "output format: json or name (default: a table)", 'o');
+  output.add_to(flags, true);
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest) return fail_lifecycle("ls", rest.error());
-  if (help || !rest->empty() || (!output.empty() && output != "json" && output != "name")) {
+  if (const auto known = output.check(); !known) return fail_lifecycle("ls", known.error());
+  if (help || !rest->empty()) {
     std::fprintf(help ? stdout : stderr,
                  "usage: skiff ls      list local clusters and their forwarded ports\n\nFlags:\n%s",
                  flags.help().c_str());
     return help ? 0 : 1;
   }
   const Value clusters = describe_clusters();
-  if (output == "json") {
-    std::printf("%s\n", api::to_json(clusters, 2).c_str());
-  } else if (output == "name") {
+  if (output.json()) {
+    print_json(clusters);
+  } else if (output.names()) {
     for (const Value& c : clusters.items()) std::printf("%s\n", c["name"].as_string().c_str());
   } else if (clusters.empty()) {
     std::printf("No clusters. Create one with: skiff up\n");

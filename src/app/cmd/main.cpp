@@ -14,6 +14,7 @@
 #include "cmd/commands.hpp"
 #include "cmd/demo.hpp"
 #include "cmd/envtest.hpp"
+#include "cmd/output_flag.hpp"
 #include "localcluster/supervisor.hpp"
 #include "localcluster/user.hpp"
 #include "options/config_files.hpp"
@@ -70,10 +71,28 @@ int unexpected_argument(const std::string& argument) {
 }
 
 int version(std::vector<std::string> args) {
-  for (const std::string& arg : args) {
-    if (arg != "--help" && arg != "-h") return unexpected_argument(arg);
+  skiff::app::OutputFlag output;
+  bool help = false;
+  skiff::kubectl::Flags flags;
+  output.add_to(flags);
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto rest = flags.parse(args);
+  if (const auto valid = rest ? output.check() : rest.error(); !valid) {
+    std::fprintf(stderr, "skiff version: %s\n", valid.error().message.c_str());
+    return 1;
   }
-  std::printf("skiff %s\n", skiff::app::kubernetes_version().c_str());
+  if (!rest->empty()) return unexpected_argument(rest->front());
+  const std::string full = skiff::app::kubernetes_version();
+  if (help) {
+    std::printf("usage: skiff version      print the version\n\nFlags:\n%s", flags.help().c_str());
+  } else if (output.json()) {
+    skiff::app::print_json(
+        skiff::api::Value::object({{"version", SKIFF_VERSION},
+                                   {"kubernetesVersion", full.substr(0, full.find('+'))},
+                                   {"gitVersion", full}}));
+  } else {
+    std::printf("skiff %s\n", full.c_str());
+  }
   return 0;
 }
 

@@ -7,14 +7,17 @@
 #include <boost/asio/signal_set.hpp>
 #include <csignal>
 #include <cstdio>
+#include <list>
 
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "cmd/open_forwards.hpp"
 #include "cmd/why.hpp"
 #include "diagnostics/health.hpp"
 #include "skiff/dashboard/dashboard.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/kubectl/history.hpp"
+#include "skiff/kubectl/kubeconfig_file.hpp"
 
 namespace skiff::app {
 namespace {
@@ -29,31 +32,6 @@ struct OpenArguments {
   bool no_browser = false;
 };
 
-Value document_of(const scheduler::Explanation& e, const api::NamespacedName& pod) {
-  Value nodes = Value::array();
-  for (const scheduler::NodeReport& node : e.nodes) {
-    Value one = Value::object({{"node", node.node}, {"total", node.total}});
-    Value& rejections = one.member("refusals") = Value::array();
-    for (const auto& rejection : node.rejections) {
-      Value reasons = Value::array();
-      for (const std::string& reason : rejection.reasons) reasons.push_back(reason);
-      Value r = Value::object({{"plugin", rejection.plugin}, {"advice", rejection.advice}});
-      r.set("reasons", std::move(reasons));
-      rejections.push_back(std::move(r));
-    }
-    Value& scores = one.member("scores") = Value::array();
-    for (const auto& [plugin, score] : node.scores) {
-      scores.push_back(Value::object({{"plugin", plugin}, {"score", score}}));
-    }
-    nodes.push_back(std::move(one));
-  }
-  Value out = Value::object({{"verdict", verdict_of(e, pod)}, {"scheduler", e.scheduler}});
-  out.set("node", e.node);
-  out.set("heldBy", e.held_by);
-  out.set("nodes", std::move(nodes));
-  return out;
-}
-
 // Serves the dashboard requests that the API server does not handle.
 class DashboardBackend {
  public:
@@ -61,17 +39,40 @@ class DashboardBackend {
       : env_(env),
         client_(client),
         scheduler_config_(requested.scheduler_config),
-        cluster_flags_(requested.cluster.as_flags()) {}
+        cluster_flags_(requested.cluster.as_flags()),
+        forwards_(env, client) {}
+
+  Task<void> stop() { return forwards_.stop(); }
 
   Task<Result<Value>> handle_call(std::string name, Value request) {
     if (name == "why") co_return co_await explain_scheduling(std::move(request));
     if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
-    if (name == "flags") co_return Value::object({{"flags", cluster_flags_}});
     if (name == "undo") co_return co_await undo(std::move(request));
+    if (name == "forwards") co_return forwards_.list();
+    if (name == "forward") co_return co_await forward(std::move(request));
     co_return Error{Code::not_found, "dashboard path not found"};
   }
 
  private:
+  // Opens a port forward, or with "stop" closes it.
+  Task<Result<Value>> forward(Value request) {
+    kubectl::ForwardTarget target;
+    target.ns = request["namespace"].as_string();
+    target.name = request["name"].as_string();
+    target.service = request["service"].as_bool();
+    const std::int64_t port = request["port"].as_int();
+    if (target.ns.empty() || target.name.empty() || port < 1 || port > UINT16_MAX) {
+      co_return bad_request("expected a namespace, a name, and a port from 1 to 65535");
+    }
+    target.port = static_cast<std::uint16_t>(port);
+    if (request["stop"].as_bool()) {
+      co_await forwards_.close(target);
+    } else {
+      SKIFF_CO_CHECK(co_await forwards_.open(target));
+    }
+    co_return forwards_.list();
+  }
+
   Task<Result<Value>> explain_scheduling(Value request) {
     const api::NamespacedName pod{request["namespace"].as_string(), request["name"].as_string()};
     SKIFF_CO_TRY(scheduler::Options options, load_scheduler_options(scheduler_config_));
@@ -138,6 +139,113 @@ class DashboardBackend {
   client::HttpClient* client_;
   std::string scheduler_config_;
   std::string cluster_flags_;
+  PortForwards forwards_;
+};
+
+// The running local clusters that have a context in `kubeconfig` ("": the user's), so that a switch
+// uses no credentials beyond that file. Root's clusters may be stopped.
+Value switchable_clusters(const std::string& kubeconfig) {
+  Value out = Value::array();
+  auto config = kubeconfig.empty() ? user_kubeconfig() : kubectl::read_kubeconfigs(kubeconfig);
+  if (!config) return out;
+  for (const LocalCluster& cluster : LocalCluster::all()) {
+    const auto settings = cluster.settings();
+    if (!settings || !cluster.require_running()) continue;
+    for (const AddedContext& added : settings->contexts) {
+      config->set("current-context", added.name);
+      const auto selected = LocalCluster::current(*config);
+      if (!selected || selected->directory() != cluster.directory()) continue;
+      const std::string server = "https://127.0.0.1:" + std::to_string(settings->port);
+      out.push_back(
+          Value::object({{"name", cluster.name()}, {"context", added.name}, {"server", server}}));
+      break;
+    }
+  }
+  for (const RootCluster& c : root_clusters(*config)) {
+    out.push_back(Value::object({{"name", c.name}, {"context", c.context}, {"server", c.server}}));
+  }
+  return out;
+}
+
+// One dashboard for each cluster that was opened. Each has its own port and thus its own origin, so
+// a switch in one tab never changes the cluster that another tab acts on.
+class Dashboards {
+ public:
+  Dashboards(Env env, OpenArguments first) : env_(env), first_(std::move(first)) {}
+
+  struct Instance {
+    Instance(Env env, client::ClusterAccess access, const OpenArguments& requested)
+        : client(env, std::move(access), "skiff-page"), backend(env, &client, requested) {}
+    client::HttpClient client;
+    DashboardBackend backend;
+    std::string version;
+    std::unique_ptr<dashboard::Dashboard> page;
+  };
+
+  Task<Result<Instance*>> open(OpenArguments requested) {
+    SKIFF_CO_TRY(auto access, co_await load_access(env_, requested.cluster));
+    auto fresh = std::make_unique<Instance>(env_, std::move(access), requested);
+    SKIFF_CO_TRY(const Value version, co_await call_remote(&fresh->client, "/version"));
+    fresh->version = version["gitVersion"].as_string();
+    const client::ClusterAccess& wanted = fresh->client.access();
+    for (const auto& known : instances_) {
+      const client::ClusterAccess& has = known->client.access();
+      if (has.server == wanted.server && has.tls.ca_pem == wanted.tls.ca_pem) co_return known.get();
+    }
+    if (stopping_ || instances_.size() >= kMaxInstances) {
+      co_return unavailable("failed to open another cluster; restart skiff open");
+    }
+    dashboard::DashboardOptions options;
+    options.address = requested.address;
+    options.port = static_cast<std::uint16_t>(requested.port);
+    options.cluster = &fresh->client;
+    options.handle_call = [this, backend = &fresh->backend](std::string name, Value request) {
+      return handle_call(backend, std::move(name), std::move(request));
+    };
+    fresh->page = std::make_unique<dashboard::Dashboard>(env_, std::move(options));
+    SKIFF_CO_CHECK(fresh->page->listen());
+    co_return instances_.emplace_back(std::move(fresh)).get();
+  }
+
+  Task<void> stop() {
+    stopping_ = true;
+    for (const auto& instance : instances_) {
+      co_await instance->page->stop();
+      co_await instance->backend.stop();
+    }
+  }
+
+ private:
+  static constexpr std::size_t kMaxInstances = 32;
+
+  Task<Result<Value>> handle_call(DashboardBackend* backend, std::string name, Value request) {
+    if (name == "clusters") co_return switchable_clusters(first_.cluster.kubeconfig);
+    if (name == "switch") co_return co_await link_to(std::move(request));
+    auto calling = backend->handle_call(std::move(name), std::move(request));
+    co_return co_await std::move(calling);
+  }
+
+  Task<Result<Value>> link_to(Value request) {
+    OpenArguments other = first_;
+    other.cluster = ClusterSelector();
+    other.cluster.context = request["context"].as_string();
+    other.cluster.kubeconfig = first_.cluster.kubeconfig;
+    other.port = 0;
+    other.scheduler_config.clear();
+    const Value clusters = switchable_clusters(other.cluster.kubeconfig);
+    const auto chosen = [&](const Value& c) { return c["context"] == request["context"]; };
+    if (std::ranges::none_of(clusters.items(), chosen)) {
+      co_return Error{Code::not_found, "the context \"" + other.cluster.context +
+                                           "\" is not a running local cluster"};
+    }
+    SKIFF_CO_TRY(Instance* const instance, co_await open(other));
+    co_return Value::object({{"link", instance->page->new_link()}});
+  }
+
+  Env env_;
+  OpenArguments first_;
+  bool stopping_ = false;
+  std::list<std::unique_ptr<Instance>> instances_;
 };
 
 // Opens the link in the default browser. Does nothing without a graphical session.
@@ -168,34 +276,22 @@ Task<void> more_links(Env env, dashboard::Dashboard* page) {
 }
 
 Task<Result<void>> serve(Env env, OpenArguments requested) {
-  SKIFF_CO_TRY(auto access, co_await load_access(env, requested.cluster));
-  client::HttpClient client(env, std::move(access), "skiff-page");
-  SKIFF_CO_TRY(const Value version, co_await call_remote(&client, "/version"));
-  DashboardBackend responses(env, &client, requested);
-  dashboard::DashboardOptions options;
-  options.address = requested.address;
-  options.port = static_cast<std::uint16_t>(requested.port);
-  options.cluster = &client;
-  options.handle_call = [&responses](std::string name, Value request) {
-    return responses.handle_call(std::move(name), std::move(request));
-  };
-  dashboard::Dashboard page(env, std::move(options));
-  SKIFF_CO_CHECK(page.listen());
-  const std::string link = page.new_link();
+  Dashboards dashboards(env, requested);
+  SKIFF_CO_TRY(Dashboards::Instance* const first, co_await dashboards.open(requested));
+  const std::string link = first->page->new_link();
   std::printf("Dashboard for %s (%s); this link works once:\n\n  %s\n\n",
-              client.access().server.c_str(), version["gitVersion"].as_string().c_str(),
-              link.c_str());
+              first->client.access().server.c_str(), first->version.c_str(), link.c_str());
   const bool terminal = ::isatty(STDIN_FILENO) != 0;
   std::printf("%sCtrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
   std::fflush(stdout);
   if (!requested.no_browser) start_browser(link);
   TaskGroup tasks(env.executor);
-  if (terminal) tasks.spawn("more links", more_links(env, &page));
+  if (terminal) tasks.spawn("more links", more_links(env, first->page.get()));
   asio::signal_set signals(env.executor, SIGINT, SIGTERM);
   co_await signals.async_wait(asio::use_awaitable);
   tasks.cancel();
   co_await tasks.join();
-  co_await page.stop();
+  co_await dashboards.stop();
   co_return Result<void>();
 }
 

@@ -17,6 +17,7 @@
 #include "cluster/trust.hpp"
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "cmd/output_flag.hpp"
 #include "localcluster/node_root.hpp"
 #include "options/snapshot_options.hpp"
 #include "skiff/base/atomic_file.hpp"
@@ -48,6 +49,7 @@ struct SnapshotArguments {
   std::string encryption_keys;
   std::string encryption_keys_command;
   s3::Settings s3;
+  OutputFlag output;
   bool force = false;
   bool local = false;  // a cluster of skiff up
 };
@@ -236,7 +238,8 @@ Task<Result<void>> save(Env env, SnapshotArguments requested) {
   co_return Result<void>();
 }
 
-void print_list(const Value& items) {
+void print_list(const Value& items, const OutputFlag& output) {
+  if (output.json()) return print_json(Value::object({{"items", items}}));
   std::size_t width = 30;
   for (const Value& i : items.items()) width = std::max(width, i["file"].as_string().size());
   const int w = static_cast<int>(width);
@@ -275,7 +278,7 @@ Task<Result<void>> list_bucket(Env env, SnapshotArguments requested) {
     }
     items.push_back(std::move(one));
   }
-  print_list(items);
+  print_list(items, requested.output);
   co_return Result<void>();
 }
 
@@ -293,11 +296,15 @@ Task<Result<void>> ls(Env env, SnapshotArguments requested) {
       SKIFF_CO_TRY(passphrase, read_passphrase(requested.passphrase_file, false));
     }
     SKIFF_CO_TRY(const Value items, describe_snapshots(requested.path, passphrase));
-    print_list(items);
+    print_list(items, requested.output);
     co_return Result<void>();
   }
   SKIFF_CO_TRY(const auto client, co_await connect_remote(env, requested.cluster));
   SKIFF_CO_TRY(const Value report, co_await call_remote(client.get(), "/skiff/v1/snapshots"));
+  if (requested.output.json()) {
+    print_json(report);
+    co_return Result<void>();
+  }
   const std::int64_t every = report["everySeconds"].as_int();
   std::printf("%s", report["directory"].as_string().c_str());
   if (every > 0) {
@@ -314,7 +321,7 @@ Task<Result<void>> ls(Env env, SnapshotArguments requested) {
                 last.c_str());
     print_failure("the last upload failed", *copies);
   }
-  print_list(report["items"]);
+  print_list(report["items"], requested.output);
   co_return Result<void>();
 }
 
@@ -351,6 +358,7 @@ Result<void> find_data_dir(SnapshotArguments& requested) {
 }
 
 Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments requested) {
+  SKIFF_CO_CHECK(requested.output.check(requested.verb, "ls"));
   SKIFF_CO_CHECK(find_data_dir(requested));
   if (requested.verb == "save") co_return co_await save(env, requested);
   if (requested.verb == "restore") co_return co_await restore(env, requested);
@@ -373,6 +381,7 @@ int snapshot_main(std::vector<std::string> args) {
   flags.add("encryption-keys-command", &requested.encryption_keys_command, "CMD",
             "command that prints the encryption keys, if the server uses one");
   add_s3_flags(flags, requested.s3);
+  requested.output.add_to(flags);
   flags.add("help", &help, "", "show this help", 'h');
   auto words = flags.parse(args);
   if (!words) {

@@ -9,6 +9,7 @@
 #include "cluster/join.hpp"
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "cmd/output_flag.hpp"
 #include "diagnostics/health.hpp"
 #include "options/options.hpp"
 #include "process/data_dir.hpp"
@@ -24,7 +25,7 @@ namespace {
 struct StatusArguments {
   ClusterSelector cluster;
   std::string server;
-  std::string output;
+  OutputFlag output;
   std::string span = "24h";
   std::string description = "created by skiff token create";
   bool agent = false;
@@ -144,12 +145,26 @@ void print_health(const Result<Health>& health) {
   std::printf("The health of nodes and pods is unknown: %s\n\n", health.error().message.c_str());
 }
 
+void print_moved_ports(const Health& health) {
+  if (health.moved_ports.empty()) return;
+  std::printf("\nThese ports have another number on the host:\n%-10s %-21s %s\n", "PORT", "ADDRESS",
+              "TARGET");
+  for (const Health::MovedPort& p : health.moved_ports) {
+    std::printf("%-10s %-21s %s\n", p.port.c_str(), p.address.c_str(), p.target.c_str());
+  }
+}
+
 api::Value describe_health(const Result<Health>& health) {
   if (!health) return api::Value::object({{"unknown", health.error().message}});
   api::Value out = api::Value::object({{"nodes", health->nodes}, {"pods", health->pods}});
   api::Value& warnings = out.set("warnings", api::Value::array());
   for (const Health::Warning& w : health->warnings) {
     warnings.push_back(api::Value::object({{"what", w.what}, {"advice", w.advice}}));
+  }
+  api::Value& ports = out.set("movedPorts", api::Value::array());
+  for (const Health::MovedPort& p : health->moved_ports) {
+    ports.push_back(
+        api::Value::object({{"port", p.port}, {"address", p.address}, {"target", p.target}}));
   }
   return out;
 }
@@ -184,7 +199,7 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments requested) {
       s.set("address", client->access().server);
     }
   }
-  const bool json = requested.output == "json";
+  const bool json = requested.output.json();
   Result<Health> health = unavailable("the datastore has no quorum");
   const std::string flags = requested.cluster.as_flags();
   if (!json || status["quorum"].as_bool()) {
@@ -192,23 +207,25 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments requested) {
   }
   if (json) {
     status.set("health", describe_health(health));
-    std::printf("%s\n", api::to_json(status).c_str());
+    print_json(status);
   } else {
     print_health(health);
     print_table(status);
+    if (health) print_moved_ports(*health);
     co_await print_manifests(client.get());
   }
   co_return Result<void>();
 }
 
 Task<Result<void>> show_status(Env env, StatusArguments requested) {
+  SKIFF_CO_CHECK(requested.output.check());
   if (!requested.words.empty()) SKIFF_CO_CHECK(requested.cluster.set_name(requested.words[0]));
   const Result<ClusterTarget> selected = requested.cluster.select();
   const Result<ClusterTarget> own = requested.cluster.select_data_dir();
   const std::string data_dir = own && !own->local ? own->data_dir : "";
   std::error_code ec;
   Result<void> shown;
-  if (selected && !selected->data_dir.empty() && requested.output.empty() &&
+  if (selected && !selected->data_dir.empty() && !requested.output.json() &&
       std::filesystem::exists(selected->data_dir + "/agent.json", ec)) {
     const std::string name = NodeRecord::read(selected->data_dir).node_name;
     shown = co_await show_agent_status(env, requested, name);
@@ -308,10 +325,24 @@ Task<Result<void>> broadcast(std::vector<Peer>* servers, std::string path, std::
   co_return Result<void>();
 }
 
+Task<Result<void>> print_encryption_json(std::vector<Peer>* servers, std::string path) {
+  api::Value items = api::Value::array();
+  for (const Peer& peer : *servers) {
+    auto response = co_await send_request(peer.client.get(), http::Method::get, path);
+    if (!response) co_return annotate(response.error(), peer.name);
+    response->set("server", peer.name);
+    items.push_back(std::move(*response));
+  }
+  print_json(api::Value::object({{"items", items}}));
+  co_return Result<void>();
+}
+
 Task<Result<void>> encryption(Env env, StatusArguments requested) {
+  SKIFF_CO_CHECK(requested.output.check(requested.words[0], "status"));
   SKIFF_CO_TRY(auto servers, co_await all_servers(env, requested));
   const std::string root = "/skiff/v1/encryption";
   const std::string verb = requested.words[0];
+  if (requested.output.json()) co_return co_await print_encryption_json(&servers, root);
   if (verb == "status") co_return co_await broadcast(&servers, root, "", true);
   if (verb == "reload") co_return co_await broadcast(&servers, root + "/reload", "", true);
   // Distribute the key to all servers before any uses it. An unreachable server prevents the
@@ -354,13 +385,11 @@ int status_main(std::vector<std::string> args) {
   StatusArguments requested;
   kubectl::Flags flags;
   add_common(flags, requested);
-  flags.add("output", &requested.output, "json", "print the full status as JSON", 'o');
+  requested.output.add_to(flags);
   const int code =
       parse(flags, requested, args, "status",
             "usage: skiff status [NAME]      show cluster health, with a remedy for each warning\n",
-            [](const StatusArguments& a) {
-              return a.words.size() <= 1 && (a.output.empty() || a.output == "json");
-            });
+            [](const StatusArguments& a) { return a.words.size() <= 1; });
   return code >= 0 ? code : run_action(std::move(requested), "status", show_status);
 }
 
@@ -396,6 +425,7 @@ int encryption_main(std::vector<std::string> args) {
   StatusArguments requested;
   kubectl::Flags flags;
   add_common(flags, requested);
+  requested.output.add_to(flags);
   const int code =
       parse(flags, requested, args, "encryption",
             "usage: skiff encryption status     show the keys for encryption at rest and rotation "

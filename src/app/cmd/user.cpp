@@ -5,6 +5,7 @@
 #include "cluster/certificates.hpp"
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "cmd/output_flag.hpp"
 #include "options/options.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/kubectl/flags.hpp"
@@ -36,6 +37,7 @@ struct UserArguments {
   std::string ns;
   std::vector<std::string> groups;
   std::string span = "365d";
+  OutputFlag output;
   bool help = false;
   std::vector<std::string> words;
 };
@@ -204,12 +206,21 @@ Task<Result<void>> list_users(Env env, UserArguments requested) {
   SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
   std::string prefix = "skiff:user:";
   SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
-  std::printf("%-24s %-20s %s\n", "USER", "ROLE", "NAMESPACE");
+  Value items = Value::array();
   for (const auto& [kind, binding] : found) {
-    std::printf("%-24s %-20s %s\n",
-                (*binding)["subjects"][std::size_t{0}]["name"].as_string().c_str(),
-                (*binding)["roleRef"]["name"].as_string().c_str(),
-                binding->ns().empty() ? "(all)" : binding->ns().c_str());
+    items.push_back(Value::object({{"user", (*binding)["subjects"][std::size_t{0}]["name"]},
+                                   {"role", (*binding)["roleRef"]["name"]},
+                                   {"namespace", binding->ns()}}));
+  }
+  if (requested.output.json()) {
+    print_json(Value::object({{"items", items}}));
+    co_return Result<void>();
+  }
+  std::printf("%-24s %-20s %s\n", "USER", "ROLE", "NAMESPACE");
+  for (const Value& item : items.items()) {
+    const std::string& ns = item["namespace"].as_string();
+    std::printf("%-24s %-20s %s\n", item["user"].as_string().c_str(),
+                item["role"].as_string().c_str(), ns.empty() ? "(all)" : ns.c_str());
   }
   co_return Result<void>();
 }
@@ -233,8 +244,13 @@ int user_main(std::vector<std::string> args) {
   flags.add("ttl", &requested.span, "DURATION", "client certificate lifetime (default 365d)");
   flags.add("server", &requested.server, "URL", "API server URL to write into the kubeconfig");
   requested.cluster.add_flags(flags);
+  requested.output.add_to(flags);
   flags.add("help", &requested.help, "", "show this help", 'h');
   auto rest = flags.parse(args);
+  if (rest && !rest->empty()) {
+    if (const auto known = requested.output.check(rest->front(), "ls"); !known)
+      rest = known.error();
+  }
   if (!rest) {
     std::fprintf(stderr, "skiff user: %s\n", rest.error().message.c_str());
     return 1;

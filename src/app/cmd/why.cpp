@@ -6,6 +6,7 @@
 
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "cmd/output_flag.hpp"
 #include "cmd/why.hpp"
 #include "options/options.hpp"
 #include "options/scheduler_options.hpp"
@@ -15,6 +16,7 @@
 namespace skiff::app {
 namespace {
 
+using api::Value;
 using scheduler::Explanation;
 using scheduler::NodeReport;
 
@@ -22,6 +24,7 @@ struct WhyArguments {
   ClusterSelector cluster;
   std::string scheduler_config;
   api::NamespacedName pod;
+  OutputFlag output;
 };
 
 std::string rejection_text(const NodeReport::Rejection& rejection) {
@@ -58,6 +61,7 @@ void print(const Explanation& e, const api::NamespacedName& pod) {
 }
 
 Task<Result<void>> run_why(Env env, WhyArguments q) {
+  SKIFF_CO_CHECK(q.output.check());
   SKIFF_CO_TRY(scheduler::Options options, load_scheduler_options(q.scheduler_config));
   auto access = co_await load_access(env, q.cluster);
   if (!access) co_return access.error();
@@ -65,7 +69,8 @@ Task<Result<void>> run_why(Env env, WhyArguments q) {
   client::HttpClient client(env, std::move(*access));
   SKIFF_CO_TRY(const Explanation explanation,
                co_await explain_pod(env, &client, std::move(options), q.pod));
-  print(explanation, q.pod);
+  if (q.output.json()) print_json(document_of(explanation, q.pod));
+  if (!q.output.json()) print(explanation, q.pod);
   co_return Result<void>();
 }
 
@@ -80,6 +85,31 @@ std::string verdict_of(const Explanation& e, const api::NamespacedName& pod) {
   const std::string now = fits ? "would be scheduled on " + best->node : "would be unschedulable";
   if (e.node.empty()) return pod.to_string() + " is unscheduled and " + now + " now";
   return pod.to_string() + " is on " + e.node + "; if recreated now, it " + now;
+}
+
+Value document_of(const scheduler::Explanation& e, const api::NamespacedName& pod) {
+  Value nodes = Value::array();
+  for (const scheduler::NodeReport& node : e.nodes) {
+    Value one = Value::object({{"node", node.node}, {"total", node.total}});
+    Value& rejections = one.member("refusals") = Value::array();
+    for (const auto& rejection : node.rejections) {
+      Value reasons = Value::array();
+      for (const std::string& reason : rejection.reasons) reasons.push_back(reason);
+      Value r = Value::object({{"plugin", rejection.plugin}, {"advice", rejection.advice}});
+      r.set("reasons", std::move(reasons));
+      rejections.push_back(std::move(r));
+    }
+    Value& scores = one.member("scores") = Value::array();
+    for (const auto& [plugin, score] : node.scores) {
+      scores.push_back(Value::object({{"plugin", plugin}, {"score", score}}));
+    }
+    nodes.push_back(std::move(one));
+  }
+  Value out = Value::object({{"verdict", verdict_of(e, pod)}, {"scheduler", e.scheduler}});
+  out.set("node", e.node);
+  out.set("heldBy", e.held_by);
+  out.set("nodes", std::move(nodes));
+  return out;
 }
 
 Task<Result<Explanation>> explain_pod(Env env, client::HttpClient* client,
@@ -104,6 +134,7 @@ int why_main(std::vector<std::string> args) {
   kubectl::Flags flags;
   flags.add("namespace", &q.pod.ns, "NS", "the pod's namespace", 'n');
   q.cluster.add_flags(flags);
+  q.output.add_to(flags);
   flags.add("scheduler-config", &q.scheduler_config, "FILE",
             "KubeSchedulerConfiguration file that the server uses, if any");
   flags.add("help", &help, "", "show this help", 'h');

@@ -17,4 +17,7 @@ Task<Result<scheduler::Explanation>> explain_pod(Env env, client::HttpClient* cl
 // "default/web is on node-1; placed now, it would go to node-2"
 std::string verdict_of(const scheduler::Explanation& explanation, const api::NamespacedName& pod);
 
+// The verdict and each node's result, as `skiff why -o json` prints them.
+api::Value document_of(const scheduler::Explanation& explanation, const api::NamespacedName& pod);
+
 }  // namespace skiff::app

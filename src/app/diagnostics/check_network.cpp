@@ -3,6 +3,7 @@
 
 #include "cmd/commands.hpp"
 #include "cmd/connection.hpp"
+#include "cmd/output_flag.hpp"
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/program.hpp"
@@ -54,10 +55,13 @@ Task<Result<void>> read(client::Client* client, Cluster* cluster) {
 }
 
 struct CheckCounts {
-  std::size_t good = 0, bad = 0;
+  bool json = false;
+  std::size_t bad = 0;
+  Value checks = Value::array();
   void report(bool ok, const std::string& text) {
-    std::printf("%-5s %s\n", ok ? "ok" : "MISS", text.c_str());
-    ++(ok ? good : bad);
+    if (!json) std::printf("%-5s %s\n", ok ? "ok" : "MISS", text.c_str());
+    checks.push_back(Value::object({{"result", ok ? "pass" : "fail"}, {"detail", text}}));
+    if (!ok) ++bad;
   }
 };
 
@@ -231,7 +235,8 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
   }
 }
 
-Task<void> check(Env env, ClusterSelector selector, std::vector<std::string> way, int* exit_code) {
+Task<void> check(Env env, ClusterSelector selector, std::vector<std::string> way, bool json,
+                 int* exit_code) {
   auto access = co_await load_access(env, selector);
   Cluster cluster;
   Result<void> known = access ? Result<void>() : Result<void>(access.error());
@@ -245,11 +250,13 @@ Task<void> check(Env env, ClusterSelector selector, std::vector<std::string> way
     co_return;
   }
   CheckCounts tally;
+  tally.json = json;
   if (way.empty()) {
     broadcast(cluster, tally);
   } else {
     report_path(cluster, way[0], way[1], tally);
   }
+  if (json) print_json(Value::object({{"ok", tally.bad == 0}, {"checks", tally.checks}}));
   if (tally.bad > 0) *exit_code = 1;
 }
 
@@ -262,9 +269,15 @@ int check_network_main(std::vector<std::string> args) {
   bool help = false;
   kubectl::Flags flags;
   selector.add_flags(flags);
+  OutputFlag output;
+  output.add_to(flags);
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
-  const bool wrong = !rest || (!rest->empty() && rest->size() != 2);
+  if (const auto valid = rest ? output.check() : rest.error(); !valid) {
+    std::fprintf(stderr, "skiff check network: %s\n", valid.error().message.c_str());
+    return 1;
+  }
+  const bool wrong = !rest->empty() && rest->size() != 2;
   if (help || wrong) {
     std::fprintf(
         wrong ? stderr : stdout,
@@ -275,7 +288,7 @@ int check_network_main(std::vector<std::string> args) {
     return wrong ? 1 : 0;
   }
   int exit_code = 0;
-  run_standalone([&](Env env) { return check(env, selector, *rest, &exit_code); });
+  run_standalone([&](Env env) { return check(env, selector, *rest, output.json(), &exit_code); });
   return exit_code;
 }
 

@@ -9,6 +9,7 @@
 #include <cstdio>
 
 #include "cmd/connection.hpp"
+#include "cmd/output_flag.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::app {
@@ -211,7 +212,7 @@ Task<Finding> run_check(const Row* row, const Probe* probe) {
   co_return Finding{CheckStatus::none, reason};
 }
 
-Task<Result<void>> check_rows(Env env, std::string data_dir) {
+Task<Result<void>> check_rows(Env env, std::string data_dir, bool json) {
   SKIFF_CO_TRY(const auto client, co_await connect_server(env, data_dir));
   Probe probe{env, data_dir, client.get(), "", Value()};
   http::ClientRequest request;
@@ -222,6 +223,7 @@ Task<Result<void>> check_rows(Env env, std::string data_dir) {
   const auto encryption = co_await call_remote(client.get(), "/skiff/v1/encryption");
   if (encryption) probe.encryption = *encryption;
   std::size_t failed = 0;
+  Value checks = Value::array();
   for (const Row& row : kRows) {
     const Finding finding = co_await run_check(&row, &probe);
     const char* word = finding.verdict == CheckStatus::pass   ? "ok"
@@ -229,19 +231,27 @@ Task<Result<void>> check_rows(Env env, std::string data_dir) {
                        : finding.verdict == CheckStatus::none ? "-"
                                                               : "CHECK";
     if (finding.verdict == CheckStatus::fail) ++failed;
-    std::printf("%-5s %-17s %s: %s\n", word, row.id, row.title, finding.detail.c_str());
+    const char* result = finding.verdict == CheckStatus::pass   ? "pass"
+                         : finding.verdict == CheckStatus::fail ? "fail"
+                         : finding.verdict == CheckStatus::none ? "notApplicable"
+                                                                : "manual";
+    checks.push_back(Value::object(
+        {{"id", row.id}, {"name", row.title}, {"result", result}, {"detail", finding.detail}}));
+    if (!json) std::printf("%-5s %-17s %s: %s\n", word, row.id, row.title, finding.detail.c_str());
   }
-  std::printf(
-      "\nCIS Kubernetes Benchmark, sections 1 to 4. \"-\": not applicable or not configurable; "
-      "\"CHECK\": needs manual review.\n");
+  if (json) print_json(Value::object({{"ok", failed == 0}, {"checks", checks}}));
+  if (!json)
+    std::printf(
+        "\nCIS Kubernetes Benchmark, sections 1 to 4. \"-\": not applicable or not configurable; "
+        "\"CHECK\": needs manual review.\n");
   if (failed == 0) co_return Result<void>();
   co_return Error{Code::invalid, std::to_string(failed) + " checks failed"};
 }
 
 }  // namespace
 
-int check_security(const std::string& data_dir) {
-  return run_command("check security", [&](Env env) { return check_rows(env, data_dir); });
+int check_security(const std::string& data_dir, bool json) {
+  return run_command("check security", [&](Env env) { return check_rows(env, data_dir, json); });
 }
 
 }  // namespace skiff::app

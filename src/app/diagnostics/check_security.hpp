@@ -6,6 +6,6 @@
 namespace skiff::app {
 
 // `skiff check security`: runs the CIS Kubernetes Benchmark checks on the server of `data_dir`.
-int check_security(const std::string& data_dir);
+int check_security(const std::string& data_dir, bool json);
 
 }  // namespace skiff::app

@@ -2,10 +2,11 @@
 
 #include <map>
 
-#include "localcluster/local_cluster.hpp"
 #include "node/problems.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/forwarded_ports.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/network/host_firewall.hpp"
 
@@ -42,7 +43,7 @@ void check_node(const Value& node, Health& out) {
   }
   const std::string& name = node["metadata"]["name"].as_string();
   const Value& ready = condition(node, "Ready");
-  const std::string& local_cluster = node["metadata"]["labels"][kClusterLabel].as_string();
+  const std::string& local_cluster = node["metadata"]["labels"][api::kLocalCluster].as_string();
   if (ready["status"].as_string() != "True" && !local_cluster.empty()) {
     out.warnings.push_back({"node " + name + " is not ready: " + ready["message"].as_string(),
                             "skiff up " + local_cluster + " starts nodes that have stopped"});
@@ -90,6 +91,21 @@ void check_server(const Value& server, Health& out) {
                           "check the machine's load: the server needs up to one full CPU"});
 }
 
+// Only the server's node counts: other nodes can write their own annotations.
+void add_moved_ports(const Value& node, Health& out) {
+  const auto metadata = api::object_meta(node);
+  if (!metadata.labels().contains("node-role.kubernetes.io/control-plane")) return;
+  const auto ports = api::parse_json(metadata.annotations()[api::kForwardedPorts]);
+  const auto targets = api::parse_json(metadata.annotations()[api::kForwardedTargets]);
+  if (!ports || !targets) return;
+  for (const auto& [port, target] : targets->members()) {
+    const std::string number = std::to_string((*ports)[port].as_int());
+    out.moved_ports.push_back({std::string(port),
+                               metadata.labels()[api::kForwardedFrom] + ":" + number,
+                               target.as_string()});
+  }
+}
+
 std::string counted(std::size_t n, const char* what) {
   return std::to_string(n) + " " + what + (n == 1 ? "" : "s");
 }
@@ -123,6 +139,7 @@ Health cluster_health(const Value& server, const Value& nodes, const Workloads& 
   std::size_t ready = 0;
   for (const Value& node : nodes["items"].items()) {
     ready += condition(node, "Ready")["status"].as_string() == "True" ? 1U : 0U;
+    add_moved_ports(node, out);
   }
   out.nodes = counted(nodes["items"].size(), "node") + ", " + std::to_string(ready) + " ready";
   std::map<std::string, std::size_t> phases;

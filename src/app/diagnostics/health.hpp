@@ -17,6 +17,13 @@ struct Health {
     std::string node = "";  // if it is about one
   };
   std::vector<Warning> warnings;  // at most kMaxWarnings; the rest is counted in the last
+  // A port of a local cluster that has another number on the host.
+  struct MovedPort {
+    std::string port;     // "TCP/30080"
+    std::string address;  // "127.0.0.1:30081"
+    std::string target;   // "default/web:80"
+  };
+  std::vector<MovedPort> moved_ports;
 };
 inline constexpr std::size_t kMaxWarnings = 20;
 

@@ -69,9 +69,6 @@ struct ForwardedAddress {
   std::string address;  // "127.0.0.1:8080"
 };
 
-// Every node of a local cluster has this label. Its value is the cluster's name.
-inline constexpr const char* kClusterLabel = "skiff.io/local-cluster";
-
 std::string node_name(std::int64_t number);       // "node-2"
 std::int64_t node_number(std::string_view name);  // 0 for any other name
 

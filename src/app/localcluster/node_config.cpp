@@ -91,7 +91,7 @@ Result<std::string> write_node_config(const LocalCluster& cluster,
     config.set(flag.name, std::move(value));
   }
   auto labels = split_nonempty<std::string>(config["node-label"].as_string(), ",");
-  labels.push_back(std::string(kClusterLabel) + "=" + cluster.name());
+  labels.push_back(std::string(api::kLocalCluster) + "=" + cluster.name());
   labels.push_back(std::string(api::kForwardedFrom) + "=" +
                    (settings.address == "0.0.0.0" ? "127.0.0.1" : settings.address));
   config.set("node-label", join(labels, ","));

@@ -13,6 +13,7 @@ using asio::ip::tcp;
 using asio::ip::udp;
 
 constexpr std::size_t kMaxDatagram = 65'535;
+constexpr Duration kEventInterval = 30min;  // Events expire after an hour
 constexpr std::size_t kMaxUdpFlows = 1024;  // per port; the least recently used one is closed
 
 // The datagrams of one client, which has its own socket in the cluster.
@@ -60,7 +61,7 @@ Task<void> PortForwarder::stop() {
 }
 
 Result<void> PortForwarder::start(const LocalClusterSettings& settings) {
-  PortPlan& fixed = plans_[""];
+  PortPlan& fixed = plans_[""].plan;
   const ClusterPort api{static_cast<std::uint16_t>(settings.port), false};
   fixed[api] = {PortTarget::Kind::api, "", machine_address(1), api.number};
   std::set<std::string> api_addresses = {address_};
@@ -131,6 +132,9 @@ Result<PortForwarder::ListenerPtr> PortForwarder::open_any(ClusterPort port,
 void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
   if (informers_.empty()) {
     tasks_.spawn("node annotation", annotate_node(&client));
+    events_ = std::make_unique<client::EventRecorder>(env_, client, "skiff-supervisor");
+    events_->start(tasks_);
+    tasks_.spawn("port events", repeat_events());
     add_informer(client, client::resources::kServices, "", ports_of_service);
     if (ingress_) add_informer(client, ingress::gateway_kind("gateways"), "", ports_of_gateway);
   }
@@ -149,13 +153,15 @@ void PortForwarder::add_informer(client::Client& client, client::Ref ref,
   auto informer = std::make_unique<client::Informer>(env_, client, std::move(ref), options);
   informer->add_handler(
       [this, ports_of](const client::ObjectPtr& previous, const client::ObjectPtr& current) {
-        PortPlan before;
+        Claimant before;
         if (previous) {
           if (auto entry = plans_.extract(previous->uid())) before = std::move(entry.mapped());
         }
         const PortPlan now = current ? ports_of(current->root()) : PortPlan();
-        if (!now.empty()) plans_[current->uid()] = now;
-        if (now != before && !stopping_) reconcile();
+        const bool same = previous && current && previous->uid() == current->uid();
+        if (!same) before.announced.clear();
+        if (!now.empty()) plans_[current->uid()] = {now, current, std::move(before.announced)};
+        if ((now != before.plan || (!same && !now.empty())) && !stopping_) reconcile();
       });
   informer->start(tasks_);
   informers_.push_back(std::move(informer));
@@ -163,8 +169,8 @@ void PortForwarder::add_informer(client::Client& client, client::Ref ref,
 
 void PortForwarder::reconcile() {
   PortPlan wanted;
-  for (const auto& [uid, plan] : plans_) {
-    for (const auto& [port, target] : plan) add_target(wanted, port, target);
+  for (const auto& [uid, claimant] : plans_) {
+    for (const auto& [port, target] : claimant.plan) add_target(wanted, port, target);
   }
   std::erase_if(listeners_, [&](const auto& entry) {
     if (!wanted.contains(entry.first)) entry.second->close();
@@ -183,20 +189,57 @@ void PortForwarder::reconcile() {
     }
   }
   write_file();
+  record_events();
   changed_.notify_all();
 }
 
-api::Value PortForwarder::host_ports() const {
-  api::Value out = api::Value::object();
+void PortForwarder::record_events() {
+  for (auto& [uid, claimant] : plans_) {
+    if (!claimant.object) continue;
+    auto earlier = std::exchange(claimant.announced, {});
+    for (const auto& [port, target] : claimant.plan) {
+      const std::string name = "Port " + std::to_string(port.number) + (port.udp ? "/UDP" : "/TCP");
+      const auto found = listeners_.find(port);
+      const Listener* listener = found == listeners_.end() ? nullptr : found->second.get();
+      std::string message = name + " is not forwarded from the host: no free port was found";
+      if (listener != nullptr) {
+        const bool leads_here =
+            listener->target.address == target.address && listener->target.port == target.port;
+        if (!leads_here || listener->host_port == port.number) continue;
+        message = name + " is forwarded from " + listener->address + " on the host";
+      }
+      claimant.announced[port] = message;
+      if (earlier[port] == message) continue;
+      events_->event(*claimant.object, listener ? "Normal" : "Warning",
+                     listener ? "PortForwarded" : "PortNotForwarded", message);
+    }
+  }
+}
+
+Task<void> PortForwarder::repeat_events() {
+  while (!stopping_) {
+    co_await env_.clock->sleep_for(kEventInterval);
+    for (auto& [uid, claimant] : plans_) claimant.announced.clear();
+    record_events();
+  }
+}
+
+api::Value PortForwarder::node_annotations() const {
+  api::Value ports = api::Value::object();
+  api::Value targets = api::Value::object();
   for (const auto& [port, listener] : listeners_) {
     const std::int64_t on_host = listener->host_port;
     const std::string key = (port.udp ? "UDP/" : "TCP/") + std::to_string(port.number);
-    if (on_host != port.number) out.set(key, on_host);
+    if (on_host != port.number) {
+      ports.set(key, on_host);
+      targets.set(key, listener->target.name);
+    }
     for (const auto& [name, number] : ingress_ports_) {
-      if (port == ClusterPort{number, false}) out.set(name, on_host);
+      if (port == ClusterPort{number, false}) ports.set(name, on_host);
     }
   }
-  return out;
+  return api::Value::object({{api::kForwardedPorts, api::to_json(ports)},
+                             {api::kForwardedTargets, api::to_json(targets)}});
 }
 
 Task<void> PortForwarder::annotate_node(client::Client* client) {
@@ -205,13 +248,13 @@ Task<void> PortForwarder::annotate_node(client::Client* client) {
   options.field_manager = "skiff-supervisor";
   api::Value written;
   for (Duration pause = 20ms; !stopping_;) {
-    const api::Value ports = host_ports();
+    const api::Value ports = node_annotations();
     if (ports == written) {
       co_await changed_.wait();
       continue;
     }
     api::Value patch;
-    patch.member("metadata").member("annotations").set(api::kForwardedPorts, api::to_json(ports));
+    patch.member("metadata").set("annotations", ports);
     const auto patched = co_await client->patch(node, api::PatchType::merge, patch, options);
     if (patched) written = ports;
     if (patched) continue;

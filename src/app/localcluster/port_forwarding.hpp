@@ -3,7 +3,8 @@
 //
 // A port keeps its number on the host if possible. If it is in use, the next free one is chosen,
 // and if it needs root, the first free one from 9000 above it. The cluster's file `ports` lists the
-// result, and so does the node annotation api::kForwardedPorts.
+// result, and so does the node annotation api::kForwardedPorts. An object whose port has another
+// number on the host gets an Event.
 #pragma once
 
 #include <map>
@@ -14,6 +15,7 @@
 #include "localcluster/local_cluster.hpp"
 #include "localcluster/port_plan.hpp"
 #include "skiff/client/informer.hpp"
+#include "skiff/client/reconcile.hpp"
 
 namespace skiff::app {
 
@@ -34,6 +36,11 @@ class PortForwarder {
  private:
   struct Listener;
   struct UdpFlow;
+  struct Claimant {
+    PortPlan plan;
+    client::ObjectPtr object;                      // null for the settings
+    std::map<ClusterPort, std::string> announced;  // the latest Event about each port
+  };
   using ListenerPtr = std::shared_ptr<Listener>;
 
   Result<ListenerPtr> open(const std::string& address, ClusterPort port, const PortTarget& target);
@@ -42,7 +49,9 @@ class PortForwarder {
                     PortPlan (*ports_of)(const api::Value& object));
   void reconcile();
   void write_file() const;
-  api::Value host_ports() const;
+  api::Value node_annotations() const;
+  void record_events();
+  Task<void> repeat_events();
   Task<void> annotate_node(client::Client* client);
   Task<void> serve_tcp(ListenerPtr listener);
   Task<void> forward_inbound(TcpSocket outside, PortTarget target);
@@ -57,10 +66,11 @@ class PortForwarder {
   bool stopping_ = false;
   bool ingress_ = false;
   std::int64_t watched_nodes_ = 0;
-  std::map<std::string, PortPlan> plans_;  // by object UID; "" for those from the settings
+  std::map<std::string, Claimant> plans_;  // by object UID; "" for those from the settings
   std::multimap<ClusterPort, ListenerPtr> listeners_;
   std::vector<std::unique_ptr<client::Informer>> informers_;
   std::map<std::string, std::uint16_t> ingress_ports_;  // "http" and "https", in the cluster
+  std::unique_ptr<client::EventRecorder> events_;
   Signal changed_;
   TaskGroup tasks_;
 };

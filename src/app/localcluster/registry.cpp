@@ -10,6 +10,7 @@
 #include <sstream>
 
 #include "localcluster/namespace_init.hpp"
+#include "localcluster/peer_uid.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
@@ -29,27 +30,6 @@ constexpr std::size_t kBlobChunk = 1U << 20U;
 std::string digest_digits(std::string_view digest) {
   if (next_token(digest, ':') != "sha256" || digest.size() != 64) return "";
   return digest.find_first_not_of("0123456789abcdef") == digest.npos ? std::string(digest) : "";
-}
-
-// The UID that owns the client's end of a loopback connection; see proc_net(5).
-std::optional<uid_t> peer_uid(const http::ConnectionInfo& c) {
-  const auto endpoint = [](const std::string& address, std::uint16_t port) {
-    return fmt::format("{:08X}:{:04X}", ::inet_addr(address.c_str()), port);
-  };
-  const std::string mapped = fmt::format("{:016X}{:08X}", 0, htonl(0xffff));
-  for (const auto& [path, prefix] :
-       {std::pair("/proc/net/tcp", ""), {"/proc/net/tcp6", mapped.c_str()}}) {
-    // Only established sockets (01): closed ones are listed as root's.
-    const std::string wanted = prefix + endpoint(c.peer_address, c.peer_port) + " " + prefix +
-                               endpoint(c.local_address, c.local_port) + " 01 ";
-    std::ifstream table(path);
-    for (std::string line; std::getline(table, line);) {
-      if (line.find(": " + wanted) == std::string::npos) continue;
-      const auto fields = split_nonempty(line, " ");
-      if (fields.size() > 7) return parse_integer<uid_t>(fields[7]);
-    }
-  }
-  return std::nullopt;
 }
 
 // Moves an upload to `target` if its content has the SHA-256 `hex`.

@@ -4,6 +4,10 @@
 #include <cstdio>
 
 #include "channel_client.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/selector.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/kubectl/port_forward.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {
@@ -67,18 +71,10 @@ Task<void> send_data(ChannelClient* channels, tcp::socket* socket) {
   }
 }
 
-Task<void> forward(Session* s, std::string path, tcp::socket socket) {
-  auto opened = co_await ChannelClient::open(s, std::move(path), "v4.channel.k8s.io");
-  if (!opened) {
-    std::fprintf(stderr, "error: %s\n", opened.error().message.c_str());
-    co_return;
-  }
-  ChannelClient& channels = **opened;
-  TaskGroup group(s->env.executor);
-  group.spawn("data", send_data(&channels, &socket));
+Task<void> receive_data(ChannelClient* channels, tcp::socket* socket) {
   std::size_t heads[2] = {2, 2};  // each channel begins with the port's number
   for (;;) {
-    auto piece = co_await channels.next();
+    auto piece = co_await channels->next();
     if (!piece || !*piece || (*piece)->channel > kErrors) break;
     std::string& bytes = (*piece)->bytes;
     std::size_t& head = heads[(*piece)->channel];
@@ -91,10 +87,22 @@ Task<void> forward(Session* s, std::string path, tcp::socket socket) {
       break;
     }
     boost::system::error_code ec;
-    co_await asio::async_write(socket, asio::buffer(bytes),
+    co_await asio::async_write(*socket, asio::buffer(bytes),
                                asio::redirect_error(asio::use_awaitable, ec));
     if (ec) break;
   }
+}
+
+Task<void> forward(Session* s, std::string path, tcp::socket socket) {
+  auto opened = co_await ChannelClient::open(s, std::move(path), "v4.channel.k8s.io");
+  if (!opened) {
+    std::fprintf(stderr, "error: %s\n", opened.error().message.c_str());
+    co_return;
+  }
+  ChannelClient& channels = **opened;
+  TaskGroup group(s->env.executor);
+  group.spawn("data", send_data(&channels, &socket));
+  co_await receive_data(&channels, &socket);
   boost::system::error_code ignored;
   socket.close(ignored);
   channels.close();
@@ -112,7 +120,56 @@ Task<void> accept(Session* s, tcp::acceptor* acceptor, PortMapping mapping, std:
   }
 }
 
+Task<Result<client::ObjectPtr>> ready_pod_of(Session* s, client::ObjectPtr service) {
+  const Value& selector = api::corev1::Service(service->root()).spec().selector().json();
+  if (selector.empty()) co_return bad_request("Service " + service->name() + " has no selector");
+  client::ListOptions options;
+  options.label_selector = api::LabelSelector::from_map(selector).to_string();
+  const client::Ref ref = client::resources::kPods.in(service->ns());
+  SKIFF_CO_TRY(const auto pods, co_await s->client.list(ref, options));
+  for (const client::ObjectPtr& pod : pods.items) {
+    if (api::is_ready(pod->root()) && !pod->deleting()) co_return pod;
+  }
+  co_return unavailable("Service " + service->name() + " has no ready pod");
+}
+
+Task<Result<std::unique_ptr<ChannelClient>>> connect_to_target(Session* s, ForwardTarget target) {
+  const client::Ref& kind =
+      target.service ? client::resources::kServices : client::resources::kPods;
+  const client::Ref ref = kind.at(target.ns, target.name);
+  SKIFF_CO_TRY(client::ObjectPtr pod, co_await s->client.get(ref));
+  Value service;
+  if (target.service) {
+    service = pod->root();
+    SKIFF_CO_TRY(pod, co_await ready_pod_of(s, pod));
+  }
+  SKIFF_CO_TRY(const std::uint16_t port,
+               find_port(std::to_string(target.port), pod->root(), service));
+  const client::Ref stream = client::resources::kPods.at(pod->key()).sub("portforward");
+  auto opening = ChannelClient::open(s, client::path_of(stream) + "?ports=" + std::to_string(port),
+                                     "v4.channel.k8s.io");
+  co_return co_await std::move(opening);
+}
+
 }  // namespace
+
+Task<Result<void>> check_forward(Env env, client::ClusterAccess access, ForwardTarget target) {
+  Session session(env, std::move(access), Request());
+  SKIFF_CO_TRY(const auto channels, co_await connect_to_target(&session, target));
+  channels->close();
+  co_return Result<void>();
+}
+
+Task<Result<void>> forward_connection(Env env, client::ClusterAccess access, ForwardTarget target,
+                                      tcp::socket socket) {
+  Session session(env, std::move(access), Request());
+  SKIFF_CO_TRY(const auto channels, co_await connect_to_target(&session, target));
+  auto sending = send_data(channels.get(), &socket);
+  auto receiving = receive_data(channels.get(), &socket);
+  co_await race(std::move(sending), std::move(receiving));
+  channels->close();
+  co_return Result<void>();
+}
 
 Task<Result<int>> run_port_forward(Session* s) {
   std::vector<std::string> words = s->request.words;

@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 import time
 
@@ -45,6 +46,66 @@ def two_clusters_side_by_side():
     for context, name in (("skiff", "default"), ("skiff-other", "other")):
         wait_for(f"pods of {name}", lambda c=context: len(local_cluster.ready_pods(c)) == 3, 60)
         check(answers(local_cluster, name) in local_cluster.ready_pods(context), f"{name} is answered for by another cluster")
+
+
+def nodes_report_their_own_usage(who=local_cluster):
+    def summary(node):
+        return json.loads(who.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/stats/summary"))["node"]
+
+    def usage(node):
+        stats = summary(node)
+        return stats["cpu"]["usageCoreNanoSeconds"] / 1e9, stats["memory"]["workingSetBytes"] >> 20
+
+    archive = who.home / "load.tar"
+    # Holds 100 MB, after a child process has used one second of CPU time.
+    script = "sh -c 'ulimit -t 1; while :; do :; done'; busybox dd if=/dev/zero bs=100M count=1 | (busybox head -c 1 > /dev/null; echo loaded; sleep 1000)"
+    harness.docker_archive(archive, "load:1", ["sh", "-c", script])
+    archive.chmod(0o644)
+    who.up("image", "import", archive)
+    before = usage("node-1"), usage("node-2")
+    who.kubectl("run", "load", "--image=load:1", "--overrides", json.dumps({"spec": {"nodeName": "node-2", "terminationGracePeriodSeconds": 0}}))
+    wait_for("the load", lambda: "loaded" in who.kubectl("logs", "load", ok=False), 60)
+    (idle_cpu, idle_memory), (cpu, memory) = [[b - a for a, b in zip(then, usage(node))] for then, node in zip(before, ("node-1", "node-2"))]
+    check(cpu > 0.9 > idle_cpu and 150 > memory > 80 > idle_memory, f"node-1: {idle_cpu} s, {idle_memory} MiB; node-2: {cpu} s, {memory} MiB")
+    check(before[1][1] < 200, f"a nearly idle agent uses {before[1][1]} MiB")
+    check("node-2" in who.kubectl("top", "nodes"), "the Metrics API has no data")
+    who.kubectl("delete", "pod", "load")
+    check(usage("node-2")[0] >= before[1][0] + cpu, "the CPU counter has fallen")
+
+
+def moved_ports_are_shown():
+    with socket.create_server(("127.0.0.1", 31000)), socket.create_server(("127.0.0.1", 7100)), socket.create_server(("127.0.0.1", 7200)):
+        local_cluster.kubectl("create", "service", "nodeport", "moved", "--tcp=80:8080", "--node-port=31000")
+        local_cluster.kubectl("set", "selector", "service/moved", "run=moved")
+        container = {"name": "c", "image": "skiff/demo", "ports": [{"containerPort": 8080, "hostPort": 7100}]}
+        local_cluster.kubectl("run", "moved", "--image=skiff/demo", "--overrides", json.dumps({"spec": {"containers": [container]}}))
+        manifest = local_cluster.home / "gateway.yaml"
+        manifest.write_text("{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: moved}, "
+                            "spec: {gatewayClassName: skiff, listeners: [{name: web, protocol: HTTP, port: 7200}]}}")
+        local_cluster.kubectl("apply", "-f", manifest)
+        for kind, port in (("service", 31000), ("pod", 7100), ("gateway", 7200)):
+            event = f"Port {port}/TCP is forwarded from 127.0.0.1:{port + 1} "
+            wait_for(f"an Event on the {kind}", lambda: event in local_cluster.kubectl("describe", kind, "moved"))
+            wait_for(f"the {kind} in skiff status", lambda: f"TCP/{port} 127.0.0.1:{port + 1}" in " ".join(local_cluster.up("status").split()))
+        moved = json.loads(local_cluster.up("status", "-o", "json"))["health"]["movedPorts"]
+        check({"port": "TCP/31000", "address": "127.0.0.1:31001", "target": "default/moved:80"} in moved, moved)
+        local_cluster.kubectl("wait", "--for=condition=Ready", "pod/moved")
+        check(http_get("127.0.0.1", 7101)[1].strip() == "moved", "the address does not lead to the pod")
+    local_cluster.kubectl("delete", "service,pod,gateway", "moved")
+    wait_for("the ports to close", lambda: "moved" not in local_cluster.up("status"))
+
+
+def reports_can_be_json():
+    local_cluster.up("user", "add", "jane", "--role", "view")
+    pod = local_cluster.ready_pods("skiff-other")[0]
+    for line, key, count in ((f"why {pod}", "nodes", 2), ("check", "checks", 5), ("check network", "checks", 2), ("check security", "checks", 5),
+                             ("version", "version", 5), ("snapshot ls", "items", 0), ("snapshot ls .", "items", 0), ("user ls", "items", 1),
+                             ("encryption status", "items", 1), ("image ls", "items", 1), ("status", "servers", 1)):
+        done = local_cluster.run(local_cluster.skiff, *line.split(), "-o", "json", ok=not line.startswith("check"))
+        document = json.loads(done.stdout)
+        check(len(document[key]) >= count and document.get("ok", True) == (done.returncode == 0), f"{line}: {done.stdout}")
+        refused = local_cluster.run(local_cluster.skiff, *line.split(), "-o", "xml", ok=False)
+        check(refused.returncode == 1 and "expected json" in refused.stderr, f"{line} -o xml: {refused.stderr}")
 
 
 def nodes_are_added():
@@ -97,7 +158,8 @@ def unusable_arguments_are_refused():
                  "up other --publish 8000:80", "up other --mounts /srv", "up other --labels node-3:a=b", "up new -- --data-dir /x",
                  "up new -- --nonsense", "up new --manifests missing", "up new --mounts missing", "up new --address nowhere",
                  "up new --publish 80:x", "up new --allow-host-ports x", "up new -f missing",
-                 "up new --labels node-1:a?=b", "image rm x -o json", "history -n default --cluster missing", "ls -o xml", "start other default",
+                 "up new --labels node-1:a?=b", "image rm x -o json", "user rm jane -o json", "snapshot save -o json",
+                 "history -n default --cluster missing", "ls -o xml", "start other default",
                  "status missing", "status other --context skiff", "status --context missing", "stop --context work",
                  "image ls --context work", "image ls --name x", "check --context work", "support --cluster missing",
                  "kubectl version extra", "kubectl config view extra", "kubectl config get-contexts missing",
@@ -197,6 +259,7 @@ def without_root():
         wait_for("pods", lambda: len(user.ready_pods("skiff-mine")) == 3, 60)
         check(answers(user, "mine") in user.ready_pods("skiff-mine"), "no answer")
         overlay_without_root(user)
+        nodes_report_their_own_usage(user)
         nothing_is_left(user)
     finally:
         user.remove()
@@ -225,6 +288,7 @@ def readable(user):
     return copy
 
 
-STEPS = [two_clusters_side_by_side, nodes_are_added, paused_and_resumed, the_builtin_kubectl_agrees_with_kubectl, crashed_server_is_restarted,
+STEPS = [two_clusters_side_by_side, nodes_report_their_own_usage, moved_ports_are_shown, reports_can_be_json,
+         nodes_are_added, paused_and_resumed, the_builtin_kubectl_agrees_with_kubectl, crashed_server_is_restarted,
          unusable_arguments_are_refused, commands_follow_the_current_context, nothing_is_left, foreign_entries_are_kept, the_tour, without_root]
 raise SystemExit(harness.run_steps("up", STEPS, local_cluster))
