@@ -6,6 +6,7 @@ import { useEffect } from "preact/hooks";
 import { begin } from "./api";
 import { History } from "./changes";
 import { Events } from "./events";
+import { Helm } from "./helm";
 import { discoverKinds } from "./kinds";
 import { List } from "./list";
 import { LogsView } from "./logs";
@@ -42,6 +43,7 @@ const VIEWS: Record<string, ComponentType> = {
   traffic: Traffic,
   metrics: Metrics,
   history: History,
+  helm: Helm,
   logs: LogsView,
   new: New,
 };

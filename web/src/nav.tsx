@@ -2,11 +2,13 @@
 import { useSignal } from "@preact/signals";
 import type { JSX } from "preact";
 import { useEffect, useMemo } from "preact/hooks";
+import { callDashboard } from "./api";
 import { findKind, isCustom, kinds } from "./kinds";
 import { objects, useLive } from "./live";
 import { paletteOpen } from "./palette";
+import { usePolled } from "./poll";
 import { hasHistory } from "./history";
-import { cluster, confined, linkTo, linkToList, namespace, route, theme, viewRevision } from "./state";
+import { cluster, confined, linkTo, linkToList, namespace, notify, route, theme, viewRevision } from "./state";
 import { pluralTitle } from "./text";
 
 const GROUPS: [string, string[]][] = [
@@ -19,7 +21,7 @@ const GROUPS: [string, string[]][] = [
 function Item({ href, children }: { href: string; children: string }): JSX.Element {
   const here = "#/" + route.value.parts.map(encodeURIComponent).join("/");
   const object = "#/list/" + route.value.parts.slice(1, 3).map(encodeURIComponent).join("/");
-  const current = here === href || (route.value.parts[0] === "object" && object === href);
+  const current = here === href || here.startsWith(href + "/") || (route.value.parts[0] === "object" && object === href);
   return (
     <a href={href} aria-current={current ? "page" : undefined}>
       {children}
@@ -57,6 +59,33 @@ function Namespaces(): JSX.Element {
   );
 }
 
+// Each cluster's dashboard has its own address, so switching is a navigation.
+function Clusters(): JSX.Element | null {
+  const all = usePolled(() => callDashboard<{ name: string; context: string; server: string }[]>("clusters", {}), 5000, "").value;
+  if (!Array.isArray(all)) return null;
+  const current = all.find((c) => c.server === cluster.value.server);
+  if (all.every((c) => c === current)) return null;
+  const choose = async (select: HTMLSelectElement) => {
+    const context = select.value;
+    select.value = current?.context ?? "";
+    try {
+      location.assign((await callDashboard<{ link: string }>("switch", { context })).link);
+    } catch (e) {
+      notify((e as Error).message, true);
+    }
+  };
+  return (
+    <select class="namespace" aria-label="Local cluster" value={current?.context ?? ""} onChange={(e) => choose(e.currentTarget)}>
+      {!current && <option value="">Switch to a local cluster</option>}
+      {all.map((c) => (
+        <option key={c.context} value={c.context}>
+          Cluster {c.name}
+        </option>
+      ))}
+    </select>
+  );
+}
+
 export function Nav(): JSX.Element {
   const open = useSignal(false); // on narrow screens
   const custom = useMemo(() => kinds.value.filter((k) => isCustom(k) && k.verbs.includes("list")), [kinds.value]);
@@ -74,6 +103,7 @@ export function Nav(): JSX.Element {
         </button>
       </div>
       <div class="items" onClick={(e) => (e.target as HTMLElement).tagName === "A" && (open.value = false)}>
+        <Clusters />
         <Namespaces />
         <button class="find" onClick={() => (paletteOpen.value = true)}>
           Find anything <kbd>Ctrl K</kbd>
@@ -83,6 +113,7 @@ export function Nav(): JSX.Element {
         <Item href={linkTo("metrics")}>Metrics</Item>
         <Item href={linkTo("events")}>Events</Item>
         {hasHistory.value && <Item href={linkTo("history")}>History</Item>}
+        <Item href={linkTo("helm")}>Helm releases</Item>
         {GROUPS.map(([title, names]) => (
           <section key={title}>
             <h2>{title}</h2>

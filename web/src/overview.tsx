@@ -116,15 +116,15 @@ function Total(props: { name: string; value: string; of: string; part?: number; 
 function Totals({ nodes, pods, usage, hidden }: ClusterMapProps & { hidden: boolean }): JSX.Element {
   const sum = <T,>(all: T[], of: (x: T) => number) => all.reduce((n, x) => n + of(x), 0);
   const active = pods.filter((p) => p.tone !== "idle");
-  // The nodes of a local cluster share one machine, and each reports all of it.
+  // The nodes of a local cluster share one machine. Each reports all of its capacity, but only its own usage.
   const machines = [...new Map(nodes.map((n) => [n.machine, n])).values()];
   const cpu = sum(machines, (n) => n.cpu);
   const memory = sum(machines, (n) => n.memory);
-  const used = machines.flatMap((n) => usage.get(n.name) ?? []);
+  const used = nodes.flatMap((n) => usage.get(n.name) ?? []);
   const measured = used.length > 0;
   const usedCpu = measured ? sum(used, (u) => u.cpu) : sum(active, (p) => (p.node ? p.cpu : 0));
   const usedMemory = measured ? sum(used, (u) => u.memory) : sum(active, (p) => (p.node ? p.memory : 0));
-  const word = measured ? "used" : "requested";
+  const word = !measured ? "requested" : used.length < nodes.length ? `used on ${used.length} of ${nodes.length} nodes` : "used";
   const ready = nodes.filter((n) => n.ready).length;
   const good = active.filter((p) => p.tone === "good").length;
   const metrics = linkTo("metrics");

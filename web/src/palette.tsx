@@ -17,7 +17,7 @@ interface Found {
 
 const SEARCHED = ["deployments.apps", "statefulsets.apps", "daemonsets.apps", "services", "configmaps", "nodes", "pods"];
 const MAX_ITEMS = 12;
-const VIEWS = ["overview", "traffic", "metrics", "events", "history", "new"];
+const VIEWS = ["overview", "traffic", "metrics", "events", "history", "helm", "new"];
 
 function searched(): Kind[] {
   return SEARCHED.map((name) => {

@@ -1,10 +1,12 @@
-// The addresses at which a browser reaches an Ingress or Service.
+// The addresses at which a browser reaches an Ingress, Gateway, Service or pod.
 import type { Doc } from "./live";
 
 export interface Route {
   name: string;
   href?: string;
+  note?: string; // which port of the object the link leads to
   service?: string;
+  forward?: number; // the port of this object that the dashboard can forward
 }
 
 // Where the ports of a local cluster's nodes are on the host; see include/skiff/api/forwarded_ports.hpp.
@@ -23,8 +25,8 @@ function url(secure: boolean, host: string, port: number, path = "/"): string {
   return `${secure ? "https" : "http"}://${host}${port === (secure ? 443 : 80) ? "" : ":" + port}${path}`;
 }
 
-// A link needs an address that the cluster has published. `flags` select the cluster in a command.
-export function routesOf(doc: Doc, forwarding: Forwarding | undefined, flags: string): Route[] {
+// A link needs an address that the cluster has published.
+export function routesOf(doc: Doc, forwarding: Forwarding | undefined): Route[] {
   const published = doc.status?.loadBalancer?.ingress?.[0];
   const address: string = published?.hostname ?? (published?.ip?.includes(":") ? `[${published.ip}]` : published?.ip) ?? "";
   const onHost = (key: string, port: number) => forwarding?.ports[key] ?? port;
@@ -40,13 +42,31 @@ export function routesOf(doc: Doc, forwarding: Forwarding | undefined, flags: st
       }),
     );
   }
+  const exposed = (port: number, name: string, secure: boolean, host: string): Route => {
+    const href = url(secure, host, onHost(`TCP/${port}`, port));
+    return { name: href, href, note: `${name} ${port}` };
+  };
+  if (doc.kind === "Gateway") {
+    const host: string | undefined = doc.status?.addresses?.[0]?.value;
+    return ((doc.spec?.listeners ?? []) as { port: number; protocol: string; hostname?: string }[])
+      .filter((l) => host && l.protocol.startsWith("HTTP") && !l.hostname?.includes("*"))
+      .map((l) => exposed(l.port, "listener", l.protocol === "HTTPS", l.hostname ?? (host!.includes(":") ? `[${host}]` : host!)));
+  }
+  if (doc.kind === "Pod" && doc.status?.phase === "Running") {
+    type Port = { containerPort: number; hostPort?: number; protocol: string };
+    return ([...(doc.spec.initContainers ?? []), ...doc.spec.containers] as { ports?: Port[] }[])
+      .flatMap((c) => c.ports ?? [])
+      .filter((p) => p.protocol === "TCP")
+      .map(({ containerPort, hostPort }) =>
+        forwarding && hostPort ? exposed(hostPort, "hostPort", containerPort === 443, forwarding.address) : { name: `Port ${containerPort}`, forward: containerPort },
+      );
+  }
   if (doc.kind !== "Service" || doc.spec?.type === "ExternalName") return [];
   return ((doc.spec?.ports ?? []) as { port: number; nodePort?: number; protocol: string }[])
     .filter((p) => p.protocol === "TCP")
     .map(({ port, nodePort }) => {
-      let href: string | undefined;
-      if (address) href = url(port === 443, address, onHost(`TCP/${port}`, port));
-      else if (forwarding && nodePort) href = url(port === 443, forwarding.address, onHost(`TCP/${nodePort}`, nodePort));
-      return { name: href ?? `skiff kubectl ${flags && flags + " "}port-forward -n ${doc.metadata.namespace} service/${doc.metadata.name} :${port}`, href };
+      if (address) return exposed(port, "port", port === 443, address);
+      if (forwarding && nodePort) return exposed(nodePort, "nodePort", port === 443, forwarding.address);
+      return { name: `Port ${port}`, forward: port };
     });
 }

@@ -2,18 +2,18 @@
 import { useSignal } from "@preact/signals";
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect } from "preact/hooks";
-import { callDashboard, getJson } from "./api";
+import { Access } from "./access";
+import { getJson } from "./api";
 import { findKind, kindOf, pathOf } from "./kinds";
 import { type Doc, useLive } from "./live";
 import { podSelector, type ObjectProps } from "./object-props";
 import { Panel, State } from "./components";
 import { Rows } from "./list";
-import { usePolled } from "./poll";
-import { forwardingOf, routesOf } from "./routes";
 import { revisionQuery, linkToObject, viewRevision, now } from "./state";
 import { type Column, TABLE, table, type TablePage, toneOf } from "./table";
 import { age, countOf, short } from "./text";
 
+const REACHABLE = ["pods.", "services.", "ingresses.networking.k8s.io", "gateways.gateway.networking.k8s.io"];
 const HIDDEN_ANNOTATIONS = ["kubectl.kubernetes.io/last-applied-configuration"];
 
 // Fetches the object's Table row, including wide columns.
@@ -149,38 +149,6 @@ function Pods(shown: ObjectProps): JSX.Element | null {
   );
 }
 
-const SERVICES = { group: "", plural: "services" };
-
-const FIRST_LOCAL_NODE = "/api/v1/nodes?labelSelector=skiff.io/local-cluster,node-role.kubernetes.io/control-plane";
-
-function Routes({ doc }: { doc: Doc }): JSX.Element | null {
-  const read = async () => {
-    const nodes = await getJson<{ items: Doc[] }>(FIRST_LOCAL_NODE).catch(() => undefined);
-    return { forwarding: forwardingOf(nodes?.items[0]), ...(await callDashboard<{ flags: string }>("flags", {})) };
-  };
-  const known = usePolled(read, 5000, "").value;
-  const routes = known && !(known instanceof Error) ? routesOf(doc, known.forwarding, known.flags) : [];
-  if (!routes.length) return null;
-  return (
-    <Panel title={doc.kind === "Ingress" ? "Rules" : "Access"} class="routes">
-      {routes.map(({ name, href, service }) => (
-        <div class="line" key={name}>
-          <span class="grow mono">
-            {href ? (
-              <a href={href} target="_blank" rel="noopener noreferrer">
-                {name}
-              </a>
-            ) : (
-              name
-            )}
-          </span>
-          {service && <a href={linkToObject(SERVICES, doc.metadata.namespace, service)}>Service {service}</a>}
-        </div>
-      ))}
-    </Panel>
-  );
-}
-
 function Data({ doc }: { doc: Doc }): JSX.Element | null {
   const data = Object.entries((doc.data ?? {}) as Record<string, string>);
   const shownKey = useSignal("");
@@ -255,7 +223,7 @@ export function Summary(shown: ObjectProps): JSX.Element {
         <div class="stack">
           <Conditions doc={doc} />
           <Containers doc={doc} />
-          {(doc.kind === "Ingress" || doc.kind === "Service") && <Routes doc={doc} />}
+          {REACHABLE.includes(`${kind.plural}.${kind.group}`) && <Access doc={doc} />}
           <Data doc={doc} />
         </div>
       </div>

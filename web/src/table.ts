@@ -77,9 +77,9 @@ export type Tone = "good" | "wait" | "bad" | "idle" | "";
 
 const TONES: [Tone, RegExp][] = [
   ["bad", /error|fail|backoff|crash|invalid|notready|unknown|evicted|oomkilled|lost|warning|unschedulable|schedulingdisabled/i],
-  ["wait", /pending|creating|terminating|init:|waiting|progress|released|unavailable/i],
-  ["idle", /complete|succeeded|suspended|available$/i],
-  ["good", /running|^ready|active|bound|approved|normal|^true$/i],
+  ["wait", /pending|creating|terminating|init:|waiting|progress|released|unavailable|uninstalling/i],
+  ["idle", /complete|succeeded|suspended|superseded|uninstalled|available$/i],
+  ["good", /running|^ready|active|bound|approved|deployed|normal|^true$/i],
 ];
 
 // Maps the value of a status column to a color.

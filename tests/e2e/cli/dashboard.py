@@ -6,12 +6,14 @@ import os
 import pathlib
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
 
 import harness
 from harness import Cluster, check, skip, wait_for
+from local_clusters import LocalCluster
 
 WEB = harness.ROOT / "web"
 FLOWS = pathlib.Path(__file__).with_name("dashboard") / "flows.mjs"
@@ -108,8 +110,9 @@ spec: {home: Lisbon}
 class Open:
     """Runs `skiff open` as an interactive user would."""
 
-    def __init__(self, cluster, *flags):
-        self.process = subprocess.Popen([cluster.skiff, "open", "--no-browser", "--kubeconfig", str(cluster.kubeconfig), *flags],
+    def __init__(self, cluster, *flags, env=None):
+        selection = [] if env else ["--kubeconfig", str(cluster.kubeconfig)]
+        self.process = subprocess.Popen([cluster.skiff, "open", "--no-browser", *selection, *flags], env=env,
                                         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         text = ""
         while not (found := re.search(r"http://(\S+):(\d+)/#key=(\w+)", text)):
@@ -164,6 +167,30 @@ def hostile(cluster, page):
     _, headers, _ = page.ask(nodes, Authorization=token)
     check(headers["X-Content-Type-Options"] == "nosniff" and "sandbox" in headers["Content-Security-Policy"], str(headers))
 
+    def call(name, **params):
+        status, _, text = page.ask("/page/" + name, "POST", json.dumps(params), Authorization=token)
+        return status, json.loads(text)
+
+    web = {"namespace": "shop", "name": "web", "service": True, "port": 80}
+    check(page.ask("/page/forward", "POST", json.dumps(web))[0] == 401, "a forward without a token")
+    for wrong, status in (({"port": 70000}, 400), ({"name": ""}, 400), ({"name": "absent"}, 404)):
+        check(call("forward", **web | wrong)[0] == status, str(wrong))
+    address = call("forward", **web)[1][0]["address"]
+    check(not address.startswith("127.0.0."), f"a workload shares its host with the dashboard: {address}")
+    for user, allowed in ((0, True), (12345, False)):
+        said = subprocess.run(["curl", "-s", "-m", "10", address], capture_output=True, text=True, user=user).stdout
+        check(said.startswith("web-") == allowed, f"user {user} got {said!r} from the forward")
+    check(page.ask(nodes, Authorization=token, Origin="http://" + address)[0] == 403, "a forwarded page with the token")
+    host, port = address.split(":")
+    with socket.create_connection((host, int(port)), timeout=10) as idle:
+        idle.sendall(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
+        idle.recv(1)
+        check(call("forward", **web, stop=True)[1] == [], "the forward is still open")
+        while idle.recv(1000):  # ends with the forward
+            pass
+    check(call("forward", **web)[0] == 200, "skiff open must also end well with an open forward")
+    check(call("clusters")[1] == [] and call("switch", context="skiff")[0] == 404, "a switch to a cluster that is not local")
+
     refused = cluster.skiff_command("open", "--address", "0.0.0.0", "--kubeconfig", str(cluster.kubeconfig), ok=False)
     check(refused.returncode == 1 and "must be a loopback address" in refused.stderr, refused.stderr)
 
@@ -195,6 +222,39 @@ def few_rights(cluster):
         page.end()
 
 
+def install_chart(cluster):
+    """Two revisions by the real Helm, and a record that it did not write."""
+    with tempfile.TemporaryDirectory() as home:
+        chart = pathlib.Path(home, "chart")
+        (chart / "templates").mkdir(parents=True)
+        (chart / "Chart.yaml").write_text("{apiVersion: v2, name: banner, version: 1.2.3, appVersion: v9}")
+        (chart / "values.yaml").write_text("text: hello\nfont: {size: 12}\n")
+        (chart / "templates/map.yaml").write_text("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: banner-text\ndata:\n  text: {{ .Values.text }}\n")
+        for text in ("first", "second"):
+            subprocess.run([harness.tools_dir() / "helm", "upgrade", "--install", "promo", chart, "-n", "shop", "--set", f"text={text}"], check=True,
+                           env={"HOME": home, "KUBECONFIG": str(cluster.kubeconfig)}, stdout=subprocess.DEVNULL)
+    cluster.apply({"apiVersion": "v1", "kind": "Secret", "type": "helm.sh/release.v1", "stringData": {"release": "nonsense"}, "metadata": {
+        "name": "damaged", "namespace": "shop", "labels": {"owner": "helm", "name": "damaged", "version": "1", "status": "failed"}}})
+
+
+def local_clusters():
+    user = LocalCluster()
+    try:
+        for words in ("up idle", "stop idle", "up one", "up two --nodes 2"):
+            user.up(*words.split())
+        with socket.create_server(("127.0.0.1", 31000)):
+            user.kubectl("create", "deployment", "web", "--image=skiff/demo")
+            user.kubectl("create", "service", "nodeport", "web", "--tcp=80:8080", "--node-port=31000")
+            user.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
+            page = Open(user, env=user.env)
+            try:
+                browse(page.link, "local")
+            finally:
+                page.end()
+    finally:
+        user.remove()
+
+
 def main():
     cluster = Cluster()
     try:
@@ -207,6 +267,7 @@ def main():
         cluster.kubectl("-n", "shop", "rollout", "status", "deployment/web", "--timeout=60s")
         for words in ("create namespace gone", "create configmap kept -n gone", "delete namespace gone"):
             cluster.kubectl(*words.split())
+        install_chart(cluster)
         for part in (hostile, flows):
             page = Open(cluster)
             try:
@@ -216,6 +277,7 @@ def main():
         few_rights(cluster)
     finally:
         cluster.remove()
+    local_clusters()
     print("page: ok")
 
 

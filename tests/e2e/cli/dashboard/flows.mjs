@@ -1,5 +1,5 @@
 // Every flow of the page in Chromium: flows.mjs WEB CHROMIUM PROFILE LINK. Exit code 1 when one fails; the screenshots of failures
-// stay in $SKIFF_SHOTS, where that is set. A further argument: only flows whose names hold it, after the first; or "reader".
+// stay in $SKIFF_SHOTS, where that is set. A further argument: only flows whose names hold it, after the first; or "reader" or "local".
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -12,7 +12,7 @@ if (process.getuid() === 0) args.push("--no-sandbox");
 const browser = await chromium.launchPersistentContext(profile, { executablePath, args, viewport: { width: 1280, height: 800 } });
 browser.setDefaultTimeout(60_000);
 const page = browser.pages()[0];
-const origin = new URL(link).origin;
+let origin = new URL(link).origin;
 
 // Neither an error nor a word from anywhere else, in all flows.
 const troubles = [];
@@ -28,6 +28,16 @@ const see = (text) => page.getByText(text, { exact: false }).first().waitFor();
 const open = (address) => page.goto(`${origin}/#/${address}`);
 const row = (name) => page.locator(".rows .row", { hasText: name }).first();
 const main = page.locator("main");
+
+const shot = (name) => process.env.SKIFF_SHOTS && page.screenshot({ path: join(process.env.SKIFF_SHOTS, name.replace(/\W+/g, "-") + ".png") });
+
+// Opens the object's link to a pod of the Deployment `web`, and returns the new tab.
+async function follow() {
+  const [tab] = await Promise.all([browser.waitForEvent("page"), page.locator(".routes a[target]").click()]);
+  await tab.getByText("web-").waitFor();
+  assert.notEqual(new URL(tab.url()).origin, origin);
+  return tab;
+}
 
 const flows = {
   async "the link opens a session, once"() {
@@ -205,10 +215,42 @@ const flows = {
     await see("no database");
     await open("list/core/pods");
     await see("Memory (Mi)");
-    await open("object/core/services/shop/web");
-    await see("port-forward -n shop service/web");
     await open("object/core/pods/broken/absent");
     await main.locator(".container", { hasText: "is not present" }).waitFor();
+  },
+
+  async "Helm releases have revisions, values and objects"() {
+    await open("helm");
+    await row("banner").waitFor();
+    assert.match(await row("promo").innerText(), /promo\s+2\s+deployed[\s\S]*banner\s+1\.2\.3\s+v9\s+Upgrade complete/);
+    await row("failed to decode").waitFor();
+    await shot("helm-list");
+    await row("promo").click();
+    await page.getByRole("button", { name: "Show" }).click();
+    await see("text: second");
+    await see("size: 12");
+    await row("Install complete").waitFor();
+    await shot("helm-release");
+    await row("superseded").click();
+    await see("text: first");
+    await page.getByRole("link", { name: "banner-text" }).click();
+    await page.locator(".datum", { hasText: "second" }).waitFor();
+  },
+
+  async "a Service and a pod open through a forward, outside the dashboard's origin"() {
+    await open("object/core/services/shop/web");
+    await page.getByRole("button", { name: "Forward" }).click();
+    const tab = await follow();
+    assert.deepEqual(await tab.evaluate(() => [window.opener, sessionStorage.length, localStorage.length, document.referrer]), [null, 0, 0, ""]);
+    await tab.close();
+    await shot("forward-service");
+    await page.getByRole("button", { name: "Stop" }).click();
+    await page.getByRole("button", { name: "Forward" }).waitFor();
+    await row("Running").click();
+    await page.getByLabel("Port to forward").fill("8080");
+    await page.keyboard.press("Enter");
+    await (await follow()).close();
+    await shot("forward-pod");
   },
 
   async "warnings about nodes are shown, and a deleted namespace is restored with its objects"() {
@@ -274,11 +316,42 @@ const asReader = {
     await page.getByRole("button", { name: "Scale" }).click();
     await page.locator("dialog").getByRole("button", { name: "Scale" }).click();
     await see("cannot patch resource");
+    await page.getByRole("button", { name: "Cancel" }).click();
+    await open("helm");
+    await see("secrets is forbidden");
+    await open("object/core/services/shop/web");
+    await page.getByRole("button", { name: "Forward" }).click();
+    await see('"pods/portforward"');
+  },
+};
+
+// The link of the local cluster "two", which has two nodes. "one" runs too, and "idle" is stopped.
+const ofLocalClusters = {
+  async "a moved port is linked, and the cluster can be switched"() {
+    await page.goto(link);
+    await page.getByRole("img", { name: /2 nodes with/ }).waitFor();
+    await page.locator(".total", { hasText: /Memory[\d.]+ MiB.* used/ }).waitFor();
+    await shot("local-overview");
+    await open("object/core/services/default/web");
+    await see("http://127.0.0.1:31001/");
+    await (await follow()).close();
+    await shot("local-service");
+    const clusters = page.getByLabel("Local cluster");
+    assert.deepEqual(await clusters.locator("option").allInnerTexts(), ["Cluster one", "Cluster two"]);
+    const first = origin;
+    for (const [name, nodes] of [["Cluster one", /1 node with/], ["Cluster two", /2 nodes with/]]) {
+      await clusters.selectOption({ label: name });
+      await page.getByRole("img", { name: nodes }).waitFor();
+      origin = new URL(page.url()).origin;
+      assert.equal(origin === first, name === "Cluster two");
+    }
+    // Requests to the other dashboard were expected.
+    troubles.splice(0, Infinity, ...troubles.filter((t) => !t.startsWith("asked http://127.0.0.1:")));
   },
 };
 
 let failed = 0;
-const chosen = Object.entries(only === "reader" ? asReader : flows).filter(([name], i) => i === 0 || name.includes(only));
+const chosen = Object.entries({ reader: asReader, local: ofLocalClusters }[only] ?? flows).filter(([name], i) => i === 0 || name.includes(only));
 for (const [name, flow] of chosen) {
   try {
     await flow();
@@ -287,7 +360,7 @@ for (const [name, flow] of chosen) {
   } catch (error) {
     failed++;
     console.log(`FAIL  ${name}: ${error.message}`);
-    if (process.env.SKIFF_SHOTS) await page.screenshot({ path: join(process.env.SKIFF_SHOTS, name.replace(/\W+/g, "-") + ".png") });
+    await shot(name);
   }
 }
 await browser.close();

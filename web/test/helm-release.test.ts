@@ -1,0 +1,18 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { gzipSync } from "node:zlib";
+import { decodeRelease, toYaml } from "../src/helm-release";
+
+const stored = (text: string) => btoa(gzipSync(text).toString("base64"));
+
+test("a hostile release record is refused or reduced to text", async () => {
+  await assert.rejects(decodeRelease("?"), /failed to decode/);
+  await assert.rejects(decodeRelease(stored("null")), /failed to decode/);
+  await assert.rejects(decodeRelease(stored(" ".repeat(33 << 20))), /larger than 32 MiB/);
+  assert.equal((await decodeRelease(stored('{"chart": {"metadata": {"name": {}}}, "manifest": 1}'))).chart, "");
+});
+
+test("values keep their types in YAML", () => {
+  const values = { image: "shop:1", tag: "1.0", on: true, none: {}, list: [{ a: "no", b: null }, [1, 2]] };
+  assert.equal(toYaml(values), 'image: shop:1\ntag: "1.0"\n"on": true\nnone: {}\nlist:\n  - a: "no"\n    b: null\n  - - 1\n    - 2\n');
+});
