@@ -6,13 +6,13 @@
 #include "keys.hpp"
 #include "read/read.hpp"
 #include "skiff/api/undo_trial.hpp"
-#include "write/trial_objects.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/deletion.hpp"
 #include "skiff/registry/tenant.hpp"
 #include "write/allocations.hpp"
 #include "write/encode.hpp"
+#include "write/trial_objects.hpp"
 
 namespace skiff::registry {
 namespace {
