@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <map>
 
+#include "skiff/base/offload.hpp"
+
 namespace skiff::api {
 namespace {
 
@@ -101,10 +103,28 @@ class PatternCache {
   std::size_t bytes_ = 0;
 };
 
+auto& regex_verdicts() {
+  static thread_local PatternCache<RegexVerdict, 4U << 20U> cache;
+  return cache;
+}
+
+RegexVerdict compile_for_verdict(std::string_view pattern, RegexUse use) {
+  const Regex regex(pattern, use);
+  return {regex.get() != nullptr, regex.cost()};
+}
+
 }  // namespace
 
 std::size_t min_regex_cost(std::string_view pattern) noexcept {
   return parse_cost(pattern, shape_of_pattern(pattern));
+}
+
+bool is_small_regex(std::string_view pattern) noexcept {
+  constexpr std::size_t kMaxSize = 2000, kMaxBranches = 300;
+  if (pattern.size() > kMaxSize) return false;
+  const PatternShape shape = shape_of_pattern(pattern);
+  return shape.unicode_classes == 0 && pattern.size() + shape.expansion <= kMaxSize &&
+         shape.branches <= kMaxBranches;
 }
 
 Regex::Regex(std::string_view pattern, RegexUse use) {
@@ -166,10 +186,23 @@ bool Regex::is_in(std::string_view text) const {
 }
 
 RegexVerdict check_regex(std::string_view pattern, RegexUse use) {
-  static thread_local PatternCache<RegexVerdict, 4U << 20U> cache;
-  if (const auto* known = cache.find(pattern, use)) return *known;
-  const Regex regex(pattern, use);
-  return cache.add(pattern, use, {regex.get() != nullptr, regex.cost()}, 0);
+  if (const auto* known = regex_verdicts().find(pattern, use)) return *known;
+  return regex_verdicts().add(pattern, use, compile_for_verdict(pattern, use), 0);
+}
+
+Task<RegexVerdict> check_regex_offloading(std::string pattern, RegexUse use) {
+  if (const auto* known = regex_verdicts().find(pattern, use)) co_return *known;
+  if (is_small_regex(pattern)) {
+    co_await yield();
+    co_return check_regex(pattern, use);
+  }
+  RegexVerdict verdict{false, kMaxRegexCost};  // if the step reaches a limit
+  std::function<Result<void>()> step = [&] {
+    return offload([&] { verdict = compile_for_verdict(pattern, use); });
+  };
+  Task<Result<void>> running = run_offloading("skiff:patterns", std::move(step));
+  if (co_await std::move(running)) regex_verdicts().add(pattern, use, verdict, 0);
+  co_return verdict;
 }
 
 }  // namespace skiff::api

@@ -113,7 +113,8 @@ Task<void> Catalog::refresh(TaskGroup* group) {
   if (std::exchange(routes_stale_, false)) {
     Task<IngressPlan> planning = plan_ingresses_in_turns(served_ingresses(), web_);
     IngressPlan served = co_await std::move(planning);
-    refresh_routes(std::move(served), *group);
+    GatewayPlan gateways = co_await gateways_.plan(web_);
+    refresh_routes(std::move(served), std::move(gateways), *group);
   }
   if (std::exchange(identities_stale_, false)) {
     refresh_identities();
@@ -141,7 +142,7 @@ void Catalog::log_oversized(const std::string& object) {
              {{"object", object}});
 }
 
-void Catalog::refresh_routes(IngressPlan served, TaskGroup& group) {
+void Catalog::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group) {
   routes_ = std::move(served.routes);
   policy_ingresses_ = std::move(served.policies);
   client_auth_hosts_ = std::move(served.client_auth_hosts);
@@ -153,7 +154,6 @@ void Catalog::refresh_routes(IngressPlan served, TaskGroup& group) {
   }
   ports_.clear();
   if (!routes_.empty()) ports_ = {{web_.http, false}, {web_.https, true}};
-  GatewayPlan plan = gateways_.plan(web_);
   std::ranges::move(plan.routes, std::back_inserter(routes_));
   for (GatewayPlan::Certificate& c : plan.certificates) {
     const bool for_all = c.use.hosts.empty();
@@ -285,7 +285,7 @@ Identity Catalog::default_identity() const {
   return {{}, {}, pair->certificate_pem, pair->key_pem};
 }
 
-std::vector<Value> Catalog::take() {
+Task<Result<void>> Catalog::take(std::function<Task<Result<void>>(Value)> send) {
   std::vector<Value> frames, removals;
   if (sent_identities_ != identities_ || sent_certificate_requests_ != certificate_requests_) {
     Value list = Value::array(), requests = Value::object();
@@ -298,14 +298,23 @@ std::vector<Value> Catalog::take() {
   }
   add_differences("pools", pools_.pools(), sent_pools_, frames, removals);
   add_differences("policies", policies_, sent_policies_, frames, removals);
+  for (Value& frame : frames) SKIFF_CO_CHECK(co_await send(std::move(frame)));
   if (sent_routes_ != routes_) {
-    Value list = Value::array();
-    for (const Route& r : routes_) list.push_back(to_value(r));
-    frames.push_back(Value::object({{"routes", std::move(list)}}));
-    sent_routes_ = routes_;
+    constexpr std::size_t kRoutesPerFrame = 256;
+    sent_routes_.emplace();
+    for (bool more = true; more;) {
+      Value list = Value::array();
+      while (list.size() < kRoutesPerFrame && sent_routes_->size() < routes_.size()) {
+        list.push_back(to_value(sent_routes_->emplace_back(routes_[sent_routes_->size()])));
+      }
+      more = sent_routes_->size() < routes_.size();
+      Value frame = Value::object({{"routes", std::move(list)}, {"more", more}});
+      SKIFF_CO_CHECK(co_await send(std::move(frame)));
+      if (more) co_await yield();  // sending does not have to suspend
+    }
   }
-  std::ranges::move(removals, std::back_inserter(frames));
-  return frames;
+  for (Value& frame : removals) SKIFF_CO_CHECK(co_await send(std::move(frame)));
+  co_return Result<void>();
 }
 
 void Catalog::forget_taken() {

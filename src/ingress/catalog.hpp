@@ -35,10 +35,10 @@ class Catalog {
   // Looks up the names of external backends; runs until cancelled.
   Task<void> resolve_names() { return pools_.resolve_names(); }
 
-  // Returns the frames (frames.hpp) for changes since the last call, ordered so that every request
-  // stays routable.
-  std::vector<Value> take();
-  // Makes the next take() return everything, for a restarted proxy.
+  // Passes the frames (frames.hpp) for changes since the last call to `send`, ordered so that every
+  // request stays routable. Must not overlap with refresh().
+  Task<Result<void>> take(std::function<Task<Result<void>>(Value)> send);
+  // Makes the next take() send everything, for a restarted proxy.
   void forget_taken();
 
  private:
@@ -49,7 +49,7 @@ class Catalog {
     bool for_all = false;  // also the default for other or missing SNI names
   };
 
-  void refresh_routes(IngressPlan served, TaskGroup& group);
+  void refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group);
   void refresh_identities();
   void refresh_policies();
   void log_refused_hosts(const std::map<std::string, std::string>& hosts);

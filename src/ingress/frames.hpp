@@ -4,7 +4,7 @@
 //   {"identities": [...], "certificateRequests": {...}}   all TLS settings (route.hpp)
 //   {"pools": {NAME: {...}}}   endpoints of the pools named here; null: the pool is gone
 //   {"policies": {NAME: {...}}}   the same for the annotations and credentials of Ingresses
-//   {"routes": [...]}          all routes
+//   {"routes": [...], "more": false}   all routes, or with "more" a part of them
 //   {"listen": 443, "tls": true}   with a socket that listens there
 //   {"close": 443}             no new connections on that port
 //   {"log": true}              with the file for the access log

@@ -19,8 +19,10 @@ struct Listener {
   const Value* spec = nullptr;
   std::uint16_t port = 0;  // on the node
   bool tls = false;
-  std::set<std::string> routes;             // attached ones
-  const api::Object* last_route = nullptr;  // that a parentRef has matched
+  std::optional<api::LabelSelector> namespaces;  // of allowedRoutes, if it is valid
+  std::set<std::string> routes;                  // attached ones
+  const api::Object* last_route = nullptr;       // that a parentRef has named
+  bool allows_last_route = false, hosts_last_route = false;
   bool serves = false;
   bool refuses = false;  // its port is open, and its routes answer 403
   ListenerResult verdict;
@@ -50,21 +52,36 @@ std::size_t size_per_host(const api::Object& route) {
   return bytes;
 }
 
+// The proxy compiles a pattern once, however many listeners and hosts share it.
+std::vector<std::string> patterns_of_route(const api::Object& object) {
+  std::vector<std::string> out;
+  const auto no_backend = [](const Value&) { return false; };
+  for (Route& route : routes_of(object, {""}, 0, no_backend)) {
+    if (route.pattern) out.push_back(std::move(route.path));
+    for (Fields* fields : {&route.header_patterns, &route.query_patterns}) {
+      for (auto& field : *fields) out.push_back(std::move(field.second));
+    }
+  }
+  return out;
+}
+
 class Planner {
  public:
-  Planner(const GatewayInputs& world, const WebPorts& web) : world_(world), web_(web) {}
+  Planner(const GatewayInputs& world, const WebPorts& web) : world_(world), web_(web) {
+    for (const ObjectPtr& grant : world.grants) grants_[grant->ns()].push_back(grant.get());
+  }
 
-  GatewayPlan run() {
+  Task<GatewayPlan> run() {
     for (const ObjectPtr& gateway : world_.gateways) {
       if (gateway->deleting() || !is_ours(*gateway)) continue;
       isolate(activity_of(*gateway, "gateway.networking.k8s.io/v1/gateways"),
               [&] { add_gateway(*gateway); });
+      co_await yield();
     }
     for (const ObjectPtr& route : world_.routes) {
       if (route->deleting()) continue;
-      const std::string resource =
-          "gateway.networking.k8s.io/v1/" + lower((*route)["kind"].as_string()) + "s";
-      isolate(activity_of(*route, resource), [&] { add_route(*route); });
+      co_await add_route(route.get());
+      co_await yield();
     }
     for (auto& [gateway, listeners] : listeners_) {
       for (Listener& l : listeners) {
@@ -72,7 +89,7 @@ class Planner {
         plan_.verdicts.gateways[gateway].listeners.push_back(std::move(l.verdict));
       }
     }
-    return std::move(plan_);
+    co_return std::move(plan_);
   }
 
  private:
@@ -88,10 +105,15 @@ class Planner {
                std::string_view to_group, std::string_view to_kind,
                const NamespacedName& to) const {
     if (from == to.ns) return true;
-    return std::ranges::any_of(world_.grants, [&](const ObjectPtr& grant) {
-      return api::grants_reference(*grant, {group, kind, from, ""},
-                                   {to_group, to_kind, to.ns, to.name});
-    });
+    const auto grants = grants_.find(to.ns);
+    if (grants == grants_.end()) return false;
+    const auto [known, added] =
+        granted_.try_emplace({std::string(kind), from, std::string(to_kind), to}, false);
+    if (!added) return known->second;
+    return known->second = std::ranges::any_of(grants->second, [&](const api::Object* grant) {
+             return api::grants_reference(*grant, {group, kind, from, ""},
+                                          {to_group, to_kind, to.ns, to.name});
+           });
   }
 
   void add_gateway(const api::Object& gateway) {
@@ -101,6 +123,8 @@ class Planner {
       l.gateway = &gateway;
       l.spec = &spec;
       l.verdict.name = spec["name"].as_string();
+      auto selector = api::LabelSelector::from(spec["allowedRoutes"]["namespaces"]["selector"]);
+      if (selector) l.namespaces = std::move(*selector);
       evaluate_listener(l);
       any = any || l.serves;
       all = all && l.serves;
@@ -207,18 +231,43 @@ class Planner {
     if (std::ranges::count(l.verdict.kinds, route["kind"].as_string()) == 0) return false;
     if (which == "All") return true;
     if (which == "Same") return route.ns() == l.gateway->ns();
-    const auto selector = api::LabelSelector::from(from["selector"]);
-    return which == "Selector" && selector &&
-           selector->matches(world_.namespace_labels(route.ns()));
+    return which == "Selector" && l.namespaces &&
+           l.namespaces->matches(world_.namespace_labels(route.ns()));
   }
 
   // The listeners that a route is attached to, each once, with the hosts that it serves there.
   using Attachments = std::vector<std::pair<Listener*, std::vector<std::string>>>;
 
-  void add_route(const api::Object& route) {
-    const Condition refs = evaluate_backends(route);
+  struct AttachedRoute {
     Attachments attachments;
     std::vector<ParentResult> parents;
+    std::vector<std::string> patterns;
+    std::string excess;  // why the route is not served
+  };
+
+  Task<void> add_route(const api::Object* route) {
+    const std::string resource = "gateway.networking.k8s.io/v1/" + lower(route->kind()) + "s";
+    const Activity::View view = activity_of(*route, resource);
+    AttachedRoute attached;
+    if (!isolate(view, [&] { attached = attach_route(*route); })) co_return;
+    for (std::string& pattern : attached.patterns) {
+      const Activity activity(view.operation, view.ns, view.name, view.resource, view.uid);
+      api::RegexVerdict verdict;
+      if (pattern_budget_.has_left(route->ns())) {
+        auto checking = api::check_regex_offloading(std::move(pattern), api::RegexUse::route);
+        verdict = co_await std::move(checking);
+      }
+      if (pattern_budget_.spend(route->ns(), [&] { return verdict.cost; })) continue;
+      attached.excess = "The regular expressions of the namespace's routes are too expensive";
+      break;
+    }
+    isolate(view, [&] { serve_route(*route, std::move(attached)); });
+  }
+
+  AttachedRoute attach_route(const api::Object& route) {
+    const Condition refs = evaluate_backends(route);
+    AttachedRoute out;
+    auto& [attachments, parents, patterns, excess] = out;
     for (const Value& parent : route["spec"]["parentRefs"].items()) {
       if (!is_kind(parent, kGatewayGroup, "Gateway")) continue;
       const std::string& ns = parent["namespace"].as_string();
@@ -228,12 +277,16 @@ class Planner {
     }
     std::size_t hosts = 0;
     for (const auto& attachment : attachments) hosts += attachment.second.size();
-    std::string excess;
     if (hosts > 0 && !budget_.take(route.ns(), hosts * size_per_host(route))) {
       excess = "The namespace has too many combinations of listeners, hostnames and matches";
-    } else if (hosts > 0 && !has_affordable_patterns(route)) {
-      excess = "The regular expressions of the namespace's routes are too expensive";
+    } else if (hosts > 0) {
+      patterns = patterns_of_route(route);
     }
+    return out;
+  }
+
+  void serve_route(const api::Object& route, AttachedRoute attached) {
+    auto& [attachments, parents, patterns, excess] = attached;
     if (!excess.empty()) attachments.clear();
     for (ParentResult& parent : parents) {
       if (excess.empty() || !parent.conditions.front().good) continue;
@@ -251,22 +304,6 @@ class Planner {
     if (!parents.empty()) plan_.verdicts.routes[route_name(route)] = std::move(parents);
   }
 
-  // The proxy compiles a pattern once, however many listeners and hosts share it.
-  bool has_affordable_patterns(const api::Object& object) {
-    const auto affordable = [&](const std::string& pattern) {
-      return pattern_budget_.spend(
-          object.ns(), [&] { return api::check_regex(pattern, api::RegexUse::route).cost; });
-    };
-    const auto no_backend = [](const Value&) { return false; };
-    for (const Route& route : ingress::routes_of(object, {""}, 0, no_backend)) {
-      if (route.pattern && !affordable(route.path)) return false;
-      for (const Fields* fields : {&route.header_patterns, &route.query_patterns}) {
-        if (!std::ranges::all_of(*fields, affordable, &Fields::value_type::second)) return false;
-      }
-    }
-    return true;
-  }
-
   Condition attach(const api::Object& route, const Value& parent, std::vector<Listener>& listeners,
                    Attachments& attachments) {
     bool named = false, allowed = false, hosted = false;
@@ -278,15 +315,15 @@ class Planner {
         continue;
       }
       named = true;
-      if (l.last_route != &route) {
-        if (!allows_route(l, route)) continue;
-        allowed = true;
-        std::vector<std::string> hosts = hosts_of(l, route);
-        if (hosts.empty()) continue;
-        l.last_route = &route;
-        attachments.emplace_back(&l, std::move(hosts));
+      if (std::exchange(l.last_route, &route) != &route) {
+        l.allows_last_route = allows_route(l, route);
+        std::vector<std::string> hosts;
+        if (l.allows_last_route) hosts = hosts_of(l, route);
+        l.hosts_last_route = !hosts.empty();
+        if (l.hosts_last_route) attachments.emplace_back(&l, std::move(hosts));
       }
-      hosted = true;
+      allowed = allowed || l.allows_last_route;
+      hosted = hosted || l.hosts_last_route;
     }
     if (hosted) return {"Accepted", true, "Accepted", "The route is accepted"};
     if (!named) return {"Accepted", false, "NoMatchingParent", "The Gateway has no such listener"};
@@ -346,6 +383,9 @@ class Planner {
   const GatewayInputs& world_;
   const WebPorts& web_;
   std::map<NamespacedName, std::vector<Listener>> listeners_;  // by Gateway
+  std::map<std::string, std::vector<const api::Object*>> grants_;  // by namespace
+  // By the kind and namespace that refer, and the kind and name of the target.
+  mutable std::map<std::tuple<std::string, std::string, std::string, NamespacedName>, bool> granted_;
   NamespaceBudget budget_;
   PatternBudget pattern_budget_;
   GatewayPlan plan_;
@@ -366,12 +406,15 @@ std::optional<std::string> common_host(const std::string& listener, const std::s
   return std::nullopt;
 }
 
-GatewayPlan plan_gateways(const GatewayInputs& world, const WebPorts& web) {
-  return Planner(world, web).run();
+Task<GatewayPlan> plan_gateways(GatewayInputs world, WebPorts web) {
+  Planner planner(world, web);
+  co_return co_await planner.run();
 }
 
-GatewayResults evaluate_gateways(const GatewayInputs& world) {
-  return plan_gateways(world, {}).verdicts;
+Task<GatewayResults> evaluate_gateways(GatewayInputs world) {
+  Task<GatewayPlan> planning = plan_gateways(std::move(world), WebPorts());
+  GatewayPlan plan = co_await std::move(planning);
+  co_return std::move(plan.verdicts);
 }
 
 }  // namespace skiff::ingress

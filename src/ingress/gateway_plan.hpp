@@ -17,8 +17,9 @@ struct GatewayPlan {
   GatewayResults verdicts;
 };
 
-// `web`: where the listeners of ports 80 and 443 are served on this node.
-GatewayPlan plan_gateways(const GatewayInputs& world, const WebPorts& web);
+// `web`: where the listeners of ports 80 and 443 are served on this node. Lets other tasks run
+// between objects.
+Task<GatewayPlan> plan_gateways(GatewayInputs world, WebPorts web);
 
 // Returns the intersection of a listener's and a route's hostname, or nullopt. "" matches every
 // host.

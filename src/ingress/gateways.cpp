@@ -66,10 +66,9 @@ Task<void> Gateways::run(TaskGroup* group) {
   changed_();
 }
 
-GatewayPlan Gateways::plan(const WebPorts& web) const {
-  if (!ready_) return {};
+Task<GatewayPlan> Gateways::plan(WebPorts web) const {
   // An invalid certificate is replaced by the default one and reported in the listener's status.
-  return plan_gateways(known_.world(), web);
+  return plan_gateways(ready_ ? known_.world() : GatewayInputs(), web);
 }
 
 }  // namespace skiff::ingress

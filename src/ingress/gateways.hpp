@@ -16,7 +16,7 @@ class Gateways {
 
   // Waits for the CRDs, then for the first Gateway, before watching the other kinds.
   Task<void> run(TaskGroup* group);
-  GatewayPlan plan(const WebPorts& web) const;
+  Task<GatewayPlan> plan(WebPorts web) const;
 
  private:
   void on_object_changed(const api::ObjectPtr& before, const api::ObjectPtr& now);

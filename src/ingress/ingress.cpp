@@ -71,14 +71,14 @@ struct Ingress::State {
       process.reset();
       lost = log_old = false;
       for (const auto& [port, tls] : std::exchange(served, {})) listeners.close(port);
-      catalog.take();
+      catalog.forget_taken();
       co_return Result<void>{};
     }
     if (lost || !process) SKIFF_CO_CHECK(co_await begin());
     if (log_old) SKIFF_CO_CHECK(co_await send_log());
-    for (api::Value& frame : catalog.take()) {
-      SKIFF_CO_CHECK(co_await process->send(std::move(frame)));
-    }
+    Task<Result<void>> sending =
+        catalog.take([this](api::Value frame) { return process->send(std::move(frame)); });
+    SKIFF_CO_CHECK(co_await std::move(sending));
     co_return co_await serve_ports();
   }
 

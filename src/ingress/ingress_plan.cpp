@@ -114,9 +114,34 @@ std::vector<std::string_view> patterns_of(const api::Object& ingress) {
   return out;
 }
 
-void isolate_ingress(const api::Object& ingress, const std::function<void()>& work) {
-  isolate({"rules", "networking.k8s.io/v1/ingresses", ingress.ns(), ingress.name(), ingress.uid()},
-          work);
+constexpr std::string_view kIngressResource = "networking.k8s.io/v1/ingresses";
+
+bool isolate_ingress(const api::Object& ingress, const std::function<void()>& work) {
+  return isolate({"rules", kIngressResource, ingress.ns(), ingress.name(), ingress.uid()}, work);
+}
+
+// Caches the verdicts of the patterns that the planner will check, without holding the event loop.
+Task<void> check_patterns(const std::vector<api::ObjectPtr>* ingresses) {
+  constexpr std::size_t kBytesPerTurn = 100'000;
+  PatternBudget budget;
+  std::size_t bytes = 0;
+  for (const api::ObjectPtr& ingress : *ingresses) {
+    if ((bytes += ingress->json().size()) > kBytesPerTurn) {
+      bytes = 0;
+      co_await yield();
+    }
+    std::vector<std::string_view> patterns = patterns_of(*ingress);
+    std::erase_if(patterns, api::nginx::is_plain_path);
+    if (patterns.empty() || !isolate_ingress(*ingress, [] {})) continue;
+    const Activity activity("rules", ingress->ns(), ingress->name(), kIngressResource,
+                            ingress->uid());
+    for (const std::string_view pattern : patterns) {
+      if (!budget.has_left(ingress->ns())) break;
+      Task<std::size_t> checking = api::nginx::pattern_cost_offloading(std::string(pattern));
+      const std::size_t cost = co_await std::move(checking);
+      budget.spend(ingress->ns(), [cost] { return cost; });
+    }
+  }
 }
 
 class IngressPlanner {
@@ -396,6 +421,7 @@ IngressPlan plan_ingresses(const std::vector<api::ObjectPtr>& ingresses, const W
 }
 
 Task<IngressPlan> plan_ingresses_in_turns(std::vector<api::ObjectPtr> ingresses, WebPorts ports) {
+  co_await check_patterns(&ingresses);
   IngressPlanner planner(ingresses, ports);
   while (planner.advance()) co_await yield();
   co_return planner.finish();

@@ -38,6 +38,7 @@ class PatternBudget {
     std::size_t& spent = spent_[ns];
     return spent <= kLimit && (spent += cost()) <= kLimit;
   }
+  bool has_left(const std::string& ns) { return spent_[ns] <= kLimit; }
 
  private:
   static constexpr std::size_t kLimit = 2'000'000;

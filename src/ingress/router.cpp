@@ -6,6 +6,7 @@
 #include <tuple>
 
 #include "skiff/api/regex.hpp"
+#include "skiff/base/loop_allowance.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
@@ -101,8 +102,9 @@ struct Router::Patterns {
     return created;
   }
   static bool covers(const Pattern& pattern, std::string_view text, Budget& steps) {
-    return pattern->get() != nullptr && steps.spend(pattern->match_steps(text)) &&
-           re2::RE2::FullMatch(re2::StringPiece(text.data(), text.size()), *pattern->get());
+    if (pattern->get() == nullptr || !steps.spend(pattern->match_steps(text))) return false;
+    LoopAllowance::charge(pattern->match_steps(text));
+    return re2::RE2::FullMatch(re2::StringPiece(text.data(), text.size()), *pattern->get());
   }
 };
 
@@ -136,9 +138,10 @@ Router::Router(std::vector<Route> routes) : routes_(std::move(routes)) {
 }
 
 bool Router::matches(const Route& route, std::string_view path, const http::Request& request,
-                     Budget& steps) const {
+                     Steps& steps) const {
   const auto known = patterns_.find(&route);
   const Patterns* patterns = known == patterns_.end() ? nullptr : known->second.get();
+  if (patterns != nullptr && steps.last_tried != nullptr) *steps.last_tried = &route;
   if (route.pattern) {
     // No other pattern matches invalid UTF-8, which must not be a way around a refusal.
     const bool undecidable = route.refused && !is_ingress_pattern(route) && !api::is_utf8(path);
@@ -167,19 +170,19 @@ bool Router::matches(const Route& route, std::string_view path, const http::Requ
 }
 
 const Route* Router::first_match(const std::vector<const Route*>& routes, std::string_view path,
-                                 const http::Request& request, bool deep, Budget& steps) const {
+                                 const http::Request& request, bool deep, Steps& steps) const {
   for (const Route* route : routes) {
     if ((!deep || route->deep) && matches(*route, path, request, steps)) return route;
   }
   return nullptr;
 }
 
-const Route* Router::find(std::uint16_t number, const http::Request& request) const {
+const Route* Router::find(std::uint16_t number, const http::Request& request, const Route** last_tried) const {
   const auto port = ports_.find(number);
   if (port == ports_.end()) return nullptr;
   const std::string path = plain_path(request.path);
   constexpr std::size_t kMaxSteps = 100'000'000;
-  Budget steps(kMaxSteps);
+  Steps steps{Budget(kMaxSteps), last_tried};
   const Route* route = find_path(port->second, path, request, steps);
   constexpr std::string_view kAmbiguous(";\\\0", 3);
   if (route == nullptr || route->refused || path.find_first_of(kAmbiguous) == std::string::npos) {
@@ -197,6 +200,8 @@ std::vector<std::string> Router::groups(const Route& route, std::string_view pat
   if (known == patterns_.end() || !known->second->path || !known->second->path->get()) return {};
   const re2::RE2& pattern = *known->second->path->get();
   constexpr int kMaxGroups = 9;
+  constexpr std::size_t kWorkPerCapturingStep = 4;
+  LoopAllowance::charge(kWorkPerCapturingStep * known->second->path->match_steps(path));
   re2::StringPiece found[kMaxGroups + 1];
   const int count = std::min(pattern.NumberOfCapturingGroups(), kMaxGroups) + 1;
   pattern.Match({path.data(), path.size()}, 0, path.size(), re2::RE2::ANCHOR_BOTH, found, count);
@@ -206,7 +211,7 @@ std::vector<std::string> Router::groups(const Route& route, std::string_view pat
 }
 
 const Route* Router::find_path(const Port& port, std::string_view path,
-                               const http::Request& request, Budget& steps) const {
+                               const http::Request& request, Steps& steps) const {
   const std::string host = host_name(request.headers.get("Host"));
   const auto find_route = [&](std::string_view pattern, bool deep) -> const Route* {
     const auto found = port.hosts.find(pattern);

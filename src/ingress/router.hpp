@@ -21,6 +21,7 @@ std::string plain_path(std::string_view path);
 // "Shop.Example:8080" to "shop.example".
 std::string host_name(std::string_view authority);
 
+// The const functions may be called from any thread.
 class Router {
  public:
   // Among equivalent routes, a refused one takes precedence, otherwise the first.
@@ -32,7 +33,9 @@ class Router {
   // Returns null if no route matches. Precedence: the most specific host, then an exact path, the
   // longest prefix, a method, the most headers, the most query parameters. Also returns null
   // if matching the patterns of the request's host could take too long.
-  const Route* find(std::uint16_t port, const http::Request& request) const;
+  // May be stopped by a LoopAllowance; `*last_tried` is then the route whose pattern exceeded it.
+  const Route* find(std::uint16_t port, const http::Request& request,
+                    const Route** last_tried = nullptr) const;
   // What the groups $0 to $9 of the route's pattern match in `path`, a plain_path().
   std::vector<std::string> groups(const Route& route, std::string_view path) const;
 
@@ -44,13 +47,16 @@ class Router {
   };
 
   struct Patterns;  // a route's regular expressions
+  struct Steps : Budget {
+    const Route** last_tried;
+  };
   // These spend `steps` on patterns, which match nothing once it is exceeded.
   bool matches(const Route& route, std::string_view path, const http::Request& request,
-               Budget& steps) const;
+               Steps& steps) const;
   const Route* find_path(const Port& port, std::string_view path, const http::Request& request,
-                         Budget& steps) const;
+                         Steps& steps) const;
   const Route* first_match(const std::vector<const Route*>& routes, std::string_view path,
-                           const http::Request& request, bool deep, Budget& steps) const;
+                           const http::Request& request, bool deep, Steps& steps) const;
 
   std::vector<Route> routes_;
   std::map<const Route*, std::unique_ptr<const Patterns>> patterns_;  // of those that have any

@@ -1,4 +1,5 @@
 // Selects a node for a pod and records the result.
+#include "devices/attempt.hpp"
 #include "scheduler_impl.hpp"
 
 namespace skiff::scheduler {
@@ -9,10 +10,46 @@ bool Scheduler::Impl::uses_extenders(const PodInfo& pod) const {
   return std::ranges::any_of(extenders_, [&](const auto& e) { return e->is_interested(pod); });
 }
 
+Placement Scheduler::Impl::place(ProfileState& profile, const PodInfoPtr& pod,
+                                 std::uint64_t tie_breaker) {
+  const TimePoint start = env_.clock->now();
+  Placement placement = profile.templates->cycle_for(pod).place(tie_breaker);
+  latency_.observe(std::chrono::duration<double>(env_.clock->now() - start).count());
+  return placement;
+}
+
+// For a pod that needs devices or extenders. Call Devices::end_attempt() after using the result.
+Task<Result<Placement>> Scheduler::Impl::schedule_suspending(ProfileState* profile,
+                                                             PodInfoPtr pod) {
+  const std::uint64_t tie_breaker = env_.random->next();
+  if (devices_.concerns(*pod)) SKIFF_CO_CHECK(co_await search_devices(profile, pod, tie_breaker));
+  if (!uses_extenders(*pod)) co_return place(*profile, pod, tie_breaker);
+  co_return co_await schedule_with_extenders(profile, pod, tie_breaker);
+}
+
+// Searches for devices on every node that placing the pod, or preempting for it, will consider.
+Task<Result<void>> Scheduler::Impl::search_devices(ProfileState* profile, PodInfoPtr pod,
+                                                   std::uint64_t tie_breaker) {
+  const std::shared_ptr<DeviceAttempt> attempt = devices_.begin_attempt(*pod);
+  attempt->set_postponing(true);
+  for (;;) {
+    if (const NodeInfo* own = snapshot_.find(pod->nominated_node)) attempt->search(*pod, *own);
+    const Search found = profile->templates->cycle_for(pod).search(tie_breaker);
+    if (found.fitting.empty() && pod->preempts && profile->framework.preempts()) {
+      for (const NodeInfo* node : found.crowded) attempt->search(*pod, *node);
+    }
+    if (!attempt->has_postponed()) break;
+    const Result<void> searched = co_await attempt->run_postponed();
+    if (!searched) co_return annotate(searched.error(), "failed to search for devices");
+  }
+  attempt->set_postponing(false);
+  co_return Result<void>();
+}
+
 // Nodes can change during extender calls, so they are tracked by name and rechecked afterwards.
 Task<Result<Placement>> Scheduler::Impl::schedule_with_extenders(ProfileState* profile,
-                                                                 PodInfoPtr pod) {
-  const std::uint64_t tie_breaker = env_.random->next();
+                                                                 PodInfoPtr pod,
+                                                                 std::uint64_t tie_breaker) {
   std::vector<Candidate> candidates;
   Placement none;
   std::map<std::string, std::size_t> reasons;

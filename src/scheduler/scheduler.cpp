@@ -277,18 +277,18 @@ Task<void> Scheduler::Impl::run() {
         continue;
       }
       try {
-        if (!uses_extenders(*pod)) {
-          const TimePoint start = env_.clock->now();
-          Placement placement = profile->templates->cycle_for(pod).place(env_.random->next());
-          latency_.observe(std::chrono::duration<double>(env_.clock->now() - start).count());
-          decide(*profile, pod, std::move(placement), batch);
+        if (uses_extenders(*pod)) {
+          // Those before it need not wait until an extender has answered.
+          Batch ready = std::exchange(batch, Batch());
+          co_await write(std::move(ready));
+        } else if (!devices_.concerns(*pod)) {
+          decide(*profile, pod, place(*profile, pod, env_.random->next()), batch);
           continue;
         }
-        // Those before it need not wait until an extender has answered.
-        Batch ready = std::exchange(batch, Batch());
-        co_await write(std::move(ready));
-        auto placement = co_await schedule_with_extenders(profile, pod);
-        if (placement) {
+        auto placement = co_await schedule_suspending(profile, pod);
+        if (!queue_.holds(pod->uid)) {
+          // It was deleted or bound meanwhile.
+        } else if (placement) {
           decide(*profile, pod, std::move(*placement), batch);
         } else {
           count_failure(failed_, pod->uid);
@@ -301,6 +301,7 @@ Task<void> Scheduler::Impl::run() {
         profile->templates->changed();  // a cached cycle may be partly updated
         finish_binding(pod, "", error);
       }
+      devices_.end_attempt();
     }
     co_await write(std::move(batch));
   }

@@ -68,7 +68,12 @@ class Scheduler::Impl {
 
   // schedule_one.cpp
   bool uses_extenders(const PodInfo& pod) const;
-  Task<Result<Placement>> schedule_with_extenders(ProfileState* profile, PodInfoPtr pod);
+  Task<Result<Placement>> schedule_suspending(ProfileState* profile, PodInfoPtr pod);
+  Task<Result<void>> search_devices(ProfileState* profile, PodInfoPtr pod,
+                                    std::uint64_t tie_breaker);
+  Placement place(ProfileState& profile, const PodInfoPtr& pod, std::uint64_t tie_breaker);
+  Task<Result<Placement>> schedule_with_extenders(ProfileState* profile, PodInfoPtr pod,
+                                                  std::uint64_t tie_breaker);
   Task<Result<Placement>> preempt_with_extenders(ProfileState* profile, PodInfoPtr pod,
                                                  Placement none);
   void decide(ProfileState& profile, const PodInfoPtr& pod, Placement placement, Batch& batch);

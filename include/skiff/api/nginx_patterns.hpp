@@ -2,7 +2,10 @@
 #pragma once
 
 #include <cstddef>
+#include <string>
 #include <string_view>
+
+#include "skiff/base/task.hpp"
 
 namespace skiff::api::nginx {
 
@@ -10,5 +13,7 @@ namespace skiff::api::nginx {
 bool is_plain_path(std::string_view pattern);
 // The cost (api/regex.hpp) of compiling `pattern`. That of a plain path is its length.
 std::size_t pattern_cost(std::string_view pattern);
+// The same by check_regex_offloading(). Later checks on the event loop find the verdict cached.
+Task<std::size_t> pattern_cost_offloading(std::string pattern);
 
 }  // namespace skiff::api::nginx

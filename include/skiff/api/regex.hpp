@@ -11,6 +11,8 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/base/task.hpp"
+
 namespace re2 {
 class RE2;
 }
@@ -19,6 +21,9 @@ namespace skiff::api {
 
 // Returns a lower bound of the cost of compiling `pattern`. Linear in its length.
 std::size_t min_regex_cost(std::string_view pattern) noexcept;
+
+// Whether compiling `pattern` is known to take only a few milliseconds. Linear in its length.
+bool is_small_regex(std::string_view pattern) noexcept;
 
 // Patterns whose min_regex_cost() is higher are invalid.
 inline constexpr std::size_t kMaxRegexCost = 500'000;
@@ -65,5 +70,8 @@ struct RegexVerdict {
 };
 // For patterns that another process matches. A bounded cache of this thread keeps the verdict.
 RegexVerdict check_regex(std::string_view pattern, RegexUse use);
+// The same for the event loop, whose cache it fills. It suspends for a new pattern, and compiles
+// that on a worker thread unless it is small.
+Task<RegexVerdict> check_regex_offloading(std::string pattern, RegexUse use);
 
 }  // namespace skiff::api

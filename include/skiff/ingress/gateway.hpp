@@ -11,6 +11,7 @@
 
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/api/object.hpp"
+#include "skiff/base/task.hpp"
 
 namespace skiff::ingress {
 
@@ -64,8 +65,9 @@ struct GatewayResults {
 // "httproute/default/web" or "grpcroute/default/web".
 std::string route_name(const api::Object& route);
 
-// Evaluates all Gateways of skiff's classes and the routes that refer to them.
-GatewayResults evaluate_gateways(const GatewayInputs& world);
+// Evaluates all Gateways of skiff's classes and the routes that refer to them. Lets other
+// tasks run between objects.
+Task<GatewayResults> evaluate_gateways(GatewayInputs world);
 
 // The CustomResourceDefinitions of the kinds above.
 std::vector<api::Value> gateway_definitions();

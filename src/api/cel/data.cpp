@@ -5,6 +5,7 @@
 #include <optional>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/base/loop_allowance.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/base/time_limit.hpp"
 
@@ -151,6 +152,7 @@ void WorkMeter::charge(std::size_t work) {
   const bool enough = work <= work_meter->left_;
   work_meter->left_ = enough ? work_meter->left_ - work : 0;
   if (!enough) throw Exceeded();
+  LoopAllowance::charge(work);
 }
 
 std::size_t text_bytes(const Data& d) {

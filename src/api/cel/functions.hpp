@@ -7,6 +7,7 @@
 #include "cel/data.hpp"
 #include "cel/syntax.hpp"
 #include "skiff/api/cel.hpp"
+#include "skiff/base/loop_allowance.hpp"
 
 namespace skiff::api::cel {
 
@@ -17,6 +18,12 @@ struct Scope {
 
   // Charges a data-dependent cost. Returns false if the budget is exhausted.
   bool charge_cost(std::size_t cost) {
+    if (!deduct(cost)) return false;
+    LoopAllowance::charge(cost * WorkMeter::kPerCostUnit);
+    return true;
+  }
+  // The same, for a cost that does not stand for work of the evaluator.
+  bool deduct(std::size_t cost) {
     const bool enough = cost <= budget;
     budget -= std::min<std::uint64_t>(cost, budget);
     return enough;

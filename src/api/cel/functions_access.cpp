@@ -43,7 +43,7 @@ Result<Data> check_access(Scope& scope, Arguments a) {
   if (!requested || !verb || !scope.bindings.authorizer) return no_overload();
   // Upstream charges a cost of 350,000 per authorizer check.
   constexpr std::size_t kQuestion = 350'000;
-  if (!scope.charge_cost(kQuestion)) return cost_limit_error();
+  if (!scope.deduct(kQuestion)) return cost_limit_error();
   const auto part = [&](const char* name) {
     const auto at = requested->parts.find(name);
     return at == requested->parts.end() ? std::string() : at->second;

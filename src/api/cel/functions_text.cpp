@@ -58,7 +58,8 @@ Result<std::shared_ptr<const Regex>> regex_for(Scope& scope, Arguments a) {
   const Text pattern = a[1].get<std::string>();
   if (!s || !pattern) return no_overload();
   if (!scope.charge_cost(s->size() * pattern->size() / 40)) return cost_limit_error();
-  // Only the rules of CRDs have a schema, and only they run on worker threads.
+  if (!is_small_regex(*pattern)) LoopAllowance::charge(SIZE_MAX);
+  // Only the rules of CRDs have a schema, and only they always run on worker threads.
   const RegexUse use = scope.bindings.schema != nullptr ? RegexUse::schema : RegexUse::expression;
   std::size_t compiling = 0;
   auto regex = Regex::cached(*pattern, use, &compiling);

@@ -15,12 +15,16 @@ constexpr std::size_t kMaxRegexPaths = 1000;
 
 bool has_nginx_prefix(const Member& annotation) { return annotation.name.starts_with(kPrefix); }
 
-// Checks the pattern that the router makes of a path.
+constexpr std::size_t kMaxParsingCost = 32 * 1024;
+
+// The pattern that the router makes of a path.
+std::string routed_pattern(std::string_view path) { return "(?i)(?:" + std::string(path) + ").*"; }
+
 RegexVerdict check_path_pattern(std::string_view pattern) {
-  constexpr std::size_t kMaxParsingCost = 32 * 1024, kMaxCost = 4 * kMaxParsingCost;
+  constexpr std::size_t kMaxCost = 4 * kMaxParsingCost;
   if (min_regex_cost(pattern) > kMaxParsingCost) return {false, pattern.size()};
   if (is_plain_path(pattern)) return {true, pattern.size()};
-  const auto verdict = check_regex("(?i)(?:" + std::string(pattern) + ").*", RegexUse::byte_route);
+  const auto verdict = check_regex(routed_pattern(pattern), RegexUse::byte_route);
   return {verdict.valid && verdict.cost <= kMaxCost, verdict.cost};
 }
 
@@ -111,5 +115,14 @@ bool is_plain_path(std::string_view pattern) {
 }
 
 std::size_t pattern_cost(std::string_view pattern) { return check_path_pattern(pattern).cost; }
+
+Task<std::size_t> pattern_cost_offloading(std::string pattern) {
+  if (min_regex_cost(pattern) <= kMaxParsingCost && !is_plain_path(pattern)) {
+    Task<RegexVerdict> checking =
+        check_regex_offloading(routed_pattern(pattern), RegexUse::byte_route);
+    co_await std::move(checking);
+  }
+  co_return pattern_cost(pattern);
+}
 
 }  // namespace skiff::api::nginx

@@ -3,8 +3,8 @@
 #include "authn/user_info.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/admission.hpp"
+#include "skiff/base/loop_allowance.hpp"
 #include "skiff/base/offload.hpp"
-#include "skiff/base/pacer.hpp"
 #include "skiff/registry/tenant.hpp"
 
 namespace skiff::apiserver {
@@ -134,11 +134,22 @@ api::ObjectPtr namespace_of(registry::Registry& registry, const AdmissionRequest
   return ns ? registry::object_of(*ns) : nullptr;
 }
 
+Task<void> AdmissionPace::account(std::size_t work) {
+  work_ += work;
+  if (work_ >= Pacer::kMinWork) co_await pacer_.take_turn(std::exchange(work_, 0));
+}
+
+Task<void> AdmissionPace::account_copies(const AdmissionRequest* request) {
+  constexpr std::size_t kCopiedBytesPerUnit = 8;
+  const auto size = [](const Value* document) { return document ? document->footprint() : 0; };
+  return account((size(request->object) + size(request->old)) / kCopiedBytesPerUnit);
+}
+
 RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
                                        const VersionedAttributes& shown,
-                                       const AdmissionRequest& request)
-    : tenant_(registry::tenant_of(request.context->user->name)),
-      pacer_(registry.pacer()),
+                                       const AdmissionRequest& request, AdmissionPace& pace)
+    : user_(request.context->user),
+      pace_(pace),
       checks_(authorizer),
       request_(request_document(*shown.requested_resource, request)),
       namespace_(namespace_of(registry, request)) {
@@ -152,86 +163,93 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
   bindings_.request.subresource = target.subresource;
   bindings_.request.ns = target.ns;
   bindings_.request.name = request.name();
-  const registry::UserPtr user = request.context->user;
-  bindings_.authorizer = [this, user](const api::cel::AccessRequest& q) {
-    Attributes a;
-    a.verb = q.verb;
-    a.is_resource = q.path.empty();
-    a.path = q.path;
-    a.group = q.group;
-    a.resource = q.resource;
-    a.subresource = q.subresource;
-    a.ns = q.ns;
-    a.name = q.name;
-    a.narrow(q.label_selector, q.field_selector);
-    if (q.user.empty()) return checks_.allows(*user, a);
-    User account;
-    account.name = q.user;
-    const std::string ns = q.user.substr(q.user.find(':', 7) + 1);
-    account.groups = {"system:serviceaccounts", "system:authenticated",
-                      "system:serviceaccounts:" + ns.substr(0, ns.find(':'))};
-    return checks_.allows(account, a);
+  bindings_.authorizer = [this](const api::cel::AccessRequest& q) {
+    const auto known = decisions_.find(key_of(q));
+    if (known == decisions_.end()) throw Undecided{q};
+    return known->second;
   };
 }
 
-bool RequestExpressions::uses_authorizer(const api::cel::Program& program) const {
-  const auto uses = [](const api::cel::Variable& v) { return v.program.uses("authorizer"); };
-  return program.uses("authorizer") ||
-         (program.uses("variables") && std::ranges::any_of(bindings_.variables, uses));
+RequestExpressions::AccessKey RequestExpressions::key_of(const api::cel::AccessRequest& q) {
+  return {q.verb, q.path, q.group,          q.resource,       q.subresource,
+          q.ns,   q.name, q.field_selector, q.label_selector, q.user};
 }
 
-std::optional<Result<Value>> RequestExpressions::evaluate_if_cheap(
-    const api::cel::Program& program) {
-  constexpr std::uint64_t kMaxCostOnLoop = 20'000;
-  if (budget_ <= kMaxCostOnLoop) return program.evaluate(bindings_, budget_);
-  if (expensive_) return std::nullopt;
-  std::uint64_t left = kMaxCostOnLoop;
-  Result<Value> value = program.evaluate(bindings_, left);
-  if (left > 0) {
-    budget_ -= kMaxCostOnLoop - left;
-    return value;
-  }
-  expensive_ = true;
-  bindings_.known.reset();  // a variable may have run into the lower limit
-  return std::nullopt;
+bool RequestExpressions::allows(const api::cel::AccessRequest& q) {
+  Attributes a;
+  a.verb = q.verb;
+  a.is_resource = q.path.empty();
+  a.path = q.path;
+  a.group = q.group;
+  a.resource = q.resource;
+  a.subresource = q.subresource;
+  a.ns = q.ns;
+  a.name = q.name;
+  a.narrow(q.label_selector, q.field_selector);
+  if (q.user.empty()) return checks_.allows(*user_, a);
+  User account;
+  account.name = q.user;
+  const std::string ns = q.user.substr(q.user.find(':', 7) + 1);
+  account.groups = {"system:serviceaccounts", "system:authenticated",
+                    "system:serviceaccounts:" + ns.substr(0, ns.find(':'))};
+  return checks_.allows(account, a);
 }
 
-Task<Result<Value>> RequestExpressions::evaluate_on_worker(const api::cel::Program* program) {
-  Result<Value> value = Value();
-  std::function<Result<void>()> step = [&] {
-    return offload([&] { value = program->evaluate(bindings_, budget_); });
-  };
-  Task<Result<void>> running = run_offloading(tenant_, std::move(step));
-  SKIFF_CO_CHECK(co_await std::move(running));
-  co_return value;
-}
-
-// The authorizer reads the event loop's state, so these expressions cannot move to a worker.
-Task<Result<Value>> RequestExpressions::evaluate_with_authorizer(const api::cel::Program* program) {
-  const std::uint64_t budget = budget_;
-  Result<Value> value = program->evaluate(bindings_, budget_);
+Task<void> RequestExpressions::decide(api::cel::AccessRequest q) {
+  bool allowed = allows(q);
   while (checks_.pending()) {
     co_await checks_.resolve();
-    budget_ = budget;
-    bindings_.known.reset();  // a variable may hold a provisional result
-    value = program->evaluate(bindings_, budget_);
+    allowed = allows(q);
   }
-  co_return value;
+  decisions_.emplace(key_of(q), allowed);
+}
+
+Task<void> RequestExpressions::run(std::function<void()> step) {
+  if (!status_) co_return;
+  if (!expensive_) {
+    constexpr std::size_t kWorkPerPacerUnit = 32, kOverhead = 64;
+    LoopAllowance allowance;
+    expensive_ = !allowance.attempt(std::ref(step));
+    co_await pace_.account(kOverhead + allowance.spent() / kWorkPerPacerUnit);
+    if (!expensive_) co_return;
+  }
+  std::function<Result<void>()> offloaded = [&step] { return offload(std::ref(step)); };
+  Task<Result<void>> running =
+      run_offloading(registry::tenant_of(user_->name), std::move(offloaded));
+  status_ = co_await std::move(running);
+}
+
+// An evaluation that is stopped costs nothing, and the variables that it has completed stay cached.
+Task<Result<Value>> RequestExpressions::evaluate_with_decisions(const api::cel::Program* program) {
+  constexpr std::size_t kMaxDecisions = 28;  // as many as the budget pays for
+  for (;;) {
+    Result<Value> value = Value();
+    std::optional<api::cel::AccessRequest> undecided;
+    std::function<void()> step = [&] {
+      try {
+        std::uint64_t left = budget_;
+        value = program->evaluate(bindings_, left);
+        budget_ = left;
+      } catch (Undecided& stop) {
+        undecided = std::move(stop.request);
+      }
+    };
+    Task<void> running = run(std::move(step));
+    co_await std::move(running);
+    SKIFF_CO_CHECK(status_);
+    if (!undecided) co_return value;
+    if (decisions_.size() == kMaxDecisions) {
+      budget_ = 0;
+      co_return Error{Code::too_large, "too many authorization checks"};
+    }
+    Task<void> deciding = decide(std::move(*undecided));
+    co_await std::move(deciding);
+  }
 }
 
 Task<Result<Value>> RequestExpressions::evaluate(const api::cel::Program* program) {
-  const std::uint64_t budget = budget_;
-  Result<Value> value = Value();
-  if (uses_authorizer(*program)) {
-    value = co_await evaluate_with_authorizer(program);
-  } else if (auto cheap = evaluate_if_cheap(*program)) {
-    value = std::move(*cheap);
-  } else {
-    value = co_await evaluate_on_worker(program);
-  }
-  constexpr std::size_t kWorkPerCostUnit = 4;
-  work_ += kWorkPerCostUnit * (budget - budget_);
-  if (work_ >= Pacer::kMinWork) co_await pacer_.take_turn(std::exchange(work_, 0));
+  Result<Value> value = co_await evaluate_with_decisions(program);
+  SKIFF_CO_CHECK(status_);
   if (value) co_return value;
   if (budget_ == 0)
     co_return Error{

@@ -5,6 +5,7 @@
 #include "authz/authorizer.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/api/views/admission.hpp"
+#include "skiff/base/pacer.hpp"
 #include "skiff/registry/admission.hpp"
 
 namespace skiff::apiserver {
@@ -54,11 +55,28 @@ api::Value request_document(const api::Resource& requested,
 api::ObjectPtr namespace_of(registry::Registry& registry,
                             const registry::AdmissionRequest& request);
 
-// The CEL evaluation context for an admission request. `shown` must outlive it.
+// Spreads the admission of one request over iterations of the event loop.
+class AdmissionPace {
+ public:
+  explicit AdmissionPace(Pacer& pacer) : pacer_(pacer) {}
+
+  // Waits for a turn once enough `work`, in the unit of Pacer, has accumulated.
+  Task<void> account(std::size_t work);
+  // Call before Converter::show() copies the request's objects.
+  Task<void> account_copies(const registry::AdmissionRequest* request);
+
+ private:
+  Pacer& pacer_;
+  std::size_t work_ = 0;  // that `pacer_` has not seen yet
+};
+
+// The CEL evaluation context for an admission request. `shown` and `pace` must outlive it. Runs one
+// operation at a time.
 class RequestExpressions {
  public:
   RequestExpressions(registry::Registry& registry, Authorizer& authorizer,
-                     const VersionedAttributes& shown, const registry::AdmissionRequest& request);
+                     const VersionedAttributes& shown, const registry::AdmissionRequest& request,
+                     AdmissionPace& pace);
   RequestExpressions(const RequestExpressions&) = delete;
   RequestExpressions& operator=(const RequestExpressions&) = delete;
 
@@ -77,19 +95,30 @@ class RequestExpressions {
   // Returns true if all conditions hold. An evaluation error is returned unless another condition
   // is false.
   Task<Result<bool>> all_match(const std::vector<api::cel::Program>* conditions);
+  // Runs `step` within a LoopAllowance, or else again on a worker thread.
+  Task<void> run(std::function<void()> step);
+
+  // Fails once a worker has refused a step, such as for lack of memory. All later results are then
+  // errors. The expression is not at fault, so the request must fail whatever the failurePolicy is.
+  const Result<void>& status() const noexcept { return status_; }
 
  private:
-  bool uses_authorizer(const api::cel::Program& program) const;
-  // Returns nothing, and spends no budget, if the expression is too expensive for the event loop.
-  std::optional<Result<api::Value>> evaluate_if_cheap(const api::cel::Program& program);
-  Task<Result<api::Value>> evaluate_on_worker(const api::cel::Program* program);
-  Task<Result<api::Value>> evaluate_with_authorizer(const api::cel::Program* program);
+  using AccessKey = std::array<std::string, 10>;
+  // Ends an evaluation that needs a decision of the authorizer, which runs only on the event loop.
+  struct Undecided {
+    api::cel::AccessRequest request;
+  };
+  static AccessKey key_of(const api::cel::AccessRequest& q);
+  bool allows(const api::cel::AccessRequest& q);
+  Task<void> decide(api::cel::AccessRequest q);
+  Task<Result<api::Value>> evaluate_with_decisions(const api::cel::Program* program);
 
-  std::string tenant_;
-  bool expensive_ = false;  // the remaining expressions go to a worker without a first attempt
-  Pacer& pacer_;
-  std::size_t work_ = 0;  // that `pacer_` has not seen yet
+  registry::UserPtr user_;
+  AdmissionPace& pace_;
+  bool expensive_ = false;  // the remaining steps go to a worker without a first attempt
+  Result<void> status_;
   AccessChecks checks_;
+  std::map<AccessKey, bool> decisions_;
   api::Value request_;
   api::ObjectPtr namespace_;
   api::cel::Bindings bindings_;

@@ -1,11 +1,14 @@
 #include "admission/policies.hpp"
 
+#include <ranges>
+
 #include "admission/admission_review.hpp"
 #include "skiff/api/apply.hpp"
 #include "skiff/api/editors/admission.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/api/views/admissionregistration.hpp"
+#include "skiff/base/loop_allowance.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
@@ -39,19 +42,37 @@ Code code_of_reason(std::string_view reason) {
   return Code::invalid;
 }
 
-Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_patch) {
-  Value next = shown.object;
-  if (json_patch) {
-    if (!change.is_array())
-      return Error{Code::invalid, "type mismatch: a JSON patch must be a list"};
-    for (const Value& operation : change.items()) {
-      const Result<void> done = api::json_patch(next, Value::array({operation}));
-      // A failed test operation means that the patch does not apply to this object.
-      if (!done && api::admissionv1::PatchOperation(operation).op() == "test") return shown.object;
-      if (!done) return annotate(done.error(), "JSON Patch");
-    }
-    return next;
+auto is_operation(std::string_view op) {
+  return [op](const Value& operation) {
+    return api::admissionv1::PatchOperation(operation).op() == op;
+  };
+}
+
+// A failed test operation means that the patch does not apply to this object.
+Result<Value> patched_unless_test_fails(const Value& object, const Value& patch) {
+  if (!patch.is_array()) return Error{Code::invalid, "type mismatch: a JSON patch must be a list"};
+  Value next = object;
+  const Result<void> done = api::json_patch(next, patch);
+  if (done) return next;
+  const auto operations = patch.items();
+  if (done.error().code != Code::too_large &&
+      std::ranges::any_of(operations, is_operation("test"))) {
+    // Each call copies the object, so the operation that failed is found by bisection.
+    const auto applies_up_to = [&](std::size_t last) {
+      Value copy = object, prefix = Value::array();
+      for (std::size_t i = 0; i <= last; ++i) prefix.push_back(operations[i]);
+      return api::json_patch(copy, prefix).has_value();
+    };
+    const auto indices = std::views::iota(std::size_t{0}, operations.size() - 1);
+    const std::size_t failed = *std::ranges::partition_point(indices, applies_up_to);
+    if (is_operation("test")(operations[failed])) return object;
   }
+  return annotate(done.error(), "JSON Patch");
+}
+
+Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_patch) {
+  if (json_patch) return patched_unless_test_fails(shown.object, change);
+  Value next = shown.object;
   if (!change.is_object())
     return Error{Code::invalid, "type mismatch: an apply configuration must be an Object"};
   api::edit<metav1::PartialObjectMetadata>(change)
@@ -68,6 +89,16 @@ Result<Value> mutated(const VersionedAttributes& shown, Value change, bool json_
   write.now = "1970-01-01T00:00:00Z";  // managedFields was computed before admission
   SKIFF_TRY(api::Applied applied, api::apply_configuration(write, &next, "", change, true));
   return std::move(applied.document);
+}
+
+// Changes nothing if a LoopAllowance stops it.
+Result<void> apply_mutation(VersionedAttributes& shown, const Value& change, bool json_patch) {
+  constexpr std::size_t kWorkPerByte = 4;
+  const bool amplifies = std::ranges::any_of(change.items(), is_operation("copy"));
+  LoopAllowance::charge(amplifies ? SIZE_MAX
+                                  : kWorkPerByte * (shown.object.footprint() + change.footprint()));
+  SKIFF_TRY(Value next, mutated(shown, change, json_patch));
+  return shown.change(std::move(next));
 }
 
 }  // namespace
@@ -250,18 +281,23 @@ Result<std::vector<Policies::Bound>> Policies::bound_to(const AdmissionRequest& 
 }
 
 Task<Result<bool>> Policies::mutate_by(const Bound* bound, VersionedAttributes* shown,
-                                       const AdmissionRequest* request) {
+                                       RequestExpressions* expressions) {
   const Policy& policy = *bound->policy;
-  RequestExpressions expressions(registry_, authorizer_, *shown, *request);
-  expressions.set("params", bound->params ? &bound->params->root() : nullptr);
-  expressions.set_variables(policy.variables);
-  SKIFF_CO_TRY(const bool wanted, co_await expressions.all_match(&policy.conditions));
+  expressions->set("params", bound->params ? &bound->params->root() : nullptr);
+  expressions->set_variables(policy.variables);
+  SKIFF_CO_TRY(const bool wanted, co_await expressions->all_match(&policy.conditions));
   if (!wanted) co_return false;
   for (const Mutation& m : policy.mutations) {
-    expressions.set_variables(policy.variables);  // the mutation before has changed the object
-    Result<Value> next = co_await expressions.evaluate(&m.program);
-    if (next) next = mutated(*shown, std::move(*next), m.json_patch);
-    const Result<void> done = next ? shown->change(std::move(*next)) : next.error();
+    expressions->set_variables(policy.variables);  // the mutation before has changed the object
+    const Result<Value> change = co_await expressions->evaluate(&m.program);
+    Result<void> done;
+    if (change) {
+      std::function<void()> step = [&] { done = apply_mutation(*shown, *change, m.json_patch); };
+      Task<void> applying = expressions->run(std::move(step));
+      co_await std::move(applying);
+    } else {
+      done = change.error();
+    }
     if (!done && policy.fails_closed) co_return done.error();
   }
   co_return true;
@@ -270,13 +306,17 @@ Task<Result<bool>> Policies::mutate_by(const Bound* bound, VersionedAttributes* 
 Task<Result<void>> Policies::mutate(const AdmissionRequest* request, ReinvocationState* rounds) {
   if (!request->object) co_return Result<void>();
   SKIFF_CO_TRY(const std::vector<Bound> all, bound_to(*request, true));
+  AdmissionPace pace(registry_.pacer());
   for (const Bound& bound : all) {
     const std::string who = bound.title() + (bound.params ? bound.params->uid() : "");
     if (!rounds->is_due(who)) continue;
+    co_await pace.account_copies(request);
     SKIFF_CO_TRY(VersionedAttributes shown,
                  co_await converter_.show(bound.requested_resource, request));
     const Value before = shown.object;
-    const Result<bool> applied = co_await mutate_by(&bound, &shown, request);
+    RequestExpressions expressions(registry_, authorizer_, shown, *request, pace);
+    const Result<bool> applied = co_await mutate_by(&bound, &shown, &expressions);
+    SKIFF_CO_CHECK(expressions.status());
     if (!applied && bound.policy->fails_closed)
       co_return bound.denial(*request, Code::invalid, applied.error().message);
     if (!applied || !*applied) continue;
@@ -331,26 +371,25 @@ struct Policies::PolicyDecisions {
   }
 };
 
-Task<void> Policies::validate_by(const Bound* bound, const VersionedAttributes* shown,
+Task<void> Policies::validate_by(const Bound* bound, RequestExpressions* expressions,
                                  PolicyDecisions* findings) {
   const Policy& policy = *bound->policy;
   const auto broken = [&](std::size_t index, const Error& error) {
     if (policy.fails_closed) findings->fail(*bound, index, Code::invalid, error.message);
   };
-  RequestExpressions expressions(registry_, authorizer_, *shown, findings->request);
-  expressions.set("params", bound->params ? &bound->params->root() : nullptr);
-  expressions.set_variables(policy.variables);
-  const auto wanted = co_await expressions.all_match(&policy.conditions);
+  expressions->set("params", bound->params ? &bound->params->root() : nullptr);
+  expressions->set_variables(policy.variables);
+  const auto wanted = co_await expressions->all_match(&policy.conditions);
   if (!wanted) broken(0, wanted.error());
   if (!wanted || !*wanted) co_return;
   for (std::size_t i = 0; i < policy.validations.size(); ++i) {
     const Validation& v = policy.validations[i];
-    const auto verdict = co_await expressions.evaluate(&v.program);
+    const auto verdict = co_await expressions->evaluate(&v.program);
     if (!verdict) broken(i, verdict.error());
     if (!verdict || verdict->as_bool()) continue;
     std::string reason;
     if (v.message_program) {
-      const auto message = co_await expressions.evaluate(&*v.message_program);
+      const auto message = co_await expressions->evaluate(&*v.message_program);
       reason = api::cel::as_message(message);
     }
     if (reason.empty()) reason = trim(v.message);
@@ -358,7 +397,7 @@ Task<void> Policies::validate_by(const Bound* bound, const VersionedAttributes* 
     findings->fail(*bound, i, code_of_reason(v.reason), reason);
   }
   for (const api::cel::Variable& annotation : policy.audit_annotations) {
-    const auto value = co_await expressions.evaluate(&annotation.program);
+    const auto value = co_await expressions->evaluate(&annotation.program);
     if (value) {
       findings->annotate(policy.name + "/" + annotation.name, value->as_string());
     } else if (policy.fails_closed && findings->verdict) {
@@ -371,11 +410,15 @@ Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
   SKIFF_CO_TRY(const std::vector<Bound> all, bound_to(*request, false));
   PolicyDecisions findings{*request};
   VersionedAttributes shown;
+  AdmissionPace pace(registry_.pacer());
   for (const Bound& bound : all) {
     if (shown.requested_resource.get() != bound.requested_resource.get()) {
+      co_await pace.account_copies(request);
       SKIFF_CO_TRY(shown, co_await converter_.show(bound.requested_resource, request));
     }
-    co_await validate_by(&bound, &shown, &findings);
+    RequestExpressions expressions(registry_, authorizer_, shown, *request, pace);
+    co_await validate_by(&bound, &expressions, &findings);
+    SKIFF_CO_CHECK(expressions.status());
   }
   findings.publish();
   co_return findings.verdict;

@@ -78,10 +78,10 @@ class Policies {
   Result<std::vector<api::ObjectPtr>> parameters(const Policy& policy, const Binding& binding,
                                                  const registry::AdmissionRequest& request) const;
   // False: its conditions do not hold.
-  Task<Result<bool>> mutate_by(const Bound* bound, VersionedAttributes* shown,
-                               const registry::AdmissionRequest* request);
-  Task<void> validate_by(const Bound* bound, const VersionedAttributes* shown,
-                         PolicyDecisions* findings);
+  static Task<Result<bool>> mutate_by(const Bound* bound, VersionedAttributes* shown,
+                                      RequestExpressions* expressions);
+  static Task<void> validate_by(const Bound* bound, RequestExpressions* expressions,
+                                PolicyDecisions* findings);
 
   registry::Registry& registry_;
   Authorizer& authorizer_;

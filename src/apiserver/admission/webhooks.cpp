@@ -132,10 +132,13 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* q) {
   const AdmissionRequest& request = *q->request;
   const api::ResourcePtr requested_resource = hook.matched_resource(registry_, request);
   if (!requested_resource) co_return Result<void>();
+  AdmissionPace pace(registry_.pacer());
+  co_await pace.account_copies(&request);
   SKIFF_CO_TRY(q->shown, co_await converter_.show(requested_resource, &request));
   if (!hook.conditions.empty()) {
-    RequestExpressions expressions(registry_, authorizer_, q->shown, request);
+    RequestExpressions expressions(registry_, authorizer_, q->shown, request, pace);
     const auto wanted = co_await expressions.all_match(&hook.conditions);
+    SKIFF_CO_CHECK(expressions.status());
     if (!wanted && hook.fails_closed)
       co_return rejection(request, Code::forbidden, wanted.error().message);
     if (!wanted || !*wanted) co_return Result<void>();

@@ -285,7 +285,8 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
                                   std::move(status), &outcome));
   }
   const GatewayInputs inputs = world();
-  const GatewayResults verdicts = evaluate_gateways(inputs);
+  Task<GatewayResults> evaluating = evaluate_gateways(inputs);
+  const GatewayResults verdicts = co_await std::move(evaluating);
   for (const auto& [key, verdict] : verdicts.gateways) {
     const ObjectPtr gateway = known_.gateways.get(key);
     if (!gateway) continue;  // deleted while an earlier status was being written
@@ -295,6 +296,7 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
                                   std::move(status), &outcome));
   }
   for (const ObjectPtr& route : inputs.routes) {
+    co_await yield();  // an unchanged status is not written
     const auto found = verdicts.routes.find(route_name(*route));
     const bool ever = !(*route)["status"]["parents"].empty();
     if (found == verdicts.routes.end() && !ever) continue;

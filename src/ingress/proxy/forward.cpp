@@ -76,9 +76,7 @@ Task<Result<T>> within_seconds(Clock& clock, std::uint32_t seconds, Task<Result<
 }  // namespace
 
 // One request on its way.
-struct Forwarder::RequestState {
-  std::shared_ptr<const Router> router;  // keeps `route`
-  const Route* route = nullptr;
+struct Forwarder::RequestState : RouteMatch {
   const WeightedBackend* share = nullptr;
   http::Request request;
   Admission admission;
@@ -110,7 +108,7 @@ struct Forwarder::RequestState {
   }
 };
 
-Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, std::size_t tunnels)
+Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingPool& matching, std::size_t tunnels)
     : env_(env),
       group_(group),
       free_tunnel_slots_(tunnels),
@@ -118,9 +116,8 @@ Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, std::size
       backends_(env),
       policies_(env),
       access_(env, hashing, policies_, backends_, transports_),
-      log_(env) {
-  set_routes({});
-}
+      log_(env),
+      routing_(env.executor, matching) {}
 
 bool Forwarder::reads_body(const http::Request& header) {
   const auto length = length_of(header.headers);
@@ -148,7 +145,6 @@ void Forwarder::respond(RequestState* work, DirectResponse direct) {
 
 Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
   RequestState work;
-  work.router = router_;
   work.exchange = &exchange;
   work.visit.begun = env_.clock->now();
   work.visit.peer = request.connection->peer_address;
@@ -158,7 +154,6 @@ Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
   work.visit.referrer = request.headers.get("Referer");
   work.visit.agent = request.headers.get("User-Agent");
   work.visit.minor_version = request.minor_version;
-  work.route = work.router->find(request.connection->local_port, request);
   work.request = std::move(request);
   auto* body = dynamic_cast<http::BodyReader*>(&exchange);
   if (body != nullptr && body->body_follows()) work.body = body;
@@ -168,6 +163,11 @@ Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
     const AccessLogEntry& visit;
     ~Note() { log.add(visit); }
   } const note{log_, work.visit};
+  std::string queue;
+  if (!routing_.find_on_loop(work.request, work, queue)) {
+    Task<void> finding = routing_.find_on_thread(&work.request, &work, std::move(queue));
+    co_await std::move(finding);
+  }
   co_await forward(&work);
 }
 
@@ -192,8 +192,7 @@ Verdict Forwarder::choose_destination(RequestState& work) {
   if (route.rewrite_template.empty()) {
     work.target = target_for(work.request, route);
   } else {
-    const auto groups = work.router->groups(route, plain_path(work.request.path));
-    const auto target = rewritten_target(work.request, route, groups);
+    const auto target = rewritten_target(work.request, route, work.groups);
     if (!target) return DirectResponse{400, "The rewritten path is not allowed."};
     if (is_absolute_url(route.rewrite_template)) return DirectResponse::redirect(302, *target);
     work.target = *target;

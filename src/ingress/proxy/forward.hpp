@@ -7,7 +7,7 @@
 #include "policy/access_control.hpp"
 #include "proxy/access_log.hpp"
 #include "proxy/backends.hpp"
-#include "router.hpp"
+#include "proxy/routing.hpp"
 
 namespace skiff::ingress {
 
@@ -15,13 +15,10 @@ class Forwarder final : public http::BodyHandler {
  public:
   // `group` runs work that continues after a response. *this must outlive it. Up to `tunnels`
   // upgraded connections are exempted from the server's memory budget. Password hashes run on
-  // `hashing`.
-  Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, std::size_t tunnels);
+  // `hashing`, and regular expressions on `matching`.
+  Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingPool& matching, std::size_t tunnels);
 
-  // Applies to new requests only.
-  void set_routes(std::vector<Route> routes) {
-    router_ = std::make_shared<const Router>(std::move(routes));
-  }
+  Routing& routing() noexcept { return routing_; }
   Backends& backends() noexcept { return backends_; }
   Policies& policies() noexcept { return policies_; }
   AccessLog& log() noexcept { return log_; }
@@ -59,7 +56,7 @@ class Forwarder final : public http::BodyHandler {
   Policies policies_;
   AccessControl access_;
   AccessLog log_;
-  std::shared_ptr<const Router> router_;
+  Routing routing_;
 };
 
 }  // namespace skiff::ingress

@@ -25,13 +25,13 @@ constexpr std::size_t kMemoryBudgetBytes = 64 * 1024 * 1024;
 
 class Proxy {
  public:
-  Proxy(asio::io_context& io, BlockingPool& hashing, std::size_t tunnels)
+  Proxy(asio::io_context& io, BlockingPool& hashing, BlockingPool& matching, std::size_t tunnels)
       // No threads: nothing here has to wait for a disk.
       : blocking_(0),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         node_(env_.executor, STDIN_FILENO),
         tasks_(env_.executor),
-        forwarder_(env_, tasks_, hashing, tunnels) {}
+        forwarder_(env_, tasks_, hashing, matching, tunnels) {}
 
   Task<void> run() {
     tasks_.spawn("access log", forwarder_.log().run());
@@ -69,9 +69,11 @@ class Proxy {
     } else if (v.has("policies")) {
       forwarder_.policies().update(v["policies"]);
     } else if (v.has("routes")) {
-      std::vector<Route> routes;
-      for (const api::Value& r : v["routes"].items()) routes.push_back(route_from(r));
-      forwarder_.set_routes(std::move(routes));
+      for (const api::Value& r : v["routes"].items()) next_routes_.push_back(route_from(r));
+      Task<void> next = v["more"].as_bool()
+                            ? yield()  // receiving does not have to suspend
+                            : forwarder_.routing().set_routes(std::exchange(next_routes_, {}));
+      co_await std::move(next);
     } else if (v.has("listen")) {
       listen(static_cast<std::uint16_t>(v["listen"].as_int()), v["tls"].as_bool(), frame.fd);
     } else if (v.has("close")) {
@@ -126,6 +128,7 @@ class Proxy {
   TaskGroup tasks_;
   Forwarder forwarder_;
   std::shared_ptr<http::MemoryBudget> budget_ = http::make_memory_budget(kMemoryBudgetBytes);
+  std::vector<Route> next_routes_;
   std::vector<Identity> identities_;
   CertificateRequests certificate_requests_;
   std::map<std::uint16_t, Listener> listeners_;
@@ -137,14 +140,18 @@ int proxy_main() {
   // The sandbox allows no files to be opened, so the limit is read once.
   MemoryMonitor memory([limit = sys::MemoryLimitReader()()] { return limit; });
   const std::size_t tunnels = tunnel_slots();
-  std::optional<BlockingPool> hashing;  // for passwords
-  if (const auto jailed = enter_sandbox([&] { hashing.emplace(1); }); !jailed) {
+  std::optional<BlockingPool> hashing, matching;  // for passwords and regular expressions
+  const auto start_threads = [&] {
+    hashing.emplace(1);
+    matching.emplace(1);
+  };
+  if (const auto jailed = enter_sandbox(start_threads); !jailed) {
     log::error("ingress", "failed to sandbox the ingress proxy; exiting",
                {{"error", jailed.error()}});
     return 1;
   }
   asio::io_context io(1);
-  Proxy proxy(io, *hashing, tunnels);
+  Proxy proxy(io, *hashing, *matching, tunnels);
   run_to_completion(io, proxy.run());
   return 0;
 }

@@ -5,6 +5,8 @@
 
 #include "devices/capacity.hpp"
 #include "skiff/api/helpers/scheduling.hpp"
+#include "skiff/base/loop_allowance.hpp"
+#include "skiff/base/time_limit.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -15,8 +17,16 @@ using api::Value;
 constexpr std::size_t kMaxDevices = 32;  // API limit per claim
 constexpr std::size_t kMaxClaims = 64;   // per pod; bounds the search depth
 
+// Charges for lookups, comparisons or quantities, of which each takes about 0.2 microseconds.
+void charge_search(std::size_t operations) {
+  constexpr std::size_t kWorkPerOperation = 20;
+  TimeLimit::check();
+  LoopAllowance::charge(operations * kWorkPerOperation);
+}
+
 bool has_untolerated_taint(const Device& device, const DeviceRequest& request) {
   const auto tolerations = (*request.document)["tolerations"].items();
+  charge_search(tolerations.size() * (*device.document)["taints"].size());
   return std::ranges::any_of((*device.document)["taints"].items(), [&](const Value& taint) {
     const std::string& effect = taint["effect"].as_string();
     return (effect == "NoSchedule" || effect == "NoExecute") &&
@@ -52,6 +62,7 @@ struct DeviceSearch {
         choice(claims_.size()) {
     pools = inventory.pools_of(node);
     for (const Pool& pool : pools) {
+      for (const Slice* slice : pool.all) charge_search(1 + 2 * slice->devices.size());
       if (!pool.problem.empty()) continue;
       for (const Slice* slice : pool.slices) {
         for (const Device& device : slice->devices) {
@@ -63,7 +74,10 @@ struct DeviceSearch {
 
   // Whether the wish means this device at all.
   bool matches(const Device& device, const DeviceRequest& request) {
+    constexpr std::size_t kPerCapacity = 8, kHashedBytes = 256;
+    charge_search(1 + kPerCapacity * (*device.document)["capacity"].size());
     for (const auto& [expression, place] : request.selectors) {
+      charge_search(1 + expression.size() / kHashedBytes);
       if (cost > max_cost) {
         problem = bad_request("device allocation aborted: the selectors are too expensive");
         return false;
@@ -102,7 +116,11 @@ struct DeviceSearch {
     if (device.consumes.empty() || counted) return true;
     std::map<std::string, Amounts> left;
     for (const Slice* slice : candidate.pool->all) {
-      for (const auto& [set, counters] : slice->counters) left.emplace(set, counters);
+      charge_search(slice->devices.size());
+      for (const auto& [set, counters] : slice->counters) {
+        charge_search(counters.size());
+        left.emplace(set, counters);
+      }
     }
     for (const Slice* slice : candidate.pool->all) {
       for (const Device& other : slice->devices) {
@@ -121,6 +139,7 @@ struct DeviceSearch {
   }
   static void take(const Device& device, std::map<std::string, Amounts>& left) {
     for (const auto& [set, counters] : device.consumes) {
+      charge_search(counters.size());
       for (const auto& [counter, amount] : counters) left[set][counter] -= amount;
     }
   }
@@ -129,6 +148,7 @@ struct DeviceSearch {
   bool keeps_constraints(const Device& device, const DeviceRequest& request_spec,
                          std::size_t claim) const {
     for (const Value& rule : (*claims[claim].claim)["spec"]["devices"]["constraints"].items()) {
+      charge_search((1 + choice[claim].size()) * (1 + rule["requests"].size() / 8));
       if (!names(rule["requests"], request_spec)) continue;
       const bool same = rule["matchAttribute"].is_string();
       const std::string& name = rule[same ? "matchAttribute" : "distinctAttribute"].as_string();
@@ -158,6 +178,7 @@ struct DeviceSearch {
   // Takes the device if it can be had. False: it cannot.
   bool choose(const Candidate& candidate, const DeviceRequest& request, std::size_t claim) {
     const Device& device = *candidate.device;
+    charge_search(choice.size());
     if (in_use(device, request, claim) || has_untolerated_taint(device, request)) return false;
     if (!keeps_constraints(device, request, claim)) return false;
     if (!request.admin && !has_counters(candidate)) return false;
@@ -177,6 +198,7 @@ struct DeviceSearch {
     const auto& requests = claims[claim].requests;
     if (request == requests.size()) return from_claim(claim + 1);
     // The minimum for the later requests must also fit in the claim.
+    charge_search(requests.size());
     std::size_t later = 0;
     for (std::size_t r = request + 1; r < requests.size(); ++r) later += least(requests[r]);
     for (const DeviceRequest& request_spec : requests[request]) {
@@ -227,6 +249,7 @@ struct DeviceSearch {
   bool take(std::size_t claim, std::size_t request, const DeviceRequest& request_spec,
             std::size_t taken, std::size_t first) {
     if (taken == request_spec.count) return from_request(claim, request + 1);
+    charge_search(candidates.size() / 8);
     std::unordered_set<const Device*> failed;
     for (std::size_t i = first; i < candidates.size(); ++i) {
       const Candidate& candidate = candidates[i];

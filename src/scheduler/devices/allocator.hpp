@@ -13,7 +13,7 @@ namespace skiff::scheduler {
 
 using FindClass = std::function<api::ObjectPtr(const std::string& device_class)>;
 
-// Bounds the search, which is exponential and runs on the shared event loop.
+// Bounds the search, which is exponential, and for which all other pods wait.
 inline constexpr std::size_t kMaxTries = 10'000;        // for one node
 inline constexpr std::size_t kMaxTriesOfPod = 100'000;  // for all nodes together
 // The same for evaluating selectors, in CEL cost units. Each node adds to the pod's allowance.
@@ -57,7 +57,8 @@ class Allocator {
       : inventory_(inventory), allocated_(state), claims_(std::move(claims)) {}
 
   // Fails with not_found if the node cannot satisfy the claims, unavailable if that is due to
-  // inconsistent ResourceSlices, and bad_request for an invalid claim or class.
+  // inconsistent ResourceSlices, and bad_request for an invalid claim or class. May be stopped by a
+  // LoopAllowance and repeated.
   Result<Choice> allocate(const NodeInfo& node);
 
   // After a refusal, in a few words: the first request that fails on its own, and why.

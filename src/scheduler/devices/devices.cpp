@@ -1,9 +1,11 @@
 #include "devices/devices.hpp"
 
+#include "skiff/base/contain.hpp"
 #include "skiff/base/seconds.hpp"
 
 #include <algorithm>
 
+#include "devices/attempt.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/extended_resources.hpp"
 
@@ -98,25 +100,60 @@ Devices::Devices(Env env, client::Client& client, client::InformerFactory& infor
     changed_(nullptr, nullptr);
   });
   informers.get(kSlices).add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
-    if (now) {
-      inventory_.set(now);
-    } else {
-      inventory_.remove(old->name());
-    }
+    change_outside_attempt([this, old, now] {
+      if (now) {
+        inventory_.set(now);
+      } else {
+        inventory_.remove(old->name());
+      }
+    });
     changed_(nullptr, nullptr);
   });
 }
 
+std::shared_ptr<DeviceAttempt> Devices::begin_attempt(const PodInfo& pod) {
+  end_attempt();
+  attempt_ = std::make_shared<DeviceAttempt>(*this, pod);
+  return attempt_;
+}
+
+void Devices::end_attempt() {
+  attempt_.reset();
+  for (const auto& change : std::exchange(deferred_changes_, {})) {
+    try {
+      change();
+    } catch (...) {  // as in an informer handler
+      (void)contain_exception(env_, "scheduler", "devices");
+    }
+  }
+}
+
+std::shared_ptr<DeviceAttempt> Devices::attempt_for(const PodInfo& pod) const {
+  if (attempt_ && attempt_->pod_uid() == pod.uid) return attempt_;
+  return std::make_shared<DeviceAttempt>(*this, pod);
+}
+
+void Devices::change_outside_attempt(std::function<void()> change) {
+  if (!attempt_) return change();
+  deferred_changes_.push_back(std::move(change));
+}
+
+void Devices::release(Value allocation) {
+  change_outside_attempt([this, freed = std::move(allocation)] { allocated_.remove(freed); });
+}
+
 void Devices::on_claim(const ObjectPtr& old, const ObjectPtr& now) {
-  if (old) allocated_.remove((*old)["status"]["allocation"]);
-  if (now) allocated_.add((*now)["status"]["allocation"]);
+  change_outside_attempt([this, old, now] {
+    if (old) allocated_.remove((*old)["status"]["allocation"]);
+    if (now) allocated_.add((*now)["status"]["allocation"]);
+  });
   // Forget an assumed allocation once the claim shows it.
   for (const ObjectPtr& claim : {old, now}) {
     if (!claim) continue;
     const auto promise = reservations_.find(claim->uid());
     const bool gone = !now || now->uid() != claim->uid();
     if (promise == reservations_.end() || !(gone || allocated(*now))) continue;
-    allocated_.remove(promise->second.allocation);
+    release(std::move(promise->second.allocation));
     reservations_.erase(promise);
   }
   claims_changed_.notify_all();
@@ -249,7 +286,7 @@ void Devices::settle(const PodInfo& pod) {
       ++at;
       continue;
     }
-    allocated_.remove(at->second.allocation);
+    release(std::move(at->second.allocation));
     at = reservations_.erase(at);
     freed = true;
   }
@@ -265,7 +302,7 @@ Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
   client::Ref at = kResourceClaims.in(pod->key.ns);
   const auto created = co_await client_.create(std::move(at), std::move(claim));
   if (!created) {
-    allocated_.remove(allocation);
+    release(std::move(allocation));
     co_return annotate(created.error(), "create claim for extended resources");
   }
   promise.key() = (*created)->uid();

@@ -34,6 +34,8 @@ struct DeviceDemand {
   ResourceClasses extended;  // requested extended resources that a DeviceClass backs
 };
 
+class DeviceAttempt;  // attempt.hpp
+
 class Devices {
  public:
   // Called when a claim changes from `old` to `now` (null if absent). Both are null when the device
@@ -63,6 +65,13 @@ class Devices {
   Result<Allocator> allocator_for(const PodInfo& pod, const DeviceDemand& demand,
                                   const ResourceClasses& lacking) const;
 
+  // Until end_attempt(), a worker thread may read the inventory and the allocations, so changes to
+  // them other than reserve() are deferred.
+  std::shared_ptr<DeviceAttempt> begin_attempt(const PodInfo& pod);
+  void end_attempt();
+  // Returns the attempt that has begun for the pod, or else a new one for immediate use.
+  std::shared_ptr<DeviceAttempt> attempt_for(const PodInfo& pod) const;
+
   // Assumes the allocation for the pod, until the claims reflect it or settle() reverts it.
   void reserve(const PodInfo& pod, const std::string& node, const Allocator& allocator,
                const Choice& choice);
@@ -86,6 +95,8 @@ class Devices {
   };
   void on_claim(const api::ObjectPtr& old, const api::ObjectPtr& now);
   void list_resources();
+  void change_outside_attempt(std::function<void()> change);
+  void release(api::Value allocation);
   ResourceClasses extended_of(const PodInfo& pod) const;  // that the pod asks for
   Task<Result<void>> create_extended(PodInfoPtr pod);
   Task<Result<void>> store(PodInfoPtr pod, api::ObjectPtr claim, api::Value allocation);
@@ -102,6 +113,8 @@ class Devices {
   AllocatedDevices allocated_;
   std::map<std::string, Reservation> reservations_;  // by the claim's uid
   Signal claims_changed_;
+  std::shared_ptr<DeviceAttempt> attempt_;
+  std::vector<std::function<void()>> deferred_changes_;
 };
 
 }  // namespace skiff::scheduler

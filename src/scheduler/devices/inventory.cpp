@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "skiff/base/loop_allowance.hpp"
+
 namespace skiff::scheduler {
 namespace {
 
@@ -24,6 +26,8 @@ const Result<api::DeviceSelector>& compiled(const std::string& expression, std::
   const auto at = known.find(expression);
   if (at != known.end()) return at->second;
   if (known.size() >= kMax) known.clear();
+  constexpr std::size_t kWorkPerParsedByte = 32;
+  LoopAllowance::charge(kWorkPerParsedByte * expression.size());
   cost += expression.size();
   return known.emplace(expression, api::DeviceSelector::compile(expression)).first->second;
 }
@@ -109,6 +113,9 @@ const Result<bool>& Device::satisfies(const std::string& expression, std::size_t
   if (at != match_cache_.end()) return at->second;
   if (match_cache_.size() >= kMaxCachedMatches) match_cache_.clear();
   const auto& selector = compiled(expression, cost);
+  constexpr std::size_t kWorkPerEntry = 64;
+  LoopAllowance::charge(kWorkPerEntry *
+                        (4 + (*document)["attributes"].size() + (*document)["capacity"].size()));
   cost += 16;  // for converting the device
   Result<bool> result = selector ? selector->matches(driver, *document, &cost) : selector.error();
   if (!result) {

@@ -19,73 +19,52 @@ std::string DynamicResources::holds(const PodInfo& pod) const {
 void DynamicResources::prepare(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
   last_.reset();
   if (!devices_.concerns(pod)) return;
-  auto search = std::make_shared<Search>();
-  search->pod = pod.uid;
-  search->demand = devices_.demand_of(pod);
-  last_ = search;
+  last_ = devices_.attempt_for(pod);
   auto state = std::make_unique<State>();
-  state->search = std::move(search);
+  state->attempt = last_;
   cycle.set(slot_, std::move(state));
-}
-
-Result<Allocator>& DynamicResources::allocator_for(Search& search, const PodInfo& pod,
-                                                   const NodeInfo& node) const {
-  ResourceClasses lacking;
-  for (const auto& [resource, device_class] : search.demand.extended) {
-    const auto own = node.allocatable.extended.find(resource);
-    const bool has = own != node.allocatable.extended.end() && own->second > 0;
-    if (!has) lacking.emplace(resource, device_class);
-  }
-  const auto known = search.allocators.find(lacking);
-  if (known != search.allocators.end()) return known->second;
-  auto created = devices_.allocator_for(pod, search.demand, lacking);
-  return search.allocators.emplace(std::move(lacking), std::move(created)).first->second;
 }
 
 Status DynamicResources::filter(const CycleState& cycle, const PodInfo& pod,
                                 const NodeInfo& node) const {
   const auto* state = cycle.get<State>(slot_);
   if (state == nullptr) return Status::yes();
-  Search& search = *state->search;
-  if (!search.demand.missing.empty()) return Status::never(search.demand.missing);
-  for (const DeviceDemand::Held& held : search.demand.held) {
+  DeviceAttempt& attempt = *state->attempt;
+  if (!attempt.demand().missing.empty()) return Status::never(attempt.demand().missing);
+  for (const DeviceDemand::Held& held : attempt.demand().held) {
     if (!held.usable_on(node)) return Status::never("resourceclaim not available on the node");
   }
-  Result<Allocator>& allocator = allocator_for(search, pod, node);
+  const Result<Allocator>& allocator = attempt.allocator_for(pod, node);
   if (!allocator) return Status::never(allocator.error().message);
-  if (allocator->claims().empty()) return Status::yes();
-  auto choice = allocator->allocate(node);
-  if (!choice) {
-    const std::string& reason = choice.error().message;
-    // Trying other nodes would hide an invalid claim or class.
-    return choice.error().code == Code::bad_request ? Status::wrong(reason) : Status::never(reason);
-  }
-  search.found.insert_or_assign(node.name, std::pair(&*allocator, std::move(*choice)));
-  return Status::yes();
+  // A postponed node counts as feasible, so that no more are postponed than the cycle needs.
+  const DeviceAttempt::Outcome* outcome = attempt.search(pod, node);
+  if (outcome == nullptr || outcome->choice) return Status::yes();
+  const Error& error = outcome->choice.error();
+  // Trying other nodes would hide an invalid claim or class.
+  return error.code == Code::bad_request ? Status::wrong(error.message)
+                                         : Status::never(error.message);
 }
 
 std::string DynamicResources::advice(const CycleState& cycle, const PodInfo& pod,
                                      const NodeInfo& node) const {
   const auto* state = cycle.get<State>(slot_);
-  if (state == nullptr || !state->search->demand.missing.empty()) return "";
-  for (const DeviceDemand::Held& held : state->search->demand.held) {
+  if (state == nullptr || !state->attempt->demand().missing.empty()) return "";
+  for (const DeviceDemand::Held& held : state->attempt->demand().held) {
     if (!held.usable_on(node))
       return "claim " + held.claim->name() + " is allocated on another node";
   }
-  const Result<Allocator>& allocator = allocator_for(*state->search, pod, node);
+  const Result<Allocator>& allocator = state->attempt->allocator_for(pod, node);
   return allocator ? allocator->advice(node) : "";
 }
 
 std::int64_t DynamicResources::score(const CycleState& cycle, const PodInfo&,
                                      const NodeInfo& node) const {
   const auto* state = cycle.get<State>(slot_);
-  if (state == nullptr) return 0;
-  const auto found = state->search->found.find(node.name);
-  if (found == state->search->found.end()) return 0;
-  const auto& [allocator, choice] = found->second;
+  const DeviceAttempt::Outcome* found = state ? state->attempt->outcome(node.name) : nullptr;
+  if (found == nullptr || !found->choice) return 0;
   std::int64_t sum = 0;
-  for (std::size_t i = 0; i < choice.size(); ++i) {
-    sum += preference(allocator->claims()[i], choice[i]);
+  for (std::size_t i = 0; i < found->choice->size(); ++i) {
+    sum += preference(found->allocator->claims()[i], (*found->choice)[i]);
   }
   return sum;
 }
@@ -97,11 +76,10 @@ void DynamicResources::normalize(const CycleState&, const PodInfo&,
 }
 
 void DynamicResources::reserved(const PodInfo& pod, const std::string& node) {
-  const std::shared_ptr<Search> search = std::move(last_);
-  if (!search || search->pod != pod.uid) return;
-  const auto found = search->found.find(node);
-  if (found == search->found.end()) return;
-  devices_.reserve(pod, node, *found->second.first, found->second.second);
+  const std::shared_ptr<DeviceAttempt> attempt = std::move(last_);
+  if (!attempt || attempt->pod_uid() != pod.uid) return;
+  const DeviceAttempt::Outcome* found = attempt->outcome(node);
+  if (found && found->choice) devices_.reserve(pod, node, *found->allocator, *found->choice);
 }
 
 Task<Result<bool>> DynamicResources::bind(PodInfoPtr pod, std::string /*node*/) {

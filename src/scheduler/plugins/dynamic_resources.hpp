@@ -2,7 +2,7 @@
 // (KEP-4381).
 #pragma once
 
-#include "devices/devices.hpp"
+#include "devices/attempt.hpp"
 #include "skiff/scheduler/plugin.hpp"
 
 namespace skiff::scheduler::plugins {
@@ -35,23 +35,13 @@ class DynamicResources final : public GatePlugin,
   void finished(const PodInfo&, const std::string& node, bool bound) override;
 
  private:
-  // The search results for a pod, by node.
-  struct Search {
-    std::string pod;  // its uid
-    std::string problem;
-    DeviceDemand demand;
-    // Keyed by the extended resources that a node lacks, which a claim must then provide.
-    std::map<ResourceClasses, Result<Allocator>> allocators;
-    std::map<std::string, std::pair<const Allocator*, Choice>> found;
-  };
-  Result<Allocator>& allocator_for(Search& search, const PodInfo&, const NodeInfo&) const;
   struct State final : PluginState {
-    std::shared_ptr<Search> search;
+    std::shared_ptr<DeviceAttempt> attempt;
   };
 
   Devices& devices_;
   // reserved() follows the filters at once.
-  mutable std::shared_ptr<Search> last_;
+  mutable std::shared_ptr<DeviceAttempt> last_;
 };
 
 }  // namespace skiff::scheduler::plugins

@@ -1,0 +1,39 @@
+// Finds the routes of requests without letting expensive regular expressions hold the proxy's event
+// loop (docs/decisions/0046-loop-allowance.md). Use only on that loop.
+#pragma once
+
+#include <list>
+
+#include "router.hpp"
+#include "skiff/base/task.hpp"
+
+namespace skiff::ingress {
+
+struct RouteMatch {
+  std::shared_ptr<const Router> router;  // keeps `route`
+  const Route* route = nullptr;
+  std::vector<std::string> groups;  // for the route's rewrite_template
+};
+
+class Routing {
+ public:
+  // `thread` has one thread, which compiles all patterns and runs the expensive matches.
+  Routing(Executor executor, BlockingPool& thread)
+      : executor_(std::move(executor)), thread_(thread) {}
+
+  // Applies to new requests, once it has returned. One call at a time.
+  Task<void> set_routes(std::vector<Route> routes);
+
+  // Returns false if the request needs find_on_thread(), whose `queue` it then sets.
+  bool find_on_loop(const http::Request& request, RouteMatch& match, std::string& queue) const;
+  // Requests of one queue wait in order, and the queues take turns.
+  Task<void> find_on_thread(const http::Request* request, RouteMatch* match, std::string queue);
+
+ private:
+  Executor executor_;
+  BlockingPool& thread_;
+  std::shared_ptr<const Router> router_ = std::make_shared<const Router>(std::vector<Route>());
+  std::map<std::string, std::list<Signal>> queues_;  // the first of each uses the thread
+};
+
+}  // namespace skiff::ingress
