@@ -3,7 +3,10 @@
 
 With arguments: only the named steps."""
 import contextlib
+import http.client
 import json
+import pathlib
+import random
 import re
 import socket
 import subprocess
@@ -47,6 +50,32 @@ def wait_for_text(path, text):
 
 def keys(count):
     return {f"k{i}": "" for i in range(count)}
+
+
+@contextlib.contextmanager
+def mostly_on_other_threads(pid=None):
+    """Checks that the event loop uses less than half of the CPU time that the process uses meanwhile."""
+    def ticks():
+        return [sum(map(int, harness.text_of(path).rpartition(")")[2].split()[11:13])) for path in (f"/proc/{pid}/stat", f"/proc/{pid}/task/{pid}/stat")]
+    pid = pid or cluster.process.pid
+    inflater.settle(2)
+    before = ticks()
+    yield
+    total, loop = (now - start for now, start in zip(ticks(), before))
+    check(loop < total / 2, f"the event loop used {loop} of {total} CPU ticks")
+
+
+def bind_policy(kind, name, **spec):
+    """The policy matches the creation of ConfigMaps with the label case=NAME."""
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
+    constraints = {"resourceRules": [rule], "objectSelector": {"matchLabels": {"case": name}}}
+    create(ADMISSION + kind + "admissionpolicies", name, spec={"matchConstraints": constraints, **spec})
+    actions = {"validationActions": ["Deny"]} if kind == "validating" else {}
+    create(ADMISSION + kind + "admissionpolicybindings", name, spec={"policyName": name, **actions})
+
+
+def admitted(status, case, name="a", **data):
+    return expect(status, "POST", CORE + "configmaps?dryRun=All", {"metadata": {"name": name, "labels": {"case": case}}, "data": data})
 
 
 def route_on_many_listeners():
@@ -107,6 +136,48 @@ def routes_with_expensive_patterns():
         create(api + "httproutes", name, apiVersion=version, kind="HTTPRoute", spec={"parentRefs": [{"name": "g"}], "rules": [{"matches": matches}]})
     wait_for_text(api + "httproutes/patterns", "too expensive")
     wait_for_text(api + "httproutes/plain", "The route is accepted")
+
+
+def patterns_are_compiled_on_workers():
+    api, version = in_group("gateway.networking.k8s.io"), "gateway.networking.k8s.io/v1"
+    create(api + "gateways", "g", apiVersion=version, kind="Gateway",
+           spec={"gatewayClassName": "skiff", "listeners": [{"name": "l", "port": 8000, "protocol": "HTTP", "allowedRoutes": {"namespaces": {"from": "All"}}}]})
+    wait_for_text(api + "gateways/g", "The Gateway is accepted")
+    for n in range(8):
+        expect(201, "POST", "/api/v1/namespaces", {"metadata": {"name": f"routes-{n}"}})
+    with mostly_on_other_threads():
+        for n in range(8):
+            headers = [{"type": "RegularExpression", "name": f"h{i}", "value": f"(?i){n}-{i}[" + r"\PL" * 150 + "]"} for i in range(16)]
+            create(f"/apis/{version}/namespaces/routes-{n}/httproutes", "patterns", apiVersion=version, kind="HTTPRoute",
+                   spec={"parentRefs": [{"name": "g", "namespace": NAMESPACE}], "rules": [{"matches": [{"headers": headers}]}]})
+        wait_for_text(created[-1], "too expensive")
+
+
+def expensive_match_leaves_the_proxy_loop():
+    def status(path):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8000, timeout=120)) as connection, contextlib.suppress(ConnectionError):
+            connection.request("GET", path)
+            return connection.getresponse().status
+
+    def rule(match, code):
+        return {"matches": [{"path": match}], "filters": [{"type": "RequestRedirect", "requestRedirect": {"statusCode": code}}]}
+    api, version = in_group("gateway.networking.k8s.io"), "gateway.networking.k8s.io/v1"
+    create(api + "gateways", "g", apiVersion=version, kind="Gateway",
+           spec={"gatewayClassName": "skiff", "listeners": [{"name": "l", "port": 8000, "protocol": "HTTP"}]})
+    # These routes take several frames of the proxy's control protocol, and the one with the pattern is in the last.
+    for n in range(3):
+        rules = [{"matches": [{"path": {"value": f"/{n}/{r}/{m}"}} for m in range(8)]} for r in range(16)]
+        create(api + "httproutes", f"many-{n}", apiVersion=version, kind="HTTPRoute", spec={"parentRefs": [{"name": "g"}], "rules": rules})
+    rules = [rule({"type": "RegularExpression", "value": "/.*a[ab]{999}[ab]{999}c"}, 301), rule({"value": "/"}, 302)]
+    create(api + "httproutes", "pattern", apiVersion=version, kind="HTTPRoute", spec={"parentRefs": [{"name": "g"}], "rules": rules})
+    wait_for("the route", lambda: status("/") == 302, 120)
+    check(status("/0/0/0") == 500, "the first route, which has no backend, is not served")
+    children = "".join(path.read_text() for path in pathlib.Path(f"/proc/{cluster.process.pid}/task").glob("*/children")).split()
+    proxy = next(pid for pid in children if "ingress-proxy" in harness.text_of(f"/proc/{pid}/cmdline"))
+    text = "/" + "".join(random.Random(1).choices("ab", k=20_000))
+    with mostly_on_other_threads(proxy):
+        for _ in range(2):
+            check(status(text + "a" * 1999 + "c") == 301 and status(text) == 302, "the wrong route")
 
 
 def definition(properties, versions=1, **version):
@@ -215,24 +286,41 @@ def expressions_on_large_operands():
 
 
 def expensive_expression_leaves_the_loop():
-    def cpu_ticks(path):
-        return sum(map(int, harness.text_of(path).rpartition(")")[2].split()[11:13]))
+    # This variable must not keep an error from the attempt on the event loop.
+    bind_policy("validating", "costly", variables=[{"name": "counted", "expression": "lists.range(80000).all(i, i >= 0)"}],
+                validations=[{"expression": "variables.counted && object.metadata.name == 'good'"}])
+    with mostly_on_other_threads():
+        for _ in range(15):
+            admitted(201, "costly", "good")
+            check("failed expression" in admitted(422, "costly", "bad")["message"], "the reason")
 
-    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
-    create(ADMISSION + "validatingadmissionpolicies", "costly", spec={
-        "matchConstraints": {"resourceRules": [rule], "objectSelector": {"matchLabels": {"case": "costly"}}},
-        # Without a new evaluation, this variable would keep the error of an attempt with a lower limit.
-        "variables": [{"name": "counted", "expression": "lists.range(80000).all(i, i >= 0)"}],
-        "validations": [{"expression": "variables.counted && object.metadata.name == 'good'"}]})
-    create(ADMISSION + "validatingadmissionpolicybindings", "costly", spec={"policyName": "costly", "validationActions": ["Deny"]})
-    process = f"/proc/{cluster.process.pid}"
-    stats = [f"{process}/stat", f"{process}/task/{cluster.process.pid}/stat"]
-    before = [cpu_ticks(path) for path in stats]
-    for name, status in [("good", 201), ("bad", 422)] * 15:
-        result = expect(status, "POST", CORE + "configmaps?dryRun=All", {"metadata": {"name": name, "labels": {"case": "costly"}}})
-        check(name == "good" or "failed expression" in result["message"], str(result)[:300])
-    total, loop = (cpu_ticks(path) - start for path, start in zip(stats, before))
-    check(loop < total / 2, f"the event loop used {loop} of {total} CPU ticks")
+
+def authorizer_expression_leaves_the_loop():
+    may = "authorizer%s.group('').resource('secrets').check('get').allowed()"
+    expression = f"lists.range(40000).all(i, i >= 0) && {may % ''} && !" + may % ".serviceAccount('default', 'default')"
+    bind_policy("validating", "authorized", validations=[{"expression": expression}, {"expression": f"{may % ''} == (object.metadata.name == 'good')"}])
+    with mostly_on_other_threads():
+        for _ in range(15):
+            admitted(201, "authorized", "good")
+            check("== 'good'" in admitted(422, "authorized", "bad")["message"], "the reason")
+
+
+def large_pattern_leaves_the_loop():
+    bind_policy("validating", "pattern", validations=[{"expression": "'a'.matches(object.data.pattern)"}])
+    with mostly_on_other_threads():
+        for i in range(5):
+            admitted(201, "pattern", pattern=r"\pL{1,%d}" % (200 + i))
+
+
+def long_mutation():
+    """One JSON patch operation for each key. A failed test operation skips the patch, and another failed operation denies the request."""
+    patch = ("object.data.map(k, JSONPatch{op: 'replace', path: '/data/' + k, value: 'new'}) +"
+             "[JSONPatch{op: 'test', path: '/metadata/name', value: 'a'}, JSONPatch{op: 'remove', path: '/data/k0'}]")
+    bind_policy("mutating", "long", reinvocationPolicy="Never", mutations=[{"patchType": "JSONPatch", "jsonPatch": {"expression": patch}}])
+    data = dict.fromkeys(keys(8000), "x" * 100)
+    check(admitted(201, "long", **data)["data"] == dict.fromkeys(list(data)[1:], "new"), "the patch was not applied")
+    check(admitted(201, "long", "b", **data)["data"] == data, "the patch was applied")
+    check("JSON Patch" in admitted(422, "long", other="")["message"], "the reason")
 
 
 def policy_on_many_types():
@@ -313,8 +401,14 @@ def expensive_device_selectors():
     selectors = [{"cel": {"expression": f"{loops}a + b + c + d > -{i + 1}))))"}} for i in range(32)]
     requests = [{"name": f"r{i}", "exactly": {"deviceClassName": "any", "selectors": selectors}} for i in range(32)]
     create(in_group("resource.k8s.io") + "resourceclaims", "costly", spec={"devices": {"requests": requests}})
-    create(CORE + "pods", "devices", spec={"containers": [CONTAINER], "resourceClaims": [{"name": "c", "resourceClaimName": "costly"}]})
-    wait_for_text(CORE + "events", "selectors are too expensive")
+    request = {"name": "r", "exactly": {"deviceClassName": "any", "count": 2, "selectors": selectors[:1]}}
+    create(in_group("resource.k8s.io") + "resourceclaims", "affordable", spec={"devices": {"requests": [request]}})
+    with mostly_on_other_threads():
+        for i in range(4):
+            create(CORE + "pods", f"devices-{i}", spec={"containers": [CONTAINER], "resourceClaims": [{"name": "c", "resourceClaimName": "costly"}]})
+        wait_for_text(CORE + "pods/devices-3", "selectors are too expensive")
+    create(CORE + "pods", "devices", spec={"containers": [CONTAINER], "resourceClaims": [{"name": "c", "resourceClaimName": "affordable"}]})
+    wait_for_text(in_group("resource.k8s.io") + "resourceclaims/affordable", "'device': 'd1'")
 
 
 def references_to_a_large_secret():
@@ -391,7 +485,8 @@ STEPS = [route_on_many_listeners, ingress_with_a_long_chain, ingress_to_many_por
          references_to_a_large_secret, ingresses_with_expensive_patterns, routes_with_expensive_patterns,
          definitions_with_expensive_patterns, definition_with_many_versions, long_error_lists, errors_below_a_long_key, printer_columns,
          patch_with_a_repeated_merge_key, selectors_with_complex_types, expressions_on_large_operands, policy_on_many_types,
-         expensive_expression_leaves_the_loop,
+         expensive_expression_leaves_the_loop, authorizer_expression_leaves_the_loop, large_pattern_leaves_the_loop, long_mutation,
+         patterns_are_compiled_on_workers, expensive_match_leaves_the_proxy_loop,
          named_ports_of_a_service, host_ports_of_two_pods, mountable_secrets, labels_in_many_files, certificates_for_many_rules,
          mounts_and_devices]
 sys.exit(harness.run_steps("hostile_products", [measured(s) for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))

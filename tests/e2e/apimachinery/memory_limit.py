@@ -203,8 +203,28 @@ def fill(collection):
     return count
 
 
+def check_policies_fail_closed(statuses):
+    """A worker refuses to build 20 MB. That is not an error of the expression, so `failurePolicy: Ignore` does not apply."""
+    api = "/apis/admissionregistration.k8s.io/v1/"
+    large = "lists.range(2500).map(i, object.data.k)"
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
+    mutation = {"patchType": "JSONPatch", "jsonPatch": {"expression": "[JSONPatch{op: 'test', path: '/data/k', value: %s}]" % large}}
+    for kind, policy, binding in (("validating", {"auditAnnotations": [{"key": "a", "valueExpression": f"dyn({large})"}]}, {"validationActions": ["Deny"]}),
+                                  ("mutating", {"reinvocationPolicy": "Never", "mutations": [mutation]}, {})):
+        if send("GET", f"{api}{kind}admissionpolicies/large") == 404:
+            match = {"resourceRules": [rule], "objectSelector": {"matchLabels": {"policy": kind}}}
+            expect(201, "POST", f"{api}{kind}admissionpolicies", {"metadata": {"name": "large"}, "spec": {"failurePolicy": "Ignore", "matchConstraints": match, **policy}})
+            expect(201, "POST", f"{api}{kind}admissionpolicybindings", {"metadata": {"name": "large"}, "spec": {"policyName": "large", **binding}})
+        for size, wanted in ((10, {201}), (8000, statuses)):
+            body = json.dumps({"metadata": {"name": "a", "labels": {"policy": kind}}, "data": {"k": "x" * size}})
+            status = send("POST", "/api/v1/namespaces/kube-public/configmaps?dryRun=All", body)
+            check(status in wanted, f"{kind} policy on {size} bytes: status {status}")
+
+
 def stored_objects():
+    check_policies_fail_closed({413, 429})
     fill(CORE + "configmaps")
+    check_policies_fail_closed({429})
     check("low on memory" in expect(429, "POST", CORE + "configmaps", {"metadata": {"name": "a"}, "data": LARGE})["message"], "the reason")
     check(send("GET", CORE + "configmaps") == 200, "a JSON list is not served")
     expect(201, "POST", "/api/v1/namespaces/kube-public/configmaps", {"metadata": {"name": "small-namespace"}})
