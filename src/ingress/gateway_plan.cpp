@@ -382,10 +382,11 @@ class Planner {
 
   const GatewayInputs& world_;
   const WebPorts& web_;
-  std::map<NamespacedName, std::vector<Listener>> listeners_;  // by Gateway
+  std::map<NamespacedName, std::vector<Listener>> listeners_;      // by Gateway
   std::map<std::string, std::vector<const api::Object*>> grants_;  // by namespace
   // By the kind and namespace that refer, and the kind and name of the target.
-  mutable std::map<std::tuple<std::string, std::string, std::string, NamespacedName>, bool> granted_;
+  mutable std::map<std::tuple<std::string, std::string, std::string, NamespacedName>, bool>
+      granted_;
   NamespaceBudget budget_;
   PatternBudget pattern_budget_;
   GatewayPlan plan_;

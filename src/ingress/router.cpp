@@ -177,7 +177,8 @@ const Route* Router::first_match(const std::vector<const Route*>& routes, std::s
   return nullptr;
 }
 
-const Route* Router::find(std::uint16_t number, const http::Request& request, const Route** last_tried) const {
+const Route* Router::find(std::uint16_t number, const http::Request& request,
+                          const Route** last_tried) const {
   const auto port = ports_.find(number);
   if (port == ports_.end()) return nullptr;
   const std::string path = plain_path(request.path);

@@ -108,7 +108,8 @@ struct Forwarder::RequestState : RouteMatch {
   }
 };
 
-Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingPool& matching, std::size_t tunnels)
+Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingPool& matching,
+                     std::size_t tunnels)
     : env_(env),
       group_(group),
       free_tunnel_slots_(tunnels),

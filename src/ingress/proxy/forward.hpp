@@ -16,7 +16,8 @@ class Forwarder final : public http::BodyHandler {
   // `group` runs work that continues after a response. *this must outlive it. Up to `tunnels`
   // upgraded connections are exempted from the server's memory budget. Password hashes run on
   // `hashing`, and regular expressions on `matching`.
-  Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingPool& matching, std::size_t tunnels);
+  Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingPool& matching,
+            std::size_t tunnels);
 
   Routing& routing() noexcept { return routing_; }
   Backends& backends() noexcept { return backends_; }
