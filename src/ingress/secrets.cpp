@@ -54,6 +54,16 @@ Task<void> Secrets::run(Env env, client::Client* client, std::shared_ptr<Watched
   co_await race(std::move(follow), until_dropped(&one->wanted, &one->dropped));
 }
 
+// One at a time, because each request is authorized by a search of the namespace's Ingresses.
+Task<void> Secrets::start(Env env, client::Client* client, TaskGroup* group,
+                          std::vector<std::shared_ptr<WatchedSecret>> added) {
+  for (const auto& one : added) {
+    if (co_await stop_requested()) co_return;
+    if (one->wanted) group->spawn("secret " + one->key.to_string(), run(env, client, one));
+    co_await yield();
+  }
+}
+
 void Secrets::follow(const std::set<api::NamespacedName>& wanted, TaskGroup& group) {
   std::erase_if(followed_, [&](const auto& entry) {
     if (wanted.contains(entry.first)) return false;
@@ -62,12 +72,14 @@ void Secrets::follow(const std::set<api::NamespacedName>& wanted, TaskGroup& gro
     entry.second->dropped.notify_all();
     return true;
   });
+  std::vector<std::shared_ptr<WatchedSecret>> added;
   for (const api::NamespacedName& key : wanted) {
     if (followed_.contains(key)) continue;
     const auto one = std::make_shared<WatchedSecret>(env_.executor, key, changed_);
     followed_.emplace(key, one);
-    group.spawn("secret " + key.to_string(), run(env_, &client_, one));
+    added.push_back(one);
   }
+  if (!added.empty()) group.spawn("secrets", start(env_, &client_, &group, std::move(added)));
 }
 
 api::ObjectPtr Secrets::get(const api::NamespacedName& key, bool* known) const {

@@ -23,6 +23,8 @@ class Secrets {
 
  private:
   struct WatchedSecret;
+  static Task<void> start(Env env, client::Client* client, TaskGroup* group,
+                          std::vector<std::shared_ptr<WatchedSecret>> added);
   static Task<void> run(Env env, client::Client* client, std::shared_ptr<WatchedSecret> one);
 
   Env env_;

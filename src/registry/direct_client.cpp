@@ -1,6 +1,7 @@
 // The in-process API client.
 #include "skiff/registry/direct_client.hpp"
 
+#include "decode_offloaded.hpp"
 #include "skiff/base/pacer.hpp"
 #include "skiff/registry/admission.hpp"
 
@@ -19,17 +20,41 @@ Result<ObjectPtr> shown(Result<Written> written) {
 
 class DirectWatch final : public client::WatchStream {
  public:
-  explicit DirectWatch(std::unique_ptr<Watcher> watcher) : watcher_(std::move(watcher)) {}
+  DirectWatch(Clock& clock, std::unique_ptr<Watcher> watcher)
+      : clock_(clock), watcher_(std::move(watcher)) {}
 
   Task<Result<std::vector<client::WatchEvent>>> next() override {
     SKIFF_CO_TRY(const std::vector<WatchEvent> events, co_await watcher_->next());
     std::vector<client::WatchEvent> out;
     out.reserve(events.size());
-    for (const WatchEvent& e : events) out.push_back({e.type, object_of(e.item)});
+    bool has_worker = true;
+    for (const WatchEvent& e : events) {
+      ObjectPtr object;
+      if (has_worker && e.item->value.size() >= kLargeBytes && e.item->decoded.expired()) {
+        has_worker = co_await parse_on_worker(&e.item, &object);
+      }
+      out.push_back({e.type, object ? std::move(object) : object_of(e.item)});
+    }
     co_return out;
   }
 
  private:
+  static constexpr std::size_t kLargeBytes = 256 * 1024;
+
+  // The receiver would parse the object on the loop, and still does if the workers are busy.
+  Task<bool> parse_on_worker(const ItemPtr* item, ObjectPtr* object) {
+    constexpr Duration kMaxWait = 500ms;
+    std::function<Result<void>()> parse = [item, object] {
+      *object = decode_offloaded(*item);
+      return Result<void>();
+    };
+    Task<Result<void>> parsing =
+        with_timeout(clock_, kMaxWait, "worker", run_offloading("skiff:watches", std::move(parse)));
+    const Result<void> parsed = co_await std::move(parsing);
+    co_return parsed.has_value();
+  }
+
+  Clock& clock_;
   std::unique_ptr<Watcher> watcher_;
 };
 
@@ -115,7 +140,7 @@ Task<Result<std::unique_ptr<client::WatchStream>>> DirectClient::watch(client::R
   // In process a watcher that falls behind lists again from memory: bookmarks would only wake it.
   options.bookmarks = false;
   SKIFF_CO_TRY(std::unique_ptr<Watcher> watcher, registry_.watch(target, options));
-  co_return std::unique_ptr<client::WatchStream>(std::make_unique<DirectWatch>(std::move(watcher)));
+  co_return std::unique_ptr<client::WatchStream>(std::make_unique<DirectWatch>(*registry_.env().clock, std::move(watcher)));
 }
 
 Task<Result<ObjectPtr>> DirectClient::create(client::Ref ref, Value object,

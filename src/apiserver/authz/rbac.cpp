@@ -140,7 +140,11 @@ void Rbac::apply(const store::Item& item, bool erased) {
   const bool binding = plural == "rolebindings" || plural == "clusterrolebindings";
   if (binding) {
     if (const auto old = bindings_.find(item.key); old != bindings_.end()) {
-      for (const std::string& s : old->second.subjects) by_subject_[s].erase(item.key);
+      for (const std::string& s : old->second.subjects) {
+        auto& keys = by_subject_[s];
+        keys.erase(item.key);
+        if (keys.empty()) by_subject_.erase(s);
+      }
       bindings_.erase(old);
     }
   } else {

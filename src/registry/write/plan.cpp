@@ -1,6 +1,7 @@
 #include "write/plan.hpp"
 
 #include "conversion.hpp"
+#include "decode_offloaded.hpp"
 #include "errors.hpp"
 #include "keys.hpp"
 #include "read/read.hpp"
@@ -144,16 +145,6 @@ bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& pl
   const bool system = call.target.ns == "kube-system" || call.target.ns == "kube-node-lease";
   return size <= kSmallBytes && ((system && r.is("coordination.k8s.io", "leases")) ||
                                  r.is("", "nodes") || r.group == "certificates.k8s.io");
-}
-
-// Parses a stored object on a worker thread, before anything else on the loop can see the result.
-ObjectPtr decode_offloaded(const ItemPtr& item) {
-  if (!item->decoded.expired()) return object_of(item);
-  const ObjectPtr object = api::Object::wrap(item, item->value);
-  // After a failure it is parsed on first use: any stored object can be deleted.
-  (void)offload([&] { object->root(); });
-  if (item->decoded.expired()) item->decoded = object;
-  return object_of(item);
 }
 
 }  // namespace

@@ -129,12 +129,16 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
 }
 
 void preserve_all_except(Value& doc, const Value& old, std::string_view member) {
-  Value result = old;
-  result.set("metadata", doc["metadata"]);
-  if (const Value* given = doc.find(member)) {
-    result.set(member, *given);
-  } else {
-    result.erase(member);
+  Value result = Value::object();
+  for (const api::Member& m : old.members()) {
+    if (m.name != "metadata" && m.name != member) {
+      result.set(m.name, m.value);
+    } else if (Value* given = doc.find(m.name)) {
+      result.set(m.name, std::move(*given));
+    }
+  }
+  if (Value* given = old.has(member) ? nullptr : doc.find(member)) {
+    result.set(member, std::move(*given));
   }
   doc = std::move(result);
 }
