@@ -3,9 +3,12 @@ how long the event loop of a complete server leaves another client's request una
 
 A stall is measured in CPU time of the loop's thread, so it does not depend on the load of the machine."""
 import collections
+import contextlib
 import copy
 import http.client
+import itertools
 import json
+import os
 import re
 import resource
 import select
@@ -224,6 +227,8 @@ class Prober(threading.Thread):
         self.start()
 
     def run(self):
+        with contextlib.suppress(PermissionError):  # on a loaded machine it would otherwise miss stalls
+            os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), -15)
         try:
             while True:
                 self.connection.request("GET", "/api/v1/namespaces/default", headers={"Authorization": "Bearer admin"})
@@ -245,6 +250,7 @@ class Inflater:
         self.replace_cluster()
         self.schemas = Schemas(self.cluster.expect(200, "GET", "/openapi/v2")["definitions"])
         self.seeds = {}
+        self.numbers = itertools.count()  # of object names
 
     def replace_cluster(self):
         if self.cluster:
@@ -352,7 +358,7 @@ class Inflater:
 
     def run(self, cases, report):
         """Calls report(case, status, seconds of the longest stall). The status is a message if the server failed."""
-        for number, case in enumerate(cases):
+        for case, number in zip(cases, self.numbers):
             self.prober.longest = 0.0
             log_offset = self.cluster.log_file.stat().st_size
             try:
