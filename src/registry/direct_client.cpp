@@ -140,7 +140,8 @@ Task<Result<std::unique_ptr<client::WatchStream>>> DirectClient::watch(client::R
   // In process a watcher that falls behind lists again from memory: bookmarks would only wake it.
   options.bookmarks = false;
   SKIFF_CO_TRY(std::unique_ptr<Watcher> watcher, registry_.watch(target, options));
-  co_return std::unique_ptr<client::WatchStream>(std::make_unique<DirectWatch>(*registry_.env().clock, std::move(watcher)));
+  co_return std::unique_ptr<client::WatchStream>(
+      std::make_unique<DirectWatch>(*registry_.env().clock, std::move(watcher)));
 }
 
 Task<Result<ObjectPtr>> DirectClient::create(client::Ref ref, Value object,
