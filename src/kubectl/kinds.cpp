@@ -1,5 +1,6 @@
 // Uses API discovery to resolve kinds without a built-in schema, such as custom resources.
 #include "kinds.hpp"
+#include "kustomize/kustomize.hpp"
 #include "session.hpp"
 
 namespace skiff::kubectl {
@@ -122,19 +123,44 @@ Task<Result<std::vector<Named>>> find_name(Session* s, std::string word) {
 }
 
 Task<Result<std::vector<Value>>> find_manifests(Session* s) {
-  SKIFF_CO_TRY(auto documents, read_manifests(s->request.files, s->request.recursive));
-  for (const Value& document : documents) {
-    if (resource_of(document) != nullptr) continue;
-    SKIFF_CO_CHECK(co_await discover_kinds(s));
-    if (resource_of(document) != nullptr) continue;
-    co_return Error{
-        Code::bad_request,
-        "resource mapping not found for name: \"" + document["metadata"]["name"].as_string() +
-            "\" namespace: \"" + document["metadata"]["namespace"].as_string() +
-            "\": no matches for kind \"" + document["kind"].as_string() + "\" in version \"" +
-            document["apiVersion"].as_string() + "\"\nensure CRDs are installed first"};
+  const Request& r = s->request;
+  SKIFF_CO_TRY(auto documents, r.kustomization.empty() ? read_manifests(r.files, r.recursive)
+                                                       : kustomize::build(r.kustomization));
+  std::vector<Value> out;
+  for (Value& document : documents) {
+    if (resource_of(document) == nullptr) SKIFF_CO_CHECK(co_await discover_kinds(s));
+    const Resource* resource = resource_of(document);
+    const std::string& ns = document["metadata"]["namespace"].as_string();
+    if (resource == nullptr) {
+      // The others may include its CRD, so that a second attempt succeeds.
+      s->complain(bad_request(fmt::format(
+          "resource mapping not found for name: \"{}\" namespace: \"{}\": no matches for kind "
+          "\"{}\" in version \"{}\"\nensure CRDs are installed first",
+          document["metadata"]["name"].as_string(), ns, document["kind"].as_string(),
+          document["apiVersion"].as_string())));
+    } else if (resource->namespaced && !ns.empty() && !r.ns.empty() && ns != r.ns) {
+      s->complain(bad_request(fmt::format(
+          "the namespace from the provided object \"{0}\" does not match the namespace \"{1}\". "
+          "You must pass '--namespace={0}' to perform this operation.",
+          ns, r.ns)));
+    } else {
+      out.push_back(std::move(document));
+    }
   }
-  co_return documents;
+  if (documents.empty()) co_return bad_request("no objects passed to " + r.verb);
+  co_return out;
+}
+
+Task<Result<std::vector<Named>>> find_requested(Session* s) {
+  if (s->request.files.empty()) co_return co_await find_names(s, s->request.words);
+  SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
+  std::vector<Named> out;
+  for (const Value& document : documents) {
+    const client::Ref ref = ref_for(*s, *resource_of(document), document);
+    if (ref.name.empty()) co_return bad_request("resource name may not be empty");
+    out.push_back({resource_of(document), ref.name, ref.ns});
+  }
+  co_return out;
 }
 
 }  // namespace skiff::kubectl

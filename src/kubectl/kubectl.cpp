@@ -3,9 +3,13 @@
 
 #include <algorithm>
 #include <cstdio>
+#include <fstream>
+#include <iostream>
 
 #include "cmd/config.hpp"
 #include "errors.hpp"
+#include "kustomize/kustomize.hpp"
+#include "output.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "verbs.hpp"
@@ -29,8 +33,7 @@ std::string help(const Flags& flags) {
 }
 
 int unknown_verb(const std::string& verb) {
-  constexpr std::string_view kUpstreams[] = {"alpha",  "certificate", "debug",  "kustomize",
-                                             "kuberc", "options",     "plugin", "proxy"};
+  constexpr std::string_view kUpstreams[] = {"alpha", "certificate", "kuberc", "options", "plugin"};
   if (std::ranges::find(kUpstreams, verb) != std::end(kUpstreams)) {
     std::fprintf(stderr, "error: skiff kubectl does not support \"%s\"; use the full kubectl\n",
                  verb.c_str());
@@ -66,7 +69,9 @@ Result<void> check_arguments(const Request& r) {
                                                                   {"config view", 1},
                                                                   {"diff", 0},
                                                                   {"events", 0},
-                                                                  {"replace", 0},
+                                                                  {"kustomize", 1},
+{"proxy", 0},
+{"replace", 0},
                                                                   {"top", 2},
                                                                   {"version", 0}};
   constexpr std::string_view kFilesOrNames[] = {"autoscale", "create", "delete", "describe",
@@ -84,6 +89,42 @@ Result<void> check_arguments(const Request& r) {
   return {};
 }
 
+// Checks and normalizes the parsed command line.
+Result<void> prepare(Request& r) {
+  if (!r.kustomization.empty()) {
+    if (!r.files.empty()) return bad_request("only one of -f or -k can be specified");
+    if (r.recursive) return bad_request("the -k flag can't be used with -f or -R");
+    r.files = {r.kustomization};
+  }
+  if (r.verb != "kustomize" && r.verb != "explain") {
+    SKIFF_TRY(r.output, resolve_format(r.output, r.options.text("template")));
+  }
+  return check_arguments(r);
+}
+
+// `kubectl kustomize`, whose -o names a file.
+Result<void> print_kustomization(const Request& r) {
+  const std::string& restrictor = r.options.text("load-restrictor");
+  if (restrictor != "LoadRestrictionsRootOnly" && restrictor != "LoadRestrictionsNone") {
+    return bad_request("--load-restrictor must be LoadRestrictionsRootOnly or LoadRestrictionsNone");
+  }
+  SKIFF_TRY(const auto objects, kustomize::build(r.words.empty() ? "." : r.words[0],
+                                                 restrictor == "LoadRestrictionsRootOnly"));
+  std::string text;
+  for (const api::Value& object : objects) {
+    text += (text.empty() ? "" : "---\n") + api::to_yaml(object);
+  }
+  std::ofstream file;
+  if (!r.output.empty()) file.open(r.output);
+  if ((r.output.empty() ? std::cout : file) << text << std::flush) return {};
+  return errno_error(errno, "failed to write " + (r.output.empty() ? "the output" : r.output));
+}
+
+int print_failure(const Error& error) {
+  std::fprintf(stderr, "error: %s\n", error.message.c_str());
+  return 1;
+}
+
 Task<Result<client::ClusterAccess>> find_access(Env env, const Request* r) {
   ClusterFlags flags{r->cluster, r->data_dir.empty() ? r->kubeconfig : r->data_dir + "/kubeconfig",
                      r->context};
@@ -98,9 +139,11 @@ Task<Result<client::ClusterAccess>> find_access(Env env, const Request* r) {
 Task<void> run(Env env, Request request, Verb verb, int* exit_code) {
   auto access = co_await find_access(env, &request);
   Result<int> result = 1;
+  const int failure = request.verb == "diff" ? 2 : 1;  // for diff, 1 means that something differs
   if (access) {
     Session session(env, std::move(*access), std::move(request));
     result = co_await verb(&session);
+    if (result && session.failed) result = failure;
   } else {
     result = access.error();
   }
@@ -109,7 +152,7 @@ Task<void> run(Env env, Request request, Verb verb, int* exit_code) {
     co_return;
   }
   std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
-  *exit_code = 1;
+  *exit_code = failure;
 }
 
 }  // namespace
@@ -142,24 +185,21 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
   Flags flags;
   add_flags(flags, request, &show_help);
   auto words = flags.parse(args);
-  if (!words && std::ranges::count(args, "-k") > 0) return unknown_verb("kustomize");
-  if (!words) {
-    std::fprintf(stderr, "error: %s\n", words.error().message.c_str());
-    return 1;
-  }
+  if (!words) return print_failure(words.error());
   if (show_help || entry == nullptr) {
     std::fputs(help(flags).c_str(), show_help ? stdout : stderr);
     return show_help ? 0 : 1;
   }
   request.words = std::move(*words);
   // For verbs that take no command line, "--" only ends the flags.
-  if (request.verb != "exec" && request.verb != "run" && request.verb != "create") {
+  if (request.verb != "exec" && request.verb != "run" && request.verb != "create" && request.verb != "debug") {
     request.words.insert(request.words.end(), request.after_dashes.begin(),
                          request.after_dashes.end());
   }
-  if (const auto checked = check_arguments(request); !checked) {
-    std::fprintf(stderr, "error: %s\n", checked.error().message.c_str());
-    return 1;
+  if (const auto prepared = prepare(request); !prepared) return print_failure(prepared.error());
+  if (request.verb == "kustomize") {
+    const auto printed = print_kustomization(request);
+    return printed ? 0 : print_failure(printed.error());
   }
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
   if (request.verb == "config") return config_main(request, flags.given("namespace"));

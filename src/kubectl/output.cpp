@@ -2,8 +2,10 @@
 
 #include <algorithm>
 
+#include "gotemplate/template.hpp"
 #include "session.hpp"
 #include "skiff/api/json_path.hpp"
+#include "skiff/base/files.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -25,23 +27,6 @@ Value sorted(const Value& v) {
             [](const api::Member* a, const api::Member* b) { return a->name < b->name; });
   Value out = Value::object();
   for (const api::Member* m : members) out.set(m->name, sorted(m->value));
-  return out;
-}
-
-std::string escape_html(const std::string& json) {
-  std::string out;
-  out.reserve(json.size());
-  for (const char c : json) {
-    if (c == '<') {
-      out += "\\u003c";
-    } else if (c == '>') {
-      out += "\\u003e";
-    } else if (c == '&') {
-      out += "\\u0026";
-    } else {
-      out += c;
-    }
-  }
   return out;
 }
 
@@ -255,6 +240,44 @@ std::string columns(const std::vector<Row>& rows, std::vector<std::size_t>* reme
 
 bool prints_documents(const std::string& format) { return !format.empty() && format != "wide"; }
 
+std::string go_json(const Value& value, int indent) {
+  constexpr std::pair<std::string_view, std::string_view> kEscapes[] = {
+      {"<", "\\u003c"}, {">", "\\u003e"}, {"&", "\\u0026"}, {"\u2028", "\\u2028"}, {"\u2029", "\\u2029"}};
+  const std::string json = api::to_json(sorted(value), indent);
+  std::string out;
+  for (std::string_view rest = json; !rest.empty();) {
+    const auto* escape =
+        std::ranges::find_if(kEscapes, [&](const auto& e) { return rest.starts_with(e.first); });
+    const bool found = escape != std::end(kEscapes);
+    out += found ? escape->second : rest.substr(0, 1);
+    rest.remove_prefix(found ? escape->first.size() : 1);
+  }
+  return out;
+}
+
+Result<std::string> resolve_format(const std::string& output, const std::string& template_flag) {
+  const std::size_t equals = output.find('=');
+  std::string name = output.substr(0, equals);
+  std::string argument = equals == std::string::npos ? template_flag : output.substr(equals + 1);
+  if (name == "template" || (name.empty() && !argument.empty())) name = "go-template";
+  if (name == "templatefile") name = "go-template-file";
+  if (name == "go-template-file" || name == "jsonpath-file") {
+    name.erase(name.rfind('-'));
+    auto text = files::read(argument);
+    if (!text) return bad_request("error reading the template: " + text.error().message);
+    argument = std::move(*text);
+  }
+  if (name != "go-template" && name != "jsonpath") {
+    if (!template_flag.empty()) return bad_request("--template cannot be used with -o " + name);
+    if (prints_documents(output)) SKIFF_CHECK(render(output, Value::object()));
+    return output;
+  }
+  if (argument.empty()) return bad_request("template format specified but no template given");
+  if (name == "go-template") SKIFF_CHECK(gotemplate::check(argument));
+  if (name == "jsonpath") SKIFF_CHECK(TemplateParser(argument).parse());
+  return name + "=" + argument;
+}
+
 Result<std::string> fill_template(const std::string& text, const Value& document) {
   SKIFF_TRY(const auto pieces, TemplateParser(text).parse());
   std::string out;
@@ -265,11 +288,11 @@ Result<std::string> fill_template(const std::string& text, const Value& document
 Result<std::string> render(const std::string& format, const Value& given, bool managed,
                            bool headers) {
   Value document = given;
-  if (!managed) drop_managed_fields(document);
+  if (!managed && (format == "json" || format == "yaml")) drop_managed_fields(document);
   const std::size_t equals = format.find('=');
   const std::string name = format.substr(0, equals);
   const std::string argument = equals == std::string::npos ? "" : format.substr(equals + 1);
-  if (name == "json") return escape_html(api::to_json(sorted(document), 4)) + "\n";
+  if (name == "json") return go_json(document, 4) + "\n";
   if (name == "yaml") return api::to_yaml(document);
   if (name == "name") {
     std::string out;
@@ -285,9 +308,11 @@ Result<std::string> render(const std::string& format, const Value& given, bool m
                            : "custom-columns format specified but no custom columns given");
   }
   if (name == "jsonpath") return fill_template(argument, document);
+  if (name == "go-template") return gotemplate::execute(argument, document);
   if (name == "custom-columns") return custom_columns(argument, document, headers);
   return bad_request("unable to match a printer suitable for the output format \"" + name +
-                     "\", allowed formats are: custom-columns,json,jsonpath,name,wide,yaml");
+                     "\", allowed formats are: custom-columns,go-template,"
+ "go-template-file,json,jsonpath,jsonpath-file,name,wide,yaml");
 }
 
 }  // namespace skiff::kubectl

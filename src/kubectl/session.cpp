@@ -10,6 +10,7 @@
 #include <iostream>
 #include <sstream>
 
+#include "errors.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/base/text.hpp"
 
@@ -76,7 +77,7 @@ Result<void> add_resources(const std::string& list, const std::string& name,
 
 Result<void> read_stream(const std::string& name, const std::string& text,
                          std::vector<Value>& out) {
-  auto documents = api::parse_yaml_stream(text);
+  auto documents = api::parse_yaml_stream(text, {1U << 28U, 1000});
   if (!documents) return annotate(documents.error(), "error parsing " + name);
   for (Value& d : *documents) {
     if (d["kind"].as_string() == "List") {
@@ -148,6 +149,17 @@ client::Ref Session::ref_of(const Resource& r, std::string name) const {
   if (r.namespaced && !request.all_namespaces) ref.ns = ns;
   ref.name = std::move(name);
   return ref;
+}
+
+client::Ref Session::ref_of(const Named& named) const {
+  client::Ref ref = ref_of(*named.resource, named.name);
+  if (named.resource->namespaced && !named.ns.empty()) ref.ns = named.ns;
+  return ref;
+}
+
+void Session::complain(const Error& error) {
+  std::fprintf(stderr, "%s\n", error_line(error).c_str());
+  failed = true;
 }
 
 Task<Result<http::ClientResponse>> Session::get(std::string path, std::string accept) {

@@ -21,7 +21,7 @@ class Options {
   std::string* add_text(std::string name, std::string value) {
     return &(texts_[std::move(name)] = std::move(value));
   }
-  bool* add_switch(std::string name) { return &(switches_[std::move(name)] = false); }
+  bool* add_switch(std::string name, bool on = false) { return &(switches_[std::move(name)] = on); }
   std::int64_t* add_number(std::string name, std::int64_t value) {
     return &(numbers_[std::move(name)] = value);
   }
@@ -55,6 +55,7 @@ struct Request {
   std::string selector;
   std::string field_selector;
   std::vector<std::string> files;
+  std::string kustomization;  // -k; also the only element of `files`
   bool recursive = false;
   bool watch = false;
   bool no_headers = false;
@@ -84,6 +85,7 @@ struct Request {
 struct Named {
   const api::Resource* resource = nullptr;
   std::string name;  // "" for all of them
+  std::string ns = "";  // of an object from a file; "" for the session's
 };
 
 class Session {
@@ -94,8 +96,12 @@ class Session {
   client::HttpClient client;
   Request request;
   std::string ns;
+  bool failed = false;  // set by complain()
 
+  // Prints an error after which the command continues, and makes its exit code nonzero.
+  void complain(const Error& error);
   client::Ref ref_of(const api::Resource& resource, std::string name = "") const;
+  client::Ref ref_of(const Named& named) const;
   // GETs with an Accept header. An HTTP error status is returned as a response.
   Task<Result<http::ClientResponse>> get(std::string path, std::string accept);
 };
@@ -113,8 +119,10 @@ std::string display_name(const api::Resource& resource, std::string_view name);
 // Documents of files, directories, or standard input ("-").
 Result<std::vector<api::Value>> read_manifests(const std::vector<std::string>& files,
                                                bool recursive);
-// The documents of the files the request names, of kinds the server has.
+// The documents of -f or -k. Those of kinds that the server lacks are reported and left out.
 Task<Result<std::vector<api::Value>>> find_manifests(Session* session);
+// The objects that -f, -k or the positional arguments name.
+Task<Result<std::vector<Named>>> find_requested(Session* session);
 const api::Resource* resource_of(const api::Value& object);
 // Returns a reference to `object` in its own namespace, or else in the session's.
 client::Ref ref_for(const Session& session, const api::Resource& resource,
@@ -144,7 +152,7 @@ struct Applied {
   api::Value object;
 };
 Task<Result<Applied>> apply_one(Session* session, api::Value object);
-void report(const Session& session, const api::Resource& resource, const api::Value& object,
+void report(Session& session, const api::Resource& resource, const api::Value& object,
             const std::string& done);
 client::WriteOptions write_options(const Session& session);
 // "30s", "5m", "1h30m".
@@ -190,6 +198,8 @@ Task<Result<int>> run_exec(Session* session);
 Task<Result<int>> run_attach(Session* session);
 Task<Result<int>> run_port_forward(Session* session);
 Task<Result<int>> run_cp(Session* session);
+Task<Result<int>> run_debug(Session* session);
+Task<Result<int>> run_proxy(Session* session);
 Task<Result<int>> run_history(Session* session);
 Task<Result<int>> run_undo(Session* session);
 

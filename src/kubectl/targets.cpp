@@ -94,7 +94,7 @@ Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::stri
   co_return out;
 }
 
-void report(const Session& s, const api::Resource& r, const Value& object,
+void report(Session& s, const api::Resource& r, const Value& object,
             const std::string& done) {
   const std::string& format = s.request.output;
   if (!format.empty()) {
@@ -102,7 +102,7 @@ void report(const Session& s, const api::Resource& r, const Value& object,
     if (text) {
       std::fputs(text->c_str(), stdout);
     } else {
-      std::fprintf(stderr, "error: %s\n", text.error().message.c_str());
+      s.complain(text.error());
     }
   } else {
     const std::string& dry = s.request.dry_run;

@@ -8,8 +8,9 @@ constexpr Entry kVerbs[] = {
     {"get", run_get,
      "get TYPE[,TYPE...] [NAME...] | TYPE/NAME...  [-o FORMAT] [-A] [-l LABELS] [-w]"},
     {"describe", run_describe, "describe TYPE [NAME...] | TYPE/NAME"},
-    {"apply", run_apply, "apply -f FILE|DIRECTORY|-  [--server-side]"},
-    {"diff", run_diff, "diff -f FILE"},
+    {"apply", run_apply, "apply -f FILE|DIRECTORY|- | -k DIRECTORY  [--server-side]"},
+    {"diff", run_diff, "diff -f FILE | -k DIRECTORY"},
+    {"kustomize", nullptr, "kustomize [DIRECTORY] [-o FILE]"},
     {"create", run_create, "create -f FILE | TYPE NAME [FLAGS]"},
     {"run", run_run, "run NAME --image=IMAGE [-- ARGUMENTS]"},
     {"expose", run_expose, "expose TYPE NAME --port=PORT"},
@@ -28,6 +29,8 @@ constexpr Entry kVerbs[] = {
     {"attach", run_attach, "attach [-it] POD"},
     {"cp", run_cp, "cp FILE POD:PATH | POD:PATH FILE"},
     {"port-forward", run_port_forward, "port-forward POD|TYPE/NAME [LOCAL:]REMOTE..."},
+    {"debug", run_debug, "debug [-it] POD|node/NAME --image=IMAGE [--copy-to=NAME] [-- COMMAND]"},
+    {"proxy", run_proxy, "proxy [--port=PORT]"},
     {"wait", run_wait, "wait --for=condition=READY|delete|create|jsonpath=... TYPE/NAME"},
     {"events", run_events, "events [--for TYPE/NAME] [-w]"},
     {"top", run_top, "top node|pod [NAME]"},
@@ -128,13 +131,13 @@ constexpr VerbEntry kRows[] = {
     {"create ", "preemption-policy", Kind::text, "POLICY", "preemption policy of a PriorityClass"},
     {"create ", "duration", Kind::text, "DURATION", "lifetime of a ServiceAccount token"},
     {"run ", "command", Kind::on, "", "use the arguments as the container's command"},
-    {"run ", "env", Kind::list, "NAME=VALUE", "environment variable to set in the container"},
+    {"run debug ", "env", Kind::list, "NAME=VALUE", "environment variable to set in the container"},
     {"run expose ", "labels", Kind::text, "KEY=VALUE,...", "labels for the new object", 'l'},
-    {"run ", "image-pull-policy", Kind::text, "POLICY",
+    {"run debug ", "image-pull-policy", Kind::text, "POLICY",
      "image pull policy: Always, IfNotPresent or Never"},
     {"run ", "rm", Kind::on, "", "with -i, delete the pod when it exits"},
-    {"run exec attach ", "stdin", Kind::on, "", "pass standard input to the container", 'i'},
-    {"run exec attach ", "tty", Kind::on, "", "allocate a terminal", 't'},
+    {"run exec attach debug ", "stdin", Kind::on, "", "pass standard input to the container", 'i'},
+    {"run exec attach debug ", "tty", Kind::on, "", "allocate a terminal", 't'},
     {"expose autoscale ", "name", Kind::text, "NAME", "name of the new object"},
     {"expose ", "target-port", Kind::text, "PORT", "container port that the Service forwards to"},
     {"expose ", "protocol", Kind::text, "TCP|UDP|SCTP", "protocol of the Service port"},
@@ -152,7 +155,45 @@ constexpr VerbEntry kRows[] = {
     {"patch ", "patch-file", Kind::text, "FILE", "file with the patch to apply"},
     {"logs ", "all-containers", Kind::on, "", "print the logs of all containers in the pod"},
     {"logs ", "prefix", Kind::on, "", "prefix each line with the pod and container name"},
-    {"port-forward ", "address", Kind::text, "ADDR", "address to listen on (default localhost)"},
+    {"port-forward proxy ", "address", Kind::text, "ADDR", "address to listen on (default localhost)"},
+    {"get apply create run expose autoscale label annotate patch replace scale set config ",
+     "template", Kind::text, "TEMPLATE", "template for -o go-template (the default) or -o jsonpath"},
+    {"diff ", "show-secrets", Kind::on, "", "do not mask the data of Secrets"},
+    {"kustomize ", "load-restrictor", Kind::text, "NAME",
+     "LoadRestrictionsNone allows files outside the kustomization's directory", '\0',
+     "LoadRestrictionsRootOnly"},
+    {"debug ", "image", Kind::text, "IMAGE", "image of the debug container"},
+    {"debug ", "target", Kind::text, "NAME", "container whose processes the debug container sees"},
+    {"debug ", "profile", Kind::text, "NAME",
+     "privileges: general (the default), baseline, restricted, netadmin or sysadmin", '\0', "general"},
+    {"debug ", "attach", Kind::on, "", "wait for the container and attach to it; implied by -i"},
+    {"debug ", "arguments-only", Kind::on, "", "pass the arguments to the image's entrypoint"},
+    {"debug ", "quiet", Kind::on, "", "omit informational messages", 'q'},
+    {"debug ", "copy-to", Kind::text, "NAME", "debug a copy of the pod with this name"},
+    {"debug ", "set-image", Kind::list, "CONTAINER=IMAGE,...",
+     "with --copy-to, images to change; * means all containers"},
+    {"debug ", "share-processes", Kind::on, "",
+     "with --copy-to, share the process namespace (default true)", '\0', "true"},
+    {"debug ", "same-node", Kind::on, "", "with --copy-to, run the copy on the same node"},
+    {"debug ", "replace", Kind::on, "", "with --copy-to, delete the original pod"},
+    {"debug ", "keep-labels", Kind::on, "", "with --copy-to, keep the labels"},
+    {"debug ", "keep-annotations", Kind::on, "", "with --copy-to, keep the annotations"},
+    {"debug ", "keep-liveness", Kind::on, "", "with --copy-to, keep the liveness probes"},
+    {"debug ", "keep-readiness", Kind::on, "", "with --copy-to, keep the readiness probes"},
+    {"debug ", "keep-startup", Kind::on, "", "with --copy-to, keep the startup probes"},
+    {"debug ", "keep-init-containers", Kind::on, "",
+     "with --copy-to, keep the init containers (default true)", '\0', "true"},
+    {"proxy ", "port", Kind::number, "PORT", "port to listen on; 0 picks one (default 8001)", 'p', "8001"},
+    {"proxy ", "api-prefix", Kind::text, "PATH", "path to serve the API under (default /)", '\0', "/"},
+    {"proxy ", "accept-hosts", Kind::text, "REGEX,...",
+     "Host headers to accept (default: localhost and its addresses)", '\0',
+     R"(^localhost$,^127\.0\.0\.1$,^\[::1\]$)"},
+    {"proxy ", "accept-paths", Kind::text, "REGEX,...", "paths to accept (default: all)", '\0', "^.*"},
+    {"proxy ", "reject-paths", Kind::text, "REGEX,...",
+     "paths to reject (default: exec and attach)", '\0',
+     "^/api/.*/pods/.*/exec,^/api/.*/pods/.*/attach"},
+    {"proxy ", "reject-methods", Kind::text, "REGEX,...", "HTTP methods to reject (default: none)"},
+    {"proxy ", "disable-filter", Kind::on, "", "accept all requests, including those of web pages"},
     {"wait events ", "for", Kind::text, "WHAT",
      "state to wait for (condition=NAME, delete, ...), or TYPE/NAME whose events to show"},
     {"events ", "types", Kind::list, "TYPE,...", "event types to show: Normal, Warning"},
@@ -186,7 +227,7 @@ void add_rows(Flags& f, Request& r) {
     Flags::Target target;
     if (row.kind == Kind::text) target = r.options.add_text(row.name, row.standard);
     if (row.kind == Kind::list) target = r.options.add_list(row.name);
-    if (row.kind == Kind::on) target = r.options.add_switch(row.name);
+    if (row.kind == Kind::on) target = r.options.add_switch(row.name, *row.standard != '\0');
     if (row.kind == Kind::number) target = r.options.add_number(row.name, std::atoll(row.standard));
     f.add(row.name, target, row.value_name, row.help, row.short_name);
   }
@@ -198,12 +239,18 @@ std::span<const Entry> verbs() { return kVerbs; }
 
 void add_flags(Flags& f, Request& r, bool* show_help) {
   const auto is = [&](const char* verbs) { return has(verbs, r.verb); };
+  if (is("kustomize ")) {
+    add_rows(f, r);
+    f.add("output", &r.output, "FILE", "file to write to (default: standard output)", 'o');
+    return f.add("help", show_help, "", "show this help", 'h');
+  }
   f.add("kubeconfig", &r.kubeconfig, "FILE",
         "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
   f.add("context", &r.context, "NAME", "kubeconfig context to use");
   f.add("namespace", &r.ns, "NS", "namespace to use (default: from the kubeconfig context)", 'n');
   f.add("output", &r.output, "FORMAT",
-        "output format: json, yaml, name, wide, jsonpath=..., custom-columns=...", 'o');
+        "output format: json, yaml, name, wide, jsonpath=..., go-template=..., "
+ "custom-columns=...", 'o');
   add_rows(f, r);
   if (!is("run expose ")) f.add("selector", &r.selector, "LABELS", "label selector", 'l');
   if (is("expose ")) f.add("selector", &r.selector, "LABELS", "pod selector of the Service");
@@ -215,11 +262,12 @@ void add_flags(Flags& f, Request& r, bool* show_help) {
     f.add("timestamps", &r.timestamps, "", "prefix each line with its timestamp");
     f.add("tail", &r.tail, "N", "print only the last N lines");
     f.add("since", &r.since, "DURATION", "print only lines newer than this duration, such as 5m");
-  } else if (!is("exec attach cp top explain port-forward events auth config version ")) {
+  } else if (!is("exec attach cp top explain port-forward events auth config version proxy ")) {
     f.add("filename", &r.files, "FILE", "manifest file or directory; - for standard input", 'f');
     f.add("recursive", &r.recursive, "", "read the directories given with -f recursively", 'R');
+    f.add("kustomize", &r.kustomization, "DIRECTORY", "kustomization to use instead of -f", 'k');
   }
-  if (is("logs exec attach cp set "))
+  if (is("logs exec attach cp set debug "))
     f.add("container", &r.container, "NAME", "container name", 'c');
   f.add("dry-run", &r.dry_run, "none|client|server",
         "show the result without persisting it (default none)");
@@ -278,7 +326,8 @@ Task<Result<int>> run_complete(Session* s) {
     for (const Entry& e : kVerbs) std::printf("%s\n", e.name);
     co_return 0;
   }
-  const bool pods = has("logs exec attach port-forward cp ", words[0]);
+  if (has("kustomize proxy ", words[0])) co_return 0;
+  const bool pods = has("logs exec attach port-forward cp debug ", words[0]);
   if (words.size() == 1 && !pods) {
     SKIFF_CO_CHECK(co_await discover_kinds(s));
     for (const api::Resource& r : api::resources())

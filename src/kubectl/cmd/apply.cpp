@@ -2,6 +2,7 @@
 #include <cstdio>
 
 #include "errors.hpp"
+#include "output.hpp"
 #include "session.hpp"
 #include "skiff/api/patch.hpp"
 
@@ -13,45 +14,26 @@ using api::Value;
 
 constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
 
-void sort_members(Value& value) {
-  if (value.is_array()) std::ranges::for_each(value.mutable_items(), sort_members);
-  if (!value.is_object()) return;
-  std::map<std::string, Value> members;
-  for (const api::Member& m : value.members()) members.emplace(m.name, m.value);
-  value = Value::object();
-  for (auto& [name, member] : members) sort_members(value.set(name, std::move(member)));
-}
-
-// The text that kubectl writes, so that neither program sees a change in the other's annotation.
-std::string last_applied_text(Value object) {
+// Adds the last-applied-configuration annotation, which the next apply compares with. Its text is
+// what kubectl writes, so that neither program sees a change in the other's annotation. `diff`
+// leaves the annotation as it is.
+Value annotated(const Session& s, Value object) {
   Value& metadata = object.member("metadata");
   if (metadata["annotations"].is_null()) metadata.set("annotations", Value::object());
-  sort_members(object);
-  std::string out;
-  for (const char c : api::to_json(object)) {
-    const char* escaped = c == '<' ? "\\u003c" : c == '>' ? "\\u003e" : c == '&' ? "\\u0026" : "";
-    out += *escaped != '\0' ? std::string_view(escaped) : std::string_view(&c, 1);
-  }
-  return out + "\n";
-}
-
-// Adds the last-applied-configuration annotation, which the next apply compares with.
-Value annotated(const Value& object) {
-  Value plain = object;
-  Value& metadata = plain.member("metadata");
-  if (Value* annotations = metadata.find("annotations")) annotations->erase(kLastApplied);
-  Value noted = plain;
-  noted.member("metadata").member("annotations").set(kLastApplied, last_applied_text(plain));
-  return noted;
+  Value& annotations = metadata.member("annotations");
+  annotations.erase(kLastApplied);
+  if (s.request.verb != "diff") annotations.set(kLastApplied, go_json(object) + "\n");
+  return object;
 }
 
 // Computes the three-way patch for `live`, preserving fields set by others.
-Result<Value> changes(const api::Resource& r, const Value& wanted, const api::Object& live) {
+Result<Value> changes(const Session& s, const api::Resource& r, const Value& wanted,
+                      const api::Object& live) {
   const std::string& before = live.annotations()[kLastApplied].as_string();
   Value original = Value::object();
   if (!before.empty()) {
     SKIFF_TRY(original, api::parse_json(before));
-    original = annotated(original);
+    original = annotated(s, std::move(original));
   }
   if (r.type == nullptr) return api::merge_three_way(original, wanted, live.root());
   return api::strategic_three_way(*r.type, original, wanted, live.root());
@@ -96,7 +78,7 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
   }
   const bool is_client_dry_run = s->request.dry_run == "client";
   Applied out;
-  out.object = annotated(object);
+  out.object = annotated(*s, object);
   const Result<ObjectPtr> live = co_await s->client.get(ref);
   if (!live) {
     if (live.error().code != Code::not_found) co_return live.error();
@@ -109,7 +91,7 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
     out.object = created->root();
     co_return out;
   }
-  SKIFF_CO_TRY(Value patch, changes(r, out.object, **live));
+  SKIFF_CO_TRY(Value patch, changes(*s, r, out.object, **live));
   out.object = (*live)->root();
   out.what = patch.empty() ? "unchanged" : "configured";
   if (patch.empty() || is_client_dry_run) co_return out;

@@ -86,6 +86,19 @@ Task<Result<void>> edit_one(Session* s, Target target) {
   co_return co_await patch_and_print(s, target, api::PatchType::merge, std::move(patch), "edited");
 }
 
+// Replaces the values of a Secret, so that a diff shows only which of them change.
+void mask_secret(Value& before, Value& after) {
+  const Value old_data = before["data"];
+  const Value new_data = after["data"];
+  for (Value* secret : {&before, &after}) {
+    if (!(*secret)["data"].is_object()) continue;
+    for (auto& [key, value] : secret->member("data").mutable_members()) {
+      const bool changes = old_data.has(key) && new_data.has(key) && old_data[key] != new_data[key];
+      value = !changes ? "***" : secret == &before ? "*** (before)" : "*** (after)";
+    }
+  }
+}
+
 Result<api::PatchType> patch_type(const std::string& name) {
   if (name.empty() || name == "strategic") return api::PatchType::strategic;
   if (name == "merge") return api::PatchType::merge;
@@ -172,9 +185,11 @@ Task<Result<int>> run_diff(Session* s) {
     const api::Resource& r = *resource_of(object);
     const auto now = co_await s->client.get(ref_for(*s, r, object));
     if (!now && now.error().code != Code::not_found) co_return now.error();
-    SKIFF_CO_TRY(const Applied then, co_await apply_one(s, std::move(object)));
+    SKIFF_CO_TRY(Applied then, co_await apply_one(s, std::move(object)));
     const std::string name = "/" + file_name(r, then.object);
-    if (now) std::ofstream(live.path() + name) << render("yaml", (*now)->root()).value();
+    Value before = now ? (*now)->root() : Value();
+    if (r.is("", "secrets") && !s->request.options.on("show-secrets")) mask_secret(before, then.object);
+    if (now) std::ofstream(live.path() + name) << render("yaml", before).value();
     std::ofstream(merged.path() + name) << render("yaml", then.object).value();
   }
   const char* own = std::getenv("KUBECTL_EXTERNAL_DIFF");

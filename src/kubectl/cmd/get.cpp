@@ -126,7 +126,7 @@ Result<void> sort_by(const std::string& given, std::vector<Value>& all, const ch
 }
 
 Task<Result<Value>> fetch(Session* s, Named named, std::string accept) {
-  std::string path = client::path_of(s->ref_of(*named.resource, named.name));
+  std::string path = client::path_of(s->ref_of(named));
   const std::string& part = s->request.options.text("subresource");
   if (!part.empty() && !named.name.empty()) path += "/" + part;
   path += query_of(s->request);
@@ -184,7 +184,10 @@ void print_event(Session* s, const api::Resource& resource, const Value& event,
   const bool events = s->request.options.on("output-watch-events");
   if (prints_documents(s->request.output)) {
     const auto text = render(s->request.output, event["object"]);
-    if (text) std::fputs(text->c_str(), stdout);
+    if (!text) return s->complain(text.error());
+    if (s->request.output == "yaml" && !widths->empty()) std::puts("---");
+    widths->assign(1, 0);  // marks that a document was printed
+    std::fputs(text->c_str(), stdout);
   } else {
     std::vector<Row> rows = rows_of(event["object"], s->request, resource, "", false);
     if (events) {
@@ -206,7 +209,8 @@ Task<Result<int>> watch_changes(Session* s, Named named, std::string revision,
   if (!named.name.empty()) fields = "metadata.name=" + named.name;
   if (!fields.empty()) query.add("fieldSelector", fields);
   http::ClientRequest request;
-  request.url = client::path_of(s->ref_of(*named.resource)) + "?" + query.to_string();
+  named.name.clear();
+  request.url = client::path_of(s->ref_of(named)) + "?" + query.to_string();
   request.headers.add("Accept", prints_documents(s->request.output) ? "application/json" : kTable);
   SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(request)));
   if (stream->status() >= 400) {
@@ -247,6 +251,11 @@ Task<Result<Printed>> print_tables(Session* s, std::vector<Named> names) {
   const bool many_kinds =
       names.front().resource != names.back().resource || s->request.options.on("show-kind");
   const api::Resource* last = nullptr;
+  std::vector<Row> rows;  // of the kind `last`
+  const auto flush = [&] {
+    out.widths.clear();
+    std::fputs(columns(std::exchange(rows, {}), &out.widths).c_str(), stdout);
+  };
   for (const Named& n : names) {
     Result<Value> table = co_await fetch(s, n, kTable);
     if (!table) {
@@ -261,15 +270,17 @@ Task<Result<Printed>> print_tables(Session* s, std::vector<Named> names) {
     const std::string& by = s->request.options.text("sort-by");
     SKIFF_CO_CHECK(sort_by(by, table->member("rows").mutable_items(), "object"));
     const bool header = !s->request.no_headers && n.resource != last;
-    if (last != nullptr && n.resource != last) std::printf("\n");
-    if (n.resource != last) out.widths.clear();
+    if (last != nullptr && n.resource != last) {
+      flush();
+      if (!s->request.no_headers) std::printf("\n");
+    }
     const std::string prefix = many_kinds ? display_name(*n.resource, "") : "";
-    std::fputs(
-        columns(rows_of(*table, s->request, *n.resource, prefix, header), &out.widths).c_str(),
-        stdout);
+    std::ranges::move(rows_of(*table, s->request, *n.resource, prefix, header),
+                      std::back_inserter(rows));
     last = n.resource;
     ++out.tables;
   }
+  flush();
   co_return out;
 }
 
@@ -277,15 +288,8 @@ Task<Result<Printed>> print_tables(Session* s, std::vector<Named> names) {
 
 Task<Result<int>> run_get(Session* s) {
   if (!s->request.options.text("raw").empty()) co_return co_await print_raw(s);
-  std::vector<Named> names;
-  if (!s->request.files.empty()) {
-    SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
-    for (const Value& document : documents) {
-      names.push_back({resource_of(document), document["metadata"]["name"].as_string()});
-    }
-  } else {
-    SKIFF_CO_TRY(names, co_await find_names(s, s->request.words));
-  }
+  SKIFF_CO_TRY(const auto names, co_await find_requested(s));
+  if (s->failed && names.empty()) co_return 1;
   if (names.empty()) {
     co_return Error{Code::bad_request, "You must specify the type of resource to get"};
   }
@@ -294,7 +298,11 @@ Task<Result<int>> run_get(Session* s) {
     co_return co_await print_documents(s, names);
   }
   Printed printed;
-  if (!s->request.options.on("watch-only")) {
+  // Without a revision, a watch starts with the existing objects.
+  if (s->request.options.on("watch-only")) {
+    SKIFF_CO_TRY(const Value current, co_await fetch(s, names.front(), kTable));
+    printed.revision = current["metadata"]["resourceVersion"].as_string();
+  } else if (!prints_documents(s->request.output)) {
     SKIFF_CO_TRY(printed, co_await print_tables(s, names));
   }
   const bool quiet = printed.exit_code != 0 || s->request.ignore_not_found || watching;

@@ -77,7 +77,7 @@ Task<Result<std::vector<Value>>> listed(Session* s, client::Ref ref, client::Lis
 // Pods or ReplicaSets that `owner` made.
 Task<Result<std::vector<Value>>> made_by(Session* s, client::Ref ref, ObjectPtr owner) {
   client::ListOptions options;
-  options.label_selector = joined_labels((*owner)["spec"]["selector"]["matchLabels"]);
+  options.label_selector = selector_text((*owner)["spec"]["selector"]);
   SKIFF_CO_TRY(auto all, co_await listed(s, std::move(ref), std::move(options)));
   std::erase_if(all, [&](const Value& object) {
     const Value* controller = api::controller_of(object);
@@ -108,19 +108,57 @@ Task<Result<void>> service(Session* s, ObjectPtr object, Description* out) {
   co_return Result<void>();
 }
 
+// The kinds that are described without related objects.
+constexpr std::pair<std::string_view, void (*)(Description&, const Value&)> kSelfContained[] = {
+    {"v1/ConfigMap", describe_config_map},
+    {"v1/Secret", describe_secret},
+    {"v1/ResourceQuota", describe_quota},
+    {"v1/ServiceAccount", describe_service_account},
+    {"batch/v1/Job", describe_job},
+    {"batch/v1/CronJob", describe_cron_job},
+    {"storage.k8s.io/v1/StorageClass", describe_storage_class},
+    {"rbac.authorization.k8s.io/v1/Role", describe_role},
+    {"rbac.authorization.k8s.io/v1/ClusterRole", describe_role},
+    {"rbac.authorization.k8s.io/v1/RoleBinding", describe_role_binding},
+    {"rbac.authorization.k8s.io/v1/ClusterRoleBinding", describe_role_binding},
+};
+
+Task<Result<void>> namespace_with_limits(Session* s, ObjectPtr object, Description* out) {
+  const client::ListOptions all;
+  client::Ref ref = client::resources::kResourceQuotas.in(object->name());
+  SKIFF_CO_TRY(const auto quotas, co_await listed(s, ref, all));
+  ref.resource = "limitranges";
+  SKIFF_CO_TRY(const auto ranges, co_await listed(s, ref, all));
+  describe_namespace(*out, object->root(), quotas, ranges);
+  co_return Result<void>();
+}
+
 Task<Result<void>> describe_kind(Session* s, ObjectPtr object, Description* out) {
   const std::string kind = object->api_version() + "/" + object->kind();
   const Value& root = object->root();
   if (kind == "v1/Node") co_return co_await node(s, object, out);
   if (kind == "v1/Service") co_return co_await service(s, object, out);
+  if (kind == "v1/Namespace") co_return co_await namespace_with_limits(s, object, out);
+  for (const auto& [name, describe] : kSelfContained) {
+    if (kind != name) continue;
+    describe(*out, root);
+    co_return Result<void>();
+  }
   if (kind == "apps/v1/Deployment") {
     client::Ref ref = client::resources::kReplicaSets.in(object->ns());
     SKIFF_CO_TRY(const auto sets, co_await made_by(s, std::move(ref), object));
     describe_deployment(*out, root, sets);
-  } else if (kind == "apps/v1/ReplicaSet") {
+  } else if (kind == "apps/v1/ReplicaSet" || kind == "apps/v1/DaemonSet" || kind == "apps/v1/StatefulSet") {
     client::Ref ref = client::resources::kPods.in(object->ns());
     SKIFF_CO_TRY(const auto pods, co_await made_by(s, std::move(ref), object));
-    describe_replica_set(*out, root, pods);
+    if (object->kind() == "ReplicaSet") describe_replica_set(*out, root, pods);
+    if (object->kind() == "DaemonSet") describe_daemon_set(*out, root, pods);
+    if (object->kind() == "StatefulSet") describe_stateful_set(*out, root, pods);
+  } else if (kind == "v1/PersistentVolumeClaim") {
+    const client::ListOptions all;
+    client::Ref ref = client::resources::kPods.in(object->ns());
+    SKIFF_CO_TRY(const auto pods, co_await listed(s, ref, all));
+    describe_claim(*out, root, pods);
   } else if (kind == "networking.k8s.io/v1/Ingress") {
     const client::ListOptions all;
     client::Ref ref = client::resources::kServices.in(object->ns());
@@ -130,10 +168,6 @@ Task<Result<void>> describe_kind(Session* s, ObjectPtr object, Description* out)
     describe_ingress(*out, root, services, slices);
   } else if (kind == "v1/Pod") {
     describe_pod(*out, root, s->env.clock->wall());
-  } else if (kind == "v1/ConfigMap") {
-    describe_config_map(*out, root);
-  } else if (kind == "v1/Secret") {
-    describe_secret(*out, root);
   } else {
     describe_any(*out, root);
   }
@@ -189,8 +223,10 @@ Task<Result<void>> add_events(Session* s, ObjectPtr object, Description* out) {
 Task<Result<void>> describe_one(Session* s, ObjectPtr object) {
   Description out;
   SKIFF_CO_CHECK(co_await describe_kind(s, object, &out));
-  const bool events =
-      s->request.options.text("show-events") != "false" && object->kind() != "Secret";
+  const std::string& kind = object->kind();
+  const bool events = s->request.options.text("show-events") != "false" && kind != "Secret" &&
+                      kind != "Namespace" && kind != "ResourceQuota" &&
+                      !object->api_version().starts_with("rbac.");
   if (events) SKIFF_CO_CHECK(co_await add_events(s, object, &out));
   std::fputs(out.take().c_str(), stdout);
   co_return Result<void>();
@@ -199,16 +235,14 @@ Task<Result<void>> describe_one(Session* s, ObjectPtr object) {
 }  // namespace
 
 void describe_any(Description& out, const Value& object) {
-  const Value& metadata = object["metadata"];
-  out.field(0, "Name", metadata["name"].as_string());
-  out.field(0, "Namespace", metadata["namespace"].as_string());
-  out.labels(0, "Labels", metadata["labels"]);
-  out.annotations(0, "Annotations", metadata["annotations"]);
+  describe_name(out, object);
+  describe_labels(out, object);
   fields(out, 0, object, "");
 }
 
 Task<Result<int>> run_describe(Session* s) {
-  SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.words));
+  SKIFF_CO_TRY(const auto names, co_await find_requested(s));
+  if (s->failed && names.empty()) co_return 1;
   if (names.empty()) {
     co_return Error{Code::bad_request, "You must specify the type of resource to describe."};
   }
@@ -216,7 +250,7 @@ Task<Result<int>> run_describe(Session* s) {
   for (const Named& n : names) {
     std::vector<ObjectPtr> objects;
     if (!n.name.empty()) {
-      SKIFF_CO_TRY(auto object, co_await s->client.get(s->ref_of(*n.resource, n.name)));
+      SKIFF_CO_TRY(auto object, co_await s->client.get(s->ref_of(n)));
       objects.push_back(std::move(object));
     } else {
       client::ListOptions options;

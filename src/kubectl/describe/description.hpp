@@ -42,6 +42,13 @@ std::string selector_text(const api::Value& selector);
 std::string long_time(const api::Value& timestamp);
 std::string text_of(const api::Value& scalar);
 
+// Parts that many kinds have: name and namespace, labels and annotations, and so on.
+void describe_name(Description& out, const api::Value& object);
+void describe_labels(Description& out, const api::Value& object);
+void describe_controller(Description& out, const api::Value& object);
+void describe_conditions(Description& out, const api::Value& status);
+void describe_pod_phases(Description& out, const std::vector<api::Value>& pods);
+
 // The parts of a pod, or of a template's pods (`is_template`: one step further in, and no status).
 void describe_containers(Description& out, const api::Value& pod, bool is_template);
 void describe_volumes(Description& out, const api::Value& spec, bool is_template);
@@ -60,6 +67,19 @@ void describe_service(Description& out, const api::Value& object,
 void describe_ingress(Description& out, const api::Value& object,
                       const std::vector<api::Value>& services,
                       const std::vector<api::Value>& slices);
+void describe_job(Description& out, const api::Value& object);
+void describe_cron_job(Description& out, const api::Value& object);
+void describe_daemon_set(Description& out, const api::Value& object, const std::vector<api::Value>& pods);
+void describe_stateful_set(Description& out, const api::Value& object, const std::vector<api::Value>& pods);
+void describe_namespace(Description& out, const api::Value& object, const std::vector<api::Value>& quotas, const std::vector<api::Value>& limit_ranges);
+void describe_quota(Description& out, const api::Value& object);
+// `pods` are all pods of the namespace.
+void describe_claim(Description& out, const api::Value& object, const std::vector<api::Value>& pods);
+void describe_storage_class(Description& out, const api::Value& object);
+void describe_service_account(Description& out, const api::Value& object);
+// These two also describe the cluster-scoped kinds.
+void describe_role(Description& out, const api::Value& object);
+void describe_role_binding(Description& out, const api::Value& object);
 void describe_config_map(Description& out, const api::Value& object);
 void describe_secret(Description& out, const api::Value& object);
 void describe_node(Description& out, const api::Value& node, const api::Value& lease,

@@ -14,22 +14,8 @@ namespace {
 using api::Value;
 
 void head(Description& out, const Value& object) {
-  const Value& metadata = object["metadata"];
-  out.field(0, "Name", metadata["name"].as_string());
-  out.field(0, "Namespace", metadata["namespace"].as_string());
-  out.labels(0, "Labels", metadata["labels"]);
-  out.annotations(0, "Annotations", metadata["annotations"]);
-}
-
-void conditions(Description& out, const Value& status) {
-  if (status["conditions"].empty()) return;
-  out.line(0, "Conditions:");
-  out.line(1, "Type\tStatus\tReason");
-  out.line(1, "----\t------\t------");
-  for (const Value& c : status["conditions"].items()) {
-    out.line(1, fmt::format("{} \t{}\t{}", c["type"].as_string(), c["status"].as_string(),
-                            c["reason"].as_string()));
-  }
+  describe_name(out, object);
+  describe_labels(out, object);
 }
 
 const std::string& revision_of(const Value& object) {
@@ -127,6 +113,44 @@ std::string backend_text(api::networkingv1::IngressBackend backend,
 
 }  // namespace
 
+void describe_name(Description& out, const Value& object) {
+  out.field(0, "Name", object["metadata"]["name"].as_string());
+  out.field(0, "Namespace", object["metadata"]["namespace"].as_string());
+}
+
+void describe_labels(Description& out, const Value& object) {
+  out.labels(0, "Labels", object["metadata"]["labels"]);
+  out.annotations(0, "Annotations", object["metadata"]["annotations"]);
+}
+
+void describe_controller(Description& out, const Value& object) {
+  const Value* owner = api::controller_of(object);
+  if (owner == nullptr) return;
+  out.field(0, "Controlled By", (*owner)["kind"].as_string() + "/" + (*owner)["name"].as_string());
+}
+
+void describe_conditions(Description& out, const Value& status) {
+  if (status["conditions"].empty()) return;
+  out.line(0, "Conditions:");
+  out.line(1, "Type\tStatus\tReason");
+  out.line(1, "----\t------\t------");
+  for (const Value& c : status["conditions"].items()) {
+    out.line(1, fmt::format("{} \t{}\t{}", c["type"].as_string(), c["status"].as_string(),
+                            c["reason"].as_string()));
+  }
+}
+
+void describe_pod_phases(Description& out, const std::vector<Value>& pods) {
+  const auto in = [&](const char* phase) {
+    return std::count_if(pods.begin(), pods.end(), [&](const Value& pod) {
+      return pod["status"]["phase"].as_string() == phase;
+    });
+  };
+  out.field(0, "Pods Status",
+            fmt::format("{} Running / {} Waiting / {} Succeeded / {} Failed", in("Running"),
+                        in("Pending"), in("Succeeded"), in("Failed")));
+}
+
 void describe_deployment(Description& out, const Value& object,
                          const std::vector<Value>& replica_sets) {
   const Value& metadata = object["metadata"];
@@ -151,7 +175,7 @@ void describe_deployment(Description& out, const Value& object,
                           text_of(rolling["maxSurge"])));
   }
   describe_template(out, spec["template"]);
-  conditions(out, status);
+  describe_conditions(out, status);
   std::vector<const Value*> old;
   std::vector<const Value*> current;
   for (const Value& set : replica_sets) {
@@ -164,29 +188,16 @@ void describe_deployment(Description& out, const Value& object,
 }
 
 void describe_replica_set(Description& out, const Value& object, const std::vector<Value>& pods) {
-  const Value& metadata = object["metadata"];
-  out.field(0, "Name", metadata["name"].as_string());
-  out.field(0, "Namespace", metadata["namespace"].as_string());
+  describe_name(out, object);
   out.field(0, "Selector", selector_text(object["spec"]["selector"]));
-  out.labels(0, "Labels", metadata["labels"]);
-  out.annotations(0, "Annotations", metadata["annotations"]);
-  if (const Value* owner = api::controller_of(object)) {
-    out.field(0, "Controlled By",
-              (*owner)["kind"].as_string() + "/" + (*owner)["name"].as_string());
-  }
+  describe_labels(out, object);
+  describe_controller(out, object);
   out.field(0, "Replicas",
             fmt::format("{} current / {} desired", object["status"]["replicas"].as_int(),
                         object["spec"]["replicas"].as_int()));
-  const auto in = [&](const char* phase) {
-    return std::count_if(pods.begin(), pods.end(), [&](const Value& pod) {
-      return pod["status"]["phase"].as_string() == phase;
-    });
-  };
-  out.field(0, "Pods Status",
-            fmt::format("{} Running / {} Waiting / {} Succeeded / {} Failed", in("Running"),
-                        in("Pending"), in("Succeeded"), in("Failed")));
+  describe_pod_phases(out, pods);
   describe_template(out, object["spec"]["template"]);
-  conditions(out, object["status"]);
+  describe_conditions(out, object["status"]);
 }
 
 void describe_service(Description& out, const Value& object, const std::vector<Value>& slices) {

@@ -1,0 +1,280 @@
+// kubectl debug: runs a container in a pod, in a copy of a pod, or on a node.
+#include <cstdio>
+
+#include "generate.hpp"
+#include "session.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+namespace corev1 = api::corev1;
+using api::Value;
+using ContainerEditor = api::Editor<corev1::Container>;
+
+// A pod to create, or a patch for the pod's ephemeral containers.
+struct DebugPlan {
+  Value pod;
+  std::string container;  // to attach to; "" for none
+};
+
+Result<void> check_debug_flags(const Request& r) {
+  const Options& o = r.options;
+  const bool has_image = !o.text("image").empty();
+  if (o.text("copy-to").empty()) {
+    if (o.on("replace")) return bad_request("--replace may only be used with --copy-to.");
+    if (o.on("same-node")) return bad_request("--same-node may only be used with --copy-to.");
+    if (!o.list("set-image").empty()) {
+      return bad_request("--set-image may only be used with --copy-to.");
+    }
+    if (!has_image) return bad_request("you must specify --image when not using --copy-to.");
+  } else if (!has_image && o.list("set-image").empty() && r.after_dashes.empty()) {
+    return bad_request("you must specify --image, --set-image or command arguments.");
+  } else if (!has_image && r.container.empty() && !r.after_dashes.empty()) {
+    return bad_request("you must specify an existing container or a new image when specifying args.");
+  } else if (!o.text("target").empty()) {
+    return bad_request("--target is incompatible with --copy-to. Use --share-processes instead.");
+  }
+  if (r.words.empty() && r.files.empty()) {
+    return bad_request("NAME or filename is required for debug");
+  }
+  if (o.on("tty") && !o.on("stdin")) {
+    return bad_request("-i/--stdin is required for containers with -t/--tty=true");
+  }
+  if (r.dry_run != "none" || !r.output.empty()) {
+    return bad_request("debug does not support --dry-run or --output");
+  }
+  constexpr std::string_view kProfiles[] = {"general", "baseline", "restricted", "netadmin",
+                                            "sysadmin"};
+  if (std::ranges::count(kProfiles, o.text("profile")) != 0) return {};
+  return bad_request("unknown profile: " + o.text("profile"));
+}
+
+void announce(const Session& s, const std::string& line) {
+  if (s.request.options.on("quiet")) return;
+  std::puts(line.c_str());
+  std::fflush(stdout);
+}
+
+std::string debug_container_name(const Session& s) {
+  if (!s.request.container.empty()) return s.request.container;
+  const std::string name = "debugger-" + s.env.random->name_suffix(5);
+  announce(s, "Defaulting debug container name to " + name + ".");
+  return name;
+}
+
+// The KEY=VALUE pairs of a flag that may be repeated.
+Result<Value> pairs_of(const Options& o, const char* flag) {
+  if (o.list(flag).empty()) return Value();
+  return parse_labels(join(o.list(flag), ","));
+}
+
+void apply_profile(ContainerEditor container, const std::string& profile, bool on_node) {
+  if (profile == "baseline" || profile == "restricted") container.clear_security_context();
+  if (profile == "general" && !on_node) {
+    container.security_context().capabilities().add().add("SYS_PTRACE");
+  } else if (profile == "netadmin") {
+    for (const char* name : {"NET_ADMIN", "NET_RAW"}) {
+      container.security_context().capabilities().add().add(name);
+    }
+  } else if (profile == "sysadmin") {
+    container.security_context().set_privileged(true);
+  } else if (profile == "restricted") {
+    const auto context = container.security_context();
+    context.set_run_as_non_root(true).set_allow_privilege_escalation(false);
+    context.capabilities().drop().add("ALL");
+    context.seccomp_profile().json().set("type", "RuntimeDefault");
+  }
+}
+
+// Applies the flags to a new or existing container.
+Result<void> configure(ContainerEditor container, const Request& r, bool on_node = false) {
+  const Options& o = r.options;
+  if (!o.text("image").empty()) container.set_image(o.text("image"));
+  if (const std::string& policy = o.text("image-pull-policy"); !policy.empty()) {
+    container.json().set("imagePullPolicy", policy);
+  }
+  if (!r.after_dashes.empty() && o.on("arguments-only")) {
+    container.set_args(r.after_dashes);
+  } else if (!r.after_dashes.empty()) {
+    container.set_command(r.after_dashes).clear_args();
+  }
+  SKIFF_TRY(const Value env, pairs_of(o, "env"));
+  if (!env.empty()) container.clear_env();
+  for (const auto& [name, value] : env.members()) {
+    container.env().add().set_name(std::string(name)).set_value(value.as_string());
+  }
+  container.set_stdin(o.on("stdin")).set_tty(o.on("tty"));
+  apply_profile(container, o.text("profile"), on_node);
+  return {};
+}
+
+Result<DebugPlan> plan_ephemeral(const Session& s) {
+  DebugPlan plan{Value(), debug_container_name(s)};
+  const auto added = api::edit<corev1::Pod>(plan.pod).spec().ephemeral_containers().add();
+  added.set_name(plan.container);
+  const std::string& target = s.request.options.text("target");
+  if (!target.empty()) added.set_target_container_name(target);
+  SKIFF_CHECK(configure(ContainerEditor(added.json()), s.request));
+  return plan;
+}
+
+Result<DebugPlan> plan_copy(const Session& s, corev1::Pod original) {
+  const Options& o = s.request.options;
+  DebugPlan plan;
+  const auto pod = api::edit<corev1::Pod>(plan.pod);
+  const auto metadata = original.metadata();
+  pod.metadata().set_name(o.text("copy-to"));
+  if (o.on("keep-labels")) pod.metadata().set_labels(metadata.labels());
+  if (o.on("keep-annotations")) pod.metadata().set_annotations(metadata.annotations());
+  const auto spec = pod.set_spec(original.spec()).spec();
+  spec.clear_ephemeral_containers();
+  spec.set_share_process_namespace(o.on("share-processes"));
+  if (!o.on("same-node")) spec.clear_node_name();
+  if (!o.on("keep-init-containers")) spec.clear_init_containers();
+  SKIFF_TRY(const Value images, pairs_of(o, "set-image"));
+  for (const ContainerEditor container : spec.containers().items()) {
+    const std::string name = container.view().name();
+    const Value& image = images[images.has(name) ? name : "*"];
+    if (image.is_string()) container.set_image(image.as_string());
+    if (!o.on("keep-liveness")) container.clear_liveness_probe();
+    if (!o.on("keep-readiness")) container.clear_readiness_probe();
+    if (!o.on("keep-startup")) container.clear_startup_probe();
+  }
+  for (const auto& list : {spec.containers().items(), spec.init_containers().items()}) {
+    for (const ContainerEditor container : list) {
+      if (container.view().name() != s.request.container) continue;
+      plan.container = s.request.container;
+      SKIFF_CHECK(configure(container, s.request));
+      return plan;
+    }
+  }
+  if (o.text("image").empty()) {
+    if (images.empty()) return bad_request("you must specify image when creating new container");
+    return plan;
+  }
+  plan.container = debug_container_name(s);
+  SKIFF_CHECK(configure(spec.containers().add().set_name(plan.container), s.request));
+  return plan;
+}
+
+Result<DebugPlan> plan_on_node(const Session& s, const std::string& node) {
+  const std::string& profile = s.request.options.text("profile");
+  DebugPlan plan{Value(), s.request.container.empty() ? "debugger" : s.request.container};
+  const std::string name = "node-debugger-" + node + "-" + s.env.random->name_suffix(5);
+  announce(s, fmt::format("Creating debugging pod {} with container {} on node {}.", name,
+                          plan.container, node));
+  const auto pod = api::edit<corev1::Pod>(plan.pod);
+  pod.metadata().set_name(name).labels().set("app.kubernetes.io/managed-by", "kubectl-debug");
+  const auto spec = pod.spec();
+  spec.set_node_name(node).json().set("restartPolicy", "Never");
+  spec.tolerations().add().json().set("operator", "Exists");
+  const bool mounts_root = profile == "general" || profile == "sysadmin";
+  if (mounts_root) spec.volumes().add().set_name("host-root").host_path().set_path("/");
+  if (mounts_root || profile == "netadmin") {
+    spec.set_host_network(true).set_host_pid(true).set_host_ipc(true);
+  }
+  const ContainerEditor container = spec.containers().add().set_name(plan.container);
+  if (mounts_root) container.volume_mounts().add().set_name("host-root").set_mount_path("/host");
+  SKIFF_CHECK(configure(container, s.request, true));
+  return plan;
+}
+
+// Waits until the container has started, and returns whether it still runs.
+Task<Result<bool>> wait_for_container(Session* s, client::Ref ref, std::string name) {
+  std::string reported;
+  for (;;) {
+    SKIFF_CO_TRY(const auto pod, co_await s->client.get(ref));
+    const auto status = corev1::Pod(pod->root()).status();
+    for (const auto list : {status.init_container_statuses(), status.container_statuses(),
+                            status.ephemeral_container_statuses()}) {
+      for (const auto container : list) {
+        if (container.name() != name) continue;
+        const auto state = container.state();
+        if (state.has_running() || state.has_terminated()) co_return state.has_running();
+        const std::string& message = state.waiting().message();
+        if (message.empty() || message == std::exchange(reported, message)) continue;
+        std::fprintf(stderr, "Warning: container %s: %s\n", name.c_str(), message.c_str());
+      }
+    }
+    if (status.phase() == "Failed" || status.phase() == "Succeeded") {
+      co_return bad_request("pod " + ref.name + " ended before container " + name + " started");
+    }
+    co_await s->env.clock->sleep_for(100ms);
+  }
+}
+
+Task<Result<int>> attach_to_debugger(Session* s, client::Ref ref, std::string container) {
+  SKIFF_CO_TRY(const bool running, co_await wait_for_container(s, ref, container));
+  s->ns = ref.ns;
+  s->request.words.assign(1, ref.name);
+  s->request.container = container;
+  if (running) {
+    if (s->request.options.on("stdin") && !s->request.options.on("quiet")) {
+      std::fputs("If you don't see a command prompt, try pressing enter.\n", stderr);
+    }
+    const auto attached = co_await run_attach(s);
+    if (attached) co_return attached;
+    std::fprintf(stderr, "warning: failed to attach to pod/%s, printing its log: %s\n",
+                 ref.name.c_str(), attached.error().message.c_str());
+  }
+  co_return co_await run_logs(s);
+}
+
+Task<Result<int>> debug_target(Session* s, Target target) {
+  const Options& o = s->request.options;
+  const bool on_node = target.resource->is("", "nodes");
+  if (!on_node && !target.resource->is("", "pods")) {
+    co_return bad_request("debug supports pods and nodes, not " + target.ref.resource);
+  }
+  const bool copies = !on_node && !o.text("copy-to").empty();
+  SKIFF_CO_TRY(DebugPlan plan, on_node  ? plan_on_node(*s, target.ref.name)
+                               : copies ? plan_copy(*s, corev1::Pod(target.object->root()))
+                                        : plan_ephemeral(*s));
+  client::Ref ref = client::resources::kPods.in(on_node ? s->ns : target.ref.ns);
+  const client::WriteOptions options = write_options(*s);
+  if (on_node || copies) {
+    plan.pod.set("apiVersion", "v1");
+    plan.pod.set("kind", "Pod");
+    SKIFF_CO_TRY(const auto created, co_await s->client.create(ref, std::move(plan.pod), options));
+    ref.name = created->name();
+  } else {
+    ref.name = target.ref.name;
+    const client::Ref containers = ref.sub("ephemeralcontainers");
+    SKIFF_CO_CHECK(co_await s->client.patch(containers, api::PatchType::strategic,
+                                            std::move(plan.pod), options));
+  }
+  if (copies && o.on("replace")) {
+    client::DeleteOptions now;
+    now.grace_period_seconds = 0;
+    SKIFF_CO_CHECK(co_await s->client.remove(target.ref, now));
+  }
+  if (plan.container.empty() || (!o.on("stdin") && !o.on("attach"))) co_return 0;
+  co_return co_await attach_to_debugger(s, ref, plan.container);
+}
+
+}  // namespace
+
+Task<Result<int>> run_debug(Session* s) {
+  SKIFF_CO_CHECK(check_debug_flags(s->request));
+  if (const std::string& target = s->request.options.text("target"); !target.empty()) {
+    announce(*s, "Targeting container \"" + target +
+                     "\". If you don't see processes from this container it may be because the "
+                     "container runtime doesn't support this feature.");
+  }
+  std::vector<std::string> words = s->request.words;
+  for (std::string& word : words) {
+    if (word.find('/') == std::string::npos) word.insert(0, "pods/");
+  }
+  SKIFF_CO_TRY(const auto targets, co_await find_targets(s, std::move(words)));
+  const std::string container = s->request.container;
+  int exit_code = 0;
+  for (const Target& target : targets) {
+    s->request.container = container;
+    SKIFF_CO_TRY(exit_code, co_await debug_target(s, target));
+  }
+  co_return exit_code;
+}
+
+}  // namespace skiff::kubectl

@@ -1,0 +1,161 @@
+// kubectl proxy: serves the API over plain HTTP with the user's credentials.
+//
+// The filters are a security boundary. Checking Host stops DNS rebinding, and rejecting exec and
+// attach stops web pages, whose WebSockets are exempt from the same-origin policy.
+#include <cstdio>
+
+#include "session.hpp"
+#include "skiff/api/regex.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/http/reverse_proxy.hpp"
+
+namespace skiff::kubectl {
+namespace {
+
+// The comma-separated regular expressions of a flag.
+class Patterns {
+ public:
+  Result<void> parse(const Options& options, const char* flag) {
+    for (const std::string_view text : split_nonempty(options.text(flag), ",")) {
+      const auto& added = all_.emplace_back(text, api::RegexUse::byte_route);
+      if (added.get() == nullptr) return bad_request(fmt::format("--{}: {}", flag, added.error()));
+    }
+    return {};
+  }
+  bool match(std::string_view text) const {
+    return std::ranges::any_of(all_, [&](const api::Regex& regex) { return regex.is_in(text); });
+  }
+
+ private:
+  std::list<api::Regex> all_;
+};
+
+std::string_view without_port(std::string_view host) {
+  const std::size_t colon = host.rfind(':');
+  const bool has_port = colon != std::string_view::npos && !host.ends_with(']');
+  return has_port ? host.substr(0, colon) : host;
+}
+
+class ApiProxy final : public http::Handler {
+ public:
+  explicit ApiProxy(Session* session) : session_(session) {}
+
+  Result<void> configure(const Options& o) {
+    prefix_ = o.text("api-prefix");
+    if (!prefix_.ends_with('/')) prefix_ += '/';
+    if (!prefix_.starts_with('/')) return bad_request("--api-prefix must start with /");
+    filtered_ = !o.on("disable-filter");
+    SKIFF_CHECK(accept_hosts_.parse(o, "accept-hosts"));
+    SKIFF_CHECK(accept_paths_.parse(o, "accept-paths"));
+    SKIFF_CHECK(reject_paths_.parse(o, "reject-paths"));
+    return reject_methods_.parse(o, "reject-methods");
+  }
+
+  Task<void> handle(http::Request request, http::Exchange& exchange) override {
+    if (!request.target.starts_with(prefix_)) {
+      exchange.respond(http::Response::text(404, "404 page not found\n"));
+      co_return;
+    }
+    // As in kubectl, a prefix that starts with /api is a part of the API's own paths.
+    if (!prefix_.starts_with("/api")) request.target.erase(0, prefix_.size() - 1);
+    if (filtered_ && !accepts(request)) {
+      exchange.respond(http::Response::text(403, "Forbidden\n"));
+      co_return;
+    }
+    const Result<void> done = co_await forward(std::move(request), &exchange);
+    if (!done && !exchange.responded()) {
+      exchange.respond(http::Response::text(502, done.error().message + "\n"));
+    }
+  }
+
+ private:
+  // Checks the target that will be forwarded, in each form in which a server may understand it.
+  bool accepts(const http::Request& request) const {
+    const auto path = http::percent_decode(request.target.substr(0, request.target.find('?')));
+    if (!path) return false;
+    std::string cleaned;
+    for (const std::string_view segment : split_nonempty(*path, "/")) {
+      if (segment == "." || segment == "..") return false;
+      cleaned.append("/").append(segment);
+    }
+    const auto hosts = request.headers.all("Host");
+    return hosts.size() == 1 && accept_hosts_.match(without_port(hosts[0])) &&
+           accept_paths_.match(*path) && !reject_paths_.match(*path) &&
+           !reject_paths_.match(cleaned) && !reject_methods_.match(request.method_name);
+  }
+
+  Task<Result<void>> forward(http::Request request, http::Exchange* exchange) {
+    http::ClientRequest out;
+    out.method = request.method;
+    out.method_name = request.method_name;
+    out.url = request.target;
+    out.headers = http::end_to_end_headers(request.headers);
+    out.headers.erase("Host");
+    if (request.headers.has("Upgrade") && request.headers.has_token("Connection", "upgrade")) {
+      out.headers.add("Connection", "Upgrade");
+      out.headers.add("Upgrade", std::string(request.headers.get("Upgrade")));
+    }
+    out.body = std::move(request.body);
+    out.timeout = 5min;
+    SKIFF_CO_TRY(const auto response, co_await session_->client.stream(std::move(out)));
+    http::Response head;
+    head.status = response->status();
+    head.headers = http::end_to_end_headers(response->headers());
+    head.headers.erase("Date");
+    if (head.status == 101) {
+      head.headers.add("Upgrade", std::string(response->headers().get("Upgrade")));
+      SKIFF_CO_TRY(http::ByteStream * user, co_await exchange->upgrade(std::move(head.headers)));
+      const std::unique_ptr<http::ByteStream> server = response->upgraded();
+      co_await http::join(session_->env.clock, user, server.get());
+      co_return Result<void>();
+    }
+    head.length = parse_integer<std::size_t>(response->headers().get("Content-Length"));
+    head.compressible = false;
+    head.patient = true;
+    if (request.method == http::Method::head || head.status == 204 || head.status == 304) {
+      exchange->respond(std::move(head));
+      co_return Result<void>();
+    }
+    SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
+    co_return co_await http::send_rest(response.get(), exchange);
+  }
+
+  Session* session_;
+  std::string prefix_;
+  bool filtered_ = true;
+  Patterns accept_hosts_;
+  Patterns accept_paths_;
+  Patterns reject_paths_;
+  Patterns reject_methods_;
+};
+
+}  // namespace
+
+Task<Result<int>> run_proxy(Session* s) {
+  const Options& o = s->request.options;
+  if (!std::in_range<std::uint16_t>(o.number("port"))) {
+    co_return bad_request("--port must be between 0 and 65535");
+  }
+  ApiProxy proxy(s);
+  SKIFF_CO_CHECK(proxy.configure(o));
+  if (o.on("disable-filter")) {
+    std::fputs("Warning: the request filter is disabled; web pages can use this proxy\n", stderr);
+  }
+  const std::string& given = o.text("address");
+  const std::string address = given.empty() || given == "localhost" ? "127.0.0.1" : given;
+  http::ServerOptions options;
+  options.address = address;
+  options.port = static_cast<std::uint16_t>(o.number("port"));
+  options.port_flag = "--port";
+  http::Server server(s->env, proxy, std::move(options));
+  if (const auto listening = server.listen(); !listening) {
+    co_return bad_request(listening.error().message);
+  }
+  const bool ipv6 = address.find(':') != std::string::npos;
+  std::printf(ipv6 ? "Starting to serve on [%s]:%d\n" : "Starting to serve on %s:%d\n",
+              address.c_str(), int{server.port()});
+  std::fflush(stdout);
+  for (;;) co_await s->env.clock->sleep_for(24h);  // until a signal ends the process
+}
+
+}  // namespace skiff::kubectl
