@@ -70,8 +70,8 @@ Result<void> check_arguments(const Request& r) {
                                                                   {"diff", 0},
                                                                   {"events", 0},
                                                                   {"kustomize", 1},
-{"proxy", 0},
-{"replace", 0},
+                                                                  {"proxy", 0},
+                                                                  {"replace", 0},
                                                                   {"top", 2},
                                                                   {"version", 0}};
   constexpr std::string_view kFilesOrNames[] = {"autoscale", "create", "delete", "describe",
@@ -106,7 +106,8 @@ Result<void> prepare(Request& r) {
 Result<void> print_kustomization(const Request& r) {
   const std::string& restrictor = r.options.text("load-restrictor");
   if (restrictor != "LoadRestrictionsRootOnly" && restrictor != "LoadRestrictionsNone") {
-    return bad_request("--load-restrictor must be LoadRestrictionsRootOnly or LoadRestrictionsNone");
+    return bad_request(
+        "--load-restrictor must be LoadRestrictionsRootOnly or LoadRestrictionsNone");
   }
   SKIFF_TRY(const auto objects, kustomize::build(r.words.empty() ? "." : r.words[0],
                                                  restrictor == "LoadRestrictionsRootOnly"));
@@ -192,7 +193,8 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
   }
   request.words = std::move(*words);
   // For verbs that take no command line, "--" only ends the flags.
-  if (request.verb != "exec" && request.verb != "run" && request.verb != "create" && request.verb != "debug") {
+  if (request.verb != "exec" && request.verb != "run" && request.verb != "create" &&
+      request.verb != "debug") {
     request.words.insert(request.words.end(), request.after_dashes.begin(),
                          request.after_dashes.end());
   }

@@ -241,8 +241,11 @@ std::string columns(const std::vector<Row>& rows, std::vector<std::size_t>* reme
 bool prints_documents(const std::string& format) { return !format.empty() && format != "wide"; }
 
 std::string go_json(const Value& value, int indent) {
-  constexpr std::pair<std::string_view, std::string_view> kEscapes[] = {
-      {"<", "\\u003c"}, {">", "\\u003e"}, {"&", "\\u0026"}, {"\u2028", "\\u2028"}, {"\u2029", "\\u2029"}};
+  constexpr std::pair<std::string_view, std::string_view> kEscapes[] = {{"<", "\\u003c"},
+                                                                        {">", "\\u003e"},
+                                                                        {"&", "\\u0026"},
+                                                                        {"\u2028", "\\u2028"},
+                                                                        {"\u2029", "\\u2029"}};
   const std::string json = api::to_json(sorted(value), indent);
   std::string out;
   for (std::string_view rest = json; !rest.empty();) {
@@ -312,7 +315,7 @@ Result<std::string> render(const std::string& format, const Value& given, bool m
   if (name == "custom-columns") return custom_columns(argument, document, headers);
   return bad_request("unable to match a printer suitable for the output format \"" + name +
                      "\", allowed formats are: custom-columns,go-template,"
- "go-template-file,json,jsonpath,jsonpath-file,name,wide,yaml");
+                     "go-template-file,json,jsonpath,jsonpath-file,name,wide,yaml");
 }
 
 }  // namespace skiff::kubectl

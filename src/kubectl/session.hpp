@@ -84,7 +84,7 @@ struct Request {
 // A resource or object named on the command line.
 struct Named {
   const api::Resource* resource = nullptr;
-  std::string name;  // "" for all of them
+  std::string name;     // "" for all of them
   std::string ns = "";  // of an object from a file; "" for the session's
 };
 

@@ -94,8 +94,7 @@ Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::stri
   co_return out;
 }
 
-void report(Session& s, const api::Resource& r, const Value& object,
-            const std::string& done) {
+void report(Session& s, const api::Resource& r, const Value& object, const std::string& done) {
   const std::string& format = s.request.output;
   if (!format.empty()) {
     const auto text = render(format, object, s.request.options.on("show-managed-fields"));

@@ -155,9 +155,11 @@ constexpr VerbEntry kRows[] = {
     {"patch ", "patch-file", Kind::text, "FILE", "file with the patch to apply"},
     {"logs ", "all-containers", Kind::on, "", "print the logs of all containers in the pod"},
     {"logs ", "prefix", Kind::on, "", "prefix each line with the pod and container name"},
-    {"port-forward proxy ", "address", Kind::text, "ADDR", "address to listen on (default localhost)"},
+    {"port-forward proxy ", "address", Kind::text, "ADDR",
+     "address to listen on (default localhost)"},
     {"get apply create run expose autoscale label annotate patch replace scale set config ",
-     "template", Kind::text, "TEMPLATE", "template for -o go-template (the default) or -o jsonpath"},
+     "template", Kind::text, "TEMPLATE",
+     "template for -o go-template (the default) or -o jsonpath"},
     {"diff ", "show-secrets", Kind::on, "", "do not mask the data of Secrets"},
     {"kustomize ", "load-restrictor", Kind::text, "NAME",
      "LoadRestrictionsNone allows files outside the kustomization's directory", '\0',
@@ -165,7 +167,8 @@ constexpr VerbEntry kRows[] = {
     {"debug ", "image", Kind::text, "IMAGE", "image of the debug container"},
     {"debug ", "target", Kind::text, "NAME", "container whose processes the debug container sees"},
     {"debug ", "profile", Kind::text, "NAME",
-     "privileges: general (the default), baseline, restricted, netadmin or sysadmin", '\0', "general"},
+     "privileges: general (the default), baseline, restricted, netadmin or sysadmin", '\0',
+     "general"},
     {"debug ", "attach", Kind::on, "", "wait for the container and attach to it; implied by -i"},
     {"debug ", "arguments-only", Kind::on, "", "pass the arguments to the image's entrypoint"},
     {"debug ", "quiet", Kind::on, "", "omit informational messages", 'q'},
@@ -183,12 +186,15 @@ constexpr VerbEntry kRows[] = {
     {"debug ", "keep-startup", Kind::on, "", "with --copy-to, keep the startup probes"},
     {"debug ", "keep-init-containers", Kind::on, "",
      "with --copy-to, keep the init containers (default true)", '\0', "true"},
-    {"proxy ", "port", Kind::number, "PORT", "port to listen on; 0 picks one (default 8001)", 'p', "8001"},
-    {"proxy ", "api-prefix", Kind::text, "PATH", "path to serve the API under (default /)", '\0', "/"},
+    {"proxy ", "port", Kind::number, "PORT", "port to listen on; 0 picks one (default 8001)", 'p',
+     "8001"},
+    {"proxy ", "api-prefix", Kind::text, "PATH", "path to serve the API under (default /)", '\0',
+     "/"},
     {"proxy ", "accept-hosts", Kind::text, "REGEX,...",
      "Host headers to accept (default: localhost and its addresses)", '\0',
      R"(^localhost$,^127\.0\.0\.1$,^\[::1\]$)"},
-    {"proxy ", "accept-paths", Kind::text, "REGEX,...", "paths to accept (default: all)", '\0', "^.*"},
+    {"proxy ", "accept-paths", Kind::text, "REGEX,...", "paths to accept (default: all)", '\0',
+     "^.*"},
     {"proxy ", "reject-paths", Kind::text, "REGEX,...",
      "paths to reject (default: exec and attach)", '\0',
      "^/api/.*/pods/.*/exec,^/api/.*/pods/.*/attach"},
@@ -250,7 +256,8 @@ void add_flags(Flags& f, Request& r, bool* show_help) {
   f.add("namespace", &r.ns, "NS", "namespace to use (default: from the kubeconfig context)", 'n');
   f.add("output", &r.output, "FORMAT",
         "output format: json, yaml, name, wide, jsonpath=..., go-template=..., "
- "custom-columns=...", 'o');
+        "custom-columns=...",
+        'o');
   add_rows(f, r);
   if (!is("run expose ")) f.add("selector", &r.selector, "LABELS", "label selector", 'l');
   if (is("expose ")) f.add("selector", &r.selector, "LABELS", "pod selector of the Service");

@@ -188,7 +188,8 @@ Task<Result<int>> run_diff(Session* s) {
     SKIFF_CO_TRY(Applied then, co_await apply_one(s, std::move(object)));
     const std::string name = "/" + file_name(r, then.object);
     Value before = now ? (*now)->root() : Value();
-    if (r.is("", "secrets") && !s->request.options.on("show-secrets")) mask_secret(before, then.object);
+    if (r.is("", "secrets") && !s->request.options.on("show-secrets"))
+      mask_secret(before, then.object);
     if (now) std::ofstream(live.path() + name) << render("yaml", before).value();
     std::ofstream(merged.path() + name) << render("yaml", then.object).value();
   }

@@ -32,7 +32,8 @@ Result<void> check_debug_flags(const Request& r) {
   } else if (!has_image && o.list("set-image").empty() && r.after_dashes.empty()) {
     return bad_request("you must specify --image, --set-image or command arguments.");
   } else if (!has_image && r.container.empty() && !r.after_dashes.empty()) {
-    return bad_request("you must specify an existing container or a new image when specifying args.");
+    return bad_request(
+        "you must specify an existing container or a new image when specifying args.");
   } else if (!o.text("target").empty()) {
     return bad_request("--target is incompatible with --copy-to. Use --share-processes instead.");
   }

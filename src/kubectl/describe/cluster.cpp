@@ -69,7 +69,8 @@ std::vector<std::array<std::string, 3>> rule_rows(api::rbacv1::PolicyRule rule) 
   std::vector<std::array<std::string, 3>> out;
   for (const std::string& group : rule.api_groups()) {
     for (std::string resource : rule.resources()) {
-      if (!group.empty()) resource.insert(std::min(resource.find('/'), resource.size()), "." + group);
+      if (!group.empty())
+        resource.insert(std::min(resource.find('/'), resource.size()), "." + group);
       if (rule.resource_names().empty()) out.push_back({resource, "", ""});
       for (const std::string& name : rule.resource_names()) out.push_back({resource, "", name});
     }

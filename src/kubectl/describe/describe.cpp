@@ -148,7 +148,8 @@ Task<Result<void>> describe_kind(Session* s, ObjectPtr object, Description* out)
     client::Ref ref = client::resources::kReplicaSets.in(object->ns());
     SKIFF_CO_TRY(const auto sets, co_await made_by(s, std::move(ref), object));
     describe_deployment(*out, root, sets);
-  } else if (kind == "apps/v1/ReplicaSet" || kind == "apps/v1/DaemonSet" || kind == "apps/v1/StatefulSet") {
+  } else if (kind == "apps/v1/ReplicaSet" || kind == "apps/v1/DaemonSet" ||
+             kind == "apps/v1/StatefulSet") {
     client::Ref ref = client::resources::kPods.in(object->ns());
     SKIFF_CO_TRY(const auto pods, co_await made_by(s, std::move(ref), object));
     if (object->kind() == "ReplicaSet") describe_replica_set(*out, root, pods);

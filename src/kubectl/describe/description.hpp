@@ -69,12 +69,17 @@ void describe_ingress(Description& out, const api::Value& object,
                       const std::vector<api::Value>& slices);
 void describe_job(Description& out, const api::Value& object);
 void describe_cron_job(Description& out, const api::Value& object);
-void describe_daemon_set(Description& out, const api::Value& object, const std::vector<api::Value>& pods);
-void describe_stateful_set(Description& out, const api::Value& object, const std::vector<api::Value>& pods);
-void describe_namespace(Description& out, const api::Value& object, const std::vector<api::Value>& quotas, const std::vector<api::Value>& limit_ranges);
+void describe_daemon_set(Description& out, const api::Value& object,
+                         const std::vector<api::Value>& pods);
+void describe_stateful_set(Description& out, const api::Value& object,
+                           const std::vector<api::Value>& pods);
+void describe_namespace(Description& out, const api::Value& object,
+                        const std::vector<api::Value>& quotas,
+                        const std::vector<api::Value>& limit_ranges);
 void describe_quota(Description& out, const api::Value& object);
 // `pods` are all pods of the namespace.
-void describe_claim(Description& out, const api::Value& object, const std::vector<api::Value>& pods);
+void describe_claim(Description& out, const api::Value& object,
+                    const std::vector<api::Value>& pods);
 void describe_storage_class(Description& out, const api::Value& object);
 void describe_service_account(Description& out, const api::Value& object);
 // These two also describe the cluster-scoped kinds.

@@ -24,7 +24,8 @@ void job_progress(Description& out, api::batchv1::Job job) {
   if (end) out.field(0, "Completed At", long_time(times["completionTime"]));
   if (start && end) out.field(0, "Duration", api::human_duration(*end - *start));
   if (job.spec().has_active_deadline_seconds()) {
-    out.field(0, "Active Deadline Seconds", fmt::format("{}s", job.spec().active_deadline_seconds()));
+    out.field(0, "Active Deadline Seconds",
+              fmt::format("{}s", job.spec().active_deadline_seconds()));
   }
   out.field(0, "Pods Statuses",
             fmt::format("{} Active {}/ {} Succeeded / {} Failed", status.active(),
@@ -66,10 +67,12 @@ void describe_cron_job(Description& out, const Value& object) {
   out.field(0, "Concurrency Policy", spec.concurrency_policy().str());
   out.field(0, "Suspend", spec.suspend() ? "True" : "False");
   out.field(0, "Time Zone", spec.has_time_zone() ? spec.time_zone() : "<unset>");
-  out.field(0, "Successful Job History Limit", std::to_string(spec.successful_jobs_history_limit()));
+  out.field(0, "Successful Job History Limit",
+            std::to_string(spec.successful_jobs_history_limit()));
   out.field(0, "Failed Job History Limit", std::to_string(spec.failed_jobs_history_limit()));
-  out.field(0, "Starting Deadline Seconds",
-            number_or_unset(spec.has_starting_deadline_seconds(), spec.starting_deadline_seconds(), "s"));
+  out.field(
+      0, "Starting Deadline Seconds",
+      number_or_unset(spec.has_starting_deadline_seconds(), spec.starting_deadline_seconds(), "s"));
   const auto job = spec.job_template().spec();
   out.field(0, "Selector", job.has_selector() ? selector_text(job.selector().json()) : "<unset>");
   out.field(0, "Parallelism", number_or_unset(job.has_parallelism(), job.parallelism()));
@@ -88,7 +91,8 @@ void describe_daemon_set(Description& out, const Value& object, const std::vecto
   const api::appsv1::DaemonSet set(object);
   describe_name(out, object);
   out.field(0, "Selector", selector_text(set.spec().selector().json()));
-  out.field(0, "Node-Selector", joined_labels(set.spec().template_().spec().node_selector().json()));
+  out.field(0, "Node-Selector",
+            joined_labels(set.spec().template_().spec().node_selector().json()));
   describe_labels(out, object);
   const auto status = set.status();
   const std::pair<const char*, std::int64_t> counts[] = {

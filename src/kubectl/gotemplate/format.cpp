@@ -66,7 +66,8 @@ std::string format_integer(const Directive& d, std::int64_t n) {
   const auto bits = static_cast<std::uint64_t>(n);
   const int base = d.is("xX") ? 16 : d.is("o") ? 8 : d.is("b") ? 2 : 10;
   char buffer[64];
-  std::string digits(buffer, std::to_chars(buffer, std::end(buffer), n < 0 ? -bits : bits, base).ptr);
+  std::string digits(buffer,
+                     std::to_chars(buffer, std::end(buffer), n < 0 ? -bits : bits, base).ptr);
   if (std::ssize(digits) < d.precision) {
     digits.insert(0, static_cast<std::size_t>(d.precision) - digits.size(), '0');
   }
@@ -82,7 +83,8 @@ std::string format_float(const Directive& d, double value) {
   const bool fixed = size == 0 || (size >= 1e-4 && size < 1e6);
   const auto style = fixed ? std::chars_format::fixed : std::chars_format::scientific;
   char buffer[64];
-  return with_sign(d, value < 0, {buffer, std::to_chars(buffer, std::end(buffer), size, style).ptr});
+  return with_sign(d, value < 0,
+                   {buffer, std::to_chars(buffer, std::end(buffer), size, style).ptr});
 }
 
 // Appends `v`. A directive applies to each element of a list or map.
@@ -195,7 +197,8 @@ std::string utf8_of(std::uint32_t code) {
   if (code > 0x10FFFF) code = 0xFFFD;
   const unsigned trailing = code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
   std::string out(1, static_cast<char>((0xFF80U >> trailing) | (code >> (6 * trailing))));
-  for (unsigned i = trailing; i-- > 0;) out += static_cast<char>(0x80U | ((code >> (6 * i)) & 0x3FU));
+  for (unsigned i = trailing; i-- > 0;)
+    out += static_cast<char>(0x80U | ((code >> (6 * i)) & 0x3FU));
   return out;
 }
 

@@ -108,8 +108,8 @@ Result<Value> load_kustomization(const Loader& loader, bool is_component) {
     return bad_request(fmt::format("expected kind {}, but got {}",
                                    is_component ? "Component" : "Kustomization", kind));
   }
-  const std::string_view version = kind == "Component" ? "kustomize.config.k8s.io/v1alpha1"
-                                                       : "kustomize.config.k8s.io/v1beta1";
+  const std::string_view version =
+      kind == "Component" ? "kustomize.config.k8s.io/v1alpha1" : "kustomize.config.k8s.io/v1beta1";
   if (k["apiVersion"].as_string_or(version) != version) {
     return bad_request(fmt::format("apiVersion for {} should be {}", kind, version));
   }
@@ -250,7 +250,8 @@ Result<void> check_replacement(const Value& replacement) {
 }
 
 Result<std::vector<Value>> build(const std::string& directory, bool root_only) {
-  if (std::error_code ec; !fs::exists(directory, ec)) SKIFF_CHECK(Loader{".", false}.read(directory));
+  if (std::error_code ec; !fs::exists(directory, ec))
+    SKIFF_CHECK(Loader{".", false}.read(directory));
   Builder builder(root_only);
   Items items;
   const auto k = builder.add(directory, false, items);

@@ -33,7 +33,8 @@ Result<Value> merge_map(Value base, const Value& patch, const api::Type* type);
 Result<Value> merge_list(Value base, const Value& patch, const api::Field& field) {
   std::vector<Value> rest(base.items().begin(), base.items().end());
   const auto is_directive = [](const Value& v) { return v.size() == 1 && v.has("$patch"); };
-  if (const auto it = std::ranges::find_if(patch.items(), is_directive); it != patch.items().end()) {
+  if (const auto it = std::ranges::find_if(patch.items(), is_directive);
+      it != patch.items().end()) {
     SKIFF_TRY(const std::string_view directive, directive_of(*it));
     if (directive == "delete") return Value();
     if (directive == "replace") rest.clear();
@@ -145,7 +146,8 @@ Result<void> apply_json_patch(const Value& operations, const Value& target, Item
       // Kustomize's library also replaces members that do not exist.
       const std::string& path = operation["path"].as_string();
       const std::string last = path.substr(path.rfind('/') + 1);
-      if (!done && operation["op"].as_string() == "replace" && last != "-" && !parse_integer(last)) {
+      if (!done && operation["op"].as_string() == "replace" && last != "-" &&
+          !parse_integer(last)) {
         operation.set("op", "add");
         if (api::json_patch(item.object, Value::array({operation}))) continue;
       }

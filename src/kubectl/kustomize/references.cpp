@@ -140,7 +140,9 @@ class Resolver {
       return !is_one_of(item->original_id().kind, kinds) || !is_visible(referrer, item->id());
     });
     if (ns.is_string()) {
-      const auto was_there = [&](const Item* i) { return i->original_id().scope() == ns.as_string(); };
+      const auto was_there = [&](const Item* i) {
+        return i->original_id().scope() == ns.as_string();
+      };
       const bool by_original = std::ranges::any_of(out, was_there);
       std::erase_if(out, [&](const Item* item) {
         return by_original ? !was_there(item) : item->id().scope() != ns.as_string();

@@ -160,8 +160,8 @@ std::string changed_image(const std::string& image, const Value& entry) {
 }
 
 Result<void> set_images(const Value& entry, Items& items) {
-  SKIFF_TRY(const auto pattern, compile("^" + entry["name"].as_string() +
-                                        R"((:[\w.{}-]*)?(@sha256:[\w.{}-]*)?$)"));
+  SKIFF_TRY(const auto pattern,
+            compile("^" + entry["name"].as_string() + R"((:[\w.{}-]*)?(@sha256:[\w.{}-]*)?$)"));
   std::vector<Value*> images;
   for (Item& item : items) {
     if (is_kind(item, "CustomResourceDefinition")) continue;
