@@ -147,6 +147,12 @@ constexpr Field kFields[] = {
        if (!v.as_bool()) o.node_log_dir.clear();
        return {};
      }},
+    {"enableSystemLogQuery",
+     [](auto f, const Value& v, Options& o) -> Result<void> {
+       if (!v.is_bool()) return bad(f, "expected true or false");
+       o.node_log_query = v.as_bool();
+       return {};
+     }},
     {"staticPodPath",
      [](auto, const Value& v, Options& o) -> Result<void> {
        o.static_pods = v.as_string();

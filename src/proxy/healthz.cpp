@@ -2,26 +2,34 @@
 
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/proxy/proxy.hpp"
 
 namespace skiff::proxy {
 
 void Healthz::listen() {
-  if (port_ == 0 || server_) return;
+  constexpr std::uint16_t kStatusPort = 10249;
+  if (port_ == 0 || !servers_.empty()) return;
+  open(address_, port_);
+  if (port_ == kHealthPort) open("127.0.0.1", kStatusPort);
+}
+
+void Healthz::open(const std::string& address, std::uint16_t port) {
   http::ServerOptions options;
-  options.address = address_;
-  options.port = port_;
+  options.address = address;
+  options.port = port;
   options.port_flag = "--bind-address";
   options.name = "proxy health";
-  server_ = std::make_unique<http::Server>(env_, *this, std::move(options));
-  const Result<void> open = server_->listen();
-  if (open) return;
-  log::warn("proxy", "failed to open the health check port", {{"error", open.error()}});
-  server_.reset();
+  auto server = std::make_unique<http::Server>(env_, *this, std::move(options));
+  if (const Result<void> listening = server->listen(); !listening) {
+    log::warn("proxy", "failed to open a health check port", {{"error", listening.error()}});
+    return;
+  }
+  servers_.push_back(std::move(server));
 }
 
 Task<void> Healthz::stop() {
-  if (server_) co_await server_->stop(Duration(0));
-  server_.reset();
+  for (const auto& server : servers_) co_await server->stop(Duration(0));
+  servers_.clear();
 }
 
 void Healthz::record_sync(bool succeeded) {
@@ -37,6 +45,10 @@ void Healthz::set_node(const api::Object& node) {
 }
 
 Task<void> Healthz::handle(http::Request request, http::Exchange& exchange) {
+  if (request.path == "/proxyMode") {
+    exchange.respond(http::Response::text(200, mode_));
+    co_return;
+  }
   const bool live = request.path == "/livez";
   if (!live && request.path != "/healthz") {
     exchange.respond(http::Response::text(404, "404 page not found\n"));

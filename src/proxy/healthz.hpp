@@ -1,10 +1,12 @@
 // kube-proxy's health endpoints, which external load balancers use to select nodes (KEP-3836).
 //
 // /livez returns 200 if the last sync succeeded, else 503. /healthz also fails while the Node is
-// being deleted, so that load balancers drain it.
+// being deleted, so that load balancers drain it. With the standard health port, the status port on
+// 127.0.0.1 is open too, where programs on the node read /proxyMode.
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "skiff/api/object.hpp"
 #include "skiff/http/server.hpp"
@@ -13,8 +15,8 @@ namespace skiff::proxy {
 
 class Healthz final : public http::Handler {
  public:
-  Healthz(Env env, std::string address, std::uint16_t port)
-      : env_(env), address_(std::move(address)), port_(port) {}
+  Healthz(Env env, std::string address, std::uint16_t port, const char* mode)
+      : env_(env), address_(std::move(address)), port_(port), mode_(mode) {}
 
   // Does nothing for port 0. A port in use is logged.
   void listen();
@@ -25,10 +27,13 @@ class Healthz final : public http::Handler {
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
  private:
+  void open(const std::string& address, std::uint16_t port);
+
   Env env_;
   std::string address_;
   std::uint16_t port_;
-  std::unique_ptr<http::Server> server_;
+  const char* mode_;
+  std::vector<std::unique_ptr<http::Server>> servers_;
   WallTime last_updated_{};
   bool healthy_ = false, eligible_ = true;
 };

@@ -138,7 +138,7 @@ struct Proxy::State {
         pods(factory.get(client::resources::kPods, of_node(options.node_name))),
         node(factory.get(client::resources::kNodes, called(options.node_name))),
         health(e, options.cluster_cidr.of(true) != nullptr),
-        healthz(e, options.health_address, options.health_port),
+        healthz(e, options.health_address, options.health_port, options.userspace ? "userspace" : "nftables"),
         tables(tables_for(options)),
         watcher(e),
         changed(e.executor),

@@ -60,6 +60,7 @@ struct Options {
   std::string static_pods;   // static pod manifest directory; "": none
   std::string log_dir;       // containers' logs: NAMESPACE_NAME_UID/CONTAINER/ATTEMPT.log
   std::string node_log_dir;  // served at /logs/; "": disabled
+  bool node_log_query = false;  // /logs/?query= also reads the systemd journal
   // One or two comma-separated cluster DNS addresses; "" gives pods the host's DNS settings.
   std::string cluster_dns;
   std::string cluster_domain = "cluster.local";

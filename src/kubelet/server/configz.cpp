@@ -79,6 +79,7 @@ Value configz(const Options& o) {
   config.set("shutdownGracePeriodCriticalPods", go_duration(o.shutdown_grace_critical));
   config.set("podLogsDir", o.log_dir);
   config.set("enableSystemLogHandler", !o.node_log_dir.empty());
+  config.set("enableSystemLogQuery", o.node_log_query);
   if (!o.static_pods.empty()) config.set("staticPodPath", o.static_pods);
   if (!o.node_taints.empty()) config.set("registerWithTaints", taints(o.node_taints));
   return Value::object({{"kubeletconfig", std::move(config)}});

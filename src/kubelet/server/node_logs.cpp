@@ -4,19 +4,27 @@
 #include <linux/openat2.h>
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <set>
 
+#include "skiff/base/text.hpp"
 #include "skiff/base/unique_fd.hpp"
+#include "skiff/linux/program.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
+constexpr std::size_t kMaxQueryServices = 4;
+constexpr int kMaxJournalLines = 100'000;
+
+// An open file, or else text.
 struct NodeLog {
-  UniqueFd file;  // empty for a directory
+  UniqueFd file;
   std::size_t size = 0;
-  std::string listing;
+  std::string text;
+  const char* content_type = "text/plain; charset=utf-8";
 };
 
 // The format of Go's file server, which clients parse.
@@ -44,7 +52,8 @@ Result<NodeLog> open_node_log(const std::string& root, const std::string& path) 
   if (!found || ::fstat(fd, &status) != 0) return errno_error(found ? errno : -fd, path);
   NodeLog out;
   if (S_ISDIR(status.st_mode)) {
-    out.listing = directory_listing(fd);
+    out.text = directory_listing(fd);
+    out.content_type = "text/html; charset=utf-8";
     return out;
   }
   if (!S_ISREG(status.st_mode)) return invalid(path + ": not a regular file");
@@ -54,33 +63,119 @@ Result<NodeLog> open_node_log(const std::string& root, const std::string& path) 
   return out;
 }
 
+// Translates the filters of a log query to arguments of journalctl.
+Result<std::vector<std::string>> journal_filters(const http::Query& query) {
+  std::vector<std::string> out;
+  for (const auto& [name, value] : query) {
+    if (name == "query" || value.empty()) continue;
+    if (value.size() > 1024 || value.find('\0') != std::string::npos) {
+      return invalid(name + ": expected at most 1024 characters, without NUL");
+    }
+    const std::optional<int> number = parse_integer<int>(value);
+    if (name == "sinceTime" || name == "untilTime") {
+      const Result<WallTime> time = parse_time(value);
+      if (!time) return invalid(name + ": expected an RFC 3339 time");
+      const auto seconds = std::chrono::floor<std::chrono::seconds>(time->time_since_epoch());
+      out.push_back("--" + name.substr(0, 5) + "=@" + std::to_string(seconds.count()));
+    } else if (name == "tailLines") {
+      if (!number || *number < 0 || *number > kMaxJournalLines) {
+        return invalid("tailLines: expected a number from 0 to 100000");
+      }
+      out.push_back("--lines=" + std::to_string(*number));
+    } else if (name == "boot") {
+      if (!number || *number > 0) return invalid("boot: expected 0 or a negative number");
+      out.push_back("--boot=" + std::to_string(*number));
+    } else if (name == "pattern") {
+      out.push_back("--grep=" + value);
+    } else if (name != "timeout") {  // which kubectl adds to every request
+      return invalid("unknown log query parameter: " + name);
+    }
+  }
+  return out;
+}
+
+Result<std::string> read_journal(const std::vector<std::string_view>& services,
+                                 const std::vector<std::string>& filters) {
+  sys::Program program{.limit = 30s, .most = 16U << 20U};
+  program.words = {"journalctl", "--utc", "--no-pager", "--quiet", "--output=short-precise"};
+  if (std::ranges::none_of(filters, [](const auto& f) { return f.starts_with("--boot="); })) {
+    program.words.emplace_back("--boot=0");
+  }
+  for (const std::string_view service : services) {
+    program.words.push_back("--unit=" + std::string(service));
+    if (service == "kubelet") program.words.emplace_back("--unit=skiff");
+  }
+  program.words.insert(program.words.end(), filters.begin(), filters.end());
+  Result<sys::ProgramResult> result = sys::run_program(program);
+  if (!result && result.error().code == Code::too_large) {
+    return invalid("the log is larger than 16 MiB; set tailLines or sinceTime");
+  }
+  if (!result) return result.error();
+  // With --grep, the exit code is also 1 if nothing matches.
+  if (result->status != 0 && !result->errors.empty()) {
+    return invalid("journalctl: " + result->errors);
+  }
+  return std::move(result->output);
+}
+
+Result<NodeLog> query_node_log(const std::string& root, const http::Query& query) {
+  const std::vector<std::string_view> names = query.all("query");
+  SKIFF_TRY(const std::vector<std::string> filters, journal_filters(query));
+  const bool plain = names.size() == 1 && filters.empty();
+  if (names.size() > kMaxQueryServices) return invalid("query: expected at most 4 services");
+  for (const std::string_view name : names) {
+    if (name.find('/') != std::string_view::npos && name.find('\0') == std::string_view::npos) {
+      if (!plain) return invalid("query: a file cannot be combined with other parameters");
+      return open_node_log(root, "./" + std::string(name));
+    }
+    const auto allowed = [](unsigned char c) {
+      return std::isalnum(c) != 0 || std::string_view("-_.:@").find(char(c)) != std::string::npos;
+    };
+    if (name.empty() || name.size() > 256 || !std::ranges::all_of(name, allowed)) {
+      return invalid("query: expected the name of a service, or a path with a slash");
+    }
+  }
+  Result<std::string> journal = read_journal(names, filters);
+  if (!plain || (journal && !journal->empty())) {
+    SKIFF_TRY(std::string text, std::move(journal));
+    return NodeLog{.text = std::move(text)};
+  }
+  const std::string name(names[0]);
+  for (const std::string& path : {name, name + ".log", name + "/" + name + ".log"}) {
+    Result<NodeLog> log = open_node_log(root, "./" + path);
+    if (log && log->file) return log;
+  }
+  if (!journal && journal.error().code != Code::not_found) return journal.error();
+  return Error{Code::not_found, "neither the journal nor " + root + " has a log of " + name};
+}
+
 }  // namespace
 
-Task<void> serve_node_log(Env env, std::string root, const http::Request* request,
-                          http::Exchange* exchange) {
-  if (root.empty()) {
-    exchange->respond(http::Response::text(405, "the logs endpoint is disabled\n"));
-    co_return;
-  }
-  if (request->query.find("query") != nullptr) {
-    exchange->respond(http::Response::text(400, "log queries are not supported; name a file\n"));
+Task<void> serve_node_log(Env env, std::string root, bool allow_query,
+                          const http::Request* request, http::Exchange* exchange) {
+  const bool query = request->query.has("query");
+  if (root.empty() || (query && !allow_query)) {
+    const std::string field = root.empty() ? "enableSystemLogHandler" : "enableSystemLogQuery";
+    exchange->respond(http::Response::text(405, "the kubelet's " + field + " is false\n"));
     co_return;
   }
   const std::string path = "." + request->path.substr(std::string_view("/logs").size());
-  auto open = [&] { return open_node_log(root, path); };
+  auto open = [&] {
+    return query ? query_node_log(root, request->query) : open_node_log(root, path);
+  };
   Result<NodeLog> log = co_await env.blocking->run(std::move(open));
   if (!log) {
-    const int status = log.error().code == Code::not_found ? 404 : 403;
+    const int status = log.error().code == Code::not_found ? 404 : query ? 400 : 403;
     exchange->respond(http::Response::text(status, log.error().message + "\n"));
     co_return;
   }
   if (!log->file) {
     http::Buffers body;
-    body.emplace_back(std::move(log->listing));
-    exchange->respond(http::Response::make(200, "text/html; charset=utf-8", std::move(body)));
+    body.emplace_back(std::move(log->text));
+    exchange->respond(http::Response::make(200, log->content_type, std::move(body)));
     co_return;
   }
-  http::Response head = http::Response::make(200, "text/plain; charset=utf-8", {});
+  http::Response head = http::Response::make(200, log->content_type, {});
   if (!co_await exchange->start(std::move(head))) co_return;
   for (std::size_t left = log->size; left > 0;) {
     std::string chunk(std::min<std::size_t>(left, 64 << 10), '\0');

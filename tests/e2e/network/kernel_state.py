@@ -81,6 +81,7 @@ def nft_lists_every_feature():
 
 def health_port():
     check([http_get(NODE, 10256, path)[0] for path in ("/healthz", "/livez", "/")] == [200, 200, 404], "the health port")
+    check(http_get("127.0.0.1", 10249, "/proxyMode")[:2] == (200, "nftables"), "the status port")
     node.kubectl("taint", "node", "node", "ToBeDeletedByClusterAutoscaler=:PreferNoSchedule")
     wait_for("/healthz fails", lambda: http_get(NODE, 10256, "/healthz")[0] == 503)
     check(http_get(NODE, 10256, "/livez")[0] == 200, "/livez depends on the Node")

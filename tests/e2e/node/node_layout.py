@@ -36,6 +36,10 @@ def links_to(pod):
 
 
 def start():
+    config = cluster.data / "kubelet.json"
+    config.write_text(json.dumps({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
+                                  "enableSystemLogQuery": True}))
+    cluster.flags += ["--kubelet-config", str(config)]
     cluster.start()
     cluster.import_busybox()
     volumes = [{"name": "scratch", "emptyDir": {}}, {"name": "secret", "secret": {"secretName": "s"}},
@@ -64,6 +68,33 @@ def a_collector_reads_logs_through_var_log():
     (cluster.data / "canary").write_text("canary")
     (log_dir("app") / "escape").symlink_to(cluster.data / "canary")
     check(node_get(f"/logs/pods/{log_dir('app').name}/escape", ok=False).returncode != 0, "a symlink leads out of /var/log")
+
+
+def log_queries_read_the_journal_and_files():
+    check(not os.path.exists("/run/systemd/journal/socket"), "the host's journal is visible")
+    journald = subprocess.Popen(["/lib/systemd/systemd-journald"], stderr=subprocess.DEVNULL)
+    try:
+        wait_for("journald", lambda: os.path.exists("/run/systemd/journal/socket"))
+        for unit, message in [("skiff", "first"), ("other", "unrelated"), ("skiff", "second")]:
+            subprocess.run(["logger", "--journald"], input=f"MESSAGE={message}\nOBJECT_SYSTEMD_UNIT={unit}.service\n", text=True, check=True)
+
+        def messages(query):
+            return [line.split()[-1] for line in node_get("/logs/?" + query, ok=False).stdout.splitlines()]
+
+        wait_for("the journal's entries", lambda: messages("query=kubelet") == ["first", "second"])
+        for query, wanted in [("query=skiff&query=other", ["first", "unrelated", "second"]), ("query=skiff&tailLines=1", ["second"]),
+                              ("query=skiff&pattern=^fi&boot=0", ["first"]), ("query=skiff&untilTime=2020-01-01T00:00:00Z", []),
+                              ("query=skiff&sinceTime=2020-01-01T00:00:00Z", ["first", "second"])]:
+            check(messages(query) == wanted, f"{query}: {messages(query)}")
+        pathlib.Path("/var/log/legacy.log").write_text("text\n")
+        check(messages("query=legacy") == messages("query=/legacy.log") == ["text"], "the file is not served")
+        for query in ("query", "query=absent", "query=*", "query=skiff&boot=1", "query=skiff&tailLines=x", "query=skiff&pattern=(",
+                      "query=skiff&output=json", "query=/legacy.log&tailLines=1", "query=/../../etc/passwd", "query=..",
+                      "query=/legacy.log%00", f"query=/pods/{log_dir('app').name}/escape"):
+            check(node_get("/logs/?" + query, ok=False).returncode != 0, query + " succeeds")
+    finally:
+        journald.kill()
+        journald.wait()
 
 
 def volumes_have_upstream_names():
@@ -141,5 +172,6 @@ def logs_are_removed_with_their_pods():
 
 
 raise SystemExit(harness.run_steps("node_layout", [
-    start, a_collector_reads_logs_through_var_log, volumes_have_upstream_names, metrics_have_upstream_names,
+    start, a_collector_reads_logs_through_var_log, log_queries_read_the_journal_and_files, volumes_have_upstream_names,
+    metrics_have_upstream_names,
     an_unavailable_api_service_is_reported, a_crash_loop_keeps_two_logs, logs_are_removed_with_their_pods], cluster))
