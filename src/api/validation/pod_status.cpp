@@ -9,17 +9,39 @@ namespace {
 
 // Whether a container that ended may run again: by the pod's policy, its own, or a restart rule
 // (KEP-5307). Rules are the kubelet's to read; here it is enough that there are some.
-bool may_restart(const Value& spec, const Value& name, std::int64_t exit_code) {
-  const Value* container = nullptr;
-  for (const Value& c : spec["containers"].items()) {
-    if (c["name"] == name) container = &c;
-    for (const Value& rule : c["restartPolicyRules"].items())
-      if (rule["action"].as_string() == "RestartAllContainers") return true;
+bool may_restart(corev1::PodSpec spec, std::string_view name, std::int64_t exit_code) {
+  using Action = corev1::ContainerRestartRuleAction;
+  std::string_view policy = spec.restart_policy().str();
+  for (const bool init : {false, true}) {
+    for (const corev1::Container c : init ? spec.init_containers() : spec.containers()) {
+      for (const auto rule : c.restart_policy_rules())
+        if (c.name() == name || rule.action() == Action::kRestartAllContainers) return true;
+      if (c.name() != name) continue;
+      if (!c.restart_policy().str().empty()) policy = c.restart_policy().str();
+      // Init containers run again in a new sandbox.
+      if (init && spec.restart_policy() != corev1::RestartPolicy::kNever) return true;
+    }
   }
-  if (container && !(*container)["restartPolicyRules"].empty()) return true;
-  const Value& own = container ? (*container)["restartPolicy"] : Value();
-  const std::string& policy = own.is_string() ? own.as_string() : spec["restartPolicy"].as_string();
   return policy == "Always" || (policy == "OnFailure" && exit_code != 0);
+}
+
+// `before` and `now` are the statuses in the list at `path`. `spec` is null for ephemeral
+// containers, which never restart.
+void check_stay_terminated(FieldErrors& errors, std::string_view path,
+                           ListView<corev1::ContainerStatus> before,
+                           ListView<corev1::ContainerStatus> now, const corev1::PodSpec* spec) {
+  std::map<std::string_view, std::int64_t> exit_codes;  // of the terminated containers, by name
+  for (const auto status : before) {
+    if (status.state().has_terminated())
+      exit_codes.emplace(status.name(), status.state().terminated().exit_code());
+  }
+  for (std::size_t i = 0; i < now.size(); ++i) {
+    if (now[i].state().has_terminated()) continue;
+    const auto ended = exit_codes.extract(now[i].name());
+    if (ended && !(spec && may_restart(*spec, ended.key(), ended.mapped())))
+      errors.forbidden(child(at(Path(path), i), "state"),
+                       "may not be transitioned to non-terminated state");
+  }
 }
 
 void check_placement_status(FieldErrors& errors, corev1::PodStatus status, corev1::Pod old) {
@@ -102,21 +124,16 @@ void check_pod_status(const Subject& s) {
   check_device_health(s.errors, "status.initContainerStatuses",
                       pod.status().init_container_statuses());
   check_device_health(s.errors, "status.containerStatuses", pod.status().container_statuses());
-  const std::string& policy = s.doc["spec"]["restartPolicy"].as_string();
-  if (policy == "Always") return;
-  std::map<std::string_view, std::int64_t> exit_codes;  // of the terminated containers, by name
-  for (const auto before : old.status().container_statuses()) {
-    if (before.state().has_terminated())
-      exit_codes.emplace(before.name(), before.state().terminated().exit_code());
-  }
-  std::size_t index = 0;
-  for (const auto now : pod.status().container_statuses()) {
-    const Path path = child(at("status.containerStatuses", index++), "state");
-    if (now.state().has_terminated()) continue;
-    const auto ended = exit_codes.extract(now.name());
-    if (ended && !may_restart(s.doc["spec"], Value(now.name()), ended.mapped()))
-      s.errors.forbidden(path, "may not be transitioned to non-terminated state");
-  }
+  check_stay_terminated(s.errors, "status.ephemeralContainerStatuses",
+                        old.status().ephemeral_container_statuses(),
+                        pod.status().ephemeral_container_statuses(), nullptr);
+  const corev1::PodSpec spec = pod.spec();
+  if (spec.restart_policy() == corev1::RestartPolicy::kAlways) return;
+  check_stay_terminated(s.errors, "status.initContainerStatuses",
+                        old.status().init_container_statuses(),
+                        pod.status().init_container_statuses(), &spec);
+  check_stay_terminated(s.errors, "status.containerStatuses", old.status().container_statuses(),
+                        pod.status().container_statuses(), &spec);
 }
 
 constexpr KindRule kPodStatusRules[] = {

@@ -88,7 +88,9 @@ class Walk {
     }
     if (type.name == kObjectMeta) return;  // validated separately
     if (const PartRule* rule = rule_of(type)) rule->check(errors_, up->text(), v);
+    if (type.name == "io.k8s.api.apps.v1.StatefulSetSpec") in_stateful_set_ = true;
     for (const Field& f : type.fields) {
+      if (in_stateful_set_ && (f.name == "hostname" || f.name == "subdomain")) continue;
       const Value* now = v.find(f.name);
       if (f.unchecked || (!now && !f.required && !old)) continue;
       limit_items(type, f.name, now, old, up);
@@ -202,6 +204,7 @@ class Walk {
 
   FieldErrors& errors_;
   bool in_job_template_ = false;  // what is immutable in a Job may change in a CronJob
+  bool in_stateful_set_ = false;  // its controller overwrites the pod's hostname and subdomain
 };
 
 const std::unordered_multimap<const Type*, const KindRule*>& kind_rules() {

@@ -4,6 +4,7 @@
 
 #include "admission/node_certificates.hpp"
 #include "authz/resource_claim_status.hpp"
+#include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/certificates.hpp"
@@ -49,16 +50,22 @@ Error reject(const AdmissionRequest& request, const std::string& reason) {
   return rejection(request, Code::forbidden, reason);
 }
 
-// A client certificate with one of these groups would bypass RBAC.
-Result<void> restrict_subject(const AdmissionRequest& request) {
+// Checks the signature of a new CSR, which validation cannot do without the pki module. With
+// `restrict_subject`, refuses a client certificate for a group that would bypass RBAC.
+Result<void> admit_new_csr(const AdmissionRequest& request, bool restrict_subject) {
   constexpr std::string_view kSigner = "kubernetes.io/kube-apiserver-client";
   constexpr const char* kMasters = "system:masters";
   const auto spec = CertificateSigningRequest(*request.object).spec();
-  if (spec.signer_name() != kSigner) return {};
   const auto pem = base64_decode(spec.request());
   const auto requested =
       pem ? pki::SigningRequest::from_pem(*pem) : Result<pki::SigningRequest>(pem.error());
-  if (!requested) return reject(request, "failed to parse CSR: " + requested.error().message);
+  if (!requested) {
+    api::FieldErrors errors;
+    errors.invalid("spec.request", "<request data>", requested.error().message);
+    return errors.to_error(request.resource->group, request.resource->kind,
+                           api::object_meta(*request.object).name());
+  }
+  if (!restrict_subject || spec.signer_name() != kSigner) return {};
   const auto& groups = requested->subject.organizations;
   for (const std::string& group : groups) {
     if (group != kMasters && group != kServersGroup) continue;
@@ -113,10 +120,8 @@ Task<Result<void>> AdmissionChain::authorize(const User* user, std::string_view 
 Result<void> AdmissionChain::admit_certificate(AccessChecks& checks,
                                                const AdmissionRequest& request) {
   const std::string& subresource = request.target->subresource;
-  if (!request.old && has(Plugin::certificate_subject_restriction)) {
-    return restrict_subject(request);
-  }
-  if (!request.old || subresource.empty()) return {};
+  if (!request.old) return admit_new_csr(request, has(Plugin::certificate_subject_restriction));
+  if (subresource.empty()) return {};
   const CertificateSigningRequest old(*request.old);
   const bool approves = subresource == "approval";
   const auto status = CertificateSigningRequest(*request.object).status();

@@ -102,7 +102,7 @@ Result<std::vector<IpFamily>> init_ip_families(Call& call, Value& doc, const Val
     return std::find(available.begin(), available.end(), family) != available.end();
   };
   const bool selectorless = is_headless(doc) && spec["selector"].empty();
-  if (spec["ipFamilyPolicy"].as_string().empty()) {
+  if (spec["ipFamilyPolicy"].is_null()) {
     spec.set("ipFamilyPolicy", selectorless ? "RequireDualStack" : "SingleStack");
   }
   if (old != nullptr) SKIFF_CHECK(check_release(call, doc, (*old)["spec"]));

@@ -60,6 +60,12 @@ CREATES = [
     (422, CORE + "secrets", "metadata: {name: a}, type: kubernetes.io/dockerconfigjson, stringData: {.dockerconfigjson: a}"),
     (422, "/api/v1/persistentvolumes", VOLUME % ("relative", "")),
     (422, "/apis/networking.k8s.io/v1/servicecidrs", "metadata: {name: a}, spec: {cidrs: [10.9.0.1/24]}"),
+    (201, APPS + "statefulsets", (WORKLOAD % "").replace("restartPolicy", "hostname: Not_used, subdomain: a/b, restartPolicy")),
+    (422, APPS + "deployments", (WORKLOAD % "").replace("restartPolicy", "subdomain: a/b, restartPolicy")),
+    (422, CORE + "services", "metadata: {name: a}, spec: {ipFamilyPolicy: '', ports: [{port: 80}]}"),
+    (422, "/apis/networking.k8s.io/v1/ipaddresses", "metadata: {name: 10.0.0.1, generateName: a}, spec: {parentRef: {resource: pods, name: a}}"),
+    (422, "/apis/certificates.k8s.io/v1/certificatesigningrequests",  # only the PEM header
+     "metadata: {name: a}, spec: {signerName: a.b/c, usages: [any], request: LS0tLS1CRUdJTiBDRVJUSUZJQ0FURSBSRVFVRVNULS0tLS0=}"),
 ]
 # Whether the text is part of the created object, as JSON with sorted keys.
 STORED = [
@@ -75,6 +81,12 @@ WARNINGS = [
     (CORE + "secrets", "metadata: {name: a}, type: kubernetes.io/tls, stringData: {tls.crt: a, tls.key: a}", "PEM"),
     (DEFINITIONS, SCHEMA % "a: {type: string, format: unheard}", "unheard"),
 ]
+
+
+def container_state(list_name, name, state):
+    return {"status": {list_name: [{"name": name, "state": state}]}}
+
+
 # An object, and merge patches that are sent in order.
 UPDATES = [
     (CORE + "configmaps", "metadata: {name: a}", [
@@ -95,6 +107,11 @@ UPDATES = [
         (200, "/status", {"status": {"collisionCount": 2}}),
         (422, "/status", {"status": {"collisionCount": 1}})]),
     ("/api/v1/nodes", "metadata: {name: a}", [(422, "/status", {"status": {"capacity": {"cpu": "-1"}}})]),
+    (CORE + "pods", (POD % ("", "restartPolicy: Never, initContainers: [{name: b, image: a}, {name: c, image: a, restartPolicy: Always}]")).replace("name: a", "name: once", 1), [
+        step for statuses, name, status in [("initContainerStatuses", "c", 200), ("initContainerStatuses", "b", 422),
+                                            ("ephemeralContainerStatuses", "d", 422), ("containerStatuses", "a", 422)]
+        for step in [(200, "/status", container_state(statuses, name, {"terminated": {"exitCode": 1}})),
+                     (status, "/status", container_state(statuses, name, {"running": {}}))]]),
 ]
 
 
@@ -130,6 +147,13 @@ def updates():
             cluster.expect(status, "PATCH", url + subresource, patch)
     cluster.expect(400, "PUT", CORE + "configmaps/a", {"metadata": {}})
     send(422, "PATCH", CORE + "services/a?fieldManager=a", "apiVersion: v1, kind: Service, metadata: {name: a}, spec: {ports: [{name: b}]}")
+
+
+def status_writes_keep_annotations():
+    path = "/apis/networking.k8s.io/v1/servicecidrs"
+    send(201, "POST", path, "metadata: {name: a}, spec: {cidrs: [10.9.0.0/24]}")
+    metadata = cluster.expect(200, "PATCH", path + "/a/status", {"metadata": {"annotations": {"a": "b"}}})["metadata"]
+    harness.check("annotations" not in metadata, metadata)
 
 
 def generations():
@@ -180,4 +204,5 @@ def initial_events_without_bookmarks():
 
 sys.exit(harness.run_steps("validation", [
     cluster.start, creates, system_priority_classes, initial_events_without_bookmarks, stored_objects, warnings, updates, generations,
+    status_writes_keep_annotations,
     string_data_is_owned_as_data, applying_without_the_last_label_keeps_other_metadata, custom_status_default, reads], cluster))

@@ -36,6 +36,9 @@ def links_to(pod):
 
 
 def start():
+    for directory in ("/var/log", "/run/systemd", "/run/log"):  # hides the host's logs and journal
+        os.makedirs(directory, exist_ok=True)
+        subprocess.run(["mount", "-t", "tmpfs", "none", directory], check=True)
     config = cluster.data / "kubelet.json"
     config.write_text(json.dumps({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
                                   "enableSystemLogQuery": True}))
@@ -71,7 +74,6 @@ def a_collector_reads_logs_through_var_log():
 
 
 def log_queries_read_the_journal_and_files():
-    check(not os.path.exists("/run/systemd/journal/socket"), "the host's journal is visible")
     journald = subprocess.Popen(["/lib/systemd/systemd-journald"], stderr=subprocess.DEVNULL)
     try:
         wait_for("journald", lambda: os.path.exists("/run/systemd/journal/socket"))
