@@ -228,6 +228,7 @@ Task<Result<void>> PodWorker::create_sandbox() {
   if (!volumes_ready_) SKIFF_CO_CHECK(co_await mount_volumes());
   SKIFF_CO_CHECK(co_await prepare_devices());
   const auto refuse = [&](const Error& error) {
+    count_sandbox_error(env_, pod_->root());
     ctx_.events.event(*pod_, "Warning", "FailedCreatePodSandBox",
                       "Failed to create pod sandbox: " + error.message);
     return error;
@@ -417,6 +418,7 @@ Task<PodWorker::StartAttempt> PodWorker::start_container(std::string name) {
 }
 
 Error PodWorker::start_failed(const std::string& name, const char* reason, const Error& error) {
+  count_container_error(env_, pod_->root(), name, reason);
   set_waiting(name, reason, error.message);
   ctx_.events.event(*pod_, "Warning", "Failed", "Error: " + error.message,
                     container_field(pod_->root(), name));

@@ -29,6 +29,17 @@ const char* container_type(const Value& pod, const std::string& name) {
   return find_named(init, name) != nullptr ? "init_container" : "container";
 }
 
+bool has_user_namespace(const Value& pod) {
+  const auto spec = api::corev1::Pod(pod).spec();
+  return spec.has_host_users() && !spec.host_users();
+}
+
+void count_user_namespace_error(const Env& env, const Value& pod) {
+  add_to(env, "kubelet_started_user_namespaced_pods_errors_total",
+         "Number of errors when starting pods in a user namespace.", {}, {},
+         has_user_namespace(pod) ? 1 : 0);
+}
+
 }  // namespace
 
 void record_runtime_operation(const Env& env, const char* type, TimePoint began, bool succeeded) {
@@ -60,10 +71,22 @@ void record_pod_start(const Env& env, TimePoint began) {
 
 void count_started_pod(const Env& env, const Value& pod) {
   add_to(env, "kubelet_started_pods_total", "Number of pod sandboxes started.");
-  const auto spec = api::corev1::Pod(pod).spec();
   add_to(env, "kubelet_started_user_namespaced_pods_total",
          "Number of pods started in a user namespace.", {}, {},
-         spec.has_host_users() && !spec.host_users() ? 1 : 0);
+         has_user_namespace(pod) ? 1 : 0);
+}
+
+void count_sandbox_error(const Env& env, const Value& pod) {
+  add_to(env, "kubelet_started_pods_errors_total", "Number of errors when starting pod sandboxes.");
+  count_user_namespace_error(env, pod);
+}
+
+void count_container_error(const Env& env, const Value& pod, const std::string& name,
+                           const std::string& code) {
+  add_to(env, "kubelet_started_containers_errors_total",
+         "Number of errors when starting containers.", {"container_type", "code"},
+         {container_type(pod, name), code});
+  count_user_namespace_error(env, pod);
 }
 
 void count_started_container(const Env& env, const Value& pod, const std::string& name) {

@@ -137,6 +137,12 @@ def metrics_have_upstream_names():
     check(pod["network"]["rxBytes"] > 0 and pod["volume"][0]["pvcRef"]["name"] == "data", str(pod))
 
 
+def start_errors_are_counted():
+    cluster.apply(busybox_pod("absent", "", restartPolicy="Never", hostUsers=False, container={"command": ["absent"]}))
+    for name in ("kubelet_started_containers_errors_total", "kubelet_started_user_namespaced_pods_errors_total"):
+        wait_for(name, lambda: value_of(node_get("/metrics").stdout, name))
+
+
 def an_unavailable_api_service_is_reported():
     name = "v1.missing.example"
     cluster.apply({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": name},
@@ -176,4 +182,4 @@ def logs_are_removed_with_their_pods():
 raise SystemExit(harness.run_steps("node_layout", [
     start, a_collector_reads_logs_through_var_log, log_queries_read_the_journal_and_files, volumes_have_upstream_names,
     metrics_have_upstream_names,
-    an_unavailable_api_service_is_reported, a_crash_loop_keeps_two_logs, logs_are_removed_with_their_pods], cluster))
+    start_errors_are_counted, an_unavailable_api_service_is_reported, a_crash_loop_keeps_two_logs, logs_are_removed_with_their_pods], cluster))
