@@ -56,10 +56,10 @@ struct Options {
   std::string storage_dir;  // DATA_DIR/storage: volumes of the class local-path
   // How long the data of a deleted local-path volume is kept for `skiff undo`; zero: not at all.
   Duration deleted_volume_retention{};
-  std::string memory_dir;    // on a tmpfs: volumes that may hold secrets; "": in root_dir
-  std::string static_pods;   // static pod manifest directory; "": none
-  std::string log_dir;       // containers' logs: NAMESPACE_NAME_UID/CONTAINER/ATTEMPT.log
-  std::string node_log_dir;  // served at /logs/; "": disabled
+  std::string memory_dir;       // on a tmpfs: volumes that may hold secrets; "": in root_dir
+  std::string static_pods;      // static pod manifest directory; "": none
+  std::string log_dir;          // containers' logs: NAMESPACE_NAME_UID/CONTAINER/ATTEMPT.log
+  std::string node_log_dir;     // served at /logs/; "": disabled
   bool node_log_query = false;  // /logs/?query= also reads the systemd journal
   // One or two comma-separated cluster DNS addresses; "" gives pods the host's DNS settings.
   std::string cluster_dns;

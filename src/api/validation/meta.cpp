@@ -50,7 +50,8 @@ void validate_generate_name(const Resource& r, const Value& meta, bool update,
   std::string prefix = generate.as_string();
   if (prefix.empty()) return;
   if (r.is("networking.k8s.io", "ipaddresses") || r.is("apiregistration.k8s.io", "apiservices"))
-    return errors.invalid("metadata.generateName", generate, "names of this kind are not generated");
+    return errors.invalid("metadata.generateName", generate,
+                          "names of this kind are not generated");
   // On updates of these, upstream checks only that it could begin a path segment.
   constexpr std::string_view kLenient[] = {
       "customresourcedefinitions", "daemonsets", "deployments",  "replicasets",    "statefulsets",

@@ -97,7 +97,8 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
   } else if (request.path.rfind("/containerLogs/", 0) == 0) {
     co_await container_log(std::move(request), exchange);
   } else if (request.path == "/logs" || request.path.starts_with("/logs/")) {
-    co_await serve_node_log(env_, options_.node_log_dir, options_.node_log_query, &request, &exchange);
+    co_await serve_node_log(env_, options_.node_log_dir, options_.node_log_query, &request,
+                            &exchange);
   } else if (request.path == "/released-volumes") {
     exchange.respond(co_await released_volumes());
   } else if (request.path == "/pods" || request.path == "/pods/" ||

@@ -151,8 +151,8 @@ Result<NodeLog> query_node_log(const std::string& root, const http::Query& query
 
 }  // namespace
 
-Task<void> serve_node_log(Env env, std::string root, bool allow_query,
-                          const http::Request* request, http::Exchange* exchange) {
+Task<void> serve_node_log(Env env, std::string root, bool allow_query, const http::Request* request,
+                          http::Exchange* exchange) {
   const bool query = request->query.has("query");
   if (root.empty() || (query && !allow_query)) {
     const std::string field = root.empty() ? "enableSystemLogHandler" : "enableSystemLogQuery";

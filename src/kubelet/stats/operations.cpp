@@ -72,8 +72,7 @@ void record_pod_start(const Env& env, TimePoint began) {
 void count_started_pod(const Env& env, const Value& pod) {
   add_to(env, "kubelet_started_pods_total", "Number of pod sandboxes started.");
   add_to(env, "kubelet_started_user_namespaced_pods_total",
-         "Number of pods started in a user namespace.", {}, {},
-         has_user_namespace(pod) ? 1 : 0);
+         "Number of pods started in a user namespace.", {}, {}, has_user_namespace(pod) ? 1 : 0);
 }
 
 void count_sandbox_error(const Env& env, const Value& pod) {

@@ -211,7 +211,8 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
     preserve_all_except(doc, old, "status");
     if (call.resource.custom) keep(doc, old, "metadata");
     if (status_keeps_metadata(call.resource)) {
-      for (const char* part : {"labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"})
+      for (const char* part :
+           {"labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"})
         keep(doc.member("metadata"), old["metadata"], part);
     }
     if (strategy.on_status) strategy.on_status(call, doc, old);
