@@ -153,7 +153,7 @@ Result<NodeLog> query_node_log(const std::string& root, const http::Query& query
 
 Task<void> serve_node_log(Env env, std::string root, bool allow_query, const http::Request* request,
                           http::Exchange* exchange) {
-  const bool query = request->query.has("query");
+  const bool query = request->query.find("query") != nullptr;
   if (root.empty() || (query && !allow_query)) {
     const std::string field = root.empty() ? "enableSystemLogHandler" : "enableSystemLogQuery";
     exchange->respond(http::Response::text(405, "the kubelet's " + field + " is false\n"));
