@@ -201,8 +201,6 @@ frobnicate
 DIFFERENT = {
     "get cm settings -o nonsense": "skiff has fewer formats, and names those",
     "create deployment d --image=a --image=b/c:2 --dry-run=client -o json": "the same members, in another order",
-    "describe cronjob yearly": "skiff has kubectl's layout for pods, nodes, Deployments, ReplicaSets, Services, ConfigMaps and Secrets, "
-                               "and shows all fields of other kinds",
     "frobnicate": "skiff says where there is more",
 }
 
