@@ -87,7 +87,7 @@ int version(std::vector<std::string> args) {
     std::printf("usage: skiff version      print the version\n\nFlags:\n%s", flags.help().c_str());
   } else if (output.json()) {
     skiff::app::print_json(
-        skiff::api::Value::object({{"version", SKIFF_VERSION},
+        skiff::api::Value::object({{"version", full.substr(full.find('.', full.find('+')) + 1)},
                                    {"kubernetesVersion", full.substr(0, full.find('+'))},
                                    {"gitVersion", full}}));
   } else {
