@@ -162,6 +162,7 @@ Task<std::vector<Value>> Usage::of_nodes(std::string name) {
     if (!known.before || !known.latest) continue;
     const UsageSample& before = known.before->node;
     const UsageSample& after = known.latest->node;
+    if (before.memory_bytes == 0 || after.memory_bytes == 0) continue;  // the node does not know
     auto usage = usage_between(before, after);
     if (!usage) continue;
     out.push_back(frame("NodeMetrics", node->labels(), "", node_name, before, after));
