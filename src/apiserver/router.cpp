@@ -72,7 +72,10 @@ Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* excha
     co_return;
   }
   const auto seat = co_await acquire_seat(&flow_control_, &c);
-  if (!seat) co_return co_await reject(std::move(context), exchange, seat.error());
+  if (!seat) {
+    metrics_.record_termination(429);
+    co_return co_await reject(std::move(context), exchange, seat.error());
+  }
   Result<http::Response> result = Error{};
   if (c.info.is_resource) {
     result = co_await serve_resource(&c);
@@ -117,7 +120,10 @@ Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange
   if (c->info.verb == "watch") {
     // A watch holds a seat only during initialization.
     auto seat = co_await acquire_seat(&flow_control_, c.get());
-    if (!seat) co_return co_await reject(std::move(c), exchange, seat.error());
+    if (!seat) {
+      metrics_.record_termination(429);
+      co_return co_await reject(std::move(c), exchange, seat.error());
+    }
     const auto session = co_await handlers_.watch.begin(c.get(), exchange);
     *seat = FlowControl::Seat();
     if (session) {

@@ -13,8 +13,8 @@ std::string number(double value) {
   if (value == std::floor(value) && std::abs(value) < 1e15) {
     return std::to_string(static_cast<long long>(value));
   }
-  char buffer[32];
-  const int n = std::snprintf(buffer, sizeof buffer, "%.9g", value);
+  char buffer[32];  // 15 digits keep the fraction of a Unix time
+  const int n = std::snprintf(buffer, sizeof buffer, "%.15g", value);
   return {buffer, static_cast<std::size_t>(n)};
 }
 

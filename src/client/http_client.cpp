@@ -186,6 +186,25 @@ struct HttpClient::State {
     return request;
   }
 
+  // client-go's metrics. `status` is 0 if there was no response.
+  void count(http::Method method, int status) const {
+    if (env.metrics == nullptr) return;
+    env.metrics
+        ->counter("rest_client_requests_total", "Number of requests to API servers.",
+                  {"code", "method"},
+                  {status == 0 ? "<error>" : std::to_string(status), std::string(http::name_of(method))})
+        .add();
+  }
+  void observe(http::Method method, TimePoint began) const {
+    if (env.metrics == nullptr) return;
+    env.metrics
+        ->histogram("rest_client_request_duration_seconds",
+                    "Latency of requests to API servers in seconds, excluding watches.",
+                    {0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 4, 8, 15, 30, 60}, {"verb"},
+                    {std::string(http::name_of(method))})
+        .observe(std::chrono::duration<double>(env.clock->now() - began).count());
+  }
+
   Task<Result<std::string>> call(http::Method method, std::string url, std::string body,
                                  std::string content_type) {
     http::ClientRequest request;
@@ -196,7 +215,11 @@ struct HttpClient::State {
       request.body = std::move(body);
     }
     http::ClientRequest whole = complete(std::move(request));
-    SKIFF_CO_TRY(http::ClientResponse response, co_await http.request(std::move(whole)));
+    const TimePoint began = env.clock->now();
+    Result<http::ClientResponse> sent = co_await http.request(std::move(whole));
+    count(method, sent ? sent->status : 0);
+    observe(method, began);
+    SKIFF_CO_TRY(http::ClientResponse response, std::move(sent));
     if (response.status < 200 || response.status > 299) {
       co_return error_from_response(response.status, response.body);
     }
@@ -256,7 +279,9 @@ Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOption
   http::ClientRequest request;
   request.url = with_query(ref, query);
   http::ClientRequest whole = state_->complete(std::move(request));
-  SKIFF_CO_TRY(auto stream, co_await state_->http.stream(std::move(whole)));
+  auto opened = co_await state_->http.stream(std::move(whole));
+  state_->count(http::Method::get, opened ? (*opened)->status() : 0);
+  SKIFF_CO_TRY(auto stream, std::move(opened));
   if (stream->status() != 200) {
     const int status = stream->status();
     SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));

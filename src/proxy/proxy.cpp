@@ -8,6 +8,7 @@
 
 #include "healthz.hpp"
 #include "nftables/table.hpp"
+#include "programming_latency.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/nft_drift.hpp"
@@ -142,6 +143,7 @@ struct Proxy::State {
                 options.userspace ? "userspace" : "nftables"),
         tables(tables_for(options)),
         watcher(e),
+        latency(e),
         changed(e.executor),
         idle(e.executor) {
     if (!options.userspace) return;
@@ -159,6 +161,7 @@ struct Proxy::State {
   Healthz healthz;
   std::vector<Table> tables;  // one a family
   nft::RulesetWatcher watcher;
+  ProgrammingLatency latency;
   std::optional<nft::Check> due_check;
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
   std::unique_ptr<UserspaceProxy> balancer;  // used instead of nftables
@@ -176,6 +179,11 @@ struct Proxy::State {
     if (service.name.empty()) return;
     dirty.insert(service);
     changed.notify_all();
+  }
+
+  void record_sync_duration(TimePoint begun) const {
+    if (seconds == nullptr) return;
+    seconds->observe(std::chrono::duration<double>(env.clock->now() - begun).count());
   }
 
   void ingest() {
@@ -211,6 +219,7 @@ struct Proxy::State {
     slices.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
       if (before) mark(service_of(*before));
       if (now) mark(service_of(*now));
+      if (now) latency.slice_changed(before.get(), *now);
     });
     pods.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
       dirty_pods.insert((now ? now : before)->key());
@@ -314,6 +323,7 @@ Task<void> Proxy::State::verify() {
 // One transaction a family for everything dirty; false when the kernel refused one.
 Task<bool> Proxy::State::sync() {
   ingest();
+  latency.sync_started();
   const bool whole = std::exchange(rebuild, false);
   statistics.service_ports = statistics.endpoints = 0;
   for (const Table& t : tables) {
@@ -332,6 +342,7 @@ Task<bool> Proxy::State::sync() {
   }
   healthz.record_sync(done);
   if (!done) co_return false;
+  latency.sync_succeeded();
   HealthMap ports = health_of_all();
   co_await health.follow(std::move(ports));
   co_return true;
@@ -363,7 +374,9 @@ Task<void> Proxy::State::balance() {
   for (const auto& [key, object] : nodes->all()) {
     if (object->name() != options.node_name) others.merge(addresses_of(object));
   }
+  const TimePoint begun = env.clock->now();
   co_await balancer->follow(std::move(frontends), std::move(others));
+  record_sync_duration(begun);
 }
 
 // An endpoint has an address in each family, and counts once.
@@ -388,9 +401,7 @@ Task<bool> Proxy::State::write(Table* table, bool whole) {
   if (!batch.empty()) {
     const auto begun = env.clock->now();
     const bool done = co_await apply(std::move(batch), whole, ip.v6);
-    if (seconds != nullptr) {
-      seconds->observe(std::chrono::duration<double>(env.clock->now() - begun).count());
-    }
+    record_sync_duration(begun);
     if (!done) co_return false;
   }
   if (!udp.empty()) co_await clear_conntrack(ip.v6, std::move(udp));

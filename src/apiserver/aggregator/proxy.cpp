@@ -52,7 +52,10 @@ Task<void> AggregatorProxy::serve(std::unique_ptr<Context> c, http::Exchange* ex
   FlowControl::Seat seat;
   if (c->info.verb != "watch" && !http::is_upgrade_request(c->request)) {
     auto taken = co_await acquire_seat(&flow_control_, c.get());
-    if (!taken) co_return co_await reject(std::move(c), exchange, taken.error());
+    if (!taken) {
+      metrics_.record_termination(429);
+      co_return co_await reject(std::move(c), exchange, taken.error());
+    }
     seat = std::move(*taken);
   }
   const Result<void> done = co_await delegate(&c, exchange, std::move(service));
@@ -60,6 +63,7 @@ Task<void> AggregatorProxy::serve(std::unique_ptr<Context> c, http::Exchange* ex
   // As upstream, send plain text instead of a Status, so that clients print "currently unable to
   // handle the request".
   http::Response rejection = http::Response::text(503, done.error().message + "\n");
+  metrics_.record_termination(rejection.status);
   if (c) finish_response(*c, rejection);
   exchange->respond(std::move(rejection));
 }

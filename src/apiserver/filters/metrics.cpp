@@ -17,10 +17,17 @@ std::string measured_verb(const std::string& verb) {
   return out;
 }
 
+metrics::Counter& terminations(metrics::Registry& registry, int status) {
+  return registry.counter("apiserver_request_terminations_total",
+                          "Number of requests that flow control or the aggregator refused.",
+                          {"code"}, {std::to_string(status)});
+}
+
 }  // namespace
 
 RequestMetrics::RequestMetrics(Env env) : env_(env) {
   if (!env_.metrics) return;
+  terminations(*env_.metrics, 429);  // rate() needs a sample from before the first burst
   long_running_ =
       &env_.metrics->gauge("apiserver_longrunning_requests", "Open watches and log streams.");
   certificate_expiry_ = &env_.metrics->histogram(
@@ -32,12 +39,16 @@ RequestMetrics::RequestMetrics(Env env) : env_(env) {
 
 RequestMetrics::Series& RequestMetrics::series_of(const Context& c, bool with_resource) {
   const RequestInfo& info = c.info;
-  const std::string_view scope = !info.name.empty() ? "resource"
+  const std::string_view scope = !info.name.empty() || info.verb == "create" ? "resource"
                                  : info.ns.empty()  ? "cluster"
                                                     : "namespace";
   // Clients can invent methods, so unknown ones share a label.
   std::array<std::string_view, 6> labels{"other"};
   if (c.request.method != http::Method::other) labels[0] = info.verb;
+  if (labels[0] == "patch" &&
+      c.request.headers.get("Content-Type").starts_with("application/apply-patch")) {
+    labels[0] = "apply";
+  }
   if (with_resource) {
     labels = {labels[0], info.group, info.version, info.resource, info.subresource, scope};
   }
@@ -77,17 +88,14 @@ void RequestMetrics::record(const Context& c, int status, TimePoint begin) {
                                      std::move(names), std::move(values));
   }
   counter->add();
-  if (status == 429 || status == 504) {
-    env_.metrics
-        ->counter("apiserver_request_terminations_total",
-                  "Number of requests that were rejected under load or timed out.", {"code"},
-                  {std::to_string(status)})
-        .add();
-  }
   if (c.request.connection && c.request.connection->client_certificate) {
     const auto left = c.request.connection->client_certificate->not_after - env_.clock->wall();
     certificate_expiry_->observe(std::chrono::duration<double>(left).count());
   }
+}
+
+void RequestMetrics::record_termination(int status) {
+  if (env_.metrics) terminations(*env_.metrics, status).add();
 }
 
 }  // namespace skiff::apiserver

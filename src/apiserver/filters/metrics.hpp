@@ -32,6 +32,9 @@ class RequestMetrics {
 
   // Records a response and the time since `begin`.
   void record(const Context& c, int status, TimePoint begin);
+  // Records a request that was refused before it reached a handler or an aggregated server. As
+  // upstream, it is not counted in apiserver_request_total.
+  void record_termination(int status);
   InFlightGuard record_long_running() { return InFlightGuard(long_running_); }
 
  private:

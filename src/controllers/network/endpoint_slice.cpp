@@ -13,6 +13,7 @@ constexpr const char* kSlicesOf = "service and manager";
 constexpr const char* kManager = "endpointslice-controller.k8s.io";
 constexpr const char* kMirror = "endpointslicemirroring-controller.k8s.io";
 constexpr const char* kSkipMirror = "endpointslice.kubernetes.io/skip-mirror";
+constexpr const char* kTriggerTime = "endpoints.kubernetes.io/last-change-trigger-time";
 constexpr const char* kLeader = "control-plane.alpha.kubernetes.io/leader";
 
 std::string slices_key(const std::string& ns, const std::string& service,
@@ -46,6 +47,21 @@ Value slice_frame(const api::Object& owner, const char* manager, bool is_headles
   return Value::object({{"apiVersion", "discovery.k8s.io/v1"},
                         {"kind", "EndpointSlice"},
                         {"metadata", std::move(meta)}});
+}
+
+// Service proxies measure the network programming latency from this annotation. A write that no pod
+// or Service caused removes it.
+void set_trigger_time(SliceChanges& changes, std::optional<WallTime> time) {
+  for (std::vector<Value>* slices : {&changes.create, &changes.update}) {
+    for (Value& slice : *slices) {
+      Value& meta = slice.member("metadata");
+      if (time) {
+        meta.member("annotations").set(kTriggerTime, format_micro_time(*time));
+      } else if (Value* annotations = meta.find("annotations")) {
+        annotations->erase(kTriggerTime);
+      }
+    }
+  }
 }
 
 // Applies a plan; shared by both EndpointSlice controllers.
@@ -122,7 +138,9 @@ class EndpointSliceController final : public SliceWriter {
   std::string_view name() const override { return "endpointslice"; }
 
   void watch(WorkQueue& queue) override {
-    pods_.watch(queue);
+    pods_.watch(queue, [this](const NamespacedName& key) {
+      triggers_.try_emplace(key, context_.env.clock->wall());
+    });
     watch_slices(queue);
     nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (changes_capacity(previous, current)) {
@@ -138,6 +156,8 @@ class EndpointSliceController final : public SliceWriter {
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    std::optional<WallTime> trigger;
+    if (const auto entry = triggers_.extract(key)) trigger = entry.mapped();
     const ObjectPtr service = pods_.services().get(key);
     // The slices of a deleted service are the garbage collector's business.
     if (!service || service->deleting()) co_return Outcome{};
@@ -156,7 +176,9 @@ class EndpointSliceController final : public SliceWriter {
     if (uses_topology_mode(*service)) add_zone_hints(*service, groups);
     const Value frame = slice_frame(*service, kManager, headless(service->root()));
     SliceChanges changes = plan_slices(std::move(groups), existing(key), frame, families);
+    set_trigger_time(changes, trigger);
     auto applied = co_await apply(key, std::move(changes));
+    if (trigger && (!applied || applied->retry)) triggers_[key] = *trigger;
     co_return applied;
   }
 
@@ -177,6 +199,7 @@ class EndpointSliceController final : public SliceWriter {
 
   ServicePods pods_;
   Informer& nodes_;
+  std::map<NamespacedName, WallTime> triggers_;  // each queued Service's oldest unwritten change
 };
 
 class MirroringController final : public SliceWriter {

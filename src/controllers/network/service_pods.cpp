@@ -37,8 +37,9 @@ ServicePods::ServicePods(Context context)
   });
 }
 
-void ServicePods::watch(WorkQueue& queue) {
+void ServicePods::watch(WorkQueue& queue, Changed changed) {
   queue_ = &queue;
+  changed_ = std::move(changed);
   services_->add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
     service_changed(previous, current);
   });
@@ -55,6 +56,7 @@ void ServicePods::service_changed(const ObjectPtr& previous, const ObjectPtr& cu
   } else {
     selectors_.erase(key);
   }
+  if (changed_) changed_(key);
   queue_->add(key);
 }
 
@@ -78,7 +80,9 @@ void ServicePods::enqueue_services_of(const api::Object& pod) {
         const auto selector = selectors_.find(service->key());
         known->second = selector != selectors_.end() && selector->second.matches(pod.labels());
       }
-      if (known->second) queue_->add_after(service->key(), wait);
+      if (!known->second) continue;
+      if (changed_) changed_(service->key());
+      queue_->add_after(service->key(), wait);
     }
   }
 }

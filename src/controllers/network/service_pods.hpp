@@ -1,6 +1,7 @@
 // Maps pods to the Services that select them, and Services to their pods.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <set>
 
@@ -15,7 +16,9 @@ class ServicePods {
  public:
   explicit ServicePods(Context context);
 
-  void watch(WorkQueue& queue);
+  // `changed`, if set, is called with each key when its change is seen, before any batching delay.
+  using Changed = std::function<void(const api::NamespacedName&)>;
+  void watch(WorkQueue& queue, Changed changed = {});
   // Pods the service selects; none for one without a selector.
   std::vector<ObjectPtr> of(const api::Object& service) const;
 
@@ -29,6 +32,7 @@ class ServicePods {
   Informer* services_;
   Informer* pods_;
   WorkQueue* queue_ = nullptr;
+  Changed changed_;
   // Selectors parsed once.
   std::map<api::NamespacedName, api::LabelSelector> selectors_;
 };

@@ -37,6 +37,23 @@ http::Response error_response(const Error& reason) {
   return http::Response::text(status, reason.message + "\n");
 }
 
+// A server's kubelet shares its registry with the control plane. Rules that do not select a job
+// would count these families twice if both endpoints had them.
+std::string without_control_plane(std::string_view exposition) {
+  constexpr std::string_view kHelp = "# HELP ";  // starts each family
+  std::string out;
+  bool keep = true;
+  for (const std::string_view line : split_nonempty<std::string_view>(exposition, "\n")) {
+    if (line.starts_with(kHelp)) {
+      const std::string_view name = line.substr(kHelp.size());
+      keep = !name.starts_with("apiserver_") && !name.starts_with("aggregator_") &&
+             !name.starts_with("scheduler_");
+    }
+    if (keep) out.append(line) += '\n';
+  }
+  return out;
+}
+
 }  // namespace
 
 Result<LogOptions> parse_log_options(const http::Query& query, WallTime now) {
@@ -128,7 +145,7 @@ Task<http::Response> NodeApi::metrics(std::string path) {
   std::string text;
   if (path == "/metrics") {
     text = co_await stats_.kubelet_metrics();
-    text += env_.metrics->render();
+    text += without_control_plane(env_.metrics->render());
   } else if (path == "/metrics/cadvisor") {
     text = co_await stats_.cadvisor_metrics();
   } else if (path == "/metrics/resource") {

@@ -88,6 +88,13 @@ def pods_and_logs_work_on_every_node():
             check(fetch(server, address) == name, f"{name} on {node} from {server.name}")
 
 
+def an_agent_counts_its_api_requests():
+    node = next(n["metadata"]["name"] for n in objects("nodes") if n["status"]["addresses"][0]["address"] == b.ip)
+    text = a.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/metrics").stdout
+    check(harness.metric_value(text, "rest_client_requests_total", 'code="200"', 'method="GET"'), "no requests are counted")
+    check(harness.metric_value(text, "rest_client_request_duration_seconds_sum"), "no requests are timed")
+
+
 def layers_come_from_peers():
     """The second node gets one that the registry has lost."""
     if shutil.which("docker-registry") is None:
@@ -184,6 +191,7 @@ def a_node_is_drained_and_removed():
     check({n["metadata"]["name"] for n in objects("nodes")} == {"a", "b"}, "node c is still there")
 
 
-STEPS = [two_agents_join, pods_and_logs_work_on_every_node, layers_come_from_peers, ingress_works_on_every_node,
+STEPS = [two_agents_join, pods_and_logs_work_on_every_node, an_agent_counts_its_api_requests,
+         layers_come_from_peers, ingress_works_on_every_node,
          a_node_reads_only_its_own_objects, pvcs_keep_their_data, nodes_recover_from_sigkill, a_node_is_drained_and_removed]
 raise SystemExit(harness.run_steps("agents", STEPS, testbed))

@@ -12,6 +12,7 @@ import io
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -316,6 +317,12 @@ class Cluster:
         end_pods(self.state)
         remove_files(self.state, self.data)
         self.log.close()
+
+
+def metric_value(text, name, *labels):
+    """Returns the sum of the series with these labels, or None if there are none."""
+    values = [float(m[2]) for m in re.finditer(rf"^{name}(\{{.*\}})? (\S+)", text, re.M) if all(x in (m[1] or "") for x in labels)]
+    return sum(values) if values else None
 
 
 def http_get(host, port, path="/", timeout=5):

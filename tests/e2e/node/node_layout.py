@@ -3,11 +3,10 @@
 import json
 import os
 import pathlib
-import re
 import subprocess
 
 import harness
-from harness import Cluster, busybox_pod, check, wait_for
+from harness import Cluster, busybox_pod, check, metric_value, wait_for
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -19,12 +18,6 @@ uids = {}
 def node_get(path, ok=True):
     node = cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
     return cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy{path}", ok=ok)
-
-
-def value_of(text, name, *labels):
-    """Returns the sum of the series with these labels, or None if there are none."""
-    values = [float(m[2]) for m in re.finditer(rf"^{name}(\{{.*\}})? (\S+)", text, re.M) if all(x in (m[1] or "") for x in labels)]
-    return sum(values) if values else None
 
 
 def log_dir(pod):
@@ -116,11 +109,7 @@ def metrics_have_upstream_names():
                               ("container_spec_cpu_quota", app), ("container_memory_working_set_bytes", app), ("machine_cpu_cores",)],
         "/metrics": [("kubelet_running_pods",), ("kubelet_volume_stats_available_bytes", 'persistentvolumeclaim="data"'),
                      ("kubelet_runtime_operations_total", "start_container"), ("kubelet_pod_start_duration_seconds_count",),
-                     ("kubelet_terminated_containers_total", 'exit_code="1"'), ("kubelet_certificate_manager_server_ttl_seconds",),
-                     ("apiserver_request_total", 'resource="pods"', 'scope="namespace"', 'verb="LIST"'),
-                     ("scheduler_pod_scheduling_sli_duration_seconds_count",),
-                     ("scheduler_scheduling_attempt_duration_seconds_count", 'result="scheduled"'),
-                     ("apiserver_request_sli_duration_seconds_bucket", 'le="30"')],
+                     ("kubelet_terminated_containers_total", 'exit_code="1"'), ("kubelet_certificate_manager_server_ttl_seconds",)],
         "/metrics/probes": [("prober_probe_total", app, 'probe_type="Readiness"', 'result="successful"')],
         "/metrics/resource": [("pod_cpu_usage_seconds_total", app)],
         "/metrics/slis": [("kubernetes_healthcheck",)],
@@ -128,7 +117,7 @@ def metrics_have_upstream_names():
     for path, series in expected.items():
         text = node_get(path).stdout
         for one in series:
-            check((value_of(text, *one) or 0) > 0, f"{path} has no positive {one}")
+            check((metric_value(text, *one) or 0) > 0, f"{path} has no positive {one}")
         # Exit code 3 reports style only, such as cAdvisor's names without a unit.
         parsed = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True)
         check(parsed.returncode in (0, 3), f"{path}: {parsed.stderr}")
@@ -140,21 +129,7 @@ def metrics_have_upstream_names():
 def start_errors_are_counted():
     cluster.apply(busybox_pod("absent", "", restartPolicy="Never", hostUsers=False, container={"command": ["absent"]}))
     for name in ("kubelet_started_containers_errors_total", "kubelet_started_user_namespaced_pods_errors_total"):
-        wait_for(name, lambda: value_of(node_get("/metrics").stdout, name))
-
-
-def an_unavailable_api_service_is_reported():
-    name = "v1.missing.example"
-    cluster.apply({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": name},
-                   "spec": {"group": "missing.example", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
-                            "insecureSkipTLSVerify": True, "service": {"namespace": "default", "name": "missing"}}})
-
-    def value(metric):
-        return value_of(cluster.kubectl("get", "--raw", "/metrics").stdout, metric, name)
-    wait_for("the gauge", lambda: value("aggregator_unavailable_apiservice") == 1)
-    check(value("aggregator_unavailable_apiservice_total") == 1, "the outage was not counted once")
-    cluster.kubectl("delete", "apiservice", name)
-    wait_for("the reset of the gauge", lambda: value("aggregator_unavailable_apiservice") == 0)
+        wait_for(name, lambda: metric_value(node_get("/metrics").stdout, name))
 
 
 def a_crash_loop_keeps_two_logs():
@@ -182,4 +157,4 @@ def logs_are_removed_with_their_pods():
 raise SystemExit(harness.run_steps("node_layout", [
     start, a_collector_reads_logs_through_var_log, log_queries_read_the_journal_and_files, volumes_have_upstream_names,
     metrics_have_upstream_names,
-    start_errors_are_counted, an_unavailable_api_service_is_reported, a_crash_loop_keeps_two_logs, logs_are_removed_with_their_pods], cluster))
+    start_errors_are_counted, a_crash_loop_keeps_two_logs, logs_are_removed_with_their_pods], cluster))
