@@ -190,9 +190,9 @@ struct HttpClient::State {
   void count(http::Method method, int status) const {
     if (env.metrics == nullptr) return;
     env.metrics
-        ->counter("rest_client_requests_total", "Number of requests to API servers.",
-                  {"code", "method"},
-                  {status == 0 ? "<error>" : std::to_string(status), std::string(http::name_of(method))})
+        ->counter(
+            "rest_client_requests_total", "Number of requests to API servers.", {"code", "method"},
+            {status == 0 ? "<error>" : std::to_string(status), std::string(http::name_of(method))})
         .add();
   }
   void observe(http::Method method, TimePoint began) const {

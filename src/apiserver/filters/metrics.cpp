@@ -40,8 +40,8 @@ RequestMetrics::RequestMetrics(Env env) : env_(env) {
 RequestMetrics::Series& RequestMetrics::series_of(const Context& c, bool with_resource) {
   const RequestInfo& info = c.info;
   const std::string_view scope = !info.name.empty() || info.verb == "create" ? "resource"
-                                 : info.ns.empty()  ? "cluster"
-                                                    : "namespace";
+                                 : info.ns.empty()                           ? "cluster"
+                                                                             : "namespace";
   // Clients can invent methods, so unknown ones share a label.
   std::array<std::string_view, 6> labels{"other"};
   if (c.request.method != http::Method::other) labels[0] = info.verb;
