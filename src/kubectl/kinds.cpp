@@ -2,6 +2,7 @@
 #include "kinds.hpp"
 #include "kustomize/kustomize.hpp"
 #include "session.hpp"
+#include "skiff/api/selector.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -126,6 +127,9 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
   const Request& r = s->request;
   SKIFF_CO_TRY(auto documents, r.kustomization.empty() ? read_manifests(r.files, r.recursive)
                                                        : kustomize::build(r.kustomization));
+  // For expose, --selector is the Service's.
+  SKIFF_CO_TRY(const auto selector, api::LabelSelector::parse(r.verb == "expose" ? "" : r.selector));
+  std::erase_if(documents, [&](const Value& d) { return !selector.matches(d["metadata"]["labels"]); });
   std::vector<Value> out;
   for (Value& document : documents) {
     if (resource_of(document) == nullptr) SKIFF_CO_CHECK(co_await discover_kinds(s));

@@ -99,6 +99,13 @@ Result<void> prepare(Request& r) {
   if (r.verb != "kustomize" && r.verb != "explain") {
     SKIFF_TRY(r.output, resolve_format(r.output, r.options.text("template")));
   }
+  if (r.dry_run != "none" && r.dry_run != "client" && r.dry_run != "server") {
+    return bad_request("--dry-run must be none, client or server");
+  }
+  constexpr std::string_view kLevels[] = {"", "strict", "true", "warn", "ignore", "false"};
+  if (std::ranges::count(kLevels, r.options.text("validate")) == 0) {
+    return bad_request("--validate must be strict, warn or ignore");
+  }
   return check_arguments(r);
 }
 
@@ -202,6 +209,10 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
   if (request.verb == "kustomize") {
     const auto printed = print_kustomization(request);
     return printed ? 0 : print_failure(printed.error());
+  }
+  if (request.options.on("client")) {
+    if (!request.output.empty()) return print_failure(bad_request("--client has no output formats"));
+    return std::puts("Client Version: skiff") < 0 ? 1 : 0;
   }
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);
   if (request.verb == "config") return config_main(request, flags.given("namespace"));

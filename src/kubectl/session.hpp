@@ -144,6 +144,13 @@ Task<Result<std::vector<Target>>> find_targets(Session* session, std::vector<std
 // Patches, honoring --dry-run, and prints the result: "pod/x labeled", or the object with -o.
 Task<Result<void>> patch_and_print(Session* session, Target target, api::PatchType type,
                                    api::Value patch, std::string done);
+// Sends `body` to `ref`, honoring --validate, and prints the server's warnings. Returns the stored
+// object. Unlike the client's own calls, this can ask the server to reject unknown fields.
+Task<Result<api::Value>> write_object(Session* session, http::Method method, client::Ref ref,
+                                      api::Value body, client::WriteOptions options,
+                                      const char* media_type = "application/json");
+// Adds the last-applied-configuration annotation, which the next apply compares with.
+api::Value with_last_applied(const Session& session, api::Value object);
 // Creates, honoring --dry-run, and prints the result.
 Task<Result<void>> create_and_print(Session* session, api::Value object, std::string done);
 // The result of applying one document: created, configured or unchanged.

@@ -130,8 +130,32 @@ Task<Result<void>> patch_and_print(Session* s, Target target, api::PatchType typ
                  co_await s->client.patch(target.ref, type, std::move(patch), options));
     after = now->root();
   }
+  if (done == "patched" && after == target.object->root()) done += " (no change)";
   report(*s, *target.resource, after, done);
   co_return Result<void>();
+}
+
+Task<Result<Value>> write_object(Session* s, http::Method method, client::Ref ref, Value body,
+                                 client::WriteOptions options, const char* media_type) {
+  http::Query query;
+  query.add("fieldManager", options.field_manager);
+  if (options.dry_run) query.add("dryRun", "All");
+  if (options.force) query.add("force", "true");
+  const std::string& validate = s->request.options.text("validate");
+  if (validate == "strict" || validate == "true") query.add("fieldValidation", "Strict");
+  if (validate == "ignore" || validate == "false") query.add("fieldValidation", "Ignore");
+  http::ClientRequest request;
+  request.method = method;
+  request.url = client::path_of(ref) + "?" + query.to_string();
+  request.headers.add("Content-Type", media_type);
+  request.body = api::to_json(body);
+  SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
+  for (const std::string_view warning : response.headers.all("Warning")) {  // 299 - "text"
+    const auto text = api::parse_json(warning.substr(std::min(warning.find('"'), warning.size())));
+    if (text) std::fprintf(stderr, "Warning: %s\n", text->as_string().c_str());
+  }
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  co_return api::parse_json(response.body, {1U << 28U, 1000});
 }
 
 Task<Result<void>> create_and_print(Session* s, Value object, std::string done) {
@@ -140,14 +164,13 @@ Task<Result<void>> create_and_print(Session* s, Value object, std::string done) 
       object["metadata"]["namespace"].as_string().empty()) {
     object.member("metadata").set("namespace", s->request.ns);
   }
+  if (s->request.options.on("save-config")) object = with_last_applied(*s, std::move(object));
   if (!is_client_dry_run(*s)) {
     client::Ref ref = ref_for(*s, r, object);
     ref.name.clear();
     client::WriteOptions options = write_options(*s);
     if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl-create";
-    SKIFF_CO_TRY(const ObjectPtr created,
-                 co_await s->client.create(ref, std::move(object), options));
-    object = created->root();
+    SKIFF_CO_TRY(object, co_await write_object(s, http::Method::post, ref, std::move(object), options));
   }
   report(*s, r, object, done);
   co_return Result<void>();

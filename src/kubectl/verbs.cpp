@@ -147,6 +147,8 @@ constexpr VerbEntry kRows[] = {
     {"autoscale ", "max", Kind::number, "N", "maximum number of replicas", '\0', "-1"},
     {"autoscale ", "cpu-percent", Kind::number, "N",
      "target average CPU utilization, in percent of the request", '\0', "-1"},
+    {"autoscale ", "cpu", Kind::text, "N%|QUANTITY", "target average CPU utilization or usage"},
+    {"autoscale ", "memory", Kind::text, "N%|QUANTITY", "target average memory utilization or usage"},
     {"set ", "limits", Kind::text, "cpu=N,...", "resource limits, for set resources"},
     {"set ", "requests", Kind::text, "cpu=N,...", "resource requests, for set resources"},
     {"scale ", "current-replicas", Kind::number, "N",
@@ -218,7 +220,20 @@ constexpr VerbEntry kRows[] = {
      "list only namespaced (true) or cluster-scoped (false) resources"},
     {"api-resources ", "api-group", Kind::text, "GROUP", "list only resources in this API group"},
     {"config ", "current", Kind::on, "", "with set-context, modify the current context"},
-    {"config ", "raw-secrets", Kind::on, "", "with view, include private keys and tokens"},
+    {"config ", "raw", Kind::on, "", "with view, include private keys and tokens"},
+    {"config ", "minify", Kind::on, "", "with view, show only what the current context uses"},
+    {"apply create replace ", "validate", Kind::text, "strict|warn|ignore",
+     "what to do about unknown fields (default strict)", '\0', "strict"},
+    {"create replace run expose ", "save-config", Kind::on, "", "record the object for a later apply"},
+    {"run ", "overrides", Kind::text, "JSON", "merge patch for the generated pod"},
+    {"run ", "annotations", Kind::list, "KEY=VALUE", "annotation for the pod"},
+    {"logs ", "since-time", Kind::text, "TIME", "print only lines after this RFC 3339 time"},
+    {"logs ", "limit-bytes", Kind::number, "N", "print at most N bytes"},
+    {"rollout ", "revision", Kind::number, "N", "with history, show this revision's pod template"},
+    {"api-resources ", "verbs", Kind::text, "VERB,...", "list only resources with all these verbs"},
+    {"auth ", "as", Kind::text, "USER", "user to impersonate"},
+    {"auth ", "as-group", Kind::list, "GROUP", "group to impersonate"},
+    {"version ", "client", Kind::on, "", "do not contact the server"},
 };
 
 // "label " is part of "label annotate ", but not of "unlabel ".
@@ -279,6 +294,7 @@ void add_flags(Flags& f, Request& r, bool* show_help) {
   f.add("dry-run", &r.dry_run, "none|client|server",
         "show the result without persisting it (default none)");
   f.imply("dry-run", "client");
+  f.imply("validate", "strict");
   if (!is("drain "))
     f.add("force", &r.force, "", "delete immediately, without graceful termination");
   f.add("grace-period", &r.grace_period, "SECONDS",

@@ -14,18 +14,6 @@ using api::Value;
 
 constexpr const char* kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
 
-// Adds the last-applied-configuration annotation, which the next apply compares with. Its text is
-// what kubectl writes, so that neither program sees a change in the other's annotation. `diff`
-// leaves the annotation as it is.
-Value annotated(const Session& s, Value object) {
-  Value& metadata = object.member("metadata");
-  if (metadata["annotations"].is_null()) metadata.set("annotations", Value::object());
-  Value& annotations = metadata.member("annotations");
-  annotations.erase(kLastApplied);
-  if (s.request.verb != "diff") annotations.set(kLastApplied, go_json(object) + "\n");
-  return object;
-}
-
 // Computes the three-way patch for `live`, preserving fields set by others.
 Result<Value> changes(const Session& s, const api::Resource& r, const Value& wanted,
                       const api::Object& live) {
@@ -33,7 +21,7 @@ Result<Value> changes(const Session& s, const api::Resource& r, const Value& wan
   Value original = Value::object();
   if (!before.empty()) {
     SKIFF_TRY(original, api::parse_json(before));
-    original = annotated(s, std::move(original));
+    original = with_last_applied(s, std::move(original));
   }
   if (r.type == nullptr) return api::merge_three_way(original, wanted, live.root());
   return api::strategic_three_way(*r.type, original, wanted, live.root());
@@ -42,19 +30,8 @@ Result<Value> changes(const Session& s, const api::Resource& r, const Value& wan
 Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value object) {
   client::WriteOptions options = write_options(*s);
   if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl";
-  // The client API has no force option, so build the request here.
-  http::Query query;
-  query.add("fieldManager", options.field_manager);
-  query.add("force", s->request.options.on("force-conflicts") ? "true" : "false");
-  if (options.dry_run) query.add("dryRun", "All");
-  http::ClientRequest request;
-  request.method = http::Method::patch;
-  request.url = client::path_of(ref) + "?" + query.to_string();
-  request.headers.add("Content-Type", "application/apply-patch+yaml");
-  request.body = api::to_json(object);
-  SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  SKIFF_CO_TRY(Value now, api::parse_json(response.body, {1U << 28U, 1000}));
+  options.force = s->request.options.on("force-conflicts");
+  SKIFF_CO_TRY(Value now, co_await write_object(s, http::Method::patch, ref, std::move(object), options, "application/apply-patch+yaml"));
   Applied out;
   out.what = "serverside-applied";
   out.object = std::move(now);
@@ -62,6 +39,17 @@ Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value objec
 }
 
 }  // namespace
+
+// The text is what kubectl writes, so that neither program sees a change in the other's annotation.
+// `diff` leaves the annotation as it is.
+Value with_last_applied(const Session& s, Value object) {
+  Value& metadata = object.member("metadata");
+  if (metadata["annotations"].is_null()) metadata.set("annotations", Value::object());
+  Value& annotations = metadata.member("annotations");
+  annotations.erase(kLastApplied);
+  if (s.request.verb != "diff") annotations.set(kLastApplied, go_json(object) + "\n");
+  return object;
+}
 
 Task<Result<Applied>> apply_one(Session* s, Value object) {
   const api::Resource& r = *resource_of(object);
@@ -78,7 +66,7 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
   }
   const bool is_client_dry_run = s->request.dry_run == "client";
   Applied out;
-  out.object = annotated(*s, object);
+  out.object = with_last_applied(*s, object);
   const Result<ObjectPtr> live = co_await s->client.get(ref);
   if (!live) {
     if (live.error().code != Code::not_found) co_return live.error();
@@ -86,19 +74,18 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
     if (is_client_dry_run) co_return out;
     client::Ref collection = ref;
     collection.name.clear();
-    SKIFF_CO_TRY(const ObjectPtr created,
-                 co_await s->client.create(collection, out.object, options));
-    out.object = created->root();
+    SKIFF_CO_TRY(out.object, co_await write_object(s, http::Method::post, collection, out.object, options));
     co_return out;
   }
   SKIFF_CO_TRY(Value patch, changes(*s, r, out.object, **live));
   out.object = (*live)->root();
   out.what = patch.empty() ? "unchanged" : "configured";
   if (patch.empty() || is_client_dry_run) co_return out;
-  const auto type = r.type == nullptr ? api::PatchType::merge : api::PatchType::strategic;
-  SKIFF_CO_TRY(const ObjectPtr now, co_await s->client.patch(ref, type, std::move(patch), options));
-  if (now->resource_version() == (*live)->resource_version()) out.what = "unchanged";
-  out.object = now->root();
+  const char* type = r.type == nullptr ? "application/merge-patch+json" : "application/strategic-merge-patch+json";
+  SKIFF_CO_TRY(out.object, co_await write_object(s, http::Method::patch, ref, std::move(patch), options, type));
+  if (out.object["metadata"]["resourceVersion"] == (**live)["metadata"]["resourceVersion"]) {
+    out.what = "unchanged";
+  }
   co_return out;
 }
 
@@ -142,9 +129,9 @@ Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref re
     std::printf("%s\n", display_name(*r, ref.name).c_str());
     co_return Result<void>();
   }
-  std::printf("%s \"%s\" deleted%s%s\n",
+  std::printf("%s \"%s\" %s%s%s\n",
               display_name(*r, "").substr(0, display_name(*r, "").size() - 1).c_str(),
-              ref.name.c_str(), r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "",
+              ref.name.c_str(), s->request.force ? "force deleted" : "deleted", r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "",
               dry_run_suffix(s->request));
   std::fflush(stdout);
   if (!s->request.wait || options.dry_run || is_client_dry_run || s->request.force)
@@ -204,6 +191,9 @@ Task<Result<int>> run_delete(Session* s) {
         targets.emplace_back(n.resource, std::move(ref));
       }
     }
+  }
+  if (s->request.force && !targets.empty()) {
+    std::fputs("Warning: Immediate deletion does not wait for the containers to stop.\n", stderr);
   }
   int exit_code = 0;
   for (const auto& [resource, ref] : targets) {

@@ -25,6 +25,23 @@ const Value* find_named(const Value& list, const std::string& name) {
   return nullptr;
 }
 
+// Keeps one context, by default the current one, with its cluster and user.
+bool minify(Value& config, std::string name) {
+  if (name.empty()) name = config["current-context"].as_string();
+  const Value* found = find_named(config["contexts"], name);
+  if (found == nullptr) return false;
+  const Value context = (*found)["context"];
+  const auto keep = [&](const char* list, const std::string& wanted) {
+    const Value* entry = find_named(config[list], wanted);
+    config.set(list, entry != nullptr ? Value::array({*entry}) : Value());
+  };
+  keep("contexts", name);
+  keep("clusters", context["cluster"].as_string());
+  keep("users", context["user"].as_string());
+  config.set("current-context", name);
+  return true;
+}
+
 int print_contexts(const Value& config, const Request& r) {
   const std::string& current = config["current-context"].as_string();
   const std::vector<std::string> names(r.words.begin() + 1, r.words.end());
@@ -114,7 +131,10 @@ int config_main(const Request& request, bool namespace_given) {
     return 0;
   }
   if (what == "view") {
-    const bool raw = request.options.on("raw-secrets");
+    const bool raw = request.options.on("raw");
+    if (request.options.on("minify") && !minify(*config, request.context)) {
+      return fail("the context to minify does not exist");
+    }
     const auto shown =
         render(request.output.empty() ? "yaml" : request.output, raw ? *config : redacted(*config));
     if (!shown) return fail(shown.error().message);

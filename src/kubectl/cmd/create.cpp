@@ -3,6 +3,7 @@
 
 #include "errors.hpp"
 #include "generate.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -199,6 +200,16 @@ Result<Value> service_for(const Value& object, const Request& r) {
   return v;
 }
 
+// `goal` is a percentage of the request, or a quantity, by default in millicores or MiB.
+Value resource_metric(std::string_view name, std::string goal) {
+  if (parse_integer(goal)) goal += name == "cpu" ? "m" : "Mi";
+  Value target = Value::object({{"averageValue", goal}, {"type", "AverageValue"}});
+  if (const auto percent = parse_integer(trim(goal, "%"))) {
+    target = Value::object({{"averageUtilization", *percent}, {"type", "Utilization"}});
+  }
+  return Value::object({{"type", "Resource"}, {"resource", Value::object({{"name", name}, {"target", target}})}});
+}
+
 }  // namespace
 
 // kubectl formats server errors differently for objects generated from flags.
@@ -255,6 +266,15 @@ Task<Result<int>> run_run(Session* s) {
     SKIFF_CO_TRY(Value labels, parse_labels(s->request.options.text("labels")));
     pod.member("metadata").set("labels", std::move(labels));
   }
+  for (std::string_view pair : s->request.options.list("annotations")) {
+    const std::string_view key = next_token(pair, '=');
+    pod.member("metadata").member("annotations").set(key, pair);
+  }
+  if (const std::string& overrides = s->request.options.text("overrides"); !overrides.empty()) {
+    SKIFF_CO_TRY(const Value patch, api::parse_json(overrides));
+    api::merge_patch(pod, patch);
+    if (resource_of(pod) == nullptr) co_return bad_request("--overrides must be a patch for a pod");
+  }
   const bool joins = s->request.options.on("stdin") && s->request.dry_run == "none";
   if (!joins) {
     SKIFF_CO_CHECK(co_await create_and_print(s, std::move(pod), "created"));
@@ -302,14 +322,9 @@ Task<Result<int>> run_autoscale(Session* s) {
     v.member("metadata").set("name", name.empty() ? t.ref.name : name);
     Value& spec = v.member("spec");
     spec.set("maxReplicas", o.number("max"));
-    if (o.number("cpu-percent") > 0) {
-      Value metric = Value::object({{"type", "Resource"}});
-      Value& resource = metric.member("resource");
-      resource.set("name", "cpu");
-      resource.set("target", Value::object({{"averageUtilization", o.number("cpu-percent")},
-                                            {"type", "Utilization"}}));
-      spec.set("metrics", Value::array({std::move(metric)}));
-    }
+    const std::string cpu = o.number("cpu-percent") > 0 ? std::to_string(o.number("cpu-percent")) + "%" : o.text("cpu");
+    if (!cpu.empty()) spec.member("metrics").push_back(resource_metric("cpu", cpu));
+    if (!o.text("memory").empty()) spec.member("metrics").push_back(resource_metric("memory", o.text("memory")));
     if (o.number("min") > 0) spec.set("minReplicas", o.number("min"));
     spec.set("scaleTargetRef", Value::object({{"apiVersion", t.object->api_version()},
                                               {"kind", t.object->kind()},

@@ -153,14 +153,14 @@ Task<Result<int>> run_replace(Session* s) {
       continue;
     }
     Value fresh = object;
+    if (s->request.options.on("save-config")) fresh = with_last_applied(*s, std::move(fresh));
     if (s->request.dry_run != "client") {
       if (!fresh["metadata"].has("resourceVersion")) {  // some kinds insist on one
         SKIFF_CO_TRY(const auto there, co_await s->client.get(ref));
         fresh.member("metadata").set("resourceVersion", there->resource_version());
       }
       const client::WriteOptions options = write_options(*s);
-      SKIFF_CO_TRY(const auto now, co_await s->client.update(ref, std::move(fresh), options));
-      fresh = now->root();
+      SKIFF_CO_TRY(fresh, co_await write_object(s, http::Method::put, ref, std::move(fresh), options));
     }
     report(*s, r, fresh, "replaced");
   }

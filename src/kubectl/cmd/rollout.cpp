@@ -2,6 +2,7 @@
 #include <cstdio>
 #include <set>
 
+#include "describe/description.hpp"
 #include "session.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 
@@ -160,6 +161,14 @@ Value template_of(const api::Object& past) {
 Task<Result<int>> history(Session* s, Named named) {
   SKIFF_CO_TRY(const ObjectPtr d, co_await s->client.get(s->ref_of(*named.resource, named.name)));
   SKIFF_CO_TRY(const RolloutRevision past, co_await revisions_of(s, d));
+  if (const std::int64_t wanted = s->request.options.number("revision"); wanted != 0) {
+    if (!past.contains(wanted)) co_return bad_request("unable to find the specified revision");
+    const api::Object& one = *past.at(wanted);
+    Description out;
+    describe_template(out, (one.root().has("data") ? one["data"] : one.root())["spec"]["template"]);
+    fmt::print("{} with revision #{}\n{}\n", display_name(*named.resource, named.name), wanted, out.take());
+    co_return 0;
+  }
   std::printf("%s \nREVISION  CHANGE-CAUSE\n", display_name(*named.resource, named.name).c_str());
   for (const auto& [number, one] : past) {
     std::printf("%-9s %s\n", std::to_string(number).c_str(),

@@ -4,6 +4,7 @@
 #include "kinds.hpp"
 #include "output.hpp"
 #include "session.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -32,6 +33,21 @@ std::string joined(const Value& list) {
   return out;
 }
 
+// Creates a review of the caller, or of the user that --as names.
+Task<Result<Value>> create_review(Session* s, client::Ref ref, Value review) {
+  const Options& o = s->request.options;
+  http::ClientRequest request;
+  request.method = http::Method::post;
+  request.url = client::path_of(ref);
+  request.headers.add("Content-Type", "application/json");
+  if (!o.text("as").empty()) request.headers.add("Impersonate-User", o.text("as"));
+  for (const std::string& group : o.list("as-group")) request.headers.add("Impersonate-Group", group);
+  request.body = api::to_json(review);
+  SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
+  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
+  co_return api::parse_json(response.body);
+}
+
 Task<Result<int>> can_i(Session* s, std::vector<std::string> words) {
   if (words.size() < 2)
     co_return bad_request(
@@ -58,9 +74,9 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> words) {
     spec.set("resourceAttributes", std::move(requested));
   }
   const client::Ref ref{"authorization.k8s.io", "v1", "selfsubjectaccessreviews"};
-  SKIFF_CO_TRY(const auto response, co_await s->client.create(ref, std::move(review)));
-  const bool allowed = (*response)["status"]["allowed"].as_bool();
-  const std::string& reason = (*response)["status"]["reason"].as_string();
+  SKIFF_CO_TRY(const auto response, co_await create_review(s, ref, std::move(review)));
+  const bool allowed = response["status"]["allowed"].as_bool();
+  const std::string& reason = response["status"]["reason"].as_string();
   std::printf("%s%s\n", allowed ? "yes" : "no",
               !allowed && !reason.empty() ? (" - " + reason).c_str() : "");
   co_return allowed ? 0 : 1;
@@ -70,13 +86,13 @@ Task<Result<int>> who_am_i(Session* s) {
   Value review =
       Value::object({{"apiVersion", "authentication.k8s.io/v1"}, {"kind", "SelfSubjectReview"}});
   const client::Ref ref{"authentication.k8s.io", "v1", "selfsubjectreviews"};
-  SKIFF_CO_TRY(const auto response, co_await s->client.create(ref, std::move(review)));
+  SKIFF_CO_TRY(const auto response, co_await create_review(s, ref, std::move(review)));
   if (!s->request.output.empty()) {
-    SKIFF_CO_TRY(const std::string text, render(s->request.output, response->root()));
+    SKIFF_CO_TRY(const std::string text, render(s->request.output, response));
     std::fputs(text.c_str(), stdout);
     co_return 0;
   }
-  const Value& user = (*response)["status"]["userInfo"];
+  const Value& user = response["status"]["userInfo"];
   std::vector<Row> rows = {{"ATTRIBUTE", "VALUE"}, {"Username", user["username"].as_string()}};
   std::string groups = joined(user["groups"]);
   for (std::size_t at = 0; (at = groups.find(',', at)) != std::string::npos; at += 2) {
@@ -120,6 +136,8 @@ Task<Result<int>> run_api_resources(Session* s) {
       const std::string& request = o.text("namespaced");
       if (name.find('/') != std::string::npos || r["verbs"].empty()) continue;
       if (!request.empty() && (request == "true") != namespaced) continue;
+      const auto lacks = [&](std::string_view verb) { return std::ranges::count(r["verbs"].items(), Value(verb)) == 0; };
+      if (std::ranges::any_of(split_nonempty(o.text("verbs"), ","), lacks)) continue;
       if (s->request.output == "name") {
         found.emplace_back(group + " " + name, Row{name + (group.empty() ? "" : "." + group)});
         continue;

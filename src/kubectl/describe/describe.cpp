@@ -233,6 +233,19 @@ Task<Result<void>> describe_one(Session* s, ObjectPtr object) {
   co_return Result<void>();
 }
 
+Task<Result<std::vector<ObjectPtr>>> by_name_or_prefix(Session* s, Named named) {
+  client::Ref ref = s->ref_of(named);
+  const auto exact = co_await s->client.get(ref);
+  if (exact) co_return std::vector<ObjectPtr>(1, *exact);
+  if (exact.error().code != Code::not_found || !s->request.files.empty()) co_return exact.error();
+  ref.name.clear();
+  const client::ListOptions all;
+  SKIFF_CO_TRY(auto list, co_await s->client.list(ref, all));
+  std::erase_if(list.items, [&](const ObjectPtr& o) { return !o->name().starts_with(named.name); });
+  if (list.items.empty()) co_return exact.error();
+  co_return std::move(list.items);
+}
+
 }  // namespace
 
 void describe_any(Description& out, const Value& object) {
@@ -251,8 +264,7 @@ Task<Result<int>> run_describe(Session* s) {
   for (const Named& n : names) {
     std::vector<ObjectPtr> objects;
     if (!n.name.empty()) {
-      SKIFF_CO_TRY(auto object, co_await s->client.get(s->ref_of(n)));
-      objects.push_back(std::move(object));
+      SKIFF_CO_TRY(objects, co_await by_name_or_prefix(s, n));
     } else {
       client::ListOptions options;
       options.label_selector = s->request.selector;

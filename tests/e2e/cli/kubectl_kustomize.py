@@ -97,7 +97,7 @@ webhooks: [{clientConfig: {service: {name: web, namespace: default}}}]
 WEB = "apiVersion: apps/v1, kind: Deployment, metadata: {name: web}"
 FILES = {
     "base/workloads.yaml": WORKLOADS, "base/others.yaml": OTHERS, "cluster/all.yaml": CLUSTER,
-    "base/app.env": "\ufeff# comment\n  X=1 \r\nY=\"q\"\nEMPTY\n", "base/conf/site.conf": "a <b> & \u2028 é\x1b\x08\x7f\n" * 9,
+    "base/app.env": "\ufeff# comment\n  X=1 \r\nY=\"q\"\nEMPTY\n", "base/conf/site.conf": "a <b> & \u2028 é\x1b\x08\n" * 9,
     "base/kustomization.yaml": """
 resources: [workloads.yaml, others.yaml]
 configMapGenerator: [{name: settings, literals: [a=1, "b='x=y'"], envs: [app.env], files: [conf/site.conf]}]

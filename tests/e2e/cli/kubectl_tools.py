@@ -78,6 +78,18 @@ get ns shop kube-system default
 -n shop get cm settings -o jsonpath --template '{.kind}'
 -n shop get cm,secret -o go-template='{{range .items}}{{.metadata.name}}{{"\n"}}{{end}}'
 create configmap x --dry-run=client -o go-template='{{.metadata.name}}'
+-n shop describe cronjob year
+apply -k app -l a=b
+-n shop patch cm settings -p '{"data":{"a":"1"}}'
+-n shop rollout history deploy/web --revision=1
+-n shop autoscale deploy web --max=2 --cpu=50% --memory=64 --dry-run=server -o jsonpath={.spec}
+run t --image=i --annotations=a=b --overrides='{"spec":{"hostNetwork":true}}' --dry-run=client -o yaml
+create configmap x --save-config --dry-run=server -o name
+auth can-i list pods --as=jane
+auth can-i list pods --as=jane -n shop
+config view --minify --raw -o jsonpath={.users}{.contexts}
+api-resources --verbs=deletecollection --api-group=apps -o name
+logs box --limit-bytes=2 --since-time=2020-01-01T00:00:00Z
 debug box
 debug box --image=i -t
 debug box --image=i --replace
@@ -133,7 +145,7 @@ def start():
     (cluster.data / "template.txt").write_text("{{range $k, $v := .data -}}\n  {{$k}}\n{{end}}")
     done = run(SKIFF, "apply -k app")
     check(done.returncode == 0, done.stderr)
-    pod = harness.busybox_pod("box", container={"readinessProbe": {"exec": {"command": ["true"]}}})
+    pod = harness.busybox_pod("box", "echo hello; exec sleep 1000", container={"readinessProbe": {"exec": {"command": ["true"]}}})
     pod["metadata"]["labels"] = {"app": "box"}
     cluster.apply(pod)
     cluster.kubectl("wait", "--for=condition=Ready", "pod/box", "--timeout=60s")
@@ -163,6 +175,16 @@ def a_crd_is_applied_before_its_objects_are_known():
         {"apiVersion": "example.com/v1", "kind": "Boat", "metadata": {"name": "ark"}}]})
     check(run(SKIFF, "apply -f -", text).returncode == 1, "the unknown kind was not reported")
     wait_for("a second apply", lambda: run(SKIFF, "apply -f -", text).returncode == 0)
+
+
+def mistakes_change_nothing():
+    text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: typo, namespace: default}\ndatta: {a: b}"
+    for line in "apply", "create", "apply --validate=false --dry-run=yes", "apply --validate=false -n shop", "apply --validate=false -l a=b":
+        for program in KUBECTL, SKIFF:
+            check(run(program, line + " -f -", text).returncode == 1, f"{program}: {line}")
+    check(cluster.kubectl("get", "cm", "typo", ok=False).returncode == 1, "it was created")
+    done = run(SKIFF, "apply --validate=warn -f -", text)
+    check(done.returncode == 0 and done.stderr == 'Warning: unknown field "datta"\n', done.stderr)
 
 
 def debug_creates_what_kubectl_creates():
@@ -236,4 +258,4 @@ def proxy_filters_and_streams():
 
 raise SystemExit(harness.run_steps("kubectl tools", [
     start, output_matches_kubectl, templates_match_kubectl, a_crd_is_applied_before_its_objects_are_known,
-    debug_creates_what_kubectl_creates, debug_attaches, proxy_filters_and_streams], cluster))
+    mistakes_change_nothing, debug_creates_what_kubectl_creates, debug_attaches, proxy_filters_and_streams], cluster))
