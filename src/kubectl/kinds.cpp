@@ -128,8 +128,10 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
   SKIFF_CO_TRY(auto documents, r.kustomization.empty() ? read_manifests(r.files, r.recursive)
                                                        : kustomize::build(r.kustomization));
   // For expose, --selector is the Service's.
-  SKIFF_CO_TRY(const auto selector, api::LabelSelector::parse(r.verb == "expose" ? "" : r.selector));
-  std::erase_if(documents, [&](const Value& d) { return !selector.matches(d["metadata"]["labels"]); });
+  SKIFF_CO_TRY(const auto selector,
+               api::LabelSelector::parse(r.verb == "expose" ? "" : r.selector));
+  std::erase_if(documents,
+                [&](const Value& d) { return !selector.matches(d["metadata"]["labels"]); });
   std::vector<Value> out;
   for (Value& document : documents) {
     if (resource_of(document) == nullptr) SKIFF_CO_CHECK(co_await discover_kinds(s));

@@ -211,7 +211,8 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
     return printed ? 0 : print_failure(printed.error());
   }
   if (request.options.on("client")) {
-    if (!request.output.empty()) return print_failure(bad_request("--client has no output formats"));
+    if (!request.output.empty())
+      return print_failure(bad_request("--client has no output formats"));
     return std::puts("Client Version: skiff") < 0 ? 1 : 0;
   }
   if (entry->run != nullptr) return run_verb(std::move(request), entry->run);

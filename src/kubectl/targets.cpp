@@ -170,7 +170,8 @@ Task<Result<void>> create_and_print(Session* s, Value object, std::string done) 
     ref.name.clear();
     client::WriteOptions options = write_options(*s);
     if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl-create";
-    SKIFF_CO_TRY(object, co_await write_object(s, http::Method::post, ref, std::move(object), options));
+    SKIFF_CO_TRY(object,
+                 co_await write_object(s, http::Method::post, ref, std::move(object), options));
   }
   report(*s, r, object, done);
   co_return Result<void>();

@@ -31,7 +31,8 @@ Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value objec
   client::WriteOptions options = write_options(*s);
   if (s->request.options.text("field-manager").empty()) options.field_manager = "kubectl";
   options.force = s->request.options.on("force-conflicts");
-  SKIFF_CO_TRY(Value now, co_await write_object(s, http::Method::patch, ref, std::move(object), options, "application/apply-patch+yaml"));
+  SKIFF_CO_TRY(Value now, co_await write_object(s, http::Method::patch, ref, std::move(object),
+                                                options, "application/apply-patch+yaml"));
   Applied out;
   out.what = "serverside-applied";
   out.object = std::move(now);
@@ -74,15 +75,18 @@ Task<Result<Applied>> apply_one(Session* s, Value object) {
     if (is_client_dry_run) co_return out;
     client::Ref collection = ref;
     collection.name.clear();
-    SKIFF_CO_TRY(out.object, co_await write_object(s, http::Method::post, collection, out.object, options));
+    SKIFF_CO_TRY(out.object,
+                 co_await write_object(s, http::Method::post, collection, out.object, options));
     co_return out;
   }
   SKIFF_CO_TRY(Value patch, changes(*s, r, out.object, **live));
   out.object = (*live)->root();
   out.what = patch.empty() ? "unchanged" : "configured";
   if (patch.empty() || is_client_dry_run) co_return out;
-  const char* type = r.type == nullptr ? "application/merge-patch+json" : "application/strategic-merge-patch+json";
-  SKIFF_CO_TRY(out.object, co_await write_object(s, http::Method::patch, ref, std::move(patch), options, type));
+  const char* type =
+      r.type == nullptr ? "application/merge-patch+json" : "application/strategic-merge-patch+json";
+  SKIFF_CO_TRY(out.object,
+               co_await write_object(s, http::Method::patch, ref, std::move(patch), options, type));
   if (out.object["metadata"]["resourceVersion"] == (**live)["metadata"]["resourceVersion"]) {
     out.what = "unchanged";
   }
@@ -129,10 +133,10 @@ Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref re
     std::printf("%s\n", display_name(*r, ref.name).c_str());
     co_return Result<void>();
   }
-  std::printf("%s \"%s\" %s%s%s\n",
-              display_name(*r, "").substr(0, display_name(*r, "").size() - 1).c_str(),
-              ref.name.c_str(), s->request.force ? "force deleted" : "deleted", r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "",
-              dry_run_suffix(s->request));
+  std::printf(
+      "%s \"%s\" %s%s%s\n", display_name(*r, "").substr(0, display_name(*r, "").size() - 1).c_str(),
+      ref.name.c_str(), s->request.force ? "force deleted" : "deleted",
+      r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "", dry_run_suffix(s->request));
   std::fflush(stdout);
   if (!s->request.wait || options.dry_run || is_client_dry_run || s->request.force)
     co_return Result<void>();

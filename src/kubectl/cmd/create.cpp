@@ -207,7 +207,8 @@ Value resource_metric(std::string_view name, std::string goal) {
   if (const auto percent = parse_integer(trim(goal, "%"))) {
     target = Value::object({{"averageUtilization", *percent}, {"type", "Utilization"}});
   }
-  return Value::object({{"type", "Resource"}, {"resource", Value::object({{"name", name}, {"target", target}})}});
+  return Value::object(
+      {{"type", "Resource"}, {"resource", Value::object({{"name", name}, {"target", target}})}});
 }
 
 }  // namespace
@@ -322,9 +323,11 @@ Task<Result<int>> run_autoscale(Session* s) {
     v.member("metadata").set("name", name.empty() ? t.ref.name : name);
     Value& spec = v.member("spec");
     spec.set("maxReplicas", o.number("max"));
-    const std::string cpu = o.number("cpu-percent") > 0 ? std::to_string(o.number("cpu-percent")) + "%" : o.text("cpu");
+    const std::string cpu =
+        o.number("cpu-percent") > 0 ? std::to_string(o.number("cpu-percent")) + "%" : o.text("cpu");
     if (!cpu.empty()) spec.member("metrics").push_back(resource_metric("cpu", cpu));
-    if (!o.text("memory").empty()) spec.member("metrics").push_back(resource_metric("memory", o.text("memory")));
+    if (!o.text("memory").empty())
+      spec.member("metrics").push_back(resource_metric("memory", o.text("memory")));
     if (o.number("min") > 0) spec.set("minReplicas", o.number("min"));
     spec.set("scaleTargetRef", Value::object({{"apiVersion", t.object->api_version()},
                                               {"kind", t.object->kind()},

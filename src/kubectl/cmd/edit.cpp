@@ -160,7 +160,8 @@ Task<Result<int>> run_replace(Session* s) {
         fresh.member("metadata").set("resourceVersion", there->resource_version());
       }
       const client::WriteOptions options = write_options(*s);
-      SKIFF_CO_TRY(fresh, co_await write_object(s, http::Method::put, ref, std::move(fresh), options));
+      SKIFF_CO_TRY(fresh,
+                   co_await write_object(s, http::Method::put, ref, std::move(fresh), options));
     }
     report(*s, r, fresh, "replaced");
   }

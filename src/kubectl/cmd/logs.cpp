@@ -17,8 +17,10 @@ Result<std::string> log_query(const Request& r) {
   if (r.previous) query.add("previous", "true");
   if (r.timestamps) query.add("timestamps", "true");
   if (r.tail >= 0) query.add("tailLines", std::to_string(r.tail));
-  if (const std::string& time = r.options.text("since-time"); !time.empty()) query.add("sinceTime", time);
-  if (const auto bytes = r.options.number("limit-bytes"); bytes != 0) query.add("limitBytes", std::to_string(bytes));
+  if (const std::string& time = r.options.text("since-time"); !time.empty())
+    query.add("sinceTime", time);
+  if (const auto bytes = r.options.number("limit-bytes"); bytes != 0)
+    query.add("limitBytes", std::to_string(bytes));
   if (!r.since.empty()) {
     SKIFF_TRY(const Duration since, parse_duration(r.since));
     query.add("sinceSeconds",

@@ -166,7 +166,8 @@ Task<Result<int>> history(Session* s, Named named) {
     const api::Object& one = *past.at(wanted);
     Description out;
     describe_template(out, (one.root().has("data") ? one["data"] : one.root())["spec"]["template"]);
-    fmt::print("{} with revision #{}\n{}\n", display_name(*named.resource, named.name), wanted, out.take());
+    fmt::print("{} with revision #{}\n{}\n", display_name(*named.resource, named.name), wanted,
+               out.take());
     co_return 0;
   }
   std::printf("%s \nREVISION  CHANGE-CAUSE\n", display_name(*named.resource, named.name).c_str());

@@ -41,7 +41,8 @@ Task<Result<Value>> create_review(Session* s, client::Ref ref, Value review) {
   request.url = client::path_of(ref);
   request.headers.add("Content-Type", "application/json");
   if (!o.text("as").empty()) request.headers.add("Impersonate-User", o.text("as"));
-  for (const std::string& group : o.list("as-group")) request.headers.add("Impersonate-Group", group);
+  for (const std::string& group : o.list("as-group"))
+    request.headers.add("Impersonate-Group", group);
   request.body = api::to_json(review);
   SKIFF_CO_TRY(const auto response, co_await s->client.request(std::move(request)));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
@@ -136,7 +137,9 @@ Task<Result<int>> run_api_resources(Session* s) {
       const std::string& request = o.text("namespaced");
       if (name.find('/') != std::string::npos || r["verbs"].empty()) continue;
       if (!request.empty() && (request == "true") != namespaced) continue;
-      const auto lacks = [&](std::string_view verb) { return std::ranges::count(r["verbs"].items(), Value(verb)) == 0; };
+      const auto lacks = [&](std::string_view verb) {
+        return std::ranges::count(r["verbs"].items(), Value(verb)) == 0;
+      };
       if (std::ranges::any_of(split_nonempty(o.text("verbs"), ","), lacks)) continue;
       if (s->request.output == "name") {
         found.emplace_back(group + " " + name, Row{name + (group.empty() ? "" : "." + group)});
