@@ -167,7 +167,7 @@ def hostile(cluster, page):
     _, headers, _ = page.ask(nodes, Authorization=token)
     check(headers["X-Content-Type-Options"] == "nosniff" and "sandbox" in headers["Content-Security-Policy"], str(headers))
 
-    def call(name, **params):
+    def call(name, /, **params):
         status, _, text = page.ask("/page/" + name, "POST", json.dumps(params), Authorization=token)
         return status, json.loads(text)
 
