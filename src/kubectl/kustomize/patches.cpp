@@ -3,6 +3,7 @@
 // Kustomize's merge is not api::strategic_merge_patch: it moves patched list elements to the front,
 // matches them by all list keys, and accepts directives in kinds without a schema.
 #include <algorithm>
+#include <cstdio>
 
 #include "kustomize/resources.hpp"
 #include "skiff/api/patch.hpp"
@@ -27,6 +28,19 @@ bool is_same_element(const Value& a, const Value& b, const api::Field& field) {
          });
 }
 
+// Kustomize silently skips an element that has "$patch: replace", or a secondary key that only the
+// patch or only the base has. The result must be the same, so this only warns.
+bool is_skipped(const Value& old, const Value& element, const api::Field& field) {
+  const auto one_sided = [&](std::string_view key) { return old.has(key) != element.has(key); };
+  const bool replaces = element["$patch"].as_string() == "replace";
+  if (!replaces && std::ranges::none_of(field.list_keys, one_sided)) return false;
+  fmt::print(stderr, "Warning: as in kubectl, the patch for {} in {} has no effect: {}\n",
+             scalar_text(element[field.merge_key]), field.name,
+             replaces ? "an element cannot have $patch: replace"
+                      : "the patch and the base must both have the same keys, such as protocol");
+  return true;
+}
+
 // These return null if the patch deletes the value.
 Result<Value> merge_map(Value base, const Value& patch, const api::Type* type);
 
@@ -39,6 +53,12 @@ Result<Value> merge_list(Value base, const Value& patch, const api::Field& field
     if (directive == "delete") return Value();
     if (directive == "replace") rest.clear();
   }
+  // Elements keep their positions only in lists that use a secondary key.
+  const auto has_second_key = [&](const Value& v) {
+    return field.list_keys.size() > 1 && v.has(field.list_keys[1]);
+  };
+  const bool stays =
+      std::ranges::any_of(rest, has_second_key) || std::ranges::any_of(patch.items(), has_second_key);
   std::vector<Value> front;
   for (const Value& element : patch.items()) {
     if (is_directive(element)) continue;
@@ -48,10 +68,11 @@ Result<Value> merge_list(Value base, const Value& patch, const api::Field& field
     const auto old = std::ranges::find_if(
         rest, [&](const Value& v) { return is_same_element(v, element, field); });
     Value merged = element;
-    if (element.is_object()) {
+    if (old != rest.end() && is_skipped(*old, element, field)) {
+      merged = *old;
+    } else if (element.is_object()) {
       SKIFF_TRY(merged, merge_map(old == rest.end() ? Value() : *old, element, field.type));
     }
-    const bool stays = field.list_keys.size() > 1 && element.has(field.list_keys[1]);
     if (old != rest.end() && stays && !merged.is_null()) {
       *old = std::move(merged);
       continue;
