@@ -57,8 +57,8 @@ Result<Value> merge_list(Value base, const Value& patch, const api::Field& field
   const auto has_second_key = [&](const Value& v) {
     return field.list_keys.size() > 1 && v.has(field.list_keys[1]);
   };
-  const bool stays =
-      std::ranges::any_of(rest, has_second_key) || std::ranges::any_of(patch.items(), has_second_key);
+  const bool stays = std::ranges::any_of(rest, has_second_key) ||
+                     std::ranges::any_of(patch.items(), has_second_key);
   std::vector<Value> front;
   for (const Value& element : patch.items()) {
     if (is_directive(element)) continue;
