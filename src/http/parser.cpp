@@ -196,6 +196,47 @@ class ResponseMessage final : public beast::basic_parser<false> {
   bool header_complete_ = false;
 };
 
+// Go and nginx accept two deviations in a response header that Beast refuses, and that CGI scripts
+// and minimal servers produce: a bare LF as the line ending (RFC 9112 section 2.2), and a status
+// line that ends after the code. Requests and chunk framing get no such leniency.
+class IrregularHeader {
+ public:
+  // Returns the length of the header at the start of `input`, or 0 if it is incomplete. Once
+  // found() is true, each call must repeat the previous input.
+  std::size_t scan(std::string_view input) {
+    if (!found_) scanned_ = 0;
+    for (std::size_t end = 0; (end = input.find('\n', scanned_)) != std::string_view::npos;) {
+      const std::string_view line = input.substr(scanned_, end - scanned_);
+      found_ = found_ || !line.ends_with('\r') || ends_after_code(without_cr(line));
+      scanned_ = end + 1;
+      if (without_cr(line).empty()) return scanned_;
+    }
+    return 0;
+  }
+  bool found() const noexcept { return found_; }
+
+  static std::string repaired(std::string_view header) {
+    std::string out;
+    for (std::size_t end = 0; (end = header.find('\n')) != std::string_view::npos;) {
+      const std::string_view line = without_cr(header.substr(0, end));
+      out.append(line) += ends_after_code(line) ? " \r\n" : "\r\n";
+      header.remove_prefix(end + 1);
+    }
+    return out;
+  }
+
+ private:
+  static std::string_view without_cr(std::string_view line) {
+    return line.ends_with('\r') ? line.substr(0, line.size() - 1) : line;
+  }
+  static bool ends_after_code(std::string_view line) {
+    return line.starts_with("HTTP/") && line.size() == std::string_view("HTTP/1.1 200").size();
+  }
+
+  bool found_ = false;
+  std::size_t scanned_ = 0;
+};
+
 }  // namespace
 
 std::optional<Rejection> split_target(Request& request) {
@@ -300,32 +341,56 @@ struct ResponseParser::Impl {
   std::size_t header_bytes = 0;
   std::string problem;
   ResponseMessage message;
+  IrregularHeader irregular;
+
+  ParseStep put(std::string_view input);
+  ParseStep fail_as_too_large() {
+    problem = "the response's header is too large";
+    return {0, ParseStatus::failed};
+  }
 };
 
 ResponseParser::ResponseParser(std::size_t max_header_bytes, bool no_body)
     : impl_(std::make_unique<Impl>(max_header_bytes, no_body)) {}
 ResponseParser::~ResponseParser() = default;
 
-ParseStep ResponseParser::feed(std::string_view input) {
-  ResponseMessage& m = impl_->message;
+ParseStep ResponseParser::Impl::put(std::string_view input) {
+  ResponseMessage& m = message;
   if (too_short(m, input)) return {0, ParseStatus::need_more};
   ErrorCode ec;
   const std::size_t used = m.put(boost::asio::const_buffer(input.data(), input.size()), ec);
   if (ec && ec != beast::error::need_more) {
-    impl_->problem = "the response is not HTTP: " + ec.message();
+    problem = "the response is not HTTP: " + ec.message();
     return {used, ParseStatus::failed};
   }
   if (!m.is_header_done()) {
-    impl_->header_bytes += used;
-    if (impl_->header_bytes + (input.size() - used) > impl_->max_header_bytes) {
-      impl_->problem = "the response's header is too large";
-      return {used, ParseStatus::failed};
-    }
+    header_bytes += used;
+    if (header_bytes + (input.size() - used) > max_header_bytes) return fail_as_too_large();
   } else if (ec && input.size() - used > kMaxChunkHeader) {
-    impl_->problem = "the response's chunked body is malformed";
+    problem = "the response's chunked body is malformed";
     return {used, ParseStatus::failed};
   }
   return {used, m.is_done() ? ParseStatus::complete : ParseStatus::need_more};
+}
+
+ParseStep ResponseParser::feed(std::string_view input) {
+  if (header_done()) return impl_->put(input);
+  const std::size_t length = impl_->irregular.scan(input);
+  if (!impl_->irregular.found()) return impl_->put(input);
+  if (impl_->header_bytes + (length > 0 ? length : input.size()) > impl_->max_header_bytes) {
+    return impl_->fail_as_too_large();
+  }
+  if (length == 0) return {0, ParseStatus::need_more};
+  ParseStep step = impl_->put(IrregularHeader::repaired(input.substr(0, length)));
+  step.consumed = 0;
+  if (step.status == ParseStatus::need_more && !header_done()) {
+    impl_->problem = "the response is not HTTP";
+    step.status = ParseStatus::failed;
+  }
+  if (step.status == ParseStatus::need_more && length < input.size()) {
+    step = impl_->put(input.substr(length));
+  }
+  return {length + step.consumed, step.status};
 }
 
 ParseStatus ResponseParser::finish() {
@@ -334,7 +399,7 @@ ParseStatus ResponseParser::finish() {
   if (m.is_done()) return ParseStatus::complete;
   if (m.got_some()) m.put_eof(ec);
   if (!m.got_some() || ec) {
-    impl_->problem = m.got_some() ? "the server closed the connection in the middle of its response"
+    impl_->problem = m.got_some() || impl_->irregular.found() ? "the server closed the connection in the middle of its response"
                                   : "the server closed the connection without a response";
     return ParseStatus::failed;
   }

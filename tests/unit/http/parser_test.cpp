@@ -237,3 +237,30 @@ TEST_CASE("response framing: Content-Length, chunked and connection close") {
     if (!row.complete) CHECK_FALSE(parser.problem().empty());
   }
 }
+
+TEST_CASE("a response header may have bare LFs and no reason, however it is split") {
+  for (const std::string_view text :
+       {"HTTP/1.1 200 OK\nA: b\nContent-Length: 3\n\nx\n\n", "HTTP/1.1 200 OK\r\nA: b\r\n\nx\n\n",
+        "HTTP/1.1 200\r\nA: b\r\n\r\nx\n\n",
+        "HTTP/1.1 200\nA: b\nTransfer-Encoding: chunked\n\r\n3\r\nx\n\n\r\n0\r\n\r\n"}) {
+    for (std::size_t piece = 1; piece <= text.size(); ++piece) {
+      CAPTURE(text, piece);
+      ResponseParser parser(4096, false);
+      ParseStep step;
+      for (std::size_t from = 0, end = 0; end < text.size(); from += step.consumed) {
+        end = std::min(text.size(), end + piece);
+        step = parser.feed(text.substr(from, end - from));
+        REQUIRE(step.status != ParseStatus::failed);
+      }
+      CHECK(parser.finish() == ParseStatus::complete);
+      CHECK(parser.headers().get("A") == "b");
+      CHECK(parser.body() == "x\n\n");
+    }
+  }
+  for (const std::string& text :
+       {"HTTP/1.1 200 OK\nA: " + std::string(4096, 'b'), std::string("garbage\n\n"),
+        std::string("HTTP/1.1 200 OK\nTransfer-Encoding: chunked\n\n1\nx\n0\n\n\r\n")}) {
+    CAPTURE(text);
+    CHECK(ResponseParser(4096, false).feed(text).status == ParseStatus::failed);
+  }
+}
