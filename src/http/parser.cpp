@@ -399,8 +399,9 @@ ParseStatus ResponseParser::finish() {
   if (m.is_done()) return ParseStatus::complete;
   if (m.got_some()) m.put_eof(ec);
   if (!m.got_some() || ec) {
-    impl_->problem = m.got_some() || impl_->irregular.found() ? "the server closed the connection in the middle of its response"
-                                  : "the server closed the connection without a response";
+    impl_->problem = m.got_some() || impl_->irregular.found()
+                         ? "the server closed the connection in the middle of its response"
+                         : "the server closed the connection without a response";
     return ParseStatus::failed;
   }
   return ParseStatus::complete;
