@@ -122,9 +122,13 @@ class Writer {
     const test::Recorder response = send(std::move(object), create, choices);
     test::check_response(response);
     if (response.status >= 300) return {};
-    Value admitted = api::parse_json(response.body).value();
-    check_stored(admitted);
-    return admitted;
+    admitted_ = api::parse_json(response.body).value();
+    return admitted_;
+  }
+
+  // Checks the result of the last successful write, which later failed writes must not change.
+  void check() {
+    if (!admitted_.is_null()) check_stored(admitted_);
   }
 
  private:
@@ -180,6 +184,7 @@ class Writer {
   test::Cluster& cluster_;
   const api::Resource& resource_;
   std::string name_, collection_, path_;
+  Value admitted_;
 };
 
 const Value& objects() {
@@ -214,6 +219,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     object = std::move(admitted);
     object.member("metadata").erase("resourceVersion");
   }
+  writer.check();
   return 0;
 }
 

@@ -55,6 +55,14 @@ Value boundary_value(skiff::Random& random) {
   return values[random.below(values.size())];
 }
 
+// libFuzzer's mutations of an empty text yield words from its dictionary and from comparisons.
+std::string mutate_text(std::string text) {
+  const std::size_t size = text.size();
+  text.resize(size + 48);
+  text.resize(LLVMFuzzerMutate(reinterpret_cast<std::uint8_t*>(text.data()), size, text.size()));
+  return skiff::api::is_utf8(text) ? text : "";
+}
+
 void mutate_node(Value& node, skiff::Random& random) {
   const Member& other = seed_nodes()[random.below(seed_nodes().size())];
   const std::uint64_t choice = random.below(8);
@@ -63,7 +71,9 @@ void mutate_node(Value& node, skiff::Random& random) {
   } else if (choice == 1) {
     node = other.value;
   } else if (node.is_object()) {
-    if (choice > 3 || node.empty()) {
+    if (choice == 7) {
+      node.set(mutate_text(""), other.value);
+    } else if (choice > 3 || node.empty()) {
       node.set(other.name, other.value);
     } else {
       node.erase(std::string(node.members()[random.below(node.size())].name));
@@ -75,11 +85,7 @@ void mutate_node(Value& node, skiff::Random& random) {
       node.push_back(choice > 5 || node.empty() ? other.value : node[random.below(node.size())]);
     }
   } else if (node.is_string()) {
-    std::string text = node.as_string();
-    const std::size_t size = text.size();
-    text.resize(size + 32);
-    text.resize(LLVMFuzzerMutate(reinterpret_cast<std::uint8_t*>(text.data()), size, text.size()));
-    if (skiff::api::is_utf8(text)) node = std::move(text);
+    node = mutate_text(choice < 4 ? "" : node.as_string());
   } else {
     node = choice > 4 ? Value(random.below(100)) : boundary_value(random);
   }

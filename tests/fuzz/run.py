@@ -2,12 +2,28 @@
 import argparse
 import os
 import pathlib
+import re
 import subprocess
 import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
 BUILD = HERE.parents[1] / "build-asan"
 TARGETS = sorted(path.stem.removeprefix("fuzz_") for path in HERE.glob("fuzz_*.cpp") if path.stem != "fuzz_main")
+# The short string literals in these folders of src are a target's dictionary.
+KEYWORDS = {
+    "api": ["apiserver/handlers"],
+    "cel": ["api/cel"],
+    "crd": ["api/crd", "api/cel"],
+    "jwt": ["apiserver/authn", "api/cel"],
+    "patch": ["api/patch"],
+}
+
+
+def write_dictionary(folders, path):
+    sources = [file for folder in folders for file in (HERE.parents[1] / "src" / folder).glob("*.cpp")]
+    words = {word for file in sources for word in re.findall(r'"[\w$./+-]{2,40}"', file.read_text(), re.ASCII)}
+    path.write_text("\n".join(sorted(words)) + "\n")
+    return path
 
 
 def fuzz(name, options):
@@ -16,7 +32,10 @@ def fuzz(name, options):
     corpus = BUILD / "fuzz" / name
     corpus.mkdir(parents=True, exist_ok=True)
     log = corpus.with_suffix(".log")
-    flags = [f"-artifact_prefix={corpus}-", "-max_len=4096", "-len_control=100", "-timeout=120", "-detect_leaks=0"]
+    flags = [f"-artifact_prefix={corpus}-", "-max_len=4096", "-len_control=100", "-timeout=120", "-detect_leaks=0",
+             "-reload=0", "-entropic_scale_per_exec_time=1"]
+    if name in KEYWORDS:
+        flags.append(f"-dict={write_dictionary(KEYWORDS[name], corpus.with_suffix('.dict'))}")
     with open(log, "w") as errors:
         done = subprocess.run([program, "run", corpus, str(options.seconds), *flags], stdout=subprocess.PIPE, stderr=errors, text=True)
     print(f"{name}: {done.stdout.strip() if done.returncode == 0 else f'FAILED; see {log}'}", flush=True)
@@ -34,7 +53,8 @@ def main():
     if unknown := set(options.names) - set(TARGETS):
         parser.error(f"unknown fuzz target: {', '.join(sorted(unknown))}")
     os.environ["SKIFF_SANITIZER_REPORTS"] = os.devnull  # they are in each target's log
-    os.environ.setdefault("ASAN_OPTIONS", "malloc_context_size=0")  # faster; replay a crash to see these stacks
+    # Faster. Replay a crash to see the stacks of allocations.
+    os.environ.setdefault("ASAN_OPTIONS", "malloc_context_size=0:quarantine_size_mb=16")
     sys.exit(0 if all([fuzz(name, options) for name in options.names or TARGETS]) else 1)
 
 

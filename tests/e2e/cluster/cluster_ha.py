@@ -10,6 +10,7 @@ import threading
 import time
 
 import harness
+import slowdown
 from harness import check, wait_for
 from multinode import TestCluster, Server, run
 
@@ -74,11 +75,13 @@ class Load:
             n += 1
 
     def stop(self):
-        self.over = True
+        try:
+            wait_for("more than 10 writes", lambda: len(self.times) > 10, 5)
+        finally:
+            self.over = True
         for t in self.threads:
             t.join()
         times = sorted(self.times)
-        check(len(times) > 10, "the writers wrote nothing")
         return max(y - x for x, y in zip(times, times[1:])), len(times)
 
 
@@ -198,7 +201,7 @@ def the_leader_is_killed_under_load():
     time.sleep(5)
     pause, count = load.stop()
     print(f"     kill -9 of the leader under load: pause {pause:.2f} s, {count} writes, {load.failures} failed")
-    check(pause < 2, f"pause of {pause:.2f} s")
+    check(pause < slowdown.scaled(2), f"pause of {pause:.2f} s")
     nothing_lost()
     leader.start()
     testbed.whole()
@@ -219,7 +222,7 @@ def the_leader_is_partitioned():
     # kubectl asks again for some seconds, as it does of every server that says Retry-After.
     check(inside.returncode != 0 and "nothing was written" in inside.stderr, inside.stderr)
     print(f"     leader cut off: pause {pause:.2f} s, {count} writes")
-    check(pause < 3, f"pause of {pause:.2f} s")
+    check(pause < slowdown.scaled(3), f"pause of {pause:.2f} s")
     leader.cut(False)
     testbed.whole()
     nothing_lost()
@@ -261,7 +264,7 @@ def the_leader_is_paused_and_resumed():
     time.sleep(4)
     pause, count = load.stop()
     print(f"     SIGSTOP of the leader: pause {pause:.2f} s, {count} writes")
-    check(pause < 3, f"pause of {pause:.2f} s")
+    check(pause < slowdown.scaled(3), f"pause of {pause:.2f} s")
     leader.pause(False)
     testbed.whole()
     nothing_lost()
@@ -275,7 +278,7 @@ def a_leader_that_leaves_hands_over():
     time.sleep(2)
     pause, count = load.stop()
     print(f"     SIGTERM to the leader: pause {pause:.2f} s, {count} writes")
-    check(pause < 2, f"pause of {pause:.2f} s")
+    check(pause < slowdown.scaled(2), f"pause of {pause:.2f} s")
     leader.start()
     testbed.whole()
     nothing_lost()
@@ -309,7 +312,7 @@ def without_a_quorum():
     took = time.monotonic() - began
     check(status == 503, f"write: {status} {body}")
     print(f"     a write without quorum: 503 after {took * 1000:.0f} ms")
-    check(took < 1, f"the refusal took {took:.2f} s")
+    check(took < slowdown.scaled(1), f"the refusal took {took:.2f} s")
     check("NO QUORUM" in testbed.command("status").stdout, "status")
 
 

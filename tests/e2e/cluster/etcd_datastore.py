@@ -364,6 +364,7 @@ def etcd_is_killed_under_load():
         etcd.start()
         wait_for("writes again", lambda: a.ask("POST", MAPS, config_map(f"again-{time.monotonic()}"))[0] == 201, 20, 0.02)
     time.sleep(1)
+    wait_for("more than 100 writes", lambda: len(load.done) > 100)
     load.stop()
     last = a.write("last")
     for watch in watches:
@@ -372,7 +373,7 @@ def etcd_is_killed_under_load():
     refused = {status for status, _ in load.rejections}
     print(f"     {len(load.done)} writes acknowledged, {len(load.rejections)} refused; watches broke "
           f"{sum(w.breaks for w in watches)} times")
-    check(len(load.done) > 100 and refused <= {0, 503}, f"{len(load.done)} writes, refusals {refused}")
+    check(refused <= {0, 503}, f"refusals {refused}")
     for server, watch in zip((a, b), watches):
         names, _ = listed(server)
         check(set(load.done) <= names, f"{server.name} lost {sorted(set(load.done) - names)[:5]}")
