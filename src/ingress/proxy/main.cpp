@@ -4,6 +4,7 @@
 
 #include <boost/asio/io_context.hpp>
 #include <cstdio>
+#include <future>
 #include <map>
 
 #include "frames.hpp"
@@ -131,6 +132,14 @@ class Proxy {
   std::map<std::uint16_t, Listener> listeners_;
 };
 
+// A thread that is still starting makes system calls that the seccomp filter would refuse.
+void start_thread(std::optional<BlockingPool>& pool) {
+  const auto started = std::make_shared<std::promise<void>>();
+  const std::future<void> running = started->get_future();
+  pool.emplace(1).post([started] { started->set_value(); });
+  running.wait();
+}
+
 }  // namespace
 
 int proxy_main() {
@@ -138,7 +147,7 @@ int proxy_main() {
   MemoryMonitor memory([limit = sys::MemoryLimitReader()()] { return limit; });
   const std::size_t tunnels = tunnel_slots();
   std::optional<BlockingPool> hashing;  // for passwords
-  if (const auto jailed = enter_sandbox([&] { hashing.emplace(1); }); !jailed) {
+  if (const auto jailed = enter_sandbox([&] { start_thread(hashing); }); !jailed) {
     log::error("ingress", "failed to sandbox the ingress proxy; exiting",
                {{"error", jailed.error()}});
     return 1;
