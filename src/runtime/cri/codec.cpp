@@ -33,9 +33,8 @@ std::vector<std::string> strings(const Value& v) {
 class Writer {
  public:
   explicit Writer(Value& out) : out_(out) {}
-  void operator()(const char* name, const std::string& v) {
-    if (!v.empty()) out_.set(name, v);
-  }
+  // Empty strings too, because an absent field reads as its default.
+  void operator()(const char* name, const std::string& v) { out_.set(name, v); }
   void operator()(const char* name, bool v) {
     if (v) out_.set(name, true);
   }
