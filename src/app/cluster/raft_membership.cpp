@@ -209,6 +209,11 @@ Result<std::unique_ptr<store::Log>> RaftMembership::make_log(
   o.network = network_.get();
   o.entries = entries_.get();
   o.encryptor = std::move(encryptor);
+#if defined(__SANITIZE_THREAD__)
+  // ThreadSanitizer slows the event loop so much that ordinary requests would cause elections.
+  o.election_timeout *= 4;
+  o.heartbeat *= 4;
+#endif
   SKIFF_TRY(auto log, raft::make_raft_log(env_, std::move(o)));
   log_ = log.get();
   return std::unique_ptr<store::Log>(std::move(log));
