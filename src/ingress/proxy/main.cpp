@@ -4,6 +4,7 @@
 
 #include <boost/asio/io_context.hpp>
 #include <cstdio>
+#include <future>
 #include <map>
 
 #include "frames.hpp"
@@ -134,6 +135,14 @@ class Proxy {
   std::map<std::uint16_t, Listener> listeners_;
 };
 
+// A thread that is still starting makes system calls that the seccomp filter would refuse.
+void start_thread(std::optional<BlockingPool>& pool) {
+  const auto started = std::make_shared<std::promise<void>>();
+  const std::future<void> running = started->get_future();
+  pool.emplace(1).post([started] { started->set_value(); });
+  running.wait();
+}
+
 }  // namespace
 
 int proxy_main() {
@@ -142,8 +151,8 @@ int proxy_main() {
   const std::size_t tunnels = tunnel_slots();
   std::optional<BlockingPool> hashing, matching;  // for passwords and regular expressions
   const auto start_threads = [&] {
-    hashing.emplace(1);
-    matching.emplace(1);
+    start_thread(hashing);
+    start_thread(matching);
   };
   if (const auto jailed = enter_sandbox(start_threads); !jailed) {
     log::error("ingress", "failed to sandbox the ingress proxy; exiting",
