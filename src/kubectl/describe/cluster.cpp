@@ -64,19 +64,19 @@ std::string access_modes(const Value& modes) {
   return join(out, ",");
 }
 
-// The rows of one rule: a resource, a URL and a resource name, of which some are empty.
-std::vector<std::array<std::string, 3>> rule_rows(api::rbacv1::PolicyRule rule) {
-  std::vector<std::array<std::string, 3>> out;
+// What one row of a role applies to: an API group, a resource and a name, or a URL.
+using RuleTarget = std::array<std::string, 4>;
+
+std::vector<RuleTarget> rule_rows(api::rbacv1::PolicyRule rule) {
+  std::vector<RuleTarget> out;
   for (const std::string& group : rule.api_groups()) {
-    for (std::string resource : rule.resources()) {
-      if (!group.empty())
-        resource.insert(std::min(resource.find('/'), resource.size()), "." + group);
-      if (rule.resource_names().empty()) out.push_back({resource, "", ""});
-      for (const std::string& name : rule.resource_names()) out.push_back({resource, "", name});
+    for (const std::string& resource : rule.resources()) {
+      if (rule.resource_names().empty()) out.push_back({group, resource, "", ""});
+      for (const std::string& name : rule.resource_names()) out.push_back({group, resource, name, ""});
     }
   }
   for (const Value& url : rule.json()["nonResourceURLs"].items()) {
-    out.push_back({"", url.as_string(), ""});
+    out.push_back({"", "", "", url.as_string()});
   }
   return out;
 }
@@ -187,7 +187,7 @@ void describe_role(Description& out, const Value& object) {
   const api::rbacv1::Role role(object);
   out.field(0, "Name", role.metadata().name());
   describe_labels(out, object);
-  std::map<std::array<std::string, 3>, std::vector<std::string>> verbs;
+  std::map<RuleTarget, std::vector<std::string>> verbs;
   for (const auto rule : role.rules()) {
     for (const auto& row : rule_rows(rule)) {
       for (const std::string& verb : rule.verbs()) {
@@ -197,13 +197,14 @@ void describe_role(Description& out, const Value& object) {
   }
   out.line(0, "PolicyRule:\n  Resources\tNon-Resource URLs\tResource Names\tVerbs");
   out.line(1, "---------\t-----------------\t--------------\t-----");
-  std::vector<std::pair<std::string, std::string>> rows;  // sorted by their verbs, as in kubectl
-  for (const auto& [row, list] : verbs) {
-    rows.emplace_back(join(list, " ") + "]",
-                      fmt::format("{}\t[{}]\t[{}]\t[", row[0], row[1], row[2]));
+  std::map<std::string, std::string> rows;  // in kubectl's order
+  for (const auto& [target, list] : verbs) {
+    auto [group, resource, name, url] = target;
+    if (!group.empty()) resource.insert(std::min(resource.find('/'), resource.size()), "." + group);
+    rows[join(list, " ") + "]" + join(target, "]") + "]"] =
+        fmt::format("{}\t[{}]\t[{}]\t[{}]", resource, url, name, join(list, " "));
   }
-  std::ranges::sort(rows);
-  for (const auto& [end, start] : rows) out.line(1, start + end);
+  for (const auto& [key, row] : rows) out.line(1, row);
 }
 
 void describe_role_binding(Description& out, const Value& object) {

@@ -272,9 +272,11 @@ Task<Result<int>> run_describe(Session* s) {
       objects = std::move(list.items);
     }
     for (const ObjectPtr& object : objects) {
-      if (!first) std::printf("\n\n");
+      const bool by_prefix = !n.name.empty() && n.name != object->name();
+      if (!first && !by_prefix) std::printf("\n\n");
       first = false;
       SKIFF_CO_CHECK(co_await describe_one(s, object));
+      if (by_prefix) std::printf("\n");
     }
   }
   if (first) std::fprintf(stderr, "No resources found in %s namespace.\n", s->ns.c_str());

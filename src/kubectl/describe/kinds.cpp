@@ -35,6 +35,7 @@ std::string replica_text(const std::vector<const Value*>& sets) {
 // "10.42.0.2:8080,10.42.0.3:8080 + 2 more..." of the slices' port with this name.
 std::string endpoint_text(const std::vector<Value>& slices, const std::string& port_name) {
   constexpr std::size_t kShown = 3;
+  if (slices.empty()) return "<none>";
   std::vector<std::string> found;
   for (const Value& slice : slices) {
     for (const Value& port : slice["ports"].items()) {

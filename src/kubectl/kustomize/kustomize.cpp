@@ -150,6 +150,9 @@ class Builder {
     }
     roots_.push_back(loader.root);  // after a failure, it stays for the message
     SKIFF_TRY(Value k, load_kustomization(loader, is_component));
+    if (!is_component && roots_.size() > 1 && k["kind"].as_string() == "Component") {
+      return bad_request("it is a Component; list it under components instead of resources");
+    }
     for (const char* list : {"resources", "bases"}) {
       for (const Value& path : k[list].items()) {
         SKIFF_CHECK(add_resource(loader, path.as_string(), items));
@@ -184,10 +187,7 @@ class Builder {
   Result<void> add_resource(const Loader& loader, const std::string& path, Items& items) {
     if (std::error_code ec; fs::is_directory(loader.root / path, ec)) {
       Items base;
-      SKIFF_TRY(const Value k, add_directory(loader, path, false, base));
-      if (k["kind"].as_string() == "Component") {
-        return bad_request(path + " is a Component; list it under components");
-      }
+      SKIFF_CHECK(add_directory(loader, path, false, base));
       std::ranges::move(base, std::back_inserter(items));
       return {};
     }

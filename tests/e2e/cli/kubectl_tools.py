@@ -50,7 +50,7 @@ secretGenerator: [{name: login, literals: [password=%s, user=me]}]
 
 # Commands that change nothing.
 READS = r"""
-apply -k app
+apply -k app -o name
 apply -k app --dry-run=client -o name
 get -k app -o name
 diff -k app
@@ -124,6 +124,8 @@ def run(program, line, stdin=""):
 
 def normal(done):
     text = f"{done.stdout}\n{done.stderr}\nexit code {done.returncode}"
+    if "rollout" in done.args:  # kubectl leaves the tabs in
+        text = re.sub(r"[ \t]+", " ", text)
     return re.sub(r"(?m)^(diff|---|\+\+\+) .*/|\t\d{4}-.*|\b(\d+m)?\d+s\b", "", text).splitlines()
 
 
