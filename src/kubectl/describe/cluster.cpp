@@ -72,7 +72,8 @@ std::vector<RuleTarget> rule_rows(api::rbacv1::PolicyRule rule) {
   for (const std::string& group : rule.api_groups()) {
     for (const std::string& resource : rule.resources()) {
       if (rule.resource_names().empty()) out.push_back({group, resource, "", ""});
-      for (const std::string& name : rule.resource_names()) out.push_back({group, resource, name, ""});
+      for (const std::string& name : rule.resource_names())
+        out.push_back({group, resource, name, ""});
     }
   }
   for (const Value& url : rule.json()["nonResourceURLs"].items()) {
