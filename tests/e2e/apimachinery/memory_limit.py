@@ -224,8 +224,8 @@ def check_policies_fail_closed(statuses):
 def stored_objects():
     check_policies_fail_closed({413, 429})
     fill(CORE + "configmaps")
-    check_policies_fail_closed({429})
     check("low on memory" in expect(429, "POST", CORE + "configmaps", {"metadata": {"name": "a"}, "data": LARGE})["message"], "the reason")
+    check_policies_fail_closed({429})
     check(send("GET", CORE + "configmaps") == 200, "a JSON list is not served")
     expect(201, "POST", "/api/v1/namespaces/kube-public/configmaps", {"metadata": {"name": "small-namespace"}})
     check(send("GET", "/skiff/v1/state") == 200, "the state is not exported")
