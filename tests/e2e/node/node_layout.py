@@ -67,7 +67,8 @@ def a_collector_reads_logs_through_var_log():
 
 
 def log_queries_read_the_journal_and_files():
-    journald = subprocess.Popen(["/lib/systemd/systemd-journald"], stderr=subprocess.DEVNULL)
+    # journald needs a cgroup mount, which a network namespace's /sys lacks.
+    journald = subprocess.Popen(["unshare", "-m", "sh", "-c", "mount -t cgroup2 none /sys/fs/cgroup && exec /lib/systemd/systemd-journald"])
     try:
         wait_for("journald", lambda: os.path.exists("/run/systemd/journal/socket"))
         for unit, message in [("skiff", "first"), ("other", "unrelated"), ("skiff", "second")]:
