@@ -134,19 +134,20 @@ const flows = {
     await page.locator(".datum", { hasText: "blue" }).waitFor();
     await page.getByLabel("Namespace").selectOption("shop");
     const slider = page.getByRole("slider", { name: "Cluster history" });
-    await slider.focus();
-    for (let i = 0; i < 40 && !(await page.locator(".datum", { hasText: "red" }).count()); i++) {
-      await page.keyboard.press("ArrowLeft");
-      await page.waitForTimeout(150);
-    }
-    await page.locator(".datum", { hasText: "red" }).waitFor();
+    // Each step waits for its revision, so that a slow machine does not go back too far.
+    const backToRed = async () => {
+      await slider.focus();
+      for (let red = false; !red; ) {
+        const listed = page.waitForResponse(/configmaps\?.*resourceVersionMatch=Exact/);
+        await page.keyboard.press("ArrowLeft");
+        red = (await (await listed).json()).items[0].data.colour === "red";
+      }
+      await page.locator(".datum", { hasText: "red" }).waitFor();
+    };
+    await backToRed();
     await page.getByRole("button", { name: "Back to now" }).click();
     await page.locator(".datum", { hasText: "blue" }).waitFor();
-    await slider.focus();
-    while (!(await page.locator(".datum", { hasText: "red" }).count())) {
-      await page.keyboard.press("ArrowLeft");
-      await page.waitForTimeout(150);
-    }
+    await backToRed();
     await page.getByRole("button", { name: "Undo shop to here" }).click();
     await page.locator(".plan", { hasText: "settings" }).waitFor();
     await page.locator("dialog").getByRole("button", { name: "Undo" }).click();
