@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include "controller.hpp"
+#include "skiff/base/budget.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -129,6 +130,9 @@ PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_cla
   PodClaimsPlan plan;
   if (pod.deleting() || api::is_pod_terminal(pod.root())) return plan;
   const bool bound = !pod["spec"]["nodeName"].as_string().empty();
+  // Recording the new claims in the pod's status leads to the next plan, which creates the rest.
+  constexpr std::size_t kMaxNewClaimBytes = 2U << 20U;
+  Budget memory(kMaxNewClaimBytes);
   for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
     const auto name = resource_claim_name(pod, entry);
     if (!name) continue;
@@ -139,7 +143,10 @@ PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_cla
     const ObjectPtr claim = name->empty() ? nullptr : find_claim(*name);
     if (claim && resource_claim_fits(pod, entry, *claim)) {
       const bool allocated = (*claim)["status"]["allocation"].is_object();
-      if (bound && allocated && !reserved_for(*claim, pod.uid())) plan.reserve.push_back(claim);
+      const bool planned = std::ranges::find(plan.reserve, claim) != plan.reserve.end();
+      if (bound && allocated && !planned && !reserved_for(*claim, pod.uid())) {
+        plan.reserve.push_back(claim);
+      }
       for (const ObjectPtr& other : owned) {
         if (other->uid() != claim->uid() && is_for_entry(other)) plan.duplicates.push_back(other);
       }
@@ -152,7 +159,9 @@ PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_cla
     if (created != owned.end()) {
       plan.found.emplace_back(entry_name, (*created)->name());
     } else if (const ObjectPtr pattern = find_template(pattern_name)) {
+      if (memory.exceeded()) continue;
       plan.create.push_back({entry_name, claim_from(pod, entry_name, *pattern), *name});
+      memory.spend(plan.create.back().claim.footprint());
     } else {
       plan.no_template.emplace_back(entry_name, pattern_name);
     }

@@ -182,7 +182,7 @@ Task<Result<void>> DraManager::prepare(ObjectPtr pod) {
   std::vector<ObjectPtr> found;
   for (Value& entry : entries_of(*pod)) {
     SKIFF_CO_TRY(const ObjectPtr claim, co_await read_claim(pod, std::move(entry)));
-    if (!claim) continue;
+    if (!claim || std::ranges::find(uids, claim->uid()) != uids.end()) continue;
     uids.push_back(claim->uid());
     found.push_back(claim);
   }

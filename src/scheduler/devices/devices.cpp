@@ -183,9 +183,10 @@ bool Devices::requests_devices(const api::Object& pod) {
 
 std::vector<std::string> Devices::claims_of(const api::Object& pod) {
   std::vector<std::string> out;
+  std::set<std::string> seen;
   for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
     const auto name = claim_name(pod, entry);
-    if (name && !name->empty()) out.push_back(*name);
+    if (name && !name->empty() && seen.insert(*name).second) out.push_back(*name);
   }
   return out;
 }
@@ -210,6 +211,7 @@ DeviceDemand Devices::demand_of(const PodInfo& pod) const {
   }
   if (!out.missing.empty()) return out;
   out.extended = extended_of(pod);
+  std::set<std::string> seen;  // several entries may name one claim, which is allocated once
   for (const Value& entry : (*pod.object)["spec"]["resourceClaims"].items()) {
     const auto name = claim_name(*pod.object, entry);
     if (!name) continue;
@@ -226,6 +228,7 @@ DeviceDemand Devices::demand_of(const PodInfo& pod) const {
           "resource claim " + claim->key().to_string() + " is in the process of being allocated";
     }
     if (!out.missing.empty()) return out;
+    if (!seen.insert(*name).second) continue;
     if (!allocated(*claim)) {
       out.unallocated.push_back(claim);
       continue;
