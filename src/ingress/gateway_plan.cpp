@@ -67,11 +67,14 @@ std::vector<std::string> patterns_of_route(const api::Object& object) {
 
 class Planner {
  public:
-  Planner(const GatewayInputs& world, const WebPorts& web) : world_(world), web_(web) {
-    for (const ObjectPtr& grant : world.grants) grants_[grant->ns()].push_back(grant.get());
-  }
+  Planner(const GatewayInputs& world, const WebPorts& web) : world_(world), web_(web) {}
 
   Task<GatewayPlan> run() {
+    constexpr std::size_t kGrantsPerTurn = 256;
+    for (std::size_t i = 0; i < world_.grants.size(); ++i) {
+      index_grant(*world_.grants[i]);
+      if ((i + 1) % kGrantsPerTurn == 0) co_await yield();
+    }
     for (const ObjectPtr& gateway : world_.gateways) {
       if (gateway->deleting() || !is_ours(*gateway)) continue;
       isolate(activity_of(*gateway, "gateway.networking.k8s.io/v1/gateways"),
@@ -100,12 +103,26 @@ class Planner {
     });
   }
 
+  void index_grant(const api::Object& grant) {
+    for (const auto target : api::gatewayv1::ReferenceGrant(grant.root()).spec().to()) {
+      auto& grants = grants_[{grant.ns(), target.name()}];
+      if (grants.empty() || grants.back() != &grant) grants.push_back(&grant);
+    }
+  }
+
   // Whether a reference from one namespace into another is allowed there.
   bool granted(std::string_view group, std::string_view kind, const std::string& from,
                std::string_view to_group, std::string_view to_kind,
                const NamespacedName& to) const {
-    if (from == to.ns) return true;
-    const auto grants = grants_.find(to.ns);
+    return from == to.ns || has_grant(group, kind, from, to_group, to_kind, {to.ns, ""}) ||
+           has_grant(group, kind, from, to_group, to_kind, to);
+  }
+
+  // Searches the grants that list the name of `to`, which is empty for grants of all names.
+  bool has_grant(std::string_view group, std::string_view kind, const std::string& from,
+                 std::string_view to_group, std::string_view to_kind,
+                 const NamespacedName& to) const {
+    const auto grants = grants_.find(to);
     if (grants == grants_.end()) return false;
     const auto [known, added] =
         granted_.try_emplace({std::string(kind), from, std::string(to_kind), to}, false);
@@ -383,7 +400,7 @@ class Planner {
   const GatewayInputs& world_;
   const WebPorts& web_;
   std::map<NamespacedName, std::vector<Listener>> listeners_;      // by Gateway
-  std::map<std::string, std::vector<const api::Object*>> grants_;  // by namespace
+  std::map<NamespacedName, std::vector<const api::Object*>> grants_;  // by target
   // By the kind and namespace that refer, and the kind and name of the target.
   mutable std::map<std::tuple<std::string, std::string, std::string, NamespacedName>, bool>
       granted_;
