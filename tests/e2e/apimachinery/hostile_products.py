@@ -411,6 +411,55 @@ def expensive_device_selectors():
     wait_for_text(in_group("resource.k8s.io") + "resourceclaims/affordable", "'device': 'd1'")
 
 
+def large_claim_spec():
+    """About 1 MB, for one device."""
+    selectors = [{"cel": {"expression": f"device.driver != '{'x' * 10_000}'"}}] * 32
+    alternatives = [{"name": f"a{i}", "deviceClassName": "any", "selectors": selectors} for i in range(3)]
+    return {"devices": {"requests": [{"name": "r", "firstAvailable": alternatives}]}}
+
+
+def pod_with_claims(name, count, **source):
+    create(CORE + "pods", name, spec={"containers": [CONTAINER], "resourceClaims": [{"name": f"c{i}", **source} for i in range(count)]})
+
+
+def claim_named_many_times():
+    """It is allocated once, and leaves the other device to the next pod."""
+    api, claims = "/apis/resource.k8s.io/v1/", in_group("resource.k8s.io") + "resourceclaims"
+    create(api + "deviceclasses", "any", spec={})
+    create(api + "resourceslices", "all", spec={"driver": "a.example.com", "allNodes": True, "devices": [{"name": "d0"}, {"name": "d1"}],
+                                                "pool": {"name": "p", "generation": 1, "resourceSliceCount": 1}})
+    for name, times in (("repeated", 1000), ("twice", 2)):
+        create(claims, name, spec=large_claim_spec())
+        pod_with_claims(name, times, resourceClaimName=name)
+        wait_for_text(CORE + "pods/" + name, "'nodeName'")
+
+
+def claim_template_named_many_times():
+    create(in_group("resource.k8s.io") + "resourceclaimtemplates", "large", spec={"spec": large_claim_spec()})
+    pod_with_claims("batches", 4, resourceClaimTemplateName="large")
+    wait_for("the claims", lambda: len(expect(200, "GET", CORE + "pods/batches")["status"].get("resourceClaimStatuses", [])) == 4, 120)
+    create(CORE + "resourcequotas", "claims", spec={"hard": {"count/resourceclaims.resource.k8s.io": "0"}})
+    wait_for_text(CORE + "resourcequotas/claims", "'used'")
+    pod_with_claims("templated", 1000, resourceClaimTemplateName="large")
+    wait_for_text(CORE + "events", "FailedResourceClaimCreation")
+    expect(200, "DELETE", created.pop())  # before the quota
+
+
+def route_with_many_grants():
+    api, version = in_group("gateway.networking.k8s.io"), "gateway.networking.k8s.io/v1"
+    sources = [{"group": "gateway.networking.k8s.io", "kind": "HTTPRoute", "namespace": ns} for ns in [*keys(15), NAMESPACE]]
+    for n in range(1000):
+        targets = [{"group": "", "kind": "Service", "name": f"s{n}-{i}"} for i in range(16)]
+        create(f"/apis/{version}beta1/namespaces/default/referencegrants", f"g{n}", apiVersion=version + "beta1", kind="ReferenceGrant",
+               spec={"from": sources, "to": targets})
+    create(api + "gateways", "g", apiVersion=version, kind="Gateway",
+           spec={"gatewayClassName": "skiff", "listeners": [{"name": "l", "port": 8000, "protocol": "HTTP"}]})
+    for prefix, reason in (("other", "RefNotPermitted"), ("s", "BackendNotFound")):
+        rules = [{"backendRefs": [{"namespace": "default", "name": f"{prefix}{r}-{i}", "port": 80} for i in range(16)]} for r in range(16)]
+        create(api + "httproutes", prefix, apiVersion=version, kind="HTTPRoute", spec={"parentRefs": [{"name": "g"}], "rules": rules})
+        wait_for_text(created[-1], reason)
+
+
 def references_to_a_large_secret():
     create(CORE + "secrets", "large", stringData=keys(50_000))
     env = [{"name": f"V{i}", "valueFrom": {"secretKeyRef": {"name": "large", "key": "k49999"}}} for i in range(12_000)]
@@ -487,6 +536,7 @@ STEPS = [route_on_many_listeners, ingress_with_a_long_chain, ingress_to_many_por
          patch_with_a_repeated_merge_key, selectors_with_complex_types, expressions_on_large_operands, policy_on_many_types,
          expensive_expression_leaves_the_loop, authorizer_expression_leaves_the_loop, large_pattern_leaves_the_loop, long_mutation,
          patterns_are_compiled_on_workers, expensive_match_leaves_the_proxy_loop,
+         claim_named_many_times, claim_template_named_many_times, route_with_many_grants,
          named_ports_of_a_service, host_ports_of_two_pods, mountable_secrets, labels_in_many_files, certificates_for_many_rules,
          mounts_and_devices]
 sys.exit(harness.run_steps("hostile_products", [measured(s) for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))
