@@ -399,7 +399,7 @@ class Planner {
 
   const GatewayInputs& world_;
   const WebPorts& web_;
-  std::map<NamespacedName, std::vector<Listener>> listeners_;      // by Gateway
+  std::map<NamespacedName, std::vector<Listener>> listeners_;         // by Gateway
   std::map<NamespacedName, std::vector<const api::Object*>> grants_;  // by target
   // By the kind and namespace that refer, and the kind and name of the target.
   mutable std::map<std::tuple<std::string, std::string, std::string, NamespacedName>, bool>
