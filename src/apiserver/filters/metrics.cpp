@@ -17,6 +17,14 @@ std::string measured_verb(const std::string& verb) {
   return out;
 }
 
+metrics::Counter& requests(metrics::Registry& registry, metrics::LabelValues values, int status) {
+  std::vector<std::string> names = kRequestLabels;
+  names.emplace_back("code");
+  values.push_back(std::to_string(status));
+  return registry.counter("apiserver_request_total", "Number of requests.", std::move(names),
+                          std::move(values));
+}
+
 metrics::Counter& terminations(metrics::Registry& registry, int status) {
   return registry.counter("apiserver_request_terminations_total",
                           "Number of requests that flow control or the aggregator refused.",
@@ -28,6 +36,8 @@ metrics::Counter& terminations(metrics::Registry& registry, int status) {
 RequestMetrics::RequestMetrics(Env env) : env_(env) {
   if (!env_.metrics) return;
   terminations(*env_.metrics, 429);  // rate() needs a sample from before the first burst
+  // The error budget rules add failed requests to slow ones, and have no result without this term.
+  for (const char* verb : {"GET", "POST"}) requests(*env_.metrics, {verb, "", "", "", "", ""}, 500);
   long_running_ =
       &env_.metrics->gauge("apiserver_longrunning_requests", "Open watches and log streams.");
   certificate_expiry_ = &env_.metrics->histogram(
@@ -74,19 +84,13 @@ void RequestMetrics::record(const Context& c, int status, TimePoint begin) {
   if (!env_.metrics) return;
   const double seconds = std::chrono::duration<double>(env_.clock->now() - begin).count();
   // Only names that the server has become labels.
-  const bool known = c.resource && (c.info.subresource.empty() || status < 400 || status == 409);
+  const std::string& subresource = c.info.subresource;
+  const bool known = c.resource && (subresource.empty() || c.resource->subresource(subresource));
   Series& series = series_of(c, known);
   series.durations->observe(seconds);
   series.sli_durations->observe(seconds);
   metrics::Counter*& counter = series.requests[status];
-  if (counter == nullptr) {
-    std::vector<std::string> names = kRequestLabels;
-    metrics::LabelValues values = series.labels;
-    names.emplace_back("code");
-    values.push_back(std::to_string(status));
-    counter = &env_.metrics->counter("apiserver_request_total", "Number of requests.",
-                                     std::move(names), std::move(values));
-  }
+  if (counter == nullptr) counter = &requests(*env_.metrics, series.labels, status);
   counter->add();
   if (c.request.connection && c.request.connection->client_certificate) {
     const auto left = c.request.connection->client_certificate->not_after - env_.clock->wall();

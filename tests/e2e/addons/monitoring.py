@@ -47,6 +47,8 @@ def requests_have_upstream_labels():
                     stdin=json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "applied"}}))
     for verb in ("POST", "APPLY"):
         check(value("apiserver_request_total", 'resource="configmaps"', 'scope="resource"', f'verb="{verb}"'), "no " + verb)
+    for verb in ("GET", "POST"):
+        check(value("apiserver_request_total", 'code="500"', f'verb="{verb}"') == 0, "no error series for " + verb)
 
 
 def endpoint_changes_are_timed():
