@@ -8,6 +8,7 @@
 #include <sstream>
 
 #include "diagnostics/check_firewall.hpp"
+#include "localcluster/node_root.hpp"
 #include "node/blocked_ports.hpp"
 #include "node/cleanup.hpp"
 #include "node/image_preload.hpp"
@@ -30,10 +31,12 @@ constexpr const char* kRestartAdvice =
 constexpr const char* kDemoImage = "skiff/demo:latest";
 
 std::string demo_executable() {
-#ifdef SKIFF_DEMO_EXECUTABLE
-  return SKIFF_DEMO_EXECUTABLE;
-#else
   std::error_code ec;
+#ifdef SKIFF_DEMO_EXECUTABLE
+  // The node of a local cluster has its own root directory.
+  const std::string path = SKIFF_DEMO_EXECUTABLE;
+  return std::filesystem::exists(path, ec) ? path : kHostRoot + path;
+#else
   return std::filesystem::read_symlink("/proc/self/exe", ec);
 #endif
 }
