@@ -15,6 +15,8 @@ export interface Release {
 
 // Whoever can write a Secret controls its content, which may expand a thousandfold.
 const MAX_BYTES = 32 << 20;
+const MAX_FIELD_LENGTH = 1000; // of what is shown in a table cell
+const MAX_OBJECTS = 10_000;
 
 async function gunzip(bytes: Uint8Array<ArrayBuffer>): Promise<string> {
   const reader = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip")).getReader();
@@ -32,15 +34,16 @@ async function gunzip(bytes: Uint8Array<ArrayBuffer>): Promise<string> {
 // `data` is the value of `release` as the API returns it.
 export async function decodeRelease(data: string): Promise<Release> {
   const text = (value: unknown) => (typeof value === "string" ? value : "");
+  const field = (value: unknown) => text(value).slice(0, MAX_FIELD_LENGTH);
   try {
     const bytes = Uint8Array.from(atob(atob(data)), (c) => c.charCodeAt(0));
     const { chart, info, config, manifest } = JSON.parse(bytes[0] === 0x1f ? await gunzip(bytes) : new TextDecoder().decode(bytes));
     return {
-      chart: text(chart?.metadata?.name),
-      chartVersion: text(chart?.metadata?.version),
-      appVersion: text(chart?.metadata?.appVersion),
-      updated: text(info?.last_deployed),
-      description: text(info?.description),
+      chart: field(chart?.metadata?.name),
+      chartVersion: field(chart?.metadata?.version),
+      appVersion: field(chart?.metadata?.appVersion),
+      updated: field(info?.last_deployed),
+      description: field(info?.description),
       notes: text(info?.notes),
       values: config ?? {},
       defaults: chart?.values ?? {},
@@ -52,9 +55,9 @@ export async function decodeRelease(data: string): Promise<Release> {
 }
 
 export function objectsOf(manifest: string): Head[] {
-  return documentsOf(manifest)
-    .map(headOf)
-    .filter((head) => head.kind && head.name);
+  const documents = documentsOf(manifest);
+  if (documents.length > MAX_OBJECTS) throw new Error(`the release has more than ${MAX_OBJECTS} objects`);
+  return documents.map(headOf).filter((head) => head.kind && head.name);
 }
 
 // Formats a JSON value as block-style YAML. Strings that YAML could read as something else are quoted.

@@ -39,7 +39,9 @@ function useReleases<T>(records: Row[], reduce: (release: Release) => T): (recor
     const aborted = new AbortController();
     const readAll = async () => {
       for (const record of records.filter((r) => !known.value.has(keyOf(r)))) {
-        const result = await readRelease(record, aborted.signal).then(reduce, (e: Error) => e);
+        const result = await readRelease(record, aborted.signal)
+          .then(reduce)
+          .catch((e: Error) => e);
         if (aborted.signal.aborted) return;
         known.value = new Map(known.value).set(keyOf(record), result);
       }

@@ -90,7 +90,7 @@ export interface Head {
 
 function scalar(text: string): string {
   return text
-    .replace(/\s+#.*$/, "")
+    .replace(/\s#.*$/, "")
     .trim()
     .replace(/^(["'])(.*)\1$/, "$2");
 }
@@ -122,7 +122,7 @@ export function headOf(yaml: string): Head {
 
 // Splits a YAML stream into its non-empty documents.
 export function documentsOf(yaml: string): string[] {
-  return yaml.split(/^---.*$/m).filter((text) => text.replace(/^\s*#.*$/gm, "").trim());
+  return yaml.split(/^---.*$/m).filter((text) => text.replace(/^[ \t]*#.*$/gm, "").trim());
 }
 
 export interface Difference {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { decodeRelease, toYaml } from "../src/helm-release";
+import { decodeRelease, objectsOf, toYaml } from "../src/helm-release";
 
 const stored = (text: string) => btoa(gzipSync(text).toString("base64"));
 
@@ -10,6 +10,12 @@ test("a hostile release record is refused or reduced to text", async () => {
   await assert.rejects(decodeRelease(stored("null")), /failed to decode/);
   await assert.rejects(decodeRelease(stored(" ".repeat(33 << 20))), /larger than 32 MiB/);
   assert.equal((await decodeRelease(stored('{"chart": {"metadata": {"name": {}}}, "manifest": 1}'))).chart, "");
+});
+
+test("a hostile release cannot freeze the page", async () => {
+  assert.equal(objectsOf("\n".repeat(1e6) + `kind: a${" ".repeat(1e6)}b\nmetadata: {name: c}`).length, 1);
+  assert.throws(() => objectsOf("a\n---\n".repeat(20_000)), /more than/);
+  assert.equal((await decodeRelease(stored(JSON.stringify({ info: { description: "a".repeat(1e6) } })))).description.length, 1000);
 });
 
 test("values keep their types in YAML", () => {
