@@ -5,6 +5,7 @@
 #include <cstdio>
 #include <fstream>
 #include <iostream>
+#include <map>
 
 #include "cmd/config.hpp"
 #include "errors.hpp"
@@ -128,6 +129,29 @@ Result<void> print_kustomization(const Request& r) {
   return errno_error(errno, "failed to write " + (r.output.empty() ? "the output" : r.output));
 }
 
+// Reads the words before the cursor. Returns false if the next one is not a verb, type or name.
+bool prepare_completion(Request& r, std::span<const std::string> words) {
+  std::string unused;
+  const std::map<std::string_view, std::string*> flags = {
+      {"-n", &r.ns}, {"--namespace", &r.ns}, {"--context", &r.context}, {"--cluster", &r.cluster},
+      {"--kubeconfig", &r.kubeconfig}, {"-f", &unused}, {"--filename", &unused}, {"-k", &unused},
+      {"--kustomize", &unused}, {"-o", &unused}, {"-l", &unused}, {"-c", &unused}};
+  std::string* value = nullptr;  // of the flag before this word
+  for (const std::string& word : words) {
+    if (word == "=") continue;  // Bash splits --flag=value into three words
+    const bool follows = word == "-f" && std::ranges::count(r.words, "logs") != 0;
+    if (value != nullptr) {
+      *std::exchange(value, nullptr) = word;
+    } else if (flags.contains(word) && !follows) {
+      value = flags.at(word);
+    } else {
+      r.words.push_back(word);
+    }
+  }
+  if (value == &r.ns) r.words = {"get", "namespaces"};
+  return value == nullptr || value == &r.ns;
+}
+
 int print_failure(const Error& error) {
   std::fprintf(stderr, "error: %s\n", error.message.c_str());
   return 1;
@@ -176,7 +200,7 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
     args.erase(dashes, args.end());
   }
   if (!args.empty() && args.front() == "__complete") {
-    request.words.assign(args.begin() + 1, args.end());
+    if (!prepare_completion(request, std::span(args).subspan(1))) return 0;
     return run_verb(std::move(request), run_complete);
   }
   if (const auto verb = find_verb(args); verb != args.end()) {

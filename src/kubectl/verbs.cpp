@@ -319,14 +319,26 @@ void add_flags(Flags& f, Request& r, bool* show_help) {
 
 std::string completion_script(const std::string& shell) {
   if (shell == "bash") {
-    return "# source <(skiff kubectl completion bash)\n"
-           "_skiff_kubectl() {\n"
-           "  local cur=${COMP_WORDS[COMP_CWORD]} first=1\n"
-           "  [ \"${COMP_WORDS[0]##*/}\" = skiff ] && first=2\n"
-           "  mapfile -t COMPREPLY < <(compgen -W \"$(\"${COMP_WORDS[@]:0:first}\" __complete "
-           "\"${COMP_WORDS[@]:first:COMP_CWORD-first}\" 2>/dev/null)\" -- \"$cur\")\n"
-           "}\n"
-           "complete -o default -F _skiff_kubectl kubectl skiff\n";
+    // Other users choose the names of objects, so they must not reach `compgen -W`, which runs
+    // command substitutions, or the command line without quotes.
+    return R"sh(# source <(skiff kubectl completion bash)
+_skiff_kubectl() {
+  local cur=${COMP_WORDS[COMP_CWORD]} first=1 name
+  COMPREPLY=()
+  if [[ ${COMP_WORDS[0]##*/} == skiff ]]; then
+    first=2
+    if [[ $COMP_CWORD == 1 || ${COMP_WORDS[1]} != kubectl ]]; then
+      declare -F _skiff >/dev/null && _skiff
+      return 0
+    fi
+  fi
+  while IFS= read -r name; do
+    [[ $name == "$cur"* ]] && printf -v name %q "$name" && COMPREPLY+=("$name")
+  done < <("${COMP_WORDS[@]:0:first}" __complete "${COMP_WORDS[@]:first:COMP_CWORD-first}" 2>/dev/null)
+  return 0
+}
+complete -o default -F _skiff_kubectl kubectl skiff
+)sh";
   }
   if (shell == "zsh") {
     return "#compdef kubectl\n"

@@ -91,6 +91,11 @@ void mask_secret(Value& before, Value& after) {
   const Value old_data = before["data"];
   const Value new_data = after["data"];
   for (Value* secret : {&before, &after}) {
+    // This annotation contains the data too.
+    constexpr const char* kApplied = "kubectl.kubernetes.io/last-applied-configuration";
+    if ((*secret)["metadata"]["annotations"].has(kApplied)) {
+      secret->member("metadata").member("annotations").set(kApplied, "***");
+    }
     if (!(*secret)["data"].is_object()) continue;
     for (auto& [key, value] : secret->member("data").mutable_members()) {
       const bool changes = old_data.has(key) && new_data.has(key) && old_data[key] != new_data[key];

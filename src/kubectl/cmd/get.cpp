@@ -177,30 +177,45 @@ Task<Result<int>> print_documents(Session* s, std::vector<Named> names) {
   co_return exit_code;
 }
 
-void print_event(Session* s, const api::Resource& resource, const Value& event,
-                 std::vector<std::size_t>* widths) {
-  const std::string& type = event["type"].as_string();
-  if (type == "BOOKMARK" || type == "ERROR") return;
-  const bool events = s->request.options.on("output-watch-events");
-  if (prints_documents(s->request.output)) {
-    const auto text = render(s->request.output, event["object"]);
+// What a watch has printed so far.
+struct WatchOutput {
+  bool started = false;  // the header or a document has been printed
+  bool skips_next = false;
+  Value column_definitions;  // only the first event has them
+  std::vector<std::size_t> widths;
+};
+
+void print_event(Session* s, const api::Resource& resource, Value event, WatchOutput* out) {
+  const Request& r = s->request;
+  const std::string type = event["type"].as_string();
+  Value& object = event.member("object");
+  const Value& definitions = object["columnDefinitions"];
+  if (!definitions.empty()) out->column_definitions = definitions;
+  if (type == "BOOKMARK" || std::exchange(out->skips_next, false)) return;
+  const bool events = r.options.on("output-watch-events");
+  const bool first = !std::exchange(out->started, true);
+  const bool header = first && !r.no_headers;
+  if (prints_documents(r.output)) {
+    const bool managed = r.options.on("show-managed-fields");
+    if (!managed) object.member("metadata").erase("managedFields");
+    const bool whole = events && r.output != "name";
+    const auto text = render(r.output, whole ? event : object, managed, header);
     if (!text) return s->complain(text.error());
-    if (s->request.output == "yaml" && !widths->empty()) std::puts("---");
-    widths->assign(1, 0);  // marks that a document was printed
+    if (r.output == "yaml" && !first) std::puts("---");
     std::fputs(text->c_str(), stdout);
   } else {
-    std::vector<Row> rows = rows_of(event["object"], s->request, resource, "", false);
-    if (events) {
-      for (Row& row : rows) row.insert(row.begin(), type);
+    object.set("columnDefinitions", out->column_definitions);
+    std::vector<Row> rows = rows_of(object, r, resource, "", header);
+    for (std::size_t i = 0; events && i < rows.size(); ++i) {
+      rows[i].insert(rows[i].begin(), header && i == 0 ? "EVENT" : type);
     }
-    std::fputs(columns(rows, widths).c_str(), stdout);
+    std::fputs(columns(rows, &out->widths).c_str(), stdout);
   }
   std::fflush(stdout);
 }
 
-// Watches from `revision` and prints one line per event.
-Task<Result<int>> watch_changes(Session* s, Named named, std::string revision,
-                                std::vector<std::size_t> widths) {
+// Watches from `revision` and prints each event. Without one, it starts with the existing objects.
+Task<Result<int>> watch_changes(Session* s, Named named, std::string revision, WatchOutput out) {
   http::Query query;
   query.add("watch", "true");
   query.add("resourceVersion", revision);
@@ -226,7 +241,10 @@ Task<Result<int>> watch_changes(Session* s, Named named, std::string revision,
       const auto event =
           api::parse_json(std::string_view(buffer).substr(0, end), {1U << 28U, 1000});
       buffer.erase(0, end + 1);
-      if (event) print_event(s, *named.resource, *event, &widths);
+      if (!event) co_return event.error();
+      if ((*event)["type"] == "ERROR") co_return client::error_from_status((*event)["object"]);
+      if (!(*event)["object"]["metadata"].is_object()) co_return bad_request("invalid watch event");
+      print_event(s, *named.resource, *event, &out);
     }
   }
 }
@@ -284,6 +302,31 @@ Task<Result<Printed>> print_tables(Session* s, std::vector<Named> names) {
   co_return out;
 }
 
+Task<Result<int>> print_and_watch(Session* s, Named named) {
+  const Request& r = s->request;
+  const bool only_changes = r.options.on("watch-only");
+  WatchOutput out;
+  std::string revision;
+  if (!named.name.empty()) {
+    // The object's own revision may be too old to watch from.
+    const Result<Value> current = co_await fetch(s, named, kTable);
+    const bool absent = !current && current.error().code == Code::not_found;
+    if (!current && !(absent && r.ignore_not_found)) co_return current.error();
+    out.skips_next = only_changes && !absent;
+  } else if (only_changes) {
+    SKIFF_CO_TRY(const Value current, co_await fetch(s, named, kTable));
+    revision = current["metadata"]["resourceVersion"].as_string();
+  } else if (!prints_documents(r.output) && !r.options.on("output-watch-events")) {
+    const std::vector<Named> names(1, named);
+    SKIFF_CO_TRY(const Printed printed, co_await print_tables(s, names));
+    std::fflush(stdout);
+    revision = printed.revision;
+    out.started = printed.tables > 0;
+    out.widths = printed.widths;
+  }
+  co_return co_await watch_changes(s, named, revision, out);
+}
+
 }  // namespace
 
 Task<Result<int>> run_get(Session* s) {
@@ -293,27 +336,19 @@ Task<Result<int>> run_get(Session* s) {
   if (names.empty()) {
     co_return Error{Code::bad_request, "You must specify the type of resource to get"};
   }
-  const bool watching = s->request.watch || s->request.options.on("watch-only");
-  if (prints_documents(s->request.output) && !watching) {
-    co_return co_await print_documents(s, names);
+  if (s->request.watch || s->request.options.on("watch-only")) {
+    if (names.size() > 1) co_return bad_request("a watch needs a single resource type or object");
+    co_return co_await print_and_watch(s, names.front());
   }
-  Printed printed;
-  // Without a revision, a watch starts with the existing objects.
-  if (s->request.options.on("watch-only")) {
-    SKIFF_CO_TRY(const Value current, co_await fetch(s, names.front(), kTable));
-    printed.revision = current["metadata"]["resourceVersion"].as_string();
-  } else if (!prints_documents(s->request.output)) {
-    SKIFF_CO_TRY(printed, co_await print_tables(s, names));
-  }
-  const bool quiet = printed.exit_code != 0 || s->request.ignore_not_found || watching;
+  if (prints_documents(s->request.output)) co_return co_await print_documents(s, names);
+  SKIFF_CO_TRY(const Printed printed, co_await print_tables(s, names));
+  const bool quiet = printed.exit_code != 0 || s->request.ignore_not_found;
   if (printed.tables == 0 && !quiet) {
     const bool scoped = names.front().resource->namespaced && !s->request.all_namespaces;
     std::fprintf(stderr, scoped ? "No resources found in %s namespace.\n" : "No resources found\n",
                  s->ns.c_str());
   }
-  std::fflush(stdout);
-  if (!watching) co_return printed.exit_code;
-  co_return co_await watch_changes(s, names.front(), printed.revision, printed.widths);
+  co_return printed.exit_code;
 }
 
 }  // namespace skiff::kubectl

@@ -1,7 +1,7 @@
 // kubectl proxy: serves the API over plain HTTP with the user's credentials.
 //
-// The filters are a security boundary. Checking Host stops DNS rebinding, and rejecting exec and
-// attach stops web pages, whose WebSockets are exempt from the same-origin policy.
+// The filters are a security boundary. Checking Host stops DNS rebinding. Checking Origin stops the
+// WebSockets and POST requests of other web pages, which the same-origin policy allows.
 #include <cstdio>
 
 #include "session.hpp"
@@ -34,6 +34,13 @@ std::string_view without_port(std::string_view host) {
   const std::size_t colon = host.rfind(':');
   const bool has_port = colon != std::string_view::npos && !host.ends_with(']');
   return has_port ? host.substr(0, colon) : host;
+}
+
+bool is_cross_origin(const http::Request& request) {
+  const std::string host(request.headers.get("Host"));
+  return std::ranges::any_of(request.headers.all("Origin"), [&](std::string_view origin) {
+    return origin != "http://" + host && origin != "https://" + host;
+  });
 }
 
 class ApiProxy final : public http::Handler {
@@ -72,7 +79,7 @@ class ApiProxy final : public http::Handler {
   // Checks the target that will be forwarded, in each form in which a server may understand it.
   bool accepts(const http::Request& request) const {
     const auto path = http::percent_decode(request.target.substr(0, request.target.find('?')));
-    if (!path) return false;
+    if (!path || is_cross_origin(request)) return false;
     std::string cleaned;
     for (const std::string_view segment : split_nonempty(*path, "/")) {
       if (segment == "." || segment == "..") return false;

@@ -87,7 +87,7 @@ Result<Value> merge_list(Value base, const Value& patch, const api::Field& field
 Result<Value> merge_map(Value base, const Value& patch, const api::Type* type) {
   SKIFF_TRY(const std::string_view directive, directive_of(patch));
   if (directive == "delete") return Value();
-  if (directive == "replace" || base.is_null()) base = Value::object();
+  if (directive == "replace" || !base.is_object()) base = Value::object();
   for (const auto& [name, value] : patch.members()) {
     if (name == "$patch") continue;
     const api::Field* field = type != nullptr ? type->field(name) : nullptr;

@@ -4,6 +4,7 @@ import difflib
 import http.client
 import json
 import os
+import pty
 import re
 import shlex
 import subprocess
@@ -218,6 +219,57 @@ def debug_attaches():
     check(done.returncode == 0 and "sleep" in done.stdout, done.stdout + done.stderr)
 
 
+def debug_uses_a_terminal():
+    master, terminal = pty.openpty()
+    process = subprocess.Popen(SKIFF + "debug -it box --image=local/busybox:1 -- sh".split(), stdin=terminal, stdout=subprocess.PIPE, env=ENV)
+    os.write(master, b"[ -t 0 ] && echo $((6 * 7)); exit\n")
+    check(b"42\r" in process.communicate(timeout=60)[0], "the container has no terminal")
+
+
+def diff_masks_the_last_applied_secret():
+    text = "apiVersion: v1\nkind: Secret\nmetadata: {name: masked, labels: {a: %s}}\nstringData: {password: hunter2}"
+    run(SKIFF, "apply -f -", text % "b")
+    done = run(SKIFF, "diff -f -", text % "c")
+    check(done.returncode == 1 and "last-applied" in done.stdout and "hunter2" not in done.stdout, done.stdout + done.stderr)
+
+
+def watches_print_changes():
+    # The arguments, and the lines after the first change.
+    cases = {"cm -l w -w": r"NAME +DATA +AGE\n(seen .*\n){2}", "cm --watch-only": r"NAME +DATA +AGE\n(seen .*\n){2}",
+             "cm seen --watch-only -o name": r"(configmap/seen\n){3}",
+             "cm seen -w -o custom-columns=N:.metadata.name": r"N\nseen\nseen\n",
+             "cm seen -w --output-watch-events": r"EVENT +NAME.*\nADDED +seen.*\nMODIFIED +seen.*\n",
+             "cm seen -w --output-watch-events -o 'go-template={{println .type .object.kind}}'": r"ADDED ConfigMap\n(MODIFIED ConfigMap\n){2}"}
+    run(SKIFF, "create configmap seen")
+    files = {line: cluster.data / f"watch{i}" for i, line in enumerate(cases)}
+    watches = [subprocess.Popen(SKIFF + ["get", *shlex.split(line)], stdout=file.open("w"), env=ENV) for line, file in files.items()]
+
+    def printed():
+        run(SKIFF, f"label --overwrite cm seen w={os.urandom(4).hex()}")
+        return all(file.read_text().count("\n") >= 3 for file in files.values())
+    try:
+        wait_for("three lines from each watch", printed)
+    finally:
+        for watch in watches:
+            watch.kill()
+    for line, file in files.items():
+        check(re.match(cases[line], file.read_text()), f"{line}:\n{file.read_text()}")
+    for line in "get cm,secret -w", "get cm absent -w -o name":
+        check(run(SKIFF, line).returncode == run(KUBECTL, line).returncode == 1, line)
+
+
+def completion_runs_no_names():
+    def complete(line):
+        script = ('skiff() { "$0" "$@"; }; source <(skiff completion bash); source <(skiff kubectl completion bash); '
+                  'COMP_WORDS=(skiff "$@"); COMP_CWORD=$#; _skiff_kubectl; echo "${COMPREPLY[*]}"')
+        return run(["bash", "-c", script, str(cluster.skiff)], line).stdout.strip()
+    cluster.kubectl("create", "role", "$(>canary)", "--verb=get", "--resource=pods")
+    for line, expected in {"kubectl get role ''": r"\$\(\>canary\)", "kubectl -n shop get role r": "read", "kubectl get -n sh": "shop",
+                           "kubectl logs -f b": "box", "kubectl apply -f ''": "", "kubectl kus": "kustomize", "und": "undo"}.items():
+        check(complete(line) == expected, f"{line}: {complete(line)}")
+    check(not (cluster.data / "canary").exists(), "the name of a Role was run")
+
+
 def start_proxy(program, *flags):
     process = subprocess.Popen(program + ["proxy", "--port=0", *flags], stdout=subprocess.PIPE, text=True, env=ENV)
     line = process.stdout.readline()
@@ -247,6 +299,10 @@ def proxy_filters_and_streams():
             watch = request(port, f"{maps}?watch=1&fieldSelector=metadata.name={name}")
             made = request(port, maps, "POST", json.dumps({"metadata": {"name": name}}), Content_Type="application/json")
             check(made.status == 201 and json.loads(watch.readline())["type"] == "ADDED", f"{name}: no event")
+            if program is SKIFF:  # kubectl does not check the origin
+                for origin, status in ("http://evil.example", 403), ("null", 403), ("http://127.0.0.1:1", 403), (f"http://127.0.0.1:{port}", 409):
+                    check(request(port, maps, "POST", json.dumps({"metadata": {"name": name}}), Origin=origin).status == status, origin)
+                check(request(port, box + "/portforward?ports=80", Origin="http://evil.example", **upgrade).status == 403, "a WebSocket")
         finally:
             process.kill()
         process, port = start_proxy(program, "--api-prefix=/k8s", "--reject-paths=^$", "--reject-methods=DELETE")
@@ -260,4 +316,5 @@ def proxy_filters_and_streams():
 
 raise SystemExit(harness.run_steps("kubectl tools", [
     start, output_matches_kubectl, templates_match_kubectl, a_crd_is_applied_before_its_objects_are_known,
-    mistakes_change_nothing, debug_creates_what_kubectl_creates, debug_attaches, proxy_filters_and_streams], cluster))
+    mistakes_change_nothing, debug_creates_what_kubectl_creates, debug_attaches, debug_uses_a_terminal,
+    diff_masks_the_last_applied_secret, watches_print_changes, completion_runs_no_names, proxy_filters_and_streams], cluster))
