@@ -132,10 +132,18 @@ Result<void> print_kustomization(const Request& r) {
 // Reads the words before the cursor. Returns false if the next one is not a verb, type or name.
 bool prepare_completion(Request& r, std::span<const std::string> words) {
   std::string unused;
-  const std::map<std::string_view, std::string*> flags = {
-      {"-n", &r.ns}, {"--namespace", &r.ns}, {"--context", &r.context}, {"--cluster", &r.cluster},
-      {"--kubeconfig", &r.kubeconfig}, {"-f", &unused}, {"--filename", &unused}, {"-k", &unused},
-      {"--kustomize", &unused}, {"-o", &unused}, {"-l", &unused}, {"-c", &unused}};
+  const std::map<std::string_view, std::string*> flags = {{"-n", &r.ns},
+                                                          {"--namespace", &r.ns},
+                                                          {"--context", &r.context},
+                                                          {"--cluster", &r.cluster},
+                                                          {"--kubeconfig", &r.kubeconfig},
+                                                          {"-f", &unused},
+                                                          {"--filename", &unused},
+                                                          {"-k", &unused},
+                                                          {"--kustomize", &unused},
+                                                          {"-o", &unused},
+                                                          {"-l", &unused},
+                                                          {"-c", &unused}};
   std::string* value = nullptr;  // of the flag before this word
   for (const std::string& word : words) {
     if (word == "=") continue;  // Bash splits --flag=value into three words
