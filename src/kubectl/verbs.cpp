@@ -334,7 +334,8 @@ _skiff_kubectl() {
   fi
   while IFS= read -r name; do
     [[ $name == "$cur"* ]] && printf -v name %q "$name" && COMPREPLY+=("$name")
-  done < <("${COMP_WORDS[@]:0:first}" __complete "${COMP_WORDS[@]:first:COMP_CWORD-first}" 2>/dev/null)
+  done < <("${COMP_WORDS[@]:0:first}" __complete \
+    "${COMP_WORDS[@]:first:COMP_CWORD-first}" 2>/dev/null)
   return 0
 }
 complete -o default -F _skiff_kubectl kubectl skiff
