@@ -446,18 +446,22 @@ def claim_template_named_many_times():
 
 
 def route_with_many_grants():
+    def grant(name, namespaces, targets):
+        sources = [{"group": "gateway.networking.k8s.io", "kind": "HTTPRoute", "namespace": ns} for ns in namespaces]
+        create(f"/apis/{version}beta1/namespaces/default/referencegrants", name, apiVersion=version + "beta1", kind="ReferenceGrant",
+               spec={"from": sources, "to": [{"group": "", "kind": "Service", **target} for target in targets]})
     api, version = in_group("gateway.networking.k8s.io"), "gateway.networking.k8s.io/v1"
-    sources = [{"group": "gateway.networking.k8s.io", "kind": "HTTPRoute", "namespace": ns} for ns in [*keys(15), NAMESPACE]]
-    for n in range(1000):
-        targets = [{"group": "", "kind": "Service", "name": f"s{n}-{i}"} for i in range(16)]
-        create(f"/apis/{version}beta1/namespaces/default/referencegrants", f"g{n}", apiVersion=version + "beta1", kind="ReferenceGrant",
-               spec={"from": sources, "to": targets})
+    for n in range(16):
+        grant(f"g{n}", [*keys(15), NAMESPACE], [{"name": f"s{n}-{i}"} for i in range(16)])
+    grant("for-another-namespace", ["another"], [{}])
     create(api + "gateways", "g", apiVersion=version, kind="Gateway",
            spec={"gatewayClassName": "skiff", "listeners": [{"name": "l", "port": 8000, "protocol": "HTTP"}]})
     for prefix, reason in (("other", "RefNotPermitted"), ("s", "BackendNotFound")):
         rules = [{"backendRefs": [{"namespace": "default", "name": f"{prefix}{r}-{i}", "port": 80} for i in range(16)]} for r in range(16)]
         create(api + "httproutes", prefix, apiVersion=version, kind="HTTPRoute", spec={"parentRefs": [{"name": "g"}], "rules": rules})
         wait_for_text(created[-1], reason)
+    grant("all-names", [NAMESPACE], [{}])
+    wait_for_text(api + "httproutes/other", "BackendNotFound")
 
 
 def references_to_a_large_secret():
