@@ -214,6 +214,10 @@ class IrregularHeader {
     return 0;
   }
   bool found() const noexcept { return found_; }
+  // Beast would refuse this prefix before scan() sees the end of the line.
+  static bool is_undecided(std::string_view input) {
+    return input.ends_with('\r') && ends_after_code(without_cr(input));
+  }
 
   static std::string repaired(std::string_view header) {
     std::string out;
@@ -375,6 +379,7 @@ ParseStep ResponseParser::Impl::put(std::string_view input) {
 
 ParseStep ResponseParser::feed(std::string_view input) {
   if (header_done()) return impl_->put(input);
+  if (IrregularHeader::is_undecided(input)) return {0, ParseStatus::need_more};
   const std::size_t length = impl_->irregular.scan(input);
   if (!impl_->irregular.found()) return impl_->put(input);
   if (impl_->header_bytes + (length > 0 ? length : input.size()) > impl_->max_header_bytes) {
