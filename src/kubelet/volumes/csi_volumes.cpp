@@ -4,6 +4,7 @@
 #include <fstream>
 
 #include "pod/token.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
@@ -373,6 +374,16 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
   co_return co_await env_.blocking->run(std::move(own));
 }
 
+namespace {
+
+// gRPC's InvalidArgument, OutOfRange and NotFound.
+bool is_infeasible(const Error& error) {
+  return error.code == Code::bad_request || error.code == Code::invalid ||
+         error.code == Code::not_found;
+}
+
+}  // namespace
+
 // The PV is larger than the PVC's reported capacity, so have the driver expand the file system.
 Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ObjectPtr claim, ObjectPtr volume) {
   const Value& wanted = (*volume)["spec"]["capacity"]["storage"];
@@ -384,34 +395,46 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ObjectPtr claim, Ob
     Task<Result<void>> reporting = report_expansion(claim, "", "", wanted);
     co_return co_await std::move(reporting);
   }
-  if (mount->failed_size != wanted) {
+  const bool repeats = mount->failed_size == wanted;
+  if (!repeats) {
     mount->expand_failures = 0;
     Task<Result<void>> reporting = report_expansion(claim, "NodeResizeInProgress", "", Value());
     SKIFF_CO_CHECK(co_await std::move(reporting));
-  } else if (env_.clock->now() < mount->expand_after) {
-    co_return mount->expand_error;
   }
-  SKIFF_CO_TRY(Strings secret, co_await secrets(mount->expand_secret, claim->ns()));
-  auto expanding = driver->expand(mount->volume, mount->record.staging, mount->record.target,
-                                  size->value(), std::move(secret));
-  const Result<std::int64_t> grown = co_await std::move(expanding);
-  std::string state;
-  std::string message;
-  if (!grown) {
-    const Code code = grown.error().code;  // InvalidArgument, OutOfRange, NotFound
-    const bool infeasible =
-        code == Code::bad_request || code == Code::invalid || code == Code::not_found;
+  if (!repeats || env_.clock->now() >= mount->expand_after) {
+    SKIFF_CO_TRY(Strings secret, co_await secrets(mount->expand_secret, claim->ns()));
+    auto expanding = driver->expand(mount->volume, mount->record.staging, mount->record.target,
+                                    size->value(), std::move(secret));
+    const Result<std::int64_t> grown = co_await std::move(expanding);
+    if (grown) {
+      Task<Result<void>> reporting = report_expansion(claim, "", "", wanted);
+      co_return co_await std::move(reporting);
+    }
     mount->failed_size = wanted;
-    mount->expand_error = annotate(grown.error(), "NodeExpandVolume failed");
-    mount->expand_after =
-        env_.clock->now() +
-        (infeasible ? kInfeasibleRetry : set_up_retry_delay(mount->expand_failures++));
-    state = infeasible ? "NodeResizeInfeasible" : "NodeResizeInProgress";
-    if (is_final_csi_error(grown.error())) message = mount->expand_error.message;
+    mount->expand_error = grown.error();
+    mount->expand_after = env_.clock->now() + (is_infeasible(grown.error())
+                                                   ? kInfeasibleRetry
+                                                   : set_up_retry_delay(mount->expand_failures++));
   }
-  Task<Result<void>> reporting = report_expansion(claim, state, message, wanted);
-  SKIFF_CO_CHECK(co_await std::move(reporting));
-  co_return grown ? Result<void>() : mount->expand_error;
+  // The resizer applies a changed request only to an infeasible expansion, and may set the state
+  // back to pending at any time. So the failure is also reported between attempts.
+  const Error error = annotate(mount->expand_error, "NodeExpandVolume failed");
+  const bool final = is_final_csi_error(mount->expand_error);
+  const auto requested =
+      api::Quantity::parse((*claim)["spec"]["resources"]["requests"]["storage"].as_string());
+  const bool withdrawn = final && requested && *requested < *size;
+  const std::string state = is_infeasible(mount->expand_error) || withdrawn
+                                ? "NodeResizeInfeasible"
+                                : "NodeResizeInProgress";
+  const std::string& shown = (*claim)["status"]["allocatedResourceStatuses"]["storage"].as_string();
+  std::string message = final ? error.message : "";
+  const Value& condition = api::find_condition((*claim)["status"], "NodeResizeError");
+  const bool outdated = shown != state || condition["message"].as_string() != message;
+  if (!repeats || (outdated && !shown.starts_with("Controller"))) {
+    Task<Result<void>> reporting = report_expansion(claim, state, std::move(message), wanted);
+    SKIFF_CO_CHECK(co_await std::move(reporting));
+  }
+  co_return error;
 }
 
 Task<Result<void>> CsiVolumes::report_expansion(ObjectPtr claim, std::string state,
@@ -420,9 +443,6 @@ Task<Result<void>> CsiVolumes::report_expansion(ObjectPtr claim, std::string sta
   for (const Value& c : (*claim)["status"]["conditions"].items()) {
     const std::string& type = c["type"].as_string();
     const bool pending = type == "FileSystemResizePending" || type == "Resizing";
-    if (type == "NodeResizeError" && !error.empty() && c["message"].as_string() == error) {
-      co_return Result<void>();
-    }
     if (type != "NodeResizeError" && !(pending && state.empty())) conditions.push_back(c);
   }
   if (!error.empty()) {

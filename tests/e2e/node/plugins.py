@@ -51,10 +51,11 @@ def pod(name, volumes=(), container=None, **spec):
 
 def volume(name, handle, **spec):
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": {
-        "accessModes": ["ReadWriteOnce"], "storageClassName": "", "volumeName": name,
+        "accessModes": ["ReadWriteOnce"], "volumeName": name,
         "resources": {"requests": {"storage": "1Gi"}}}}
     if "volumeMode" in spec:
         claim["spec"]["volumeMode"] = spec["volumeMode"]
+    claim["spec"]["storageClassName"] = spec.get("storageClassName", "")
     return {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": {
         "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "persistentVolumeReclaimPolicy": "Retain",
         "csi": {"driver": DRIVER, "volumeHandle": handle, "volumeAttributes": {"colour": "blue"},
@@ -118,7 +119,7 @@ def unfinished_attachments_are_removed():
 
 
 def a_claim_is_attached_staged_and_mounted():
-    apply(*volume("data", "vol-1"), pod("one", [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}],
+    apply(*volume("data", "vol-1", storageClassName="growing"), pod("one", [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}],
                                         {"volumeMounts": [{"name": "d", "mountPath": "/d"}]}))
     asked = wait_for("a VolumeAttachment", attach_all, 20)
     check(asked["attacher"] == DRIVER and asked["source"] == {"persistentVolumeName": "data"}, str(asked))
@@ -155,11 +156,24 @@ def node_name():
 def a_failed_expansion_is_reported_on_the_claim():
     def status():
         return cluster.json("get", "pvc", "data")["status"]
+
+    def request(size):
+        cluster.kubectl("patch", "pvc", "data", "-p", json.dumps({"spec": {"resources": {"requests": {"storage": size}}}}))
+
+    def wait_for_state(state):
+        wait_for(state, lambda: status()["allocatedResourceStatuses"] == {"storage": state})
+    cluster.apply({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "growing"}, "provisioner": DRIVER,
+                   "allowVolumeExpansion": True})
+    request("3Gi")
     fault("expand").touch()
     cluster.kubectl("patch", "pv", "data", "-p", '{"spec": {"capacity": {"storage": "3Gi"}}}')
     cluster.kubectl("annotate", "pvc", "data", "seen=2", "--overwrite")
     wait_for("the condition", lambda: any(c["type"] == "NodeResizeError" and "damaged" in c["message"] for c in status().get("conditions", [])))
     check(status()["allocatedResourceStatuses"] == {"storage": "NodeResizeInProgress"}, str(status()))
+    request("2500Mi")  # the resizer accepts a smaller request only after this state
+    wait_for_state("NodeResizeInfeasible")
+    cluster.kubectl("patch", "pvc", "data", "--subresource=status", "-p", '{"status": {"allocatedResourceStatuses": {"storage": "NodeResizePending"}}}')
+    wait_for_state("NodeResizeInfeasible")
     fault("expand").unlink()
     wait_for("the retry", lambda: status()["capacity"]["storage"] == "3Gi", 60)
     check(not status().get("conditions") and not status().get("allocatedResourceStatuses"), str(status()))
