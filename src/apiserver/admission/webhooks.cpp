@@ -4,6 +4,7 @@
 #include "admission/admission_review.hpp"
 #include "skiff/api/editors/admission.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/base/fan_out.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/text.hpp"
 #include "status.hpp"
@@ -225,7 +226,7 @@ Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {
   TaskGroup group(env_.executor);
   for (WebhookCall& q : calls)
     group.spawn("webhook " + q.hook->name, call_into(&q, &verdicts[q.index]));
-  co_await group.join();
+  co_await wait_for_all(&group);
   for (const Result<void>& v : verdicts) {
     if (!v) co_return v;
   }

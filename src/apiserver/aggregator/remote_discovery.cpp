@@ -2,6 +2,7 @@
 
 #include <set>
 
+#include "skiff/base/fan_out.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -131,7 +132,7 @@ Task<std::vector<Value>> RemoteDiscovery::openapi_v2() {
                   contain(env_, "apiserver", service->name, fetch_openapi_v2(service, &out)));
     }
   }
-  co_await group.join();
+  co_await wait_for_all(&group);
   co_return out;
 }
 
@@ -181,7 +182,7 @@ Task<void> RemoteDiscovery::refresh() {
   }
   if (group.size() == 0) co_return;
   fetching_ = true;
-  co_await group.join();
+  co_await wait_for_all(&group);
   fetching_ = false;
   done_.notify_all();
 }

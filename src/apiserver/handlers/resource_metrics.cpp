@@ -3,6 +3,7 @@
 #include <set>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/base/fan_out.hpp"
 #include "skiff/base/contain.hpp"
 
 namespace skiff::apiserver {
@@ -138,7 +139,7 @@ Task<void> Usage::refresh(std::vector<std::string> names) {
     TaskGroup pending_call(env_.executor);
     for (const std::string& name : names)
       pending_call.spawn("usage of a node", contain(env_, "apiserver", name, read(name)));
-    co_await pending_call.join();
+    co_await wait_for_all(&pending_call);
     std::erase_if(names, [&](const std::string& n) {
       return !by_name_[n].latest || by_name_[n].before.has_value();
     });

@@ -6,6 +6,7 @@
 #include "keys.hpp"
 #include "read/read.hpp"
 #include "skiff/api/undo_trial.hpp"
+#include "skiff/base/fan_out.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/deletion.hpp"
@@ -450,7 +451,7 @@ Task<std::vector<Result<Written>>> write_with_async_admission(Core* core, std::v
                 contain(core->env, "registry", key,
                         write_in_order(core, &writes, std::move(members), &context, &results)));
   }
-  co_await group.join();
+  co_await wait_for_all(&group);
   co_return results;
 }
 

@@ -94,5 +94,11 @@ spec:
     wait_for("the metric's absence", lambda: conditions().get("ScalingActive") == "FailedGetExternalMetric")
 
 
-sys.exit(harness.run_steps("autoscale", [start_server, scales_up_under_load, down_without_it, reports_unavailable_metrics],
-                           cluster))
+def the_server_stops_cleanly():
+    """Reading metrics must leave the autoscaler's workers cancellable."""
+    cluster.stop()
+    check(cluster.process.returncode == 0, cluster.tail(1))
+
+
+sys.exit(harness.run_steps("autoscale", [start_server, scales_up_under_load, down_without_it, reports_unavailable_metrics,
+                                         the_server_stops_cleanly], cluster))
