@@ -4,8 +4,8 @@
 #include "admission/admission_review.hpp"
 #include "skiff/api/editors/admission.hpp"
 #include "skiff/api/patch.hpp"
-#include "skiff/base/fan_out.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/fan_out.hpp"
 #include "skiff/base/text.hpp"
 #include "status.hpp"
 

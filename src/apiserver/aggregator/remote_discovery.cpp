@@ -2,8 +2,8 @@
 
 #include <set>
 
-#include "skiff/base/fan_out.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/fan_out.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::apiserver {

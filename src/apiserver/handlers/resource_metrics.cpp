@@ -3,8 +3,8 @@
 #include <set>
 
 #include "skiff/api/codec.hpp"
-#include "skiff/base/fan_out.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/fan_out.hpp"
 
 namespace skiff::apiserver {
 namespace {
