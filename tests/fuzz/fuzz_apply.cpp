@@ -54,9 +54,10 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   if (!applied) return 0;
   const auto again =
       apply_configuration(write, &applied->document, applied->managed_fields, *config, false);
-  SKIFF_ASSERT(again && again->document == applied->document &&
-                   again->managed_fields == applied->managed_fields,
-               "applying twice is no change");
+  SKIFF_ASSERT(again && again->document == applied->document, "applying twice is no change");
+  // Without any manager, the second apply attributes the object to before-first-apply, as upstream.
+  SKIFF_ASSERT(applied->managed_fields.empty() || again->managed_fields == applied->managed_fields,
+               "applying twice keeps the managers");
   return 0;
 }
 
