@@ -43,5 +43,7 @@ endforeach()
 add_test(NAME sim.cluster COMMAND control --seed 21 --seeds 30)
 # A pod is deleted while a restarted kubelet adopts it.
 add_test(NAME sim.cluster_adoption COMMAND control --seed 30083)
+# A StatefulSet's new pod is scheduled with a PVC that is already terminating.
+add_test(NAME sim.cluster_terminating_claim COMMAND control --seed 80380)
 add_test(NAME sim.cluster_replay COMMAND control --seed 1 --seeds 2 --twice)
 set_tests_properties(sim.cluster sim.cluster_adoption sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)

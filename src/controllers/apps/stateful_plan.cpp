@@ -163,6 +163,7 @@ class StatefulPlanner {
 
   Next ensure_replicas();
   Next keep(ObjectPtr& pod, std::int64_t ordinal);
+  bool waits_for_deleted_claim(const api::Object& pod, std::int64_t ordinal) const;
   void make(std::int64_t ordinal);
   bool add_missing_claims(std::int64_t ordinal);
   void correct_claims(const api::Object& pod, std::int64_t ordinal);
@@ -207,7 +208,7 @@ StatefulPlanner::Next StatefulPlanner::ensure_replicas() {
 
 // `stop`: this replica is not what it should be yet, and in an ordered set the others wait for it.
 StatefulPlanner::Next StatefulPlanner::keep(ObjectPtr& pod, std::int64_t ordinal) {
-  if (api::is_pod_terminal(pod->root())) {
+  if (api::is_pod_terminal(pod->root()) || waits_for_deleted_claim(*pod, ordinal)) {
     if (!pod->deleting()) plan_.removed_pods.push_back(std::move(pod));
     pod = nullptr;
     return Next::stop;
@@ -217,6 +218,18 @@ StatefulPlanner::Next StatefulPlanner::keep(ObjectPtr& pod, std::int64_t ordinal
   correct_claims(*pod, ordinal);
   correct_labels(*pod, ordinal);
   return Next::proceed;
+}
+
+// With stale caches, a pod can be created and scheduled after the deletion of its PVC began. The
+// kubelet never starts that pod, and PVC protection keeps the PVC for it.
+bool StatefulPlanner::waits_for_deleted_claim(const api::Object& pod, std::int64_t ordinal) const {
+  if (pod["status"]["phase"].as_string() != "Pending") return false;
+  return std::ranges::any_of(spec_["volumeClaimTemplates"].items(), [&](const Value& from) {
+    const ObjectPtr claim = view_.claim(claim_name(set_, from, ordinal));
+    return claim && claim->deleting() &&
+           (*claim)["metadata"]["deletionTimestamp"].as_string() <=
+               pod["metadata"]["creationTimestamp"].as_string();
+  });
 }
 
 // Waits while one of the pod's PVCs is terminating.
