@@ -52,12 +52,12 @@ void StatefulSetController::watch(WorkQueue& queue) {
   pods_.watch(queue);
   revisions_.watch(queue);
   claims_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-    if (!current) pvc_deleted(*previous, queue);
+    if (!current || current->deleting()) pvc_deleted(current ? *current : *previous, queue);
   });
 }
 
-// A pod may have waited for its old claim to go. Claims are named TEMPLATE-SET-ORDINAL, and each of
-// the first two may have dashes.
+// A pod may be waiting for a PVC that is terminating or gone. PVCs are named TEMPLATE-SET-ORDINAL,
+// and each of the first two may have dashes.
 void StatefulSetController::pvc_deleted(const api::Object& claim, WorkQueue& queue) const {
   const std::string owner = claim.name().substr(0, claim.name().rfind('-'));
   for (std::size_t dash = owner.find('-'); dash != std::string::npos;
