@@ -83,8 +83,13 @@ Task<Result<void>> gather(Core* core, Part part, HistoryOptions options, NewestC
   options.after = std::max(options.after, out->dropped);
   while (true) {
     const std::size_t chunk = store::log_read_limit(kChunk);
-    SKIFF_CO_TRY(const std::vector<store::Record> records,
-                 co_await core->store.history(part.range, options.after, options.until, chunk));
+    // Compaction can overtake a long read. What is left is still the retained history.
+    options.after = std::max(options.after, core->store.compacted());
+    auto read = co_await core->store.history(part.range, options.after, options.until, chunk);
+    if (!read && read.error().code == Code::expired && core->store.compacted() > options.after) {
+      continue;
+    }
+    SKIFF_CO_TRY(const std::vector<store::Record> records, std::move(read));
     for (const store::Record& r : records) out->add(change_of(part.resource, r));
     if (records.size() < chunk) co_return Result<void>();
     options.after = records.back().item->modified;
@@ -124,12 +129,11 @@ Task<Result<History>> read_history(Core* core, Target target, HistoryOptions opt
   History out;
   out.revision = core->store.revision();
   if (options.until == 0 || options.until > out.revision) options.until = out.revision;
-  options.after = std::max(options.after, core->store.compacted());
-  out.compacted = core->store.compacted();
   NewestChanges newest{.limit = options.limit};
   for (const Part& part : parts_of(*core, target)) {
     SKIFF_CO_CHECK(co_await gather(core, part, options, &newest));
   }
+  out.compacted = core->store.compacted();
   for (auto& [revision, change] : newest.changes) out.changes.push_back(std::move(change));
   out.truncated = newest.truncated;
   co_await find_previous(core, &out);
