@@ -218,6 +218,7 @@ def normal(text, namespace):
     text = re.sub(r"(Waiting for [^\n]*\n)+", "", text)
     text = re.sub(r" +", " ", text)  # columns are as wide as the ages in them
     if harness.KUBECTL < "1.34":  # older ones print an empty member, and do not say what they delete from
+        text = re.sub(r"^Time Zone: +<unset>\n", "", text, flags=re.M)  # and do not describe this field
         text = re.sub(r"metadata:\n creationTimestamp: null\n (spec|template):", r"metadata: {}\n \1:", text)
         text = text.replace(" creationTimestamp: null\n", "").replace(" deleted from NS namespace", " deleted")
         text = re.sub(r"\n\n+", "\n", text)  # and leave other lines free
