@@ -134,7 +134,10 @@ Task<Result<History>> read_history(Core* core, Target target, HistoryOptions opt
     SKIFF_CO_CHECK(co_await gather(core, part, options, &newest));
   }
   out.compacted = core->store.compacted();
-  for (auto& [revision, change] : newest.changes) out.changes.push_back(std::move(change));
+  // If compaction overtook the read, there may be a gap after the changes that it removed.
+  for (auto& [revision, change] : newest.changes) {
+    if (revision > out.compacted) out.changes.push_back(std::move(change));
+  }
   out.truncated = newest.truncated;
   co_await find_previous(core, &out);
   if (out.changes.empty() && !target.name.empty()) {
