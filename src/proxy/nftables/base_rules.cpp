@@ -46,9 +46,24 @@ void write_sets(nft::Batch& batch, Part address) {
                  .size = kAffinityClients});
 }
 
-// Looks up the frontend's pool, then jumps to the picker for that pool size.
-Rule& pick(Rule& rule, const IpHeader& ip, FrontendKind front) {
-  return look_up_frontend(rule, ip, front).verdict_map(picker_map(front), kCount);
+// For packets that match `clients`, looks up the frontend's pool and jumps to the picker for that
+// pool size.
+//
+// A packet that is evaluated during a commit sees the old rules, and old or new map elements. If
+// the pool's size changes, it may find no picker, or one that has no rules yet. It then goes to
+// index 0, which every nonempty pool has, instead of being refused.
+void write_pick(nft::Batch& batch, const IpHeader& ip, FrontendKind front, const Rule& clients,
+                const std::string& comment) {
+  const std::string map(name_of(front)), fallback = map + "/fallback";
+  batch.add_chain(fallback);
+  const RulesPtr to_first = Pickers(ip.v6).get(front, {.count = 1});
+  for (const Rule& rule : *to_first) batch.add_rule(fallback, rule);
+  Rule pick = clients;
+  look_up_frontend(pick, ip, front)
+      .verdict_map(picker_map(front), kCount)
+      .comment(comment + "meta mark stands for the size and affinity in @" + map);
+  batch.add_rule("services", pick);
+  batch.add_rule("services", Rule(clients).verdict(jump(fallback)));
 }
 
 Rule& masquerades(Rule& rule, const IpHeader& ip, FrontendKind front, std::uint32_t flag) {
@@ -66,12 +81,8 @@ void write_front(nft::Batch& batch, const IpHeader& ip, const Prefix* cluster, F
   Rule outside;
   if (cluster != nullptr) nft::match_range(outside, ip.source, *cluster, Compare::neq, kScratch);
   from_this_node(outside, false);
-  const auto shape_from = [](FrontendKind map) {
-    return "meta mark stands for the size and affinity in @" + std::string(name_of(map));
-  };
   const std::string flags = "; meta mark stands for the flags in @" + std::string(name_of(front));
-  pick(outside, ip, local).comment("policy Local; " + shape_from(local));
-  batch.add_rule("services", outside);
+  write_pick(batch, ip, local, outside, "policy Local; ");
   Rule all;
   mark_for_masquerade(masquerades(all, ip, front, kMasqueradeAll))
       .comment("masquerade all clients" + flags);
@@ -80,9 +91,7 @@ void write_front(nft::Batch& batch, const IpHeader& ip, const Prefix* cluster, F
   mark_for_masquerade(from_this_node(masquerades(node, ip, front, kMasqueradeNode), true))
       .comment("masquerade the node itself" + flags);
   batch.add_rule("services", node);
-  Rule spread;
-  pick(spread, ip, front).comment(shape_from(front));
-  batch.add_rule("services", spread);
+  write_pick(batch, ip, front, Rule(), "");
 }
 
 Prefix loopback_of(bool v6) {

@@ -100,8 +100,6 @@ RulesPtr Pickers::get(FrontendKind front, const PoolShape& shape) {
     const Rule found = look_up(ip_, front, protocol);
     if (shape.affinity_seconds != 0) add_affinity(rules, ip_, found, shape);
     rules.push_back(to_endpoint(draw(found, shape.count), ip_));
-    // The pool may shrink between lookups. Fall back to index 0, which every nonempty pool has.
-    if (shape.count > 1) rules.push_back(to_endpoint(draw(found, 1), ip_));
   }
   cached = std::make_shared<const std::vector<Rule>>(std::move(rules));
   return cached;

@@ -80,7 +80,7 @@ class Writer {
     nft::append_mark(picker.key, shape.count);
     nft::append_mark(picker.key, shape.affinity_seconds);
     const std::string chain = picker_name(front, shape);
-    items_.elements[std::move(picker)] = {{}, go(chain)};
+    items_.elements[std::move(picker)] = {{}, jump(chain)};  // a fallback follows the jump
     items_.chains[chain] = pickers_.get(front, shape);
   }
 

@@ -3,6 +3,8 @@
 //   prerouting, output (nat) -> services: masquerade marks, then a frontend map gives the pool and
 //                               its size; the picker for pools of that size takes over
 //   pickers, one chain per size -> draw a number, find the endpoint in `endpoints`, dnat
+//   fallbacks                -> dnat to the pool's first endpoint, if a commit changed the pool
+//                               while the packet was evaluated
 //   postrouting (nat)        -> masquerade marked and hairpin traffic
 //   forward, input, output   -> refuse or drop new connections to services without endpoints
 #pragma once
