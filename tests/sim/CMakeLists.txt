@@ -45,6 +45,8 @@ add_test(NAME sim.cluster COMMAND control --seed 21 --seeds 30)
 add_test(NAME sim.cluster_adoption COMMAND control --seed 30083)
 # A StatefulSet's new pod is scheduled with a PVC that is already terminating.
 add_test(NAME sim.cluster_terminating_claim COMMAND control --seed 80380)
+# A clock step makes the server delete the CSR that a joining agent waits for.
+add_test(NAME sim.cluster_deleted_csr COMMAND control --seed 90100)
 add_test(NAME sim.cluster_replay COMMAND control --seed 1 --seeds 2 --twice)
-set_tests_properties(sim.cluster sim.cluster_adoption sim.cluster_terminating_claim sim.cluster_replay
-                     PROPERTIES LABELS sim TIMEOUT 900)
+set_tests_properties(sim.cluster sim.cluster_adoption sim.cluster_terminating_claim sim.cluster_deleted_csr
+                     sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)

@@ -62,8 +62,13 @@ Task<Result<std::string>> await_certificate(Env env, client::Client* client, std
   bool warned = false;
   for (Duration pause = kFirst;; pause = std::min(pause * 2, kMax)) {
     co_await env.clock->sleep_for(pause);
-    SKIFF_CO_TRY(const client::ObjectPtr request, co_await client->get(kRequests.at("", name)));
-    SKIFF_CO_TRY(std::string certificate, certificate_in(*request));
+    const Result<client::ObjectPtr> request = co_await client->get(kRequests.at("", name));
+    // Old requests are garbage-collected, and a clock step can make any request look old.
+    if (!request && request.error().code == Code::not_found) {
+      co_return unavailable("the node's CertificateSigningRequest " + name + " was deleted");
+    }
+    if (!request) co_return request.error();
+    SKIFF_CO_TRY(std::string certificate, certificate_in(**request));
     if (!certificate.empty()) co_return certificate;
     if (warned || env.clock->now() - begin < kTimeout) continue;
     warned = true;

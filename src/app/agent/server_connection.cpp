@@ -19,7 +19,15 @@ ServerConnection::ServerConnection(Env env, OffsetClock& clock, ServerOptions& o
       changed_(env.executor) {}
 
 Task<Result<void>> ServerConnection::open() {
-  SKIFF_CO_TRY(identity_, co_await find_identity());
+  constexpr Duration kRetry = 2s;
+  Result<NodeIdentity> found = co_await find_identity();
+  while (!found && is_transient(found.error())) {
+    log::warn("app", "failed to obtain the node's certificates; retrying",
+              {{"error", found.error()}});
+    co_await clock_.sleep_for(kRetry);
+    found = co_await find_identity();
+  }
+  SKIFF_CO_TRY(identity_, std::move(found));
   client_ =
       std::make_unique<client::HttpClient>(env_, identity_.access(options_.server), "skiff-agent");
   co_return Result<void>();

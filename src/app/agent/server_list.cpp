@@ -84,10 +84,7 @@ Task<Result<api::Value>> ServerList::handshake(std::string cluster_id, JoinWait*
         sync_clock(*words);
         co_return words;
       }
-      const Code code = words.error().code;
-      const bool passing =
-          code == Code::unavailable || code == Code::timeout || code == Code::too_many_requests;
-      if (!passing) co_return words;
+      if (!is_transient(words.error())) co_return words;
       if (wait != nullptr) wait->report_unreachable(url, words.error());
       if (!warned) log::warn("app", "waiting for the server", {{"error", words.error()}});
     }

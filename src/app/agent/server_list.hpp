@@ -22,6 +22,12 @@ namespace skiff::app {
 
 class JoinWait;
 
+// Returns true if a request to a server that failed with `error` may succeed when it is repeated.
+inline bool is_transient(const Error& error) {
+  return error.code == Code::unavailable || error.code == Code::timeout ||
+         error.code == Code::too_many_requests;
+}
+
 class ServerList {
  public:
   // `env.clock` must be `clock`, which outlives this object. `file` caches the server list.

@@ -173,8 +173,40 @@ def bindings_survive_a_restart():
     check(request(joiner(), "any", "e")[0] == 403, "the binding was lost")
 
 
+def a_join_survives_a_deleted_request_and_a_server_restart():
+    policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolic"
+    rule = {"apiGroups": ["certificates.k8s.io"], "apiVersions": ["v1"], "operations": ["UPDATE"],
+            "resources": ["certificatesigningrequests/approval"]}
+    admin().expect(201, "POST", policies + "ies", {
+        "metadata": {"name": "hold"},
+        "spec": {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "false"}]}})
+    admin().expect(201, "POST", policies + "ybindings", {
+        "metadata": {"name": "hold"}, "spec": {"policyName": "hold", "validationActions": ["Deny"]}})
+    a.stop()  # after a start, the policy is certain to be in effect
+    a.start(seconds=60)
+
+    def requests():
+        return {item["metadata"]["name"] for item in admin().expect(200, "GET", CSRS)["items"]}
+
+    def next_request(known):
+        check(d.process.poll() is None, "the agent exited:\n" + d.tail())
+        return requests() - known
+    known = requests()
+    d.stop()
+    d.wipe()
+    d.begin(*join_flags(), "--node-name", "late")
+    (first,) = wait_for("the first request", lambda: next_request(known), 30)
+    admin().expect(200, "DELETE", f"{CSRS}/{first}")
+    wait_for("a second request", lambda: next_request(known), 30)
+    a.stop()
+    wait_for("the agent to notice the outage", lambda: d.tail(50).count("certificates; retrying") >= 2, 30)
+    a.start(seconds=60)
+    admin().expect(200, "DELETE", policies + "ybindings/hold")
+    wait_for_kubelet("late")
+
+
 STEPS = [start, a_second_machine_is_refused, a_server_cannot_take_an_agents_name, reserved_and_malformed_names_are_refused,
          one_of_concurrent_joins_wins, a_dry_run_binds_nothing, approval_cannot_move_a_name, serving_certificates_name_only_their_node,
          a_reported_address_does_not_lead_to_another_kubelet, a_node_can_renew_with_a_new_key, a_node_is_replaced_on_purpose,
-         a_removed_servers_name_is_free, bindings_survive_a_restart]
+         a_removed_servers_name_is_free, bindings_survive_a_restart, a_join_survives_a_deleted_request_and_a_server_restart]
 raise SystemExit(harness.run_steps("node_identity", STEPS, testbed))
