@@ -123,7 +123,8 @@ def output_waits_for_its_reader():
 
 
 def resident():
-    return int(re.search(r"VmRSS:\s+(\d+)", open(f"/proc/{cluster.process.pid}/status").read())[1])
+    """Anonymous memory in KiB. Pages of the executable come and go by megabytes, whatever is buffered."""
+    return int(re.search(r"RssAnon:\s+(\d+)", open(f"/proc/{cluster.process.pid}/status").read())[1])
 
 
 def in_terminal(args, talk):
@@ -166,12 +167,12 @@ def a_terminal():
         read_until("30 100")
         read_until("42")
         fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 50, 120, 0, 0))
-        time.sleep(0.5)
-        type_in("stty size\n")
+        type_in("until [ \"$(stty size)\" != '30 100' ]; do sleep 0.05; done; stty size\n")
         read_until("50 120")
-        type_in("sleep 100\n")
-        time.sleep(0.3)
+        type_in("sh -c 'echo $((40+3))rd; exec sleep 100'\n")
+        read_until("43rd")
         type_in("\x03")  # Control-C reaches the program
+        read_until("#")
         type_in("exit 7\n")
         read_until("exit code 7")
     check(in_terminal(command("exec", "-it", "box", "--", "sh"), talk) == 7, "the shell's exit code")
