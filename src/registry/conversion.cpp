@@ -35,29 +35,32 @@ constexpr std::pair<std::string_view, std::string_view> kEventNames[] = {
 };
 
 constexpr std::string_view kMetricsAnnotation = "autoscaling.alpha.kubernetes.io/metrics";
+constexpr std::string_view kCurrentMetricsAnnotation =
+    "autoscaling.alpha.kubernetes.io/current-metrics";
 constexpr std::string_view kBehaviorAnnotation = "autoscaling.alpha.kubernetes.io/behavior";
 constexpr std::string_view kConditionsAnnotation = "autoscaling.alpha.kubernetes.io/conditions";
 
 struct MetricForm {
   std::string_view source;    // "pods"
   std::string_view selector;  // v1 name of metric.selector
-  std::string_view value;     // v1 name of target.value; "" if none
-  std::string_view average;   // v1 name of target.averageValue
+  bool has_value;             // besides an average
+
+  // `side` is the v2 member with the amounts: "target" in a spec, "current" in a status.
+  std::string average(const std::string& side) const {
+    return source == "object" ? "averageValue" : side + "AverageValue";
+  }
 };
 constexpr MetricForm kMetricForms[] = {
-    {"resource", "", "", "targetAverageValue"},
-    {"containerResource", "", "", "targetAverageValue"},
-    {"pods", "selector", "", "targetAverageValue"},
-    {"object", "selector", "targetValue", "averageValue"},
-    {"external", "metricSelector", "targetValue", "targetAverageValue"},
+    {"resource", "", false},      {"containerResource", "", false},     {"pods", "selector", false},
+    {"object", "selector", true}, {"external", "metricSelector", true},
 };
 
-Value metric_to_v1(const Value& metric) {
+Value metric_to_v1(const Value& metric, const std::string& side) {
   Value out = Value::object({{"type", metric["type"]}});
   for (const MetricForm& form : kMetricForms) {
     const Value& source = metric[form.source];
     if (!source.is_object()) continue;
-    const Value& target = source["target"];
+    const Value& amounts = source[side];
     Value v = Value::object();
     for (const std::string_view same : {"name", "container"}) {
       if (source.has(same)) v.set(same, source[same]);
@@ -67,23 +70,23 @@ Value metric_to_v1(const Value& metric) {
       v.set("metricName", m["name"]);
       if (m.has("selector")) v.set(form.selector, m["selector"]);
     }
-    if (!form.value.empty() && target.has("value")) v.set(form.value, target["value"]);
-    if (target.has("averageValue")) v.set(form.average, target["averageValue"]);
-    if (target.has("averageUtilization")) {
-      v.set("targetAverageUtilization", target["averageUtilization"]);
+    if (form.has_value && amounts.has("value")) v.set(side + "Value", amounts["value"]);
+    if (amounts.has("averageValue")) v.set(form.average(side), amounts["averageValue"]);
+    if (amounts.has("averageUtilization")) {
+      v.set(side + "AverageUtilization", amounts["averageUtilization"]);
     }
     out.set(form.source, std::move(v));
   }
   return out;
 }
 
-Value metric_from_v1(const Value& metric) {
+Value metric_from_v1(const Value& metric, const std::string& side) {
   Value out = Value::object({{"type", metric["type"]}});
   for (const MetricForm& form : kMetricForms) {
     const Value& source = metric[form.source];
     if (!source.is_object()) continue;
     Value v = Value::object();
-    Value target = Value::object();
+    Value amounts = Value::object();
     for (const std::string_view same : {"name", "container"}) {
       if (source.has(same)) v.set(same, source[same]);
     }
@@ -92,19 +95,15 @@ Value metric_from_v1(const Value& metric) {
       Value& m = v.set("metric", Value::object({{"name", source["metricName"]}}));
       if (source.has(form.selector)) m.set("selector", source[form.selector]);
     }
-    if (!form.value.empty() && source.has(form.value)) {
-      target.set("type", "Value");
-      target.set("value", source[form.value]);
-    }
-    if (source.has(form.average)) {
-      target.set("type", "AverageValue");
-      target.set("averageValue", source[form.average]);
-    }
-    if (source.has("targetAverageUtilization")) {
-      target.set("type", "Utilization");
-      target.set("averageUtilization", source["targetAverageUtilization"]);
-    }
-    v.set("target", std::move(target));
+    const auto copy = [&](const std::string& from, const char* to, const char* type) {
+      if (!source.has(from)) return;
+      if (side == "target") amounts.set("type", type);
+      amounts.set(to, source[from]);
+    };
+    if (form.has_value) copy(side + "Value", "value", "Value");
+    copy(form.average(side), "averageValue", "AverageValue");
+    copy(side + "AverageUtilization", "averageUtilization", "Utilization");
+    v.set(side, std::move(amounts));
     out.set(form.source, std::move(v));
   }
   return out;
@@ -128,7 +127,7 @@ void autoscaler_to_v1(Value& doc) {
       spec.set("targetCPUUtilizationPercentage",
                metric["resource"]["target"]["averageUtilization"]);
     } else {
-      others.push_back(metric_to_v1(metric));
+      others.push_back(metric_to_v1(metric, "target"));
     }
   }
   spec.erase("metrics");
@@ -147,10 +146,15 @@ void autoscaler_to_v1(Value& doc) {
       break;
     }
   }
+  Value current_metrics = Value::array();
+  for (const Value& metric : (*status)["currentMetrics"].items()) {
+    current_metrics.push_back(metric_to_v1(metric, "current"));
+  }
   status->erase("currentMetrics");
   if (!status->has("currentReplicas")) status->set("currentReplicas", 0);
   const Value conditions = (*status)["conditions"];
   status->erase("conditions");
+  if (!current_metrics.empty()) annotate(doc, kCurrentMetricsAnnotation, current_metrics);
   if (!conditions.empty()) annotate(doc, kConditionsAnnotation, conditions);
 }
 
@@ -174,11 +178,18 @@ Value decode_as_v2(std::string_view section, std::string_view field, Value conte
   return api::decode(*v2.type, doc, nullptr) ? doc[section][field] : Value();
 }
 
+Value take_metrics(Value& doc, std::string_view annotation, const std::string& side) {
+  const Value annotated = take_annotation(doc, annotation);
+  Value metrics = Value::array();
+  for (const Value& metric : annotated.items()) metrics.push_back(metric_from_v1(metric, side));
+  return metrics;
+}
+
 void autoscaler_from_v1(Value& doc) {
-  const Value annotated = take_annotation(doc, kMetricsAnnotation);
-  Value others = Value::array();
-  for (const Value& metric : annotated.items()) others.push_back(metric_from_v1(metric));
-  others = decode_as_v2("spec", "metrics", std::move(others));
+  const Value others =
+      decode_as_v2("spec", "metrics", take_metrics(doc, kMetricsAnnotation, "target"));
+  Value current_metrics = decode_as_v2("status", "currentMetrics",
+                                       take_metrics(doc, kCurrentMetricsAnnotation, "current"));
   Value behavior = decode_as_v2("spec", "behavior", take_annotation(doc, kBehaviorAnnotation));
   Value conditions =
       decode_as_v2("status", "conditions", take_annotation(doc, kConditionsAnnotation));
@@ -202,6 +213,8 @@ void autoscaler_from_v1(Value& doc) {
       status->set("currentMetrics",
                   Value::array({Value::object({{"type", "Resource"}, {"resource", resource}})}));
     }
+    // The annotation includes the CPU utilization.
+    if (!current_metrics.empty()) status->set("currentMetrics", std::move(current_metrics));
     status->erase("currentCPUUtilizationPercentage");
     if ((*status)["currentReplicas"].as_int() == 0) status->erase("currentReplicas");
     if (conditions.is_array()) status->set("conditions", std::move(conditions));

@@ -317,7 +317,7 @@ class Checker {
         errors_.forbidden(child(path, name), "must be false to be structural");
       }
     }
-    pattern(path, schema);
+    features(path, schema);
     alternatives(path, schema, structure, structure_path, depth);
     if (const Value& items = schema["items"]; items.is_object()) {
       counterpart(child(path, "items"), items, structure.find("items"),

@@ -18,8 +18,10 @@ bool is_repository(std::string_view name) {
     return "^(" + host + "/)?" + part + "(/" + part + ")*$";
   }();
   constexpr std::size_t kMaxName = 255;
+  // A name without a slash is short for library/NAME.
+  const std::size_t implied = name.find('/') == name.npos ? std::string_view("library/").size() : 0;
   const bool is_image_id = custom::matches("^[a-f0-9]{64}$", name);
-  return name.size() <= kMaxName && !is_image_id && custom::matches(kPattern, name);
+  return implied + name.size() <= kMaxName && !is_image_id && custom::matches(kPattern, name);
 }
 
 // Always for `latest` (also when no tag is given and nothing pins the image), else IfNotPresent.

@@ -52,6 +52,9 @@ CREATES = [
     (201, DEFINITIONS, SCHEMA % (RULE % 6)),
     (422, DEFINITIONS, SCHEMA % (RULE % 1)),
     (422, DEFINITIONS, SCHEMA % "a: {type: string, $schema: a}"),
+    (201, DEFINITIONS, SCHEMA % "a: {type: string, anyOf: [{minLength: 1}]}"),
+    (422, DEFINITIONS, SCHEMA % "a: {type: string, anyOf: [{$ref: a}]}"),
+    (422, DEFINITIONS, SCHEMA % "a: {type: array, items: {type: string}, not: {uniqueItems: true}}"),
     (422, DEFINITIONS, SCHEMA.replace("example.com", "a.k8s.io") % ""),
     (201, POLICIES, POLICY % "a"),
     (422, POLICIES, POLICY % "b"),
@@ -72,6 +75,7 @@ STORED = [
     (CORE + "pods", POD % ("lifecycle: {stopSignal: SIGINT}", "os: {name: linux}"), "stopSignal", False),
     (APPS + "statefulsets", WORKLOAD % "updateStrategy: {rollingUpdate: {maxUnavailable: 2}}", "maxUnavailable", False),
     (CORE + "pods", "metadata: {name: a}, spec: {containers: [{name: a, image: UPPER}]}", "IfNotPresent", True),
+    (CORE + "pods", "metadata: {name: a}, spec: {containers: [{name: a, image: %s}]}" % ("a" * 248), "IfNotPresent", True),
     (CORE + "serviceaccounts", "metadata: {name: a}, secrets: [{name: a, kind: Secret}]", '"secrets": [{"name": "a"}]', True),
     ("/api/v1/persistentvolumes", VOLUME % ("/a", ""), "lastPhaseTransitionTime", True),
 ]
@@ -187,6 +191,22 @@ def custom_status_default():
     harness.check(thing.get("status") == {"phase": "New"}, thing)
 
 
+def current_metrics_survive_autoscaling_v1():
+    metrics = [{"type": "Resource", "resource": {"name": "cpu", "current": {"averageValue": "1", "averageUtilization": 10}}},
+               {"type": "Pods", "pods": {"metric": {"name": "a"}, "current": {"averageValue": "2"}}},
+               {"type": "Object", "object": {"metric": {"name": "b"}, "describedObject": {"kind": "Service", "name": "a"}, "current": {"value": "3"}}},
+               {"type": "External", "external": {"metric": {"name": "c"}, "current": {"value": "4", "averageValue": "5"}}}]
+    send(201, "POST", AUTOSCALERS, AUTOSCALER % ("apiVersion: apps/v1, kind: Deployment", UTILIZATION))
+    cluster.expect(200, "PATCH", AUTOSCALERS + "/a/status", {"status": {"currentMetrics": metrics}})
+    url = AUTOSCALERS.replace("v2", "v1") + "/a/status"
+    old = cluster.expect(200, "GET", url)
+    annotated = json.loads(old["metadata"]["annotations"]["autoscaling.alpha.kubernetes.io/current-metrics"])
+    harness.check(annotated[3]["external"] == {"metricName": "c", "currentValue": "4", "currentAverageValue": "5"}, annotated)
+    cluster.expect(200, "PUT", url, old)
+    stored = cluster.expect(200, "GET", AUTOSCALERS + "/a")
+    harness.check(stored["status"]["currentMetrics"] == metrics and "annotations" not in stored["metadata"], stored)
+
+
 def reads():
     cluster.expect(200, "GET", CORE + "configmaps?limit=-1")
     send(201, "POST", CORE + "pods", POD % ("", ""))
@@ -204,5 +224,5 @@ def initial_events_without_bookmarks():
 
 sys.exit(harness.run_steps("validation", [
     cluster.start, creates, system_priority_classes, initial_events_without_bookmarks, stored_objects, warnings, updates, generations,
-    status_writes_keep_annotations,
+    status_writes_keep_annotations, current_metrics_survive_autoscaling_v1,
     string_data_is_owned_as_data, applying_without_the_last_label_keeps_other_metadata, custom_status_default, reads], cluster))
