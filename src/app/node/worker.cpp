@@ -17,6 +17,7 @@
 #include "process/process.hpp"
 #include "server/server.hpp"
 #include "skiff/api/autonomous_node.hpp"
+#include "skiff/api/network_policy_support.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/linux/users.hpp"
@@ -128,6 +129,12 @@ std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
     if (const auto address = netlink::IpAddress::parse(text)) out.push_back(*address);
   }
   return out;
+}
+
+// With --disable network-policy, the administrator has already chosen not to rely on skiff.
+bool leaves_policies_to_plugin(const ServerOptions& options) {
+  return options.pod_network == "cni" && !options.disabled("network") &&
+         !options.disabled("network-policy");
 }
 
 Task<void> restart_kubelet(kubelet::Kubelet* kubelet, TaskGroup* group) {
@@ -430,6 +437,11 @@ Task<Result<void>> Worker::make_network() {
 }
 
 Task<void> Worker::make_cni_network() {
+  if (leaves_policies_to_plugin(options_)) {
+    log::warn("app",
+              "skiff does not enforce NetworkPolicies with --pod-network cni; if the CNI plugin "
+              "does, add --disable network-policy to turn off this warning");
+  }
   network::CniOptions o;
   o.config_dir = options_.cni_config_dir;
   o.plugin_dirs = options_.cni_plugin_dirs;
@@ -536,6 +548,8 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.version = kubernetes_version();
   o.default_registry = options_.default_registry;
   o.node_annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
+  o.node_annotations[api::kNetworkPolicyByPlugin] =
+      leaves_policies_to_plugin(options_) ? "true" : "";
   o.autonomous = options_.autonomous;
   o.node_annotations[api::kAutonomousNode] = options_.autonomous ? "true" : "";
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};

@@ -3,6 +3,8 @@
 #include <charconv>
 
 #include "keys.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/network_policy_support.hpp"
 #include "skiff/registry/deletion.hpp"
 #include "strategy/devices.hpp"
 #include "strategy/strategy.hpp"
@@ -48,6 +50,21 @@ Result<void> ingress_admit(Call& call, Value& doc, const Value* old) {
       kinds::default_class(call.core, "networking.k8s.io", "ingressclasses", kMark);
   if (!chosen.empty()) doc.member("spec").set("ingressClassName", chosen);
   return {};
+}
+
+// Warns if a node leaves NetworkPolicies to a CNI plugin, because some plugins ignore them.
+void network_policy_check(Call& call, const Value&, const Value*, api::FieldErrors& errors) {
+  for (const ItemPtr& item : call.core.all("", "nodes", "")) {
+    // Avoids decoding every Node of a large cluster.
+    if (item->value.find(api::kNetworkPolicyByPlugin) == std::string::npos) continue;
+    const ObjectPtr node = object_of(item);
+    if (!api::object_meta(node->root()).annotations().contains(api::kNetworkPolicyByPlugin))
+      continue;
+    errors.warn("skiff does not enforce NetworkPolicies on nodes with --pod-network cni, such as " +
+                node->name() +
+                "; this policy has no effect there unless the CNI plugin enforces it");
+    return;
+  }
 }
 
 Strategy row(std::string_view group, std::string_view plural) {
@@ -198,7 +215,9 @@ void add_others(std::vector<Strategy>& rows) {
   attributes.returns_deleted = true;
   attributes.admit = kinds::pv_admit;
   rows.push_back(attributes);
-  rows.push_back(counted("networking.k8s.io", "networkpolicies"));
+  Strategy policy = counted("networking.k8s.io", "networkpolicies");
+  policy.check = network_policy_check;
+  rows.push_back(policy);
   rows.push_back(with_status("networking.k8s.io", "servicecidrs", "{}"));
   rows.push_back(counted("admissionregistration.k8s.io", "mutatingwebhookconfigurations"));
   rows.push_back(counted("admissionregistration.k8s.io", "validatingwebhookconfigurations"));

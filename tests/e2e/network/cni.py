@@ -77,6 +77,22 @@ def pods_find_services_by_name():
     check(not pathlib.Path("/sys/class/net/skiff0").exists(), "skiff has made its own bridge")
 
 
+def network_policies_get_a_warning():
+    def warned():
+        policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "deny"}, "spec": {"podSelector": {}}}
+        said = cluster.kubectl("create", "-f", "-", stdin=json.dumps(policy)).stderr
+        cluster.kubectl("delete", "networkpolicy", "deny")
+        return "Warning: " + text in said
+    text = "skiff does not enforce NetworkPolicies"
+    check(warned(), "no API warning")
+    check(harness.text_of(cluster.log_file).count(text) == 1, "no warning in the log")
+    cluster.stop()
+    cluster.flags += ["--disable", "network-policy"]
+    cluster.start()
+    wait_for("the warning to end", lambda: not warned())
+    check(harness.text_of(cluster.log_file).count(text) == 1, "a second warning in the log")
+
+
 def a_restart_calls_no_plugin():
     before = addresses()
     cluster.kill()
@@ -113,6 +129,6 @@ def teardown_uses_the_original_plugin_chain():
     wait_for("no leases", lambda: not leases() and not any((cluster.data / "cni").iterdir()))
 
 
-STEPS = [the_node_waits_for_a_plugin, pods_find_services_by_name, a_restart_calls_no_plugin, a_failure_is_reported_and_leaks_no_address,
-         a_reboot_leaks_no_address, teardown_uses_the_original_plugin_chain]
+STEPS = [the_node_waits_for_a_plugin, pods_find_services_by_name, network_policies_get_a_warning, a_restart_calls_no_plugin,
+         a_failure_is_reported_and_leaks_no_address, a_reboot_leaks_no_address, teardown_uses_the_original_plugin_chain]
 raise SystemExit(harness.run_steps("cni", STEPS, cluster))
