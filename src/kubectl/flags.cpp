@@ -87,6 +87,12 @@ bool Flags::has(std::string_view name) const {
 }
 
 std::vector<Flags::Setting> Flags::settings() const {
+  std::vector<Setting> out = values();
+  std::erase_if(out, [this](const Setting& setting) { return !given(setting.name); });
+  return out;
+}
+
+std::vector<Flags::Setting> Flags::values() const {
   struct Text {
     std::string operator()(const std::string* text) const { return *text; }
     std::string operator()(const std::int64_t* number) const { return std::to_string(*number); }
@@ -95,9 +101,7 @@ std::vector<Flags::Setting> Flags::settings() const {
     std::string operator()(const Repeated* list) const { return join(list->values, ","); }
   };
   std::vector<Setting> out;
-  for (const Flag& f : flags_) {
-    if (f.given) out.push_back({f.name, f.value_name, std::visit(Text(), f.target)});
-  }
+  for (const Flag& f : flags_) out.push_back({f.name, f.value_name, std::visit(Text(), f.target)});
   return out;
 }
 

@@ -57,6 +57,7 @@ class Flags {
     std::string value;
   };
   std::vector<Setting> settings() const;  // in the order of add()
+  std::vector<Setting> values() const;    // the same for all flags, whether set or not
   std::string help() const;
 
  private:

@@ -22,6 +22,10 @@
 #include "skiff/runtime/images.hpp"
 #include "skiff/runtime/runtime.hpp"
 
+namespace skiff::http {
+class Handler;
+}
+
 namespace skiff::kubelet {
 
 // An image credential provider plugin (KEP-2133) from a CredentialProviderConfig.
@@ -102,6 +106,7 @@ struct Options {
   http::TlsServerOptions tls;
   http::TlsIdentity as_client;  // for fetching image layers from peers; empty disables that
   std::vector<std::string> api_clients = {"kube-apiserver-kubelet-client"};
+  std::shared_ptr<http::Handler> zpages;  // serves /flagz and /statusz; may be null
   std::vector<CredentialProvider> credential_providers;
 };
 

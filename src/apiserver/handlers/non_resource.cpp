@@ -40,6 +40,7 @@ Value root_paths(registry::Catalog& catalog) {
                               "/api/v1",
                               "/apis",
                               "/apis/",
+                              "/flagz",
                               "/healthz",
                               "/livez",
                               "/metrics",
@@ -47,6 +48,7 @@ Value root_paths(registry::Catalog& catalog) {
                               "/openapi/v3",
                               "/openid/v1/jwks",
                               "/readyz",
+                              "/statusz",
                               "/version"};
   for (const api::ResourcePtr& served : catalog.all()) {
     const api::Resource& r = *served;

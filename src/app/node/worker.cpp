@@ -15,6 +15,7 @@
 #include "node/images_lock.hpp"
 #include "options/runtime_handlers.hpp"
 #include "process/process.hpp"
+#include "process/zpages.hpp"
 #include "server/server.hpp"
 #include "skiff/api/autonomous_node.hpp"
 #include "skiff/api/network_policy_support.hpp"
@@ -550,6 +551,7 @@ Task<Result<void>> Worker::make_kubelet(const Identity& identity) {
   o.node_annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
   o.node_annotations[api::kNetworkPolicyByPlugin] =
       leaves_policies_to_plugin(options_) ? "true" : "";
+  o.zpages = kubelet_zpages(env_.clock, &options_);
   o.autonomous = options_.autonomous;
   o.node_annotations[api::kAutonomousNode] = options_.autonomous ? "true" : "";
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};

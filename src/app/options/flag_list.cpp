@@ -3,6 +3,16 @@
 #include "options/config_files.hpp"
 
 namespace skiff::app {
+namespace {
+
+// A command can have a credential in its arguments, and a URL in its user information or query.
+bool may_contain_credential(const kubectl::Flags::Setting& flag) {
+  if (flag.value_name == "TOKEN" || flag.value_name == "CMD") return !flag.value.empty();
+  const bool url = flag.value_name.starts_with("URL") || flag.value.find("://") != flag.value.npos;
+  return url && flag.value.find_first_of("@?") != flag.value.npos;
+}
+
+}  // namespace
 
 Result<std::vector<kubectl::Flags::Setting>> list_server_flags(std::span<const std::string> args) {
   ServerOptions options;
@@ -15,6 +25,16 @@ Result<std::vector<kubectl::Flags::Setting>> list_server_flags(std::span<const s
     SKIFF_CHECK(flags.load(document, options.config));
   }
   return flags.settings();
+}
+
+std::map<std::string, std::string> public_flag_values(ServerOptions options, bool agent) {
+  kubectl::Flags flags;
+  add_role_flags(flags, options, agent);
+  std::map<std::string, std::string> values;
+  for (const kubectl::Flags::Setting& flag : flags.values()) {
+    values[flag.name] = may_contain_credential(flag) ? "(redacted)" : flag.value;
+  }
+  return values;
 }
 
 bool is_agent_flag(std::string_view name) {

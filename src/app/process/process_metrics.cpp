@@ -48,6 +48,8 @@ double boot_time() {
   return 0;
 }
 
+double start_seconds() { return boot_time() + read_stat().start_ticks; }
+
 double open_files() {
   std::error_code ec;
   const std::filesystem::directory_iterator all("/proc/self/fd", ec);
@@ -55,6 +57,10 @@ double open_files() {
 }
 
 }  // namespace
+
+WallTime process_start_time() {
+  return WallTime(std::chrono::seconds(static_cast<std::int64_t>(start_seconds())));
+}
 
 void publish_process(metrics::Registry& registry) {
   const std::string version = kubernetes_version();
@@ -64,7 +70,7 @@ void publish_process(metrics::Registry& registry) {
       .set(1);
   registry
       .gauge("process_start_time_seconds", "Process start time in seconds since the Unix epoch.")
-      .set(boot_time() + read_stat().start_ticks);
+      .set(start_seconds());
   rlimit limit{};
   ::getrlimit(RLIMIT_NOFILE, &limit);
   registry.gauge("process_max_fds", "Limit on open file descriptors.")

@@ -1,9 +1,12 @@
 // The standard Prometheus process metrics, and the build version.
 #pragma once
 
+#include "skiff/base/clock.hpp"
 #include "skiff/base/metrics.hpp"
 
 namespace skiff::app {
+
+WallTime process_start_time();
 
 void publish_process(metrics::Registry& registry);
 

@@ -20,6 +20,7 @@
 #include "process/start_error.hpp"
 #include "process/supervision.hpp"
 #include "process/upgrade.hpp"
+#include "process/zpages.hpp"
 #include "server/addresses.hpp"
 #include "server/aggregated_client.hpp"
 #include "server/cluster_api.hpp"
@@ -318,6 +319,8 @@ class Server {
       group.spawn("pre-shared tokens", shared_tokens_->reconcile());
     });
     api_->mount(kTunnelPath, tunnels_.get());
+    zpages_ = apiserver_zpages(&clock_, &options_);
+    for (const char* path : {"/flagz", "/statusz"}) api_->mount(path, zpages_.get());
     mux_.mount("/", api_.get());
     supervise(env_, "apiserver", core_, [this](TaskGroup& group) {
       access_->start(group);
@@ -564,6 +567,7 @@ class Server {
   std::unique_ptr<TunnelServer> tunnels_;
   std::unique_ptr<ServerSnapshots> snapshots_;
   std::unique_ptr<apiserver::Access> access_;
+  std::shared_ptr<http::Handler> zpages_;
   std::unique_ptr<apiserver::ApiServer> api_;
   std::unique_ptr<ClusterApi> loopback_client_;
   std::unique_ptr<SharedTokens> shared_tokens_;

@@ -7,6 +7,7 @@
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/authorization.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::kubelet {
@@ -61,16 +62,15 @@ bool is_own_certificate(const http::ClientCertificate& certificate, const Option
 }
 
 std::string verdict_key(const std::string& credential, const http::Request& request) {
-  return pki::sha256_hex(credential) + verb_of(request) + subresources_for(request.path).front();
+  return pki::sha256_hex(credential) + verb_of(request) + join(subresources_for(request.path), ",");
 }
 
 }  // namespace
 
 std::vector<std::string> subresources_for(std::string_view path) {
-  constexpr std::pair<std::string_view, std::string_view> kOwn[] = {{"/stats", "stats"},
-                                                                    {"/metrics", "metrics"},
-                                                                    {"/logs", "log"},
-                                                                    {"/checkpoint", "checkpoint"}};
+  constexpr std::pair<std::string_view, std::string_view> kOwn[] = {
+      {"/stats", "stats"},           {"/metrics", "metrics"}, {"/logs", "log"},
+      {"/checkpoint", "checkpoint"}, {"/flagz", "configz"},   {"/statusz", "statusz"}};
   for (const auto& [top, name] : kOwn) {
     if (below(path, top)) return {std::string(name)};
   }

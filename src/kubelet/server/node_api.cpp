@@ -131,6 +131,8 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     exchange.respond(json(std::move(list)));
   } else if (request.path == "/configz") {
     exchange.respond(json(configz(options_)));
+  } else if (options_.zpages && (request.path == "/flagz" || request.path == "/statusz")) {
+    co_await options_.zpages->handle(std::move(request), exchange);
   } else if (request.path == "/stats/summary") {
     exchange.respond(
         json(co_await stats_.summary(http::is_on(request.query, "only_cpu_and_memory"))));

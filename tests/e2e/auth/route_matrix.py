@@ -10,7 +10,7 @@ from x509 import NEW_KEY, Caller, issue, node_subject, openssl, signing_request
 HOST = "127.0.0.1"
 UNAUTHENTICATED = {"anonymous", "wrong token", "other CA"}
 EVERYONE = UNAUTHENTICATED | {"agent token", "server token", "service account", "user", "node", "server", "URL reader", "node reader",
-                              "kubelet client", "admin"}
+                              "kubelet client", "monitoring", "admin"}
 ADMIN = {"admin"}
 URL_READERS = {"admin", "URL reader"}
 KUBELET_ADMINS = {"admin", "kubelet client"}
@@ -19,6 +19,7 @@ KUBELET_READERS = KUBELET_ADMINS | {"node reader"}
 # Method, path, who is let in, and the status that they get. All others must get 401 or 403.
 # Requests that would change something are malformed, and so get an error from their handler.
 API_ROUTES = [
+    *(("GET", path, URL_READERS | {"monitoring"}, 200) for path in ("/flagz", "/statusz")),
     ("GET", "/skiff/v1/ca", EVERYONE, 200),
     ("GET", "/skiff/v1/token-proofs", EVERYONE, 200),
     ("POST", "/skiff/v1/join", set(), None),  # takes its credential from the body: credentials_in_the_body
@@ -40,8 +41,9 @@ API_ROUTES = [
 ]
 KUBELET_ROUTES = [
     *(("GET", path, KUBELET_READERS, 200) for path in ("/healthz", "/pods", "/runningpods", "/runningpods/", "/configz", "/stats/summary",
-                                                       "/metrics", "/metrics/resource", "/metrics/cadvisor", "/metrics/probes",
-                                                       "/metrics/slis", "/pods/", "/released-volumes")),
+                                                       "/pods/", "/released-volumes")),
+    *(("GET", "/metrics" + part, KUBELET_READERS | {"monitoring"}, 200) for part in ("", "/resource", "/cadvisor", "/probes", "/slis")),
+    *(("GET", path, KUBELET_ADMINS, 200) for path in ("/flagz", "/statusz")),  # nodes/proxy does not cover them
     *(("GET", path, KUBELET_READERS, None) for path in ("/logs", "/logs/absent")),
     ("GET", "/containerLogs/default/absent/a", KUBELET_READERS, 404),
     *((method, f"/{stream}/default/absent{container}", KUBELET_ADMINS, 404) for method in ("GET", "POST")
@@ -79,6 +81,7 @@ def start():
         "user": Caller(HOST, issue(ca, work / "user", "/CN=jane")), "node": Caller(HOST, issue(ca, work / "node", node_subject("two"))),
         "URL reader": Caller(HOST, issue(ca, work / "urls", "/CN=urls")), "node reader": Caller(HOST, issue(ca, work / "nodes", "/CN=nodes")),
         "server": Caller(HOST, work / "pki/peer"), "kubelet client": Caller(HOST, work / "pki/node-api-user"),
+        "monitoring": Caller(HOST, issue(ca, work / "monitoring", "/O=system:monitoring/CN=prometheus")),
         "admin": Caller(HOST, work / "pki/admin")})
     check(set(callers) == EVERYONE, "an identity has no credentials")
     wait_for("the kubelet", lambda: callers["admin"].send("GET", "/api/v1/nodes/one/proxy/healthz")[0] == 200, 60)

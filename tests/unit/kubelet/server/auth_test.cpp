@@ -162,6 +162,8 @@ TEST_CASE("a path is authorized by its subresource or by proxy") {
   CHECK(subresources_for("/metrics/resource") == Names{"metrics"});
   CHECK(subresources_for("/metricsx") == Names{"proxy"});
   CHECK(subresources_for("/configz") == Names{"configz", "proxy"});
+  CHECK(subresources_for("/flagz") == Names{"configz"});
+  CHECK(subresources_for("/statusz") == Names{"statusz"});
   CHECK(subresources_for("/exec/default/web/c") == Names{"proxy"});
 }
 
