@@ -47,6 +47,8 @@ add_test(NAME sim.cluster_adoption COMMAND control --seed 30083)
 add_test(NAME sim.cluster_terminating_claim COMMAND control --seed 80380)
 # A clock step makes the server delete the CSR that a joining agent waits for.
 add_test(NAME sim.cluster_deleted_csr COMMAND control --seed 90100)
+# A node behind NAT renews its expired certificate while its tunnel is backing off.
+add_test(NAME sim.cluster_tunnel_renewal COMMAND control --seed 110400)
 add_test(NAME sim.cluster_replay COMMAND control --seed 1 --seeds 2 --twice)
 set_tests_properties(sim.cluster sim.cluster_adoption sim.cluster_terminating_claim sim.cluster_deleted_csr
-                     sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)
+                     sim.cluster_tunnel_renewal sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)

@@ -50,7 +50,16 @@ Result<TunnelTarget> TunnelTarget::parse(const std::string& text, const TunnelOp
 }
 
 TunnelClient::TunnelClient(Env env, TunnelOptions options, http::TlsClientOptions tls)
-    : env_(env), options_(std::move(options)), http_(env, {.tls = std::move(tls)}) {}
+    : env_(env),
+      options_(std::move(options)),
+      http_(env, {.tls = std::move(tls)}),
+      tls_changed_(env.executor) {}
+
+Result<void> TunnelClient::set_tls(http::TlsClientOptions tls) {
+  SKIFF_CHECK(http_.set_tls(std::move(tls)));
+  tls_changed_.notify_all();
+  return {};
+}
 
 void TunnelClient::start(TaskGroup& group) {
   for (int i = 0; i < kIdleConnections; ++i) group.spawn("tunnel", keep(&group));
@@ -90,7 +99,8 @@ Task<void> TunnelClient::keep(TaskGroup* group) {
     }
     log::debug("app", "failed to open a tunnel to the server",
                {{"server", options_.server}, {"error", target.error()}});
-    co_await env_.clock->sleep_for(pause);
+    auto backoff = env_.clock->sleep_for(pause);
+    co_await race(std::move(backoff), tls_changed_.wait());
     pause = std::min(pause * 2, kMaxDelay);
   }
 }

@@ -30,8 +30,9 @@ class TunnelClient {
 
   // Keeps connections until `group` is cancelled; *this outlives it.
   void start(TaskGroup& group);
-  // For connections from now on.
-  Result<void> set_tls(http::TlsClientOptions tls) { return http_.set_tls(std::move(tls)); }
+  // Applies to later connections. Failed ones are retried at once, because the previous
+  // certificate may have been the cause.
+  Result<void> set_tls(http::TlsClientOptions tls);
 
  private:
   Task<void> keep(TaskGroup* group);
@@ -42,6 +43,7 @@ class TunnelClient {
   Env env_;
   TunnelOptions options_;
   http::Client http_;
+  Signal tls_changed_;
 };
 
 }  // namespace skiff::app
