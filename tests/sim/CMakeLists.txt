@@ -49,6 +49,8 @@ add_test(NAME sim.cluster_terminating_claim COMMAND control --seed 80380)
 add_test(NAME sim.cluster_deleted_csr COMMAND control --seed 90100)
 # A node behind NAT renews its expired certificate while its tunnel is backing off.
 add_test(NAME sim.cluster_tunnel_renewal COMMAND control --seed 110400)
+# The request that deletes the APIService of a deleted CRD fails.
+add_test(NAME sim.cluster_api_service COMMAND control --seed 110652)
 add_test(NAME sim.cluster_replay COMMAND control --seed 1 --seeds 2 --twice)
 set_tests_properties(sim.cluster sim.cluster_adoption sim.cluster_terminating_claim sim.cluster_deleted_csr
-                     sim.cluster_tunnel_renewal sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)
+                     sim.cluster_tunnel_renewal sim.cluster_api_service sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)

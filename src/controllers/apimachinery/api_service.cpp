@@ -77,7 +77,8 @@ class ApiServiceRegistration final : public LoopController {
       }
       case Registration::remove:
         written = co_await remove(kApiServices, present);
-        if (written) outcome.removed(services_, *present);
+        if (!written && written.error().code != Code::not_found) co_return written.error();
+        outcome.removed(services_, *present);
         co_return outcome;
     }
     if (written) {
