@@ -124,9 +124,15 @@ void check_pod_status(const Subject& s) {
   check_device_health(s.errors, "status.initContainerStatuses",
                       pod.status().init_container_statuses());
   check_device_health(s.errors, "status.containerStatuses", pod.status().container_statuses());
+  const auto ephemeral = pod.status().ephemeral_container_statuses();
+  for (std::size_t i = 0; i < ephemeral.size(); ++i) {
+    if (ephemeral[i].allocated_resources_status().empty()) continue;
+    s.errors.forbidden(
+        child(at("status.ephemeralContainerStatuses", i), "allocatedResourcesStatus"),
+        "an ephemeral container has no resources");
+  }
   check_stay_terminated(s.errors, "status.ephemeralContainerStatuses",
-                        old.status().ephemeral_container_statuses(),
-                        pod.status().ephemeral_container_statuses(), nullptr);
+                        old.status().ephemeral_container_statuses(), ephemeral, nullptr);
   const corev1::PodSpec spec = pod.spec();
   if (spec.restart_policy() == corev1::RestartPolicy::kAlways) return;
   check_stay_terminated(s.errors, "status.initContainerStatuses",

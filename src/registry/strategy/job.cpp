@@ -106,7 +106,8 @@ Result<void> job_create(Call&, Value& doc) {
 }
 
 void job_check(Call& call, const Value& doc, const Value* old, api::FieldErrors& errors) {
-  if (!old) return check_generated_selector(Job(doc), errors);
+  if (!old || Job(*old).spec().manual_selector()) check_generated_selector(Job(doc), errors);
+  if (!old) return;
   // The built-in controller is exempt: a rejected write, as after the clock was set back, would
   // leave its Job unfinished.
   const bool built_in = call.context.user && call.context.user->name == kJobController;

@@ -105,6 +105,11 @@ UPDATES = [
         (200, "/status", {"status": {"succeeded": 1}}),
         (422, "/status", {"status": {"succeeded": 0}}),
         (422, "/status", {"status": {"completionTime": "2026-01-01T00:00:00Z"}})]),
+    (JOBS, "metadata: {name: manual}, spec: {manualSelector: true, selector: {matchLabels: {a: a}}, %s}" % (TEMPLATE % "Never"), [
+        (200, "", {"spec": {"parallelism": 2}}),
+        (422, "", {"spec": {"manualSelector": False}})]),
+    (CORE + "pods", (POD % ("", "")).replace("name: a", "name: debugged", 1), [
+        (422, "/status", {"status": {"ephemeralContainerStatuses": [{"name": "d", "allocatedResourcesStatus": [{"name": "a"}]}]}})]),
     (JOBS.replace("jobs", "cronjobs"), "metadata: {name: a}, spec: {schedule: '@daily', jobTemplate: {spec: {%s}}}" % (TEMPLATE % "Never"), [
         (200, "", {"spec": {"jobTemplate": {"spec": {"completionMode": "Indexed", "completions": 2}}}})]),
     (APPS + "daemonsets", WORKLOAD % "", [
