@@ -1,8 +1,12 @@
 // The Gateway API CRDs, installed if the cluster has none. Written from the API's reference
 // (gateway-api.sigs.k8s.io/reference/spec), standard channel.
+#include "skiff/base/text.hpp"
 #include "skiff/ingress/gateway.hpp"
 
 namespace skiff::ingress {
+
+extern const char* const kGatewayDescriptions;  // in gateway_descriptions.cpp
+
 namespace {
 
 // YAML anchors shared by the schemas below.
@@ -491,16 +495,38 @@ spec:
         properties: {group: *group, kind: *kind, name: *name}
 )yaml";
 
-api::Value version_of(const api::Value& kind, const std::string& name, bool first) {
+void describe(api::Value& schema, const std::string& path, const api::Value& texts) {
+  std::string_view suffix = path;
+  while (!suffix.empty() && !texts.has(suffix)) next_token(suffix, '.');
+  if (!suffix.empty()) schema.set("description", texts[suffix]);
+  api::Value& element = schema.has("items") ? schema.member("items") : schema;
+  const api::Value fields = element["properties"];
+  for (const api::Member& field : fields.members()) {
+    describe(element.member("properties").member(field.name), path + "." + std::string(field.name),
+             texts);
+  }
+}
+
+api::Value schema_of(const api::Value& kind, const api::Value& texts) {
+  // The API server describes these three fields itself.
   api::Value properties =
       api::Value::object({{"apiVersion", api::Value::object({{"type", "string"}})},
                           {"kind", api::Value::object({{"type", "string"}})},
                           {"metadata", api::Value::object({{"type", "object"}})}});
-  properties.set("spec", kind["spec"]);
-  if (kind.has("status")) properties.set("status", kind["status"]);
-  api::Value schema = api::Value::object({{"type", "object"}});
+  const std::string& name = kind["names"]["kind"].as_string();
+  for (const char* field : {"spec", "status"}) {
+    if (!kind.has(field)) continue;
+    properties.set(field, kind[field]);
+    describe(properties.member(field), name + "." + field, texts);
+  }
+  api::Value schema = api::Value::object({{"type", "object"}, {"description", texts[name]}});
   schema.set("properties", std::move(properties));
   if (kind.has("required")) schema.set("required", kind["required"]);
+  return schema;
+}
+
+api::Value version_of(const api::Value& kind, api::Value schema, const std::string& name,
+                      bool first) {
   api::Value out = api::Value::object({{"name", name}, {"served", true}, {"storage", first}});
   out.set("schema", api::Value::object({{"openAPIV3Schema", std::move(schema)}}));
   out.set("additionalPrinterColumns", kind["columns"]);
@@ -510,16 +536,17 @@ api::Value version_of(const api::Value& kind, const std::string& name, bool firs
   return out;
 }
 
-api::Value definition_of(const char* text) {
+api::Value definition_of(const char* text, const api::Value& texts) {
   // Anchors are scoped to one document, so the shared part is prepended to each.
   const auto kind = api::parse_yaml(std::string(kShared) + text);
   SKIFF_ENSURE(kind.has_value(), "invalid built-in CRD");
   api::Value names = (*kind)["names"];
   names.set("listKind", names["kind"].as_string() + "List");
   names.set("categories", api::Value::array({"gateway-api"}));
+  const api::Value schema = schema_of(*kind, texts);
   api::Value versions = api::Value::array();
   for (const api::Value& name : (*kind)["versions"].items()) {
-    versions.push_back(version_of(*kind, name.as_string(), versions.empty()));
+    versions.push_back(version_of(*kind, schema, name.as_string(), versions.empty()));
   }
   api::Value meta =
       api::Value::object({{"name", names["plural"].as_string() + "." + kGatewayGroup}});
@@ -541,9 +568,11 @@ api::Value definition_of(const char* text) {
 }  // namespace
 
 std::vector<api::Value> gateway_definitions() {
+  const auto texts = api::parse_yaml(kGatewayDescriptions);
+  SKIFF_ENSURE(texts.has_value(), "invalid descriptions of built-in CRDs");
   std::vector<api::Value> out;
   for (const char* text : {kClassDefinition, kGateway, kRoute, kGrpcRoute, kGrant})
-    out.push_back(definition_of(text));
+    out.push_back(definition_of(text, *texts));
   return out;
 }
 

@@ -44,11 +44,13 @@ spec:
         type: object
         properties:
           spec:
+            description: The file and its checksum.
             type: object
             properties:
               source: {type: string, description: The path of the file.}
               checksum: {type: string, description: SHA-256 of the text that was applied last.}
           status:
+            description: The Applied condition, and the objects that were applied from the file.
             type: object
             x-kubernetes-preserve-unknown-fields: true
 )";

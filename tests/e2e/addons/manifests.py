@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Auto-deploying manifests and k3s' HelmCharts, with a real kubectl."""
+import json
 import sys
 
 import harness
@@ -94,6 +95,32 @@ class Test:
         (self.files / "chart.yaml").unlink()
         wait_for("no chart", lambda: "web" not in self.cluster.kubectl("get", "helmchart,job", "-A").stdout)
 
+    def every_built_in_field_is_described(self):
+        """Here, because the Addon CRD exists only once there is a manifest."""
+        def get(path):
+            return json.loads(self.cluster.kubectl("get", "--raw", path).stdout)
+
+        expected = {"api/v1", "apis/gateway.networking.k8s.io/v1", "apis/gateway.networking.k8s.io/v1beta1",
+                    "apis/helm.cattle.io/v1", "apis/k3s.cattle.io/v1"}
+        wait_for("the built-in CRDs in /openapi/v3", lambda: expected <= get("/openapi/v3")["paths"].keys())
+        missing = set()
+        for entry in get("/openapi/v3")["paths"].values():
+            for name, schema in get(entry["serverRelativeURL"]).get("components", {}).get("schemas", {}).items():
+                if "x-kubernetes-group-version-kind" in schema and not schema.get("description"):
+                    missing.add(name)
+                missing.update(undescribed_fields(schema, name))
+        check(not missing, f"{len(missing)} kinds and fields have no description: {sorted(missing)[:20]}")
+
+
+def undescribed_fields(schema, path):
+    for name, field in schema.get("properties", {}).items():
+        if not field.get("description"):
+            yield f"{path}.{name}"
+        yield from undescribed_fields(field, f"{path}.{name}")
+    for key in ("items", "additionalProperties"):
+        if isinstance(schema.get(key), dict):
+            yield from undescribed_fields(schema[key], path)
+
 
 def main():
     harness.fetch_kubectl()
@@ -102,7 +129,8 @@ def main():
     return harness.run_steps("manifests", [
         test.files_are_applied_changed_and_pruned, test.a_replaced_object_is_not_pruned, test.what_goes_wrong_is_told,
         test.files_removed_while_the_server_is_away_are_noticed, test.a_helm_chart_gets_its_job,
-        test.values_that_change_run_helm_again, test.a_chart_without_a_release_goes_at_once], test.cluster)
+        test.values_that_change_run_helm_again, test.a_chart_without_a_release_goes_at_once,
+        test.every_built_in_field_is_described], test.cluster)
 
 
 sys.exit(main())
