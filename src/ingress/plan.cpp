@@ -2,13 +2,12 @@
 
 #include <algorithm>
 
+#include "skiff/api/ingress_support.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/addresses.hpp"
 
 namespace skiff::ingress {
 namespace {
-
-constexpr const char* kTraefikScheme = "traefik.ingress.kubernetes.io/service.serversscheme";
 
 // The name that the Service's port has in its slices; null when it has no such port.
 const std::string* port_name(const Value& service, const std::string& wanted) {
@@ -23,7 +22,8 @@ const std::string* port_name(const Value& service, const std::string& wanted) {
 // The prefix of a port's endpoints.
 std::string_view scheme_of(const Value& service, const Value& port) {
   const std::string& protocol = port["appProtocol"].as_string();
-  const std::string& annotation = service["metadata"]["annotations"][kTraefikScheme].as_string();
+  const std::string& annotation =
+      service["metadata"]["annotations"][api::kTraefikScheme].as_string();
   if (protocol == "kubernetes.io/h2c" || annotation == "h2c") return kH2c;
   return protocol == "https" || protocol == "kubernetes.io/wss" || annotation == "https" ? kHttps
                                                                                          : "";

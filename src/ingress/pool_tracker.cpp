@@ -1,5 +1,6 @@
 #include "pool_tracker.hpp"
 
+#include "skiff/api/ingress_support.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/text.hpp"
@@ -111,6 +112,8 @@ Pool PoolTracker::look_up(const std::string& name) {
     }
     const api::ObjectPtr service = services_.get(source.service);
     if (!service) break;
+    pool.refused = api::unsupported_in_backend(service->root()).refuses();
+    if (pool.refused) break;
     const auto spec = api::corev1::Service(service->root()).spec();
     if (spec.type() == api::corev1::ServiceType::kExternalName) {
       source = {{"", spec.external_name()}, external_port(spec, source.port)};

@@ -107,6 +107,7 @@ struct Pool {
   std::vector<std::string> endpoints;
   std::string server_name;  // for TLS
   bool external = false;    // not the endpoints of a Service, so possibly this proxy itself
+  bool refused = false;     // the Service may restrict access, so it has no endpoints here
   bool operator==(const Pool&) const = default;
 };
 using Pools = std::map<std::string, Pool>;

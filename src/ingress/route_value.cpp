@@ -175,12 +175,13 @@ Route route_from(const Value& value) {
 Value to_value(const Pool& pool) {
   return Value::object({{"endpoints", list_of(pool.endpoints)},
                         {"serverName", pool.server_name},
-                        {"external", pool.external}});
+                        {"external", pool.external},
+                        {"refused", pool.refused}});
 }
 
 Pool pool_from(const Value& value) {
   return {strings_from(value["endpoints"]), value["serverName"].as_string(),
-          value["external"].as_bool()};
+          value["external"].as_bool(), value["refused"].as_bool()};
 }
 
 Value to_value(const PolicySource& source) {

@@ -19,6 +19,8 @@ inline constexpr const char* kIngressController = "skiff.io/ingress";
 inline constexpr const char* kIngressClass = "skiff";
 // spec.controllerName of the GatewayClasses served here.
 inline constexpr const char* kGatewayController = "skiff.io/gateway";
+// The Service annotation that selects the protocol towards its endpoints.
+inline constexpr const char* kTraefikScheme = "traefik.ingress.kubernetes.io/service.serversscheme";
 
 // spec.ingressClassName, or else the legacy class annotation.
 std::string_view ingress_class_of(const Value& ingress);
@@ -47,6 +49,13 @@ struct UnsupportedSettings {
 // An unimplemented annotation of ingress-nginx or Traefik is restricting unless it is known not to
 // be. The implemented ones are in nginx_annotations.hpp.
 UnsupportedSettings unsupported_in_ingress(const Value& ingress);
+// Traefik reads some annotations from the Service behind a route.
+UnsupportedSettings unsupported_in_backend(const Value& service);
+// The Service `name` in the Ingress's namespace; null when there is none.
+using ServiceOf = std::function<Value(const std::string& name)>;
+// The same as unsupported_in_ingress(), and the settings of its backends. For messages: a long list
+// is cut short.
+UnsupportedSettings unsupported_with_backends(const Value& ingress, const ServiceOf& service_of);
 // These two also take a GRPCRoute, whose filters and backends have the same shape.
 UnsupportedSettings unsupported_in_route_rule(const Value& rule);
 UnsupportedSettings unsupported_in_http_route(const Value& route);  // all rules

@@ -1,6 +1,7 @@
 // Determines which Ingress and Gateway API settings the built-in proxy supports.
 #include "skiff/api/ingress_support.hpp"
 
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/nginx_annotations.hpp"
 #include "skiff/api/views/gateway.hpp"
 #include "skiff/api/views/networking.hpp"
@@ -173,6 +174,42 @@ UnsupportedSettings unsupported_in_ingress(const Value& ingress) {
     } else if (key == "kubernetes.io/ingress.allow-http" && value != "true") {
       out.restricting.insert(key);
     }
+  }
+  return out;
+}
+
+UnsupportedSettings unsupported_in_backend(const Value& service) {
+  UnsupportedSettings out;
+  const auto metadata = object_meta(service);
+  for (const Member& annotation : metadata.annotations().members()) {
+    const std::string key(annotation.name);
+    const std::string lowered = lower(key);
+    std::string_view name = lowered;
+    if (next_token(name, '/') != "traefik.ingress.kubernetes.io" || key == kTraefikScheme) continue;
+    // Router settings, which charts often copy to every object, have no effect on a Service.
+    const bool restricts =
+        !name.starts_with("router.") && annotation_may_restrict(name, annotation.value.as_string());
+    (restricts ? out.restricting : out.ignored).insert(key + " of Service " + metadata.name());
+  }
+  return out;
+}
+
+UnsupportedSettings unsupported_with_backends(const Value& ingress, const ServiceOf& service_of) {
+  UnsupportedSettings out = unsupported_in_ingress(ingress);
+  std::set<std::string> services;
+  const auto add = [&](networkingv1::IngressBackend backend) {
+    if (backend.has_resource()) out.ignored.insert("resource backends");
+    if (backend.has_service()) services.insert(backend.service().name());
+  };
+  const auto spec = networkingv1::Ingress(ingress).spec();
+  add(spec.default_backend());
+  for (const auto rule : spec.rules()) {
+    for (const auto path : rule.http().paths()) add(path.backend());
+  }
+  for (const std::string& name : services) {
+    constexpr std::size_t kMaxNames = 100;  // only limits the message; pools check every Service
+    if (out.restricting.size() + out.ignored.size() > kMaxNames) break;
+    merge_settings(out, unsupported_in_backend(service_of(name)));
   }
   return out;
 }

@@ -99,7 +99,9 @@ void report_ingress(const Cluster& cluster, const api::Object& ingress, CheckCou
     for (const Value& path : rule["http"]["paths"].items()) {
       const std::string& name = path["backend"]["service"]["name"].as_string();
       const api::Object* service = cluster.find(cluster.services, ingress.ns(), name);
-      if (service == nullptr) {
+      if (path["backend"].has("resource")) {
+        failure = "its resource backend is not a Service";
+      } else if (service == nullptr) {
         failure = "there is no Service " + name;
       } else if (const std::string reason = failure_of(cluster, *service); !reason.empty()) {
         failure = "Service " + name + " has no ready endpoints: " + reason;
@@ -118,7 +120,11 @@ void report_ingress(const Cluster& cluster, const api::Object& ingress, CheckCou
     return (*known)["spec"]["controller"].as_string();
   };
   if (failure.empty() && api::is_builtin_ingress(ingress.root(), controller_of)) {
-    failure = api::unsupported_in_ingress(ingress.root()).rejection_message();
+    const auto service_of = [&](const std::string& name) {
+      const api::Object* service = cluster.find(cluster.services, ingress.ns(), name);
+      return service != nullptr ? service->root() : Value();
+    };
+    failure = api::unsupported_with_backends(ingress.root(), service_of).rejection_message();
   }
   const std::string who = "Ingress " + ingress.key().to_string();
   tally.report(failure.empty(),

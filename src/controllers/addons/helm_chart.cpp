@@ -110,6 +110,13 @@ Task<void> HelmController::begin(TaskGroup* group) {
 Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
   Outcome outcome;
   const ObjectPtr chart = charts_.get(key);
+  // k3s has this HelmChart by default, and its users configure their ingress this way.
+  if (const ObjectPtr config = configs_.get(key);
+      config && !chart && key == NamespacedName{"kube-system", "traefik"}) {
+    event(*config, "Warning", "SettingsIgnored",
+          "there is no HelmChart traefik, and the built-in ingress proxy does not read Traefik's "
+          "values");
+  }
   if (!chart || !helm_unmanaged(chart->root()).empty()) co_return outcome;
   if (chart->deleting()) co_return co_await uninstall(chart);
   const auto finalizers = chart->metadata()["finalizers"].items();

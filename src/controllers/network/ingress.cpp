@@ -25,6 +25,10 @@ Value class_document() {
   return document;
 }
 
+std::vector<std::string> warnings_for(const ObjectPtr& service) {
+  return api::unsupported_in_backend(service ? service->root() : Value()).warnings();
+}
+
 class IngressController final : public LoopController {
  public:
   explicit IngressController(Context context)
@@ -32,6 +36,7 @@ class IngressController final : public LoopController {
         ingresses_(informer(kIngresses)),
         classes_(informer(kClasses)),
         nodes_(informer(resources::kNodes)),
+        services_(informer(resources::kServices)),
         unsupported_(context.events) {}
 
   std::string_view name() const override { return "ingress"; }
@@ -52,6 +57,11 @@ class IngressController final : public LoopController {
       if (!moves_addresses(previous, current)) return;
       const Duration wait = batch_period(nodes_.all().size());
       for (const auto& [key, ingress] : ingresses_.all()) queue.add_after(key, wait);
+    });
+    services_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      if (warnings_for(previous) == warnings_for(current)) return;
+      const std::string& ns = (current ? current : previous)->ns();
+      for (const ObjectPtr& ingress : ingresses_.in_namespace(ns)) queue.add(ingress->key());
     });
     queue.add({"", api::kIngressClass});
   }
@@ -87,7 +97,11 @@ class IngressController final : public LoopController {
       if (secret) secrets[name] = *secret;
       outcome->requeue_after = kSecretCheckPeriod;
     }
-    api::UnsupportedSettings settings = api::unsupported_in_ingress(ingress->root());
+    const auto service_of = [&](const std::string& name) {
+      const ObjectPtr service = services_.get(ingress->ns(), name);
+      return service ? service->root() : Value();
+    };
+    api::UnsupportedSettings settings = api::unsupported_with_backends(ingress->root(), service_of);
     const auto secret_named = [&](const std::string& name) { return secrets[name]; };
     ingress::load_credentials(annotations, secret_named, settings.invalid);
     // It may have been deleted meanwhile, and would then never be forgotten.
@@ -124,6 +138,7 @@ class IngressController final : public LoopController {
   Informer& ingresses_;
   Informer& classes_;
   Informer& nodes_;
+  Informer& services_;
   UnsupportedReporter unsupported_;
 };
 

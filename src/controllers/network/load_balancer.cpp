@@ -3,6 +3,7 @@
 #include "controller.hpp"
 #include "network/endpoint_plan.hpp"
 #include "network/load_balancer_plan.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -107,6 +108,11 @@ class LoadBalancerController final : public LoopController {
     }
     std::vector<ObjectPtr> nodes;
     for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
+    if (const auto ignored = ignored_balancer_settings(service, nodes); !ignored.empty()) {
+      event(service, "Warning", "SettingsIgnored",
+            "the built-in load balancer uses the addresses of all nodes, and ignores " +
+                join(ignored, ", "));
+    }
     return balancer_status(service.root(), nodes, with_endpoints);
   }
 

@@ -8,6 +8,11 @@ namespace skiff::controllers {
 namespace {
 
 constexpr const char* kExcluded = "node.kubernetes.io/exclude-from-external-load-balancers";
+// The labels by which k3s' ServiceLB selects nodes.
+constexpr const char* kK3sEnabled = "svccontroller.k3s.cattle.io/enablelb";
+constexpr const char* kK3sPool = "svccontroller.k3s.cattle.io/lbpool";
+
+bool has_k3s_label(const ObjectPtr& node) { return node && node->labels().has(kK3sEnabled); }
 
 bool accepts_traffic(const ObjectPtr& node) {
   return node && !node->labels().has(kExcluded) && !node->deleting() && api::is_ready(node->root());
@@ -73,7 +78,19 @@ bool is_older(const api::Object& a, const api::Object& b) {
   return at_a != at_b ? at_a < at_b : a.uid() < b.uid();
 }
 
+std::vector<std::string> ignored_balancer_settings(const api::Object& service,
+                                                   std::span<const ObjectPtr> nodes) {
+  std::vector<std::string> out;
+  if (!service["spec"]["loadBalancerIP"].as_string().empty())
+    out.emplace_back("spec.loadBalancerIP");
+  if (service.labels().has(kK3sPool)) out.push_back(std::string("the label ") + kK3sPool);
+  if (std::ranges::any_of(nodes, has_k3s_label))
+    out.push_back(std::string("the node label ") + kK3sEnabled);
+  return out;
+}
+
 bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current) {
+  if (has_k3s_label(previous) != has_k3s_label(current)) return true;  // for the warning
   if (forwarded_ports(previous) != forwarded_ports(current)) return true;
   const bool takes = accepts_traffic(current);
   if (takes != accepts_traffic(previous)) return true;

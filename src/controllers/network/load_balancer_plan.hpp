@@ -24,6 +24,10 @@ std::vector<std::string> balancer_ports(const Value& service);
 // Returns true if `a` is older than `b` and so wins a port conflict.
 bool is_older(const api::Object& a, const api::Object& b);
 
+// Names the settings that would select the Service's addresses elsewhere, but have no effect here.
+std::vector<std::string> ignored_balancer_settings(const api::Object& service,
+                                                   std::span<const ObjectPtr> nodes);
+
 // Whether a change of a node may change such a status. Either may be null.
 bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current);
 

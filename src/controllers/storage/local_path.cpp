@@ -69,6 +69,11 @@ class LocalPathProvisioner final : public LoopController {
     const auto written = co_await create(resources::kPersistentVolumes, std::move(*created));
     if (!written && written.error().code != Code::already_exists) co_return written.error();
     if (!written) co_return outcome;
+    if (!(*storage_class)["parameters"].empty()) {
+      event(*claim, "Warning", "SettingsIgnored",
+            "the built-in local-path provisioner ignores the parameters of StorageClass \"" +
+                storage_class->name() + "\"");
+    }
     event(*claim, "Normal", "ProvisioningSucceeded",
           "Successfully provisioned volume " + (*written)->name());
     outcome.wrote(volumes_, **written);

@@ -22,6 +22,7 @@ EndpointPtr make_endpoint(const std::string& authority) {
 
 void Backends::update(const api::Value& pools) {
   for (const api::Member& pool : pools.members()) {
+    refused_.erase(pool.name);
     if (pool.value.is_null()) {
       pools_.erase(pool.name);
       continue;
@@ -30,6 +31,7 @@ void Backends::update(const api::Value& pools) {
     std::vector<EndpointPtr>& known = pools_[pool.name];
     std::vector<EndpointPtr> now;
     const Pool wanted = pool_from(pool.value);
+    if (wanted.refused) refused_.emplace(pool.name);
     for (const std::string& item : wanted.endpoints) {
       const std::string authority = item.substr(item.rfind('/') + 1);
       const auto same = std::ranges::find(known, authority, &Endpoint::authority);

@@ -35,11 +35,13 @@ class Backends {
   // The endpoint with this `id`, unless it has just failed; else null.
   EndpointPtr find(const std::string& pool, std::string_view id) const;
   bool has_endpoints(const std::string& pool) const;
+  bool is_refused(const std::string& pool) const { return refused_.contains(pool); }
   void eject(Endpoint& endpoint) const;
 
  private:
   Env env_;
   std::map<std::string, std::vector<EndpointPtr>> pools_;
+  std::set<std::string> refused_;  // see Pool::refused
 };
 
 }  // namespace skiff::ingress

@@ -204,6 +204,9 @@ Verdict Forwarder::choose_destination(RequestState& work) {
   if (work.share->pool.empty()) {
     return DirectResponse{status, "The route's backend is invalid; see the route's status."};
   }
+  if (backends_.is_refused(work.share->pool)) {
+    return DirectResponse{403, "The Service has unimplemented annotations that restrict access."};
+  }
   const PolicyPtr canary = policies_.find(route.canary_policy);
   const bool to_canary = canary && goes_to_canary(work.admission, *canary, backends_, *env_.random);
   work.pool = to_canary ? &route.canary_pool : &work.share->pool;

@@ -18,6 +18,12 @@ bool has_builtin_ingress_class(const Core& core, const Value& ingress) {
   });
 }
 
+// True if the built-in proxy is enabled and Traefik is not installed.
+bool replaces_traefik(const Core& core) {
+  return core.find("networking.k8s.io", "ingressclasses", "", api::kIngressClass) &&
+         !core.find("networking.k8s.io", "ingressclasses", "", "traefik");
+}
+
 bool has_builtin_gateway_class(const Core& core, const Value& gateway) {
   const ItemPtr item = core.find(kGatewayApiGroup, "gatewayclasses", "",
                                  gateway["spec"]["gatewayClassName"].as_string());
@@ -43,7 +49,24 @@ void warn_about_unsupported_routing(const Call& call, const Value& doc) {
   const api::Resource& kind = call.resource;
   api::UnsupportedSettings settings;
   if (kind.is("networking.k8s.io", "ingresses") && has_builtin_ingress_class(call.core, doc)) {
-    settings = api::unsupported_in_ingress(doc);
+    settings = api::unsupported_with_backends(doc, [&](const std::string& name) {
+      const ItemPtr item =
+          call.core.find("", "services", doc["metadata"]["namespace"].as_string(), name);
+      return item ? object_of(item)->root() : Value();
+    });
+  } else if (kind.is("", "services") && replaces_traefik(call.core)) {
+    settings = api::unsupported_in_backend(doc);
+  } else if (kind.is("networking.k8s.io", "ingressclasses")) {
+    const Value& spec = doc["spec"];
+    if (spec["controller"].as_string() == api::kIngressController && spec.has("parameters")) {
+      settings.ignored.insert("spec.parameters");
+    }
+  } else if (kind.is(kGatewayApiGroup, "gatewayclasses")) {
+    const Value& spec = doc["spec"];
+    if (spec["controllerName"].as_string() == api::kGatewayController &&
+        spec.has("parametersRef")) {
+      settings.ignored.insert("spec.parametersRef");
+    }
   } else if (kind.is(kGatewayApiGroup, "gateways") && has_builtin_gateway_class(call.core, doc)) {
     settings = api::unsupported_in_gateway(doc);
   } else if ((kind.is(kGatewayApiGroup, "httproutes") || kind.is(kGatewayApiGroup, "grpcroutes")) &&

@@ -103,6 +103,48 @@ def main():
         check_reported(IGNORED, create(ingress("ignored", IGNORED)), "SettingsIgnored")
         check(get("ignored")[0] == 200, "it is served")
 
+    def service_annotations_fail_closed():
+        middlewares, sticky = TRAEFIK + "service.middlewares", TRAEFIK + "service.sticky.cookie"
+
+        def to_service(name, service):
+            backend = {"service": {"name": service, "port": {"number": 80}}}
+            return resource("networking.k8s.io/v1", "Ingress", name, spec={"rules": [
+                {"host": name, "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}}]})
+        create(resource("v1", "Service", "guarded", spec={"ports": [{"port": 80}]}),
+               resource("discovery.k8s.io/v1", "EndpointSlice", "guarded", {"labels": {"kubernetes.io/service-name": "guarded"}},
+                        addressType="IPv4", ports=[{"port": 8080}], endpoints=[{"addresses": [ADDRESS]}]),
+               resource("v1", "Service", "alias", spec={"type": "ExternalName", "externalName": "guarded.default.svc"}),
+               to_service("guarded", "guarded"), to_service("alias", "alias"))
+        wait_for("the Ingresses", lambda: get("guarded")[0] == get("alias")[0] == 200)
+        check_reported([sticky], cluster.kubectl("annotate", "service", "guarded", sticky + "=true").stderr, "SettingsIgnored")
+        check(get("guarded")[0] == 200, "an annotation that restricts nothing is served")
+        check_reported([middlewares], cluster.kubectl("annotate", "service", "guarded", middlewares + "=a@file").stderr, "TrafficRefused")
+        wait_for("the refusal", lambda: get("guarded")[0] == get("alias")[0] == 403)
+        check(middlewares in create(to_service("later", "guarded")), "no warning for a later Ingress")
+        check(get("pub", "/pub")[0] == 200, "other Services are served")
+        cluster.kubectl("annotate", "service", "guarded", middlewares + "-")
+        wait_for("served without the annotation", lambda: get("guarded")[0] == 200)
+
+    def settings_for_k3s_add_ons_are_named():
+        reference = {"kind": "Settings", "name": "a"}
+        check("spec.parameters" in create(resource("networking.k8s.io/v1", "IngressClass", "tuned", spec={
+            "controller": "skiff.io/ingress", "parameters": reference})), "no warning for an IngressClass")
+        check("spec.parametersRef" in create(resource("gateway.networking.k8s.io/v1", "GatewayClass", "tuned", spec={
+            "controllerName": "skiff.io/gateway", "parametersRef": {"group": "", **reference}})), "no warning for a GatewayClass")
+        check("resource backends" in create(resource("networking.k8s.io/v1", "Ingress", "bucket", spec={"rules": [{"host": "bucket", "http": {
+            "paths": [{"path": "/", "pathType": "Prefix", "backend": {"resource": reference}}]}}]})), "no warning for a resource backend")
+        node = cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
+        create(resource("v1", "Service", "balanced", {"labels": {"svccontroller.k3s.cattle.io/lbpool": "a"}},
+                        spec={"type": "LoadBalancer", "loadBalancerIP": "198.51.100.9", "ports": [{"port": 8000}]}),
+               resource("helm.cattle.io/v1", "HelmChartConfig", "traefik", {"namespace": "kube-system"}, spec={"valuesContent": "a: b"}),
+               resource("storage.k8s.io/v1", "StorageClass", "elsewhere", provisioner="skiff.io/local-path",
+                        volumeBindingMode="WaitForFirstConsumer", parameters={"nodePath": "/data"}),
+               resource("v1", "PersistentVolumeClaim", "data", {"annotations": {"volume.kubernetes.io/selected-node": node}}, spec={
+                   "storageClassName": "elsewhere", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}))
+        cluster.kubectl("label", "node", node, "svccontroller.k3s.cattle.io/enablelb=true")
+        for name in "spec.loadBalancerIP", "lbpool", "enablelb", "HelmChart traefik", 'StorageClass "elsewhere"':
+            wait_for(name, lambda: name in cluster.kubectl("get", "events", "-A", "--field-selector=reason=SettingsIgnored").stdout)
+
     def refused_paths_do_not_fall_through():
         create(ingress("a", {NGINX + "use-regex": "true"}, "site"), ingress("b", None, "site", "/admin"),
                ingress("c", AUTH, "site", "/admin"), ingress("d", AUTH, "site", "/api/(.*)", "ImplementationSpecific"),
@@ -166,9 +208,10 @@ def main():
 
     return run_steps("ingress_restrictions", [start, the_matched_path_is_sent, entry_points_select_the_port,
                                               restricted_ingresses_are_refused,
-                                              other_annotations_are_named, refused_paths_do_not_fall_through,
+                                              other_annotations_are_named, service_annotations_fail_closed,
+                                              refused_paths_do_not_fall_through,
                                               host_wide_restrictions_cover_other_ingresses, only_built_in_crds_are_updated,
-                                              restricted_gateway_routes_are_refused], cluster)
+                                              restricted_gateway_routes_are_refused, settings_for_k3s_add_ons_are_named], cluster)
 
 
 if __name__ == "__main__":
