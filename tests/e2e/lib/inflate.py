@@ -23,7 +23,7 @@ from seeds import FIELDS, NAMES, signing_request
 FIELD_BYTES = 900_000  # below the 1 MiB limit of ConfigMaps and Secrets
 MAX_ITEMS = 20_000
 MEMORY_LIMIT = 2 << 30
-HUNG_SECONDS = 4  # of CPU time; the server is then replaced
+HUNG_SECONDS = harness.cpu_limit(4)  # of CPU time; the server is then replaced
 NAMESPACE = "inflated"
 http.client._MAXHEADERS = 1000  # each warning is a header
 
