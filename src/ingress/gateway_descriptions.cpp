@@ -119,10 +119,10 @@ method.service: Name of the gRPC service, including its package. Defaults to any
 method.method: Name of the gRPC method. Defaults to any.
 timeouts: Limits on the wait for a response. Without them, skiff waits 120 seconds for the response
   to an ordinary request to begin.
-timeouts.request: Limit for the request, in the units h, m, s and ms, such as 1m30s. skiff treats 0s
-  as unset, and uses backendRequest instead if that is set.
+timeouts.request: Limit for the request, in the units h, m, s and ms, such as 1m30s. 0s selects the
+  longest limit, 49 days. skiff uses backendRequest instead if that is set and not 0s.
 timeouts.backendRequest: Limit for one attempt at a backend, in the units h, m, s and ms, such as
-  500ms. Defaults to request; skiff treats 0s as unset.
+  500ms. Defaults to request. With 0s, only request applies.
 backendRefs: Services that share the requests by weight. The share of an invalid one fails.
 backendRefs.group: &backendGroup API group of the backend. Defaults to the core group (empty).
 backendRefs.kind: &backendKind Kind of the backend. Defaults to Service. skiff supports no other

@@ -142,11 +142,13 @@ void apply_grpc_match(api::gatewayv1::GRPCRouteMatch match, Route& route) {
 std::uint32_t timeout_of(const Value& timeouts) {
   // That of one try is never the longer of the two.
   auto limit = api::parse_go_duration(timeouts["backendRequest"].as_string());
-  if (!limit || limit->count() == 0)
-    limit = api::parse_go_duration(timeouts["request"].as_string());
+  const auto whole = api::parse_go_duration(timeouts["request"].as_string());
+  if (whole && (!limit || limit->count() == 0)) limit = whole;
   if (!limit) return 0;
-  return static_cast<std::uint32_t>(
-      std::chrono::duration_cast<std::chrono::milliseconds>(*limit).count());
+  // The Gateway API defines zero as no timeout, or else the longest possible one: 49 days here.
+  constexpr std::int64_t kLongest = std::numeric_limits<std::uint32_t>::max();
+  const std::int64_t ms = std::chrono::duration_cast<std::chrono::milliseconds>(*limit).count();
+  return static_cast<std::uint32_t>(ms <= 0 ? kLongest : std::min(ms, kLongest));
 }
 
 }  // namespace

@@ -2,6 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "gateway_plan.hpp"
 #include "skiff/api/ingress_support.hpp"
 
 using namespace skiff;
@@ -106,4 +107,18 @@ TEST_CASE("skiff serves its own and unclaimed Ingress classes") {
   CHECK(!ours("spec: {ingressClassName: haproxy}"));
   CHECK(!ours("spec: {}"));
   CHECK(ours("metadata: {annotations: {kubernetes.io/ingress.class: traefik}}"));
+}
+
+TEST_CASE("a route's timeout of zero is the longest one") {
+  const auto milliseconds = [](const std::string& timeouts) {
+    const auto route = object("{kind: HTTPRoute, spec: {rules: [{timeouts: " + timeouts + "}]}}");
+    return routes_of(*route, {"a"}, 80, [](const api::Value&) { return true; }).at(0).timeout;
+  };
+  constexpr auto kLongest = std::numeric_limits<std::uint32_t>::max();
+  CHECK(milliseconds("{}") == 0);  // the proxy's default
+  CHECK(milliseconds("{request: 2s, backendRequest: 1s}") == 1000);
+  CHECK(milliseconds("{request: 2s, backendRequest: 0s}") == 2000);
+  CHECK(milliseconds("{request: 0s}") == kLongest);
+  CHECK(milliseconds("{backendRequest: 0s}") == kLongest);
+  CHECK(milliseconds("{request: 99999h}") == kLongest);
 }
