@@ -146,9 +146,9 @@ std::uint32_t timeout_of(const Value& timeouts) {
   if (whole && (!limit || limit->count() == 0)) limit = whole;
   if (!limit) return 0;
   // The Gateway API defines zero as no timeout, or else the longest possible one: 49 days here.
-  constexpr std::int64_t kLongest = std::numeric_limits<std::uint32_t>::max();
+  constexpr std::int64_t kMaxTimeout = std::numeric_limits<std::uint32_t>::max();
   const std::int64_t ms = std::chrono::duration_cast<std::chrono::milliseconds>(*limit).count();
-  return static_cast<std::uint32_t>(ms <= 0 ? kLongest : std::min(ms, kLongest));
+  return static_cast<std::uint32_t>(ms <= 0 ? kMaxTimeout : std::min(ms, kMaxTimeout));
 }
 
 }  // namespace

@@ -114,11 +114,11 @@ TEST_CASE("a route's timeout of zero is the longest one") {
     const auto route = object("{kind: HTTPRoute, spec: {rules: [{timeouts: " + timeouts + "}]}}");
     return routes_of(*route, {"a"}, 80, [](const api::Value&) { return true; }).at(0).timeout;
   };
-  constexpr auto kLongest = std::numeric_limits<std::uint32_t>::max();
+  constexpr auto kMaxTimeout = std::numeric_limits<std::uint32_t>::max();
   CHECK(milliseconds("{}") == 0);  // the proxy's default
   CHECK(milliseconds("{request: 2s, backendRequest: 1s}") == 1000);
   CHECK(milliseconds("{request: 2s, backendRequest: 0s}") == 2000);
-  CHECK(milliseconds("{request: 0s}") == kLongest);
-  CHECK(milliseconds("{backendRequest: 0s}") == kLongest);
-  CHECK(milliseconds("{request: 99999h}") == kLongest);
+  CHECK(milliseconds("{request: 0s}") == kMaxTimeout);
+  CHECK(milliseconds("{backendRequest: 0s}") == kMaxTimeout);
+  CHECK(milliseconds("{request: 99999h}") == kMaxTimeout);
 }
