@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import re
+import select
 import socket
 import ssl
 import subprocess
@@ -183,6 +184,11 @@ def an_early_response_is_delivered():
         connection.putheader("Content-Length", str(SIZE))
         connection.endheaders()
         connection.send(PART)
+        # kubectl cannot write a response that it has received while it is blocked reading the request's body.
+        for _ in range(300 if open_one is through_kubectl else 0):
+            if select.select([connection.sock], [], [], 0.2)[0]:
+                break
+            connection.send(b"x")
         answer = connection.getresponse()
         check((answer.status, answer.read()) == (413, b"too much"), f"{open_one.__name__}: {answer.status}")
 
