@@ -36,8 +36,8 @@ def own_mb(pid):
     return int(re.search(r"^Pss:\s+(\d+)", text, re.M).group(1)) / 1024
 
 
-def cpu_seconds(pid):
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+def cpu_seconds(pid, main_thread=False):
+    fields = pathlib.Path(f"/proc/{pid}/task/{pid}/stat" if main_thread else f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 

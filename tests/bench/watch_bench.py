@@ -5,11 +5,10 @@ import http.client
 import json
 import ssl
 import re
-import subprocess
-import sys
 import time
 
 import cluster_bench
+from api_load import Load
 from cluster_bench import TOKEN, creates, rss_mb
 from harness import Cluster, check, wait_for
 
@@ -26,25 +25,6 @@ def certificate(cluster):
     return str(path)
 
 
-class Watchers:
-    def __init__(self, count, path=WATCH, credential=TOKEN):
-        self.process = subprocess.Popen([sys.argv[1], "6443", credential, path, str(count)],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        line = self.process.stdout.readline()
-        check(line == f"open {count}\n", f"watches opened: {line}")
-
-    def figures(self):
-        """Seconds from the first event to the last, events, watches that ended."""
-        self.process.stdin.write("?\n")
-        self.process.stdin.flush()
-        seconds, events, ended = self.process.stdout.readline().split()
-        return float(seconds), int(events), int(ended)
-
-    def stop(self):
-        self.process.stdin.close()
-        self.process.wait()
-
-
 def config_maps(cluster):
     """How many there are, and the revision at which they were counted."""
     path = "/api/v1/namespaces/default/configmaps?limit=1"
@@ -55,7 +35,7 @@ def config_maps(cluster):
 def fan_out(cluster, watchers, seconds):
     """Creates as fast as 64 connections can while `watchers` look on."""
     before, revision = config_maps(cluster)
-    load = Watchers(watchers, f"{WATCH}&resourceVersion={revision}")
+    load = Load("watch", f"{WATCH}&resourceVersion={revision}", watchers)
     rate, p99, bad = creates(cluster, seconds=seconds, prefix=f"w{watchers}")
     made = config_maps(cluster)[0] - before
     wait_for("the last event", lambda: load.figures()[1] >= made * (watchers - load.figures()[2]), 60, 0.5)
@@ -89,7 +69,7 @@ def unharmed(cluster, watchers):
     """200 creates a second, which `watchers` make 200,000 events a second, beside the same with nobody watching."""
     alone = paced_creates(cluster, "alone")
     _, revision = config_maps(cluster)
-    load = Watchers(watchers, f"{WATCH}&resourceVersion={revision}")
+    load = Load("watch", f"{WATCH}&resourceVersion={revision}", watchers)
     watched = paced_creates(cluster, "watched")
     ended = load.figures()[2]
     load.stop()
@@ -100,7 +80,7 @@ def unharmed(cluster, watchers):
 def idle_watchers(cluster, count, what, credential):
     """Each on a TLS connection of its own. What the first crowd leaves would make the second look cheap."""
     before = rss_mb(cluster.process.pid)
-    load = Watchers(count, WATCH.replace("configmaps", "secrets"), credential)
+    load = Load("watch", WATCH.replace("configmaps", "secrets"), count, credential=credential)
     time.sleep(5)
     each = (rss_mb(cluster.process.pid) - before) * 1024 * 1024 / count
     load.stop()

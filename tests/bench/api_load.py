@@ -1,0 +1,55 @@
+"""Drives the load generator api_load.cpp against the API server on port 6443."""
+import select
+import subprocess
+
+from cluster_bench import TOKEN
+from harness import ROOT, check
+
+PROGRAM = ROOT / "build" / "tests" / "bench" / "api_load"
+TIMEOUT = 120
+
+
+class Load:
+    """One run of api_load, which has opened its connections once the constructor returns."""
+
+    def __init__(self, mode, path, connections, *arguments, credential=TOKEN):
+        self.name = f"{mode} {path}"
+        self.process = subprocess.Popen([PROGRAM, "6443", credential, mode, path, str(connections), *map(str, arguments)],
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+        try:
+            self.expect("open")
+        except BaseException:
+            self.stop()
+            raise
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.stop()
+
+    def read(self):
+        check(select.select([self.process.stdout], [], [], TIMEOUT)[0], f"{self.name}: timed out after {TIMEOUT} s")
+        words = self.process.stdout.readline().decode().split()
+        check(words, f"{self.name}: the load generator failed")
+        return words
+
+    def expect(self, word):
+        words = self.read()
+        check(words[0] == word, f"{self.name}: want '{word}' from the load generator, got {words}")
+        return int(words[1])
+
+    def run(self):
+        """Sends the requests and returns their number."""
+        self.process.stdin.write(b"\n")
+        return self.expect("done")
+
+    def figures(self):
+        """For watches: seconds from the first event to the last, events, and watches that ended."""
+        self.process.stdin.write(b"\n")
+        seconds, events, ended = self.read()
+        return float(seconds), int(events), int(ended)
+
+    def stop(self):
+        self.process.kill()
+        self.process.communicate()
