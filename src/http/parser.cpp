@@ -161,6 +161,7 @@ class ResponseMessage final : public beast::basic_parser<false> {
   void on_response_impl(int status, string_view /*reason*/, int /*version*/,
                         ErrorCode& /*ec*/) override {
     code = status;
+    headers.reserve(8);
   }
   void on_field_impl(beast::field /*field*/, string_view name, string_view value,
                      ErrorCode& /*ec*/) override {

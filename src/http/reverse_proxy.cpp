@@ -31,8 +31,11 @@ Headers end_to_end_headers(const Headers& headers) {
   Headers out;
   out.reserve(headers.size() + 8);  // callers add X-Forwarded-* headers
   for (const Headers::Field& field : headers) {
-    const std::string name = lower(field.name);
-    if (std::ranges::count(kNeverForwarded, name) > 0 || named.contains(name)) continue;
+    const auto is_field = [&](std::string_view name) {
+      return name.size() == field.name.size() && iequals(name, field.name);
+    };
+    if (std::ranges::any_of(kNeverForwarded, is_field)) continue;
+    if (!named.empty() && named.contains(lower(field.name))) continue;
     out.add(field.name, field.value);
   }
   return out;

@@ -20,7 +20,9 @@ bool is_framing(std::string_view name) noexcept {
 
 // A line break in a value would allow header injection.
 void append_safely(std::string& out, std::string_view text) {
-  for (const char c : text) out += c == '\r' || c == '\n' || c == '\0' ? ' ' : c;
+  out += text;
+  const auto is_unsafe = [](char c) { return c == '\r' || c == '\n' || c == '\0'; };
+  std::replace_if(out.end() - std::ssize(text), out.end(), is_unsafe, ' ');
 }
 
 void append_fields(std::string& out, const Headers& headers, const Framing& framing) {

@@ -116,7 +116,9 @@ std::unique_ptr<Stream> Pool::take(const std::string& origin) {
     it->second.pop_back();
     if (last.since >= oldest && !is_stale(last.stream->native())) found = std::move(last.stream);
   }
-  std::erase_if(it->second, [&](const IdleConnection& k) { return k.since < oldest; });
+  const auto first_fresh =
+      std::ranges::find_if(it->second, [&](const IdleConnection& k) { return k.since >= oldest; });
+  it->second.erase(it->second.begin(), first_fresh);
   if (it->second.empty()) kept.erase(it);
   return found;
 }
@@ -189,28 +191,62 @@ void Client::close_idle() noexcept { pool_->kept.clear(); }
 
 namespace {
 
-std::string header_of(const ClientOptions& options, const Url& url, const ClientRequest& request,
-                      Framing framing) {
+// Takes the internal headers out of `request`, and adds those that the client supplies.
+void complete_headers(const ClientOptions& options, const Url& url, ClientRequest& request) {
+  request.headers.erase(kBodyFollows);
+  request.headers.erase(kProxyAllowed);
   Headers headers;
   if (!request.headers.has("Host")) headers.add("Host", url.authority());
-  if (!options.user_agent.empty() && !request.headers.has("User-Agent"))
+  if (!options.user_agent.empty() && !request.headers.has("User-Agent")) {
     headers.add("User-Agent", options.user_agent);
-  for (const Headers::Field& f : request.headers) {
-    if (f.name != kBodyFollows && f.name != kProxyAllowed) headers.add(f.name, f.value);
   }
-  if (request.headers.has("Upgrade")) framing.connection = "Upgrade";
-  return request_head(
-      request.method == Method::other ? request.method_name : name_of(request.method), url.target,
-      headers, framing);
+  if (headers.empty()) return;
+  for (const Headers::Field& f : request.headers) headers.add(f.name, f.value);
+  request.headers = std::move(headers);
 }
 
-Outgoing outgoing(const ClientOptions& options, const Url& url, ClientRequest request) {
+// A request in the form in which it is sent, and sent again if a kept connection is dead.
+struct Prepared {
+  Url url;
+  std::optional<ProxyServer> proxy;
+  std::string origin;  // the key of its connections in the pool
+  std::string head, body;
+  Method method = Method::get;
+  bool* sent = nullptr;
+  bool body_follows = false;
+  bool chunked = false;
+};
+
+Result<Prepared> prepare(const ClientOptions& options, Url url, ClientRequest& request) {
+  Prepared out;
+  out.url = std::move(url);
+  out.origin = origin_of(out.url);
+  if (request.headers.has(kProxyAllowed)) {
+    SKIFF_TRY(out.proxy, proxy_for(out.url));
+  }
+  if (out.proxy && !out.url.tls) {
+    out.url.target = out.origin + out.url.target;  // absolute form (RFC 9112 section 3.2.2)
+    if (!out.proxy->authorization.empty()) {
+      request.headers.set("Proxy-Authorization", out.proxy->authorization);
+    }
+  }
+  if (out.proxy) out.origin += " via " + out.proxy->url.authority();
+  out.method = request.method;
+  out.sent = request.sent;
   Framing framing;
-  framing.length = request.body.size();
-  framing.length_known = !request.body.empty() || expects_body(request.method);
-  Outgoing out;
-  out.head = header_of(options, url, request, framing);
-  out.tail = std::move(request.body);
+  if (const std::string* length = request.headers.find(kBodyFollows)) {
+    out.body_follows = true;
+    out.chunked = framing.chunked = length->empty();
+    if (!framing.chunked) framing.length = std::stoul(*length);
+  } else {
+    framing.length = request.body.size();
+    framing.length_known = !request.body.empty() || expects_body(request.method);
+    out.body = std::move(request.body);
+  }
+  if (request.headers.has("Upgrade")) framing.connection = "Upgrade";
+  complete_headers(options, out.url, request);
+  out.head = request_head(out.method == Method::other ? request.method_name : name_of(out.method),
+                          out.url.target, request.headers, framing);
   return out;
 }
 
@@ -222,113 +258,82 @@ Task<Result<std::unique_ptr<Stream>>> connect(std::shared_ptr<Pool> pool, Url ur
                       std::move(connecting));
 }
 
-// Sends the request and reads the response header. Sets `again` if a reused connection was dead and
-// the request can be retried.
-Task<Result<std::unique_ptr<ResponseReader>>> try_once(std::shared_ptr<Pool> pool, Url url,
-                                                       ClientRequest request, bool fresh,
-                                                       bool* again) {
-  std::string origin = origin_of(url);
-  std::optional<ProxyServer> proxy;
-  if (request.headers.has(kProxyAllowed)) {
-    SKIFF_CO_TRY(proxy, proxy_for(url));
-  }
-  if (proxy && !url.tls) {
-    url.target = origin + url.target;  // absolute form (RFC 9112 section 3.2.2)
-    if (!proxy->authorization.empty()) {
-      request.headers.set("Proxy-Authorization", proxy->authorization);
-    }
-  }
-  if (proxy) origin += " via " + proxy->url.authority();
-  std::unique_ptr<Stream> stream;
-  const std::string* follows = request.headers.find(kBodyFollows);
-  if (!fresh && follows == nullptr) stream = pool->take(origin);
-  const bool kept = stream != nullptr;
-  if (!kept) {
-    auto connected = co_await connect(pool, url, proxy);
-    if (!connected) co_return connected.error();
-    stream = std::move(*connected);
-  }
-  const Method method = request.method;
-  if (request.sent != nullptr) *request.sent = true;
-  auto response =
-      std::make_unique<ResponseReader>(pool, origin, std::move(stream), method == Method::head);
-  if (follows != nullptr) {
-    Framing framing;
-    framing.chunked = follows->empty();
-    if (!framing.chunked) framing.length = std::stoul(*follows);
-    std::string header = header_of(pool->options, url, request, framing);
-    co_await response->send_header(std::move(header), framing.chunked);
-    co_return response;
-  }
-  Outgoing out = outgoing(pool->options, url, std::move(request));
-  co_await response->send(std::move(out));
-  // A server may reject a request and close before reading the body, so still read its response.
-  const Result<void> read = co_await response->read_header();
-  if (read) co_return response;
-  *again = kept && idempotent(method) && !response->received_bytes();
-  co_return read.error();
-}
-
-Task<Result<std::unique_ptr<ResponseReader>>> perform(std::shared_ptr<Pool> pool, Url url,
-                                                      ClientRequest request) {
-  if (url.tls && !pool->tls) {
+// Sends the request and reads the response header.
+Task<Result<std::unique_ptr<ResponseReader>>> perform(std::shared_ptr<Pool> pool,
+                                                      Prepared* request) {
+  if (request->url.tls && !pool->tls) {
     const Result<void> ready = co_await pool->make_tls();
     if (!ready) co_return ready.error();
   }
-  bool again = false;
-  if (!idempotent(request.method)) {
-    co_return co_await try_once(std::move(pool), url, std::move(request), false, &again);
+  std::unique_ptr<Stream> stream = request->body_follows ? nullptr : pool->take(request->origin);
+  for (;;) {
+    const bool may_retry = stream != nullptr && idempotent(request->method);
+    if (!stream) {
+      auto connected = co_await connect(pool, request->url, request->proxy);
+      if (!connected) co_return connected.error();
+      stream = std::move(*connected);
+    }
+    if (request->sent != nullptr) *request->sent = true;
+    auto response = std::make_unique<ResponseReader>(
+        pool, request->origin, std::exchange(stream, nullptr), request->method == Method::head);
+    if (request->body_follows) {
+      Task<void> sending = response->send_header(std::move(request->head), request->chunked);
+      co_await std::move(sending);
+      co_return response;
+    }
+    Outgoing out;
+    out.head = may_retry ? request->head : std::exchange(request->head, {});
+    out.tail = may_retry ? request->body : std::exchange(request->body, {});
+    Task<Result<void>> exchanging = response->exchange(std::move(out));
+    const Result<void> read = co_await std::move(exchanging);
+    if (read) co_return response;
+    if (!may_retry || response->received_bytes()) co_return read.error();
   }
-  ClientRequest copy = request;
-  auto response = co_await try_once(pool, url, std::move(copy), false, &again);
-  if (response || !again) co_return response;
-  response = co_await try_once(pool, url, std::move(request), true, &again);
-  co_return response;
 }
 
-Task<Result<ClientResponse>> perform_buffered(std::shared_ptr<Pool> pool, Url url,
-                                              ClientRequest request) {
-  const std::size_t limit = request.max_body;
-  auto reply = co_await perform(std::move(pool), std::move(url), std::move(request));
+Task<Result<ClientResponse>> perform_buffered(std::shared_ptr<Pool> pool, Prepared* request,
+                                              std::size_t max_body) {
+  auto reply = co_await perform(std::move(pool), request);
   if (!reply) co_return reply.error();
   ClientResponse response;
   response.status = (*reply)->status();
-  auto body = co_await (*reply)->read_all(limit);
+  auto body = co_await (*reply)->read_all(max_body);
   if (!body) co_return body.error();
   response.headers = (*reply)->headers();
   response.body = std::move(*body);
   co_return response;
 }
 
+template <class T>
+Task<Result<T>> within(Clock& clock, Duration timeout, Task<Result<T>> task) {
+  if (timeout <= Duration::zero()) return task;
+  return with_timeout(clock, timeout, "waiting", std::move(task));
+}
+
+Error failure_of(const ClientRequest& request, const Error& error) {
+  return annotate(error, std::string(name_of(request.method)) + " " + request.url);
+}
+
 }  // namespace
 
 Task<Result<ClientResponse>> Client::request(ClientRequest request) {
-  SKIFF_CO_TRY(const Url url, Url::parse(request.url));
-  const std::string what = std::string(name_of(request.method)) + " " + request.url;
-  const Duration timeout = request.timeout;
-  Clock& clock = *pool_->env.clock;
-  auto work = perform_buffered(pool_, url, std::move(request));
-  if (timeout <= Duration::zero()) {
-    auto response = co_await std::move(work);
-    if (!response) co_return annotate(response.error(), what);
-    co_return response;
-  }
-  auto response = co_await with_timeout(clock, timeout, std::string("waiting"), std::move(work));
-  if (!response) co_return annotate(response.error(), what);
+  SKIFF_CO_TRY(Url url, Url::parse(request.url));
+  Result<Prepared> prepared = prepare(pool_->options, std::move(url), request);
+  if (!prepared) co_return failure_of(request, prepared.error());
+  auto work = within(*pool_->env.clock, request.timeout,
+                     perform_buffered(pool_, &*prepared, request.max_body));
+  auto response = co_await std::move(work);
+  if (!response) co_return failure_of(request, response.error());
   co_return response;
 }
 
 Task<Result<std::unique_ptr<ResponseStream>>> Client::stream(ClientRequest request) {
-  SKIFF_CO_TRY(const Url url, Url::parse(request.url));
-  const std::string what = std::string(name_of(request.method)) + " " + request.url;
-  const Duration timeout = request.timeout;
-  Clock& clock = *pool_->env.clock;
-  auto work = perform(pool_, url, std::move(request));
-  auto limited = timeout > Duration::zero()
-                     ? with_timeout(clock, timeout, std::string("waiting"), std::move(work))
-                     : std::move(work);
-  auto response = co_await std::move(limited);
-  if (!response) co_return annotate(response.error(), what);
+  SKIFF_CO_TRY(Url url, Url::parse(request.url));
+  Result<Prepared> prepared = prepare(pool_->options, std::move(url), request);
+  if (!prepared) co_return failure_of(request, prepared.error());
+  auto work = within(*pool_->env.clock, request.timeout, perform(pool_, &*prepared));
+  auto response = co_await std::move(work);
+  if (!response) co_return failure_of(request, response.error());
   co_return std::unique_ptr<ResponseStream>(std::move(*response));
 }
 

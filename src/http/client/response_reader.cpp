@@ -67,16 +67,12 @@ ResponseReader::ResponseReader(std::shared_ptr<Pool> pool, std::string origin,
       generation_(pool_->generation),
       no_body_(no_body) {}
 
-Task<void> ResponseReader::send(Outgoing out) {
-  while (stream_->write_now(out) == IoStatus::would_block) co_await stream_->writable();
-}
-
 Task<void> ResponseReader::send_header(std::string header, bool chunked) {
   chunked_ = chunked;
   sending_ = true;
   Outgoing out;
   out.head = std::move(header);
-  return send(std::move(out));
+  while (stream_->write_now(out) == IoStatus::would_block) co_await stream_->writable();
 }
 
 Task<Result<void>> ResponseReader::send_part(Outgoing out) {
@@ -145,9 +141,8 @@ void ResponseReader::completed() {
   stream_.reset();
 }
 
-// Reads once and parses the received bytes.
-Task<Result<void>> ResponseReader::advance() {
-  const IoResult read = co_await stream_->read_some(pool_->scratch.input);
+// Must follow receive() without a suspension, because all streams share the scratch buffer.
+Result<void> ResponseReader::parse(IoResult read) {
   ParseStatus status = ParseStatus::failed;
   if (read.status == IoStatus::ok) {
     received_bytes_ = true;
@@ -155,54 +150,45 @@ Task<Result<void>> ResponseReader::advance() {
   } else if (read.status == IoStatus::closed && stream_->closed_cleanly()) {
     status = parser_->finish();
   }
-  if (status == ParseStatus::need_more) co_return Result<void>{};
-  if (status == ParseStatus::complete) {
-    completed();
-    co_return Result<void>{};
-  }
+  if (status == ParseStatus::complete) completed();
+  if (status != ParseStatus::failed) return {};
   const bool refused = stream_->certificate_refused();
   stream_->close();
-  if (refused) {
-    co_return Error{Code::unauthorized, "the server requires a trusted client certificate"};
-  }
+  if (refused) return Error{Code::unauthorized, "the server requires a trusted client certificate"};
   const std::string& problem = parser_->problem();
-  co_return Error{Code::unavailable, problem.empty() ? "the connection was lost" : problem};
+  return Error{Code::unavailable, problem.empty() ? "the connection was lost" : problem};
 }
 
-Task<Result<void>> ResponseReader::read_header() {
+Task<Result<void>> ResponseReader::exchange(Outgoing out) {
+  // A server may reject a request and close before reading the body, so still read its response.
+  while (!out.front().empty() && stream_->write_now(out) == IoStatus::would_block) {
+    co_await stream_->writable();
+  }
   while (!parser_->header_done() && !complete_) {
-    const Result<void> moved = co_await advance();
-    if (!moved) co_return moved.error();
+    const IoResult read = co_await receive();
+    SKIFF_CO_CHECK(parse(read));
   }
   co_return Result<void>{};
 }
 
 Task<Result<std::string>> ResponseReader::read() {
   while (parser_->body().empty() && !complete_) {
-    const Result<void> moved = co_await advance();
-    if (!moved) co_return moved.error();
+    const IoResult read = co_await receive();
+    SKIFF_CO_CHECK(parse(read));
   }
-  std::string part = std::move(parser_->body());
-  parser_->body() = std::string();
-  co_return part;
+  co_return std::exchange(parser_->body(), std::string());
 }
 
 Task<Result<std::string>> ResponseReader::read_all(std::size_t limit) {
-  std::string whole;
-  for (;;) {
-    auto part = co_await read();
-    if (!part) co_return part.error();
-    if (part->empty()) co_return whole;
-    if (whole.size() + part->size() > limit) {
-      co_return Error{Code::too_large,
-                      "the response is longer than " + std::to_string(limit) + " bytes"};
-    }
-    if (whole.empty()) {
-      whole = std::move(*part);
-    } else {
-      whole += *part;
-    }
+  while (parser_->body().size() <= limit && !complete_) {
+    const IoResult read = co_await receive();
+    SKIFF_CO_CHECK(parse(read));
   }
+  if (parser_->body().size() > limit) {
+    co_return Error{Code::too_large,
+                    "the response is longer than " + std::to_string(limit) + " bytes"};
+  }
+  co_return std::exchange(parser_->body(), std::string());
 }
 
 std::unique_ptr<ByteStream> ResponseReader::upgraded() {

@@ -48,11 +48,10 @@ class ResponseReader final : public RequestStream {
   ResponseReader(std::shared_ptr<Pool> pool, std::string origin, std::unique_ptr<Stream> stream,
                  bool no_body);
 
-  // Errors are reported when the response is read.
-  Task<void> send(Outgoing out);
-  // The same, and the body will follow through write().
+  // Sends `out`, and reads the response header, which also reports errors in sending.
+  Task<Result<void>> exchange(Outgoing out);
+  // Sends only the header; the body will follow through write().
   Task<void> send_header(std::string header, bool chunked);
-  Task<Result<void>> read_header();
   bool received_bytes() const noexcept { return received_bytes_; }  // any byte was received
 
   int status() const noexcept override { return parser_->status(); }
@@ -62,10 +61,11 @@ class ResponseReader final : public RequestStream {
   std::unique_ptr<ByteStream> upgraded() override;
   Task<Result<void>> write(std::string part) override;
   Task<Result<void>> finish() override;
-  Task<Result<void>> responded() override { return read_header(); }
+  Task<Result<void>> responded() override { return exchange({}); }
 
  private:
-  Task<Result<void>> advance();
+  Task<IoResult> receive() { return stream_->read_some(pool_->scratch.input); }
+  Result<void> parse(IoResult read);
   ParseStatus feed(std::string_view bytes);
   ParseStatus feed_once(std::string_view bytes);
   void completed();

@@ -47,18 +47,27 @@ void Backends::update(const api::Value& pools) {
 
 EndpointPtr Backends::pick(const std::string& pool, const std::set<std::string>& tried) const {
   const auto found = pools_.find(pool);
-  if (found == pools_.end()) return nullptr;
-  std::vector<const EndpointPtr*> good, shunned;
+  if (found == pools_.end() || found->second.empty()) return nullptr;
   const TimePoint now = env_.clock->now();
+  const auto draw = [&](const std::vector<EndpointPtr>& from) {
+    return std::pair(&from[env_.random->below(from.size())],
+                     &from[env_.random->below(from.size())]);
+  };
+  const auto less_loaded = [](std::pair<const EndpointPtr*, const EndpointPtr*> two) {
+    return (*two.second)->active < (*two.first)->active ? *two.second : *two.first;
+  };
+  // Usually any endpoint will do, and the cost must not grow with the size of the pool.
+  if (tried.empty()) {
+    const auto two = draw(found->second);
+    if ((*two.first)->shunned <= now && (*two.second)->shunned <= now) return less_loaded(two);
+  }
+  std::vector<EndpointPtr> good, shunned;
   for (const EndpointPtr& endpoint : found->second) {
     if (tried.contains(endpoint->authority)) continue;
-    (endpoint->shunned > now ? shunned : good).push_back(&endpoint);
+    (endpoint->shunned > now ? shunned : good).push_back(endpoint);
   }
   const auto& list = good.empty() ? shunned : good;
-  if (list.empty()) return nullptr;
-  const EndpointPtr& one = *list[env_.random->below(list.size())];
-  const EndpointPtr& other = *list[env_.random->below(list.size())];
-  return other->active < one->active ? other : one;
+  return list.empty() ? nullptr : less_loaded(draw(list));
 }
 
 EndpointPtr Backends::find(const std::string& pool, std::string_view id) const {

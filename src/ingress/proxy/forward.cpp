@@ -1,8 +1,6 @@
 #include "proxy/forward.hpp"
 
 #include <algorithm>
-#include <boost/asio/ip/tcp.hpp>
-#include <boost/asio/redirect_error.hpp>
 
 #include "policy/traffic_split.hpp"
 #include "policy/variables.hpp"
@@ -18,8 +16,6 @@ constexpr std::size_t kMaxTried = 4;  // endpoints for one request
 constexpr Duration kTimeout = 120s;   // time to first response byte
 // Requests and responses below this size are buffered instead of streamed.
 constexpr std::size_t kWhole = 64 * 1024;
-constexpr Duration kEndpointCheckPeriod =
-    3s;  // whether the endpoint that lets one wait is still there
 
 Duration timeout_of(const Route& route) {
   return route.timeout == 0 ? kTimeout : Duration(std::chrono::milliseconds(route.timeout));
@@ -29,13 +25,6 @@ Duration timeout_of(const Route& route) {
 bool is_grpc(const http::Request& request) {
   const std::string_view type = request.headers.get("Content-Type");
   return type == "application/grpc" || type.starts_with("application/grpc+");
-}
-
-Task<bool> accepts_connections(Executor executor, asio::ip::tcp::endpoint to) {
-  asio::ip::tcp::socket socket(executor);
-  boost::system::error_code ec;
-  co_await socket.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
-  co_return !ec;
 }
 
 // The responses that need neither a policy nor a backend.
@@ -118,6 +107,7 @@ Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingP
       policies_(env),
       access_(env, hashing, policies_, backends_, transports_),
       log_(env),
+      timeouts_(env, group),
       routing_(env.executor, matching) {}
 
 bool Forwarder::reads_body(const http::Request& header) {
@@ -221,7 +211,6 @@ Task<void> Forwarder::try_endpoints(RequestState* work) {
     if (tried.empty()) endpoint = pinned_endpoint(work->admission, backends_, *work->pool);
     if (!endpoint) endpoint = backends_.pick(*work->pool, tried);
     if (!endpoint) break;
-    tried.insert(endpoint->authority);
     work->endpoint = endpoint;
     work->transport = transports_.get(work->policy(), *endpoint, work->uses_tls(*endpoint));
     work->h2c = (endpoint->h2c || work->backend().http2 || is_grpc(work->request)) &&
@@ -231,6 +220,7 @@ Task<void> Forwarder::try_endpoints(RequestState* work) {
     } else {
       co_await send_request(work, std::move(endpoint));
     }
+    if (!work->responded) tried.insert(work->endpoint->authority);
   }
   if (work->responded) co_return;
   reject(work, 503,
@@ -267,8 +257,9 @@ http::ClientRequest Forwarder::request_for(const RequestState& work,
   http::ClientRequest request;
   request.method = work.request.method;
   request.method_name = work.request.method_name;
-  request.url =
-      (work.uses_tls(endpoint) ? "https://" : "http://") + endpoint.authority + work.target;
+  const std::string_view scheme = work.uses_tls(endpoint) ? "https://" : "http://";
+  request.url.reserve(scheme.size() + endpoint.authority.size() + work.target.size());
+  request.url.append(scheme).append(endpoint.authority).append(work.target);
   request.headers = request_headers(work.request, *work.route, *work.share);
   apply_changes(work.admission.to_backend, request.headers);
   if (endpoint.external) count_hop(work.request, request.headers);
@@ -309,20 +300,10 @@ Task<void> Forwarder::send_request(RequestState* work, EndpointPtr endpoint) {
   const http::Method method = request.method;
   const bool safe = method == http::Method::get || method == http::Method::head ||
                     method == http::Method::options;
-  // watch() keeps the time too: every timer that is given up costs an exception.
-  const TimePoint limit = env_.clock->now() + request.timeout;
-  if (safe) request.timeout = {};
-  Task<Result<std::unique_ptr<http::ResponseStream>>> pending_call =
-      work->transport->http1.stream(std::move(request));
-  Result<std::unique_ptr<http::ResponseStream>> response =
-      Error{Code::unavailable, "the backend is unavailable"};
-  if (safe) {
-    auto in_time = co_await race_for(std::move(pending_call), watch(endpoint, limit));
-    if (env_.clock->now() >= limit) response = Error{Code::timeout, "no response"};
-    if (in_time) response = std::move(*in_time);
-  } else {
-    response = co_await std::move(pending_call);
-  }
+  const Duration timeout = std::exchange(request.timeout, Duration::zero());
+  auto call = timeouts_.wait(work->transport->http1.stream(std::move(request)), timeout,
+                             safe ? endpoint : nullptr);
+  const ResponseTimeouts::Response response = co_await std::move(call);
   if (response) {
     work->responded = true;
     co_await relay(work, response->get());
@@ -333,25 +314,6 @@ Task<void> Forwarder::send_request(RequestState* work, EndpointPtr endpoint) {
     co_return;  // the next one
   }
   give_up(work, response.error());
-}
-
-// Returns at `limit`, or when the endpoint stops accepting connections. An established connection
-// to a failed host would otherwise hang for minutes.
-Task<void> Forwarder::watch(EndpointPtr endpoint, TimePoint limit) const {
-  const std::string& authority = endpoint->authority;
-  const std::size_t colon = authority.rfind(':');
-  std::string host = authority.substr(0, colon);
-  if (host.starts_with('[')) host = host.substr(1, host.size() - 2);
-  const asio::ip::tcp::endpoint to(
-      asio::ip::make_address(host),
-      static_cast<std::uint16_t>(std::atoi(authority.c_str() + colon + 1)));
-  for (;;) {
-    co_await env_.clock->sleep_until(std::min(limit, env_.clock->now() + kEndpointCheckPeriod));
-    if (env_.clock->now() >= limit) co_return;
-    const auto there = co_await race_for(accepts_connections(env_.executor, to),
-                                         env_.clock->sleep_for(kConnectTimeout));
-    if (!there || !*there) co_return;
-  }
 }
 
 void Forwarder::give_up(RequestState* work, const Error& error) {

@@ -7,6 +7,7 @@
 #include "policy/access_control.hpp"
 #include "proxy/access_log.hpp"
 #include "proxy/backends.hpp"
+#include "proxy/response_timeouts.hpp"
 #include "proxy/routing.hpp"
 
 namespace skiff::ingress {
@@ -23,6 +24,7 @@ class Forwarder final : public http::BodyHandler {
   Backends& backends() noexcept { return backends_; }
   Policies& policies() noexcept { return policies_; }
   AccessLog& log() noexcept { return log_; }
+  ResponseTimeouts& timeouts() noexcept { return timeouts_; }
 
   // Short bodies are buffered to allow retries; longer ones are streamed.
   bool reads_body(const http::Request& header) override;
@@ -37,7 +39,6 @@ class Forwarder final : public http::BodyHandler {
   Task<void> send_mirror(TransportPtr transport, http::ClientRequest request);
   http::ClientRequest request_for(const RequestState& work, const Endpoint& endpoint) const;
   Task<void> send_request(RequestState* work, EndpointPtr endpoint);
-  Task<void> watch(EndpointPtr endpoint, TimePoint limit) const;
   Task<void> pass_through(RequestState* work, EndpointPtr endpoint);
   Task<void> upload(RequestState* work, http::RequestStream* to);
   Task<void> enforce_timeout(RequestState* work);
@@ -57,6 +58,7 @@ class Forwarder final : public http::BodyHandler {
   Policies policies_;
   AccessControl access_;
   AccessLog log_;
+  ResponseTimeouts timeouts_;
   Routing routing_;
 };
 

@@ -36,6 +36,7 @@ class Proxy {
 
   Task<void> run() {
     tasks_.spawn("access log", forwarder_.log().run());
+    tasks_.spawn("response timeouts", forwarder_.timeouts().run());
     for (;;) {
       auto frame = co_await node_.receive();
       if (!frame) break;
