@@ -52,6 +52,6 @@ foreach(module IN LISTS modules)
   set_tests_properties(unit.${module} PROPERTIES LABELS unit)
 endforeach()
 
-foreach(kind integration tidy skips e2e bench fuzz sim)
+foreach(kind integration tidy skips e2e bench budgets fuzz sim)
   add_subdirectory(${kind})
 endforeach()

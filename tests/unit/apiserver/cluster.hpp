@@ -49,6 +49,25 @@ struct Call {
   http::Headers headers;
 };
 
+// With the token of `user`, unless that is empty or `call` has an Authorization header.
+inline http::Request to_request(Call call, const std::string& user) {
+  http::Request request;
+  request.method = http::parse_method(call.method);
+  request.method_name = call.method;
+  request.target = call.target;
+  const auto query = call.target.find('?');
+  request.path = http::percent_decode(call.target.substr(0, query)).value();
+  if (query != std::string::npos) {
+    request.query = http::Query::parse(call.target.substr(query + 1)).value();
+  }
+  request.headers = std::move(call.headers);
+  if (!user.empty() && !request.headers.has("Authorization")) {
+    request.headers.add("Authorization", "Bearer " + user);
+  }
+  request.body = std::move(call.body);
+  return request;
+}
+
 class Cluster {
  public:
   Cluster() : env_{io_.get_executor(), &clock_, &random_, &metrics_, &blocking_} {
@@ -139,20 +158,7 @@ class Cluster {
   Task<void> close() { co_await store_->close(); }
 
   Task<void> serve(Call call, std::string user, Recorder* out) {
-    http::Request request;
-    request.method = http::parse_method(call.method);
-    request.method_name = call.method;
-    request.target = call.target;
-    const auto query = call.target.find('?');
-    request.path = http::percent_decode(call.target.substr(0, query)).value();
-    if (query != std::string::npos) {
-      request.query = http::Query::parse(call.target.substr(query + 1)).value();
-    }
-    request.headers = std::move(call.headers);
-    if (!user.empty() && !request.headers.has("Authorization")) {
-      request.headers.add("Authorization", "Bearer " + user);
-    }
-    request.body = std::move(call.body);
+    http::Request request = to_request(std::move(call), user);
     co_await api_->handle(std::move(request), *out);
   }
 
