@@ -48,6 +48,7 @@ char thread_state(const UniqueFd& stat) {
 
 std::mutex watched_mutex;               // NOLINT: a step cannot end while the watchdog holds it
 std::list<WatchedStep*> watched_steps;  // NOLINT
+std::atomic<bool> steps_have_watchdog = false;  // NOLINT
 
 }  // namespace
 
@@ -93,6 +94,7 @@ struct Watchdog::State {
   clockid_t loop_clock{};
   UniqueFd loop_stat{::open("/proc/thread-self/stat", O_RDONLY | O_CLOEXEC)};
   UniqueFd statm{::open("/proc/self/statm", O_RDONLY | O_CLOEXEC)};
+  bool inspects_steps = false;  // only one watchdog does, or their sleep would be charged twice
   std::atomic<bool> stopping = false;
   std::thread thread;
 
@@ -180,7 +182,8 @@ struct Watchdog::State {
         next = now + period;
       }
       Duration pause = next - now;
-      if (inspects && WatchedStep::inspect_all(options.timeout, due ? period : Duration::zero())) {
+      if (inspects_steps &&
+          WatchedStep::inspect_all(options.timeout, due ? period : Duration::zero())) {
         pause = std::min(pause, period / 10);
       }
       const timespec wait{pause / 1s, (pause % 1s).count()};
@@ -198,6 +201,7 @@ Watchdog::Watchdog(Options options) : state_(std::make_unique<State>()) {
   if (s.period == Duration::max()) return;
   ::pthread_getcpuclockid(s.loop, &s.loop_clock);
   loop_phase = &s.phase;
+  s.inspects_steps = s.options.timeout > Duration::zero() && !steps_have_watchdog.exchange(true);
   // The thread inherits the mask, so it cannot be woken before it has blocked the signal.
   sigset_t all, previous;
   sigfillset(&all);
@@ -212,6 +216,7 @@ Watchdog::~Watchdog() {
   state_->stopping = true;
   ::pthread_kill(state_->thread.native_handle(), wake_signal());
   state_->thread.join();
+  if (state_->inspects_steps) steps_have_watchdog = false;
 }
 
 void Watchdog::loop_waits() noexcept { advance_loop_phase(); }

@@ -49,6 +49,8 @@ int remember_failure(int ok, X509_STORE_CTX* store) {
     if (SSL_get_ex_data(ssl, failure_index()) == nullptr) {
       SSL_set_ex_data(ssl, failure_index(), reinterpret_cast<void*>(error));  // NOLINT
     }
+    // A ticket would preserve the failure, even if its cause is only a clock that is corrected.
+    SSL_set_num_tickets(ssl, 0);
   }
   return 1;
 }
@@ -62,6 +64,29 @@ int select_alpn(SSL* /*ssl*/, const unsigned char** out, unsigned char* out_size
   }
   *out = chosen;
   return SSL_TLSEXT_ERR_OK;
+}
+
+// Whether a ClientHello extension lists `value`. Its 16-bit values follow `prefix` bytes of length.
+bool client_lists(SSL* ssl, unsigned extension, std::size_t prefix, unsigned value) {
+  const unsigned char* data = nullptr;
+  std::size_t size = 0;
+  if (SSL_client_hello_get0_ext(ssl, extension, &data, &size) != 1) return false;
+  for (std::size_t i = prefix; i + 2 <= size; i += 2) {
+    if (data[i] * 256U + data[i + 1] == value) return true;
+  }
+  return false;
+}
+
+// OpenSSL uses any acceptable key share that the client sends. P-384 takes several milliseconds of
+// CPU time, so a client that also supports X25519 is asked for that instead. In TLS 1.2 the server
+// chooses anyway, and the list also restricts certificates.
+int prefer_x25519(SSL* ssl, int* /*alert*/, void* /*arg*/) {
+  constexpr unsigned kX25519 = 29;  // RFC 8446 section 4.2.7
+  if (client_lists(ssl, TLSEXT_TYPE_supported_versions, 1, TLS1_3_VERSION) &&
+      client_lists(ssl, TLSEXT_TYPE_supported_groups, 2, kX25519)) {
+    SSL_set1_groups_list(ssl, "X25519:P-256");
+  }
+  return SSL_CLIENT_HELLO_SUCCESS;
 }
 
 void set_common(SSL_CTX* context) {
@@ -197,6 +222,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_server(const TlsServer
   SSL_CTX_set_timeout(context, kSessionLifetime);
   static constexpr unsigned char kSessionContext[] = "skiff";
   SSL_CTX_set_session_id_context(context, kSessionContext, sizeof kSessionContext - 1);
+  SSL_CTX_set_client_hello_cb(context, prefer_x25519, nullptr);
   SSL_CTX_set_alpn_select_cb(context, select_alpn, nullptr);
   if (!options.client_ca_pem.empty()) {
     SKIFF_CHECK(trust(context, options.client_ca_pem));
@@ -225,6 +251,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::for_client(const TlsClient
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
   }
   SSL_CTX_set_alpn_protos(context, kClientAlpn, sizeof kClientAlpn - 1);
+  self->cache_sessions();
   return std::shared_ptr<const TlsContext>(std::move(self));
 }
 
@@ -248,7 +275,8 @@ SslPtr TlsContext::server_session(WallTime now) const {
   return ssl;
 }
 
-Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host) const {
+Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host,
+                                          std::uint16_t port) const {
   SslPtr ssl(SSL_new(context_));
   SKIFF_ENSURE(ssl != nullptr, "failed to create a TLS session");
   SSL_set_connect_state(ssl.get());
@@ -263,6 +291,7 @@ Result<SslPtr> TlsContext::client_session(WallTime now, const std::string& host)
     if (ok != 1) return Error{Code::bad_request, "\"" + name + "\" is not a valid TLS server name"};
     set_check_time(ssl.get(), check_time(now));
   }
+  if (port != 0) resume(*ssl, host + ":" + std::to_string(port), check_time(now));
   return ssl;
 }
 

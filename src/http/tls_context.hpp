@@ -21,7 +21,8 @@ struct SslFree {
 };
 using SslPtr = std::unique_ptr<ssl_st, SslFree>;
 
-// Immutable once made: live replacement means a new one for new connections.
+// Immutable once made: live replacement means a new one for new connections. Threads may share a
+// server's context, but not a client's, which caches sessions.
 class TlsContext {
  public:
   static Result<std::shared_ptr<const TlsContext>> for_server(const TlsServerOptions& options);
@@ -40,8 +41,10 @@ class TlsContext {
   // Creates sessions that verify certificates at `now`, or at our own certificate's start if the
   // clock is earlier and therefore wrong.
   SslPtr server_session(WallTime now) const;
-  // `host` is the expected server name, unless the options override it.
-  Result<SslPtr> client_session(WallTime now, const std::string& host) const;
+  // `host` is the expected server name, unless the options override it. With a `port`, an earlier
+  // session with that server is resumed if its certificate was verified within the last hour.
+  Result<SslPtr> client_session(WallTime now, const std::string& host,
+                                std::uint16_t port = 0) const;
 
   // Fills `info` with the results of the handshake.
   void describe(const ssl_st& ssl, WallTime now, ConnectionInfo& info) const;
@@ -51,13 +54,17 @@ class TlsContext {
   WallTime check_time(WallTime now) const { return now < known_past_ ? known_past_ : now; }
 
   struct CaNames;
+  struct SessionCache;
+  void cache_sessions();
+  void resume(ssl_st& ssl, const std::string& server, WallTime now) const;
   Result<void> add_names(const TlsServerOptions& options);
   void describe_requested_certificate(const ssl_st& ssl, ConnectionInfo& info) const;
 
   ssl_ctx_st* context_;
   std::map<std::string, std::shared_ptr<const TlsContext>, std::less<>> by_name_;
   std::map<std::string, std::shared_ptr<const CaNames>, std::less<>> certificate_requests_;
-  WallTime known_past_{};  // our own certificate's start
+  std::shared_ptr<SessionCache> sessions_;  // of a client
+  WallTime known_past_{};                   // our own certificate's start
   std::string expected_name_;
   bool verify_ = true;
 };

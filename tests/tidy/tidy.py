@@ -74,6 +74,8 @@ FORBIDDEN = [
     (re.compile(r"[?:] co_await\b"), "co_await in a conditional expression, whose result GCC 12 destroys twice"),
     (re.compile(r"\b(TODO|FIXME|XXX)\b"), "unfinished work"),
 ]
+# The memory budgets are the only state that connection threads share (docs/decisions/0049-connection-threads.md).
+ALLOWED = {("src/http/server/memory_budget.cpp", "a mutex outside base")}
 
 
 def check_words(path, text, out):
@@ -81,7 +83,7 @@ def check_words(path, text, out):
         if len(line) > MAX_LINE:
             out.append(f"{path}:{number}: {len(line)} columns, at most {MAX_LINE}")
         for pattern, what in FORBIDDEN:
-            if pattern.search(line):
+            if pattern.search(line) and (str(path), what) not in ALLOWED:
                 out.append(f"{path}:{number}: {what}")
 
 

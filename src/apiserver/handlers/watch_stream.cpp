@@ -80,6 +80,7 @@ class WatchSession {
  private:
   Task<bool> write(http::Buffers part) {
     while (writing_) co_await idle_.wait();
+    if (ending_) co_return false;
     writing_ = true;
     const Result<void> sent = co_await exchange_.write(std::move(part));
     writing_ = false;
@@ -178,6 +179,7 @@ class WatchSession {
         }
       }
       if (!over) continue;
+      ending_ = true;
       while (writing_) co_await idle_.wait();
       co_return;
     }
@@ -199,6 +201,7 @@ class WatchSession {
   std::uint32_t spread_ = 0;  // below 512
   bool writing_ = false;
   bool unsent_ = false;  // events were taken from the watcher that a bookmark must not overtake
+  bool ending_ = false;  // no more writes begin, or a busy watch would never time out
   bool first_ = true;
 };
 

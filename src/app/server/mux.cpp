@@ -52,7 +52,7 @@ std::string Mux::tenant(const http::Request& header) {
 }
 
 bool Mux::reads_body(const http::Request& header) {
-  return apiserver::streams_request_body(header) && handler_of(header) != nullptr;
+  return apiserver::streams_request_body(header);
 }
 
 http::Handler* Mux::handler_of(const http::Request& request) const {

@@ -18,7 +18,7 @@ class Mux final : public http::BodyHandler {
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
   http::Authentication authenticate(const http::Request& header) override;
   std::string tenant(const http::Request& header) override;
-  bool reads_body(const http::Request& header) override;
+  bool reads_body(const http::Request& header) override;  // thread-safe
 
  private:
   http::Handler* handler_of(const http::Request& request) const;  // null if none

@@ -24,6 +24,7 @@
 #include "server/addresses.hpp"
 #include "server/aggregated_client.hpp"
 #include "server/cluster_api.hpp"
+#include "server/connection_threads.hpp"
 #include "server/fork_nodes.hpp"
 #include "server/leader.hpp"
 #include "server/manifests.hpp"
@@ -200,7 +201,9 @@ class Server {
     o.tls = api_tls(identity_);
     o.format_rejection = apiserver::ApiServer::format_rejection;
     o.name = "apiserver";
-    https_ = std::make_unique<http::Server>(api_env_, mux_, std::move(o));
+    SKIFF_TRY(http::ConnectionThreads threads, connection_threads());
+    https_ =
+        std::make_unique<http::ThreadedServer>(api_env_, mux_, std::move(o), std::move(threads));
     SKIFF_CHECK(https_->listen());
     listening_ = true;
     return {};
@@ -572,7 +575,7 @@ class Server {
   std::unique_ptr<ClusterApi> loopback_client_;
   std::unique_ptr<SharedTokens> shared_tokens_;
   Mux mux_;
-  std::unique_ptr<http::Server> https_;
+  std::unique_ptr<http::ThreadedServer> https_;
   std::unique_ptr<AggregatedClient> node_client_;
   std::unique_ptr<registry::DirectClient> fork_client_;  // speaks for the nodes of a copy
   std::unique_ptr<registry::DirectClient> supervision_client_;

@@ -167,7 +167,7 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<Proxy
   }
   if (!stream && proxy) co_return annotate(stream.error(), "proxy " + peer.authority());
   if (!stream || !url.tls) co_return stream;
-  auto session = tls->client_session(env.clock->wall(), url.host);
+  auto session = tls->client_session(env.clock->wall(), url.host, url.port);
   if (!session) co_return session.error();
   (*stream)->set_tls(std::move(*session));
   const Result<void> shaken = co_await (*stream)->handshake();

@@ -6,6 +6,7 @@
 
 #include "server/http1.hpp"
 #include "server/http2.hpp"
+#include "server/remote_handler.hpp"
 #include "skiff/base/contain.hpp"
 #include "sockets.hpp"
 
@@ -24,7 +25,7 @@ constexpr std::size_t kConnectionBaseBytes = 64 * 1024;     // including an ordi
 
 Connection::Connection(ServerCore& server, int fd)
     : core(server),
-      memory(*server.options.budget, *server.env.clock, [this] { evict(); }),
+      memory(*server.options.budget, *server.env.clock, eviction_callback()),
       tasks(server.env.executor),
       stream(server.env.executor, fd, server.scratch) {
   if (core.open_connections != nullptr) core.open_connections->add(1);
@@ -39,14 +40,47 @@ Connection::~Connection() {
 
 void Connection::begin(Version plain) { tasks.spawn("http connection", run(plain)); }
 
-Authentication Connection::authenticate(const Request& header) {
-  if (!memory.is_authenticated()) {
-    const Authentication result = core.handler.authenticate(header);
-    if (result != Authentication::succeeded) return result;
-    memory.mark_authenticated();
+ClientIdentity identify_client(Handler& handler, const Request& header, bool authenticated) {
+  const Authentication result =
+      authenticated ? Authentication::succeeded : handler.authenticate(header);
+  return {result, result == Authentication::succeeded ? handler.tenant(header) : ""};
+}
+
+Task<Authentication> Connection::authenticate(const Request* header) {
+  ClientIdentity identity;
+  if (core.remote == nullptr) {
+    identity = identify_client(core.handler, *header, memory.is_authenticated());
+  } else {
+    Request copy{header->method, header->method_name, header->target,
+                 header->path,   header->query,       header->headers};
+    MemoryCharge charge(memory);
+    charge.set(request_memory(copy));
+    auto identifying = core.remote->identify(std::move(copy), memory.is_authenticated());
+    identity = co_await std::move(identifying);
   }
-  if (!memory.has_tenant()) memory.set_tenant(core.handler.tenant(header));
-  return Authentication::succeeded;
+  if (identity.authentication == Authentication::succeeded) {
+    memory.mark_authenticated();
+    if (!memory.has_tenant()) memory.set_tenant(std::move(identity.tenant));
+  }
+  co_return identity.authentication;
+}
+
+Task<void> Connection::handle(Request request, Exchange& exchange) {
+  if (core.requests != nullptr) core.requests->add();
+  if (core.remote == nullptr) return core.handler.handle(std::move(request), exchange);
+  return core.remote->handle(std::move(request), exchange, memory.is_authenticated());
+}
+
+// Budgets are shared between threads, so any of them may evict this connection.
+std::function<void()> Connection::eviction_callback() {
+  return [weak = std::weak_ptr(self), executor = core.env.executor,
+          owner = std::this_thread::get_id()] {
+    const auto close = [weak] {
+      if (const auto connection = weak.lock()) (*connection)->evict();
+    };
+    if (std::this_thread::get_id() == owner) return close();
+    asio::post(executor, close);
+  };
 }
 
 // Tasks notice the closed socket in a later turn and end as if the client had disconnected.
@@ -110,8 +144,7 @@ Task<void> Connection::run(Version plain) {
 
 Task<bool> Connection::open(Version* version) {
   auto described = std::make_shared<ConnectionInfo>(addresses_of(stream.native()));
-  if (core.tls) {
-    const auto tls = core.tls;  // keep it alive across a reload
+  if (const auto tls = core.tls.load()) {
     stream.set_tls(tls->server_session(core.env.clock->wall()));
     arm(core.options.limits.handshake);
     const Result<void> shaken = co_await stream.handshake();

@@ -53,10 +53,16 @@ class Connection {
   // Half-closes and drains input briefly: closing with unread data would reset the connection, and
   // the client might never see the last response. Ends early when the stream is interrupted.
   Task<void> linger();
-  // Asks the handler, unless the connection is already authenticated.
-  Authentication authenticate(const Request& header);
+  // Whether authenticate() would succeed without asking the handler.
+  bool is_identified() const noexcept { return memory.is_authenticated() && memory.has_tenant(); }
+  // Asks the handler who sent `header`, which is not used after the first suspension.
+  Task<Authentication> authenticate(const Request* header);
+  // Calls the handler.
+  Task<void> handle(Request request, Exchange& exchange);
 
   ServerCore& core;
+  // Lets a handler that another thread has posted find out whether the connection still exists.
+  const std::shared_ptr<Connection*> self = std::make_shared<Connection*>(this);
   MemoryAccount memory;
   TaskGroup tasks;
   Stream stream;
@@ -65,6 +71,7 @@ class Connection {
  private:
   Task<void> run(Version plain);
   Task<bool> open(Version* version);
+  std::function<void()> eviction_callback();
   void evict();
 
   MemoryCharge stream_charge_{memory};

@@ -61,7 +61,6 @@ void Http1::charge_input() {
 
 std::optional<Rejection> Http1::check_budget() {
   if (!parser_->header_done()) return std::nullopt;
-  if (!authentication_) authentication_ = connection_.authenticate(parser_->request());
   return connection_.memory.check(parser_->request(), *authentication_);
 }
 
@@ -108,6 +107,12 @@ Task<Http1::Next> Http1::next_request() {
   release_buffer(pipelined);
   if (status == ParseStatus::need_more) connection_.arm(begun ? limits.header_read : limits.idle);
   while (status != ParseStatus::failed) {
+    if (parser_->header_done() && !authentication_) {
+      authentication_ = Authentication::succeeded;
+      if (!connection_.is_identified()) {
+        authentication_ = co_await connection_.authenticate(&parser_->request());
+      }
+    }
     if (auto rejection = check_budget()) {
       rejection_ = std::move(*rejection);
       co_return Next::reject;
@@ -149,8 +154,7 @@ Task<void> Http1::start_handler() {
   method_ = request.method;
   minor_version_ = request.minor_version;
   accepts_gzip_ = accepts_gzip(request.headers);
-  if (core_.requests != nullptr) core_.requests->add();
-  return core_.handler.handle(std::move(request), *this);
+  return connection_.handle(std::move(request), *this);
 }
 
 Task<bool> Http1::exchange() {

@@ -60,6 +60,10 @@ struct Http2::Callbacks {
     return frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST;
   }
 
+  static int proceed(void* self) {
+    return http2(self).unauthenticated_.empty() ? 0 : NGHTTP2_ERR_PAUSE;
+  }
+
   static int begin_headers(nghttp2_session* /*session*/, const nghttp2_frame* frame, void* self) {
     if (opens(frame)) http2(self).begin_exchange(frame->hd.stream_id);
     return 0;
@@ -67,16 +71,16 @@ struct Http2::Callbacks {
 
   static int header(nghttp2_session* session, const nghttp2_frame* frame, const std::uint8_t* name,
                     std::size_t name_size, const std::uint8_t* value, std::size_t value_size,
-                    std::uint8_t /*flags*/, void* /*self*/) {
+                    std::uint8_t /*flags*/, void* self) {
     Http2Exchange* x = exchange(session, frame->hd.stream_id);
     if (x == nullptr || x->incoming() == nullptr || !opens(frame)) return 0;
     x->incoming()->add_field({reinterpret_cast<const char*>(name), name_size},
                              {reinterpret_cast<const char*>(value), value_size});
-    return 0;
+    return proceed(self);
   }
 
   static int data(nghttp2_session* session, std::uint8_t /*flags*/, std::int32_t stream,
-                  const std::uint8_t* bytes, std::size_t size, void* /*self*/) {
+                  const std::uint8_t* bytes, std::size_t size, void* self) {
     Http2Exchange* x = exchange(session, stream);
     const std::string_view part(reinterpret_cast<const char*>(bytes), size);
     // Unread body data counts against the stream's flow control window, never the connection's.
@@ -85,7 +89,7 @@ struct Http2::Callbacks {
     } else {
       nghttp2_session_consume(session, stream, size);
     }
-    return 0;
+    return proceed(self);
   }
 
   static int frame(nghttp2_session* session, const nghttp2_frame* frame, void* self) {
@@ -180,7 +184,7 @@ Task<void> Http2::serve() {
     const IoResult read = co_await connection_.stream.read_some(input);
     if (read.status == IoStatus::interrupted) continue;  // something is over, perhaps all
     if (read.status != IoStatus::ok) lose();
-    if (!lost_) take(input.first(read.bytes));
+    if (!lost_) co_await take(input.first(read.bytes));
   }
   if (!lost_ && !connection_.core.stopping) co_await connection_.linger();
   lose();
@@ -191,11 +195,24 @@ Task<void> Http2::serve() {
   }
 }
 
-void Http2::take(std::span<const char> bytes) {
-  talking_ = true;
-  const ssize_t taken = nghttp2_session_mem_recv(
-      session_, reinterpret_cast<const std::uint8_t*>(bytes.data()), bytes.size());
-  talking_ = false;
+Task<void> Http2::take(std::span<const char> bytes) {
+  ssize_t taken = 0;
+  std::string rest;
+  MemoryCharge rest_charge(connection_.memory);
+  while (!lost_) {
+    talking_ = true;
+    taken = nghttp2_session_mem_recv(session_, reinterpret_cast<const std::uint8_t*>(bytes.data()),
+                                     bytes.size());
+    talking_ = false;
+    const std::vector<Http2Exchange*> deferred = std::exchange(unauthenticated_, {});
+    if (taken < 0 || deferred.empty()) break;
+    bytes = bytes.subspan(static_cast<std::size_t>(taken));
+    if (rest.empty()) {  // other connections reuse the input buffer meanwhile
+      bytes = rest.assign(bytes.data(), bytes.size());
+      rest_charge.set(rest.size());
+    }
+    for (Http2Exchange* x : deferred) co_await x->authenticate();
+  }
   const std::vector<Http2Exchange*> ready = std::exchange(ready_, {});
   for (Http2Exchange* x : ready) x->handle();
   send();

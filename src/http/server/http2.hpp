@@ -36,6 +36,9 @@ class Http2 final : public Protocol {
   bool blocked() const noexcept { return writing_; }  // the socket would block
   // Registers the exchange's new deadline.
   void watch_deadline(const Http2Exchange& exchange);
+  // Pauses parsing at the next header field or piece of data, and calls exchange.authenticate().
+  // Which memory limits apply to the rest of the input depends on its result.
+  void defer_until_authenticated(Http2Exchange& exchange) { unauthenticated_.push_back(&exchange); }
   void handler_begins() noexcept { ++handlers_; }
   void handler_returned();
   // An exchange's handler has returned and its stream is closed. Once for each.
@@ -47,7 +50,7 @@ class Http2 final : public Protocol {
  private:
   struct Callbacks;  // nghttp2's callbacks
 
-  void take(std::span<const char> bytes);
+  Task<void> take(std::span<const char> bytes);
   void update_charge() {
     constexpr std::size_t kSessionBaseBytes = 64 * 1024;
     charge_.set(session_bytes_ + unsent_.head.capacity(), kSessionBaseBytes);
@@ -69,6 +72,7 @@ class Http2 final : public Protocol {
   nghttp2_session* session_ = nullptr;
   std::map<std::int32_t, std::unique_ptr<Http2Exchange>> exchanges_;  // by stream
   std::vector<Http2Exchange*> ready_;  // requests ready for their handlers
+  std::vector<Http2Exchange*> unauthenticated_;
   Outgoing unsent_;
   Signal progress_;
   std::size_t open_ = 0;      // exchanges that have not ended

@@ -49,7 +49,7 @@ void Http2Exchange::charge_request() {
 bool Http2Exchange::admit() {
   charge_request();
   std::optional<Rejection> rejection = incoming_->rejection();
-  if (!rejection) rejection = memory().check(incoming_->request(), authentication_);
+  if (!rejection) rejection = memory().check(incoming_->request(), *authentication_);
   if (rejection) reject(*rejection);
   return !rejection;
 }
@@ -66,14 +66,26 @@ void Http2Exchange::release_buffers() {
 
 void Http2Exchange::header_received(bool last) {
   incoming_->finish_header();
-  if (!incoming_->rejection()) {
-    authentication_ = http2_.connection().authenticate(incoming_->request());
-  }
-  if (!admit()) return;
-  ServerCore& core = http2_.connection().core;
-  BodyHandler* reader = core.body_handler;
+  if (incoming_->rejection()) return reject(*incoming_->rejection());
+  BodyHandler* reader = http2_.connection().core.body_handler;
   streams_ = !last && reader != nullptr && reader->reads_body(incoming_->request());
-  arm(core.options.limits.body_stall);
+  if (http2_.connection().is_identified()) {
+    authentication_ = Authentication::succeeded;
+    return admit_header();
+  }
+  charge_request();
+  http2_.defer_until_authenticated(*this);
+}
+
+Task<void> Http2Exchange::authenticate() {
+  if (!incoming_) co_return;
+  authentication_ = co_await http2_.connection().authenticate(&incoming_->request());
+  if (incoming_) admit_header();
+}
+
+void Http2Exchange::admit_header() {
+  if (!admit()) return discard_body();
+  arm(http2_.connection().core.options.limits.body_stall);
   if (!incoming_->expects_continue()) return;
   OutgoingFields fields;
   fields.add(":status", "100");
@@ -91,7 +103,11 @@ Http2Exchange::Arrived Http2Exchange::body_received(std::string_view bytes) {
   }
   if (!incoming_) return Arrived::taken;  // refused: the rest of it is of no interest
   incoming_->add_body(bytes);
-  if (admit()) arm(http2_.connection().core.options.limits.body_stall);
+  if (!authentication_) {
+    charge_request();
+  } else if (admit()) {
+    arm(http2_.connection().core.options.limits.body_stall);
+  }
   return Arrived::taken;
 }
 
@@ -144,15 +160,13 @@ void Http2Exchange::handle() {
 
 // No coroutine itself: an idle watch should not hold a second request in its frame.
 Task<void> Http2Exchange::start_handler() {
-  ServerCore& core = http2_.connection().core;
   Request request = incoming_->take();
   incoming_.reset();
   charge_request();
   request.connection = http2_.connection().info;
   head_only_ = request.method == Method::head;
   accepts_gzip_ = accepts_gzip(request.headers);
-  if (core.requests != nullptr) core.requests->add();
-  return core.handler.handle(std::move(request), *this);
+  return http2_.connection().handle(std::move(request), *this);
 }
 
 Task<void> Http2Exchange::run() {

@@ -37,6 +37,8 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   IncomingRequest* incoming() noexcept { return incoming_.get(); }
   void charge_request();  // call after the buffered part of the request has changed
   void header_received(bool last);
+  // Completes header_received() after Http2::defer_until_authenticated().
+  Task<void> authenticate();
   enum class Arrived : std::uint8_t { taken, waits };
   Arrived body_received(std::string_view bytes);
   void request_ended();
@@ -67,6 +69,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
 
   MemoryAccount& memory() noexcept { return http2_.connection().memory; }
   bool admit();  // false: the request exceeded a limit and has been refused
+  void admit_header();
   void release_buffers();
   Task<void> run();
   Task<void> start_handler();
@@ -94,7 +97,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   MemoryCharge response_charge_{memory()};
   std::size_t last_read_bytes_ = 0;  // which the handler holds until it reads again
   std::size_t read_ahead_ = 0;
-  Authentication authentication_ = Authentication::unknown;
+  std::optional<Authentication> authentication_;  // set before the request is admitted
 
   Form form_ = Form::none;
   bool head_only_ = false;  // the request was HEAD

@@ -1,6 +1,7 @@
 #include "server/memory_budget.hpp"
 
 #include <algorithm>
+#include <mutex>
 
 #include "skiff/base/memory.hpp"
 
@@ -19,6 +20,10 @@ constexpr std::size_t kLargeBytes = 32 * 1024;
 constexpr Duration kEvictionGrace = 2s;
 constexpr Duration kSearchInterval = 100ms;
 
+// Guards all budgets and accounts, because accounts move between budgets and eviction reads them
+// all.
+std::mutex budgets_mutex;  // NOLINT
+
 }  // namespace
 
 std::shared_ptr<MemoryBudget> make_memory_budget(std::size_t bytes) {
@@ -32,8 +37,18 @@ void MemoryUse::replace(const MemoryUse& before, const MemoryUse& after) noexcep
 }
 
 MemoryBudget& MemoryBudget::authenticated() {
-  static thread_local MemoryBudget budget(SIZE_MAX, false);
+  static MemoryBudget budget(SIZE_MAX, false);
   return budget;
+}
+
+bool MemoryBudget::nearly_full() const {
+  const std::lock_guard lock(budgets_mutex);
+  return charged(open_) > limit() / 4 * 3;
+}
+
+std::size_t MemoryBudget::connections() const noexcept {
+  const std::lock_guard lock(budgets_mutex);
+  return accounts_.size();
 }
 
 std::size_t MemoryBudget::limit() const { return std::min(max_limit_, MemoryMonitor::limit() / 8); }
@@ -56,6 +71,7 @@ void MemoryBudget::enforce(TimePoint now) {
 }
 
 void MemoryBudget::evict_idle(TimePoint now) {
+  const std::lock_guard lock(budgets_mutex);
   const std::size_t target = open_.total() / 8 * 7;
   evict(now, true, Duration::zero(), [&] { return open_.total() <= target; });
 }
@@ -90,19 +106,20 @@ void MemoryBudget::evict(TimePoint now, bool count_base, Duration min_age,
 }
 
 MemoryAccount::MemoryAccount(MemoryBudget& budget, Clock& clock, std::function<void()> close)
-    : budget_(&budget),
-      clock_(clock),
-      close_(std::move(close)),
-      position_(budget.accounts_.insert(budget.accounts_.end(), this)),
-      last_progress_(clock.now()) {}
+    : budget_(&budget), clock_(clock), close_(std::move(close)), last_progress_(clock.now()) {
+  const std::lock_guard lock(budgets_mutex);
+  position_ = budget.accounts_.insert(budget.accounts_.end(), this);
+}
 
 MemoryAccount::~MemoryAccount() {
+  const std::lock_guard lock(budgets_mutex);
   if (!evicted_) budget_->accounts_.erase(position_);
   if (tenant_ && --(*tenant_)->second.accounts == 0) budget_->tenants_.erase(*tenant_);
 }
 
 void MemoryAccount::set_tenant(std::string name) {
   if (name.empty() || !is_authenticated()) return;
+  const std::lock_guard lock(budgets_mutex);
   tenant_ = budget_->tenants_.try_emplace(std::move(name)).first;
   ++(*tenant_)->second.accounts;
   (*tenant_)->second.bytes += use_.total();
@@ -113,7 +130,9 @@ bool MemoryAccount::exceeds_share() const {
 }
 
 void MemoryAccount::mark_authenticated() noexcept {
-  if (is_authenticated() || evicted_) return;
+  if (is_authenticated()) return;
+  const std::lock_guard lock(budgets_mutex);
+  if (evicted_) return;
   MemoryBudget& to = MemoryBudget::authenticated();
   to.accounts_.splice(to.accounts_.end(), budget_->accounts_, position_);
   budget_->open_.replace(use_, {});
@@ -121,14 +140,19 @@ void MemoryAccount::mark_authenticated() noexcept {
   budget_ = &to;
 }
 
-void MemoryAccount::record_progress() { last_progress_ = clock_.now(); }
+void MemoryAccount::record_progress() {
+  last_progress_.store(clock_.now(), std::memory_order_relaxed);
+}
 
 // An authenticated client cannot keep large buffers by making progress on other streams.
 Duration MemoryAccount::age(TimePoint now) const noexcept {
-  return now - (is_authenticated() ? holding_since_.value_or(last_progress_) : last_progress_);
+  const TimePoint progress = last_progress_.load(std::memory_order_relaxed);
+  const TimePoint since = is_authenticated() ? holding_since_.value_or(progress) : progress;
+  return std::max(now - since, Duration::zero());  // another thread may have read the clock later
 }
 
 void MemoryAccount::replace(const MemoryUse& before, const MemoryUse& after) {
+  const std::lock_guard lock(budgets_mutex);
   MemoryBudget& budget = *budget_;
   (evicted_ ? budget.evicted_ : budget.open_).replace(before, after);
   use_.replace(before, after);
@@ -145,6 +169,7 @@ void MemoryAccount::replace(const MemoryUse& before, const MemoryUse& after) {
 
 std::optional<Rejection> MemoryAccount::check(const Request& request,
                                               Authentication authentication) const {
+  const std::lock_guard lock(budgets_mutex);
   const std::size_t limit = budget_->limit();
   const std::size_t used = budget_->charged(budget_->open_) + budget_->evicted_.total();
   bool refused = evicted_;

@@ -1,7 +1,7 @@
 // Memory accounting for connections: a MemoryBudget has one MemoryAccount per connection, which
 // sums the MemoryCharges of that connection's buffers. A connection starts in its server's budget
 // for anonymous clients, and moves to the process's budget for authenticated ones. Sizes are in
-// bytes. Loop thread only.
+// bytes. A budget is thread-safe. An account and its charges belong to their connection's thread.
 //
 // A budget has two parts. What any open connection or running handler needs, its base cost, has an
 // allowance that scales with the process's memory, so a large machine serves many idle clients.
@@ -11,6 +11,7 @@
 // it is exceeded, the tenants that hold more than a quarter of it are refused and evicted first.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <list>
 #include <map>
@@ -28,6 +29,7 @@ struct MemoryUse {
   std::size_t handler = 0;  // released when a handler returns
   std::size_t total() const noexcept { return base + buffers + handler; }
   void replace(const MemoryUse& before, const MemoryUse& after) noexcept;
+  bool operator==(const MemoryUse&) const = default;
 };
 
 class MemoryBudget {
@@ -36,8 +38,8 @@ class MemoryBudget {
       : max_limit_(max_limit), anonymous_(anonymous) {}
   static MemoryBudget& authenticated();
 
-  bool nearly_full() const { return charged(open_) > limit() / 4 * 3; }
-  std::size_t connections() const noexcept { return accounts_.size(); }
+  bool nearly_full() const;
+  std::size_t connections() const noexcept;
   // Closes an eighth of the connections by size, to make room for new ones.
   void evict_idle(TimePoint now);
 
@@ -67,8 +69,8 @@ class MemoryBudget {
 
 class MemoryAccount {
  public:
-  // `close` is called on eviction, from within MemoryCharge::set() of any connection. It must not
-  // change charges or destroy accounts. `budget` and `clock` outlive the account.
+  // `close` is called on eviction, from within MemoryCharge::set() of any connection on any thread.
+  // It must not use a budget, account or charge. `budget` and `clock` outlive the account.
   MemoryAccount(MemoryBudget& budget, Clock& clock, std::function<void()> close);
   MemoryAccount(const MemoryAccount&) = delete;
   MemoryAccount& operator=(const MemoryAccount&) = delete;
@@ -101,7 +103,7 @@ class MemoryAccount {
   std::function<void()> close_;
   std::list<MemoryAccount*>::iterator position_;  // in budget_->accounts_, unless evicted
   std::optional<MemoryBudget::Tenants::iterator> tenant_;
-  TimePoint last_progress_;
+  std::atomic<TimePoint> last_progress_;
   std::optional<TimePoint> holding_since_;  // while its buffers are large
   MemoryUse use_;
   bool evicted_ = false;
@@ -115,7 +117,9 @@ class MemoryCharge {
   ~MemoryCharge() { set(0); }
 
   // An increase may evict connections, including this one.
-  void set(MemoryUse use) { account_.replace(std::exchange(use_, use), use); }
+  void set(MemoryUse use) {
+    if (use != use_) account_.replace(std::exchange(use_, use), use);
+  }
   // Up to `max_base` of `bytes` is base cost, and the rest buffers.
   void set(std::size_t bytes, std::size_t max_base = 0) {
     set({.base = std::min(bytes, max_base), .buffers = bytes - std::min(bytes, max_base)});

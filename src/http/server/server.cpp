@@ -9,7 +9,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <cerrno>
 
-#include "server/connection.hpp"
+#include "server/server_loop.hpp"
 #include "skiff/base/contain.hpp"
 #include "sockets.hpp"
 #include "write.hpp"
@@ -48,38 +48,48 @@ Response ServerCore::rejection(const Rejection& rejection) const {
   return response;
 }
 
-struct Server::Impl : ServerCore {
-  using ServerCore::ServerCore;
+Result<Listener> open_listener(const ServerOptions& options) {
+  return options.socket ? taken_over(*options.socket)
+                        : listen_on(options.address, options.port, options.port_flag);
+}
 
-  std::unique_ptr<asio::posix::stream_descriptor> acceptor;
-  std::uint16_t port = 0;
-  int accepted = 0;       // since the last check for kAcceptThrottle
-  std::size_t crowd = 0;  // the most connections since memory was last given back
+void ServerLoop::assign(UniqueFd socket) {
+  ServerLoop* target = this;
+  for (ServerLoop* peer : peers_) {
+    if (peer->load() < target->load()) target = peer;
+  }
+  ++target->load_;
+  if (target == this) return adopt(std::move(socket));
+  asio::post(target->env.executor,
+             [target, socket = std::move(socket)]() mutable { target->adopt(std::move(socket)); });
+}
 
-  Task<void> accept_all();
-  // Takes what waits in the backlog; false when the process is out of descriptors.
-  bool accept_some();
-  Task<void> reap();
-  void trim_heap();
-  Task<void> sweep();
-  Task<Result<void>> wait_for_earlier();
-  Task<Result<void>> wait_until_empty();
-  void register_metrics();
-};
+void ServerLoop::adopt(UniqueFd socket) {
+  Connection* added = nullptr;
+  try {
+    if (!stopping) {
+      auto connection = std::make_unique<Connection>(*this, socket.release());
+      Connection* const key = connection.get();
+      added = connections.emplace(key, std::move(connection)).first->first;
+    }
+  } catch (...) {
+    contain_exception(env, "http", options.name);
+  }
+  if (added == nullptr) {
+    --load_;
+    return slot_free.notify_all();
+  }
+  crowd_ = std::max(crowd_, connections.size());
+  added->begin();
+  if (options.budget->connections() > kMaxAnonymous) options.budget->evict_idle(env.clock->now());
+}
 
-bool Server::Impl::accept_some() {
-  for (int i = 0; i < kAcceptsPerIteration && connections.size() < options.limits.connections;
-       ++i) {
-    const int fd = accept_one(acceptor->native_handle());
+bool ServerLoop::accept_some() {
+  for (int i = 0; i < kAcceptsPerIteration && load() < options.limits.connections; ++i) {
+    const int fd = accept_one(acceptor_->native_handle());
     if (fd >= 0) {
-      auto connection = std::make_unique<Connection>(*this, fd);
-      Connection* added = connection.get();
-      connections.emplace(added, std::move(connection));
-      crowd = std::max(crowd, connections.size());
-      ++accepted;
-      added->begin();
-      if (options.budget->connections() > kMaxAnonymous)
-        options.budget->evict_idle(env.clock->now());
+      ++accepted_;
+      assign(UniqueFd(fd));
     } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
       log::warn("http", "failed to accept connections; raise the open file limit",
                 {{"server", options.name}, {"error", errno_error(errno, "accept")}});
@@ -92,21 +102,21 @@ bool Server::Impl::accept_some() {
   return true;
 }
 
-Task<void> Server::Impl::accept_all() {
+Task<void> ServerLoop::accept_all() {
   while (!stopping) {
-    while (connections.size() >= options.limits.connections) co_await slot_free.wait();
+    while (load() >= options.limits.connections) co_await slot_free.wait();
     boost::system::error_code ec;
-    co_await acceptor->async_wait(asio::posix::descriptor_base::wait_read,
-                                  asio::redirect_error(asio::use_awaitable, ec));
+    co_await acceptor_->async_wait(asio::posix::descriptor_base::wait_read,
+                                   asio::redirect_error(asio::use_awaitable, ec));
     if (ec || stopping) co_return;
     if (!accept_some()) co_await env.clock->sleep_for(kAcceptDelay);
-    if (accepted < kAcceptsPerIteration) continue;
-    accepted = 0;
+    if (accepted_ < kAcceptsPerIteration) continue;
+    accepted_ = 0;
     if (options.budget->nearly_full()) co_await env.clock->sleep_for(kAcceptThrottle);
   }
 }
 
-Task<void> Server::Impl::reap() {
+Task<void> ServerLoop::reap() {
   // Joining disables cancellation, so this task checks for shutdown itself.
   while (!stopping || !connections.empty()) {
     if (ended.empty()) {
@@ -117,6 +127,7 @@ Task<void> Server::Impl::reap() {
     ended.pop_back();
     co_await connection->join();
     connections.erase(connection);
+    --load_;
     slot_free.notify_all();
     trim_heap();
   }
@@ -124,18 +135,18 @@ Task<void> Server::Impl::reap() {
 
 // malloc retains fragmented free memory until it is trimmed, which matters after many connections
 // close.
-void Server::Impl::trim_heap() {
-  if (crowd < kTrimThreshold || connections.size() > crowd / 4) return;
-  crowd = connections.size();
+void ServerLoop::trim_heap() {
+  if (crowd_ < kTrimThreshold || connections.size() > crowd_ / 4) return;
+  crowd_ = connections.size();
   ::malloc_trim(0);
 }
 
-Task<Result<void>> Server::Impl::wait_for_earlier() {
+Task<Result<void>> ServerLoop::wait_for_earlier() {
   co_await earlier_deadline.wait();
   co_return Result<void>{};
 }
 
-Task<void> Server::Impl::sweep() {
+Task<void> ServerLoop::sweep() {
   for (;;) {
     while (next_deadline == TimePoint::max()) co_await earlier_deadline.wait();
     const Duration wait = next_deadline - env.clock->now();
@@ -153,12 +164,13 @@ Task<void> Server::Impl::sweep() {
   }
 }
 
-Task<Result<void>> Server::Impl::wait_until_empty() {
+Task<Result<void>> ServerLoop::wait_until_empty() {
   while (!connections.empty()) co_await slot_free.wait();
   co_return Result<void>{};
 }
 
-void Server::Impl::register_metrics() {
+ServerLoop::ServerLoop(Env e, Handler& h, ServerOptions o)
+    : ServerCore(std::move(e), h, std::move(o)) {
   if (env.metrics == nullptr) return;
   open_connections = &env.metrics->gauge("skiff_http_connections", "Open connections.", {"server"},
                                          {options.name});
@@ -172,31 +184,53 @@ void Server::Impl::register_metrics() {
                                      {"server"}, {options.name});
 }
 
-Server::Server(Env env, Handler& handler, ServerOptions options)
-    : impl_(std::make_unique<Impl>(std::move(env), handler, std::move(options))) {
-  impl_->register_metrics();
+ServerLoop::~ServerLoop() {
+  SKIFF_ASSERT(tasks.size() == 0, "an HTTP server was destroyed before it was stopped");
 }
 
-Server::~Server() {
-  SKIFF_ASSERT(impl_->tasks.size() == 0, "an HTTP server was destroyed before it was stopped");
+void ServerLoop::start(UniqueFd listener, std::vector<ServerLoop*> peers) {
+  peers_ = std::move(peers);
+  acceptor_ = std::make_unique<asio::posix::stream_descriptor>(env.executor, listener.release());
+  const auto spawn = [this](const char* name, Task<void> (ServerLoop::*task)()) {
+    tasks.spawn(name, retry_on_exception(env, "http", name, std::bind_front(task, this)));
+  };
+  spawn("http accept", &ServerLoop::accept_all);
+  spawn("http deadlines", &ServerLoop::sweep);
+  spawn("http reaper", &ServerLoop::reap);
 }
+
+Task<void> ServerLoop::stop(Duration grace) {
+  stopping = true;
+  connection_closed.notify_all();
+  if (acceptor_) {
+    boost::system::error_code ignored;
+    acceptor_->close(ignored);
+  }
+  for (const auto& [connection, owner] : connections) connection->stop();
+  if (!connections.empty() && grace > Duration::zero()) {
+    co_await with_timeout(*env.clock, grace, std::string(), wait_until_empty());
+  }
+  for (const auto& [connection, owner] : connections) connection->cancel();
+  co_await wait_until_empty();
+  tasks.cancel();
+  co_await tasks.join();
+}
+
+struct Server::Impl : ServerLoop {
+  using ServerLoop::ServerLoop;
+  std::uint16_t port = 0;
+};
+
+Server::Server(Env env, Handler& handler, ServerOptions options)
+    : impl_(std::make_unique<Impl>(std::move(env), handler, std::move(options))) {}
+
+Server::~Server() = default;
 
 Result<void> Server::listen() {
-  ServerOptions& options = impl_->options;
-  if (options.tls) SKIFF_CHECK(set_tls(*options.tls));
-  SKIFF_TRY(const Listener listener,
-            options.socket ? taken_over(*options.socket)
-                           : listen_on(options.address, options.port, options.port_flag));
+  if (impl_->options.tls) SKIFF_CHECK(set_tls(*impl_->options.tls));
+  SKIFF_TRY(const Listener listener, open_listener(impl_->options));
   impl_->port = listener.port;
-  impl_->acceptor =
-      std::make_unique<asio::posix::stream_descriptor>(impl_->env.executor, listener.fd);
-  const auto spawn = [impl = impl_.get()](const char* name, Task<void> (Impl::*task)()) {
-    impl->tasks.spawn(name,
-                      retry_on_exception(impl->env, "http", name, std::bind_front(task, impl)));
-  };
-  spawn("http accept", &Impl::accept_all);
-  spawn("http deadlines", &Impl::sweep);
-  spawn("http reaper", &Impl::reap);
+  impl_->start(UniqueFd(listener.fd));
   return {};
 }
 
@@ -204,27 +238,12 @@ std::uint16_t Server::port() const noexcept { return impl_->port; }
 std::size_t Server::connections() const noexcept { return impl_->connections.size(); }
 
 Result<void> Server::set_tls(TlsServerOptions tls) {
-  SKIFF_TRY(impl_->tls, TlsContext::for_server(tls));
+  SKIFF_TRY(const auto context, TlsContext::for_server(tls));
+  impl_->tls.store(context);
   impl_->options.tls = std::move(tls);
   return {};
 }
 
-Task<void> Server::stop(Duration grace) {
-  Impl& impl = *impl_;
-  impl.stopping = true;
-  impl.connection_closed.notify_all();
-  if (impl.acceptor) {
-    boost::system::error_code ignored;
-    impl.acceptor->close(ignored);
-  }
-  for (const auto& [connection, owner] : impl.connections) connection->stop();
-  if (!impl.connections.empty() && grace > Duration::zero()) {
-    co_await with_timeout(*impl.env.clock, grace, std::string(), impl.wait_until_empty());
-  }
-  for (const auto& [connection, owner] : impl.connections) connection->cancel();
-  co_await impl.wait_until_empty();
-  impl.tasks.cancel();
-  co_await impl.tasks.join();
-}
+Task<void> Server::stop(Duration grace) { return impl_->stop(grace); }
 
 }  // namespace skiff::http

@@ -1,4 +1,4 @@
-// State shared by all connections of one HTTP server.
+// State shared by the connections of one HTTP server that run on the same thread.
 #pragma once
 
 #include <map>
@@ -7,12 +7,21 @@
 #include <vector>
 
 #include "server/memory_budget.hpp"
+#include "skiff/base/atomic_shared_ptr.hpp"
 #include "skiff/http/bodies.hpp"
 #include "stream.hpp"
 
 namespace skiff::http {
 
 class Connection;
+class RemoteHandler;
+
+struct ClientIdentity {
+  Authentication authentication = Authentication::unknown;
+  std::string tenant;
+};
+// Asks `handler` who sent `header`. `authenticated` is the state of the connection.
+ClientIdentity identify_client(Handler& handler, const Request& header, bool authenticated);
 
 struct ServerCore {
   ServerCore(Env e, Handler& h, ServerOptions o)
@@ -30,9 +39,10 @@ struct ServerCore {
 
   Env env;
   Handler& handler;
-  BodyHandler* body_handler;  // the same, or null
+  BodyHandler* body_handler;        // the same, or null
+  RemoteHandler* remote = nullptr;  // set if `handler` runs on another thread
   ServerOptions options;
-  std::shared_ptr<const TlsContext> tls;  // null: plain text
+  AtomicSharedPtr<const TlsContext> tls;  // null: plain text
   Scratch scratch;
   bool stopping = false;
   TaskGroup tasks;

@@ -2,10 +2,12 @@
 #pragma once
 
 #include <catch2/catch_test_macros.hpp>
+#include <catch2/generators/catch_generators.hpp>
 #include <memory>
 #include <string>
 
 #include "skiff/http/bodies.hpp"
+#include "skiff/http/threaded_server.hpp"
 #include "sockets.hpp"
 #include "stream.hpp"
 
@@ -27,6 +29,13 @@ struct Loop {
     io.run_for(30s);
     REQUIRE(group.size() == 0);
   }
+};
+
+// Makes the test case run twice: with connections on the event loop, and on two threads.
+struct TestServer : ThreadedServer {
+  TestServer(Env env, Handler& handler, ServerOptions options)
+      : ThreadedServer(std::move(env), handler, std::move(options), {thread_count()}) {}
+  static std::size_t thread_count() { return GENERATE(0U, 2U); }
 };
 
 // Paths: /hello, /echo (the body, and what was asked as headers), /bytes?n=N, /list?n=N (many
@@ -93,7 +102,7 @@ inline ServerOptions plain_options() {
   return o;
 }
 
-inline std::string url_of(const Server& server, std::string_view path, bool tls = false) {
+inline std::string url_of(const auto& server, std::string_view path, bool tls = false) {
   return (tls ? "https://127.0.0.1:" : "http://127.0.0.1:") + std::to_string(server.port()) +
          std::string(path);
 }

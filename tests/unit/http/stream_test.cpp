@@ -25,7 +25,7 @@ TEST_CASE("a watch ends promptly when its client leaves") {
     const Issued authority = make_authority("ca");
     ServerOptions options = plain_options();
     if (tls) options.tls = server_tls(authority);
-    Server server(loop.env, handler, options);
+    TestServer server(loop.env, handler, options);
     ClientOptions client_options;
     client_options.tls.ca_pem = authority.certificate_pem;
     Client client(loop.env, client_options);
@@ -37,7 +37,7 @@ TEST_CASE("a watch ends promptly when its client leaves") {
         auto first = co_await (*stream)->read();
         REQUIRE(first.has_value());
         CHECK(*first == "first\n");
-        CHECK(handler.watches == 1);
+        CHECK(co_await eventually(loop.clock, [&] { return handler.watches == 1; }));
         stream->reset();
         const TimePoint left = loop.clock.now();
         CHECK(co_await eventually(loop.clock, [&] { return handler.watches == 0; }));
@@ -55,7 +55,7 @@ TEST_CASE("a watch ends promptly when its client leaves") {
 TEST_CASE("a client that has left before its watch begins") {
   Loop loop;
   TestHandler handler(loop.env);
-  Server server(loop.env, handler, plain_options());
+  TestServer server(loop.env, handler, plain_options());
   auto body = [&]() -> Task<void> {
     for (int round = 1; round <= 3; ++round) {
       RawClient client(loop.env, server.port());
@@ -79,7 +79,7 @@ TEST_CASE("streams end cleanly or with a visible error") {
     const Issued authority = make_authority("ca");
     ServerOptions options = plain_options();
     if (tls) options.tls = server_tls(authority);
-    Server server(loop.env, handler, options);
+    TestServer server(loop.env, handler, options);
     ClientOptions client_options;
     client_options.tls.ca_pem = authority.certificate_pem;
     Client client(loop.env, client_options);
@@ -109,7 +109,7 @@ TEST_CASE("streams end cleanly or with a visible error") {
 TEST_CASE("a streamed response can have a Content-Length") {
   Loop loop;
   TestHandler handler(loop.env);
-  Server server(loop.env, handler, plain_options());
+  TestServer server(loop.env, handler, plain_options());
   Client client(loop.env, {});
   auto body = [&]() -> Task<void> {
     for (int i = 0; i < 2; ++i) {
@@ -140,7 +140,7 @@ TEST_CASE("a client that does not read is dropped without memory growth") {
   TestHandler handler(loop.env);
   ServerOptions options = plain_options();
   options.limits.write_stall = 300ms;
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   auto body = [&]() -> Task<void> {
     RawClient client(loop.env, server.port());
     client.shrink_window();
@@ -159,7 +159,7 @@ TEST_CASE("the client reads at its own pace") {
   const Issued authority = make_authority("ca");
   ServerOptions options = plain_options();
   options.tls = server_tls(authority);
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   ClientOptions client_options;
   client_options.tls.ca_pem = authority.certificate_pem;
   Client client(loop.env, client_options);
@@ -191,7 +191,7 @@ TEST_CASE("the client reads at its own pace") {
 TEST_CASE("an upgraded connection is passed to the handler with its buffered data") {
   Loop loop;
   TestHandler handler(loop.env);
-  Server server(loop.env, handler, plain_options());
+  TestServer server(loop.env, handler, plain_options());
   auto body = [&]() -> Task<void> {
     RawClient client(loop.env, server.port());
     co_await client.send(
@@ -226,7 +226,7 @@ TEST_CASE("long lists are streamed, with compression if accepted") {
   const Issued authority = make_authority("ca");
   ServerOptions options = plain_options();
   options.tls = server_tls(authority);
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   ClientOptions client_options;
   client_options.tls.ca_pem = authority.certificate_pem;
   Client client(loop.env, client_options);

@@ -1,3 +1,5 @@
+#include <openssl/ssl.h>
+
 #include "fixture.hpp"
 
 using namespace skiff;
@@ -27,6 +29,40 @@ TlsServerOptions server_tls(const Authorities& ca, const LeafSpec& spec) {
   return tls;
 }
 
+struct Handshake {
+  bool resumed = false;
+  int group = 0;
+  std::string response;  // to /whoami
+};
+
+// Makes one request on a new connection, with the client's clock `ahead` of the real one.
+Task<Handshake> shake_hands(Env env, const TlsContext* context, std::uint16_t port,
+                            Duration ahead = 0s, const char* groups = nullptr) {
+  Scratch scratch;
+  Stream stream(env.executor, *start_connect(resolve("127.0.0.1", port)->front()), scratch);
+  const WallTime now = env.clock->wall() + std::chrono::floor<std::chrono::seconds>(ahead);
+  SslPtr session = std::move(*context->client_session(now, "127.0.0.1", port));
+  SSL* const ssl = session.get();
+  if (groups != nullptr) SSL_set1_groups_list(ssl, groups);
+  stream.set_tls(std::move(session));
+  co_await stream.writable();
+  const Result<void> shaken = co_await stream.handshake();
+  if (!shaken) co_return Handshake{.response = shaken.error().message};
+  Outgoing out;
+  out.head = "GET /whoami HTTP/1.1\r\nHost: h\r\n\r\n";
+  stream.write_now(out);
+  const IoResult read = co_await stream.read_some(scratch.input);
+  co_return Handshake{SSL_session_reused(ssl) == 1, static_cast<int>(SSL_get_negotiated_group(ssl)),
+                      std::string(scratch.input.data(), read.bytes)};
+}
+
+std::shared_ptr<const TlsContext> client_context(const Authorities& ca, const Issued& issuer) {
+  TlsClientOptions tls;
+  tls.ca_pem = ca.trusted.certificate_pem;
+  tls.identity = identity(make_leaf(issuer, named("node")));
+  return *TlsContext::for_client(tls);
+}
+
 }  // namespace
 
 TEST_CASE("client certificates: known, unknown, expired, none") {
@@ -35,7 +71,7 @@ TEST_CASE("client certificates: known, unknown, expired, none") {
   const Authorities ca;
   ServerOptions options = plain_options();
   options.tls = server_tls(ca, named("server"));
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   auto body = [&]() -> Task<void> {
     LeafSpec expired = named("admin", "system:masters");
     expired.valid_from = -7200;
@@ -95,7 +131,7 @@ TEST_CASE("a client verifies the server's identity") {
     spec.alternative_names = row.alternative_names;
     ServerOptions options = plain_options();
     options.tls = server_tls(ca, spec);
-    Server server(loop.env, handler, options);
+    TestServer server(loop.env, handler, options);
     ClientOptions client_options;
     client_options.tls.ca_pem = (row.stranger ? ca.stranger : ca.trusted).certificate_pem;
     client_options.tls.server_name = row.server_name;
@@ -127,7 +163,7 @@ TEST_CASE("the server certificate is selected by SNI") {
   options.tls->identity = issue("anybody.example");
   options.tls->by_name["shop.example"] = issue("shop.example");
   options.tls->by_name["*.apps.example"] = issue("*.apps.example");
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   auto body = [&]() -> Task<void> {
     const std::map<std::string, bool> rows = {
         {"shop.example", true},      {"SHOP.example", true},  {"a.apps.example", true},
@@ -155,7 +191,7 @@ TEST_CASE("the certificate is replaced while the server runs") {
   const Authorities ca;
   ServerOptions options = plain_options();
   options.tls = server_tls(ca, named("first"));
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   ClientOptions client_options;
   client_options.tls.ca_pem = ca.trusted.certificate_pem;
   Client client(loop.env, client_options);
@@ -196,7 +232,7 @@ TEST_CASE("plain-text and slow handshakes are rejected on a TLS port") {
   ServerOptions options = plain_options();
   options.tls = server_tls(ca, named("server"));
   options.limits.handshake = 200ms;
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   auto body = [&]() -> Task<void> {
     RawClient plain(loop.env, server.port());
     co_await plain.send("GET /hello HTTP/1.1\r\nHost: h\r\n\r\n");
@@ -227,7 +263,7 @@ TEST_CASE("plain-text and slow handshakes are rejected on a TLS port") {
 TEST_CASE("a TLS client reports a server that does not use TLS") {
   Loop loop;
   TestHandler handler(loop.env);
-  Server server(loop.env, handler, plain_options());
+  TestServer server(loop.env, handler, plain_options());
   ClientOptions options;
   options.tls.insecure_skip_verify = true;
   Client client(loop.env, options);
@@ -256,7 +292,7 @@ TEST_CASE("TLS works with a clock at the epoch") {
   const Authorities ca;
   ServerOptions options = plain_options();
   options.tls = server_tls(ca, named("server"));
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   ClientOptions client_options;
   client_options.tls.ca_pem = ca.trusted.certificate_pem;
   client_options.tls.identity = identity(make_leaf(ca.trusted, named("node", "system:nodes")));
@@ -266,6 +302,67 @@ TEST_CASE("TLS works with a clock at the epoch") {
     REQUIRE(response.has_value());
     CHECK(response->status == 200);
     client.close_idle();
+    co_await server.stop(0s);
+  };
+  REQUIRE(server.listen().has_value());
+  loop.run(body());
+}
+
+TEST_CASE("sessions are resumed only while their verification still holds") {
+  Loop loop;
+  TestHandler handler(loop.env);
+  const Authorities ca;
+  ServerOptions options = plain_options();
+  options.tls = server_tls(ca, named("server"));
+  TestServer server(loop.env, handler, options);
+  const auto known = client_context(ca, ca.trusted), unknown = client_context(ca, ca.stranger);
+  auto body = [&]() -> Task<void> {
+    for (int i = 0; i < 4; ++i) {
+      const Handshake good = co_await shake_hands(loop.env, known.get(), server.port());
+      CHECK(good.resumed == (i > 0));
+      CHECK(good.response.ends_with("node TLSv1.3"));
+      const Handshake bad = co_await shake_hands(loop.env, unknown.get(), server.port());
+      CHECK(!bad.resumed);
+      CHECK(bad.response.starts_with("HTTP/1.1 401"));
+    }
+    Handshake later = co_await shake_hands(loop.env, known.get(), server.port(), 61min);
+    CHECK(!later.resumed);
+
+    // The server's certificate expires after 23 hours.
+    later = co_await shake_hands(loop.env, known.get(), server.port(), 22h + 50min);
+    CHECK(later.response.ends_with("node TLSv1.3"));
+    later = co_await shake_hands(loop.env, known.get(), server.port(), 23h + 10min);
+    CHECK(later.response.ends_with("certificate has expired"));
+
+    // A ticket does not outlast the server's trust in the client's CA.
+    co_await shake_hands(loop.env, known.get(), server.port());
+    options.tls->client_ca_pem = ca.stranger.certificate_pem;
+    CHECK(server.set_tls(*options.tls).has_value());
+    later = co_await shake_hands(loop.env, known.get(), server.port());
+    CHECK(later.response.starts_with("HTTP/1.1 401"));
+    co_await server.stop(0s);
+  };
+  REQUIRE(server.listen().has_value());
+  loop.run(body());
+}
+
+TEST_CASE("the server uses P-384 only if the client does not support X25519") {
+  Loop loop;
+  TestHandler handler(loop.env);
+  const Authorities ca;
+  ServerOptions options = plain_options();
+  options.tls = server_tls(ca, named("server"));
+  TestServer server(loop.env, handler, options);
+  auto body = [&]() -> Task<void> {
+    using Row = std::pair<const char*, int>;
+    const std::array rows{Row{"P-384:X25519", NID_X25519}, Row{"P-384", NID_secp384r1},
+                          Row{"P-256:X25519", NID_X9_62_prime256v1}};
+    for (const Row& row : rows) {
+      const auto context = client_context(ca, ca.trusted);
+      const Handshake h =
+          co_await shake_hands(loop.env, context.get(), server.port(), 0s, row.first);
+      CHECK(h.group == row.second);
+    }
     co_await server.stop(0s);
   };
   REQUIRE(server.listen().has_value());

@@ -19,10 +19,10 @@ ServerOptions tls_options() {
 
 // A server, a client connected to it by HTTP/2, and what they do.
 void with_server(ServerOptions options, bool patient,
-                 std::function<Task<void>(Loop&, TestHandler&, Server&, Http2Client&)> body) {
+                 std::function<Task<void>(Loop&, TestHandler&, TestServer&, Http2Client&)> body) {
   Loop loop;
   TestHandler handler(loop.env);
-  Server server(loop.env, handler, std::move(options));
+  TestServer server(loop.env, handler, std::move(options));
   REQUIRE(server.listen().has_value());
   auto all = [&]() -> Task<void> {
     Http2Client client(loop.env, server.port(), patient);
@@ -39,7 +39,7 @@ void with_server(ServerOptions options, bool patient,
 
 TEST_CASE("HTTP/2 responses match HTTP/1.1") {
   with_server(tls_options(), false,
-              [](Loop&, TestHandler&, Server& server, Http2Client& c) -> Task<void> {
+              [](Loop&, TestHandler&, TestServer& server, Http2Client& c) -> Task<void> {
                 const std::string body(300'000, 'x');
                 Headers headers;
                 headers.add("cookie", "a=1");
@@ -82,31 +82,32 @@ TEST_CASE("HTTP/2 responses match HTTP/1.1") {
 }
 
 TEST_CASE("a hundred watches share a connection, and each ends by itself") {
-  with_server(tls_options(), false,
-              [](Loop& loop, TestHandler& handler, Server& server, Http2Client& c) -> Task<void> {
-                std::vector<std::int32_t> watches;
-                for (int i = 0; i < 100; ++i) watches.push_back(c.get("/watch"));
-                const auto all_speak = [&] {
-                  return std::all_of(watches.begin(), watches.end(),
-                                     [&](auto w) { return c.answer(w).body == "first\n"; });
-                };
-                CHECK(co_await c.until(all_speak));
-                CHECK(handler.watches == 100);
-                CHECK(server.connections() == 1);
-                for (int i = 0; i < 40; ++i) c.reset(watches[static_cast<std::size_t>(i)]);
-                CHECK(co_await c.until([&] { return handler.watches == 60; }));
-                const auto hello = c.get("/hello");
-                CHECK(co_await c.until_ended(hello));
-                c.close();
-                CHECK(co_await eventually(loop.clock, [&] { return handler.watches == 0; }));
-                CHECK(co_await eventually(loop.clock, [&] { return server.connections() == 0; }));
-              });
+  with_server(
+      tls_options(), false,
+      [](Loop& loop, TestHandler& handler, TestServer& server, Http2Client& c) -> Task<void> {
+        std::vector<std::int32_t> watches;
+        for (int i = 0; i < 100; ++i) watches.push_back(c.get("/watch"));
+        const auto all_speak = [&] {
+          return std::all_of(watches.begin(), watches.end(),
+                             [&](auto w) { return c.answer(w).body == "first\n"; });
+        };
+        CHECK(co_await c.until(all_speak));
+        CHECK(co_await c.until([&] { return handler.watches == 100; }));
+        CHECK(server.connections() == 1);
+        for (int i = 0; i < 40; ++i) c.reset(watches[static_cast<std::size_t>(i)]);
+        CHECK(co_await c.until([&] { return handler.watches == 60; }));
+        const auto hello = c.get("/hello");
+        CHECK(co_await c.until_ended(hello));
+        c.close();
+        CHECK(co_await eventually(loop.clock, [&] { return handler.watches == 0; }));
+        CHECK(co_await eventually(loop.clock, [&] { return server.connections() == 0; }));
+      });
 }
 
 TEST_CASE("clients that disconnect while sending HTTP/2 requests") {
   Loop loop;
   TestHandler handler(loop.env);
-  Server server(loop.env, handler, tls_options());
+  TestServer server(loop.env, handler, tls_options());
   REQUIRE(server.listen().has_value());
   const std::string get("\x82\x87\x84\x41\x01h", 6);
   std::string bytes = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(NGHTTP2_SETTINGS, 0, 0, "");
@@ -128,43 +129,45 @@ TEST_CASE("clients that disconnect while sending HTTP/2 requests") {
 }
 
 TEST_CASE("HTTP/2 streams end cleanly or with a visible error") {
-  with_server(tls_options(), false, [](Loop&, TestHandler&, Server&, Http2Client& c) -> Task<void> {
-    const auto whole = c.get("/stream?n=3");
-    const auto cut = c.get("/abort?n=1");
-    const auto head = c.send_request("HEAD", "/stream?n=3", "", {});
-    const std::vector<std::int32_t> all{whole, cut, head};
-    for (const std::int32_t stream : all) CHECK(co_await c.until_ended(stream));
-    CHECK(c.answer(whole).body == "head\npart 0\npart 1\npart 2\n");
-    CHECK(c.answer(whole).error == NGHTTP2_NO_ERROR);
-    CHECK(c.answer(cut).error == NGHTTP2_INTERNAL_ERROR);
-    CHECK(c.answer(head).body.empty());
-    CHECK(c.answer(head).error == NGHTTP2_NO_ERROR);
-  });
+  with_server(tls_options(), false,
+              [](Loop&, TestHandler&, TestServer&, Http2Client& c) -> Task<void> {
+                const auto whole = c.get("/stream?n=3");
+                const auto cut = c.get("/abort?n=1");
+                const auto head = c.send_request("HEAD", "/stream?n=3", "", {});
+                const std::vector<std::int32_t> all{whole, cut, head};
+                for (const std::int32_t stream : all) CHECK(co_await c.until_ended(stream));
+                CHECK(c.answer(whole).body == "head\npart 0\npart 1\npart 2\n");
+                CHECK(c.answer(whole).error == NGHTTP2_NO_ERROR);
+                CHECK(c.answer(cut).error == NGHTTP2_INTERNAL_ERROR);
+                CHECK(c.answer(head).body.empty());
+                CHECK(c.answer(head).error == NGHTTP2_NO_ERROR);
+              });
 }
 
 TEST_CASE("an unread stream does not block others") {
   ServerOptions options = tls_options();
   options.limits.write_stall = 1s;
-  with_server(options, true,
-              [](Loop& loop, TestHandler& handler, Server& server, Http2Client& c) -> Task<void> {
-                const auto flood = c.get("/flood");
-                CHECK(co_await c.until([&] { return c.answer(flood).body.size() >= 65'535; }));
-                const std::size_t held_up = handler.flooded;
-                CHECK(held_up < 1024 * 1024);
-                const auto hello = c.get("/hello");
-                CHECK(co_await c.until_ended(hello));
-                CHECK(handler.flooded == held_up);
-                for (int i = 0; i < 20; ++i) {
-                  c.consume(flood);
-                  CHECK(co_await c.until([&] { return c.answer(flood).body.size() >= 60'000; }));
-                }
-                CHECK(handler.flooded > held_up);
-                CHECK(co_await c.until_ended(flood));  // it stalled for too long
-                CHECK(c.answer(flood).error == NGHTTP2_CANCEL);
-                CHECK(co_await eventually(loop.clock, [&] { return !handler.flood.empty(); }));
-                CHECK(handler.flood == "timed out writing the response to the client");
-                CHECK(server.connections() == 1);
-              });
+  with_server(
+      options, true,
+      [](Loop& loop, TestHandler& handler, TestServer& server, Http2Client& c) -> Task<void> {
+        const auto flood = c.get("/flood");
+        CHECK(co_await c.until([&] { return c.answer(flood).body.size() >= 65'535; }));
+        const std::size_t held_up = handler.flooded;
+        CHECK(held_up < 1024 * 1024);
+        const auto hello = c.get("/hello");
+        CHECK(co_await c.until_ended(hello));
+        CHECK(handler.flooded == held_up);
+        for (int i = 0; i < 20; ++i) {
+          c.consume(flood);
+          CHECK(co_await c.until([&] { return c.answer(flood).body.size() >= 60'000; }));
+        }
+        CHECK(handler.flooded > held_up);
+        CHECK(co_await c.until_ended(flood));  // it stalled for too long
+        CHECK(c.answer(flood).error == NGHTTP2_CANCEL);
+        CHECK(co_await eventually(loop.clock, [&] { return !handler.flood.empty(); }));
+        CHECK(handler.flood == "timed out writing the response to the client");
+        CHECK(server.connections() == 1);
+      });
 }
 
 TEST_CASE("HTTP/2 requests that are too large or too slow are refused") {
@@ -173,7 +176,7 @@ TEST_CASE("HTTP/2 requests that are too large or too slow are refused") {
   options.limits.header_bytes = 20'000;
   options.limits.body_stall = 200ms;
   with_server(options, false,
-              [](Loop&, TestHandler& handler, Server&, Http2Client& c) -> Task<void> {
+              [](Loop&, TestHandler& handler, TestServer&, Http2Client& c) -> Task<void> {
                 const auto body = c.send_request("POST", "/echo", std::string(200'000, 'x'), {});
                 Headers headers;
                 for (int i = 0; i < 30; ++i)
@@ -215,7 +218,7 @@ TEST_CASE("floods of HTTP/2 frames end the connection, not the server") {
     CAPTURE(i);
     with_server(
         tls_options(), false,
-        [&](Loop& loop, TestHandler& handler, Server& server, Http2Client& c) -> Task<void> {
+        [&](Loop& loop, TestHandler& handler, TestServer& server, Http2Client& c) -> Task<void> {
           CHECK(co_await c.until([&] { return nghttp2_session_want_write(c.session()) == 0; }));
           co_await c.send_raw(floods[i]);
           CHECK_FALSE(co_await c.until([] { return false; }));
@@ -230,7 +233,7 @@ TEST_CASE("floods of HTTP/2 frames end the connection, not the server") {
 TEST_CASE("shutdown sends GOAWAY, ends watches and finishes responses") {
   Loop loop;
   TestHandler handler(loop.env);
-  Server server(loop.env, handler, tls_options());
+  TestServer server(loop.env, handler, tls_options());
   REQUIRE(server.listen().has_value());
   auto body = [&]() -> Task<void> {
     Http2Client c(loop.env, server.port());
@@ -256,7 +259,7 @@ TEST_CASE("an idle HTTP/2 connection is closed with GOAWAY") {
   ServerOptions options = tls_options();
   options.limits.idle = 200ms;
   with_server(options, false,
-              [](Loop& loop, TestHandler&, Server& server, Http2Client& c) -> Task<void> {
+              [](Loop& loop, TestHandler&, TestServer& server, Http2Client& c) -> Task<void> {
                 const auto hello = c.get("/hello");
                 CHECK(co_await c.until_ended(hello));
                 CHECK(co_await c.until([&] { return c.told_to_go(); }));
@@ -266,17 +269,18 @@ TEST_CASE("an idle HTTP/2 connection is closed with GOAWAY") {
 }
 
 TEST_CASE("streamed HTTP/2 request bodies do not block other streams") {
-  with_server(tls_options(), false, [](Loop&, TestHandler&, Server&, Http2Client& c) -> Task<void> {
-    const std::string body(5'000'000, 'x');
-    const auto whole = c.send_request("POST", "/read?most=100000000", body, {});
-    const auto part = c.send_request("POST", "/read?most=100000", body, {});
-    const auto hello = c.get("/hello");
-    for (const std::int32_t stream : {whole, part, hello}) {
-      const bool ended = co_await c.until_ended(stream);
-      CHECK(ended);
-    }
-    CHECK(c.answer(whole).body == "5000000");
-    CHECK(std::stoul(c.answer(part).body) < 1'000'000);
-    CHECK(c.answer(hello).body == "hello\n");
-  });
+  with_server(tls_options(), false,
+              [](Loop&, TestHandler&, TestServer&, Http2Client& c) -> Task<void> {
+                const std::string body(5'000'000, 'x');
+                const auto whole = c.send_request("POST", "/read?most=100000000", body, {});
+                const auto part = c.send_request("POST", "/read?most=100000", body, {});
+                const auto hello = c.get("/hello");
+                for (const std::int32_t stream : {whole, part, hello}) {
+                  const bool ended = co_await c.until_ended(stream);
+                  CHECK(ended);
+                }
+                CHECK(c.answer(whole).body == "5000000");
+                CHECK(std::stoul(c.answer(part).body) < 1'000'000);
+                CHECK(c.answer(hello).body == "hello\n");
+              });
 }

@@ -24,7 +24,7 @@ TEST_CASE("garbage input is rejected and the server keeps running") {
     return Response::make(r.status, "application/json",
                           {Buffer("{\"why\":\"" + r.message + "\"}")});
   };
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   auto body = [&]() -> Task<void> {
     struct Row {
       std::string text;
@@ -69,7 +69,7 @@ TEST_CASE("garbage input is rejected and the server keeps running") {
 TEST_CASE("keep-alive, pipelining, HEAD, 100-continue and HTTP/1.0") {
   Loop loop;
   TestHandler handler(loop.env);
-  Server server(loop.env, handler, plain_options());
+  TestServer server(loop.env, handler, plain_options());
   auto body = [&]() -> Task<void> {
     RawClient piped(loop.env, server.port());
     co_await piped.send(kGet + "POST /echo HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\n\r\nabc" +
@@ -118,7 +118,7 @@ TEST_CASE("slow and silent clients lose their connection") {
   options.limits.header_read = 200ms;
   options.limits.body_stall = 200ms;
   options.limits.idle = 200ms;
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   auto body = [&]() -> Task<void> {
     struct Row {
       std::string text;
@@ -154,7 +154,7 @@ TEST_CASE("slow and silent clients lose their connection") {
 TEST_CASE("a half-closed client receives its response, and a closed one frees its resources") {
   Loop loop;
   TestHandler handler(loop.env);
-  Server server(loop.env, handler, plain_options());
+  TestServer server(loop.env, handler, plain_options());
   auto body = [&]() -> Task<void> {
     RawClient half(loop.env, server.port());
     co_await half.send("GET /slow?ms=100 HTTP/1.1\r\nHost: h\r\n\r\n");
@@ -187,7 +187,7 @@ TEST_CASE("failing handlers return 500, and the connection limit is enforced") {
   TestHandler handler(loop.env);
   ServerOptions options = plain_options();
   options.limits.connections = 2;
-  Server server(loop.env, handler, options);
+  TestServer server(loop.env, handler, options);
   log::set_sink([](std::string_view) {});
   auto body = [&]() -> Task<void> {
     for (const char* path : {"/none", "/throw"}) {
@@ -220,20 +220,20 @@ TEST_CASE("failing handlers return 500, and the connection limit is enforced") {
 TEST_CASE("a port in use or an invalid address produces a clear error") {
   Loop loop;
   TestHandler handler(loop.env);
-  Server first(loop.env, handler, plain_options());
+  TestServer first(loop.env, handler, plain_options());
   REQUIRE(first.listen().has_value());
   ServerOptions options = plain_options();
   options.port = first.port();
-  Server second(loop.env, handler, options);
+  TestServer second(loop.env, handler, options);
   const auto busy = second.listen();
   REQUIRE(busy.has_error());
   CHECK(busy.error().message.find("address already in use") == 0);
   CHECK(busy.error().message.find("--https-port") != std::string::npos);
   options.address = "localhost";
-  Server third(loop.env, handler, options);
+  TestServer third(loop.env, handler, options);
   CHECK(third.listen().has_error());
   options.address = "203.0.113.1";
-  Server fourth(loop.env, handler, options);
+  TestServer fourth(loop.env, handler, options);
   CHECK(fourth.listen().error().message.find("does not have the address") != std::string::npos);
   loop.run(first.stop(0s));
 }
@@ -241,7 +241,7 @@ TEST_CASE("a port in use or an invalid address produces a clear error") {
 TEST_CASE("shutdown ends watches, finishes responses and closes idle connections") {
   Loop loop;
   TestHandler handler(loop.env);
-  Server server(loop.env, handler, plain_options());
+  TestServer server(loop.env, handler, plain_options());
   auto body = [&]() -> Task<void> {
     RawClient idle(loop.env, server.port());
     RawClient watcher(loop.env, server.port());

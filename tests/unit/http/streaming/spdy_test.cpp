@@ -129,9 +129,9 @@ class Shouter final : public Handler {
 TEST_CASE("SPDY streams are channels") {
   Loop loop;
   Shouter shouter(loop.env);
-  Server server(loop.env, shouter, plain_options());
+  TestServer server(loop.env, shouter, plain_options());
   REQUIRE(server.listen().has_value());
-  const auto talk = [](Loop* l, Server* s) -> Task<void> {
+  const auto talk = [](Loop* l, TestServer* s) -> Task<void> {
     Client client(l->env);
     ClientRequest request = get(url_of(*s, "/"));
     request.headers.add("Upgrade", "SPDY/3.1");

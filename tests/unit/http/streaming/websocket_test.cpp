@@ -67,9 +67,9 @@ Task<std::string> hear(ClientSocket* socket) {
 TEST_CASE("the first byte of a WebSocket message is its channel") {
   Loop loop;
   Parrot parrot(loop.env, {"v5.channel.k8s.io", false, true});
-  Server server(loop.env, parrot, plain_options());
+  TestServer server(loop.env, parrot, plain_options());
   REQUIRE(server.listen().has_value());
-  const auto talk = [](Loop* l, Server* s) -> Task<void> {
+  const auto talk = [](Loop* l, TestServer* s) -> Task<void> {
     ClientSocket socket(l->io);
     co_await connect(&socket, s->port(), "v5.channel.k8s.io");
     socket.binary(true);
@@ -104,9 +104,9 @@ TEST_CASE("the first byte of a WebSocket message is its channel") {
 TEST_CASE("messages in base64 begin with a digit") {
   Loop loop;
   Parrot parrot(loop.env, {"base64.channel.k8s.io", true, false});
-  Server server(loop.env, parrot, plain_options());
+  TestServer server(loop.env, parrot, plain_options());
   REQUIRE(server.listen().has_value());
-  const auto talk = [](Loop* l, Server* s) -> Task<void> {
+  const auto talk = [](Loop* l, TestServer* s) -> Task<void> {
     ClientSocket socket(l->io);
     co_await connect(&socket, s->port(), "base64.channel.k8s.io");
     for (const std::string text : {"0Zm9vCg==", "0Zm9v", "0", "0Zm9vYg=="}) {
@@ -131,9 +131,9 @@ TEST_CASE("messages in base64 begin with a digit") {
 TEST_CASE("an invalid WebSocket handshake gets an error response") {
   Loop loop;
   Parrot parrot(loop.env, {});
-  Server server(loop.env, parrot, plain_options());
+  TestServer server(loop.env, parrot, plain_options());
   REQUIRE(server.listen().has_value());
-  const auto talk = [](Loop* l, Server* s) -> Task<void> {
+  const auto talk = [](Loop* l, TestServer* s) -> Task<void> {
     Client client(l->env);
     ClientRequest request = get(url_of(*s, "/"));
     request.headers.add("Upgrade", "websocket");  // without a key
@@ -148,9 +148,9 @@ TEST_CASE("an invalid WebSocket handshake gets an error response") {
 TEST_CASE("shutdown closes upgraded connections") {
   Loop loop;
   Parrot parrot(loop.env, {"channel.k8s.io", false, false});
-  Server server(loop.env, parrot, plain_options());
+  TestServer server(loop.env, parrot, plain_options());
   REQUIRE(server.listen().has_value());
-  const auto talk = [](Loop* l, Server* s) -> Task<void> {
+  const auto talk = [](Loop* l, TestServer* s) -> Task<void> {
     ClientSocket socket(l->io);
     co_await connect(&socket, s->port(), "channel.k8s.io");
     co_await s->stop();

@@ -1,0 +1,48 @@
+// The part of an HTTP server that runs on one thread: accepting, deadlines and graceful shutdown.
+// Implemented in server.cpp.
+#pragma once
+
+#include <atomic>
+#include <boost/asio/posix/stream_descriptor.hpp>
+
+#include "server/connection.hpp"
+#include "skiff/base/unique_fd.hpp"
+#include "sockets.hpp"
+
+namespace skiff::http {
+
+// Binds the socket that `options` describe, or adopts theirs.
+Result<Listener> open_listener(const ServerOptions& options);
+
+class ServerLoop : public ServerCore {
+ public:
+  ServerLoop(Env e, Handler& h, ServerOptions o);
+  ~ServerLoop();
+
+  // Accepts from `listener`, and gives each connection to the least loaded of this loop and
+  // `peers`. They outlive each other's threads.
+  void start(UniqueFd listener, std::vector<ServerLoop*> peers = {});
+  Task<void> stop(Duration grace);
+  // The number of connections, including those on their way from a peer. Thread-safe.
+  std::size_t load() const noexcept { return load_.load(std::memory_order_relaxed); }
+
+ private:
+  Task<void> accept_all();
+  // Takes what waits in the backlog; false when the process is out of descriptors.
+  bool accept_some();
+  void assign(UniqueFd socket);
+  void adopt(UniqueFd socket);
+  Task<void> reap();
+  void trim_heap();
+  Task<void> sweep();
+  Task<Result<void>> wait_for_earlier();
+  Task<Result<void>> wait_until_empty();
+
+  std::unique_ptr<asio::posix::stream_descriptor> acceptor_;
+  std::vector<ServerLoop*> peers_;
+  std::atomic<std::size_t> load_ = 0;
+  int accepted_ = 0;       // since the last check for kAcceptThrottle
+  std::size_t crowd_ = 0;  // the most connections since memory was last given back
+};
+
+}  // namespace skiff::http

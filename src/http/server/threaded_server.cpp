@@ -1,0 +1,126 @@
+#include "skiff/http/threaded_server.hpp"
+
+#include <fcntl.h>
+#include <pthread.h>
+
+#include "server/remote_handler.hpp"
+#include "server/server_loop.hpp"
+#include "skiff/base/supervisor.hpp"
+
+namespace skiff::http {
+namespace {
+
+// Created and destroyed on the event loop, while its thread is not running.
+struct ConnectionThread {
+  ConnectionThread(const Env& loop, Handler& handler, ServerOptions options)
+      : supervisor(Env{io.get_executor(), loop.clock, nullptr, loop.metrics, loop.blocking}),
+        env(component_env(supervisor.env(), "connections")),
+        remote(loop, env.executor, handler),
+        server(env, handler, std::move(options)),
+        stopping(env.executor) {
+    server.remote = &remote;
+  }
+
+  asio::io_context io{1};
+  Supervisor supervisor;  // so that an exception ends only the task that threw it
+  Env env;
+  RemoteHandler remote;
+  ServerLoop server;
+  TaskGroup stopping;
+  BlockingPool thread{1};
+};
+
+}  // namespace
+
+struct ThreadedServer::Impl {
+  Impl(Env e, Handler& h, ServerOptions o, ConnectionThreads t)
+      : env(std::move(e)), handler(h), options(std::move(o)), settings(std::move(t)) {}
+
+  Env env;
+  Handler& handler;
+  ServerOptions options;
+  ConnectionThreads settings;
+  std::optional<Server> unthreaded;
+  std::uint16_t port = 0;
+  std::vector<std::unique_ptr<ConnectionThread>> threads;
+  TaskGroup running{env.executor};
+};
+
+ThreadedServer::ThreadedServer(Env env, Handler& handler, ServerOptions options,
+                               ConnectionThreads threads)
+    : impl_(
+          std::make_unique<Impl>(std::move(env), handler, std::move(options), std::move(threads))) {
+  if (impl_->settings.count == 0) impl_->unthreaded.emplace(impl_->env, handler, impl_->options);
+}
+
+ThreadedServer::~ThreadedServer() = default;
+
+Result<void> ThreadedServer::listen() {
+  Impl& impl = *impl_;
+  if (impl.unthreaded) return impl.unthreaded->listen();
+  std::shared_ptr<const TlsContext> tls;  // shared, so that any thread can resume a session
+  if (impl.options.tls) {
+    SKIFF_TRY(tls, TlsContext::for_server(*impl.options.tls));
+  }
+  SKIFF_TRY(const Listener listener, open_listener(impl.options));
+  std::vector<UniqueFd> sockets;
+  sockets.emplace_back(listener.fd);
+  while (sockets.size() < impl.settings.count) {
+    if (!sockets.emplace_back(::fcntl(listener.fd, F_DUPFD_CLOEXEC, 0))) {
+      return errno_error(errno, "failed to duplicate the listening socket");
+    }
+  }
+  impl.port = listener.port;
+
+  ServerOptions options = impl.options;
+  options.limits.connections =
+      std::max<std::size_t>(options.limits.connections / sockets.size(), 1);
+  std::vector<ServerLoop*> peers;
+  while (peers.size() < sockets.size()) {
+    impl.threads.push_back(std::make_unique<ConnectionThread>(impl.env, impl.handler, options));
+    peers.push_back(&impl.threads.back()->server);
+    peers.back()->tls.store(tls);
+    options.budget = peers.back()->options.budget;
+  }
+  for (std::size_t i = 0; i < peers.size(); ++i) peers[i]->start(std::move(sockets[i]), peers);
+  for (const auto& thread : impl.threads) {
+    // The io_context runs out of work when its server has stopped.
+    const auto run = [&io = thread->io, prepare = impl.settings.prepare] {
+      ::pthread_setname_np(::pthread_self(), "connections");
+      const std::shared_ptr<void> prepared = prepare ? prepare() : nullptr;
+      io.run();
+    };
+    impl.running.spawn("connection thread", thread->thread.run(std::function<void()>(run)));
+  }
+  return {};
+}
+
+std::uint16_t ThreadedServer::port() const noexcept {
+  return impl_->unthreaded ? impl_->unthreaded->port() : impl_->port;
+}
+
+Result<void> ThreadedServer::set_tls(TlsServerOptions tls) {
+  if (impl_->unthreaded) return impl_->unthreaded->set_tls(std::move(tls));
+  SKIFF_TRY(const auto context, TlsContext::for_server(tls));
+  impl_->options.tls = std::move(tls);
+  for (const auto& thread : impl_->threads) thread->server.tls.store(context);
+  return {};
+}
+
+std::size_t ThreadedServer::connections() const noexcept {
+  std::size_t sum = impl_->unthreaded ? impl_->unthreaded->connections() : 0;
+  for (const auto& thread : impl_->threads) sum += thread->server.load();
+  return sum;
+}
+
+Task<void> ThreadedServer::stop(Duration grace) {
+  if (impl_->unthreaded) co_await impl_->unthreaded->stop(grace);
+  for (const auto& thread : impl_->threads) {
+    thread->remote.run_on_thread(
+        [t = thread.get(), grace] { t->stopping.spawn("http stop", t->server.stop(grace)); });
+  }
+  co_await impl_->running.join();
+  for (const auto& thread : impl_->threads) co_await thread->remote.join();
+}
+
+}  // namespace skiff::http
