@@ -13,8 +13,9 @@ namespace {
 // Created and destroyed on the event loop, while its thread is not running.
 struct ConnectionThread {
   ConnectionThread(const Env& loop, Handler& handler, ServerOptions options)
-      : supervisor(Env{io.get_executor(), loop.clock, nullptr, loop.metrics, loop.blocking}),
-        env(component_env(supervisor.env(), "connections")),
+      : supervisor(Env{io.get_executor(), loop.clock}),
+        env{component_env(supervisor.env(), "connections").executor, loop.clock, nullptr,
+            loop.metrics, loop.blocking},
         remote(loop, env.executor, handler),
         server(env, handler, std::move(options)),
         stopping(env.executor) {
@@ -22,7 +23,9 @@ struct ConnectionThread {
   }
 
   asio::io_context io{1};
-  Supervisor supervisor;  // so that an exception ends only the task that threw it
+  // Makes an exception end only the task that threw it. Its metrics would count as the event loop's
+  // time, so it has none.
+  Supervisor supervisor;
   Env env;
   RemoteHandler remote;
   ServerLoop server;
