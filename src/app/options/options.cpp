@@ -272,6 +272,12 @@ Result<void> check_cluster(const ServerOptions& o) {
 }
 
 Result<void> check_store(ServerOptions& o) {
+  // Later errors quote the value, and the SQL connection strings of k3s contain passwords.
+  if (o.datastore.find_first_of("@?=") != std::string::npos) {
+    return bad_request(
+        "--datastore must not contain credentials or parameters: use sqlite, memory or an "
+        "http(s):// etcd endpoint with --datastore-user");
+  }
   if (o.datastore != "sqlite" && o.datastore != "memory" && !o.external_datastore()) {
     return bad_request("unknown --datastore \"" + o.datastore +
                        "\": use sqlite, memory or an http(s):// etcd endpoint");

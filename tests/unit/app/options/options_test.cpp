@@ -87,6 +87,9 @@ TEST_CASE("invalid server flags produce a one-line error") {
       {{"--https-port", "70000"}, "--https-port and --kubelet-port must be between 1 and 65535"},
       {{"--datastore", "etcd"},
        "unknown --datastore \"etcd\": use sqlite, memory or an http(s):// etcd endpoint"},
+      {{"--datastore", "postgres://k3s:secret@db/k3s"},
+       "--datastore must not contain credentials or parameters: use sqlite, memory or an "
+       "http(s):// etcd endpoint with --datastore-user"},
       {{"--history", "1y"},
        "--history: \"1y\" is not a valid duration; use a value such as 90s, 30m, 24h or 7d"},
       {{"--history", "99999999999999999999h"},
