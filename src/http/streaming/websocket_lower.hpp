@@ -53,13 +53,11 @@ class WebSocketLower {
 
   template <class ConstBuffers, class Handler>
   auto async_write_some(const ConstBuffers& buffers, Handler&& handler) {
+    // A copy, because a connection thread may go on sending after this write was cancelled.
+    std::string bytes(asio::buffer_size(buffers), '\0');
+    asio::buffer_copy(asio::buffer(bytes), buffers);
     Buffers out;
-    for (auto it = asio::buffer_sequence_begin(buffers); it != asio::buffer_sequence_end(buffers);
-         ++it) {
-      const asio::const_buffer piece = *it;
-      // Beast keeps the bytes until the write is complete.
-      out.push_back(Buffer::literal({static_cast<const char*>(piece.data()), piece.size()}));
-    }
+    out.emplace_back(std::move(bytes));
     return start(write(std::move(out)), handler);
   }
 

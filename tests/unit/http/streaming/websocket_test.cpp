@@ -44,6 +44,26 @@ class Parrot final : public Handler {
   Subprotocol form_;
 };
 
+// Cancels a write that the client does not read, and then overwrites the message with '!'.
+class CancelledWriter final : public Handler {
+ public:
+  explicit CancelledWriter(Env env) : env_(env) {}
+  Task<void> handle(Request request, Exchange& exchange) override {
+    auto socket = co_await WebSocket::accept(env_, std::move(request), &exchange, std::string());
+    const auto text = std::make_shared<std::string>(16 * 1024 * 1024, 'x');
+    Buffers message{Buffer(text, *text)};
+    auto writing = (*socket)->write(std::move(message), false);
+    co_await with_timeout(*env_.clock, 1ms, std::string(), std::move(writing));
+    std::ranges::fill(*text, '!');
+    overwritten = true;
+    co_await env_.clock->sleep_for(1h);
+  }
+  bool overwritten = false;
+
+ private:
+  Env env_;
+};
+
 using ClientSocket = ws::stream<asio::ip::tcp::socket>;
 
 Task<void> connect(ClientSocket* socket, std::uint16_t port, std::string protocol) {
@@ -160,4 +180,22 @@ TEST_CASE("shutdown closes upgraded connections") {
     CHECK(error.failed());
   };
   loop.run(talk(&loop, &server));
+}
+
+TEST_CASE("a cancelled write does not send from the caller's memory afterwards") {
+  Loop loop;
+  CancelledWriter writer(loop.env);
+  TestServer server(loop.env, writer, plain_options());
+  auto body = [&]() -> Task<void> {
+    RawClient client(loop.env, server.port());
+    co_await client.send(
+        "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
+        "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n");
+    CHECK(co_await eventually(loop.clock, [&] { return writer.overwritten; }));
+    const std::string received = co_await client.read_all(200ms);
+    CHECK(received.find('!') == std::string::npos);
+    co_await server.stop(0s);
+  };
+  REQUIRE(server.listen().has_value());
+  loop.run(body());
 }
