@@ -45,6 +45,8 @@ class TlsContext {
   // session with that server is resumed if its certificate was verified within the last hour.
   Result<SslPtr> client_session(WallTime now, const std::string& host,
                                 std::uint16_t port = 0) const;
+  // Discards the earlier session with the server of `ssl`.
+  void forget_session(const ssl_st& ssl) const;
 
   // Fills `info` with the results of the handshake.
   void describe(const ssl_st& ssl, WallTime now, ConnectionInfo& info) const;
@@ -71,6 +73,8 @@ class TlsContext {
 
 // Before the handshake: makes a client offer only HTTP/2.
 void offer_http2(ssl_st& ssl) noexcept;
+// Before the handshake: a client will try to resume an earlier session.
+bool offers_session(const ssl_st& ssl) noexcept;
 // After the handshake: both sides have chosen HTTP/2 (ALPN, RFC 7301).
 bool speaks_http2(const ssl_st& ssl) noexcept;
 

@@ -36,6 +36,8 @@ struct TlsContext::SessionCache {
     const auto* to = static_cast<Destination*>(SSL_get_ex_data(ssl, destination_index()));
     const X509* certificate = SSL_SESSION_get0_peer(session);
     if (to == nullptr || certificate == nullptr || SSL_session_reused(ssl) == 1) return 0;
+    // Resuming TLS 1.2 has no forward secrecy, and fails with many servers that use OpenSSL.
+    if (SSL_version(ssl) < TLS1_3_VERSION) return 0;
     const WallTime expires =
         std::min<WallTime>(to->verified + kMaxAge, time_of(X509_get0_notAfter(certificate)));
     // A copy, because OpenSSL invalidates the session of a connection that ends without an alert.
@@ -71,5 +73,13 @@ void TlsContext::resume(ssl_st& ssl, const std::string& server, WallTime now) co
   const SessionCache::SessionPtr copy(SSL_SESSION_dup(found->second.session.get()));
   if (copy) SSL_set_session(&ssl, copy.get());
 }
+
+void TlsContext::forget_session(const ssl_st& ssl) const {
+  const void* to = SSL_get_ex_data(&ssl, SessionCache::destination_index());
+  if (to == nullptr) return;
+  sessions_->by_server.erase(static_cast<const SessionCache::Destination*>(to)->server);
+}
+
+bool offers_session(const ssl_st& ssl) noexcept { return SSL_get_session(&ssl) != nullptr; }
 
 }  // namespace skiff::http

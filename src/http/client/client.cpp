@@ -157,7 +157,8 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect_tcp(Url url) {
   co_return co_await connect_any(this, *found);
 }
 
-Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<ProxyServer> proxy) {
+Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<ProxyServer> proxy,
+                                                    bool may_resume) {
   const Url peer = proxy ? proxy->url : url;
   Result<std::unique_ptr<Stream>> stream = co_await connect_tcp(peer);
   if (stream && proxy && url.tls) {
@@ -167,12 +168,18 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<Proxy
   }
   if (!stream && proxy) co_return annotate(stream.error(), "proxy " + peer.authority());
   if (!stream || !url.tls) co_return stream;
-  auto session = tls->client_session(env.clock->wall(), url.host, url.port);
+  auto session = tls->client_session(env.clock->wall(), url.host, may_resume ? url.port : 0);
   if (!session) co_return session.error();
+  const bool resuming = offers_session(**session);
   (*stream)->set_tls(std::move(*session));
   const Result<void> shaken = co_await (*stream)->handshake();
-  if (!shaken) co_return shaken.error();
-  co_return stream;
+  if (shaken) co_return stream;
+  if (!resuming) co_return shaken.error();
+  // Some servers fail the handshake instead of ignoring a ticket that they cannot use.
+  tls->forget_session(*(*stream)->tls());
+  (*stream)->close();
+  auto retrying = connect(std::move(url), std::move(proxy), false);
+  co_return co_await std::move(retrying);
 }
 
 Client::Client(Env env, ClientOptions options)

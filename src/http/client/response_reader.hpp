@@ -40,7 +40,8 @@ struct Pool {
                           std::uint64_t made_in);
   Task<Result<std::vector<Endpoint>>> look_up(Url url);
   Task<Result<std::unique_ptr<Stream>>> connect_tcp(Url url);
-  Task<Result<std::unique_ptr<Stream>>> connect(Url url, std::optional<ProxyServer> proxy);
+  Task<Result<std::unique_ptr<Stream>>> connect(Url url, std::optional<ProxyServer> proxy,
+                                                bool may_resume = true);
 };
 
 class ResponseReader final : public RequestStream {

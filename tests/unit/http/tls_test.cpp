@@ -1,6 +1,9 @@
 #include <openssl/ssl.h>
 
+#include <boost/asio/ip/tcp.hpp>
+
 #include "fixture.hpp"
+#include "pem.hpp"
 
 using namespace skiff;
 using namespace skiff::http;
@@ -61,6 +64,29 @@ std::shared_ptr<const TlsContext> client_context(const Authorities& ca, const Is
   tls.ca_pem = ca.trusted.certificate_pem;
   tls.identity = identity(make_leaf(issuer, named("node")));
   return *TlsContext::for_client(tls);
+}
+
+// Answers one request on each connection, until cancelled.
+Task<void> serve_with_openssl(asio::ip::tcp::acceptor* acceptor, SSL_CTX* context) {
+  Scratch scratch;
+  for (;;) {
+    asio::ip::tcp::socket socket = co_await acceptor->async_accept(asio::use_awaitable);
+    Stream stream(acceptor->get_executor(), socket.release(), scratch);
+    SslPtr session(SSL_new(context));
+    SSL_set_accept_state(session.get());
+    stream.set_tls(std::move(session));
+    const Result<void> shaken = co_await stream.handshake();
+    if (!shaken) continue;
+    co_await stream.read_some(scratch.input);
+    Outgoing out;
+    out.head = "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
+    stream.write_now(out);
+  }
+}
+
+int refuse_tickets(SSL* ssl, int* /*alert*/, void* /*arg*/) {
+  const bool ticket = SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_psk, nullptr, nullptr) == 1;
+  return ticket ? SSL_CLIENT_HELLO_ERROR : SSL_CLIENT_HELLO_SUCCESS;
 }
 
 }  // namespace
@@ -344,6 +370,32 @@ TEST_CASE("sessions are resumed only while their verification still holds") {
   };
   REQUIRE(server.listen().has_value());
   loop.run(body());
+}
+
+TEST_CASE("a client reaches servers that fail the handshake when given their own ticket") {
+  Loop loop;
+  const Issued leaf = make_leaf(make_authority("ca"), named("server"));
+  const std::unique_ptr<SSL_CTX, OpensslFree<SSL_CTX_free>> context(
+      SSL_CTX_new(TLS_server_method()));
+  SSL_CTX_use_certificate(context.get(), read_certificates(leaf.certificate_pem)->front().get());
+  SSL_CTX_use_PrivateKey(context.get(), read_private_key(leaf.key_pem)->get());
+  SECTION("TLS 1.2 with client certificates and without a session ID context") {
+    SSL_CTX_set_max_proto_version(context.get(), TLS1_2_VERSION);
+    SSL_CTX_set_verify(context.get(), SSL_VERIFY_PEER, nullptr);
+  }
+  SECTION("TLS 1.3") { SSL_CTX_set_client_hello_cb(context.get(), refuse_tickets, nullptr); }
+  asio::ip::tcp::acceptor acceptor(loop.io, {asio::ip::address_v4::loopback(), 0});
+  ClientOptions options;
+  options.tls.insecure_skip_verify = true;
+  Client client(loop.env, options);
+  auto requests = [&]() -> Task<void> {
+    for (int i = 0; i < 4; ++i) {
+      auto request = client.request(get(url_of(acceptor.local_endpoint(), "/", true)));
+      const Result<ClientResponse> response = co_await std::move(request);
+      CHECK((response ? "" : response.error().message) == "");
+    }
+  };
+  loop.run(race(serve_with_openssl(&acceptor, context.get()), requests()));
 }
 
 TEST_CASE("the server uses P-384 only if the client does not support X25519") {
