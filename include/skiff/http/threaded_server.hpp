@@ -5,7 +5,7 @@
 // With threads, these rules apply in addition to those of Server:
 // - BodyHandler::reads_body(), ServerOptions::format_rejection and env.clock are called on the
 //   connection threads.
-// - The Buffers of a response are read and released there.
+// - The Buffers of a response are read and released there, even after a write was cancelled.
 // - An Exchange is never an Http2Stream.
 #pragma once
 
@@ -16,6 +16,7 @@ namespace skiff::http {
 struct ConnectionThreads {
   std::size_t count = 0;  // 0: connections run on the event loop, as in Server
   // If set, called first on each thread. The result is released on that thread when it ends.
+  // If it throws, listen() fails.
   std::function<std::shared_ptr<void>()> prepare;
 };
 

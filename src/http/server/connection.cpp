@@ -55,7 +55,7 @@ Task<Authentication> Connection::authenticate(const Request* header) {
                  header->path,   header->query,       header->headers};
     MemoryCharge charge(memory);
     charge.set(request_memory(copy));
-    auto identifying = core.remote->identify(std::move(copy), memory.is_authenticated());
+    auto identifying = core.remote->identify(std::move(copy), this);
     identity = co_await std::move(identifying);
   }
   if (identity.authentication == Authentication::succeeded) {
@@ -88,6 +88,7 @@ void Connection::evict() {
   if (core.evictions != nullptr) core.evictions->add();
   if (protocol_) protocol_->notify_eviction();
   stream.close();
+  identified_or_evicted.notify_all();
 }
 
 void Connection::arm(Duration limit) { arm_until(core.env.clock->now() + limit); }

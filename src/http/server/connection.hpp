@@ -67,6 +67,7 @@ class Connection {
   TaskGroup tasks;
   Stream stream;
   std::shared_ptr<const ConnectionInfo> info;
+  Signal identified_or_evicted{core.env.executor};  // see RemoteHandler::identify()
 
  private:
   Task<void> run(Version plain);

@@ -212,9 +212,13 @@ Task<void> Http2::take(std::span<const char> bytes) {
       rest_charge.set(rest.size());
     }
     for (Http2Exchange* x : deferred) co_await x->authenticate();
+    if (!connection_.stream.is_open()) lose();  // evicted meanwhile
   }
   const std::vector<Http2Exchange*> ready = std::exchange(ready_, {});
-  for (Http2Exchange* x : ready) x->handle();
+  // Nothing would cancel a handler that starts after cancel().
+  if (!canceled_) {
+    for (Http2Exchange* x : ready) x->handle();
+  }
   send();
   if (taken < 0) lose();
   remove_closed();

@@ -277,31 +277,39 @@ RemoteHandler::RemoteHandler(Env loop, Executor thread, Handler& handler)
       to_loop_(thread_, loop_.executor),
       to_thread_(loop_.executor, thread_) {}
 
-Task<ClientIdentity> RemoteHandler::identify(Request header, bool authenticated) {
-  struct Reply {  // connection thread only
-    Signal* arrived = nullptr;
-    std::optional<ClientIdentity> identity;
+Task<ClientIdentity> RemoteHandler::identify(Request header, Connection* connection) {
+  struct Query {
+    // Null once abandoned, so that the queue of a busy loop holds no memory outside the budget.
+    AtomicSharedPtr<const Request> header;
+    Signal* answered = nullptr;              // connection thread only
+    std::optional<ClientIdentity> identity;  // connection thread only
   };
-  Signal arrived(thread_);
-  const auto reply = std::make_shared<Reply>(Reply{&arrived});
+  const auto query = std::make_shared<Query>();
+  query->header.store(std::make_shared<const Request>(std::move(header)));
+  query->answered = &connection->identified_or_evicted;
   struct Abandon {
-    Reply& reply;
-    ~Abandon() { reply.arrived = nullptr; }
-  } const abandon{*reply};
-  to_loop_.send([this, reply, authenticated, header = std::move(header)] {
+    Query& query;
+    ~Abandon() {
+      query.header.store(nullptr);
+      query.answered = nullptr;
+    }
+  } const abandon{*query};
+  to_loop_.send([this, query, authenticated = connection->memory.is_authenticated()] {
+    const std::shared_ptr<const Request> request = query->header.load();
+    if (!request) return;
     ClientIdentity identity{Authentication::failed};
     try {
-      identity = identify_client(handler_, header, authenticated);
+      identity = identify_client(handler_, *request, authenticated);
     } catch (...) {
       handler_succeeded(std::current_exception());
     }
-    to_thread_.send([reply, identity = std::move(identity)] {
-      reply->identity = identity;
-      if (reply->arrived != nullptr) reply->arrived->notify_all();
+    to_thread_.send([query, identity = std::move(identity)] {
+      query->identity = identity;
+      if (query->answered != nullptr) query->answered->notify_all();
     });
   });
-  while (!reply->identity) co_await arrived.wait();
-  co_return std::move(*reply->identity);
+  while (!query->identity && connection->stream.is_open()) co_await query->answered->wait();
+  co_return std::move(query->identity).value_or(ClientIdentity{Authentication::failed});
 }
 
 // Not a coroutine, so that a watch does not keep another Request in a frame.

@@ -19,8 +19,9 @@ class RemoteHandler {
 
   // --- On the connection thread
 
-  // Returns the result of identify_client().
-  Task<ClientIdentity> identify(Request header, bool authenticated);
+  // Returns the result of identify_client(), or Authentication::failed if `connection` is evicted
+  // first. One call at a time for each connection.
+  Task<ClientIdentity> identify(Request header, Connection* connection);
   // `authenticated` is the state of the connection.
   Task<void> handle(Request request, Exchange& exchange, bool authenticated);
 

@@ -3,6 +3,8 @@
 #include <fcntl.h>
 #include <pthread.h>
 
+#include <future>
+
 #include "server/remote_handler.hpp"
 #include "server/server_loop.hpp"
 #include "skiff/base/supervisor.hpp"
@@ -10,7 +12,7 @@
 namespace skiff::http {
 namespace {
 
-// Created and destroyed on the event loop, while its thread is not running.
+// Created and destroyed on the event loop, while run() is not in progress.
 struct ConnectionThread {
   ConnectionThread(const Env& loop, Handler& handler, ServerOptions options)
       : supervisor(Env{io.get_executor(), loop.clock}),
@@ -21,6 +23,27 @@ struct ConnectionThread {
         stopping(env.executor) {
     server.remote = &remote;
   }
+  ~ConnectionThread() {
+    thread.post([this] { prepared.reset(); });  // in case run() was never called
+  }
+
+  std::future<void> prepare(std::function<std::shared_ptr<void>()> function) {
+    const auto task = std::make_shared<std::packaged_task<void()>>([this, function] {
+      ::pthread_setname_np(::pthread_self(), "connections");
+      if (function) prepared = function();
+    });
+    std::future<void> done = task->get_future();
+    thread.post([task] { (*task)(); });
+    return done;
+  }
+
+  // The io_context runs out of work when its server has stopped.
+  Task<void> run() {
+    return thread.run(std::function<void()>([this] {
+      io.run();
+      prepared.reset();
+    }));
+  }
 
   asio::io_context io{1};
   // Makes an exception end only the task that threw it. Its metrics would count as the event loop's
@@ -30,8 +53,32 @@ struct ConnectionThread {
   RemoteHandler remote;
   ServerLoop server;
   TaskGroup stopping;
+  std::shared_ptr<void> prepared;  // used on the thread only
   BlockingPool thread{1};
 };
+
+using Threads = std::vector<std::unique_ptr<ConnectionThread>>;
+
+// Waits until all are prepared, because a thread that failed later would still get connections.
+Result<Threads> create_threads(const Env& loop, Handler& handler, ServerOptions options,
+                               const ConnectionThreads& settings) {
+  options.limits.connections =
+      std::max<std::size_t>(options.limits.connections / settings.count, 1);
+  Threads threads;
+  std::vector<std::future<void>> preparing;
+  try {
+    while (threads.size() < settings.count) {
+      threads.push_back(std::make_unique<ConnectionThread>(loop, handler, options));
+      options.budget = threads.back()->server.options.budget;
+      preparing.push_back(threads.back()->prepare(settings.prepare));
+    }
+    for (std::future<void>& done : preparing) done.get();
+  } catch (const std::exception& e) {
+    return Error{Code::unavailable, std::string("failed to start a connection thread: ") +
+                                        e.what() + "; raise the limits on tasks and memory"};
+  }
+  return threads;
+}
 
 }  // namespace
 
@@ -45,7 +92,7 @@ struct ThreadedServer::Impl {
   ConnectionThreads settings;
   std::optional<Server> unthreaded;
   std::uint16_t port = 0;
-  std::vector<std::unique_ptr<ConnectionThread>> threads;
+  Threads threads;
   TaskGroup running{env.executor};
 };
 
@@ -75,26 +122,14 @@ Result<void> ThreadedServer::listen() {
   }
   impl.port = listener.port;
 
-  ServerOptions options = impl.options;
-  options.limits.connections =
-      std::max<std::size_t>(options.limits.connections / sockets.size(), 1);
+  SKIFF_TRY(impl.threads, create_threads(impl.env, impl.handler, impl.options, impl.settings));
   std::vector<ServerLoop*> peers;
-  while (peers.size() < sockets.size()) {
-    impl.threads.push_back(std::make_unique<ConnectionThread>(impl.env, impl.handler, options));
-    peers.push_back(&impl.threads.back()->server);
-    peers.back()->tls.store(tls);
-    options.budget = peers.back()->options.budget;
+  for (const auto& thread : impl.threads) {
+    thread->server.tls.store(tls);
+    peers.push_back(&thread->server);
   }
   for (std::size_t i = 0; i < peers.size(); ++i) peers[i]->start(std::move(sockets[i]), peers);
-  for (const auto& thread : impl.threads) {
-    // The io_context runs out of work when its server has stopped.
-    const auto run = [&io = thread->io, prepare = impl.settings.prepare] {
-      ::pthread_setname_np(::pthread_self(), "connections");
-      const std::shared_ptr<void> prepared = prepare ? prepare() : nullptr;
-      io.run();
-    };
-    impl.running.spawn("connection thread", thread->thread.run(std::function<void()>(run)));
-  }
+  for (const auto& thread : impl.threads) impl.running.spawn("connection thread", thread->run());
   return {};
 }
 

@@ -1,9 +1,11 @@
 // What is particular to connection threads. The other server tests run with and without them.
+#include <fcntl.h>
 #include <poll.h>
 #include <sys/socket.h>
 
 #include <thread>
 
+#include "skiff/base/unique_fd.hpp"
 #include "unit/http/server/http2_client.hpp"
 
 using namespace skiff;
@@ -20,6 +22,7 @@ class TokenHandler final : public TestHandler {
   Authentication authenticate(const Request& header) override {
     check_thread();
     ++authentications;
+    if (on_authenticate) on_authenticate();
     return header.headers.get("token") == "good" ? Authentication::succeeded
                                                  : Authentication::failed;
   }
@@ -33,6 +36,7 @@ class TokenHandler final : public TestHandler {
     return TestHandler::handle(std::move(request), exchange);
   }
 
+  std::function<void()> on_authenticate;
   int authentications = 0;
   bool timed_out = false;
   std::atomic<int> foreign_calls = 0;
@@ -161,6 +165,79 @@ TEST_CASE("all threads share one memory budget") {
   };
   REQUIRE(server.listen().has_value());
   loop.run(body());
+}
+
+TEST_CASE("evicted connections release their memory while the event loop is blocked") {
+  Loop loop;
+  TokenHandler handler(loop.env);
+  ServerOptions options = plain_options();
+  options.budget = make_memory_budget(200 * 1024);
+  ThreadedServer server(loop.env, handler, options, {2});
+  auto body = [&]() -> Task<void> {
+    // Each arrives in one read and holds over 20 KB, so at most ten fit.
+    const std::string request =
+        "GET /hello HTTP/1.1\r\nHost: h\r\nX: " + std::string(21'000, 'x') + "\r\n\r\n";
+    std::vector<UniqueFd> clients;
+    for (int i = 0; i < 32; ++i) {
+      const int fd = *start_connect(resolve("127.0.0.1", server.port())->front());
+      clients.emplace_back(fd);
+      CHECK(::fcntl(fd, F_SETFL, 0) == 0);  // blocking, so that the event loop does not run
+      ::send(fd, request.data(), request.size(), MSG_NOSIGNAL);
+    }
+    const auto& evictions =
+        loop.metrics.counter("skiff_http_evictions_total", "", {"server"}, {options.name});
+    const auto released = [&] { return evictions.value() >= 22 && server.connections() <= 10; };
+    for (int i = 0; i < 1000 && !released(); ++i) ::poll(nullptr, 0, 5);
+    CHECK(released());
+    co_await server.stop(0s);
+    // At least twelve had ended, and taken their headers out of the event loop's queue.
+    CHECK(handler.authentications <= 20);
+  };
+  REQUIRE(server.listen().has_value());
+  loop.run(body());
+}
+
+TEST_CASE("the server stops while an HTTP/2 watch waits for its authentication") {
+  Loop loop;
+  TokenHandler handler(loop.env);
+  const Issued leaf = make_leaf(make_authority("ca"), {.common_name = "server"});
+  ServerOptions options = plain_options();
+  options.tls.emplace().identity = {leaf.certificate_pem, leaf.key_pem};
+  ThreadedServer server(loop.env, handler, options, {1});
+  TaskGroup stopping(loop.env.executor);
+  handler.on_authenticate = [&] { stopping.spawn("stop", server.stop(0s)); };
+  auto body = [&]() -> Task<void> {
+    Http2Client client(loop.env, server.port());
+    const bool connected = co_await client.connect();
+    REQUIRE(connected);
+    const std::int32_t watch = client.get("/watch");
+    co_await client.until([&] { return client.answer(watch).status != 0; });
+    CHECK(handler.authentications == 1);
+    CHECK(co_await eventually(loop.clock, [&] { return stopping.size() == 0; }));
+    client.close();
+    co_await stopping.join();
+  };
+  REQUIRE(server.listen().has_value());
+  loop.run(body());
+}
+
+TEST_CASE("listen fails if a connection thread cannot be prepared") {
+  Loop loop;
+  TestHandler handler(loop.env);
+  std::atomic<int> calls = 0, released = 0;
+  const auto prepare = [&] {
+    if (++calls == 2) throw std::runtime_error("no more threads");
+    return std::shared_ptr<void>(nullptr, [&, owner = std::this_thread::get_id()](void*) {
+      if (std::this_thread::get_id() == owner) ++released;
+    });
+  };
+  {
+    ThreadedServer server(loop.env, handler, plain_options(), {3, prepare});
+    const Result<void> listening = server.listen();
+    REQUIRE(listening.has_error());
+    CHECK(listening.error().message.find("no more threads") != std::string::npos);
+  }
+  CHECK(released == calls - 1);
 }
 
 TEST_CASE("clients may disconnect, and the server may stop, at any point of a request") {
