@@ -10,7 +10,7 @@ namespace skiff::app {
 namespace {
 
 Result<std::size_t> connection_thread_count() {
-  constexpr std::size_t kMaxDefault = 8, kMax = 64;
+  constexpr std::size_t kMax = 64;
   if (const char* text = std::getenv("SKIFF_CONNECTION_THREADS"); text != nullptr && *text != 0) {
     const auto count = parse_integer<std::size_t>(text);
     if (count && *count <= kMax) return *count;
@@ -18,11 +18,19 @@ Result<std::size_t> connection_thread_count() {
   }
   cpu_set_t allowed;
   // The call fails only if the machine has more CPUs than the set can hold.
-  if (::sched_getaffinity(0, sizeof allowed, &allowed) != 0) return kMaxDefault;
-  return std::min(static_cast<std::size_t>(CPU_COUNT(&allowed)) / 2, kMaxDefault);
+  const bool known = ::sched_getaffinity(0, sizeof allowed, &allowed) == 0;
+  const int cpus = known ? CPU_COUNT(&allowed) : CPU_SETSIZE;
+  return default_connection_threads(static_cast<std::size_t>(cpus), MemoryMonitor::limit());
 }
 
 }  // namespace
+
+std::size_t default_connection_threads(std::size_t cpus, std::size_t memory_limit) {
+  constexpr std::size_t kMaxDefault = 8;
+  // The stacks of a thread and its watchdog take 16 MiB of RLIMIT_DATA, even when unused.
+  constexpr std::size_t kMemoryPerThread = 256U << 20U;
+  return std::min({cpus / 2, memory_limit / kMemoryPerThread, kMaxDefault});
+}
 
 Result<http::ConnectionThreads> connection_threads() {
   SKIFF_TRY(const std::size_t count, connection_thread_count());
