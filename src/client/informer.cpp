@@ -61,7 +61,8 @@ struct Informer::State final : WatchSink {
   Ref ref;
   ListOptions options;
   Objects objects;
-  Objects listing;  // a list under way
+  Objects listing;       // a list under way
+  bool filling = false;  // that list goes straight into the empty cache instead
   std::vector<Index> indexes;
   std::string path = resource_path(ref);
   std::deque<Callback<Handler>> handlers;  // a deque: a handler may add handlers while it runs
@@ -164,14 +165,23 @@ struct Informer::State final : WatchSink {
     put(key, object);
   }
 
-  void list_begin() override { listing.clear(); }
+  // The first list is handled in parts, so that a large one does not occupy the event loop. A later
+  // one is applied at once, because readers rely on a synced cache to show one state.
+  void list_begin() override {
+    listing.clear();
+    filling = seen < 0 && objects.empty();
+  }
   void list_page(std::vector<ObjectPtr> page) override {
     for (ObjectPtr& object : page) {
       api::NamespacedName key = object->key();
-      listing.insert_or_assign(std::move(key), std::move(object));
+      if (filling) {
+        upsert(key, object);
+      } else {
+        listing.insert_or_assign(std::move(key), std::move(object));
+      }
     }
   }
-  void list_end(std::int64_t revision) override {
+  void apply_listing() {
     const Objects fresh = std::exchange(listing, {});
     std::vector<api::NamespacedName> gone;
     for (const auto& [key, object] : objects) {
@@ -184,6 +194,9 @@ struct Informer::State final : WatchSink {
                         it->second->resource_version() == object->resource_version();
       if (!same) upsert(key, object);
     }
+  }
+  void list_end(std::int64_t revision) override {
+    if (!filling) apply_listing();
     const bool first = seen < 0;
     seen = revision;
     if (first) first_sync.notify();
@@ -223,7 +236,8 @@ void Informer::add_handler(Handler handler) {
   const Callback<Handler> added{ComponentInstance::current(), std::move(handler)};
   state_->handlers.push_back(added);
   // Constructors add handlers that use members which are not initialized yet.
-  if (synced()) added.owner.when_created([state = state_.get(), added] { state->replay(added); });
+  if (state_->objects.empty()) return;
+  added.owner.when_created([state = state_.get(), added] { state->replay(added); });
 }
 
 void Informer::on_progress(std::function<void()> callback) {

@@ -8,6 +8,7 @@ namespace skiff::client {
 namespace {
 
 constexpr std::int64_t kPageSize = 500;
+constexpr std::ptrdiff_t kObjectsPerYield = 100;
 constexpr Duration kInitialRetry = 100ms;
 constexpr Duration kMaxRetryDelay = 30s;
 constexpr Duration kHealthyWatch = 5s;  // a stream that lived this long was no failure
@@ -35,7 +36,13 @@ Task<Result<void>> list_all(Reflector* r) {
     SKIFF_CO_TRY(List page, co_await r->client->list(r->ref, options));
     r->revision = page.resource_version;
     options.continue_token = std::move(page.continue_token);
-    r->sink->list_page(std::move(page.items));
+    // The sink parses and handles every object, and a list within the process need not suspend.
+    for (auto at = page.items.begin(); at != page.items.end();) {
+      const auto count = std::min(kObjectsPerYield, page.items.end() - at);
+      r->sink->list_page({std::make_move_iterator(at), std::make_move_iterator(at + count)});
+      at += count;
+      if (count == kObjectsPerYield) co_await yield();
+    }
     if (options.continue_token.empty()) break;
     options.resource_version.clear();
     options.resource_version_match.clear();

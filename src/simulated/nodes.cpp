@@ -19,7 +19,7 @@ using client::Write;
 
 constexpr const char* kPodsByNode = "spec.nodeName";
 constexpr const char* kCreatedAtStart = "skiff.io/simulated-at-start";  // a label
-constexpr std::size_t kBatch = 512;
+constexpr std::size_t kBatch = 100;  // a batch occupies the event loop for its whole length
 constexpr Duration kRetryDelay = 1s;
 
 // The size of a large server. Users can apply their own Node objects for other sizes.
@@ -196,6 +196,7 @@ struct Nodes::State {
   }
 
   Task<void> play() {
+    co_await pods.wait_synced();  // until then, some addresses in use are unknown
     for (;;) {
       while (!waking.empty()) co_await wake_nodes();
       if (due.empty()) {

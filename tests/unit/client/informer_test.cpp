@@ -117,3 +117,25 @@ TEST_CASE("a late handler receives all cached objects") {
   });
   CHECK(seen == "one");
 }
+
+TEST_CASE("other tasks run during a large first list, and a handler added then misses nothing") {
+  Fixture f;
+  constexpr std::size_t kCount = 1200;
+  for (std::size_t i = 0; i < kCount; ++i) {
+    (void)f.api.create_now(kPods.in("a"), pod(std::to_string(i).c_str()));
+  }
+  f.informer.start(f.tasks.group);
+  std::size_t cached = 0, largest_step = 0, handled = 0;
+  while (!f.informer.synced()) {
+    const std::size_t size = f.informer.all().size();
+    if (cached == 0 && size > 0) {
+      f.informer.add_handler([&](const ObjectPtr&, const ObjectPtr&) { ++handled; });
+    }
+    largest_step = std::max(largest_step, size - std::exchange(cached, size));
+    f.loop.io.restart();
+    REQUIRE(f.loop.io.poll_one() == 1);
+  }
+  CHECK(f.informer.all().size() == kCount);
+  CHECK(std::max(largest_step, kCount - cached) == 100);
+  CHECK(handled == kCount);
+}
