@@ -23,7 +23,7 @@ namespace skiff::scheduler {
 struct Options {
   Configuration configuration;
   std::map<std::string, PluginFactory> plugins;  // additional plugins by name
-  std::size_t max_batch = 1024;                  // pods scheduled per event loop iteration
+  std::size_t max_batch = 100;                   // pods bound in one event loop iteration
 };
 
 // The plugins' results for one node.
