@@ -19,6 +19,9 @@ Count burst_size(const api::Value& owner, Count limit) {
 // How many more pods `owner` may create before some of its `pods` have been scheduled. Without this
 // limit, a huge replica count would fill the memory with pods that no node can run.
 std::int64_t unscheduled_headroom(const api::Value& owner, std::span<const api::ObjectPtr> pods);
+// The same, given the number of pods for which counts_as_unscheduled() is true.
+std::int64_t unscheduled_headroom(const api::Value& owner, std::int64_t unscheduled);
+bool counts_as_unscheduled(const api::Value& owner, const api::Object& pod);
 
 // The Event for an owner that has no headroom.
 inline constexpr const char* kUnscheduledReason = "TooManyUnscheduledPods";

@@ -26,22 +26,27 @@ void erase_from(Value& object, const char* name, const std::function<bool(const 
 
 }  // namespace
 
+ClaimAction claim_action(const api::Object& owner, const api::LabelSelector& selector,
+                         const api::Object& object) {
+  const Value* controller = api::controller_of(object.root());
+  if (controller != nullptr && (*controller)["uid"].as_string() != owner.uid()) {
+    return ClaimAction::ignore;
+  }
+  const bool matches = selector.matches(object.labels());
+  if (controller != nullptr && matches) return ClaimAction::keep;
+  if (owner.deleting()) return ClaimAction::ignore;
+  if (controller != nullptr) return ClaimAction::release;
+  return matches && !object.deleting() ? ClaimAction::adopt : ClaimAction::ignore;
+}
+
 ClaimPlan plan_claims(const api::Object& owner, const api::LabelSelector& selector,
                       std::span<const ObjectPtr> candidates) {
   ClaimPlan plan;
   for (const ObjectPtr& object : candidates) {
-    const bool matches = selector.matches(object->labels());
-    const Value* controller = api::controller_of(object->root());
-    if (controller != nullptr) {
-      if ((*controller)["uid"].as_string() != owner.uid()) continue;
-      if (matches) {
-        plan.mine.push_back(object);
-      } else if (!owner.deleting()) {
-        plan.release.push_back(object);
-      }
-      continue;
-    }
-    if (matches && !owner.deleting() && !object->deleting()) plan.adopt.push_back(object);
+    const ClaimAction action = claim_action(owner, selector, *object);
+    if (action == ClaimAction::keep) plan.mine.push_back(object);
+    if (action == ClaimAction::adopt) plan.adopt.push_back(object);
+    if (action == ClaimAction::release) plan.release.push_back(object);
   }
   return plan;
 }
@@ -64,7 +69,8 @@ std::vector<std::string> ControllerRefManager::index_keys(const api::Object& obj
   return {orphan_key(object.ns())};
 }
 
-void ControllerRefManager::watch(WorkQueue& queue) {
+void ControllerRefManager::watch(WorkQueue& queue, Duration max_delay) {
+  max_delay_ = max_delay;
   queue_ = &queue;
   children_->add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
     const Value* before = previous ? api::controller_of(previous->root()) : nullptr;
@@ -86,7 +92,20 @@ void ControllerRefManager::enqueue_owner(const api::Object& child) {
   if (reference["kind"].as_string() != kind_) return;
   const ObjectPtr owner = owners_->get(child.ns(), reference["name"].as_string());
   if (!owner || owner->uid() != reference["uid"].as_string()) return;
-  queue_->add_after(owner->key(), batch_period(children_->count_by_index(kIndex, owner->uid())));
+  enqueue_batched(*owner);
+}
+
+void ControllerRefManager::enqueue_batched(const api::Object& owner) {
+  const Duration delay = batch_period(children_->count_by_index(kIndex, owner.uid()));
+  queue_->add_after(owner.key(), std::min(delay, max_delay_));
+}
+
+void ControllerRefManager::owner_changed(const ObjectPtr& previous, const ObjectPtr& current) {
+  if (previous && current && previous->generation() == current->generation()) {
+    enqueue_batched(*current);
+  } else {
+    queue_->add((current ? current : previous)->key());
+  }
 }
 
 void ControllerRefManager::enqueue_adopters(const api::Object& orphan) {

@@ -4,6 +4,20 @@
 
 namespace skiff::controllers {
 
+Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
+                                                      std::vector<Write> writes) {
+  constexpr std::ptrdiff_t kWritesPerBatch = 50;
+  std::vector<Result<ObjectPtr>> results;
+  for (auto at = writes.begin(); at != writes.end();) {
+    const auto end = at + std::min(kWritesPerBatch, writes.end() - at);
+    std::vector<Write> batch(std::make_move_iterator(at), std::make_move_iterator(end));
+    std::vector<Result<ObjectPtr>> written = co_await client->batch(std::move(batch));
+    std::ranges::move(written, std::back_inserter(results));
+    at = end;
+  }
+  co_return results;
+}
+
 Task<Result<void>> PodControl::create(ObjectPtr owner, std::vector<Value> pods,
                                       Outcome* outcome) const {
   if (pods.empty()) co_return Result<void>{};
@@ -12,7 +26,7 @@ Task<Result<void>> PodControl::create(ObjectPtr owner, std::vector<Value> pods,
     writes[i].ref = resources::kPods.in(owner->ns());
     writes[i].object = std::move(pods[i]);
   }
-  const auto results = co_await context_.client->batch(std::move(writes));
+  const auto results = co_await write_in_batches(context_.client, std::move(writes));
   std::optional<Error> first;
   for (const auto& result : results) {
     if (result) {
@@ -40,7 +54,7 @@ Task<Result<void>> PodControl::remove(ObjectPtr owner, std::vector<ObjectPtr> po
     write.delete_options.uid = pod->uid();
     writes.push_back(std::move(write));
   }
-  const auto results = co_await context_.client->batch(std::move(writes));
+  const auto results = co_await write_in_batches(context_.client, std::move(writes));
   std::optional<Error> first;
   for (std::size_t i = 0; i < results.size(); ++i) {
     const std::string& pod = pods[i]->name();

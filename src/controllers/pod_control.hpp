@@ -7,6 +7,10 @@
 
 namespace skiff::controllers {
 
+// Like Client::batch(), in parts, because a batch occupies the event loop for its whole length.
+Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
+                                                      std::vector<Write> writes);
+
 class PodControl {
  public:
   PodControl(Context context, Informer& pods) : context_(context), pods_(&pods) {}

@@ -58,10 +58,8 @@ class DaemonPlanner {
   void update_with_surge();
   void write_status();
 
-  bool updated(const ObjectPtr& pod) const {
-    const std::string& hash = pod->labels()[kRevisionLabel].as_string();
-    return hash == view_.hash || view_.same.contains(hash);
-  }
+  bool updated(const ObjectPtr& pod) const { return view_.is_updated(*pod); }
+  std::int64_t omitted() const { return view_.omitted_updated + view_.omitted_outdated; }
   bool available(const ObjectPtr& pod) {
     return pod_available(pod->root(), min_ready_, now_, &plan_.requeue_after);
   }
@@ -81,7 +79,7 @@ class DaemonPlanner {
   WallTime now_;
   Duration min_ready_;
   std::vector<NodePods> places_;
-  std::int64_t desired_ = 0;  // nodes that are to have a pod
+  std::int64_t desired_ = omitted();  // nodes that are to have a pod
   DaemonPlan plan_;
 };
 
@@ -205,7 +203,7 @@ void DaemonPlanner::update_within_unavailable() {
 // available.
 void DaemonPlanner::update_with_surge() {
   std::int64_t surging = 0;
-  std::int64_t now_available = 0;
+  std::int64_t now_available = omitted();
   std::vector<std::string> candidates;
   std::vector<ObjectPtr> misplaced;  // available, on nodes that are none for it any more
   for (const NodePods& place : places_) {
@@ -235,11 +233,11 @@ void DaemonPlanner::update_with_surge() {
 }
 
 void DaemonPlanner::write_status() {
-  std::int64_t scheduled = 0;
+  std::int64_t scheduled = omitted();
   std::int64_t misscheduled = 0;
-  std::int64_t ready = 0;
-  std::int64_t now_available = 0;
-  std::int64_t fresh = 0;
+  std::int64_t ready = omitted();
+  std::int64_t now_available = omitted();
+  std::int64_t fresh = view_.omitted_updated;
   for (const NodePods& place : places_) {
     if (place.pods.empty()) continue;
     if (place.verdict != NodeFit::Verdict::run) {
@@ -265,6 +263,11 @@ void DaemonPlanner::write_status() {
 }
 
 }  // namespace
+
+bool DaemonView::is_updated(const api::Object& pod) const {
+  const std::string& label = pod.labels()[kRevisionLabel].as_string();
+  return label == hash || same.contains(label);
+}
 
 DaemonPlan plan_daemon_set(const DaemonView& view, WallTime now) {
   return DaemonPlanner(view, now).run();

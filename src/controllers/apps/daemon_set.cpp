@@ -1,6 +1,7 @@
 // The DaemonSet controller: runs a pod on every eligible node.
 #include "apps/daemon_set.hpp"
 
+#include "apps/daemon_tally.hpp"
 #include "apps/revisions.hpp"
 #include "burst.hpp"
 #include "pod_control.hpp"
@@ -8,7 +9,6 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr std::size_t kDaemonSetBurst = 250;  // pods made or deleted at a time, as upstream
 constexpr Duration kInitialWait = 1s;
 constexpr Duration kMaxWait = 15min;
 
@@ -23,7 +23,8 @@ class DaemonSetController final : public LoopController {
                 return api::LabelSelector::from(set["spec"]["selector"]);
               }),
         revisions_(context, sets_, "DaemonSet", kRevisionLabel),
-        control_(context, pods_.informer()) {}
+        control_(context, pods_.informer()),
+        pacer_(context.env, "daemonset") {}
 
   std::string_view name() const override { return "daemonset"; }
   void watch(WorkQueue& queue) override;
@@ -37,6 +38,7 @@ class DaemonSetController final : public LoopController {
   };
 
   void node_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue) const;
+  Result<std::shared_ptr<DaemonTally>> tally_of(const ObjectPtr& set);
   Duration failure_delay(const NamespacedName& set, const std::string& node) const;
   void record_failures(const ObjectPtr& set, const DaemonPlan& plan);
   Task<Result<void>> apply_plan(ObjectPtr set, std::string hash, DaemonPlan plan, Outcome* outcome);
@@ -46,19 +48,25 @@ class DaemonSetController final : public LoopController {
   ControllerRefManager pods_;
   Revisions revisions_;
   PodControl control_;
+  ScanPacer pacer_;
+  std::map<NamespacedName, std::shared_ptr<DaemonTally>> tallies_;
   std::map<NamespacedName, std::map<std::string, Failures>> failures_;
 };
 
 void DaemonSetController::watch(WorkQueue& queue) {
-  sets_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+  pods_.watch(queue);
+  pods_.informer().add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+    record_for_owners(tallies_, previous, current);
+  });
+  sets_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
     const NamespacedName key = (current ? current : previous)->key();
     // A new template may succeed where the last one failed.
     if (!current || (previous && previous->generation() != current->generation())) {
       failures_.erase(key);
+      tallies_.erase(key);
     }
-    queue.add(key);
+    pods_.owner_changed(previous, current);
   });
-  pods_.watch(queue);
   revisions_.watch(queue);
   nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
     node_changed(previous, current, queue);
@@ -76,21 +84,38 @@ void DaemonSetController::node_changed(const ObjectPtr& previous, const ObjectPt
     const NodeFit fit(daemon_spec((*set)["spec"]["template"]["spec"]));
     const auto before = previous ? fit(*previous) : NodeFit::Verdict::no;
     const auto after = current ? fit(*current) : NodeFit::Verdict::no;
-    if (before != after) queue.add_after(key, batch_period(nodes_.all().size()));
+    if (before == after) continue;
+    queue.add_after(key, batch_period(nodes_.all().size()));
+    const auto tally = tallies_.find(key);
+    if (tally != tallies_.end())
+      tally->second->node_changed((current ? current : previous)->name());
   }
+}
+
+Result<std::shared_ptr<DaemonTally>> DaemonSetController::tally_of(const ObjectPtr& set) {
+  if (const auto known = tallies_.find(set->key()); known != tallies_.end()) return known->second;
+  SKIFF_TRY(api::LabelSelector selector, api::LabelSelector::from((*set)["spec"]["selector"]));
+  std::set<std::string> nodes;
+  for (const auto& [key, node] : nodes_.all()) nodes.insert(nodes.end(), key.name);
+  auto tally = std::make_shared<DaemonTally>(set, std::move(selector), pods_.candidates(*set),
+                                             std::move(nodes));
+  tallies_.emplace(set->key(), tally);
+  return tally;
 }
 
 Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   const ObjectPtr set = sets_.get(key);
   Outcome outcome;
   // Skip a terminating DaemonSet, whose revisions may already be deleted.
-  if (!set || set->deleting()) co_return outcome;
-  SKIFF_CO_TRY(const api::LabelSelector selector,
-               api::LabelSelector::from((*set)["spec"]["selector"]));
-  std::vector<ObjectPtr> candidates = pods_.candidates(*set);
+  if (!set || set->deleting()) {
+    tallies_.erase(key);
+    co_return outcome;
+  }
+  SKIFF_CO_TRY(std::shared_ptr<DaemonTally> tally, tally_of(set));
+  co_await tally->catch_up(&pacer_);
+  SKIFF_CO_TRY(tally, co_await pods_.claim_tallied(set, tally, &outcome));
   DaemonView view;
   view.set = set;
-  SKIFF_CO_TRY(view.pods, co_await pods_.claim(set, selector, std::move(candidates), &outcome));
   SKIFF_CO_TRY(const History history, co_await revisions_.sync(set, &outcome));
   view.hash = history.update->labels()[kRevisionLabel].as_string();
   for (const ObjectPtr& revision : history.all) {
@@ -98,7 +123,9 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
       view.same.insert(revision->labels()[kRevisionLabel].as_string());
     }
   }
-  for (const auto& [name, node] : nodes_.all()) view.nodes.push_back(node);
+  tally->fill(
+      view, [this](const std::string& node) { return nodes_.get("", node); }, now());
+  pacer_.examine(view.nodes.size());
   view.failure_delay = [this, key](const std::string& node) { return failure_delay(key, node); };
   DaemonPlan plan = plan_daemon_set(view, now());
   outcome.requeue_after = plan.requeue_after;
@@ -108,14 +135,10 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   if (!done) outcome.retry = done.error();
   const auto stored = co_await store_status(sets_, set, std::move(status), &outcome);
   if (!stored) outcome.retry = stored.error();
-  std::set<std::string> hashes{view.hash};
-  for (const ObjectPtr& pod : view.pods) {
-    hashes.insert(pod->labels()[kRevisionLabel].as_string());
-  }
   std::set<std::string> live;
   for (const ObjectPtr& revision : history.all) {
     const std::string& hash = revision->labels()[kRevisionLabel].as_string();
-    if (hashes.contains(hash)) live.insert(revision->name());
+    if (hash == view.hash || tally->has_revision(hash)) live.insert(revision->name());
   }
   const auto cut = co_await revisions_.truncate(set, history, std::move(live), &outcome);
   if (!cut) outcome.retry = cut.error();

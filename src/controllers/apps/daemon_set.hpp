@@ -13,6 +13,8 @@
 
 namespace skiff::controllers {
 
+inline constexpr std::size_t kDaemonSetBurst = 250;  // pods made or deleted at a time, as upstream
+
 // Returns `spec` with the default DaemonSet tolerations, which keep pods on unhealthy nodes.
 Value daemon_spec(Value spec);
 
@@ -35,6 +37,8 @@ class NodeFit {
 };
 
 struct DaemonView {
+  bool is_updated(const api::Object& pod) const;
+
   ObjectPtr set;
   std::vector<ObjectPtr> nodes;
   std::vector<ObjectPtr> pods;  // pods that it owns
@@ -43,6 +47,9 @@ struct DaemonView {
   // Returns the remaining backoff before a failed pod on this node may be replaced, which prevents
   // a create and delete loop.
   std::function<Duration(const std::string& node)> failure_delay;
+  // Eligible nodes that are not in `nodes`. Each has one available pod, which is not in `pods`.
+  std::int64_t omitted_updated = 0;
+  std::int64_t omitted_outdated = 0;
 };
 
 struct DaemonPlan {

@@ -1,7 +1,9 @@
-// Computes a ReplicaSet's scale-down order and status.
+// Computes a ReplicaSet's pod counts, scale-down order and status.
 #include <cmath>
 
 #include "apps/replica_set.hpp"
+#include "burst.hpp"
+#include "controller_ref_manager.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
@@ -31,71 +33,158 @@ int phase_rank(const std::string& phase) {
   return 2;
 }
 
-// Lower ranks are deleted first.
+// Lower ranks are deleted first. Equal ones are ordered by UID.
 struct Rank {
   bool assigned;
   int phase;
   bool ready;
   std::int64_t cost;
-  int crowd;  // negated
+  std::int64_t crowd;  // negated
   std::int64_t ready_age;
   std::int64_t restarts;  // negated
   std::int64_t age;
-  std::string uid;
   auto operator<=>(const Rank&) const = default;
 };
 
-Rank rank_of(const api::Object& pod, const std::map<std::string, int>& doubled, WallTime now) {
-  const Value& root = pod.root();
-  const std::string& node = root["spec"]["nodeName"].as_string();
-  Rank rank{};
-  rank.assigned = !node.empty();
-  rank.phase = phase_rank(root["status"]["phase"].as_string());
-  rank.ready = api::is_ready(root);
-  rank.cost = parse_integer(pod.annotations()[kDeletionCost].as_string()).value_or(0);
-  const auto crowd = doubled.find(node);
-  rank.crowd = crowd == doubled.end() ? 0 : -crowd->second;
-  rank.ready_age = rank.ready ? age_bucket(pod_ready_since(root), now) : 0;
-  rank.restarts = -restarts(root);
-  rank.age = age_bucket(created_at(pod), now);
-  rank.uid = pod.uid();
-  return rank;
+std::vector<ObjectPtr> lowest_ranked(const std::vector<const DeletionCandidate*>& candidates,
+                                     std::size_t count, const PodsPerNode& crowding, WallTime now) {
+  std::vector<ObjectPtr> out;
+  if (count >= candidates.size()) {
+    for (const DeletionCandidate* pod : candidates) out.push_back(pod->pod);
+    return out;
+  }
+  using Ranked = std::pair<Rank, const DeletionCandidate*>;
+  std::vector<Ranked> ranked;
+  ranked.reserve(candidates.size());
+  for (const DeletionCandidate* pod : candidates) {
+    const auto crowd = crowding.find(pod->node);
+    const Rank rank{.assigned = !pod->node.empty(),
+                    .phase = pod->phase,
+                    .ready = pod->ready,
+                    .cost = pod->cost,
+                    .crowd = crowd == crowding.end() ? 0 : -crowd->second,
+                    .ready_age = pod->ready ? age_bucket(pod->ready_since, now) : 0,
+                    .restarts = -pod->restart_count,
+                    .age = age_bucket(pod->created, now)};
+    ranked.emplace_back(rank, pod);
+  }
+  const auto before = [](const Ranked& a, const Ranked& b) {
+    return a.first != b.first ? a.first < b.first : a.second->uid < b.second->uid;
+  };
+  const auto end = ranked.begin() + static_cast<std::ptrdiff_t>(count);
+  std::ranges::nth_element(ranked, end, before);
+  std::sort(ranked.begin(), end, before);
+  for (auto at = ranked.begin(); at != end; ++at) out.push_back(at->second->pod);
+  return out;
 }
 
 }  // namespace
 
+DeletionCandidate::DeletionCandidate(ObjectPtr object)
+    : pod(std::move(object)),
+      uid(pod->uid()),
+      node((*pod)["spec"]["nodeName"].as_string()),
+      ready_since(pod_ready_since(pod->root())),
+      created(created_at(*pod)),
+      cost(parse_integer(pod->annotations()[kDeletionCost].as_string()).value_or(0)),
+      restart_count(restarts(pod->root())),
+      phase(phase_rank((*pod)["status"]["phase"].as_string())),
+      ready(api::is_ready(pod->root())) {}
+
 std::vector<ObjectPtr> pods_to_delete(std::vector<ObjectPtr> active, std::size_t count,
-                                      const std::map<std::string, int>& doubled, WallTime now) {
-  if (count >= active.size()) return active;
-  std::vector<std::pair<Rank, ObjectPtr>> ranked;
-  ranked.reserve(active.size());
-  for (ObjectPtr& pod : active) {
-    Rank rank = rank_of(*pod, doubled, now);
-    ranked.emplace_back(std::move(rank), std::move(pod));
-  }
-  std::ranges::sort(ranked, {}, [](const auto& r) -> const Rank& { return r.first; });
-  std::vector<ObjectPtr> out;
-  for (std::size_t i = 0; i < count; ++i) out.push_back(std::move(ranked[i].second));
-  return out;
+                                      const PodsPerNode& crowding, WallTime now) {
+  const std::vector<DeletionCandidate> pods(active.begin(), active.end());
+  std::vector<const DeletionCandidate*> candidates;
+  for (const DeletionCandidate& pod : pods) candidates.push_back(&pod);
+  return lowest_ranked(candidates, count, crowding, now);
 }
 
-ReplicaCounts count_replicas(const Value& owner, std::span<const ObjectPtr> active,
-                             std::span<const ObjectPtr> terminating, WallTime now) {
-  const Value& desired = owner["spec"]["template"]["metadata"]["labels"];
-  const Duration min_ready = std::chrono::seconds(owner["spec"]["minReadySeconds"].as_int());
-  ReplicaCounts counts;
-  for (const ObjectPtr& pod : active) {
-    ++counts.replicas;
-    const bool labeled = std::ranges::all_of(desired.members(), [&](const api::Member& m) {
-      const Value* have = pod->labels().find(m.name);
-      return have != nullptr && *have == m.value;
-    });
-    if (labeled) ++counts.fully_labeled;
-    if (api::is_ready(pod->root())) ++counts.ready;
-    if (pod_available(pod->root(), min_ready, now, &counts.next_available)) ++counts.available;
+ReplicaTally::ReplicaTally(ObjectPtr owner, api::LabelSelector selector,
+                           std::vector<ObjectPtr> initial)
+    : PodTally(std::move(initial)), owner_(std::move(owner)), selector_(std::move(selector)) {}
+
+bool ReplicaTally::applies_to(const api::Object& owner) const {
+  const auto inputs = [](const api::Object& o) {
+    const Value& spec = o["spec"];
+    return std::tie(o.uid(), o.metadata()["deletionTimestamp"], spec["selector"],
+                    spec["minReadySeconds"], spec["template"]["metadata"]["labels"],
+                    spec["template"]["spec"]["nodeName"]);
+  };
+  return inputs(owner) == inputs(*owner_);
+}
+
+ReplicaTally::Replica ReplicaTally::replica_of(const ObjectPtr& pod) const {
+  const auto has_label = [&](const api::Member& m) {
+    const Value* have = pod->labels().find(m.name);
+    return have != nullptr && *have == m.value;
+  };
+  const Value& template_labels = (*owner_)["spec"]["template"]["metadata"]["labels"];
+  return {DeletionCandidate(pod), std::ranges::all_of(template_labels.members(), has_label),
+          counts_as_unscheduled(owner_->root(), *pod)};
+}
+
+void ReplicaTally::count(const Replica& replica, std::int64_t change) {
+  totals_.replicas += change;
+  if (replica.fully_labeled) totals_.fully_labeled += change;
+  if (replica.ready) totals_.ready += change;
+  if (replica.unscheduled) totals_.unscheduled += change;
+  if (replica.ready_since) {
+    add_count(ready_since_, *replica.ready_since, change);
+    totals_.available += change;
   }
-  counts.terminating = static_cast<std::int64_t>(terminating.size());
+  if (!replica.node.empty()) add_count(per_node_, replica.node, change);
+}
+
+void ReplicaTally::set(const std::string& name, const ObjectPtr& pod) {
+  if (const auto old = active_.extract(name)) count(old.mapped(), -1);
+  to_claim_.erase(name);
+  terminating_.erase(name);
+  if (!pod) return;
+  if (!pod_active(pod->root())) {
+    if (pod_terminating(pod->root()) && controlled_by(pod->root(), owner_->uid())) {
+      terminating_.insert(name);
+    }
+    return;
+  }
+  const ClaimAction action = claim_action(*owner_, selector_, *pod);
+  if (action == ClaimAction::keep) {
+    count(active_.emplace(name, replica_of(pod)).first->second, 1);
+  } else if (action != ClaimAction::ignore) {
+    to_claim_.emplace(name, pod);
+  }
+}
+
+std::vector<ObjectPtr> ReplicaTally::to_claim() const {
+  std::vector<ObjectPtr> pods;
+  for (const auto& [name, pod] : to_claim_) pods.push_back(pod);
+  return pods;
+}
+
+ReplicaCounts ReplicaTally::counts(WallTime now) const {
+  ReplicaCounts counts = totals_;
+  counts.terminating = std::ssize(terminating_);
+  const Duration min_ready = std::chrono::seconds((*owner_)["spec"]["minReadySeconds"].as_int());
+  if (min_ready <= Duration{}) {
+    counts.available = counts.ready;
+    return counts;
+  }
+  // Timestamps have whole seconds, so this visits about minReadySeconds entries at most.
+  for (auto at = ready_since_.rbegin(); at != ready_since_.rend(); ++at) {
+    const Duration left = at->first + min_ready - now;
+    if (left <= Duration{}) break;
+    counts.available -= at->second;
+    counts.next_available = left;
+  }
   return counts;
+}
+
+// The order depends on the time and on other pods, so it cannot be kept between calls.
+std::vector<ObjectPtr> ReplicaTally::pods_to_delete(std::size_t count, const PodsPerNode& crowding,
+                                                    WallTime now) const {
+  std::vector<const DeletionCandidate*> candidates;
+  candidates.reserve(active_.size());
+  for (const auto& [name, replica] : active_) candidates.push_back(&replica);
+  return lowest_ranked(candidates, count, crowding, now);
 }
 
 Value replica_status(const Value& owner, const ReplicaCounts& counts, const ManageFailure& failure,

@@ -9,6 +9,8 @@ namespace skiff::controllers {
 namespace {
 
 constexpr std::int64_t kReplicaSetBurst = 500;  // pods made or deleted at a time, as upstream
+// Limits the rate of status writes of a large ReplicaSet.
+constexpr Duration kMaxStatusDelay = 100ms;
 
 struct KindTraits {
   const char* name;
@@ -30,88 +32,122 @@ class ReplicaSetController final : public LoopController {
         owners_(informer(flavor.ref)),
         pods_(context, owners_, informer(resources::kPods), flavor.kind,
               [this](const api::Object& owner) { return selector_of(owner); }),
-        control_(context, pods_.informer()) {}
+        control_(context, pods_.informer()),
+        pacer_(context.env, flavor.name) {
+    owners_.add_index(ControllerRefManager::kIndex, ControllerRefManager::index_keys);
+  }
 
   std::string_view name() const override { return flavor_.name; }
 
   void watch(WorkQueue& queue) override {
-    owners_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      // Ignore status-only updates, which would cause an immediate resync.
-      const bool same = previous && current && previous->uid() == current->uid() &&
-                        previous->generation() == current->generation();
-      const auto pods =
-          static_cast<std::size_t>(same ? (*current)["status"]["replicas"].as_int() : 0);
-      queue.add_after((current ? current : previous)->key(), batch_period(pods));
+    pods_.watch(queue, kMaxStatusDelay);
+    pods_.informer().add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+      record_for_owners(tallies_, previous, current);
     });
-    pods_.watch(queue);
+    owners_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+      pods_.owner_changed(previous, current);
+    });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
+  using TallyPtr = std::shared_ptr<ReplicaTally>;
+
   Result<api::LabelSelector> selector_of(const api::Object& owner) const {
     const Value& selector = owner["spec"]["selector"];
     if (flavor_.plain_selector) return api::LabelSelector::from_map(selector);
     return api::LabelSelector::from(selector);
   }
-  Task<Result<void>> manage_replicas(ObjectPtr owner, std::vector<ObjectPtr> active,
+  Result<TallyPtr> tally_of(const ObjectPtr& owner);
+  Task<PodsPerNode> pods_of_siblings(ObjectPtr owner);
+  Task<Result<void>> manage_replicas(ObjectPtr owner, TallyPtr tally, PodsPerNode crowding,
                                      Outcome* outcome, ManageFailure* failure);
-  std::map<std::string, int> pods_per_node(const api::Object& owner,
-                                           std::span<const ObjectPtr> active) const;
 
   const KindTraits& flavor_;
   Informer& owners_;
   ControllerRefManager pods_;
   PodControl control_;
+  ScanPacer pacer_;
+  std::map<NamespacedName, TallyPtr> tallies_;
 };
+
+Result<ReplicaSetController::TallyPtr> ReplicaSetController::tally_of(const ObjectPtr& owner) {
+  const auto known = tallies_.find(owner->key());
+  if (known != tallies_.end() && known->second->applies_to(*owner)) return known->second;
+  SKIFF_TRY(api::LabelSelector selector, selector_of(*owner));
+  auto tally = std::make_shared<ReplicaTally>(owner, std::move(selector), pods_.candidates(*owner));
+  tallies_.insert_or_assign(owner->key(), tally);
+  return tally;
+}
 
 Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
   const ObjectPtr owner = owners_.get(key);
   Outcome outcome;
-  if (!owner) co_return outcome;
-  SKIFF_CO_TRY(const api::LabelSelector selector, selector_of(*owner));
-  std::vector<ObjectPtr> candidates;
-  std::vector<ObjectPtr> terminating;
-  for (ObjectPtr& pod : pods_.candidates(*owner)) {
-    if (pod_active(pod->root())) {
-      candidates.push_back(std::move(pod));
-    } else if (pod_terminating(pod->root()) && controlled_by(pod->root(), owner->uid())) {
-      terminating.push_back(std::move(pod));
-    }
+  if (!owner) {
+    tallies_.erase(key);
+    co_return outcome;
   }
-  SKIFF_CO_TRY(const std::vector<ObjectPtr> active,
-               co_await pods_.claim(owner, selector, std::move(candidates), &outcome));
+  SKIFF_CO_TRY(TallyPtr tally, tally_of(owner));
+  co_await tally->catch_up(&pacer_);
+  SKIFF_CO_TRY(const TallyPtr claimed, co_await pods_.claim_tallied(owner, tally, &outcome));
+  PodsPerNode crowding;
+  if (claimed->counts(now()).replicas > (*owner)["spec"]["replicas"].as_int(1)) {
+    crowding = co_await pods_of_siblings(owner);
+  }
+  const ReplicaCounts counts = claimed->counts(now());
+  const TimePoint counted = context_.env.clock->now();
   ManageFailure failure;
   if (!owner->deleting()) {
-    const Result<void> managed = co_await manage_replicas(owner, active, &outcome, &failure);
+    const Result<void> managed =
+        co_await manage_replicas(owner, claimed, std::move(crowding), &outcome, &failure);
     if (!managed) outcome.retry = managed.error();
   }
-  const ReplicaCounts counts = count_replicas(owner->root(), active, terminating, now());
-  if (!outcome.requeue_after) outcome.requeue_after = counts.next_available;
+  if (!outcome.requeue_after && counts.next_available) {
+    outcome.requeue_after = *counts.next_available - (context_.env.clock->now() - counted);
+  }
   Value status = replica_status(owner->root(), counts, failure, flavor_.with_terminating, now());
   const auto stored = co_await store_status(owners_, owner, std::move(status), &outcome);
   if (!stored) outcome.retry = stored.error();
   co_return outcome;
 }
 
-Task<Result<void>> ReplicaSetController::manage_replicas(ObjectPtr owner,
-                                                         std::vector<ObjectPtr> active,
-                                                         Outcome* outcome, ManageFailure* failure) {
-  const std::int64_t desired = (*owner)["spec"]["replicas"].as_int(1);
-  const std::int64_t missing = desired - static_cast<std::int64_t>(active.size());
+// How many active pods of the other ReplicaSets of the same Deployment run on each node.
+Task<PodsPerNode> ReplicaSetController::pods_of_siblings(ObjectPtr owner) {
+  PodsPerNode nodes;
+  const Value* parent = api::controller_of(owner->root());
+  if (parent == nullptr) co_return nodes;
+  const std::vector<ObjectPtr> siblings =
+      owners_.by_index(ControllerRefManager::kIndex, (*parent)["uid"].as_string());
+  for (const ObjectPtr& listed : siblings) {
+    // It may have been deleted or replaced while an earlier one was counted.
+    const ObjectPtr sibling = owners_.get(listed->key());
+    if (!sibling || sibling->ns() != owner->ns() || sibling->name() == owner->name()) continue;
+    const Result<TallyPtr> tally = tally_of(sibling);
+    if (!tally) continue;
+    co_await (*tally)->catch_up(&pacer_);
+    for (const auto& [node, pods] : (*tally)->pods_per_node()) nodes[node] += pods;
+  }
+  co_return nodes;
+}
+
+Task<Result<void>> ReplicaSetController::manage_replicas(ObjectPtr owner, TallyPtr tally,
+                                                         PodsPerNode crowding, Outcome* outcome,
+                                                         ManageFailure* failure) {
+  const ReplicaCounts counts = tally->counts(now());
+  const std::int64_t missing = (*owner)["spec"]["replicas"].as_int(1) - counts.replicas;
   const std::int64_t limit =
       missing > 0 ? burst_size(owner->root(), kReplicaSetBurst) : kReplicaSetBurst;
-  // A large ReplicaSet runs several bursts per scan of its pods. The next sync follows immediately.
-  std::int64_t count = std::min(std::abs(missing), std::max(limit, std::ssize(active) / 2));
-  if (missing > 0) {
-    count = std::min(count, unscheduled_headroom(owner->root(), active));
-    if (count == 0) event(*owner, "Warning", kUnscheduledReason, kUnscheduledMessage);
-  }
+  std::int64_t count = 0;
   std::vector<ObjectPtr> victims;
-  if (missing < 0) {
-    const std::map<std::string, int> pods_on_node = pods_per_node(*owner, active);
-    victims =
-        pods_to_delete(std::move(active), static_cast<std::size_t>(count), pods_on_node, now());
+  if (missing > 0) {
+    count = std::min({missing, limit, unscheduled_headroom(owner->root(), counts.unscheduled)});
+    if (count == 0) event(*owner, "Warning", kUnscheduledReason, kUnscheduledMessage);
+  } else if (missing < 0) {
+    // Ranking visits all pods, so a large ReplicaSet deletes several bursts for each ranking.
+    count = std::min(-missing, std::max(kReplicaSetBurst, counts.replicas / 10));
+    for (const auto& [node, pods] : tally->pods_per_node()) crowding[node] += pods;
+    victims = tally->pods_to_delete(static_cast<std::size_t>(count), crowding, now());
   }
   for (std::int64_t at = 0; at < count; at += limit) {
     const std::int64_t burst = std::min(limit, count - at);
@@ -130,27 +166,6 @@ Task<Result<void>> ReplicaSetController::manage_replicas(ObjectPtr owner,
   }
   if (count < std::abs(missing) && !outcome->empty()) outcome->requeue_after = Duration{};
   co_return Result<void>{};
-}
-
-// How many active pods of this owner and its siblings (the other ReplicaSets of one Deployment) run
-// on each node.
-std::map<std::string, int> ReplicaSetController::pods_per_node(
-    const api::Object& owner, std::span<const ObjectPtr> active) const {
-  std::map<std::string, int> nodes;
-  const auto count = [&](const ObjectPtr& pod) {
-    const std::string& node = (*pod)["spec"]["nodeName"].as_string();
-    if (!node.empty() && pod_active(pod->root())) ++nodes[node];
-  };
-  const Value* parent = api::controller_of(owner.root());
-  if (parent == nullptr) {
-    std::ranges::for_each(active, count);
-    return nodes;
-  }
-  for (const ObjectPtr& sibling : owners_.in_namespace(owner.ns())) {
-    if (!controlled_by(sibling->root(), (*parent)["uid"].as_string())) continue;
-    std::ranges::for_each(pods_.of(*sibling), count);
-  }
-  return nodes;
 }
 
 }  // namespace

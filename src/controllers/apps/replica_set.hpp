@@ -1,23 +1,43 @@
-// The pure part of the ReplicaSet and ReplicationController controllers: scale-down order and
-// status.
+// The pure part of the ReplicaSet and ReplicationController controllers: pod counts, scale-down
+// order and status.
 #pragma once
 
 #include <map>
-#include <span>
+#include <set>
 #include <string>
+#include <unordered_map>
 #include <vector>
 
 #include "objects.hpp"
+#include "pod_tally.hpp"
+#include "skiff/api/selector.hpp"
 
 namespace skiff::controllers {
 
-// The `count` pods of `active` that a scale-down takes first. `doubled`: how many active pods of
+using PodsPerNode = std::unordered_map<std::string, std::int64_t>;
+
+// The fields of an active pod that decide when a scale-down takes it.
+struct DeletionCandidate {
+  explicit DeletionCandidate(ObjectPtr object);
+
+  ObjectPtr pod;
+  std::string_view uid;  // points into `pod`
+  std::string node;
+  std::optional<WallTime> ready_since;
+  WallTime created;
+  std::int64_t cost;
+  std::int64_t restart_count;
+  int phase;
+  bool ready;
+};
+
+// The `count` pods of `active` that a scale-down takes first. `crowding`: how many active pods of
 // the same owner run on each node; pods on crowded nodes go first. The order: unassigned, Pending
 // before Unknown before Running, not ready, low controller.kubernetes.io/pod-deletion-cost, crowded
 // node, ready for a shorter time, more restarts, younger; times count by their logarithm, so that
 // equals are chosen among at random (KEP-2185, KEP-2255).
 std::vector<ObjectPtr> pods_to_delete(std::vector<ObjectPtr> active, std::size_t count,
-                                      const std::map<std::string, int>& doubled, WallTime now);
+                                      const PodsPerNode& crowding, WallTime now);
 
 struct ReplicaCounts {
   std::int64_t replicas = 0;
@@ -25,11 +45,46 @@ struct ReplicaCounts {
   std::int64_t ready = 0;
   std::int64_t available = 0;
   std::int64_t terminating = 0;
+  std::int64_t unscheduled = 0;
   std::optional<Duration> next_available;  // when the next ready pod becomes available
+  bool operator==(const ReplicaCounts&) const = default;
 };
 
-ReplicaCounts count_replicas(const Value& owner, std::span<const ObjectPtr> active,
-                             std::span<const ObjectPtr> terminating, WallTime now);
+// The pods that one ReplicaSet controls or may adopt.
+class ReplicaTally final : public PodTally {
+ public:
+  ReplicaTally(ObjectPtr owner, api::LabelSelector selector, std::vector<ObjectPtr> initial);
+
+  // Whether this version of the owner counts pods in the same way.
+  bool applies_to(const api::Object& owner) const;
+  void set(const std::string& name, const ObjectPtr& pod) override;
+
+  const api::LabelSelector& selector() const { return selector_; }
+  // The active pods to adopt or release. They are not counted.
+  std::vector<ObjectPtr> to_claim() const;
+  ReplicaCounts counts(WallTime now) const;
+  const PodsPerNode& pods_per_node() const { return per_node_; }
+  std::vector<ObjectPtr> pods_to_delete(std::size_t count, const PodsPerNode& crowding,
+                                        WallTime now) const;
+
+ private:
+  struct Replica : DeletionCandidate {
+    bool fully_labeled;
+    bool unscheduled;
+  };
+
+  Replica replica_of(const ObjectPtr& pod) const;
+  void count(const Replica& replica, std::int64_t change);
+
+  ObjectPtr owner_;
+  api::LabelSelector selector_;
+  std::map<std::string, Replica> active_;
+  std::map<std::string, ObjectPtr> to_claim_;
+  std::set<std::string> terminating_;
+  ReplicaCounts totals_;  // `available` counts all pods in ready_since_
+  std::map<WallTime, std::int64_t> ready_since_;
+  PodsPerNode per_node_;
+};
 
 struct ManageFailure {
   std::string reason;  // FailedCreate, FailedDelete; "" when all went well

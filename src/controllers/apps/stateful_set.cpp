@@ -3,6 +3,7 @@
 
 #include "apps/revisions.hpp"
 #include "burst.hpp"
+#include "pod_control.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -46,10 +47,10 @@ class StatefulSetController final : public LoopController {
 };
 
 void StatefulSetController::watch(WorkQueue& queue) {
-  sets_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-    queue.add((current ? current : previous)->key());
-  });
   pods_.watch(queue);
+  sets_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+    pods_.owner_changed(previous, current);
+  });
   revisions_.watch(queue);
   claims_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
     if (!current || current->deleting()) pvc_deleted(current ? *current : *previous, queue);
@@ -165,7 +166,7 @@ Task<Result<void>> StatefulSetController::write(ObjectPtr set, std::vector<Step>
   if (steps.empty()) co_return Result<void>{};
   std::vector<Write> writes;
   for (Step& step : steps) writes.push_back(std::move(step.write));
-  const auto results = co_await context_.client->batch(std::move(writes));
+  const auto results = co_await write_in_batches(context_.client, std::move(writes));
   std::optional<Error> first;
   for (std::size_t i = 0; i < results.size(); ++i) {
     const Step& step = steps[i];

@@ -91,10 +91,10 @@ class JobController final : public LoopController {
     strays_.start(group);
   }
   void watch(WorkQueue& queue) override {
-    jobs_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      queue.add((current ? current : previous)->key());
-    });
     pods_.watch(queue);
+    jobs_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+      pods_.owner_changed(previous, current);
+    });
   }
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
@@ -190,7 +190,7 @@ Task<Result<void>> JobController::release(std::vector<ObjectPtr> pods, Outcome* 
     write.object = release_patch(*pod);
     writes.push_back(std::move(write));
   }
-  const auto results = co_await context_.client->batch(std::move(writes));
+  const auto results = co_await write_in_batches(context_.client, std::move(writes));
   for (const auto& result : results) {
     if (result) {
       outcome->wrote(pods_.informer(), **result);

@@ -3,12 +3,19 @@
 #include "controller.hpp"
 #include "disruption/disruption_plan.hpp"
 #include "kinds.hpp"
-#include "skiff/api/selector.hpp"
+#include "pod_index.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 constexpr Duration kScaleRetryDelay = 30s;
+
+// Compares the fields that BudgetTally reads.
+bool same_for_budgets(const api::Object& a, const api::Object& b) {
+  return api::is_ready(a.root()) == api::is_ready(b.root()) && a.deleting() == b.deleting() &&
+         a.labels() == b.labels() &&
+         a.metadata()["ownerReferences"] == b.metadata()["ownerReferences"];
+}
 
 class DisruptionController final : public LoopController {
  public:
@@ -20,13 +27,26 @@ class DisruptionController final : public LoopController {
         deployments_(informer(resources::kDeployments)),
         replication_controllers_(informer(resources::kReplicationControllers)),
         stateful_sets_(informer(resources::kStatefulSets)),
-        kinds_(informer(resources::kCustomResourceDefinitions)) {}
+        kinds_(informer(resources::kCustomResourceDefinitions)),
+        pacer_(context.env, "disruption") {
+    index_by_label(pods_);
+    budgets_.add_index(kByLabel, [](const api::Object& budget) {
+      const auto selector = api::LabelSelector::from(budget["spec"]["selector"]);
+      return selector ? selector_keys(budget.ns(), *selector) : std::vector<std::string>();
+    });
+  }
 
   std::string_view name() const override { return "disruption"; }
 
   void watch(WorkQueue& queue) override {
-    budgets_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      queue.add((current ? current : previous)->key());
+    budgets_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const NamespacedName key = (current ? current : previous)->key();
+      // The index no longer leads the changes of its pods to such a tally.
+      const auto tally = tallies_.find(key);
+      if (tally != tallies_.end() && (!current || !tally->second->applies_to(*current))) {
+        tallies_.erase(tally);
+      }
+      queue.add(key);
     });
     pods_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       pod_changed(previous, current, queue);
@@ -51,9 +71,9 @@ class DisruptionController final : public LoopController {
 
  private:
   void pod_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue) const;
+  Result<std::shared_ptr<BudgetTally>> tally_of(const api::Object& budget);
   std::optional<std::int64_t> wanted_by(const std::string& ns, const Value& owner) const;
-  std::map<std::string, Value> owners_of(const api::Object& budget,
-                                         std::span<const ObjectPtr> pods) const;
+  std::map<std::string, Value> owners_of(const api::Object& budget, const BudgetTally& pods) const;
   Task<Result<std::int64_t>> expected_scale(std::string ns,
                                             std::map<std::string, Value> owners) const;
 
@@ -64,18 +84,37 @@ class DisruptionController final : public LoopController {
   Informer& replication_controllers_;
   Informer& stateful_sets_;
   Kinds kinds_;
+  ScanPacer pacer_;
+  std::map<NamespacedName, std::shared_ptr<BudgetTally>> tallies_;
 };
 
 void DisruptionController::pod_changed(const ObjectPtr& previous, const ObjectPtr& current,
                                        WorkQueue& queue) const {
-  const api::Object& pod = current ? *current : *previous;
-  for (const ObjectPtr& budget : budgets_.in_namespace(pod.ns())) {
-    const auto selector = api::LabelSelector::from((*budget)["spec"]["selector"]);
-    if (!selector) continue;
-    const bool before = previous && selector->matches(previous->labels());
-    const bool after = current && selector->matches(current->labels());
-    if (before || after) queue.add(budget->key());
+  if (tallies_.empty() || (previous && current && same_for_budgets(*previous, *current))) return;
+  const bool relabeled = !previous || !current || previous->labels() != current->labels();
+  for (const ObjectPtr& pod : {relabeled ? previous : nullptr, current}) {
+    if (!pod) continue;
+    for (const std::string& key : selector_lookup_keys(*pod)) {
+      for (const ObjectPtr& budget : budgets_.by_index(kByLabel, key)) {
+        // A PDB without a tally is in the queue.
+        const auto tally = tallies_.find(budget->key());
+        if (tally == tallies_.end() || !tally->second->selects(pod)) continue;
+        tally->second->record(pod->name(), current);
+        queue.add(tally->first);
+      }
+    }
   }
+}
+
+Result<std::shared_ptr<BudgetTally>> DisruptionController::tally_of(const api::Object& budget) {
+  const auto known = tallies_.find(budget.key());
+  if (known != tallies_.end() && known->second->applies_to(budget)) return known->second;
+  const Value& spec = budget["spec"]["selector"];
+  SKIFF_TRY(const api::LabelSelector selector, api::LabelSelector::from(spec));
+  auto tally =
+      std::make_shared<BudgetTally>(spec, selector, pod_candidates(pods_, budget.ns(), selector));
+  tallies_.insert_or_assign(budget.key(), tally);
+  return tally;
 }
 
 // spec.replicas of the object that decides how many pods there are; nothing when it is not known.
@@ -97,29 +136,24 @@ std::optional<std::int64_t> DisruptionController::wanted_by(const std::string& n
 }
 
 // Returns the owners that determine the replica count of `pods`, by UID.
-std::map<std::string, Value> DisruptionController::owners_of(
-    const api::Object& budget, std::span<const ObjectPtr> pods) const {
+std::map<std::string, Value> DisruptionController::owners_of(const api::Object& budget,
+                                                             const BudgetTally& pods) const {
   std::map<std::string, Value> owners;
-  std::string unmanaged;
-  for (const ObjectPtr& pod : pods) {
-    const Value* owner = api::controller_of(pod->root());
+  for (const auto& [key, counted] : pods.owners()) {
+    const Value* owner = &counted.reference;
     // Both sets of a rollout lead to one Deployment, which counts once.
-    if (owner != nullptr && (*owner)["kind"].as_string() == "ReplicaSet") {
-      const ObjectPtr set = replica_sets_.get(pod->ns(), (*owner)["name"].as_string());
+    if ((*owner)["kind"].as_string() == "ReplicaSet") {
+      const ObjectPtr set = replica_sets_.get(budget.ns(), (*owner)["name"].as_string());
       const Value* above = set ? api::controller_of(set->root()) : nullptr;
       if (above != nullptr && (*above)["kind"].as_string() == "Deployment") owner = above;
     }
-    if (owner != nullptr) {
-      owners.try_emplace((*owner)["uid"].as_string(), *owner);
-    } else {
-      unmanaged = pod->name();
-    }
+    owners.try_emplace((*owner)["uid"].as_string(), *owner);
   }
-  if (!unmanaged.empty()) {
+  if (!pods.unmanaged().empty()) {
     event(
         budget, "Warning", "UnmanagedPods",
         "Pods selected by this PodDisruptionBudget have no controller and do not count, such as: " +
-            unmanaged);
+            *pods.unmanaged().rbegin());
   }
   return owners;
 }
@@ -148,21 +182,17 @@ Task<Result<Outcome>> DisruptionController::reconcile(NamespacedName key) {
   Outcome outcome;
   const ObjectPtr budget = budgets_.get(key);
   if (!budget || budget->deleting()) co_return outcome;
-  SKIFF_CO_TRY(const api::LabelSelector selector,
-               api::LabelSelector::from((*budget)["spec"]["selector"]));
-  std::vector<ObjectPtr> selected;
-  for (ObjectPtr& pod : pods_.in_namespace(key.ns)) {
-    if (selector.matches(pod->labels())) selected.push_back(std::move(pod));
-  }
-  if (selected.empty()) event(*budget, "Normal", "NoPods", "No matching pods found");
+  SKIFF_CO_TRY(const std::shared_ptr<BudgetTally> selected, tally_of(*budget));
+  co_await selected->catch_up(&pacer_);
+  if (selected->pods() == 0) event(*budget, "Normal", "NoPods", "No matching pods found");
   Result<std::int64_t> scale = 0;
   if (needs_scale(budget->root())) {
-    auto owners = owners_of(*budget, selected);
+    auto owners = owners_of(*budget, *selected);
     scale = co_await expected_scale(key.ns, std::move(owners));
   }
   if (!scale) event(*budget, "Warning", "CalculateExpectedPodCountFailed", scale.error().message);
   // Allow no evictions while the expected pod count is unknown.
-  BudgetPlan plan = plan_budget(budget->root(), selected, scale ? *scale : 0, now());
+  BudgetPlan plan = plan_budget(budget->root(), *selected, scale ? *scale : 0, now());
   outcome.requeue_after = scale ? plan.requeue_after : kScaleRetryDelay;
   if (plan.status == (*budget)["status"]) co_return outcome;
   SKIFF_CO_TRY(const ObjectPtr written, co_await update_status(resources::kPodDisruptionBudgets,

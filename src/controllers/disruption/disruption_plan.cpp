@@ -1,7 +1,5 @@
 #include "disruption/disruption_plan.hpp"
 
-#include <map>
-
 namespace skiff::controllers {
 namespace {
 
@@ -9,15 +7,12 @@ namespace {
 constexpr Duration kDeletionTimeout = 2min;
 
 // Evictions that were granted and are still to show.
-Value pending_evictions(const Value& budget, std::span<const ObjectPtr> pods, WallTime now,
+Value pending_evictions(const Value& budget, const BudgetTally& pods, WallTime now,
                         std::optional<Duration>& requeue_after) {
-  std::map<std::string, const ObjectPtr*> by_name;
-  for (const ObjectPtr& pod : pods) by_name[pod->name()] = &pod;
   Value out;
   for (const api::Member& m : budget["status"]["disruptedPods"].members()) {
-    const auto pod = by_name.find(m.name);
     const auto granted = time_of(m.value);
-    if (pod == by_name.end() || (*pod->second)->deleting() || !granted) continue;
+    if (!pods.is_active(m.name) || !granted) continue;
     const Duration left = *granted + kDeletionTimeout - now;
     if (left <= Duration{}) continue;
     out.set(m.name, m.value);
@@ -44,19 +39,63 @@ Goal goal_of(const Value& spec, std::int64_t pods, std::int64_t scale) {
 
 }  // namespace
 
+BudgetTally::BudgetTally(Value selector_spec, api::LabelSelector selector,
+                         std::vector<ObjectPtr> initial)
+    : PodTally(std::move(initial)),
+      selector_spec_(std::move(selector_spec)),
+      selector_(std::move(selector)) {}
+
+bool BudgetTally::applies_to(const api::Object& budget) const {
+  return budget["spec"]["selector"] == selector_spec_;
+}
+
+void BudgetTally::set(const std::string& name, const ObjectPtr& pod) {
+  if (const auto old = pods_.extract(name)) {
+    if (old.mapped().healthy) --healthy_;
+    const auto owner = old.mapped().owner;
+    if (owner && --(*owner)->second.pods == 0) owners_.erase(*owner);
+    unmanaged_.erase(name);
+  }
+  if (!selects(pod)) return;
+  Selected selected{std::nullopt, !pod->deleting(), !pod->deleting() && api::is_ready(pod->root())};
+  if (const Value* reference = api::controller_of(pod->root())) {
+    std::string key;
+    for (const char* field : {"uid", "apiVersion", "kind", "name"}) {
+      api::append_json(key, (*reference)[field]);
+    }
+    selected.owner = owners_.try_emplace(std::move(key)).first;
+    Owner& owner = (*selected.owner)->second;
+    if (owner.pods++ == 0) owner.reference = *reference;
+  } else {
+    unmanaged_.insert(name);
+  }
+  if (selected.healthy) ++healthy_;
+  pods_.emplace(name, selected);
+}
+
+bool BudgetTally::is_healthy(const std::string& name) const {
+  const auto pod = pods_.find(name);
+  return pod != pods_.end() && pod->second.healthy;
+}
+
+bool BudgetTally::is_active(const std::string& name) const {
+  const auto pod = pods_.find(name);
+  return pod != pods_.end() && pod->second.active;
+}
+
 bool needs_scale(const Value& budget) {
   const Value& spec = budget["spec"];
   return !spec["maxUnavailable"].is_null() || spec["minAvailable"].is_string();
 }
 
-BudgetPlan plan_budget(const Value& budget, std::span<const ObjectPtr> pods, std::int64_t scale,
+BudgetPlan plan_budget(const Value& budget, const BudgetTally& pods, std::int64_t scale,
                        WallTime now) {
   BudgetPlan plan;
   Value pending = pending_evictions(budget, pods, now, plan.requeue_after);
-  const Goal goal = goal_of(budget["spec"], static_cast<std::int64_t>(pods.size()), scale);
-  std::int64_t healthy = 0;
-  for (const ObjectPtr& pod : pods) {
-    if (api::is_ready(pod->root()) && !pod->deleting() && !pending.has(pod->name())) ++healthy;
+  const Goal goal = goal_of(budget["spec"], pods.pods(), scale);
+  std::int64_t healthy = pods.healthy();
+  for (const api::Member& m : pending.members()) {
+    if (pods.is_healthy(m.name)) --healthy;
   }
   const std::int64_t allowed =
       goal.expected <= 0 ? 0 : std::max<std::int64_t>(0, healthy - goal.healthy);

@@ -24,10 +24,16 @@ std::string identity(const Value& endpoint) {
 
 // An existing slice on its way to its new state.
 struct Draft {
+  std::size_t size() const { return kept.size() + added.size(); }
+
   ObjectPtr slice;
-  std::vector<Value> endpoints;
   bool changed = false;
+  // They point into `slice` or to the desired endpoints, so that unchanged slices are not copied.
+  std::vector<const Value*> added;
+  std::span<const Value> kept;  // precede `added`
 };
+
+using EndpointRefs = std::vector<const Value*>;
 
 bool same_frame(const api::Object& slice, const Value& frame) {
   const Value& meta = frame["metadata"];
@@ -35,27 +41,29 @@ bool same_frame(const api::Object& slice, const Value& frame) {
          slice.metadata()["ownerReferences"] == meta["ownerReferences"];
 }
 
-Value array_of(std::vector<Value> items) {
-  Value out = Value::array();
-  out.mutable_items() = std::move(items);
-  return out;
+Value array_of(std::span<const Value> kept, const EndpointRefs& added) {
+  std::vector<Value> items(kept.begin(), kept.end());
+  for (const Value* endpoint : added) items.push_back(*endpoint);
+  return Value::array(std::move(items));
 }
 
-Value updated(const Draft& draft, const Value& frame, std::vector<Value> endpoints,
-              const Value& ports) {
-  Value next = draft.slice->root();
+Value updated(const Draft& draft, const Value& frame, Value endpoints, const Value& ports) {
+  Value next = Value::object();
+  for (const api::Member& m : draft.slice->root().members()) {
+    next.set(m.name, m.name == "endpoints" ? Value() : m.value);
+  }
   Value& meta = next.member("metadata");
   meta.set("labels", frame["metadata"]["labels"]);
   meta.set("ownerReferences", frame["metadata"]["ownerReferences"]);
-  next.set("endpoints", array_of(std::move(endpoints)));
+  next.set("endpoints", std::move(endpoints));
   next.set("ports", ports);
   return next;
 }
 
 // Moves endpoints into a draft slice until it is full or none are left.
-void fill(Draft& draft, std::vector<Value>& left) {
-  while (!left.empty() && draft.endpoints.size() < kMaxPerSlice) {
-    draft.endpoints.push_back(std::move(left.back()));
+void fill(Draft& draft, EndpointRefs& left) {
+  while (!left.empty() && draft.size() < kMaxPerSlice) {
+    draft.added.push_back(left.back());
     left.pop_back();
     draft.changed = true;
   }
@@ -63,39 +71,67 @@ void fill(Draft& draft, std::vector<Value>& left) {
 
 class EndpointPlanner {
  public:
-  EndpointPlanner(const Value& frame, std::span<const ObjectPtr> existing) : frame_(frame) {
-    for (const ObjectPtr& slice : existing) {
+  EndpointPlanner(const SliceInput& input, ScanPacer* pacer)
+      : frame_(input.frame), changed_(input.changed), pacer_(pacer) {
+    for (const ObjectPtr& slice : input.existing) {
       if (slice->deleting()) continue;
       const std::string key = group_key((*slice)["addressType"].as_string(), (*slice)["ports"]);
-      drafts_[key].push_back({slice, {}, !same_frame(*slice, frame)});
+      drafts_[key].push_back({slice, !same_frame(*slice, frame_), {}, {}});
     }
   }
 
-  void group(EndpointGroup desired) {
-    const auto found = drafts_.find(group_key(desired.address_type, desired.ports));
-    std::vector<Draft> drafts;
-    if (found != drafts_.end()) {
-      drafts = std::move(found->second);
-      drafts_.erase(found);
+  // Adds a group for the slices that have none, because no pod of theirs has changed.
+  void add_unchanged_groups(std::vector<EndpointGroup>& desired) const {
+    std::map<std::string, EndpointGroup> groups;
+    for (EndpointGroup& group : desired) {
+      std::string key = group_key(group.address_type, group.ports);
+      groups.emplace(std::move(key), std::move(group));
     }
-    std::vector<Value> left = keep_known(drafts, std::move(desired.endpoints));
+    for (const auto& [key, drafts] : drafts_) {
+      const api::Object& slice = *drafts.front().slice;
+      const auto has_endpoints = [](const Draft& d) { return !(*d.slice)["endpoints"].empty(); };
+      if (groups.contains(key) || std::ranges::none_of(drafts, has_endpoints)) continue;
+      const Value ports = slice["ports"].is_array() ? slice["ports"] : Value::array();
+      groups.emplace(key, EndpointGroup{slice["addressType"].as_string(), ports, {}});
+    }
+    desired.clear();
+    for (auto& [key, group] : groups) desired.push_back(std::move(group));
+  }
+
+  // `desired` must outlive the planner.
+  Task<void> group(const EndpointGroup* desired) {
+    std::vector<Draft> drafts;
+    if (auto found = drafts_.extract(group_key(desired->address_type, desired->ports))) {
+      drafts = std::move(found.mapped());
+    }
+    std::map<std::string, const Value*> by_identity;
+    for (const Value& endpoint : desired->endpoints) {
+      by_identity.insert_or_assign(identity(endpoint), &endpoint);
+      if (pacer_->examine()) co_await yield();
+    }
+    for (Draft& draft : drafts) {
+      if (pacer_->examine(keep_known(draft, by_identity))) co_await yield();
+    }
+    EndpointRefs left;
+    for (const auto& [id, endpoint] : by_identity) left.push_back(endpoint);
     place(drafts, left);
     for (Draft& draft : drafts) {
-      if (draft.endpoints.empty()) {
+      if (draft.size() == 0) {
         spare_.push_back(std::move(draft));
-      } else {
-        ++families_[desired.address_type];
-        if (draft.changed && has_capacity(desired.ports)) {
-          out_.update.push_back(updated(draft, frame_, std::move(draft.endpoints), desired.ports));
-        }
+        continue;
       }
+      ++families_[desired->address_type];
+      if (!draft.changed || !has_capacity(desired->ports)) continue;
+      out_.update.push_back(
+          updated(draft, frame_, array_of(draft.kept, draft.added), desired->ports));
+      if (pacer_->examine(draft.size())) co_await yield();
     }
     while (!left.empty()) {
       const std::size_t count = std::min(left.size(), kMaxPerSlice);
-      std::vector<Value> part(std::make_move_iterator(left.end() - static_cast<long>(count)),
-                              std::make_move_iterator(left.end()));
+      const EndpointRefs part(left.end() - static_cast<long>(count), left.end());
       left.resize(left.size() - count);
-      add(desired.address_type, desired.ports, std::move(part));
+      add(desired->address_type, desired->ports, array_of({}, part));
+      if (pacer_->examine(count)) co_await yield();
     }
   }
 
@@ -109,7 +145,7 @@ class EndpointPlanner {
       if (there) {
         empty->second.erase(empty->second.begin());
       } else {
-        add(family, Value::array(), {});
+        add(family, Value::array(), Value::array());
       }
     }
     for (auto& [key, drafts] : drafts_) {
@@ -123,57 +159,53 @@ class EndpointPlanner {
   struct Added {
     std::string address_type;
     Value ports;
-    std::vector<Value> endpoints;
+    Value endpoints;
   };
 
-  // Updates the desired endpoints in each draft and drops the rest. Returns those in no draft.
-  static std::vector<Value> keep_known(std::vector<Draft>& drafts, std::vector<Value> desired) {
-    std::map<std::string, Value> by_identity;
-    for (Value& endpoint : desired) {
-      std::string id = identity(endpoint);
-      by_identity.insert_or_assign(std::move(id), std::move(endpoint));
+  // Updates the draft's desired endpoints, which it takes from `desired`, and drops the others.
+  // Returns how many it examined.
+  std::size_t keep_known(Draft& draft, std::map<std::string, const Value*>& desired) const {
+    const std::span<const Value> endpoints = (*draft.slice)["endpoints"].items();
+    if (changed_ && !changed_->slices.contains(draft.slice->name())) {
+      draft.kept = endpoints;
+      return 0;
     }
-    for (Draft& draft : drafts) {
-      for (const Value& present : (*draft.slice)["endpoints"].items()) {
-        const auto it = by_identity.find(identity(present));
-        if (it == by_identity.end()) {
-          draft.changed = true;
-          continue;
-        }
-        if (!(it->second == present)) draft.changed = true;
-        draft.endpoints.push_back(std::move(it->second));
-        by_identity.erase(it);
+    for (const Value& present : endpoints) {
+      if (changed_ && !changed_->names.contains(present["targetRef"]["name"].as_string())) {
+        draft.added.push_back(&present);
+        continue;
       }
+      const auto wanted = desired.extract(identity(present));
+      if (!wanted || !(*wanted.mapped() == present)) draft.changed = true;
+      if (wanted) draft.added.push_back(wanted.mapped());
     }
-    std::vector<Value> left;
-    for (auto& [id, endpoint] : by_identity) left.push_back(std::move(endpoint));
-    return left;
+    return endpoints.size();
   }
 
   // Slices that change anyway take new endpoints first, the fullest before the others; then at most
   // one more slice is touched, the fullest that takes all the rest.
-  static void place(std::vector<Draft>& drafts, std::vector<Value>& left) {
-    std::ranges::stable_sort(drafts, [](const Draft& a, const Draft& b) {
-      return a.endpoints.size() > b.endpoints.size();
-    });
+  static void place(std::vector<Draft>& drafts, EndpointRefs& left) {
+    std::ranges::stable_sort(drafts,
+                             [](const Draft& a, const Draft& b) { return a.size() > b.size(); });
     for (Draft& draft : drafts) {
-      if (draft.changed && !draft.endpoints.empty()) fill(draft, left);
+      if (draft.changed && draft.size() > 0) fill(draft, left);
     }
     for (Draft& draft : drafts) {
       if (left.empty()) return;
-      if (draft.endpoints.size() + left.size() <= kMaxPerSlice) fill(draft, left);
+      if (draft.size() + left.size() <= kMaxPerSlice) fill(draft, left);
     }
   }
 
   // Each slice has a copy of the labels and the ports. What does not fit follows in the next plan,
   // which the written slices trigger.
   bool has_capacity(const Value& ports) {
-    if (copies_.exceeded()) return false;
+    out_.truncated = copies_.exceeded();
+    if (out_.truncated) return false;
     copies_.spend(frame_.footprint() + ports.footprint());
     return true;
   }
 
-  void add(const std::string& address_type, const Value& ports, std::vector<Value> endpoints) {
+  void add(const std::string& address_type, const Value& ports, Value endpoints) {
     ++families_[address_type];
     if (has_capacity(ports)) added_.push_back({address_type, ports, std::move(endpoints)});
   }
@@ -191,7 +223,7 @@ class EndpointPlanner {
       }
       Value slice = frame_;
       slice.set("addressType", added.address_type);
-      slice.set("endpoints", array_of(std::move(added.endpoints)));
+      slice.set("endpoints", std::move(added.endpoints));
       slice.set("ports", std::move(added.ports));
       out_.create.push_back(std::move(slice));
     }
@@ -199,6 +231,8 @@ class EndpointPlanner {
   }
 
   const Value& frame_;
+  const std::optional<ChangedPods>& changed_;
+  ScanPacer* pacer_;
   std::map<std::string, std::vector<Draft>> drafts_;
   std::map<std::string, int> families_;  // kept and new slices, by address family
   std::vector<Added> added_;
@@ -214,11 +248,11 @@ std::vector<std::string> service_of_slice(const api::Object& slice) {
   return {key.to_string()};
 }
 
-SliceChanges plan_slices(std::vector<EndpointGroup> desired, std::span<const ObjectPtr> existing,
-                         const Value& frame, std::span<const std::string> placeholders) {
-  EndpointPlanner planner(frame, existing);
-  for (EndpointGroup& group : desired) planner.group(std::move(group));
-  return planner.finish(placeholders);
+Task<SliceChanges> plan_slices(SliceInput input, ScanPacer* pacer) {
+  EndpointPlanner planner(input, pacer);
+  if (input.changed) planner.add_unchanged_groups(input.desired);
+  for (const EndpointGroup& group : input.desired) co_await planner.group(&group);
+  co_return planner.finish(input.placeholders);
 }
 
 }  // namespace skiff::controllers

@@ -4,11 +4,14 @@
 
 #include <functional>
 #include <map>
+#include <set>
 #include <span>
 #include <string>
 #include <vector>
 
 #include "objects.hpp"
+#include "pod_tally.hpp"
+#include "skiff/api/selector.hpp"
 
 namespace skiff::controllers {
 
@@ -41,9 +44,9 @@ Value resolve_ports(const Value& service, const Value& pod);
 bool belongs_in_endpoints(const Value& pod, bool terminating_too);
 
 using ZoneOf = std::function<std::string(const std::string& node)>;
-// Slices a Service with a selector should have, from the pods it selects.
-std::vector<EndpointGroup> service_groups(const Value& service, std::span<const ObjectPtr> pods,
-                                          const ZoneOf& zone_of);
+// The endpoints of those `pods` that the Service `object` selects.
+Task<std::vector<EndpointGroup>> service_groups(ObjectPtr object, std::vector<ObjectPtr> pods,
+                                                ZoneOf zone_of, ScanPacer* pacer);
 // Slices that mirror a custom Endpoints object.
 std::vector<EndpointGroup> mirrored_groups(const Value& endpoints);
 
@@ -51,15 +54,33 @@ struct SliceChanges {
   std::vector<Value> create;
   std::vector<Value> update;  // whole objects
   std::vector<ObjectPtr> remove;
+  bool truncated = false;  // further changes did not fit into one plan
   bool empty() const { return create.empty() && update.empty() && remove.empty(); }
 };
 
-// `frame`: a slice without endpoints: its generateName, namespace, labels, annotations, owner.
-// `placeholders`: address families that get an empty slice when they would have none.
-SliceChanges plan_slices(std::vector<EndpointGroup> desired, std::span<const ObjectPtr> existing,
-                         const Value& frame, std::span<const std::string> placeholders);
+// The pods whose endpoints may be wrong, if those of all other pods are known to be right.
+struct ChangedPods {
+  std::set<std::string> names;
+  std::set<std::string> slices;  // the names of all slices that have an endpoint of such a pod
+};
 
-// spec of the legacy Endpoints object: its subsets. `truncated`: more than 1000 addresses.
-Value endpoint_subsets(const Value& service, std::span<const ObjectPtr> pods, bool* truncated);
+struct SliceInput {
+  std::vector<EndpointGroup> desired;  // with `changed`, only the endpoints of those pods
+  std::vector<ObjectPtr> existing;
+  // A slice without endpoints: its generateName, namespace, labels, annotations and owner.
+  Value frame;
+  // Address families that get an empty slice when they would have none.
+  std::vector<std::string> placeholders;
+  std::optional<ChangedPods> changed;
+};
+
+Task<SliceChanges> plan_slices(SliceInput input, ScanPacer* pacer);
+
+inline constexpr std::size_t kMaxAddresses = 1000;  // per Endpoints object
+
+// The pod's address in the Service's legacy Endpoints object; "" if it does not belong there.
+std::string subset_address(const Value& service, const Value& pod);
+// The subsets of that object, from the pods that the Service selects.
+Value endpoint_subsets(const Value& service, std::span<const ObjectPtr> pods);
 
 }  // namespace skiff::controllers

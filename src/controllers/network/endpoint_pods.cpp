@@ -7,8 +7,6 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr std::size_t kMaxAddresses = 1000;  // per Endpoints object
-
 // The numbers of a pod's ports by name and protocol. Containers take precedence over sidecars.
 using NamedPorts = std::map<std::pair<std::string_view, std::string_view>, std::int64_t>;
 NamedPorts named_ports_of(const Value& pod) {
@@ -159,13 +157,17 @@ class PortLists {
 
 }  // namespace
 
-std::vector<EndpointGroup> service_groups(const Value& service, std::span<const ObjectPtr> pods,
-                                          const ZoneOf& zone_of) {
+Task<std::vector<EndpointGroup>> service_groups(ObjectPtr object, std::vector<ObjectPtr> pods,
+                                                ZoneOf zone_of, ScanPacer* pacer) {
+  const Value& service = object->root();
+  const auto selector = api::LabelSelector::from_map(service["spec"]["selector"]);
   std::map<std::string, EndpointGroup> groups;
   PortLists lists(service);
   for (const Value& family : service["spec"]["ipFamilies"].items()) {
     std::map<const PortLists::List*, EndpointGroup*> by_list;
     for (const ObjectPtr& pod : pods) {
+      if (pacer->examine()) co_await yield();
+      if (!selector.matches(pod->labels())) continue;
       if (!belongs_in_endpoints(pod->root(), true)) continue;
       const std::string ip = pod_ip(pod->root(), family.as_string());
       if (ip.empty()) continue;
@@ -181,7 +183,7 @@ std::vector<EndpointGroup> service_groups(const Value& service, std::span<const 
   }
   std::vector<EndpointGroup> out;
   for (auto& [key, group] : groups) out.push_back(std::move(group));
-  return out;
+  co_return out;
 }
 
 namespace {
@@ -253,23 +255,22 @@ Value address_of(const Value& service, const api::Object& pod, const std::string
 
 }  // namespace
 
+std::string subset_address(const Value& service, const Value& pod) {
+  const Value& spec = service["spec"];
+  if (!belongs_in_endpoints(pod, spec["publishNotReadyAddresses"].as_bool())) return "";
+  return pod_ip(pod, spec["ipFamilies"][std::size_t{0}].as_string_or("IPv4"));
+}
+
 // Ports that the same addresses serve make one subset.
-Value endpoint_subsets(const Value& service, std::span<const ObjectPtr> pods, bool* truncated) {
+Value endpoint_subsets(const Value& service, std::span<const ObjectPtr> pods) {
   const bool anyway = service["spec"]["publishNotReadyAddresses"].as_bool();
-  const std::string& family = service["spec"]["ipFamilies"][std::size_t{0}].as_string();
   std::map<std::string, Address> addresses;  // by IP and pod
   PortLists lists(service);
   using Ids = std::set<std::string>;
   std::map<const PortLists::List*, Ids> ids_by_list;
-  *truncated = false;
   for (const ObjectPtr& pod : pods) {
-    if (!belongs_in_endpoints(pod->root(), anyway)) continue;
-    const std::string ip = pod_ip(pod->root(), family.empty() ? "IPv4" : family);
+    const std::string ip = subset_address(service, pod->root());
     if (ip.empty()) continue;
-    if (addresses.size() >= kMaxAddresses) {
-      *truncated = true;
-      break;
-    }
     const std::string id = ip + " " + pod->uid();
     addresses[id] = {address_of(service, *pod, ip), anyway || api::is_ready(pod->root())};
     ids_by_list[lists.of(pod->root())].insert(id);

@@ -1,19 +1,10 @@
 #include "network/service_pods.hpp"
 
 #include "network/endpoint_plan.hpp"
+#include "pod_index.hpp"
 
 namespace skiff::controllers {
 namespace {
-
-constexpr const char* kByLabel = "label";
-
-std::vector<std::string> label_keys(const std::string& ns, const Value& labels) {
-  std::vector<std::string> out;
-  for (const auto& [name, value] : labels.members()) {
-    out.push_back(ns + " " + std::string(name) + "=" + value.as_string());
-  }
-  return out;
-}
 
 // Compares the pod fields that affect endpoints, except labels.
 bool endpoints_unchanged(const Value& a, const Value& b) {
@@ -30,8 +21,7 @@ bool endpoints_unchanged(const Value& a, const Value& b) {
 ServicePods::ServicePods(Context context)
     : services_(&context.informers->get(resources::kServices)),
       pods_(&context.informers->get(resources::kPods)) {
-  pods_->add_index(kByLabel,
-                   [](const api::Object& pod) { return label_keys(pod.ns(), pod.labels()); });
+  index_by_label(*pods_);
   services_->add_index(kByLabel, [](const api::Object& service) {
     return label_keys(service.ns(), service["spec"]["selector"]);
   });
@@ -56,7 +46,7 @@ void ServicePods::service_changed(const ObjectPtr& previous, const ObjectPtr& cu
   } else {
     selectors_.erase(key);
   }
-  if (changed_) changed_(key);
+  changed_(key, nullptr);
   queue_->add(key);
 }
 
@@ -69,36 +59,49 @@ void ServicePods::pod_changed(const ObjectPtr& previous, const ObjectPtr& curren
 }
 
 void ServicePods::enqueue_services_of(const api::Object& pod) {
-  // Cap the delay, because traffic may reach a dead pod until it ends.
-  constexpr Duration kMax = 1s;
-  std::map<const api::Object*, bool> matches;  // a Service is found by each of its labels
-  for (const std::string& label : label_keys(pod.ns(), pod.labels())) {
-    const Duration wait = std::min(kMax, batch_period(pods_->count_by_index(kByLabel, label)));
-    for (const ObjectPtr& service : services_->by_index(kByLabel, label)) {
-      const auto [known, first] = matches.try_emplace(service.get());
-      if (first) {
-        const auto selector = selectors_.find(service->key());
-        known->second = selector != selectors_.end() && selector->second.matches(pod.labels());
-      }
-      if (!known->second) continue;
-      if (changed_) changed_(service->key());
-      queue_->add_after(service->key(), wait);
-    }
+  for (const NamespacedName& service : services_of(pod)) {
+    changed_(service, &pod);
+    enqueue(service);
   }
 }
 
-std::vector<ObjectPtr> ServicePods::of(const api::Object& service) const {
-  const auto selector = selectors_.find(service.key());
-  const std::vector<std::string> labels = label_keys(service.ns(), service["spec"]["selector"]);
-  if (selector == selectors_.end() || labels.empty()) return {};
-  const auto rarest = std::ranges::min_element(labels, {}, [this](const std::string& label) {
-    return pods_->count_by_index(kByLabel, label);
-  });
-  std::vector<ObjectPtr> out;
-  for (ObjectPtr& pod : pods_->by_index(kByLabel, *rarest)) {
-    if (selector->second.matches(pod->labels())) out.push_back(std::move(pod));
+// Each write of a slice or an Endpoints object costs as much as hundreds of changes, here and in
+// every Service proxy.
+void ServicePods::enqueue(const NamespacedName& service) const {
+  // Cap the delay, because traffic may reach a dead pod until it ends.
+  constexpr Duration kMax = 1s;
+  std::optional<std::size_t> pods;
+  if (const ObjectPtr object = services_->get(service)) {
+    for (const std::string& label : label_keys(service.ns, (*object)["spec"]["selector"])) {
+      pods = std::min(pods.value_or(SIZE_MAX), pods_->count_by_index(kByLabel, label));
+    }
+  }
+  queue_->add_after(service, std::min(kMax, batch_period(pods.value_or(0))));
+}
+
+std::vector<NamespacedName> ServicePods::services_of(const api::Object& pod) const {
+  std::vector<NamespacedName> out;
+  std::set<const api::Object*> seen;  // a Service is found by each of its labels
+  for (const std::string& label : label_keys(pod.ns(), pod.labels())) {
+    for (const ObjectPtr& service : services_->by_index(kByLabel, label)) {
+      if (!seen.insert(service.get()).second) continue;
+      NamespacedName key = service->key();
+      const api::LabelSelector* selector = selector_of(key);
+      if (selector != nullptr && selector->matches(pod.labels())) out.push_back(std::move(key));
+    }
   }
   return out;
+}
+
+std::vector<ObjectPtr> ServicePods::candidates(const NamespacedName& service) const {
+  const api::LabelSelector* selector = selector_of(service);
+  if (selector == nullptr) return {};
+  return pod_candidates(*pods_, service.ns, *selector);
+}
+
+const api::LabelSelector* ServicePods::selector_of(const NamespacedName& service) const {
+  const auto found = selectors_.find(service);
+  return found != selectors_.end() ? &found->second : nullptr;
 }
 
 }  // namespace skiff::controllers

@@ -24,6 +24,7 @@ ObjectPtr pod(const PodSpec& p) {
       {{"name", p.name},
        {"uid", p.name},
        {"creationTimestamp", format_time(kNow - std::chrono::seconds(p.age_seconds))}});
+  meta.set("ownerReferences", Value::array({Value::object({{"uid", "u"}, {"controller", true}})}));
   if (p.cost != nullptr) {
     meta.member("annotations").set("controller.kubernetes.io/pod-deletion-cost", p.cost);
   }
@@ -34,6 +35,12 @@ ObjectPtr pod(const PodSpec& p) {
   return api::Object::make(Value::object({{"metadata", std::move(meta)},
                                           {"spec", Value::object({{"nodeName", p.node}})},
                                           {"status", std::move(status)}}));
+}
+
+ReplicaTally tally_of(const Value& owner, const std::vector<ObjectPtr>& pods) {
+  ReplicaTally tally(api::Object::make(owner), {}, {});
+  for (const ObjectPtr& one : pods) tally.set(one->name(), one);
+  return tally;
 }
 
 }  // namespace
@@ -60,27 +67,29 @@ TEST_CASE("a scale-down deletes the least valuable pods first") {
        {.name = "a", .age_seconds = 1000},
        {.name = "b", .age_seconds = 990}},
   };
-  const std::map<std::string, int> crowd{{"n", 1}, {"crowd", 3}};
+  const Value owner = *api::parse_json(R"({"metadata":{"uid":"u"}})");
+  const PodsPerNode crowd{{"n", 1}, {"crowd", 3}};
   for (const Row& row : rows) {
     INFO(row.what);
     for (const bool swapped : {false, true}) {
       std::vector<ObjectPtr> pods{pod(row.goes), pod(row.stays)};
       if (swapped) std::swap(pods[0], pods[1]);
-      const auto victims = pods_to_delete(pods, 1, crowd, kNow);
+      const auto victims = tally_of(owner, pods).pods_to_delete(1, crowd, kNow);
       REQUIRE(victims.size() == 1);
       CHECK(victims[0]->name() == row.goes.name);
+      CHECK(pods_to_delete(pods, 1, crowd, kNow) == victims);
     }
   }
 }
 
 TEST_CASE("replica counts distinguish labeled, ready and available pods") {
   const Value owner = *api::parse_json(
-      R"({"metadata":{"generation":2},"spec":{"minReadySeconds":30,
+      R"({"metadata":{"uid":"u","generation":2},"spec":{"minReadySeconds":30,
           "template":{"metadata":{"labels":{"a":"1"}}}},"status":{}})");
   std::vector<ObjectPtr> pods{pod({.name = "long", .ready_seconds = 60}),
                               pod({.name = "short", .ready_seconds = 20}),
                               pod({.name = "not", .ready_seconds = -1})};
-  const ReplicaCounts counts = count_replicas(owner, pods, {}, kNow);
+  const ReplicaCounts counts = tally_of(owner, pods).counts(kNow);
   CHECK(counts.replicas == 3);
   CHECK(counts.fully_labeled == 0);
   CHECK(counts.ready == 2);

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "support/loop.hpp"
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -46,20 +48,36 @@ std::vector<EndpointGroup> one(EndpointGroup g) {
   return out;
 }
 
+Task<void> store_plan(SliceInput input, ScanPacer* pacer, std::optional<SliceChanges>* out) {
+  *out = co_await plan_slices(std::move(input), pacer);
+}
+
+SliceChanges plan(std::vector<EndpointGroup> desired, std::vector<ObjectPtr> existing,
+                  const Value& frame, std::vector<std::string> placeholders) {
+  test::Loop loop;
+  ScanPacer pacer(loop.env, "test");
+  std::optional<SliceChanges> changes;
+  SliceInput input{std::move(desired), std::move(existing), frame, std::move(placeholders), {}};
+  test::Tasks tasks(loop);
+  tasks.group.spawn("plan", store_plan(std::move(input), &pacer, &changes));
+  loop.run();
+  return changes.value();
+}
+
 }  // namespace
 
 TEST_CASE("a service without endpoints has one empty slice per family") {
   const Value f = frame();
-  SliceChanges c = plan_slices({}, {}, f, kV4);
+  SliceChanges c = plan({}, {}, f, kV4);
   REQUIRE(c.create.size() == 1);
   CHECK(c.create[0]["endpoints"].is_array());
   const std::vector<ObjectPtr> there{slice("s", {"IPv4", Value::array(), {}})};
-  CHECK(plan_slices({}, there, f, kV4).empty());
+  CHECK(plan({}, there, f, kV4).empty());
 }
 
 TEST_CASE("endpoints are split over slices of a hundred") {
   const Value f = frame();
-  const SliceChanges c = plan_slices(one(group(0, 250)), {}, f, kV4);
+  const SliceChanges c = plan(one(group(0, 250)), {}, f, kV4);
   REQUIRE(c.create.size() == 3);
   std::size_t total = 0;
   for (const Value& s : c.create) {
@@ -72,14 +90,14 @@ TEST_CASE("endpoints are split over slices of a hundred") {
 TEST_CASE("up-to-date EndpointSlices are not modified") {
   const Value f = frame();
   const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120))};
-  CHECK(plan_slices(one(group(0, 120)), there, f, kV4).empty());
+  CHECK(plan(one(group(0, 120)), there, f, kV4).empty());
 }
 
 TEST_CASE("a new endpoint modifies one slice that has capacity") {
   const Value f = frame();
   const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120)),
                                      slice("s3", group(120, 130))};
-  const SliceChanges c = plan_slices(one(group(0, 131)), there, f, kV4);
+  const SliceChanges c = plan(one(group(0, 131)), there, f, kV4);
   CHECK(c.create.empty());
   REQUIRE(c.update.size() == 1);
   CHECK(c.update[0]["metadata"]["name"].as_string() == "s2");
@@ -91,7 +109,7 @@ TEST_CASE("a slice that changes anyway takes new endpoints first") {
   const std::vector<ObjectPtr> there{slice("s1", group(0, 50)), slice("s2", group(50, 110))};
   EndpointGroup desired = group(0, 111);
   desired.endpoints[0] = endpoint(0, false);
-  const SliceChanges c = plan_slices(one(std::move(desired)), there, f, kV4);
+  const SliceChanges c = plan(one(std::move(desired)), there, f, kV4);
   REQUIRE(c.update.size() == 1);
   CHECK(c.update[0]["metadata"]["name"].as_string() == "s1");
   CHECK(c.update[0]["endpoints"].size() == 51);
@@ -100,7 +118,7 @@ TEST_CASE("a slice that changes anyway takes new endpoints first") {
 TEST_CASE("empty slices are deleted, except one placeholder") {
   const Value f = frame();
   const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120))};
-  const SliceChanges c = plan_slices({}, there, f, kV4);
+  const SliceChanges c = plan({}, there, f, kV4);
   CHECK(c.create.empty());
   REQUIRE(c.update.size() == 1);
   CHECK(c.update[0]["endpoints"].empty());
@@ -110,7 +128,7 @@ TEST_CASE("empty slices are deleted, except one placeholder") {
 TEST_CASE("a change of ports rewrites the slice instead of replacing it") {
   const Value f = frame();
   const std::vector<ObjectPtr> there{slice("s1", group(0, 5, 80))};
-  const SliceChanges c = plan_slices(one(group(0, 5, 81)), there, f, kV4);
+  const SliceChanges c = plan(one(group(0, 5, 81)), there, f, kV4);
   CHECK(c.create.empty());
   CHECK(c.remove.empty());
   REQUIRE(c.update.size() == 1);
@@ -121,7 +139,7 @@ TEST_CASE("changed labels reach every slice") {
   Value f = frame();
   const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120))};
   f.member("metadata").member("labels").set("new", "label");
-  CHECK(plan_slices(one(group(0, 120)), there, f, kV4).update.size() == 2);
+  CHECK(plan(one(group(0, 120)), there, f, kV4).update.size() == 2);
 }
 
 TEST_CASE("ports are looked up by name and protocol, in sidecars too") {

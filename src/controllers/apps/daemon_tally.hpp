@@ -1,0 +1,55 @@
+// Tracks the nodes of one DaemonSet that need no action, so that a plan examines only the others.
+#pragma once
+
+#include <map>
+#include <set>
+
+#include "apps/daemon_set.hpp"
+#include "pod_tally.hpp"
+#include "skiff/api/selector.hpp"
+
+namespace skiff::controllers {
+
+// Valid for one generation of the DaemonSet.
+class DaemonTally final : public PodTally {
+ public:
+  using FindNode = std::function<ObjectPtr(const std::string& name)>;
+
+  DaemonTally(ObjectPtr set, api::LabelSelector selector, std::vector<ObjectPtr> pods,
+              std::set<std::string> nodes);
+
+  void set(const std::string& name, const ObjectPtr& pod) override;
+  // Must be called when NodeFit's verdict for a node changes, also by its creation or deletion.
+  void node_changed(const std::string& node);
+
+  const api::LabelSelector& selector() const { return selector_; }
+  // The pods to adopt or release. They are not in the view.
+  std::vector<ObjectPtr> to_claim() const;
+  bool has_revision(const std::string& hash) const { return revisions_.contains(hash); }
+
+  // Sets the nodes, the pods and the omitted counts of a view that has its other fields. Its plan
+  // has the same status as that of a complete view, and the same first kDaemonSetBurst actions.
+  void fill(DaemonView& view, const FindNode& find_node, WallTime now);
+
+ private:
+  // Returns false if the node needs a plan.
+  bool settle(const std::string& name, const ObjectPtr& node, const DaemonView& view, WallTime now);
+
+  ObjectPtr set_;
+  api::LabelSelector selector_;
+  NodeFit fit_;
+  std::map<std::string, ObjectPtr> to_claim_;
+  std::map<std::string, std::string> node_of_;
+  std::map<std::string, std::map<std::string, ObjectPtr>> pods_on_;
+  std::map<std::string, std::int64_t> revisions_;  // pods by the hash of their revision
+  // Eligible nodes whose only pod is available. An ineligible node without pods is in no set.
+  std::set<std::string> updated_;
+  std::set<std::string> outdated_;
+  std::set<std::string> unsettled_;
+  // The inputs of the last fill().
+  std::string hash_;
+  std::set<std::string> same_;
+  WallTime filled_{};
+};
+
+}  // namespace skiff::controllers

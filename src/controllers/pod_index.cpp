@@ -1,0 +1,75 @@
+#include "pod_index.hpp"
+
+namespace skiff::controllers {
+namespace {
+
+using Requirement = api::LabelSelector::Requirement;
+
+std::string label_key(const std::string& ns, std::string_view name, const std::string& value) {
+  return ns + " " + std::string(name) + "=" + value;
+}
+
+// The keys of which a matching pod has one. Empty if the operator does not name them.
+std::vector<std::string> required_keys(const std::string& ns, const Requirement& requirement) {
+  std::vector<std::string> keys;
+  if (requirement.op != api::LabelSelector::Operator::in) return keys;
+  for (const std::string& value : requirement.values) {
+    keys.push_back(label_key(ns, requirement.key, value));
+  }
+  std::ranges::sort(keys);
+  keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+  return keys;
+}
+
+}  // namespace
+
+std::vector<std::string> label_keys(const std::string& ns, const Value& labels) {
+  std::vector<std::string> keys;
+  for (const auto& [name, value] : labels.members()) {
+    keys.push_back(label_key(ns, name, value.as_string()));
+  }
+  return keys;
+}
+
+void index_by_label(Informer& pods) {
+  pods.add_index(kByLabel,
+                 [](const api::Object& pod) { return label_keys(pod.ns(), pod.labels()); });
+}
+
+std::vector<ObjectPtr> pod_candidates(const Informer& pods, const std::string& ns,
+                                      const api::LabelSelector& selector) {
+  if (selector.selects_nothing()) return {};
+  std::vector<std::string> rarest;
+  std::size_t fewest = SIZE_MAX;
+  for (const Requirement& requirement : selector.requirements()) {
+    std::vector<std::string> keys = required_keys(ns, requirement);
+    std::size_t count = 0;
+    for (const std::string& key : keys) count += pods.count_by_index(kByLabel, key);
+    if (keys.empty() || count >= fewest) continue;
+    fewest = count;
+    rarest = std::move(keys);
+  }
+  if (rarest.empty()) return pods.in_namespace(ns);
+  std::vector<ObjectPtr> out;
+  for (const std::string& key : rarest) {
+    std::ranges::move(pods.by_index(kByLabel, key), std::back_inserter(out));
+  }
+  return out;
+}
+
+std::vector<std::string> selector_keys(const std::string& ns, const api::LabelSelector& selector) {
+  if (selector.selects_nothing()) return {};
+  for (const Requirement& requirement : selector.requirements()) {
+    std::vector<std::string> keys = required_keys(ns, requirement);
+    if (!keys.empty()) return keys;
+  }
+  return {ns};
+}
+
+std::vector<std::string> selector_lookup_keys(const api::Object& pod) {
+  std::vector<std::string> keys = label_keys(pod.ns(), pod.labels());
+  keys.push_back(pod.ns());
+  return keys;
+}
+
+}  // namespace skiff::controllers

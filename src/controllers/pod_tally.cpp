@@ -1,0 +1,37 @@
+#include "pod_tally.hpp"
+
+namespace skiff::controllers {
+
+ScanPacer::ScanPacer(const Env& env, std::string controller) {
+  if (env.metrics == nullptr) return;
+  examined_ =
+      &env.metrics->counter("skiff_controller_examined_objects_total",
+                            "Number of pods, nodes and endpoints that a controller examined.",
+                            {"controller"}, {std::move(controller)});
+}
+
+bool ScanPacer::examine(std::size_t objects) {
+  constexpr std::size_t kObjectsPerYield = 500;  // a few milliseconds
+  if (examined_ != nullptr) examined_->add(static_cast<double>(objects));
+  since_yield_ += objects;
+  if (since_yield_ < kObjectsPerYield) return false;
+  since_yield_ = 0;
+  return true;
+}
+
+// A pod is removed from the lists only after set() has returned, so an exception loses no change.
+Task<void> PodTally::catch_up(ScanPacer* pacer) {
+  while (!initial_.empty()) {
+    set(initial_.back()->name(), initial_.back());
+    initial_.pop_back();
+    if (pacer->examine()) co_await yield();
+  }
+  initial_.shrink_to_fit();
+  while (!changed_.empty()) {
+    set(changed_.begin()->first, changed_.begin()->second);
+    changed_.erase(changed_.begin());
+    if (pacer->examine() && !changed_.empty()) co_await yield();
+  }
+}
+
+}  // namespace skiff::controllers

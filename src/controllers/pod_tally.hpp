@@ -1,0 +1,58 @@
+// Totals over an object's pods that are updated from changes, so that the cost of a reconcile does
+// not depend on the number of pods (docs/decisions/0051-incremental-controllers.md).
+#pragma once
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "controller.hpp"
+
+namespace skiff::controllers {
+
+// Measures a controller's work in pods or endpoints that it examines, and tells a long scan when to
+// let other tasks run. Exported as skiff_controller_examined_objects_total.
+class ScanPacer {
+ public:
+  ScanPacer(const Env& env, std::string controller);
+
+  // Counts `objects`. If it returns true, the caller must yield().
+  bool examine(std::size_t objects = 1);
+
+ private:
+  metrics::Counter* examined_ = nullptr;
+  std::size_t since_yield_ = 0;
+};
+
+// The pods of one namespace, by name. The totals must depend only on the last set() for each name.
+class PodTally {
+ public:
+  // `initial`: at least the cached pods that count. Every later change to a pod that counts, before
+  // or afterwards, must be passed to record().
+  explicit PodTally(std::vector<ObjectPtr> initial) : initial_(std::move(initial)) {}
+  virtual ~PodTally() = default;
+
+  // `pod` is null if the pod was deleted.
+  void record(const std::string& name, ObjectPtr pod) {
+    changed_.insert_or_assign(name, std::move(pod));
+  }
+  // Returns when the totals reflect the cache. Several tasks may call it at once; each must keep
+  // the tally alive.
+  Task<void> catch_up(ScanPacer* pacer);
+
+  // Replaces what the pod of this name contributes. `pod` is null if there is none.
+  virtual void set(const std::string& name, const ObjectPtr& pod) = 0;
+
+ private:
+  std::vector<ObjectPtr> initial_;
+  std::map<std::string, ObjectPtr> changed_;
+};
+
+// Adds `change` to a count, and keeps no entry for zero.
+template <class Map>
+void add_count(Map& counts, const typename Map::key_type& key, std::int64_t change) {
+  const auto entry = counts.try_emplace(key).first;
+  if ((entry->second += change) == 0) counts.erase(entry);
+}
+
+}  // namespace skiff::controllers
