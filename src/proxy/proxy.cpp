@@ -66,6 +66,24 @@ NamespacedName service_of(const api::Object& slice) {
   return {slice.ns(), slice.labels()[kServiceLabel].as_string()};
 }
 
+constexpr std::size_t kLargeService = 1000;  // endpoints
+
+// A change of one slice recomputes its whole Service. The pause after a large one is about ten
+// times that work, and at most kube-proxy's default minSyncPeriod.
+Duration sync_pause(std::size_t endpoints) {
+  return std::min<Duration>(1s,
+                            std::chrono::microseconds(40) * static_cast<std::int64_t>(endpoints));
+}
+
+std::exception_ptr exception_of(const std::function<void()>& work) {
+  try {
+    work();
+    return nullptr;
+  } catch (...) {
+    return std::current_exception();
+  }
+}
+
 // The netlink sockets, opened when first needed; used by one blocking call at a time.
 struct Kernel {
   std::unique_ptr<netlink::Socket> netfilter;
@@ -167,6 +185,9 @@ struct Proxy::State {
   std::unique_ptr<UserspaceProxy> balancer;  // used instead of nftables
   client::Informer* nodes = nullptr;         // all of them, for the balancer
   std::set<NamespacedName> dirty, dirty_pods;
+  std::optional<std::string> zone;  // of the Node; a worker thread may be using the tables
+  bool first_sync = true;
+  std::size_t large_endpoints = 0;  // of the large Services in the last sync
   bool rebuild = true;
   bool working = true;
   Signal changed, idle;
@@ -186,19 +207,7 @@ struct Proxy::State {
     seconds->observe(std::chrono::duration<double>(env.clock->now() - begun).count());
   }
 
-  void ingest() {
-    for (const auto& key : std::exchange(dirty, {})) {
-      const ObjectPtr service = services.get(key);
-      std::vector<const api::Value*> documents;
-      const auto held = slices.by_index(kIndex, key.to_string());
-      for (const auto& slice : held) documents.push_back(&slice->root());
-      const auto add = [&] {
-        for (Table& t : tables) t.update(key, &service->root(), documents);
-      };
-      if (service && isolate({"rules", "v1/services", key.ns, key.name, service->uid()}, add))
-        continue;
-      for (Table& t : tables) t.update(key, nullptr, documents);
-    }
+  void ingest_pods() {
     for (const auto& key : std::exchange(dirty_pods, {})) {
       const ObjectPtr pod = pods.get(key);
       const auto add = [&] {
@@ -228,9 +237,8 @@ struct Proxy::State {
     node.add_handler([this](const ObjectPtr&, const ObjectPtr& now) {
       if (!now) return;
       healthz.set_node(*now);
-      bool moved = false;
-      for (Table& t : tables) moved = t.set_zone(now->labels()[kZoneLabel].as_string()) || moved;
-      if (!moved) return;
+      const std::string& label = now->labels()[kZoneLabel].as_string();
+      if (std::exchange(zone, label) == label) return;
       for (const auto& [key, service] : services.all()) mark(key);
     });
     if (nodes != nullptr) watch_nodes();
@@ -258,6 +266,8 @@ struct Proxy::State {
   Task<void> watch_links();
   Task<void> verify();
   Task<void> balance();
+  Task<void> ingest_services();
+  Task<std::size_t> ingest_service(const NamespacedName* key);
   Task<bool> sync();
   Task<bool> write(Table* table, bool whole);
   Task<bool> write_without_largest(Table* table);
@@ -320,10 +330,60 @@ Task<void> Proxy::State::verify() {
   rebuild = true;
 }
 
+Task<void> Proxy::State::ingest_services() {
+  for (Table& t : tables) {
+    if (zone) t.set_zone(*zone);
+  }
+  large_endpoints = 0;
+  std::size_t since_yield = 0;
+  const std::set<NamespacedName> keys = std::exchange(dirty, {});
+  for (const NamespacedName& key : keys) {
+    const std::size_t endpoints = co_await ingest_service(&key);
+    if (endpoints > kLargeService) large_endpoints += endpoints;
+    if ((since_yield += endpoints) <= kLargeService) continue;
+    since_yield = 0;
+    co_await yield();
+  }
+  first_sync = false;
+}
+
+// Returns the number of endpoints. Only this task uses the tables, so a large Service is computed
+// on a worker thread. The first sync stays on the loop, where a crash is attributed to its Service,
+// which can then be quarantined.
+Task<std::size_t> Proxy::State::ingest_service(const NamespacedName* key) {
+  const ObjectPtr service = services.get(*key);
+  const std::vector<ObjectPtr> held = slices.by_index(kIndex, key->to_string());
+  std::vector<const api::Value*> documents;
+  std::size_t endpoints = 0;
+  for (const ObjectPtr& slice : held) {
+    documents.push_back(&slice->root());
+    endpoints += (*slice)["endpoints"].size();
+  }
+  bool added = false;
+  if (service) {
+    const Activity::View activity{"rules", "v1/services", key->ns, key->name, service->uid()};
+    const auto add = [&, root = &service->root()] {
+      for (Table& t : tables) t.update(*key, root, documents);
+    };
+    if (endpoints <= kLargeService || first_sync) {
+      added = isolate(activity, add);
+    } else if (isolate(activity, [] {})) {  // not quarantined
+      auto work = [&add] { return exception_of(add); };
+      const std::exception_ptr error = co_await env.blocking->run(std::move(work));
+      added = !error || isolate(activity, [&error] { std::rethrow_exception(error); });
+    }
+  }
+  if (!added) {
+    for (Table& t : tables) t.update(*key, nullptr, documents);
+  }
+  co_return endpoints;
+}
+
 // One transaction a family for everything dirty; false when the kernel refused one.
 Task<bool> Proxy::State::sync() {
-  ingest();
   latency.sync_started();
+  co_await ingest_services();
+  ingest_pods();
   const bool whole = std::exchange(rebuild, false);
   statistics.service_ports = statistics.endpoints = 0;
   for (const Table& t : tables) {
@@ -488,6 +548,7 @@ Task<void> Proxy::State::follow() {
     if (co_await sync()) {
       retry = kInitialRetry;
       first_failure = true;
+      if (large_endpoints > 0) co_await env.clock->sleep_for(sync_pause(large_endpoints));
       continue;
     }
     // A rejected change means that the table was modified externally (flushed), so rebuild

@@ -43,12 +43,6 @@ std::optional<api::NamespacedName> Table::remove_largest() {
   return key;
 }
 
-bool Table::set_zone(const std::string& zone) {
-  if (options_.zone == zone) return false;
-  options_.zone = zone;
-  return true;
-}
-
 std::set<Target> Table::targets(const Port& port) {
   std::set<Target> all(port.cluster.targets.begin(), port.cluster.targets.end());
   all.insert(port.local.targets.begin(), port.local.targets.end());

@@ -22,8 +22,8 @@ class Table {
   explicit Table(Options options, bool v6 = false)
       : options_(std::move(options)), v6_(v6), pickers_(v6) {}
 
-  // Sets this node's zone. Returns true if it changed, in which case all Services must be resynced.
-  bool set_zone(const std::string& zone);
+  // Sets this node's zone. After a change, all Services must be resynced.
+  void set_zone(const std::string& zone) { options_.zone = zone; }
 
   // Takes in the present state of one service; null `service`: it is gone. A service that would
   // need too many elements is logged and gets none.
