@@ -1,0 +1,252 @@
+#!/usr/bin/env python3
+"""./dev bench envelope: runs the largest cluster that Kubernetes supports, 5,000 nodes and 150,000 pods, on a complete
+`skiff server` with its durable store. The nodes are simulated.
+
+One large Deployment has a fifth of the pods. The others are in Deployments of 100, 30 to a namespace. Each Deployment has a
+Service and a PodDisruptionBudget. The phases are: create all pods, update the large Deployment, restart the server, and replace
+single pods of the large Deployment.
+
+Another client sends a GET every 20 ms meanwhile. "stall" is the CPU time that the event loop uses while one such request is
+unanswered; unlike the latencies, it hardly depends on other load on the machine."""
+import argparse
+import http.client
+import json
+import pathlib
+import re
+import resource
+import sys
+import threading
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
+import harness
+from cluster_bench import cpu_seconds
+from harness import check, wait_for
+from inflate import loop_seconds
+from rest import RestCluster
+
+SMALL_REPLICAS = 100
+DEPLOYMENTS_PER_NAMESPACE = 30
+PROBE_SECONDS = 0.02
+REPLACED_PODS = 20
+
+
+class Connection:
+    def __init__(self, cluster):
+        self.http = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=cluster.tls)
+
+    def call(self, method, path, body=None):
+        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        self.http.request(method, path, body and json.dumps(body), {"Authorization": "Bearer admin", "Content-Type": kind})
+        response = self.http.getresponse()
+        data = response.read()
+        check(response.status < 300, f"{method} {path}: {response.status} {data[:400]}")
+        return json.loads(data) if response.getheader("Content-Type") == "application/json" else data.decode()
+
+
+class Prober(threading.Thread):
+    def __init__(self, cluster):
+        super().__init__(daemon=True)
+        self.pid, self.connection = cluster.process.pid, Connection(cluster)
+        self.latencies, self.stalls, self.stopped, self.error = [], [], False, None
+        self.start()
+
+    def run(self):
+        try:
+            while not self.stopped:
+                began, busy = time.monotonic(), loop_seconds(self.pid)
+                self.connection.call("GET", "/api/v1/namespaces/default")
+                latency, stall = time.monotonic() - began, loop_seconds(self.pid) - busy
+                # The requests that were due during a slow one would have waited too.
+                for samples, seconds in ((self.latencies, latency), (self.stalls, stall)):
+                    samples += [seconds - i * PROBE_SECONDS for i in range(max(1, int(seconds / PROBE_SECONDS)))]
+                time.sleep(max(0, PROBE_SECONDS - latency))
+        except (OSError, http.client.HTTPException, harness.Failure) as error:
+            self.error = error
+
+    def stop(self):
+        self.stopped = True
+        self.join()
+        check(not self.error, f"a GET failed: {self.error}")
+
+
+def percentile_ms(samples, fraction):
+    return sorted(samples)[min(len(samples) - 1, int(len(samples) * fraction))] * 1000
+
+
+def workload(name, replicas):
+    """Yields the API prefix, the resource and the object."""
+    labels, metadata = {"app": name}, {"name": name}
+    container = {"name": "c", "image": "example.test/app:1", "ports": [{"containerPort": 8080}],
+                 "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}}}
+    # The server's own node would try to pull the image.
+    pod = {"containers": [container], "nodeSelector": {"topology.kubernetes.io/region": "sim"}}
+    yield "/api/v1", "services", {"metadata": metadata, "spec": {"selector": labels, "ports": [{"port": 80, "targetPort": 8080}]}}
+    yield "/apis/policy/v1", "poddisruptionbudgets", {
+        "metadata": metadata, "spec": {"selector": {"matchLabels": labels}, "maxUnavailable": "10%"}}
+    yield "/apis/apps/v1", "deployments", {"metadata": metadata, "spec": {
+        "replicas": replicas, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}}
+
+
+class Envelope:
+    def __init__(self, options):
+        self.options = options
+        self.large = ("default", "large", options.large)
+        self.deployments = [self.large]  # namespace, name, replicas
+        for i, first in enumerate(range(options.large, options.pods, SMALL_REPLICAS)):
+            self.deployments.append((f"load-{i // DEPLOYMENTS_PER_NAMESPACE}", f"small-{i}", min(SMALL_REPLICAS, options.pods - first)))
+        self.cluster = RestCluster()
+        self.cluster.flags[:2] = ["--sim-nodes", str(options.nodes)]  # instead of --disable
+        self.cluster.before_exec = lambda: resource.setrlimit(resource.RLIMIT_DATA, (options.memory << 30,) * 2)
+        self.api = None
+
+    def wait(self, what, probe):
+        wait_for(what, probe, self.options.timeout, 0.1)
+
+    def start(self):
+        self.cluster.start(self.options.timeout)
+        self.api = Connection(self.cluster)
+
+    def status(self, prefix, plural, namespace, name):
+        return self.api.call("GET", f"{prefix}/namespaces/{namespace}/{plural}/{name}").get("status", {})
+
+    def wait_rolled_out(self, namespace, name, replicas, generation=1):
+        def done():
+            status = self.status("/apis/apps/v1", "deployments", namespace, name)
+            return status.get("observedGeneration") == generation and not status.get("terminatingReplicas") and all(
+                status.get(field) == replicas for field in ("replicas", "updatedReplicas", "availableReplicas"))
+        self.wait(f"{replicas} ready pods of {name}", done)
+        self.wait(f"the PodDisruptionBudget of {name}",
+                  lambda: self.status("/apis/policy/v1", "poddisruptionbudgets", namespace, name).get("currentHealthy") == replicas)
+
+    def check_endpoints(self):
+        """Compares the EndpointSlices of the large Service with its pods. Too expensive for a measured phase."""
+        def listed(path):
+            token = ""
+            while True:
+                page = self.api.call("GET", f"{path}&limit=500&continue={token}")
+                yield from page["items"]
+                if not (token := page["metadata"].get("continue")):
+                    return
+        pods = sorted((pod["metadata"]["name"], pod["status"]["podIP"], True)
+                      for pod in listed("/api/v1/namespaces/default/pods?labelSelector=app%3Dlarge"))
+        check(len(pods) == self.options.large, f"the large Deployment has {len(pods)} pods")
+        slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices?labelSelector=kubernetes.io/service-name%3Dlarge"
+        self.wait("an endpoint for each pod", lambda: pods == sorted(
+            (e["targetRef"]["name"], e["addresses"][0], e["conditions"]["ready"]) for s in listed(slices) for e in s["endpoints"] or []))
+
+    def wait_idle(self):
+        """Waits for a second in which the server uses less than 5% of a CPU."""
+        def idle():
+            before = cpu_seconds(self.cluster.process.pid)
+            time.sleep(1)
+            return cpu_seconds(self.cluster.process.pid) - before < 0.05
+        self.wait("an idle server", idle)
+
+    def register_nodes(self):
+        self.wait("the nodes", lambda: self.api.call("GET", "/api/v1/nodes?limit=1")["metadata"].get("remainingItemCount", 0)
+                  >= self.options.nodes)
+
+    def create(self):
+        for namespace in sorted({d[0] for d in self.deployments} - {"default"}):
+            self.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
+        for namespace, name, replicas in self.deployments:
+            for prefix, plural, body in workload(name, replicas):
+                self.api.call("POST", f"{prefix}/namespaces/{namespace}/{plural}", body)
+        for deployment in self.deployments:
+            self.wait_rolled_out(*deployment)
+
+    def update(self):
+        self.api.call("PATCH", "/apis/apps/v1/namespaces/default/deployments/large",
+                      {"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}})
+        self.wait_rolled_out(*self.large, generation=2)
+
+    def scale_new(self):
+        """Ends when the controllers, the scheduler and the nodes all work."""
+        for prefix, plural, body in workload("new", 1):
+            self.api.call("POST", f"{prefix}/namespaces/kube-public/{plural}", body)
+        self.wait_rolled_out("kube-public", "new", 1)
+
+    def replace_pods(self):
+        """One at a time, so that no controller can combine the changes."""
+        def exists(name):
+            return name in [pod["metadata"]["name"] for pod in first_pods()]
+
+        def first_pods():
+            return self.api.call("GET", f"/api/v1/namespaces/default/pods?limit={REPLACED_PODS}")["items"]
+        for name in [pod["metadata"]["name"] for pod in first_pods()]:
+            self.api.call("DELETE", "/api/v1/namespaces/default/pods/" + name)
+            self.wait("the deletion of " + name, lambda: not exists(name))
+            time.sleep(1.5)  # longer than the controllers' batching delays
+
+    def metrics(self):
+        text = self.api.call("GET", "/metrics")
+        busy = {m[1]: float(m[2]) for m in re.finditer(r'^skiff_component_busy_seconds_total\{component="(.*)"\} (\S+)', text, re.M)}
+        turns = {m[1]: int(m[2]) for m in re.finditer(r'^skiff_loop_turn_seconds_bucket\{le="(.*)"\} (\S+)', text, re.M)}
+        return busy, {bound: turns["+Inf"] - turns[bound] for bound in ("0.1", "0.3", "1")}
+
+    def measure(self, title, objects, step, restart=False):
+        """The wall time ends with `step`. The other figures include what the server does afterwards, until it is idle."""
+        if restart:
+            self.cluster.stop(self.options.timeout)
+        began = time.monotonic()
+        if restart:
+            self.start()
+            print(f"  /readyz after {time.monotonic() - began:.1f} s")
+        pid = self.cluster.process.pid
+        cpu, loop, (busy, turns) = (0, 0, ({}, {})) if restart else (cpu_seconds(pid), loop_seconds(pid), self.metrics())
+        prober = Prober(self.cluster)
+        step()
+        wall = time.monotonic() - began
+        prober.stop()
+        self.wait_idle()
+        cpu, loop, (busy_after, turns_after) = cpu_seconds(pid) - cpu, loop_seconds(pid) - loop, self.metrics()
+        peak = int(re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text())[1]) / 1024
+        print(f"{title}: {wall:.1f} s, CPU {cpu:.1f} s ({cpu / objects * 1e6:.0f} us each), of which the event loop {loop:.1f} s; "
+              f"peak RSS {peak:.0f} MiB")
+        print(f"  GET p99 {percentile_ms(prober.latencies, 0.99):.0f} ms, max {percentile_ms(prober.latencies, 1):.0f} ms; "
+              f"stall p99 {percentile_ms(prober.stalls, 0.99):.0f} ms, max {percentile_ms(prober.stalls, 1):.0f} ms; loop iterations "
+              + ", ".join(f"over {bound} s: {count - turns.get(bound, 0)}" for bound, count in turns_after.items()))
+        used = sorted(((seconds - busy.get(name, 0), name) for name, seconds in busy_after.items()), reverse=True)
+        print("  on the loop: " + ", ".join(f"{name} {seconds:.1f} s" for seconds, name in used[:8] if seconds >= 0.05), flush=True)
+
+    def run(self):
+        options = self.options
+        self.measure(f"start with {options.nodes} nodes", options.nodes, self.register_nodes, restart=True)
+        self.measure(f"create {options.pods} pods", options.pods, self.create)
+        self.measure(f"rolling update of {options.large} pods", options.large, self.update)
+        self.check_endpoints()
+        self.measure(f"restart with {options.pods} pods", options.pods, self.scale_new, restart=True)
+        self.measure(f"replace {REPLACED_PODS} pods one by one", REPLACED_PODS, self.replace_pods)
+        self.wait_rolled_out(*self.large, generation=2)
+        self.check_endpoints()
+        check("unexpected exception" not in self.cluster.log_file.read_text(errors="replace"), "the server logged an exception")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--nodes", type=int, default=5000, help="number of simulated nodes (default 5000)")
+    parser.add_argument("--pods", type=int, default=150_000, help="number of pods (default 150000)")
+    parser.add_argument("--large", type=int, help="pods of the large Deployment (default: a fifth)")
+    parser.add_argument("--memory", type=int, default=8, help="the server's RLIMIT_DATA in GiB (default 8)")
+    parser.add_argument("--timeout", type=int, default=1200, help="seconds to wait for each step (default 1200)")
+    options = parser.parse_args()
+    options.large = options.large or options.pods // 5
+    if not REPLACED_PODS <= options.large <= options.pods:
+        parser.error(f"the large Deployment needs between {REPLACED_PODS} and --pods pods")
+    harness.fetch_kubectl()
+    harness.enter_namespace()
+    envelope = Envelope(options)
+    try:
+        envelope.run()
+    except harness.Failure as failure:
+        sys.exit(f"{failure}\n{envelope.cluster.tail()}")
+    finally:
+        if envelope.cluster.process:
+            envelope.cluster.process.kill()
+            envelope.cluster.process.wait()
+        envelope.cluster.remove()
+
+
+if __name__ == "__main__":
+    main()
