@@ -1,9 +1,24 @@
 // Immutable, lazily parsed API objects.
 #include "skiff/api/object.hpp"
 
+#include "codec/shared_parts.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::api {
+namespace {
+
+// Only pods come in large numbers of near copies. For other kinds the lookups would cost more than
+// they save.
+Result<Value> parse_stored(std::string_view json) {
+  constexpr std::size_t kMaxSharingBytes = 64 * 1024;
+  if (json.size() > kMaxSharingBytes || !json.starts_with(R"({"kind":"Pod",)")) {
+    return parse_json(json, {.max_bytes = SIZE_MAX, .max_depth = SIZE_MAX});
+  }
+  thread_local SharedParts parts;
+  return parse_json_shared(json, parts);
+}
+
+}  // namespace
 
 Result<GroupVersion> GroupVersion::parse(std::string_view api_version) {
   const auto slash = api_version.find('/');
@@ -29,7 +44,7 @@ ObjectPtr Object::make(Value root) {
 
 const Value& Object::root() const {
   if (!root_) {
-    auto parsed = parse_json(json_, {.max_bytes = SIZE_MAX, .max_depth = SIZE_MAX});
+    auto parsed = parse_stored(json_);
     if (!parsed || !parsed->is_object()) {
       // The bytes come from storage or the network, so this must not end the process.
       log::warn("api", "failed to decode an object: not a JSON object; treating it as empty", {});

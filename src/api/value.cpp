@@ -6,6 +6,7 @@
 #include <cmath>
 #include <set>
 
+#include "codec/shared_parts.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/time_limit.hpp"
 
@@ -38,7 +39,15 @@ const Value& shared_null() noexcept {
   return null;
 }
 
+// Many names in an object have the same length, and comparing a byte is cheaper than a call.
+bool same_name(std::string_view a, std::string_view b) noexcept {
+  return a.size() == b.size() &&
+         (a.empty() || a.data() == b.data() || (a.front() == b.front() && a == b));
+}
+
 }  // namespace
+
+static Value add_owner(const Value& object);
 
 // Concurrent readers may each build the index; the first to finish publishes it. Only non-const
 // operations, which have exclusive access, change or delete a published index.
@@ -64,7 +73,7 @@ struct Value::Members {
       return it == sorted->end() ? nullptr : &list[*it].value;
     }
     for (const Member& m : list) {
-      if (m.name == key) return &m.value;
+      if (same_name(m.name, key)) return &m.value;
     }
     return nullptr;
   }
@@ -100,10 +109,32 @@ struct Value::Members {
     scans.store(0, std::memory_order_relaxed);
   }
 
+  static Value share(const Value& object) {
+    SKIFF_ASSERT(object.is_object(), "only objects can be shared");
+    object.data_.object->other_owners.fetch_add(1, std::memory_order_relaxed);
+    Value owner;
+    owner.data_.object = object.data_.object;
+    owner.type_ = Type::object;
+    return owner;
+  }
+  // Sharing is private to this module, so it is not a member of Value.
+  friend Value add_owner(const Value& object) { return share(object); }
+
+  // Gives up the caller's ownership if there is another owner. Otherwise the caller must delete it.
+  bool leave_to_others() noexcept {
+    if (other_owners.load(std::memory_order_acquire) == 0) return false;
+    if (other_owners.fetch_sub(1, std::memory_order_acq_rel) != 0) return true;
+    other_owners.store(0, std::memory_order_relaxed);  // the last other owner left meanwhile
+    return false;
+  }
+
   std::vector<Member> list;
   mutable std::atomic<Index*> index = nullptr;
   mutable std::atomic<unsigned> scans = 0;
+  std::atomic<unsigned> other_owners = 0;
 };
+
+Value share_object(const Value& object) { return add_owner(object); }
 
 Value::Value(std::string_view s) : Value() {
   charge_value(own_bytes(s));
@@ -174,7 +205,7 @@ void Value::release(unsigned level) noexcept {
   if (type == Type::string) {
     AllocationLimit::refund(own_bytes(*data_.string));
     delete data_.string;
-  } else if (type == Type::array || type == Type::object) {
+  } else if (type == Type::array || (type == Type::object && !data_.object->leave_to_others())) {
     if (level == kReleaseDepth) {
       type_ = type;
       release_deep();
@@ -206,6 +237,8 @@ void Value::release_deep() noexcept {
       for (Value& child : *v.data_.array) {
         if (child.type_ > Type::string) pending.push_back(std::move(child));
       }
+    } else if (v.type_ == Type::object && v.data_.object->leave_to_others()) {
+      v.type_ = Type::null;
     } else if (v.type_ == Type::object) {
       for (Member& m : v.data_.object->list) {
         if (m.value.type_ > Type::string) pending.push_back(std::move(m.value));
@@ -259,6 +292,8 @@ std::span<const Member> Value::members() const noexcept {
 std::vector<Member>& Value::mutable_members() {
   if (is_null()) *this = object();
   SKIFF_ENSURE(is_object(), "members of a value that is not an object");
+  SKIFF_ASSERT(data_.object->other_owners.load(std::memory_order_relaxed) == 0,
+               "a shared object must not be modified");
   data_.object->drop_index();
   return data_.object->list;
 }
@@ -351,17 +386,9 @@ bool numbers_equal(const Value& a, const Value& b) noexcept {
 
 using Pairs = std::vector<std::pair<const Value*, const Value*>>;
 
-// Pairs up the members of two objects of equal size; false when a name has no partner. Members
-// usually come in the same order; large objects that do not are sorted.
+// Pairs up the members of two objects of equal size; false when a name has no partner.
 bool pair_members(std::span<const Member> a, std::span<const Member> b, Pairs& pairs) {
   constexpr std::size_t kLinear = 32;
-  std::size_t same = 0;
-  while (same < a.size() && a[same].name == b[same].name) {
-    pairs.emplace_back(&a[same].value, &b[same].value);
-    ++same;
-  }
-  a = a.subspan(same);
-  b = b.subspan(same);
   if (a.size() <= kLinear) {
     for (const Member& m : a) {
       auto other = std::find_if(b.begin(), b.end(), [&](auto& o) { return o.name == m.name; });
@@ -385,7 +412,14 @@ bool pair_members(std::span<const Member> a, std::span<const Member> b, Pairs& p
   return true;
 }
 
-bool shallow_equal(const Value& a, const Value& b, Pairs& pairs) {
+// Compares by recursion, which needs no memory, down to a depth that the stack can hold. The pairs
+// that remain to be compared are added to `pairs`.
+bool equal_so_far(const Value& a, const Value& b, Pairs& pairs, unsigned level) {
+  constexpr unsigned kMaxLevel = 32;
+  if (level == kMaxLevel) {
+    pairs.emplace_back(&a, &b);
+    return true;
+  }
   if (a.is_number()) return b.is_number() && numbers_equal(a, b);
   if (a.type() != b.type()) return false;
   switch (a.type()) {
@@ -395,11 +429,21 @@ bool shallow_equal(const Value& a, const Value& b, Pairs& pairs) {
       return a.as_string() == b.as_string();
     case Value::Type::array: {
       if (a.size() != b.size()) return false;
-      for (std::size_t i = 0; i < a.size(); ++i) pairs.emplace_back(&a[i], &b[i]);
+      for (std::size_t i = 0; i < a.size(); ++i) {
+        if (!equal_so_far(a[i], b[i], pairs, level + 1)) return false;
+      }
       return true;
     }
-    case Value::Type::object:
-      return a.size() == b.size() && pair_members(a.members(), b.members(), pairs);
+    case Value::Type::object: {
+      const std::span<const Member> x = a.members(), y = b.members();
+      if (x.size() != y.size()) return false;
+      if (x.data() == y.data()) return true;  // shared
+      std::size_t i = 0;
+      for (; i < x.size() && same_name(x[i].name, y[i].name); ++i) {
+        if (!equal_so_far(x[i].value, y[i].value, pairs, level + 1)) return false;
+      }
+      return pair_members(x.subspan(i), y.subspan(i), pairs);
+    }
     default:
       return true;
   }
@@ -409,11 +453,11 @@ bool shallow_equal(const Value& a, const Value& b, Pairs& pairs) {
 
 bool Value::operator==(const Value& other) const noexcept {
   Pairs pairs;
-  if (!shallow_equal(*this, other, pairs)) return false;
+  if (!equal_so_far(*this, other, pairs, 0)) return false;
   while (!pairs.empty()) {
     const auto [a, b] = pairs.back();
     pairs.pop_back();
-    if (!shallow_equal(*a, *b, pairs)) return false;
+    if (!equal_so_far(*a, *b, pairs, 0)) return false;
   }
   return true;
 }

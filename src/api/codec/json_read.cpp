@@ -7,6 +7,7 @@
 
 #include "codec/field_reports.hpp"
 #include "codec/json_text.hpp"
+#include "codec/shared_parts.hpp"
 #include "skiff/api/value.hpp"
 
 namespace skiff::api {
@@ -14,7 +15,7 @@ namespace {
 
 constexpr std::size_t kLinearDuplicates = 16;
 // Initial capacity, enough for the open members of most documents.
-constexpr std::size_t kTypicalMembers = 16;
+constexpr std::size_t kTypicalMembers = 32;
 constexpr std::size_t kTypicalDepth = 8;
 constexpr std::size_t kTypicalBytes = 16 << 10;
 constexpr std::size_t kLookahead = 8;  // how far skip_plain() looks
@@ -47,11 +48,18 @@ struct Utf8 : rapidjson::UTF8<> {
   }
 };
 
+// Where the builder finds the objects that it need not parse again.
+struct Sharing {
+  SharedParts* parts = nullptr;  // null: nothing is shared
+  std::string_view text;         // the stream's copy of it is overwritten
+  Stream* stream = nullptr;      // at the brace, when RapidJSON reports an object's start or end
+};
+
 // Receives RapidJSON's events; false stops it.
 class Builder {
  public:
-  Builder(std::size_t max_depth, std::vector<std::string>* duplicates)
-      : max_depth_(max_depth), duplicates_(duplicates) {
+  Builder(std::size_t max_depth, std::vector<std::string>* duplicates, Sharing sharing)
+      : max_depth_(max_depth), duplicates_(duplicates), sharing_(sharing) {
     members_.reserve(kTypicalMembers);
     frames_.reserve(kTypicalDepth);
   }
@@ -79,11 +87,14 @@ class Builder {
  private:
   struct Frame {
     bool is_object;
-    std::size_t start;   // index of its first child in members_ or values_
-    std::size_t target;  // object: the member whose value is being read
+    std::size_t start;       // index of its first child in members_ or values_
+    std::size_t target;      // object: the member whose value is being read
+    std::size_t offset = 0;  // of an object that may be shared, which the root may not
+    const SharedParts::Part* known = nullptr;
   };
 
   bool open(bool is_object);
+  void skip_if_known();
   bool close();
   bool number(std::string_view text);
   void drop_duplicates(std::size_t start);
@@ -103,6 +114,7 @@ class Builder {
 
   std::size_t max_depth_;
   std::vector<std::string>* duplicates_;
+  Sharing sharing_;
   // Children of the containers still open; moved out, exactly sized, when their container closes.
   std::vector<Member> members_;
   std::vector<Value> values_;
@@ -112,7 +124,18 @@ class Builder {
 bool Builder::open(bool is_object) {
   if (frames_.size() >= max_depth_) return false;
   frames_.push_back({is_object, is_object ? members_.size() : values_.size(), 0});
+  if (is_object && sharing_.parts != nullptr && frames_.size() > 1) skip_if_known();
   return true;
+}
+
+// RapidJSON then reads an empty object, and close() puts the known one in its place.
+void Builder::skip_if_known() {
+  const bool in_root = frames_.size() == 2 && frames_[0].is_object;
+  if (in_root && members_[frames_[0].target].name == "metadata") return;
+  Frame& frame = frames_.back();
+  frame.offset = sharing_.stream->Tell();
+  frame.known = sharing_.parts->find(sharing_.text, frame.offset);
+  if (frame.known != nullptr) sharing_.stream->src_ += frame.known->text.size() - 2;
 }
 
 bool Builder::Key(const char* text, unsigned size, bool) {
@@ -144,8 +167,14 @@ bool Builder::close() {
   const Frame frame = frames_.back();
   frames_.pop_back();
   if (!frame.is_object) return add(Value::array(take_from(values_, frame.start)));
+  if (frame.known != nullptr) return add(share_object(frame.known->value));
   if (members_.size() - frame.start > kLinearDuplicates) drop_duplicates(frame.start);
-  return add(Value::object(take_from(members_, frame.start)));
+  Value object = Value::object(take_from(members_, frame.start));
+  if (frame.offset != 0) {
+    const std::size_t size = sharing_.stream->Tell() + 1 - frame.offset;
+    sharing_.parts->remember(sharing_.text, frame.offset, size, object);
+  }
+  return add(std::move(object));
 }
 
 // Large objects: sorted once instead of compared pairwise; of equal names the last survives.
@@ -318,7 +347,7 @@ Error error_of(const rapidjson::ParseResult& result, std::string_view text, std:
 }
 
 Result<Value> read(std::string_view text, std::size_t max_depth,
-                   std::vector<std::string>* duplicates) {
+                   std::vector<std::string>* duplicates, SharedParts* parts = nullptr) {
   constexpr unsigned kFlags = rapidjson::kParseIterativeFlag | rapidjson::kParseInsituFlag |
                               rapidjson::kParseValidateEncodingFlag |
                               rapidjson::kParseNumbersAsStringsFlag;
@@ -333,7 +362,7 @@ Result<Value> read(std::string_view text, std::size_t max_depth,
   }
   std::fill_n(std::copy(text.begin(), text.end(), copy), kLookahead, '\0');
   Stream stream(copy);
-  Builder builder(max_depth, duplicates);
+  Builder builder(max_depth, duplicates, {parts, text, &stream});
   rapidjson::GenericReader<Utf8, Utf8> reader;
   rapidjson::ParseResult result = reader.Parse<kFlags>(stream, builder);
   const std::size_t here = stream.Tell();
@@ -368,6 +397,10 @@ Result<Value> parse_json(std::string_view text, ParseLimits limits,
                  "Request entity too large: limit is " + std::to_string(limits.max_bytes)};
   }
   return read(text, limits.max_depth, duplicate_fields);
+}
+
+Result<Value> parse_json_shared(std::string_view json, SharedParts& parts) {
+  return read(json, SIZE_MAX, nullptr, &parts);
 }
 
 }  // namespace skiff::api

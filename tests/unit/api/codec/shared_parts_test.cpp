@@ -1,0 +1,120 @@
+#include "codec/shared_parts.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+#include <random>
+#include <thread>
+
+#include "skiff/api/object.hpp"
+
+using namespace skiff;
+using namespace skiff::api;
+
+namespace {
+
+ObjectPtr stored_pod(const std::string& name, const std::string& node, const std::string& image) {
+  const auto json = std::make_shared<std::string>(
+      R"({"kind":"Pod","apiVersion":"v1","metadata":{"name":")" + name +
+      R"(","labels":{"app":"web","tier":"front","track":"stable"},"managedFields":[{"manager":"m"}]},)"
+      R"("spec":{"containers":[{"name":"web","args":["--port=80","\"\u00e9"],"image":")" +
+      image + R"("}],"nodeName":")" + node + R"("}})");
+  return Object::wrap(json, *json);
+}
+
+const Member* first_container(const Value& pod) {
+  return pod["spec"]["containers"].items().front().members().data();
+}
+
+// Few names and scalars, so that many parts are equal or begin with the same text.
+Value random_part(std::mt19937& random, int depth) {
+  const unsigned type = random() % (depth == 0 ? 3 : 7);
+  if (type == 0) return random() % 2;
+  if (type == 1) return "a long string with a } and a \" in it";
+  if (type == 2) return {};
+  Value out = type == 3 ? Value::array() : Value::object();
+  for (unsigned n = random() % 4; n > 0; --n) {
+    Value part = random_part(random, depth - 1);
+    if (out.is_array()) {
+      out.push_back(std::move(part));
+    } else {
+      out.set(std::array{"metadata", "spec", "x"}[random() % 3], std::move(part));
+    }
+  }
+  return out;
+}
+
+}  // namespace
+
+TEST_CASE("stored pods share their equal parts and nothing else") {
+  const ObjectPtr a = stored_pod("a", "one", "web:1"), b = stored_pod("b", "two", "web:1");
+  const ObjectPtr c = stored_pod("c", "two", "web:2");
+  CHECK(first_container(a->root()) == first_container(b->root()));
+  CHECK(a->labels().members().data() == c->labels().members().data());
+  for (const ObjectPtr& pod : {a, b, c, stored_pod("a", "one", "web:1")}) {
+    Value expected = parse_json(pod->json()).value();
+    expected.member("metadata").erase("managedFields");
+    CHECK(to_json(pod->root()) == to_json(expected));
+  }
+  CHECK((*a)["spec"] != (*b)["spec"]);
+  CHECK((*b)["spec"] != (*c)["spec"]);
+}
+
+TEST_CASE("a copy of a pod with shared parts can be modified") {
+  const ObjectPtr a = stored_pod("a", "one", "web:1"), b = stored_pod("b", "one", "web:1");
+  const std::string before = to_json(a->root());
+  Value copy = b->root();
+  copy.member("spec").member("containers").mutable_items().front().set("image", "other");
+  copy.member("metadata").member("labels").erase("app");
+  CHECK(to_json(a->root()) == before);
+  CHECK((*b)["spec"] == (*a)["spec"]);
+  CHECK(copy["spec"] != (*a)["spec"]);
+}
+
+TEST_CASE("sharing changes neither documents nor errors") {
+  std::mt19937 random(1);
+  SharedParts parts;
+  std::vector<std::pair<std::string, Value>> kept;
+  for (int i = 0; i < 5000; ++i) {
+    const std::string json = to_json(random_part(random, 5), i % 7 == 0 ? 1 : 0);
+    kept.emplace_back(json, parse_json_shared(json, parts).value());
+    std::string damaged = json;
+    if (i % 2 == 0) {
+      damaged.resize(random() % json.size());
+    } else {
+      damaged[random() % json.size()] = "{}\",:x"[random() % 6];
+    }
+    const Result<Value> plain = parse_json(damaged), shared = parse_json_shared(damaged, parts);
+    INFO(damaged);
+    REQUIRE((shared ? to_json(*shared) : shared.error().message) ==
+            (plain ? to_json(*plain) : plain.error().message));
+  }
+  for (const auto& [json, value] : kept) {
+    REQUIRE(to_json(value) == to_json(parse_json(json).value()));
+  }
+}
+
+TEST_CASE("a shared object outlives an owner of any depth, on any thread") {
+  const Value part = Value::object({{"inner", Value::object({{"name", "kept"}})}});
+  const auto nest_and_destroy = [&] {
+    for (int depth = 190; depth < 410; ++depth) {
+      Value owner = share_object(part);
+      for (int i = 0; i < depth; ++i) owner = Value::array({std::move(owner)});
+    }
+  };
+  std::thread other(nest_and_destroy);
+  nest_and_destroy();
+  other.join();
+  CHECK(to_json(part) == R"({"inner":{"name":"kept"}})");
+}
+
+TEST_CASE("the cache of parts is bounded") {
+  SharedParts parts;
+  std::vector<std::string> texts;
+  for (int i = 0; i < 2000; ++i) {
+    texts.push_back(R"([{"n":)" + std::to_string(i) + R"(,"s":")" + std::string(4000, 'x') +
+                    "\"}]");
+    REQUIRE(parse_json_shared(texts.back(), parts).has_value());
+  }
+  const auto found = std::ranges::count_if(texts, [&](auto& text) { return parts.find(text, 1); });
+  CHECK(found > 0);
+  CHECK(found * 4000 <= 256 * 1024);
+}
