@@ -1,5 +1,8 @@
 #include "audit/audit.hpp"
 
+#include <algorithm>
+#include <optional>
+
 #include "authn/user_info.hpp"
 #include "handlers/encoding.hpp"
 #include "serializer/protobuf.hpp"
@@ -12,36 +15,68 @@ namespace {
 using api::Value;
 
 constexpr std::size_t kMaxAgent = 1024;
+constexpr std::size_t kTypicalEventBytes = 640;
 constexpr std::size_t kMaxResponseBytes = 4U << 20U;  // more than any single object
 
-// Returns the unverified forwarding addresses from the headers, and the peer address.
-Value source_addresses(const http::Request& request) {
-  Value out = Value::array();
+// An event is written as text, because building a document for it took a sixth of the time of a
+// small write. `name` must need no escaping.
+void append_event_name(std::string& out, std::string_view name) {
+  if (out.back() != '{') out += ',';
+  out.append(1, '"').append(name).append("\":");
+}
+
+void append_event_text(std::string& out, std::string_view text) {
+  const auto plain = [](char c) { return c >= ' ' && c <= '~' && c != '"' && c != '\\'; };
+  if (!std::ranges::all_of(text, plain)) return api::append_json(out, Value(text));
+  out.append(1, '"').append(text) += '"';
+}
+
+void append_event_field(std::string& out, std::string_view name, std::string_view text) {
+  append_event_name(out, name);
+  append_event_text(out, text);
+}
+
+void append_event_document(std::string& out, std::string_view name, const Value& value) {
+  append_event_name(out, name);
+  api::append_json(out, value);
+}
+
+// The unverified forwarding addresses from the headers, and the peer address.
+void append_source_addresses(std::string& out, const http::Request& request) {
+  append_event_name(out, "sourceIPs");
+  out += '[';
+  std::optional<std::string_view> last;
+  const auto add = [&](std::string_view address) {
+    if (last) out += ',';
+    append_event_text(out, address);
+    last = address;
+  };
   std::string_view rest = request.headers.get("X-Forwarded-For");
   while (!rest.empty()) {
     std::string_view one = rest.substr(0, rest.find(','));
     rest.remove_prefix(std::min(one.size() + 1, rest.size()));
     while (one.starts_with(' ')) one.remove_prefix(1);
-    if (!one.empty()) out.push_back(std::string(one));
+    if (!one.empty()) add(one);
   }
-  if (request.connection) {
-    const std::string& peer = request.connection->peer_address;
-    if (out.empty() || out[out.size() - 1].as_string() != peer) out.push_back(peer);
+  if (request.connection && last != request.connection->peer_address) {
+    add(request.connection->peer_address);
   }
-  return out;
+  out += ']';
 }
 
-Value object_reference(const RequestInfo& info) {
-  Value out = Value::object({{"resource", info.resource}});
-  const auto set = [&](const char* name, const std::string& value) {
-    if (!value.empty()) out.set(name, value);
+void append_object_reference(std::string& out, const RequestInfo& info) {
+  append_event_name(out, "objectRef");
+  out += '{';
+  append_event_field(out, "resource", info.resource);
+  const auto set = [&](std::string_view name, const std::string& value) {
+    if (!value.empty()) append_event_field(out, name, value);
   };
   set("namespace", info.ns);
   set("name", info.name);
   set("apiGroup", info.group);
   set("apiVersion", info.version);
   set("subresource", info.subresource);
-  return out;
+  out += '}';
 }
 
 void strip_managed_fields(Value& document) {
@@ -71,25 +106,27 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision verdict,
                        const AuditedRequest& about)
     : audit_(audit), verdict_(verdict) {
   const http::Request& request = *about.request;
-  event_ = Value::object({{"kind", "Event"}, {"apiVersion", "audit.k8s.io/v1"}});
-  event_.set("level", name_of(verdict.level));
-  event_.set("auditID", about.id);
-  event_.set("stage", "");
-  event_.set("requestURI", request.target);
-  event_.set("verb", about.info->verb);
-  event_.set("user", about.user ? user_info(*about.user) : Value::object());
-  if (about.impersonated) event_.set("impersonatedUser", user_info(*about.impersonated));
-  event_.set("sourceIPs", source_addresses(request));
+  fields_.reserve(kTypicalEventBytes);
+  fields_ = R"({"kind":"Event","apiVersion":"audit.k8s.io/v1")";
+  append_event_field(fields_, "level", name_of(verdict.level));
+  append_event_field(fields_, "auditID", about.id);
+  stage_offset_ = fields_.size();
+  append_event_field(fields_, "requestURI", request.target);
+  append_event_field(fields_, "verb", about.info->verb);
+  append_event_document(fields_, "user", about.user ? user_info(*about.user) : Value::object());
+  if (about.impersonated) {
+    append_event_document(fields_, "impersonatedUser", user_info(*about.impersonated));
+  }
+  append_source_addresses(fields_, request);
   const std::string_view agent = request.headers.get("User-Agent").substr(0, kMaxAgent);
-  if (!agent.empty() && api::is_utf8(agent)) event_.set("userAgent", std::string(agent));
-  if (about.info->is_resource) event_.set("objectRef", object_reference(*about.info));
+  if (!agent.empty() && api::is_utf8(agent)) append_event_field(fields_, "userAgent", agent);
+  if (about.info->is_resource) append_object_reference(fields_, *about.info);
   const std::string now = format_micro_time(audit_.env_.clock->wall());
-  event_.set("requestReceivedTimestamp", now);
+  append_event_field(fields_, "requestReceivedTimestamp", now);
   received();
   if (about.user) {
-    event_.member("annotations")
-        .set("authorization.k8s.io/decision", about.allowed ? "allow" : "forbid");
-    event_.member("annotations").set("authorization.k8s.io/reason", about.reason);
+    annotations_.emplace("authorization.k8s.io/decision", about.allowed ? "allow" : "forbid");
+    annotations_.emplace("authorization.k8s.io/reason", about.reason);
   }
   has_request_object_ =
       verdict.level >= AuditLevel::request && about.info->is_resource && !request.body.empty();
@@ -114,38 +151,49 @@ Task<void> AuditEntry::capture_request(const http::Request* request, std::string
 
 // A body that is too large is left out, with the annotation of upstream's truncating backend.
 void AuditEntry::set_body(std::string_view field, const Result<void>& parsed, Value body) {
-  if (!parsed) event_.member("annotations").set("audit.k8s.io/truncated", "true");
+  if (!parsed) annotations_["audit.k8s.io/truncated"] = "true";
   if (!parsed || body.is_null()) return;
   if (verdict_.omit_managed_fields) strip_managed_fields(body);
-  event_.set(field, std::move(body));
+  append_event_document(fields_, field, body);
 }
 
 void AuditEntry::received() { emit(AuditStage::request_received); }
 
 void AuditEntry::emit(AuditStage stage) {
   if (verdict_.omits(stage)) return;
+  std::string line;
+  line.reserve(fields_.size() + kTypicalEventBytes / 2);
+  line.append(fields_, 0, stage_offset_);
+  append_event_field(line, "stage", name_of(stage));
+  line.append(fields_, stage_offset_);
+  append_event_field(line, "stageTimestamp", format_micro_time(audit_.env_.clock->wall()));
+  if (!status_.empty()) line.append(R"(,"responseStatus":)").append(status_);
+  bool annotated = false;
   for (const auto& [key, value] : annotations_) {
     // A patch reveals object contents, which the Metadata level must not log.
     if (key.starts_with("patch.webhook.") && verdict_.level < AuditLevel::request) continue;
-    event_.member("annotations").set(key, value);
+    line += std::exchange(annotated, true) ? "," : R"(,"annotations":{)";
+    append_event_text(line, key);
+    line += ':';
+    append_event_text(line, value);
   }
-  event_.set("stage", name_of(stage));
-  event_.set("stageTimestamp", format_micro_time(audit_.env_.clock->wall()));
-  audit_.keep(event_);
+  line += annotated ? "}}" : "}";
+  audit_.keep(std::move(line));
 }
 
 // Records the Status of an error response, or just the code otherwise.
 void AuditEntry::capture_status(const http::Response& response) {
-  Value status = Value::object({{"metadata", Value::object()}});
+  status_.reserve(32);
+  status_ = R"({"metadata":{})";
   if (response.status >= 400) {
     const Value parsed_status =
         document_of(response.headers.get("Content-Type"), http::join(response.body));
     for (const char* field : {"status", "message", "reason", "details"}) {
-      if (parsed_status.has(field)) status.set(field, parsed_status[field]);
+      if (parsed_status.has(field)) append_event_document(status_, field, parsed_status[field]);
     }
   }
-  status.set("code", response.status);
-  event_.set("responseStatus", std::move(status));
+  append_event_document(status_, "code", response.status);
+  status_ += '}';
 }
 
 void AuditEntry::responded(const http::Response& response, bool whole) {
@@ -185,9 +233,8 @@ std::unique_ptr<AuditEntry> Audit::begin(const AuditedRequest& about) {
   return std::make_unique<AuditEntry>(*this, verdict, about);
 }
 
-void Audit::keep(const Value& event) {
+void Audit::keep(std::string line) {
   if (events_) events_->add();
-  std::string line = api::to_json(event);
   if (log_) log_->write(line);
   if (sender_) sender_->send(std::move(line));
 }

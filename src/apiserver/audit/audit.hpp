@@ -42,7 +42,9 @@ class AuditEntry {
 
   class Audit& audit_;
   AuditPolicy::AuditDecision verdict_;
-  api::Value event_;
+  std::string fields_;            // what all stages have in common, as an unclosed JSON object
+  std::size_t stage_offset_ = 0;  // where the stage belongs in `fields_`
+  std::string status_;            // responseStatus as JSON, once it is known
   registry::AuditAnnotations annotations_;
   bool has_request_object_ = false;
   bool completed_ = false;
@@ -60,7 +62,7 @@ class Audit {
 
  private:
   friend class AuditEntry;
-  void keep(const api::Value& event);
+  void keep(std::string line);
 
   Env env_;
   AuditPolicy policy_;

@@ -38,10 +38,15 @@ Result<std::uint8_t> read_stages(const Value& list) {
 }
 
 bool resource_matches(const std::vector<std::string>& wanted, const RequestInfo& r) {
-  const std::string whole = r.subresource.empty() ? r.resource : r.resource + "/" + r.subresource;
-  return std::any_of(wanted.begin(), wanted.end(), [&](const std::string& one) {
-    if (one == "*" || one == whole || one == r.resource + "/*") return true;
-    return !r.subresource.empty() && one == "*/" + r.subresource;
+  // Whether `text` is "FIRST/SECOND", without building that for every rule and request.
+  const auto joins = [](std::string_view text, std::string_view first, std::string_view second) {
+    return text.size() == first.size() + 1 + second.size() && text[first.size()] == '/' &&
+           text.starts_with(first) && text.ends_with(second);
+  };
+  return std::any_of(wanted.begin(), wanted.end(), [&](std::string_view one) {
+    if (one == "*" || joins(one, r.resource, "*")) return true;
+    if (r.subresource.empty()) return one == r.resource;
+    return joins(one, r.resource, r.subresource) || joins(one, "*", r.subresource);
   });
 }
 
