@@ -210,7 +210,12 @@ Result<std::string> CertificateAuthority::sign(const Clock& clock, Random& rando
 Result<KeyPair> CertificateAuthority::issue(const Clock& clock, Random& random,
                                             const LeafOptions& options) const {
   const PrivateKey key = PrivateKey::generate(random);
-  SKIFF_TRY(std::string certificate, sign(clock, random, key.public_key(), options));
+  // sign() reads only the public part. OpenSSL 3 needs longer for public_key() than for a
+  // signature.
+  EVP_PKEY* same = key.impl().key.get();
+  must(EVP_PKEY_up_ref(same) == 1, "reference a key");
+  const PublicKey subject(std::make_shared<const PublicKey::Impl>(PublicKey::Impl{PkeyPtr(same)}));
+  SKIFF_TRY(std::string certificate, sign(clock, random, subject, options));
   return KeyPair{std::move(certificate), key.to_pem()};
 }
 

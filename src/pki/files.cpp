@@ -1,6 +1,12 @@
 // Keys and certificates on disk.
+#include <unistd.h>
+
+#include <list>
+
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/pki/certificate.hpp"
+#include "skiff/pki/key_pairs.hpp"
 
 namespace skiff::pki {
 
@@ -9,6 +15,53 @@ Result<void> save_key_pair(const std::string& directory, const std::string& name
   // The key first: a certificate without its key is what a crash must not leave behind.
   SKIFF_CHECK(files::write_private(directory + "/" + name + ".key", pair.key_pem));
   return files::write_public(directory + "/" + name + ".crt", pair.certificate_pem);
+}
+
+namespace {
+
+struct PendingPair {
+  explicit PendingPair(const std::string& path)
+      : key(path + ".key", ".new"), certificate(path + ".crt", ".new") {}
+
+  Result<void> write(const KeyPair& pair) {
+    SKIFF_CHECK(key.open(0600));
+    SKIFF_CHECK(key.write(pair.key_pem));
+    SKIFF_CHECK(certificate.open(0644));
+    return certificate.write(pair.certificate_pem);
+  }
+
+  // Not AtomicFile::sync(), after which each rename would flush the directory.
+  Result<void> commit() {
+    for (const files::AtomicFile* file : {&key, &certificate}) {
+      if (::fsync(file->fd()) == 0) continue;
+      return errno_error(errno, "failed to write " + file->temporary_path());
+    }
+    SKIFF_CHECK(key.commit());
+    return certificate.commit();
+  }
+
+  files::AtomicFile key, certificate;
+};
+
+}  // namespace
+
+Result<void> save_replaceable_key_pairs(const std::string& directory,
+                                        const std::map<std::string, KeyPair>& pairs) {
+  if (pairs.empty()) return {};
+  SKIFF_CHECK(files::make_private_directory(directory));
+  Result<void> first_error;
+  const auto succeeded = [&](const Result<void>& result) {
+    if (first_error && !result) first_error = result;
+    return result.has_value();
+  };
+  // All are written before the first flush, so that a journaling file system commits them together.
+  std::list<PendingPair> pending;
+  for (const auto& [name, pair] : pairs) {
+    if (!succeeded(pending.emplace_back(directory + "/" + name).write(pair))) pending.pop_back();
+  }
+  for (PendingPair& pair : pending) succeeded(pair.commit());
+  succeeded(files::sync_parent_directory(directory + "/"));
+  return first_error;
 }
 
 Result<KeyPair> load_key_pair(const std::string& directory, const std::string& name) {

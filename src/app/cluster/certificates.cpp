@@ -9,6 +9,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/netlink.hpp"
+#include "skiff/pki/key_pairs.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::app {
@@ -26,10 +27,11 @@ bool covers(const std::vector<std::string>& have, const std::vector<std::string>
 }
 
 // Reuses the certificate on disk if it covers `wanted`, was issued by `ca` and is not due for
-// renewal. Files that are missing or corrupt are replaced.
+// renewal. Files that are missing or corrupt are replaced. A new pair is added to `issued`, which
+// the caller saves.
 Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
                               const std::string& directory, const std::string& name,
-                              LeafOptions wanted) {
+                              LeafOptions wanted, std::map<std::string, KeyPair>& issued) {
   wanted.valid_from_epoch = true;
   const Result<KeyPair> kept = pki::load_key_pair(directory, name);
   if (!kept && kept.error().code != Code::not_found) {
@@ -46,11 +48,7 @@ Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
     }
   }
   SKIFF_TRY(KeyPair fresh, ca.issue(*env.clock, *env.random, wanted));
-  // On a full or read-only disk, the certificate is used from memory and reissued at the next
-  // start.
-  if (const Result<void> saved = pki::save_key_pair(directory, name, fresh); !saved) {
-    log::error("app", "failed to save a certificate", {{"error", saved.error()}});
-  }
+  issued.emplace(name, fresh);
   return fresh;
 }
 
@@ -150,19 +148,21 @@ Result<Identity> load_or_create_identity(const Env& env, const ServerOptions& op
   SKIFF_TRY(out.permanent_id, load_or_create_permanent_id(directory));
   out.client_ca_pem = out.ca_pem;
   out.cluster_id = ca.certificate().fingerprint();
+  std::map<std::string, KeyPair> issued;
   SKIFF_TRY(out.server,
-            load_or_issue(env, ca, directory, "server", server_leaf(options, service_ip)));
+            load_or_issue(env, ca, directory, "server", server_leaf(options, service_ip), issued));
   out.server.certificate_pem += trust.cross_certificates_pem;
   SKIFF_TRY(out.admin, load_or_issue(env, ca, directory, "admin",
-                                     client_leaf("system:admin", {"system:masters"})));
-  SKIFF_TRY(out.node_api_user, load_or_issue(env, ca, directory, "node-api-user",
-                                             client_leaf("kube-apiserver-kubelet-client", {})));
+                                     client_leaf("system:admin", {"system:masters"}), issued));
+  SKIFF_TRY(out.node_api_user,
+            load_or_issue(env, ca, directory, "node-api-user",
+                          client_leaf("kube-apiserver-kubelet-client", {}), issued));
   SKIFF_TRY(out.peer, load_or_issue(env, ca, directory, "peer",
-                                    client_leaf(options.node_name, {"skiff:servers"})));
+                                    client_leaf(options.node_name, {"skiff:servers"}), issued));
   SKIFF_TRY(const CertificateAuthority proxy_ca, load_front_proxy_ca(env, directory));
   out.front_proxy_ca_pem = proxy_ca.certificate().to_pem();
   SKIFF_TRY(out.front_proxy, load_or_issue(env, proxy_ca, directory, "front-proxy-client",
-                                           client_leaf("front-proxy-client", {})));
+                                           client_leaf("front-proxy-client", {}), issued));
   LeafOptions kubelet;
   kubelet.subject = {"system:node:" + options.node_name, {"system:nodes"}};
   kubelet.server = true;
@@ -170,7 +170,12 @@ Result<Identity> load_or_create_identity(const Env& env, const ServerOptions& op
   kubelet.ip_addresses = {options.node_ip, "127.0.0.1"};
   if (!options.second_node_ip.empty()) kubelet.ip_addresses.push_back(options.second_node_ip);
   name_bound_address(options, kubelet);
-  SKIFF_TRY(out.kubelet, load_or_issue(env, ca, directory, "kubelet", kubelet));
+  SKIFF_TRY(out.kubelet, load_or_issue(env, ca, directory, "kubelet", kubelet, issued));
+  // On a full or read-only disk, the certificates are used from memory and reissued at the next
+  // start.
+  if (const Result<void> saved = pki::save_replaceable_key_pairs(directory, issued); !saved) {
+    log::error("app", "failed to save a certificate", {{"error", saved.error()}});
+  }
   SKIFF_TRY(out.service_account_key_pem,
             load_or_create_key(env, directory + "/service-account.key"));
   out.renew_at = WallTime::max();

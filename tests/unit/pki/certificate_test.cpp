@@ -9,6 +9,7 @@
 
 #include "ok.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/pki/key_pairs.hpp"
 
 using namespace skiff;
 using namespace skiff::pki;
@@ -184,6 +185,31 @@ TEST_CASE("key pairs are stored privately and atomically, and corruption is repo
   CHECK(load_key_pair(pki, "server").error().message.find("server.key") != std::string::npos);
   fs::remove(pki + "/server.key");
   CHECK(load_key_pair(pki, "server").error().code == Code::conflict);
+}
+
+TEST_CASE("several key pairs are saved together, also if one of them fails") {
+  const TemporaryDirectory dir;
+  const std::string pki = dir.path + "/pki";
+  VirtualClock clock;
+  SeededRandom random(7);
+  const auto ca = CertificateAuthority::create(clock, random, "skiff-ca");
+  std::map<std::string, KeyPair> pairs;
+  for (const char* name : {"a", "b", "c"}) pairs[name] = *ca.issue(clock, random, server_leaf());
+  REQUIRE(ok(save_replaceable_key_pairs(pki, pairs)));
+  CHECK(mode_of(pki) == 0700);
+  CHECK(mode_of(pki + "/b.key") == 0600);
+  CHECK(mode_of(pki + "/b.crt") == 0644);
+
+  const KeyPair old_b = pairs["b"];
+  for (auto& [name, pair] : pairs) pair = *ca.issue(clock, random, server_leaf());
+  fs::create_directory(pki + "/b.crt.new");
+  const Result<void> saved = save_replaceable_key_pairs(pki, pairs);
+  REQUIRE_FALSE(saved.has_value());
+  CHECK(saved.error().message.find("b.crt.new") != std::string::npos);
+  CHECK(load_key_pair(pki, "a").value().key_pem == pairs["a"].key_pem);
+  CHECK(load_key_pair(pki, "b").value().key_pem == old_b.key_pem);
+  CHECK(load_key_pair(pki, "c").value().key_pem == pairs["c"].key_pem);
+  CHECK_FALSE(fs::exists(pki + "/b.key.new"));
 }
 
 TEST_CASE("a CA that lost its certificate keeps its key, and issued certificates stay valid") {
