@@ -1,8 +1,10 @@
 // Admission plugins for new pods: ServiceAccount, Priority, DefaultTolerationSeconds.
 #include "errors.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/scheduling.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/scheduling.hpp"
+#include "skiff/registry/scan.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
@@ -70,6 +72,17 @@ void mount_token(Call& call, Value& pod) {
   }
 }
 
+// Runs for every class and pod, so it scans the stored JSON instead of parsing it. The field name
+// comes from a typed editor, so that the compiler checks it.
+bool has_global_default_field(const store::Item& priority_class) {
+  static const Value example = [] {
+    Value out;
+    api::edit<PriorityClass>(out).set_global_default(true);
+    return out;
+  }();
+  return !scan::find(priority_class.value, {example.members().front().name}).empty();
+}
+
 // Returns the pod's PriorityClass, else the global default with the lowest value, else null.
 Result<ObjectPtr> priority_class_for(Call& call, const Value& pod) {
   const std::string& name = corev1::Pod(pod).spec().priority_class_name();
@@ -81,6 +94,7 @@ Result<ObjectPtr> priority_class_for(Call& call, const Value& pod) {
   }
   ObjectPtr lowest;
   for (const ItemPtr& item : call.core.all("scheduling.k8s.io", "priorityclasses", "")) {
+    if (!has_global_default_field(*item)) continue;
     const ObjectPtr object = object_of(item);
     const PriorityClass candidate(object->root());
     if (!candidate.global_default()) continue;

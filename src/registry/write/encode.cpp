@@ -15,9 +15,13 @@ constexpr std::array<std::string_view, 8> kMetadataOrder{
     "name",    "generateName", "namespace",         "uid",
     kRevision, "generation",   "creationTimestamp", "labels"};
 
-void append_name(std::string& out, std::string_view name) {
+void append_name(std::string& out, const api::Name& name) {
   if (out.back() != '{') out += ',';
-  api::append_json(out, Value(name));
+  if (name.interned()) {
+    out.append(1, '"').append(name) += '"';
+  } else {
+    api::append_json(out, Value(name));
+  }
   out += ':';
 }
 

@@ -91,6 +91,14 @@ void restore_document(Write& write, Plan& plan) {
   }
 }
 
+// Frees the document of a write that cannot be retried. That is much faster before the commit,
+// while it is in the CPU's cache, and the next request reuses the memory.
+void drop_unneeded_document(const Core& core, const Write& write, Plan& plan) {
+  const bool creates = write.type == Write::Type::create && plan.operation == Operation::create;
+  // A local store rejects the creation of a key only because it exists, never as a conflict.
+  if (creates && plan.is_object && !plan.generated && !core.options.shared) plan.document = {};
+}
+
 // Decides whether to retry, and adjusts the write for the next attempt.
 bool should_retry(Write& write, Plan& plan, const Error& error) {
   const bool exists = error.code == Code::already_exists && plan.operation == Operation::create;
@@ -357,6 +365,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
       co_await core->env.clock->sleep_for(kRaceWait);
       continue;
     }
+    drop_unneeded_document(*core, write, plan);
     std::vector<store::Op> ops = std::move(plan.ops);
     for (store::Op& op : ops) op.author = core->authors.of(context);
     const store::Op lost{.type = ops.front().type, .key = ops.front().key};
