@@ -26,12 +26,16 @@ void erase_from(Value& object, const char* name, const std::function<bool(const 
 
 }  // namespace
 
+bool is_controller_of(const api::Object& owner, const api::Object& object) {
+  const Value* reference = api::controller_of(object.root());
+  return reference != nullptr && (*reference)["uid"].as_string() == owner.uid() &&
+         (*reference)["name"].as_string() == owner.name() && object.ns() == owner.ns();
+}
+
 ClaimAction claim_action(const api::Object& owner, const api::LabelSelector& selector,
                          const api::Object& object) {
   const Value* controller = api::controller_of(object.root());
-  if (controller != nullptr && (*controller)["uid"].as_string() != owner.uid()) {
-    return ClaimAction::ignore;
-  }
+  if (controller != nullptr && !is_controller_of(owner, object)) return ClaimAction::ignore;
   const bool matches = selector.matches(object.labels());
   if (controller != nullptr && matches) return ClaimAction::keep;
   if (owner.deleting()) return ClaimAction::ignore;
@@ -75,9 +79,7 @@ void ControllerRefManager::watch(WorkQueue& queue, Duration max_delay) {
   children_->add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
     const Value* before = previous ? api::controller_of(previous->root()) : nullptr;
     const Value* after = current ? api::controller_of(current->root()) : nullptr;
-    const bool moved = before != nullptr && after != nullptr &&
-                       (*before)["uid"].as_string() != (*after)["uid"].as_string();
-    if (before != nullptr && (after == nullptr || moved)) enqueue_owner(*previous);
+    if (before != nullptr && (after == nullptr || *before != *after)) enqueue_owner(*previous);
     if (!current) return;
     if (after != nullptr) {
       enqueue_owner(*current);
@@ -118,7 +120,9 @@ void ControllerRefManager::enqueue_adopters(const api::Object& orphan) {
 }
 
 std::vector<ObjectPtr> ControllerRefManager::of(const api::Object& owner) const {
-  return children_->by_index(kIndex, owner.uid());
+  std::vector<ObjectPtr> children = children_->by_index(kIndex, owner.uid());
+  std::erase_if(children, [&](const ObjectPtr& c) { return !is_controller_of(owner, *c); });
+  return children;
 }
 
 std::vector<ObjectPtr> ControllerRefManager::candidates(const api::Object& owner) const {

@@ -18,6 +18,10 @@ struct ClaimPlan {
   std::vector<ObjectPtr> release;  // controlled by the owner, no longer matching
 };
 
+// Whether the controller reference of `object` leads to `owner`. The UID is not enough, because the
+// changes of an object reach its owner by namespace and name.
+bool is_controller_of(const api::Object& owner, const api::Object& object);
+
 // An owner that is being deleted neither adopts nor releases; objects being deleted are not
 // adopted.
 enum class ClaimAction : std::uint8_t { ignore, keep, adopt, release };
@@ -38,7 +42,9 @@ void record_for_owners(const std::map<NamespacedName, std::shared_ptr<Tally>>& t
     if (!pod) continue;
     if (const Value* owner = api::controller_of(pod->root())) {
       const auto tally = tallies.find({pod->ns(), (*owner)["name"].as_string()});
-      if (tally != tallies.end()) tally->second->record(pod->name(), current);
+      if (tally != tallies.end() && is_controller_of(tally->second->owner(), *pod)) {
+        tally->second->record(pod->name(), current);
+      }
       continue;
     }
     for (auto at = tallies.lower_bound({pod->ns(), ""});

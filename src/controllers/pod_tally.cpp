@@ -1,6 +1,16 @@
 #include "pod_tally.hpp"
 
+#include "skiff/base/supervisor.hpp"
+
 namespace skiff::controllers {
+
+bool sees_all_changes(const Env& env) {
+  const Supervisor* supervisor = Supervisor::of(env);
+  const auto hides_changes = [](const Subject& subject) {
+    return subject.operation == "watch event" || subject.operation == "indexing";
+  };
+  return supervisor == nullptr || std::ranges::none_of(supervisor->quarantined(), hides_changes);
+}
 
 ScanPacer::ScanPacer(const Env& env, std::string controller) {
   if (env.metrics == nullptr) return;

@@ -24,6 +24,12 @@ class ScanPacer {
   std::size_t since_yield_ = 0;
 };
 
+// False if informers skip the events or the index entries of a quarantined object. State that is
+// updated from events must then be rebuilt for each reconcile. Objects are quarantined only when
+// the process starts, and the answer must be kept, because their release does not repair that
+// state.
+bool sees_all_changes(const Env& env);
+
 // The pods of one namespace, by name. The totals must depend only on the last set() for each name.
 class PodTally {
  public:

@@ -49,6 +49,7 @@ class DaemonSetController final : public LoopController {
   Revisions revisions_;
   PodControl control_;
   ScanPacer pacer_;
+  const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<DaemonTally>> tallies_;
   std::map<NamespacedName, std::map<std::string, Failures>> failures_;
 };
@@ -93,13 +94,14 @@ void DaemonSetController::node_changed(const ObjectPtr& previous, const ObjectPt
 }
 
 Result<std::shared_ptr<DaemonTally>> DaemonSetController::tally_of(const ObjectPtr& set) {
-  if (const auto known = tallies_.find(set->key()); known != tallies_.end()) return known->second;
+  const auto known = tallies_.find(set->key());
+  if (incremental_ && known != tallies_.end()) return known->second;
   SKIFF_TRY(api::LabelSelector selector, api::LabelSelector::from((*set)["spec"]["selector"]));
   std::set<std::string> nodes;
   for (const auto& [key, node] : nodes_.all()) nodes.insert(nodes.end(), key.name);
   auto tally = std::make_shared<DaemonTally>(set, std::move(selector), pods_.candidates(*set),
                                              std::move(nodes));
-  tallies_.emplace(set->key(), tally);
+  tallies_.insert_or_assign(set->key(), tally);
   return tally;
 }
 

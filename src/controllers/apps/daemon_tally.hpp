@@ -22,6 +22,7 @@ class DaemonTally final : public PodTally {
   // Must be called when NodeFit's verdict for a node changes, also by its creation or deletion.
   void node_changed(const std::string& node);
 
+  const api::Object& owner() const { return *set_; }
   const api::LabelSelector& selector() const { return selector_; }
   // The pods to adopt or release. They are not in the view.
   std::vector<ObjectPtr> to_claim() const;

@@ -141,7 +141,7 @@ void ReplicaTally::set(const std::string& name, const ObjectPtr& pod) {
   terminating_.erase(name);
   if (!pod) return;
   if (!pod_active(pod->root())) {
-    if (pod_terminating(pod->root()) && controlled_by(pod->root(), owner_->uid())) {
+    if (pod_terminating(pod->root()) && is_controller_of(*owner_, *pod)) {
       terminating_.insert(name);
     }
     return;

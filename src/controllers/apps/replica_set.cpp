@@ -69,12 +69,15 @@ class ReplicaSetController final : public LoopController {
   ControllerRefManager pods_;
   PodControl control_;
   ScanPacer pacer_;
+  const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, TallyPtr> tallies_;
 };
 
 Result<ReplicaSetController::TallyPtr> ReplicaSetController::tally_of(const ObjectPtr& owner) {
   const auto known = tallies_.find(owner->key());
-  if (known != tallies_.end() && known->second->applies_to(*owner)) return known->second;
+  if (incremental_ && known != tallies_.end() && known->second->applies_to(*owner)) {
+    return known->second;
+  }
   SKIFF_TRY(api::LabelSelector selector, selector_of(*owner));
   auto tally = std::make_shared<ReplicaTally>(owner, std::move(selector), pods_.candidates(*owner));
   tallies_.insert_or_assign(owner->key(), tally);

@@ -59,6 +59,7 @@ class ReplicaTally final : public PodTally {
   bool applies_to(const api::Object& owner) const;
   void set(const std::string& name, const ObjectPtr& pod) override;
 
+  const api::Object& owner() const { return *owner_; }
   const api::LabelSelector& selector() const { return selector_; }
   // The active pods to adopt or release. They are not counted.
   std::vector<ObjectPtr> to_claim() const;

@@ -41,9 +41,10 @@ class DisruptionController final : public LoopController {
   void watch(WorkQueue& queue) override {
     budgets_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       const NamespacedName key = (current ? current : previous)->key();
-      // The index no longer leads the changes of its pods to such a tally.
+      // The index no longer leads the changes of its pods to such a tally, or nothing reads it.
       const auto tally = tallies_.find(key);
-      if (tally != tallies_.end() && (!current || !tally->second->applies_to(*current))) {
+      if (tally != tallies_.end() &&
+          (!current || current->deleting() || !tally->second->applies_to(*current))) {
         tallies_.erase(tally);
       }
       queue.add(key);
@@ -85,6 +86,7 @@ class DisruptionController final : public LoopController {
   Informer& stateful_sets_;
   Kinds kinds_;
   ScanPacer pacer_;
+  const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<BudgetTally>> tallies_;
 };
 
@@ -96,7 +98,7 @@ void DisruptionController::pod_changed(const ObjectPtr& previous, const ObjectPt
     if (!pod) continue;
     for (const std::string& key : selector_lookup_keys(*pod)) {
       for (const ObjectPtr& budget : budgets_.by_index(kByLabel, key)) {
-        // A PDB without a tally is in the queue.
+        // A PDB without a tally is in the queue, or terminating.
         const auto tally = tallies_.find(budget->key());
         if (tally == tallies_.end() || !tally->second->selects(pod)) continue;
         tally->second->record(pod->name(), current);
@@ -108,7 +110,9 @@ void DisruptionController::pod_changed(const ObjectPtr& previous, const ObjectPt
 
 Result<std::shared_ptr<BudgetTally>> DisruptionController::tally_of(const api::Object& budget) {
   const auto known = tallies_.find(budget.key());
-  if (known != tallies_.end() && known->second->applies_to(budget)) return known->second;
+  if (incremental_ && known != tallies_.end() && known->second->applies_to(budget)) {
+    return known->second;
+  }
   const Value& spec = budget["spec"]["selector"];
   SKIFF_TRY(const api::LabelSelector selector, api::LabelSelector::from(spec));
   auto tally =

@@ -235,7 +235,8 @@ class EndpointSliceController final : public SliceWriter {
     for (const Value& f : spec["ipFamilies"].items()) input.placeholders.push_back(f.as_string());
     std::vector<ObjectPtr> pods;
     // Zone hints depend on all endpoints.
-    if (before && before.mapped().only_pods_changed() && !uses_topology_mode(*service)) {
+    if (incremental_ && before && before.mapped().only_pods_changed() &&
+        !uses_topology_mode(*service)) {
       input.changed = changed_pods(key.ns, std::move(before.mapped().pods), pods);
     } else {
       pods = pods_.candidates(key);
@@ -325,6 +326,7 @@ class EndpointSliceController final : public SliceWriter {
 
   ServicePods pods_;
   Informer& nodes_;
+  const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, WallTime> triggers_;  // each queued Service's oldest unwritten change
   std::map<NamespacedName, Pending> pending_;
 };

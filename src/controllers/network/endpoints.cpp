@@ -100,6 +100,7 @@ class EndpointsController final : public LoopController {
   ServicePods pods_;
   Informer& endpoints_;
   ScanPacer pacer_;
+  const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<AddressTally>> tallies_;
 };
 
@@ -156,8 +157,8 @@ Task<Result<Outcome>> EndpointsController::reconcile(NamespacedName key) {
 Task<Result<Outcome>> EndpointsController::sync(ObjectPtr service) {
   Outcome outcome;
   const NamespacedName key = service->key();
-  if (!tallies_.contains(key)) {
-    tallies_.emplace(key, std::make_shared<AddressTally>(service, pods_.candidates(key)));
+  if (!incremental_ || !tallies_.contains(key)) {
+    tallies_.insert_or_assign(key, std::make_shared<AddressTally>(service, pods_.candidates(key)));
   }
   const std::shared_ptr<AddressTally> tally = tallies_.at(key);
   co_await tally->catch_up(&pacer_);
