@@ -147,7 +147,8 @@ bool DeploymentController::old_pods_running(const Rollout& r) const {
     if (r.is_new(i)) continue;
     for (const ObjectPtr& pod :
          pods_.by_index(ControllerRefManager::kIndex, r.sets[i].object->uid())) {
-      if (!api::is_pod_terminal(pod->root())) return true;
+      if (is_controller_of(*r.sets[i].object, *pod) && !api::is_pod_terminal(pod->root()))
+        return true;
     }
   }
   return false;

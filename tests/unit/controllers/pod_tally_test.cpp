@@ -189,3 +189,20 @@ TEST_CASE("a DaemonSet that replaces a quarantined one creates one pod per node"
   c.settle();
   CHECK(c.api.all(kPods).size() == 1);
 }
+
+TEST_CASE("a pod in another namespace does not delay a Recreate rollout") {
+  OneController c("deployment");
+  const client::Ref deployment = resources::kDeployments.at("a", "web");
+  const client::Ref sets = resources::kReplicaSets.in("a");
+  c.create(deployment,
+           "{apiVersion: apps/v1, kind: Deployment, spec: {replicas: 1, "
+           "strategy: {type: Recreate}, " +
+               kWorkload + "}}");
+  c.start();
+  const ObjectPtr old = c.api.all(sets).at(0);
+  c.create_pod(resources::kPods.at("b", "foreign"),
+               reference("ReplicaSet", old->name(), old->uid()));
+  c.patch(deployment, "spec: {template: {metadata: {labels: {version: two}}}}");
+  c.settle();
+  CHECK(c.api.all(sets).size() == 2);
+}
