@@ -192,19 +192,44 @@ const Value& objects() {
   return all;
 }
 
+// Also creates what the admission of `object` requires.
+api::ResourcePtr prepare(test::Cluster& cluster, const Value& object) {
+  const std::string& api_version = object["apiVersion"].as_string();
+  const std::string& kind = object["kind"].as_string();
+  if (kind == "Pod") {
+    cluster.send("POST", "/api/v1/namespaces/default/serviceaccounts",
+                 R"({"metadata":{"name":"default"}})");
+  }
+  const std::size_t slash = api_version.find('/');
+  return cluster.registry().catalog().find_kind(
+      slash == std::string::npos ? "" : api_version.substr(0, slash), api_version.substr(slash + 1),
+      kind);
+}
+
+// Nothing would be checked for a kind whose object is always refused.
+void check_objects_are_admitted() {
+  test::Cluster cluster;
+  for (const Value& object : objects().items()) {
+    const api::ResourcePtr resource = prepare(cluster, object);
+    Choices none{std::span<const std::uint8_t>()};
+    if (Writer(cluster, *resource, "x").write(object, true, none).is_null()) {
+      std::fprintf(stderr, "%s\n", api::to_json(object).c_str());
+      SKIFF_ASSERT(false, "each unchanged object is admitted");
+    }
+  }
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   static int count = 0;  // finalizers can keep an earlier object from being deleted
+  if (count == 0) check_objects_are_admitted();
   Choices choices({data, size});
   Value object = objects()[choices.below(objects().size())];
   const std::string api_version = object["apiVersion"].as_string();
   const std::string kind = object["kind"].as_string();
-  const std::size_t slash = api_version.find('/');
   test::Cluster& cluster = test::shared_cluster(500);
-  const api::ResourcePtr resource = cluster.registry().catalog().find_kind(
-      slash == std::string::npos ? "" : api_version.substr(0, slash), api_version.substr(slash + 1),
-      kind);
+  const api::ResourcePtr resource = prepare(cluster, object);
   Writer writer(cluster, *resource, "x" + std::to_string(++count));
   bool exists = false;
   for (int writes = 0; writes < 4 && (writes == 0 || !choices.done()); ++writes) {
