@@ -323,7 +323,11 @@ def break_and_diagnose():
     dev.kubectl("delete", "pod", "broken")
     check("node-1" in dev.run("env", "-u", "HOME", "-C", "/", dev.skiff, "kubectl", "get", "nodes").stdout, "kubectl needs $HOME")
     check(any("docker.io/library/tools:1" in i["tags"] or "tools:1" in i["tags"] for i in json.loads(dev.up("image", "ls", "-o", "json"))["items"]), "no image")
-    check("meets all requirements" in dev.up("check"), "check finds fault with a working cluster")
+    if harness.SANITIZER == "thread":  # it starts a thread in a forked child, which then cannot unshare a user namespace
+        said = dev.run(dev.skiff, "check", ok=False).stdout
+        check(said.count("MISS") == 1 and "MISS  user namespaces" in said, said)
+    else:
+        check("meets all requirements" in dev.up("check"), "check finds fault with a working cluster")
     check("CIS" in dev.run(dev.skiff, "check", "security", ok=False).stdout, "check security found no cluster")
     dev.kubectl("config", "use-context", "work")
     for words in (["--context", "skiff-shop"], ["--cluster", "shop"]):

@@ -274,6 +274,9 @@ class Inflater:
         self.prober = Prober(cluster)
 
     def send(self, method, path, body=None, kind="application/json"):
+        # The server closes a connection that is idle for two minutes, as during a slow step. request() opens a new one.
+        if self.connection.sock and select.select([self.connection.sock], [], [], 0)[0]:
+            self.connection.close()
         self.connection.request(method, path, body, {"Authorization": "Bearer admin", "Content-Type": kind})
         response = self.connection.getresponse()
         return response.status, response.read()
