@@ -237,6 +237,7 @@ class Cluster:
     """A skiff server with a data directory of its own."""
 
     before_exec = None  # called in the server's process
+    expected_refusal = None  # a regular expression for log lines that check_rights() accepts
 
     def __init__(self, skiff=None, flags=()):
         self.skiff = str(skiff or os.environ.get("SKIFF", ROOT / "build" / "skiff"))
@@ -278,6 +279,7 @@ class Cluster:
         """The server's components have upstream's roles and must not need more permissions."""
         text = self.log_file.read_text(errors="replace")
         refused = [line for line in text.splitlines() if 'is forbidden: User \\"system:' in line]
+        refused = [line for line in refused if not (self.expected_refusal and re.search(self.expected_refusal, line))]
         check(not refused, "a part of the server lacks a right: " + "\n".join(refused[:3]))
 
     def kubectl(self, *args, ok=True, stdin=None, seconds=120):

@@ -262,6 +262,8 @@ class Inflater:
         cluster.start()
         if harness.SANITIZER:
             harness.skip_case("not with a sanitizer: the memory limit")
+            # An Ingress is deleted before the node has listed all its Secrets, which ends the node's right to them.
+            cluster.expected_refusal = r'secrets \\"n\d+\\" is forbidden: User \\"system:node:'
         else:
             resource.prlimit(cluster.process.pid, resource.RLIMIT_DATA, (MEMORY_LIMIT,) * 2)
         self.connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=cluster.tls)
