@@ -37,9 +37,8 @@ Task<void> run_crashing_component(Env env) {
   co_await group.join();
 }
 
-}  // namespace
-
-TEST_CASE("a stack overflow on another thread is reported with the waiting task's object") {
+// Runs `crash` in a child process.
+std::string crash_report_of(void (*crash)()) {
   const std::string path =
       std::filesystem::temp_directory_path() / ("skiff-crash-report-" + std::to_string(::getpid()));
   const pid_t child = ::fork();
@@ -48,7 +47,7 @@ TEST_CASE("a stack overflow on another thread is reported with the waiting task'
     ::setrlimit(RLIMIT_CORE, &no_core);
     ::dup2(::open("/dev/null", O_WRONLY), STDERR_FILENO);
     install_crash_handler(path, "test");
-    run_standalone(run_crashing_component);
+    crash();
     ::_exit(0);
   }
   int status = 0;
@@ -57,6 +56,27 @@ TEST_CASE("a stack overflow on another thread is reported with the waiting task'
   ::unlink(path.c_str());
   CHECK(WIFSIGNALED(status));
   REQUIRE(text.has_value());
-  CHECK(parse_crash_report(*text).subject ==
+  return *text;
+}
+
+}  // namespace
+
+// Like a PLT stub, it has neither a frame nor unwind information.
+extern "C" void trap_in_stub();
+#if defined(__x86_64__)
+asm(".pushsection .text\ntrap_in_stub: ud2\n.popsection");
+#else
+asm(".pushsection .text\n.balign 4\ntrap_in_stub: brk #0\n.popsection");
+#endif
+
+TEST_CASE("a stack overflow on another thread is reported with the waiting task's object") {
+  const std::string report = crash_report_of([] { run_standalone(run_crashing_component); });
+  CHECK(parse_crash_report(report).subject ==
         Subject{"part", "reconcile", "v1/pods", "shop", "web", "1"});
+}
+
+TEST_CASE("the stack of a signal in a linker stub includes the stub's callers") {
+  const std::string report = crash_report_of([] { trap_in_stub(); });
+  // The signal handler and the interrupted instruction account for at most five frames.
+  CHECK(std::ranges::count(report.substr(report.find("stack:")), ' ') > 8);
 }
