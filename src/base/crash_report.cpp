@@ -16,6 +16,7 @@
 
 // The linker defines it as the address at which the executable is loaded.
 extern "C" const ElfW(Ehdr) __ehdr_start;  // NOLINT
+extern "C" const char etext;               // the end of its code
 
 namespace skiff {
 namespace {
@@ -99,27 +100,62 @@ void add_activity(ReportText& text, const char* cause) {
   text.add_field("uid", activity.uid);
 }
 
-void add_stack(ReportText& text) {
+bool is_own_code(std::uintptr_t address) {
+  return address > reinterpret_cast<std::uintptr_t>(&__ehdr_start) &&
+         address < reinterpret_cast<std::uintptr_t>(&etext);
+}
+
+bool has_unwind_info(std::uintptr_t address) {
+  // It expects a return address, and steps back by one.
+  return _Unwind_FindEnclosingFunction(reinterpret_cast<void*>(address + 1)) != nullptr;  // NOLINT
+}
+
+// The linker's PLT stubs, through which even a static binary calls strlen() and memcpy(), have no
+// unwind information. They have no frame either, so unwinding can begin in their caller.
+void skip_linker_stub([[maybe_unused]] mcontext_t& registers) {
+  [[maybe_unused]] const auto in_stub = [](std::uintptr_t at) {
+    return is_own_code(at) && !has_unwind_info(at);
+  };
+  [[maybe_unused]] const auto is_caller = [](std::uintptr_t at) {
+    return is_own_code(at) && has_unwind_info(at);
+  };
+#if defined(__x86_64__)
+  if (!in_stub(registers.gregs[REG_RIP])) return;
+  const greg_t caller = *reinterpret_cast<const greg_t*>(registers.gregs[REG_RSP]);  // NOLINT
+  if (!is_caller(caller)) return;
+  registers.gregs[REG_RIP] = caller;
+  registers.gregs[REG_RSP] += sizeof caller;
+#elif defined(__aarch64__)
+  if (in_stub(registers.pc) && is_caller(registers.regs[30])) registers.pc = registers.regs[30];
+#endif
+}
+
+// `context` is the third argument of the signal handler, from which the unwinder reads registers.
+void add_stack(ReportText& text, void* context) {
+  mcontext_t& registers = static_cast<ucontext_t*>(context)->uc_mcontext;
+  const mcontext_t interrupted = registers;
+  skip_linker_stub(registers);
   struct Walk {
     ReportText* text;
     int frames_left = 64;
   } walk{&text};
   const auto visit = [](_Unwind_Context* frame, void* data) {
     Walk& w = *static_cast<Walk*>(data);
-    int interrupted = 0;
-    const std::uintptr_t address = _Unwind_GetIPInfo(frame, &interrupted);
+    int exact = 0;
+    const std::uintptr_t address = _Unwind_GetIPInfo(frame, &exact);
     if (address <= load_bias()) return _URC_END_OF_STACK;
     w.text->add(" ");
     // A return address can belong to the next function, so step back into the call instruction.
-    w.text->add_hex(address - load_bias() - (interrupted != 0 ? 0 : 1));
+    w.text->add_hex(address - load_bias() - (exact != 0 ? 0 : 1));
     return --w.frames_left > 0 ? _URC_NO_REASON : _URC_END_OF_STACK;
   };
   text.add("stack:");
   _Unwind_Backtrace(visit, &walk);
+  registers = interrupted;
   text.add("\n");
 }
 
-void write_crash_report(int number) {
+void write_crash_report(int number, void* context) {
   ::alarm(10);  // the disk or standard error may block, and the process must end regardless
   const char* cause = number == SIGABRT ? crash_cause.load() : nullptr;
   ReportText text;
@@ -131,16 +167,16 @@ void write_crash_report(int number) {
       ::open(crash_settings->path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
   text.write_to(fd);  // first, because unwinding a corrupt stack can fault again
   const std::size_t written = text.size();
-  add_stack(text);
+  add_stack(text, context);
   text.write_to(fd, written);
   text.write_to(STDERR_FILENO);
 }
 
-void on_fatal_signal(int number) {
+void on_fatal_signal(int number, siginfo_t* /*info*/, void* context) {
   if (::getpid() == crash_settings->pid) {  // not in a child between fork and exec
     pid_t first = 0;
     if (crashing_thread.compare_exchange_strong(first, ::gettid())) {
-      write_crash_report(number);
+      write_crash_report(number, context);
     } else if (first != ::gettid()) {
       for (;;) ::pause();
     }
@@ -150,13 +186,13 @@ void on_fatal_signal(int number) {
   ::_exit(128 + number);  // the init process of a PID namespace ignores its own signals
 }
 
-void on_dump_signal(int) {
+void on_dump_signal(int /*number*/, siginfo_t* /*info*/, void* context) {
   const int saved = errno;
   ReportText text;
   text.add("skiff stack dump\n");
   const char* cause = dump_cause.load();
   add_activity(text, cause != nullptr ? cause : "signal");
-  add_stack(text);
+  add_stack(text, context);
   text.write_to(STDERR_FILENO);
   errno = saved;
 }
@@ -208,13 +244,13 @@ void install_crash_handler(std::string path, std::string version) {
                                      build_id(), ::getpid()};
   use_signal_stack();
   struct sigaction action {};
-  action.sa_flags = SA_ONSTACK | SA_NODEFER;
-  action.sa_handler = on_fatal_signal;
+  action.sa_flags = SA_SIGINFO | SA_ONSTACK | SA_NODEFER;
+  action.sa_sigaction = on_fatal_signal;
   for (const int number : {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGTRAP, SIGABRT}) {
     ::sigaction(number, &action, nullptr);
   }
-  action.sa_flags = SA_RESTART;
-  action.sa_handler = on_dump_signal;
+  action.sa_flags = SA_SIGINFO | SA_RESTART;
+  action.sa_sigaction = on_dump_signal;
   ::sigaction(dump_signal(), &action, nullptr);
 }
 
