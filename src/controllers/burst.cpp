@@ -21,11 +21,4 @@ std::int64_t unscheduled_headroom(const api::Value& owner, std::int64_t unschedu
   return std::max<std::int64_t>(0, static_cast<std::int64_t>(limit) - unscheduled);
 }
 
-std::int64_t unscheduled_headroom(const api::Value& owner, std::span<const api::ObjectPtr> pods) {
-  const auto unscheduled = [&](const api::ObjectPtr& p) {
-    return counts_as_unscheduled(owner, *p);
-  };
-  return unscheduled_headroom(owner, std::ranges::count_if(pods, unscheduled));
-}
-
 }  // namespace skiff::controllers

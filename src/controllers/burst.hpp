@@ -2,7 +2,6 @@
 #pragma once
 
 #include <algorithm>
-#include <span>
 
 #include "skiff/api/object.hpp"
 
@@ -16,10 +15,8 @@ Count burst_size(const api::Value& owner, Count limit) {
   return std::clamp<Count>(static_cast<Count>(kBurstBytes / owner.footprint()), 1, limit);
 }
 
-// How many more pods `owner` may create before some of its `pods` have been scheduled. Without this
-// limit, a huge replica count would fill the memory with pods that no node can run.
-std::int64_t unscheduled_headroom(const api::Value& owner, std::span<const api::ObjectPtr> pods);
-// The same, given the number of pods for which counts_as_unscheduled() is true.
+// How many more pods `owner` may create before some of its `unscheduled` ones have been scheduled.
+// Without this limit, a huge replica count would fill the memory with pods that no node can run.
 std::int64_t unscheduled_headroom(const api::Value& owner, std::int64_t unscheduled);
 bool counts_as_unscheduled(const api::Value& owner, const api::Object& pod);
 

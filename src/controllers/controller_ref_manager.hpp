@@ -3,7 +3,6 @@
 #pragma once
 
 #include <functional>
-#include <map>
 #include <span>
 #include <vector>
 
@@ -32,28 +31,6 @@ ClaimAction claim_action(const api::Object& owner, const api::LabelSelector& sel
 ClaimPlan plan_claims(const api::Object& owner, const api::LabelSelector& selector,
                       std::span<const ObjectPtr> candidates);
 
-// Passes a change to the PodTally of each owner that controls the pod or may adopt it, before or
-// after the change.
-template <class Tally>
-void record_for_owners(const std::map<NamespacedName, std::shared_ptr<Tally>>& tallies,
-                       const ObjectPtr& previous, const ObjectPtr& current) {
-  if (tallies.empty()) return;
-  for (const ObjectPtr& pod : {previous, current}) {
-    if (!pod) continue;
-    if (const Value* owner = api::controller_of(pod->root())) {
-      const auto tally = tallies.find({pod->ns(), (*owner)["name"].as_string()});
-      if (tally != tallies.end() && is_controller_of(tally->second->owner(), *pod)) {
-        tally->second->record(pod->name(), current);
-      }
-      continue;
-    }
-    for (auto at = tallies.lower_bound({pod->ns(), ""});
-         at != tallies.end() && at->first.ns == pod->ns(); ++at) {
-      if (at->second->selector().matches(pod->labels())) at->second->record(pod->name(), current);
-    }
-  }
-}
-
 // The children of one kind of owner, and the wiring that turns their changes into keys of owners.
 class ControllerRefManager {
  public:
@@ -70,6 +47,9 @@ class ControllerRefManager {
   // Enqueues a changed owner. An update of its status is batched like those of its children.
   void owner_changed(const ObjectPtr& previous, const ObjectPtr& current);
 
+  // Enqueues `owner` after the delay that batches the changes of its children.
+  void enqueue_batched(const api::Object& owner);
+
   // Returns the objects controlled by `owner`, and the orphans in its namespace.
   std::vector<ObjectPtr> candidates(const api::Object& owner) const;
   // Controlled by `owner`.
@@ -80,20 +60,9 @@ class ControllerRefManager {
   Task<Result<std::vector<ObjectPtr>>> claim(ObjectPtr owner, api::LabelSelector selector,
                                              std::vector<ObjectPtr> candidates, Outcome* outcome);
 
-  // The same for the to_claim() of a PodTally. Returns a tally that includes the adopted pods. It
-  // is then a copy, because the original must not get ahead of the cache.
-  template <class Tally>
-  Task<Result<std::shared_ptr<Tally>>> claim_tallied(ObjectPtr owner, std::shared_ptr<Tally> tally,
-                                                     Outcome* outcome) {
-    std::vector<ObjectPtr> candidates = tally->to_claim();
-    if (candidates.empty()) co_return tally;
-    const auto copy = std::make_shared<Tally>(*tally);
-    SKIFF_CO_TRY(const std::vector<ObjectPtr> adopted,
-                 co_await claim(owner, tally->selector(), std::move(candidates), outcome));
-    for (const ObjectPtr& pod : adopted) copy->set(pod->name(), pod);
-    co_return copy;
+  Result<api::LabelSelector> selector_of(const api::Object& owner) const {
+    return selector_of_(owner);
   }
-
   Informer& informer() const noexcept { return *children_; }
 
   // The index both functions above read; shared by every controller that names it.
@@ -101,7 +70,6 @@ class ControllerRefManager {
   static std::vector<std::string> index_keys(const api::Object& object);
 
  private:
-  void enqueue_batched(const api::Object& owner);
   void enqueue_owner(const api::Object& child);
   void enqueue_adopters(const api::Object& orphan);
   Task<Result<void>> adopt(ObjectPtr owner, std::vector<ObjectPtr> orphans, Outcome* outcome,

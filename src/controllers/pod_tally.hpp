@@ -61,4 +61,14 @@ void add_count(Map& counts, const typename Map::key_type& key, std::int64_t chan
   if ((entry->second += change) == 0) counts.erase(entry);
 }
 
+// Inserts `key` into a set, or erases it.
+template <class Set, class Key>
+void set_member(Set& set, const Key& key, bool member) {
+  if (member) {
+    set.insert(key);
+  } else {
+    set.erase(key);
+  }
+}
+
 }  // namespace skiff::controllers

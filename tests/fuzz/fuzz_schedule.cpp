@@ -1,6 +1,6 @@
 #include "batch/cron_job.hpp"
-#include "batch/index_set.hpp"
 #include "fuzz.hpp"
+#include "index_set.hpp"
 
 using namespace skiff;
 using namespace skiff::controllers;

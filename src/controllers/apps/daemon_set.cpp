@@ -24,7 +24,8 @@ class DaemonSetController final : public LoopController {
               }),
         revisions_(context, sets_, "DaemonSet", kRevisionLabel),
         control_(context, pods_.informer()),
-        pacer_(context.env, "daemonset") {}
+        tallies_(context.env, "daemonset", pods_,
+                 std::bind_front(&DaemonSetController::new_tally, this)) {}
 
   std::string_view name() const override { return "daemonset"; }
   void watch(WorkQueue& queue) override;
@@ -38,7 +39,8 @@ class DaemonSetController final : public LoopController {
   };
 
   void node_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue) const;
-  Result<std::shared_ptr<DaemonTally>> tally_of(const ObjectPtr& set);
+  std::shared_ptr<DaemonTally> new_tally(ObjectPtr set, api::LabelSelector selector,
+                                         std::vector<ObjectPtr> pods) const;
   Duration failure_delay(const NamespacedName& set, const std::string& node) const;
   void record_failures(const ObjectPtr& set, const DaemonPlan& plan);
   Task<Result<void>> apply_plan(ObjectPtr set, std::string hash, DaemonPlan plan, Outcome* outcome);
@@ -48,17 +50,13 @@ class DaemonSetController final : public LoopController {
   ControllerRefManager pods_;
   Revisions revisions_;
   PodControl control_;
-  ScanPacer pacer_;
-  const bool incremental_ = sees_all_changes(context_.env);
-  std::map<NamespacedName, std::shared_ptr<DaemonTally>> tallies_;
+  OwnerTallies<DaemonTally> tallies_;
   std::map<NamespacedName, std::map<std::string, Failures>> failures_;
 };
 
 void DaemonSetController::watch(WorkQueue& queue) {
   pods_.watch(queue);
-  pods_.informer().add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
-    record_for_owners(tallies_, previous, current);
-  });
+  tallies_.watch();
   sets_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
     const NamespacedName key = (current ? current : previous)->key();
     // A new template may succeed where the last one failed.
@@ -87,22 +85,18 @@ void DaemonSetController::node_changed(const ObjectPtr& previous, const ObjectPt
     const auto after = current ? fit(*current) : NodeFit::Verdict::no;
     if (before == after) continue;
     queue.add_after(key, batch_period(nodes_.all().size()));
-    const auto tally = tallies_.find(key);
-    if (tally != tallies_.end())
-      tally->second->node_changed((current ? current : previous)->name());
+    if (const auto tally = tallies_.find(key))
+      tally->node_changed((current ? current : previous)->name());
   }
 }
 
-Result<std::shared_ptr<DaemonTally>> DaemonSetController::tally_of(const ObjectPtr& set) {
-  const auto known = tallies_.find(set->key());
-  if (incremental_ && known != tallies_.end()) return known->second;
-  SKIFF_TRY(api::LabelSelector selector, api::LabelSelector::from((*set)["spec"]["selector"]));
+std::shared_ptr<DaemonTally> DaemonSetController::new_tally(ObjectPtr set,
+                                                            api::LabelSelector selector,
+                                                            std::vector<ObjectPtr> pods) const {
   std::set<std::string> nodes;
   for (const auto& [key, node] : nodes_.all()) nodes.insert(nodes.end(), key.name);
-  auto tally = std::make_shared<DaemonTally>(set, std::move(selector), pods_.candidates(*set),
-                                             std::move(nodes));
-  tallies_.insert_or_assign(set->key(), tally);
-  return tally;
+  return std::make_shared<DaemonTally>(std::move(set), std::move(selector), std::move(pods),
+                                       std::move(nodes));
 }
 
 Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
@@ -113,9 +107,7 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
     tallies_.erase(key);
     co_return outcome;
   }
-  SKIFF_CO_TRY(std::shared_ptr<DaemonTally> tally, tally_of(set));
-  co_await tally->catch_up(&pacer_);
-  SKIFF_CO_TRY(tally, co_await pods_.claim_tallied(set, tally, &outcome));
+  SKIFF_CO_TRY(const auto tally, co_await tallies_.claimed(set, &outcome));
   DaemonView view;
   view.set = set;
   SKIFF_CO_TRY(const History history, co_await revisions_.sync(set, &outcome));
@@ -127,7 +119,7 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
   }
   tally->fill(
       view, [this](const std::string& node) { return nodes_.get("", node); }, now());
-  pacer_.examine(view.nodes.size());
+  tallies_.pacer().examine(view.nodes.size());
   view.failure_delay = [this, key](const std::string& node) { return failure_delay(key, node); };
   DaemonPlan plan = plan_daemon_set(view, now());
   outcome.requeue_after = plan.requeue_after;

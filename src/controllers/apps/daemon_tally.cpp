@@ -3,20 +3,16 @@
 #include <ranges>
 
 #include "apps/revisions.hpp"
-#include "controller_ref_manager.hpp"
 
 namespace skiff::controllers {
 
 DaemonTally::DaemonTally(ObjectPtr set, api::LabelSelector selector, std::vector<ObjectPtr> pods,
                          std::set<std::string> nodes)
-    : PodTally(std::move(pods)),
-      set_(std::move(set)),
-      selector_(std::move(selector)),
-      fit_(daemon_spec((*set_)["spec"]["template"]["spec"])),
+    : OwnerTally(std::move(set), std::move(selector), std::move(pods)),
+      fit_(daemon_spec(owner()["spec"]["template"]["spec"])),
       unsettled_(std::move(nodes)) {}
 
 void DaemonTally::set(const std::string& name, const ObjectPtr& pod) {
-  to_claim_.erase(name);
   if (const auto node = node_of_.extract(name)) {
     const auto pods = pods_on_.find(node.mapped());
     add_count(revisions_, pods->second.at(name)->labels()[kRevisionLabel].as_string(), -1);
@@ -24,27 +20,17 @@ void DaemonTally::set(const std::string& name, const ObjectPtr& pod) {
     if (pods->second.empty()) pods_on_.erase(pods);
     node_changed(node.mapped());
   }
-  const ClaimAction action = pod ? claim_action(*set_, selector_, *pod) : ClaimAction::ignore;
-  if (action == ClaimAction::keep) {
-    const std::string& node = node_of_.emplace(name, daemon_node(pod->root())).first->second;
-    pods_on_[node].emplace(name, pod);
-    add_count(revisions_, pod->labels()[kRevisionLabel].as_string(), 1);
-    node_changed(node);
-  } else if (action != ClaimAction::ignore) {
-    to_claim_.emplace(name, pod);
-  }
+  if (!keeps(name, pod)) return;
+  const std::string& node = node_of_.emplace(name, daemon_node(pod->root())).first->second;
+  pods_on_[node].emplace(name, pod);
+  add_count(revisions_, pod->labels()[kRevisionLabel].as_string(), 1);
+  node_changed(node);
 }
 
 void DaemonTally::node_changed(const std::string& node) {
   updated_.erase(node);
   outdated_.erase(node);
   unsettled_.insert(node);
-}
-
-std::vector<ObjectPtr> DaemonTally::to_claim() const {
-  std::vector<ObjectPtr> pods;
-  for (const auto& [name, pod] : to_claim_) pods.push_back(pod);
-  return pods;
 }
 
 bool DaemonTally::settle(const std::string& name, const ObjectPtr& node, const DaemonView& view,
@@ -54,7 +40,7 @@ bool DaemonTally::settle(const std::string& name, const ObjectPtr& node, const D
   if (pods == pods_on_.end()) return !eligible;
   if (!eligible || pods->second.size() > 1) return false;
   const api::Object& pod = *pods->second.begin()->second;
-  const Duration min_ready = std::chrono::seconds((*set_)["spec"]["minReadySeconds"].as_int());
+  const Duration min_ready = std::chrono::seconds(owner()["spec"]["minReadySeconds"].as_int());
   if (!pod_active(pod.root()) || !pod_available(pod.root(), min_ready, now)) return false;
   (view.is_updated(pod) ? updated_ : outdated_).insert(name);
   return true;

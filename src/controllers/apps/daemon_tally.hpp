@@ -5,13 +5,12 @@
 #include <set>
 
 #include "apps/daemon_set.hpp"
-#include "pod_tally.hpp"
-#include "skiff/api/selector.hpp"
+#include "owner_tally.hpp"
 
 namespace skiff::controllers {
 
 // Valid for one generation of the DaemonSet.
-class DaemonTally final : public PodTally {
+class DaemonTally final : public OwnerTally {
  public:
   using FindNode = std::function<ObjectPtr(const std::string& name)>;
 
@@ -22,10 +21,6 @@ class DaemonTally final : public PodTally {
   // Must be called when NodeFit's verdict for a node changes, also by its creation or deletion.
   void node_changed(const std::string& node);
 
-  const api::Object& owner() const { return *set_; }
-  const api::LabelSelector& selector() const { return selector_; }
-  // The pods to adopt or release. They are not in the view.
-  std::vector<ObjectPtr> to_claim() const;
   bool has_revision(const std::string& hash) const { return revisions_.contains(hash); }
 
   // Sets the nodes, the pods and the omitted counts of a view that has its other fields. Its plan
@@ -33,13 +28,13 @@ class DaemonTally final : public PodTally {
   void fill(DaemonView& view, const FindNode& find_node, WallTime now);
 
  private:
+  bool has_same_inputs(const api::Object& set) const override {
+    return set.generation() == owner().generation();
+  }
   // Returns false if the node needs a plan.
   bool settle(const std::string& name, const ObjectPtr& node, const DaemonView& view, WallTime now);
 
-  ObjectPtr set_;
-  api::LabelSelector selector_;
   NodeFit fit_;
-  std::map<std::string, ObjectPtr> to_claim_;
   std::map<std::string, std::string> node_of_;
   std::map<std::string, std::map<std::string, ObjectPtr>> pods_on_;
   std::map<std::string, std::int64_t> revisions_;  // pods by the hash of their revision

@@ -3,7 +3,6 @@
 
 #include "apps/replica_set.hpp"
 #include "burst.hpp"
-#include "controller_ref_manager.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
@@ -46,17 +45,31 @@ struct Rank {
   auto operator<=>(const Rank&) const = default;
 };
 
-std::vector<ObjectPtr> lowest_ranked(const std::vector<const DeletionCandidate*>& candidates,
-                                     std::size_t count, const PodsPerNode& crowding, WallTime now) {
+}  // namespace
+
+DeletionCandidate::DeletionCandidate(ObjectPtr object)
+    : pod(std::move(object)),
+      uid(pod->uid()),
+      node((*pod)["spec"]["nodeName"].as_string()),
+      ready_since(pod_ready_since(pod->root())),
+      created(created_at(*pod)),
+      cost(parse_integer(pod->annotations()[kDeletionCost].as_string()).value_or(0)),
+      restart_count(restarts(pod->root())),
+      phase(phase_rank((*pod)["status"]["phase"].as_string())),
+      ready(api::is_ready(pod->root())) {}
+
+std::vector<ObjectPtr> pods_to_delete(std::span<const DeletionCandidate* const> active,
+                                      std::size_t count, const PodsPerNode& crowding,
+                                      WallTime now) {
   std::vector<ObjectPtr> out;
-  if (count >= candidates.size()) {
-    for (const DeletionCandidate* pod : candidates) out.push_back(pod->pod);
+  if (count >= active.size()) {
+    for (const DeletionCandidate* pod : active) out.push_back(pod->pod);
     return out;
   }
   using Ranked = std::pair<Rank, const DeletionCandidate*>;
   std::vector<Ranked> ranked;
-  ranked.reserve(candidates.size());
-  for (const DeletionCandidate* pod : candidates) {
+  ranked.reserve(active.size());
+  for (const DeletionCandidate* pod : active) {
     const auto crowd = crowding.find(pod->node);
     const Rank rank{.assigned = !pod->node.empty(),
                     .phase = pod->phase,
@@ -78,39 +91,12 @@ std::vector<ObjectPtr> lowest_ranked(const std::vector<const DeletionCandidate*>
   return out;
 }
 
-}  // namespace
-
-DeletionCandidate::DeletionCandidate(ObjectPtr object)
-    : pod(std::move(object)),
-      uid(pod->uid()),
-      node((*pod)["spec"]["nodeName"].as_string()),
-      ready_since(pod_ready_since(pod->root())),
-      created(created_at(*pod)),
-      cost(parse_integer(pod->annotations()[kDeletionCost].as_string()).value_or(0)),
-      restart_count(restarts(pod->root())),
-      phase(phase_rank((*pod)["status"]["phase"].as_string())),
-      ready(api::is_ready(pod->root())) {}
-
-std::vector<ObjectPtr> pods_to_delete(std::vector<ObjectPtr> active, std::size_t count,
-                                      const PodsPerNode& crowding, WallTime now) {
-  const std::vector<DeletionCandidate> pods(active.begin(), active.end());
-  std::vector<const DeletionCandidate*> candidates;
-  for (const DeletionCandidate& pod : pods) candidates.push_back(&pod);
-  return lowest_ranked(candidates, count, crowding, now);
-}
-
-ReplicaTally::ReplicaTally(ObjectPtr owner, api::LabelSelector selector,
-                           std::vector<ObjectPtr> initial)
-    : PodTally(std::move(initial)), owner_(std::move(owner)), selector_(std::move(selector)) {}
-
-bool ReplicaTally::applies_to(const api::Object& owner) const {
-  const auto inputs = [](const api::Object& o) {
-    const Value& spec = o["spec"];
-    return std::tie(o.uid(), o.metadata()["deletionTimestamp"], spec["selector"],
-                    spec["minReadySeconds"], spec["template"]["metadata"]["labels"],
+bool ReplicaTally::has_same_inputs(const api::Object& set) const {
+  const auto inputs = [](const Value& spec) {
+    return std::tie(spec["minReadySeconds"], spec["template"]["metadata"]["labels"],
                     spec["template"]["spec"]["nodeName"]);
   };
-  return inputs(owner) == inputs(*owner_);
+  return inputs(set["spec"]) == inputs(owner()["spec"]);
 }
 
 ReplicaTally::Replica ReplicaTally::replica_of(const ObjectPtr& pod) const {
@@ -118,9 +104,9 @@ ReplicaTally::Replica ReplicaTally::replica_of(const ObjectPtr& pod) const {
     const Value* have = pod->labels().find(m.name);
     return have != nullptr && *have == m.value;
   };
-  const Value& template_labels = (*owner_)["spec"]["template"]["metadata"]["labels"];
+  const Value& template_labels = owner()["spec"]["template"]["metadata"]["labels"];
   return {DeletionCandidate(pod), std::ranges::all_of(template_labels.members(), has_label),
-          counts_as_unscheduled(owner_->root(), *pod)};
+          counts_as_unscheduled(owner().root(), *pod)};
 }
 
 void ReplicaTally::count(const Replica& replica, std::int64_t change) {
@@ -137,33 +123,17 @@ void ReplicaTally::count(const Replica& replica, std::int64_t change) {
 
 void ReplicaTally::set(const std::string& name, const ObjectPtr& pod) {
   if (const auto old = active_.extract(name)) count(old.mapped(), -1);
-  to_claim_.erase(name);
-  terminating_.erase(name);
-  if (!pod) return;
-  if (!pod_active(pod->root())) {
-    if (pod_terminating(pod->root()) && is_controller_of(*owner_, *pod)) {
-      terminating_.insert(name);
-    }
-    return;
-  }
-  const ClaimAction action = claim_action(*owner_, selector_, *pod);
-  if (action == ClaimAction::keep) {
+  set_member(terminating_, name,
+             pod && pod_terminating(pod->root()) && is_controller_of(owner(), *pod));
+  if (keeps(name, pod && pod_active(pod->root()) ? pod : nullptr)) {
     count(active_.emplace(name, replica_of(pod)).first->second, 1);
-  } else if (action != ClaimAction::ignore) {
-    to_claim_.emplace(name, pod);
   }
-}
-
-std::vector<ObjectPtr> ReplicaTally::to_claim() const {
-  std::vector<ObjectPtr> pods;
-  for (const auto& [name, pod] : to_claim_) pods.push_back(pod);
-  return pods;
 }
 
 ReplicaCounts ReplicaTally::counts(WallTime now) const {
   ReplicaCounts counts = totals_;
   counts.terminating = std::ssize(terminating_);
-  const Duration min_ready = std::chrono::seconds((*owner_)["spec"]["minReadySeconds"].as_int());
+  const Duration min_ready = std::chrono::seconds(owner()["spec"]["minReadySeconds"].as_int());
   if (min_ready <= Duration{}) {
     counts.available = counts.ready;
     return counts;
@@ -184,7 +154,7 @@ std::vector<ObjectPtr> ReplicaTally::pods_to_delete(std::size_t count, const Pod
   std::vector<const DeletionCandidate*> candidates;
   candidates.reserve(active_.size());
   for (const auto& [name, replica] : active_) candidates.push_back(&replica);
-  return lowest_ranked(candidates, count, crowding, now);
+  return controllers::pods_to_delete(candidates, count, crowding, now);
 }
 
 Value replica_status(const Value& owner, const ReplicaCounts& counts, const ManageFailure& failure,

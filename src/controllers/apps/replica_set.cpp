@@ -2,15 +2,12 @@
 #include "apps/replica_set.hpp"
 
 #include "burst.hpp"
-#include "controller_ref_manager.hpp"
 #include "pod_control.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 constexpr std::int64_t kReplicaSetBurst = 500;  // pods made or deleted at a time, as upstream
-// Limits the rate of status writes of a large ReplicaSet.
-constexpr Duration kMaxStatusDelay = 100ms;
 
 struct KindTraits {
   const char* name;
@@ -33,7 +30,7 @@ class ReplicaSetController final : public LoopController {
         pods_(context, owners_, informer(resources::kPods), flavor.kind,
               [this](const api::Object& owner) { return selector_of(owner); }),
         control_(context, pods_.informer()),
-        pacer_(context.env, flavor.name) {
+        tallies_(context.env, flavor.name, pods_) {
     owners_.add_index(ControllerRefManager::kIndex, ControllerRefManager::index_keys);
   }
 
@@ -41,9 +38,7 @@ class ReplicaSetController final : public LoopController {
 
   void watch(WorkQueue& queue) override {
     pods_.watch(queue, kMaxStatusDelay);
-    pods_.informer().add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
-      record_for_owners(tallies_, previous, current);
-    });
+    tallies_.watch();
     owners_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
       pods_.owner_changed(previous, current);
     });
@@ -59,7 +54,6 @@ class ReplicaSetController final : public LoopController {
     if (flavor_.plain_selector) return api::LabelSelector::from_map(selector);
     return api::LabelSelector::from(selector);
   }
-  Result<TallyPtr> tally_of(const ObjectPtr& owner);
   Task<PodsPerNode> pods_of_siblings(ObjectPtr owner);
   Task<Result<void>> manage_replicas(ObjectPtr owner, TallyPtr tally, PodsPerNode crowding,
                                      Outcome* outcome, ManageFailure* failure);
@@ -68,21 +62,8 @@ class ReplicaSetController final : public LoopController {
   Informer& owners_;
   ControllerRefManager pods_;
   PodControl control_;
-  ScanPacer pacer_;
-  const bool incremental_ = sees_all_changes(context_.env);
-  std::map<NamespacedName, TallyPtr> tallies_;
+  OwnerTallies<ReplicaTally> tallies_;
 };
-
-Result<ReplicaSetController::TallyPtr> ReplicaSetController::tally_of(const ObjectPtr& owner) {
-  const auto known = tallies_.find(owner->key());
-  if (incremental_ && known != tallies_.end() && known->second->applies_to(*owner)) {
-    return known->second;
-  }
-  SKIFF_TRY(api::LabelSelector selector, selector_of(*owner));
-  auto tally = std::make_shared<ReplicaTally>(owner, std::move(selector), pods_.candidates(*owner));
-  tallies_.insert_or_assign(owner->key(), tally);
-  return tally;
-}
 
 Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
   const ObjectPtr owner = owners_.get(key);
@@ -91,9 +72,7 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
     tallies_.erase(key);
     co_return outcome;
   }
-  SKIFF_CO_TRY(TallyPtr tally, tally_of(owner));
-  co_await tally->catch_up(&pacer_);
-  SKIFF_CO_TRY(const TallyPtr claimed, co_await pods_.claim_tallied(owner, tally, &outcome));
+  SKIFF_CO_TRY(const TallyPtr claimed, co_await tallies_.claimed(owner, &outcome));
   PodsPerNode crowding;
   if (claimed->counts(now()).replicas > (*owner)["spec"]["replicas"].as_int(1)) {
     crowding = co_await pods_of_siblings(owner);
@@ -126,9 +105,8 @@ Task<PodsPerNode> ReplicaSetController::pods_of_siblings(ObjectPtr owner) {
     // It may have been deleted or replaced while an earlier one was counted.
     const ObjectPtr sibling = owners_.get(listed->key());
     if (!sibling || sibling->ns() != owner->ns() || sibling->name() == owner->name()) continue;
-    const Result<TallyPtr> tally = tally_of(sibling);
+    const Result<TallyPtr> tally = co_await tallies_.current(sibling);
     if (!tally) continue;
-    co_await (*tally)->catch_up(&pacer_);
     for (const auto& [node, pods] : (*tally)->pods_per_node()) nodes[node] += pods;
   }
   co_return nodes;

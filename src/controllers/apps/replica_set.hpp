@@ -9,8 +9,7 @@
 #include <vector>
 
 #include "objects.hpp"
-#include "pod_tally.hpp"
-#include "skiff/api/selector.hpp"
+#include "owner_tally.hpp"
 
 namespace skiff::controllers {
 
@@ -36,8 +35,8 @@ struct DeletionCandidate {
 // before Unknown before Running, not ready, low controller.kubernetes.io/pod-deletion-cost, crowded
 // node, ready for a shorter time, more restarts, younger; times count by their logarithm, so that
 // equals are chosen among at random (KEP-2185, KEP-2255).
-std::vector<ObjectPtr> pods_to_delete(std::vector<ObjectPtr> active, std::size_t count,
-                                      const PodsPerNode& crowding, WallTime now);
+std::vector<ObjectPtr> pods_to_delete(std::span<const DeletionCandidate* const> active,
+                                      std::size_t count, const PodsPerNode& crowding, WallTime now);
 
 struct ReplicaCounts {
   std::int64_t replicas = 0;
@@ -50,19 +49,13 @@ struct ReplicaCounts {
   bool operator==(const ReplicaCounts&) const = default;
 };
 
-// The pods that one ReplicaSet controls or may adopt.
-class ReplicaTally final : public PodTally {
+// The pods of one ReplicaSet. Only active pods are adopted or released.
+class ReplicaTally final : public OwnerTally {
  public:
-  ReplicaTally(ObjectPtr owner, api::LabelSelector selector, std::vector<ObjectPtr> initial);
+  using OwnerTally::OwnerTally;
 
-  // Whether this version of the owner counts pods in the same way.
-  bool applies_to(const api::Object& owner) const;
   void set(const std::string& name, const ObjectPtr& pod) override;
 
-  const api::Object& owner() const { return *owner_; }
-  const api::LabelSelector& selector() const { return selector_; }
-  // The active pods to adopt or release. They are not counted.
-  std::vector<ObjectPtr> to_claim() const;
   ReplicaCounts counts(WallTime now) const;
   const PodsPerNode& pods_per_node() const { return per_node_; }
   std::vector<ObjectPtr> pods_to_delete(std::size_t count, const PodsPerNode& crowding,
@@ -74,13 +67,11 @@ class ReplicaTally final : public PodTally {
     bool unscheduled;
   };
 
+  bool has_same_inputs(const api::Object& set) const override;
   Replica replica_of(const ObjectPtr& pod) const;
   void count(const Replica& replica, std::int64_t change);
 
-  ObjectPtr owner_;
-  api::LabelSelector selector_;
   std::map<std::string, Replica> active_;
-  std::map<std::string, ObjectPtr> to_claim_;
   std::set<std::string> terminating_;
   ReplicaCounts totals_;  // `available` counts all pods in ready_since_
   std::map<WallTime, std::int64_t> ready_since_;

@@ -27,16 +27,18 @@ class StatefulSetController final : public LoopController {
               [](const api::Object& set) {
                 return api::LabelSelector::from(set["spec"]["selector"]);
               }),
-        revisions_(context, sets_, "StatefulSet", "controller.kubernetes.io/hash") {}
+        revisions_(context, sets_, "StatefulSet", "controller.kubernetes.io/hash"),
+        tallies_(context.env, "statefulset", pods_,
+                 std::bind_front(&StatefulSetController::new_tally, this)) {}
 
   std::string_view name() const override { return "statefulset"; }
   void watch(WorkQueue& queue) override;
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  void pvc_deleted(const api::Object& claim, WorkQueue& queue) const;
-  StatefulView make_view(const ObjectPtr& set, std::vector<ObjectPtr> pods,
-                         const History& history) const;
+  void claim_changed(const api::Object& claim);
+  std::shared_ptr<StatefulTally> new_tally(ObjectPtr set, api::LabelSelector selector,
+                                           std::vector<ObjectPtr> pods) const;
   Task<Result<void>> apply_plan(ObjectPtr set, StatefulPlan plan, Outcome* outcome);
   Task<Result<void>> write(ObjectPtr set, std::vector<Step> steps, Outcome* outcome);
 
@@ -44,35 +46,51 @@ class StatefulSetController final : public LoopController {
   Informer& claims_;
   ControllerRefManager pods_;
   Revisions revisions_;
+  OwnerTallies<StatefulTally> tallies_;
 };
 
 void StatefulSetController::watch(WorkQueue& queue) {
-  pods_.watch(queue);
+  pods_.watch(queue, kMaxStatusDelay);
+  tallies_.watch();
   sets_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
     pods_.owner_changed(previous, current);
   });
   revisions_.watch(queue);
-  claims_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-    if (!current || current->deleting()) pvc_deleted(current ? *current : *previous, queue);
+  claims_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+    const auto inputs = [](const api::Object& claim) {
+      return std::tie(claim.metadata()["deletionTimestamp"], claim.metadata()["ownerReferences"]);
+    };
+    if (previous && current && inputs(*previous) == inputs(*current)) return;
+    claim_changed(current ? *current : *previous);
   });
 }
 
-// A pod may be waiting for a PVC that is terminating or gone. PVCs are named TEMPLATE-SET-ORDINAL,
-// and each of the first two may have dashes.
-void StatefulSetController::pvc_deleted(const api::Object& claim, WorkQueue& queue) const {
-  const std::string owner = claim.name().substr(0, claim.name().rfind('-'));
-  for (std::size_t dash = owner.find('-'); dash != std::string::npos;
-       dash = owner.find('-', dash + 1)) {
-    const ObjectPtr set = sets_.get(claim.ns(), owner.substr(dash + 1));
-    if (set) queue.add(set->key());
+// PVCs are named TEMPLATE-SET-ORDINAL, and each of the first two may have dashes.
+void StatefulSetController::claim_changed(const api::Object& claim) {
+  const std::string& name = claim.name();
+  const std::size_t last = name.rfind('-');
+  for (std::size_t dash = name.find('-'); dash < last; dash = name.find('-', dash + 1)) {
+    const NamespacedName key{claim.ns(), name.substr(dash + 1, last - dash - 1)};
+    const std::string pod = name.substr(dash + 1);
+    if (const auto tally = tallies_.find(key))
+      tally->record(pod, pods_.informer().get(key.ns, pod));
+    if (const ObjectPtr set = sets_.get(key)) pods_.enqueue_batched(*set);
   }
 }
 
-StatefulView StatefulSetController::make_view(const ObjectPtr& set, std::vector<ObjectPtr> pods,
-                                              const History& history) const {
+std::shared_ptr<StatefulTally> StatefulSetController::new_tally(ObjectPtr set,
+                                                                api::LabelSelector selector,
+                                                                std::vector<ObjectPtr> pods) const {
+  FindClaim find_claim = [this, ns = set->ns()](const std::string& name) {
+    return claims_.get(ns, name);
+  };
+  return std::make_shared<StatefulTally>(std::move(set), std::move(selector), std::move(pods),
+                                         std::move(find_claim));
+}
+
+StatefulView make_view(const ObjectPtr& set, const History& history) {
   StatefulView view;
   view.set = set;
-  view.pods = std::move(pods);
   if (!history.update) {  // being deleted: only counts its pods
     view.update.name = (*set)["status"]["updateRevision"].as_string();
     view.current.name = (*set)["status"]["currentRevision"].as_string();
@@ -82,32 +100,24 @@ StatefulView StatefulSetController::make_view(const ObjectPtr& set, std::vector<
   const ObjectPtr current = history.find((*set)["status"]["currentRevision"].as_string());
   view.current = current ? TemplateRevision{current->name(), template_of(*current)} : view.update;
   view.collisions = history.collisions;
-  view.claim = [this, ns = set->ns()](const std::string& name) { return claims_.get(ns, name); };
   return view;
 }
 
 Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   const ObjectPtr set = sets_.get(key);
   Outcome outcome;
-  if (!set) co_return outcome;
-  SKIFF_CO_TRY(const api::LabelSelector selector,
-               api::LabelSelector::from((*set)["spec"]["selector"]));
-  std::vector<ObjectPtr> candidates = pods_.candidates(*set);
-  // A member must have a matching name as well as matching labels.
-  std::erase_if(candidates,
-                [&](const ObjectPtr& pod) { return !ordinal_of(set->name(), pod->name()); });
-  SKIFF_CO_TRY(std::vector<ObjectPtr> pods,
-               co_await pods_.claim(set, selector, std::move(candidates), &outcome));
+  if (!set) {
+    tallies_.erase(key);
+    co_return outcome;
+  }
   History history;
   if (!set->deleting()) {
     SKIFF_CO_TRY(history, co_await revisions_.sync(set, &outcome));
   }
-  const StatefulView view = make_view(set, std::move(pods), history);
-  StatefulPlan plan = plan_stateful_set(view, now());
-  if (std::ssize(view.pods) < (*set)["spec"]["replicas"].as_int() &&
-      unscheduled_headroom(set->root(), view.pods) == 0) {
-    event(*set, "Warning", kUnscheduledReason, kUnscheduledMessage);
-  }
+  SKIFF_CO_TRY(const auto tally, co_await tallies_.claimed(set, &outcome));
+  const StatefulView view = make_view(set, history);
+  StatefulPlan plan = plan_stateful_set(view, *tally, now());
+  if (plan.waits_for_scheduler) event(*set, "Warning", kUnscheduledReason, kUnscheduledMessage);
   outcome.requeue_after = plan.requeue_after;
   Value status = std::move(plan.status);
   const Result<void> done = co_await apply_plan(set, std::move(plan), &outcome);
@@ -115,7 +125,9 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   const auto stored = co_await store_status(sets_, set, std::move(status), &outcome);
   if (!stored) outcome.retry = stored.error();
   std::set<std::string> live{view.current.name, view.update.name};
-  for (const ObjectPtr& pod : view.pods) live.insert(pod->labels()[kRevisionLabel].as_string());
+  for (const ObjectPtr& revision : history.all) {
+    if (tally->has_revision(revision->name())) live.insert(revision->name());
+  }
   const Result<void> cut = co_await revisions_.truncate(set, history, std::move(live), &outcome);
   if (!cut) outcome.retry = cut.error();
   co_return outcome;

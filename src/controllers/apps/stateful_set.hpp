@@ -3,32 +3,20 @@
 // minReadySeconds, KEP-3335 start ordinal).
 #pragma once
 
-#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "objects.hpp"
+#include "apps/stateful_tally.hpp"
 
 namespace skiff::controllers {
 
-inline constexpr const char* kPodNameLabel = "statefulset.kubernetes.io/pod-name";
-
-// A template under the name of its ControllerRevision.
-struct TemplateRevision {
-  std::string name;
-  Value pod_template;
-};
-
 struct StatefulView {
   ObjectPtr set;
-  std::vector<ObjectPtr> pods;  // that belong to it
   // The revision for pods below the partition, and the one for all others.
   TemplateRevision current;
   TemplateRevision update;
   std::int64_t collisions = 0;
-  // The PersistentVolumeClaim of this name; null when there is none.
-  std::function<ObjectPtr(const std::string& name)> claim;
 };
 
 // Actions in execution order: PVCs are created before their pod, and their owners are updated
@@ -39,16 +27,12 @@ struct StatefulPlan {
   std::vector<Value> new_pods;
   std::vector<Value> changed_pods;
   std::vector<ObjectPtr> removed_pods;
+  bool waits_for_scheduler = false;       // see unscheduled_headroom()
   Value status;                           // equal to the present one when nothing changed
   std::optional<Duration> requeue_after;  // when a ready pod becomes available
 };
 
-StatefulPlan plan_stateful_set(const StatefulView& view, WallTime now);
-
-// The N of "NAME-N", when `pod` is such a name of the set `set`.
-std::optional<std::int64_t> ordinal_of(std::string_view set, std::string_view pod);
-
-// The pod with this ordinal, with its identity and its claims as volumes.
-Value stateful_pod(const api::Object& set, const TemplateRevision& revision, std::int64_t ordinal);
+// `pods` must apply to the StatefulSet of `view`. Only its availability is updated.
+StatefulPlan plan_stateful_set(const StatefulView& view, StatefulTally& pods, WallTime now);
 
 }  // namespace skiff::controllers

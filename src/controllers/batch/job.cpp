@@ -1,8 +1,8 @@
 // The Job controller: runs pods to completion.
 #include "batch/job.hpp"
 
+#include "batch/job_tally.hpp"
 #include "burst.hpp"
-#include "controller_ref_manager.hpp"
 #include "pod_control.hpp"
 
 namespace skiff::controllers {
@@ -83,6 +83,7 @@ class JobController final : public LoopController {
             },
             kJobFinalizer),
         control_(context, pods_.informer()),
+        tallies_(context.env, "job", pods_),
         strays_(context) {}
 
   std::string_view name() const override { return "job"; }
@@ -91,7 +92,8 @@ class JobController final : public LoopController {
     strays_.start(group);
   }
   void watch(WorkQueue& queue) override {
-    pods_.watch(queue);
+    pods_.watch(queue, kMaxStatusDelay);
+    tallies_.watch();
     jobs_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
       pods_.owner_changed(previous, current);
     });
@@ -107,24 +109,23 @@ class JobController final : public LoopController {
   Informer& jobs_;
   ControllerRefManager pods_;
   PodControl control_;
+  OwnerTallies<JobTally> tallies_;
   OrphanPodController strays_;
 };
 
 Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {
   const ObjectPtr job = jobs_.get(key);
   Outcome outcome;
-  if (!job) co_return outcome;
-  if (!job_end(job->root()).is_null()) {
+  const bool ended = job && !job_end(job->root()).is_null();
+  if (!job || ended || managed_externally(*job)) {
+    tallies_.erase(key);
+    if (!ended) co_return outcome;
     auto expired = co_await expire(job);
     co_return expired;
   }
-  if (managed_externally(*job)) co_return outcome;
-  SKIFF_CO_TRY(const api::LabelSelector selector,
-               api::LabelSelector::from((*job)["spec"]["selector"]));
-  std::vector<ObjectPtr> candidates = pods_.candidates(*job);
-  SKIFF_CO_TRY(std::vector<ObjectPtr> pods,
-               co_await pods_.claim(job, selector, std::move(candidates), &outcome));
-  JobPlan plan = plan_job(*job, std::move(pods), now());
+  SKIFF_CO_TRY(const auto tally, co_await tallies_.claimed(job, &outcome));
+  tallies_.pacer().examine(tally->finished().size());
+  JobPlan plan = plan_job(*job, *tally, now());
   if (plan.waits_for_scheduler) event(*job, "Warning", kUnscheduledReason, kUnscheduledMessage);
   outcome.requeue_after = plan.requeue_after;
   const auto done = co_await apply_plan(job, std::move(plan), &outcome);

@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-#include "batch/index_set.hpp"
+#include "index_set.hpp"
 #include "objects.hpp"
 
 namespace skiff::controllers {
@@ -53,8 +53,10 @@ struct JobPlan {
   std::optional<Duration> requeue_after;
 };
 
-// `pods` are the Job's pods. Must not be called for a finished Job.
-JobPlan plan_job(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now);
+class JobTally;
+
+// `pods` must apply to `job`. Must not be called for a finished Job.
+JobPlan plan_job(const api::Object& job, const JobTally& pods, WallTime now);
 
 bool has_job_finalizer(const Value& pod);
 // The strategic merge patch that takes the finalizer off this pod.

@@ -1,17 +1,12 @@
 // Plans a Job's pod changes and status.
 #include <set>
 
-#include "apps/replica_set.hpp"
-#include "batch/job.hpp"
+#include "batch/job_tally.hpp"
 #include "burst.hpp"
-#include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kIndexLabel = "batch.kubernetes.io/job-completion-index";
-constexpr const char* kFailureCount = "batch.kubernetes.io/job-index-failure-count";
-constexpr const char* kIgnoredCount = "batch.kubernetes.io/job-index-ignored-failure-count";
 constexpr const char* kIndexVariable = "JOB_COMPLETION_INDEX";
 constexpr std::size_t kMaxReleased = 500;     // at a time: their UIDs are 20 KB of status
 constexpr std::int64_t kBurst = 500;          // pods made or deleted at a time
@@ -19,9 +14,9 @@ constexpr std::size_t kMaxPrefixLength = 58;  // of a generated name
 
 // A pod seems to have ended in the future if the clock has been set back since, or its node's clock
 // was wrong. A backoff from then would suspend the Job for as long as that error.
-bool is_in_future(WallTime time, WallTime now) {
-  constexpr Duration kMaxClockSkew = 5min;
-  return time > now + kMaxClockSkew;
+WallTime latest_plausible(WallTime now) {
+  constexpr auto kMaxClockSkew = 5min;
+  return now + kMaxClockSkew;
 }
 
 Value job_condition(std::string_view type, std::string_view status, std::string_view reason,
@@ -35,18 +30,11 @@ Value job_condition(std::string_view type, std::string_view status, std::string_
                         {"message", message}});
 }
 
-std::optional<std::int64_t> index_of(const api::Object& pod) {
-  const auto index = parse_integer(pod.annotations()[kIndexLabel].as_string());
-  return index && *index >= 0 ? index : std::nullopt;
+std::int64_t failures_at_index(const JobPod& pod) {
+  return pod.earlier_failures + pod.earlier_ignored;
 }
 
-std::int64_t number_in(const api::Object& pod, const char* annotation) {
-  return std::max<std::int64_t>(
-      0, parse_integer(pod.annotations()[annotation].as_string()).value_or(0));
-}
-std::int64_t failures_at_index(const api::Object& pod) {
-  return number_in(pod, kFailureCount) + number_in(pod, kIgnoredCount);
-}
+bool is_ignored(const JobPod& pod) { return pod.action == FailurePolicyMatch::Action::ignore; }
 
 std::set<std::string> uids(const Value& list) {
   std::set<std::string> out;
@@ -54,11 +42,9 @@ std::set<std::string> uids(const Value& list) {
   return out;
 }
 
-bool succeeded(const api::Object& pod) { return pod["status"]["phase"].as_string() == "Succeeded"; }
-
 class JobPlanner {
  public:
-  JobPlanner(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now);
+  JobPlanner(const api::Object& job, const JobTally& pods, WallTime now);
   JobPlan run();
 
  private:
@@ -70,18 +56,6 @@ class JobPlanner {
   };
 
   bool suspended() const { return spec_["suspend"].as_bool(); }
-  bool valid_index(const api::Object& pod) const {
-    const auto index = index_of(pod);
-    return !indexed_ || (index && *index < completions_);
-  }
-  // A pod that is being deleted has failed already, unless its replacement waits for its end.
-  bool failed(const api::Object& pod) const {
-    const std::string& phase = pod["status"]["phase"].as_string();
-    return phase == "Failed" || (!replaces_failed_only_ && pod.deleting() && phase != "Succeeded");
-  }
-  FailurePolicyMatch verdict(const api::Object& pod) const {
-    return match_failure_policy(spec_["podFailurePolicy"], pod.root());
-  }
   void requeue_after(Duration after) {
     if (!plan_.requeue_after || after < *plan_.requeue_after) plan_.requeue_after = after;
   }
@@ -94,18 +68,17 @@ class JobPlanner {
   std::optional<End> existing_outcome() const;
   std::optional<End> evaluate_limits();
   std::optional<End> evaluate_indexes() const;
-  std::int64_t restarts() const;
   void manage_replicas();
   std::int64_t desired_active() const;
-  std::vector<ObjectPtr> misplaced();
+  std::vector<ObjectPtr> surplus(std::int64_t desired) const;
+  void mark_terminating(std::span<const ObjectPtr> pods);
   void make(std::int64_t count);
   Duration remaining_backoff() const;
   void make_indexed(std::int64_t count);
   Value new_pod() const;
   Value new_indexed_pod(std::int64_t index) const;
   void collect();
-  bool collectable(const ObjectPtr& pod) const;
-  void count(const api::Object& pod);
+  void count(const JobPod& pod);
   void record_suspension();
   void write_status();
   void write_end();
@@ -113,7 +86,7 @@ class JobPlanner {
   const api::Object& job_;
   const Value& spec_;
   WallTime now_;
-  std::vector<ObjectPtr> pods_;
+  const JobTally& pods_;
   bool indexed_;
   bool per_index_;
   bool replaces_failed_only_;
@@ -122,36 +95,30 @@ class JobPlanner {
   Value uncounted_succeeded_ = Value::array();
   Value uncounted_failed_ = Value::array();
   std::set<std::string> known_;  // UIDs in the two lists
-  std::vector<ObjectPtr> active_;
-  std::int64_t terminating_ = 0;
-  std::int64_t succeeded_ = 0;  // counted or not
+  JobTally::Counts counts_;      // after the deletions of this plan
+  std::int64_t succeeded_ = 0;   // counted or not
   std::int64_t failed_ = 0;
   IndexSet counted_indexes_;
   IndexSet succeeded_indexes_;
   IndexSet failed_indexes_;
-  IndexSet active_indexes_;
   // The last failed pod of an index, kept until its successor has taken over its count of failures.
-  std::map<std::int64_t, ObjectPtr> waiting_;
+  std::map<std::int64_t, const JobPod*> waiting_;
   std::optional<End> end_;
   JobPlan plan_;
 };
 
-JobPlanner::JobPlanner(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now)
+JobPlanner::JobPlanner(const api::Object& job, const JobTally& pods, WallTime now)
     : job_(job),
       spec_(job["spec"]),
       now_(now),
-      pods_(std::move(pods)),
+      pods_(pods),
       indexed_(spec_["completionMode"].as_string() == "Indexed"),
       per_index_(indexed_ && !spec_["backoffLimitPerIndex"].is_null()),
-      replaces_failed_only_(spec_["podReplacementPolicy"].as_string() == "Failed" ||
-                            spec_["podFailurePolicy"].is_object()),
+      replaces_failed_only_(replaces_failed_only(spec_)),
       completions_(spec_["completions"].as_int(-1)),
-      status_(job["status"]) {
+      status_(job["status"]),
+      counts_(pods.counts()) {
   if (!status_.is_object()) status_ = Value::object();
-  for (const ObjectPtr& pod : pods_) {
-    if (pod_active(pod->root())) active_.push_back(pod);
-    if (pod_terminating(pod->root())) ++terminating_;
-  }
 }
 
 JobPlan JobPlanner::run() {
@@ -160,12 +127,12 @@ JobPlan JobPlanner::run() {
   if (status_["startTime"].is_null() && !suspended()) status_.set("startTime", format_time(now_));
   end_ = evaluate();
   if (end_) {
-    terminating_ += std::ssize(active_);
-    plan_.removed = std::exchange(active_, {});
+    plan_.removed = pods_.any_active(kBurst);
+    mark_terminating(plan_.removed);
   } else {
     if (!job_.deleting()) manage_replicas();
     const bool enough = completions_ < 0 ? succeeded_ > 0 : succeeded_ >= completions_;
-    if (enough && active_.empty() && plan_.created.empty()) {
+    if (enough && counts_.active == 0 && plan_.created.empty()) {
       end_ = End{true, "CompletionsReached", "Reached expected number of succeeded pods"};
     } else if (!job_.deleting()) {
       record_suspension();
@@ -179,15 +146,11 @@ JobPlan JobPlanner::run() {
 
 // Pods that were noted as finished and have lost their finalizer since move to the counters.
 void JobPlanner::flush_uncounted() {
-  std::set<std::string> held;
-  for (const ObjectPtr& pod : pods_) {
-    if (has_job_finalizer(pod->root())) held.insert(pod->uid());
-  }
   const Value& uncounted_pods = status_["uncountedTerminatedPods"];
   const auto settle = [&](const char* field, Value& keep) {
     std::int64_t settled = 0;
     for (const std::string& uid : uids(uncounted_pods[field])) {
-      if (held.contains(uid)) {
+      if (pods_.tracked().contains(uid)) {
         keep.push_back(uid);
         known_.insert(uid);
       } else {
@@ -205,11 +168,10 @@ void JobPlanner::flush_uncounted() {
 void JobPlanner::tally() {
   succeeded_ = status_["succeeded"].as_int() + std::ssize(uncounted_succeeded_.items());
   failed_ = status_["failed"].as_int() + std::ssize(uncounted_failed_.items());
-  for (const ObjectPtr& pod : pods_) {
-    const bool fresh = has_job_finalizer(pod->root()) && !known_.contains(pod->uid());
-    if (!fresh || !valid_index(*pod)) continue;
-    if (succeeded(*pod)) ++succeeded_;
-    if (failed(*pod) && verdict(*pod).action != FailurePolicyMatch::Action::ignore) ++failed_;
+  for (const auto& [uid, pod] : pods_.finished()) {
+    if (!pod.valid || known_.contains(uid)) continue;
+    if (pod.succeeded) ++succeeded_;
+    if (pod.failed && !is_ignored(pod)) ++failed_;
   }
   if (indexed_) tally_indexes();
 }
@@ -218,50 +180,40 @@ void JobPlanner::tally_indexes() {
   counted_indexes_ = IndexSet::parse(status_["completedIndexes"].as_string(), completions_);
   succeeded_indexes_ = counted_indexes_;
   failed_indexes_ = IndexSet::parse(status_["failedIndexes"].as_string(), completions_);
-  for (const ObjectPtr& pod : active_) {
-    if (const auto index = index_of(*pod)) active_indexes_.insert(*index);
-  }
   const std::int64_t limit = spec_["backoffLimitPerIndex"].as_int();
-  for (const ObjectPtr& pod : pods_) {
-    if (!has_job_finalizer(pod->root()) || !valid_index(*pod)) continue;
-    const std::int64_t index = *index_of(*pod);
-    if (succeeded(*pod)) succeeded_indexes_.insert(index);
-    if (!per_index_ || !failed(*pod)) continue;
-    using enum FailurePolicyMatch::Action;
-    const auto action = verdict(*pod).action;
-    const bool spent = action != ignore && number_in(*pod, kFailureCount) >= limit;
-    if (action == fail_index || spent) failed_indexes_.insert(index);
+  for (const auto& [uid, pod] : pods_.finished()) {
+    if (!pod.index) continue;
+    if (pod.succeeded) succeeded_indexes_.insert(*pod.index);
+    if (!per_index_ || !pod.failed) continue;
+    const bool spent = !is_ignored(pod) && pod.earlier_failures >= limit;
+    if (pod.action == FailurePolicyMatch::Action::fail_index || spent)
+      failed_indexes_.insert(*pod.index);
   }
   succeeded_ = succeeded_indexes_.size();
   if (per_index_) find_waiting();
 }
 
 void JobPlanner::find_waiting() {
-  const auto rank = [](const api::Object& pod) {
-    return std::pair(failures_at_index(pod), finished_at(pod.root()));
+  const auto rank = [](const JobPod& pod) {
+    return std::pair(failures_at_index(pod), pod.finished);
   };
-  for (const ObjectPtr& pod : pods_) {
-    if (!has_job_finalizer(pod->root()) || !valid_index(*pod) || !failed(*pod)) continue;
-    const std::int64_t index = *index_of(*pod);
+  for (const auto& [uid, pod] : pods_.finished()) {
+    if (!pod.index || !pod.failed) continue;
+    const std::int64_t index = *pod.index;
     if (succeeded_indexes_.contains(index) || failed_indexes_.contains(index) ||
-        active_indexes_.contains(index)) {
+        pods_.active_indexes().contains(index)) {
       continue;
     }
-    ObjectPtr& last = waiting_[index];
-    if (!last || rank(*last) <= rank(*pod)) last = pod;
+    const JobPod*& last = waiting_[index];
+    if (last == nullptr || rank(*last) <= rank(pod)) last = &pod;
   }
 }
 
 // Decides whether the Job must finish. An earlier decision is final.
 std::optional<JobPlanner::End> JobPlanner::evaluate() {
   if (auto end = existing_outcome()) return end;
-  for (const ObjectPtr& pod : pods_) {
-    if (!failed(*pod)) continue;
-    FailurePolicyMatch v = verdict(*pod);
-    if (v.action == FailurePolicyMatch::Action::fail_job) {
-      return End{false, "PodFailurePolicy", std::move(v.message)};
-    }
-  }
+  if (auto message = pods_.fatal_failure())
+    return End{false, "PodFailurePolicy", std::move(*message)};
   if (auto end = evaluate_limits()) return end;
   return indexed_ ? evaluate_indexes() : std::nullopt;
 }
@@ -277,7 +229,9 @@ std::optional<JobPlanner::End> JobPlanner::existing_outcome() const {
 
 std::optional<JobPlanner::End> JobPlanner::evaluate_limits() {
   const std::int64_t limit = spec_["backoffLimit"].as_int(6);
-  const std::int64_t again = restarts();
+  // Containers that are restarted in place do not appear as failed pods.
+  const bool in_place = spec_["template"]["spec"]["restartPolicy"].as_string() == "OnFailure";
+  const std::int64_t again = in_place ? counts_.restarts : 0;
   if (failed_ > limit || (again > 0 && again >= limit)) {
     return End{false, "BackoffLimitExceeded", "Job has reached the specified backoff limit"};
   }
@@ -290,19 +244,6 @@ std::optional<JobPlanner::End> JobPlanner::evaluate_limits() {
   }
   requeue_after(left);
   return std::nullopt;
-}
-
-// Counts in-place container restarts, which do not appear as failed pods.
-std::int64_t JobPlanner::restarts() const {
-  if (spec_["template"]["spec"]["restartPolicy"].as_string() != "OnFailure") return 0;
-  std::int64_t sum = 0;
-  for (const ObjectPtr& pod : pods_) {
-    if (api::is_pod_terminal(pod->root())) continue;
-    for (const char* list : {"initContainerStatuses", "containerStatuses"}) {
-      for (const Value& c : (*pod)["status"][list].items()) sum += c["restartCount"].as_int();
-    }
-  }
-  return sum;
 }
 
 std::optional<JobPlanner::End> JobPlanner::evaluate_indexes() const {
@@ -323,25 +264,12 @@ std::optional<JobPlanner::End> JobPlanner::evaluate_indexes() const {
 // Adjusts the number of active pods. One plan either creates or deletes pods.
 void JobPlanner::manage_replicas() {
   const std::int64_t desired = suspended() ? 0 : desired_active();
-  std::vector<ObjectPtr> surplus = misplaced();
-  const std::int64_t more = std::ssize(active_) - desired;
-  if (more > 0) {
-    auto victims = pods_to_delete(active_, static_cast<std::size_t>(more), {}, now_);
-    surplus.insert(surplus.end(), victims.begin(), victims.end());
-  }
-  if (!surplus.empty()) {
-    if (std::ssize(surplus) > kBurst) surplus.resize(kBurst);
-    std::erase_if(active_, [&](const ObjectPtr& pod) {
-      return std::ranges::find(surplus, pod) != surplus.end();
-    });
-    terminating_ += std::ssize(surplus);
-    plan_.uncounted = std::move(surplus);
-    return;
-  }
-  const std::int64_t awaiting_termination = replaces_failed_only_ ? terminating_ : 0;
-  const std::int64_t missing = desired - std::ssize(active_) - awaiting_termination;
+  plan_.uncounted = surplus(desired);
+  if (!plan_.uncounted.empty()) return mark_terminating(plan_.uncounted);
+  const std::int64_t awaiting_termination = replaces_failed_only_ ? counts_.terminating : 0;
+  const std::int64_t missing = desired - counts_.active - awaiting_termination;
   if (missing <= 0) return;
-  const std::int64_t headroom = unscheduled_headroom(job_.root(), active_);
+  const std::int64_t headroom = unscheduled_headroom(job_.root(), counts_.unscheduled);
   plan_.waits_for_scheduler = headroom == 0;
   if (headroom > 0) make(std::min({missing, headroom, burst_size(spec_, kBurst)}));
 }
@@ -349,26 +277,27 @@ void JobPlanner::manage_replicas() {
 std::int64_t JobPlanner::desired_active() const {
   const std::int64_t parallelism = spec_["parallelism"].as_int(1);
   // Without a number of completions the first success ends it: the others may finish.
-  if (completions_ < 0) return succeeded_ > 0 ? std::ssize(active_) : parallelism;
+  if (completions_ < 0) return succeeded_ > 0 ? counts_.active : parallelism;
   return std::clamp<std::int64_t>(completions_ - succeeded_, 0, parallelism);
 }
 
-// Takes active pods out whose index is none, or has another pod already.
-std::vector<ObjectPtr> JobPlanner::misplaced() {
-  std::vector<ObjectPtr> out;
-  if (!indexed_) return out;
-  std::map<std::int64_t, std::vector<ObjectPtr>> at;
-  for (ObjectPtr& pod : active_) {
-    valid_index(*pod) ? at[*index_of(*pod)].push_back(pod) : out.push_back(pod);
+// The misplaced pods, and as many others as exceed `desired`.
+std::vector<ObjectPtr> JobPlanner::surplus(std::int64_t desired) const {
+  std::vector<ObjectPtr> pods = pods_.misplaced(kBurst, now_);
+  const std::int64_t total = std::min(counts_.active - desired, kBurst);
+  if (total <= std::ssize(pods)) return pods;
+  const std::set<ObjectPtr> misplaced(pods.begin(), pods.end());
+  for (ObjectPtr& pod : pods_.pods_to_delete(static_cast<std::size_t>(total), now_)) {
+    if (std::ssize(pods) < total && !misplaced.contains(pod)) pods.push_back(std::move(pod));
   }
-  for (auto& [index, pods] : at) {
-    if (pods.size() < 2) continue;
-    const std::size_t others = pods.size() - 1;
-    for (ObjectPtr& pod : pods_to_delete(std::move(pods), others, {}, now_)) out.push_back(pod);
-  }
-  std::erase_if(active_,
-                [&](const ObjectPtr& pod) { return std::ranges::find(out, pod) != out.end(); });
-  return out;
+  return pods;
+}
+
+void JobPlanner::mark_terminating(std::span<const ObjectPtr> pods) {
+  counts_.active -= std::ssize(pods);
+  counts_.terminating += std::ssize(pods);
+  counts_.ready -=
+      std::ranges::count_if(pods, [](const ObjectPtr& pod) { return api::is_ready(pod->root()); });
 }
 
 void JobPlanner::make(std::int64_t count) {
@@ -381,40 +310,34 @@ void JobPlanner::make(std::int64_t count) {
 
 // The backoff is derived from the pods' failures since the last success, so it survives a restart.
 Duration JobPlanner::remaining_backoff() const {
-  WallTime success{};
-  WallTime last{};
-  for (const ObjectPtr& pod : pods_) {
-    if (!succeeded(*pod)) continue;
-    const WallTime at = finished_at(pod->root());
-    if (!is_in_future(at, now_)) success = std::max(success, at);
-  }
+  constexpr std::int64_t kEnoughFailures = 32;  // for the longest backoff
+  const auto newest = [this](const JobTally::Times& times) {
+    return std::make_reverse_iterator(times.upper_bound(latest_plausible(now_)));
+  };
+  const auto last_success = newest(pods_.success_times());
+  const WallTime success =
+      last_success == pods_.success_times().rend() ? WallTime{} : last_success->first;
+  const auto last = newest(pods_.failure_times());
   std::int64_t failures = 0;
-  for (const ObjectPtr& pod : pods_) {
-    if (!failed(*pod)) continue;
-    const WallTime at = finished_at(pod->root());
-    if (at <= success || is_in_future(at, now_)) continue;
-    ++failures;
-    last = std::max(last, at);
+  for (auto at = last;
+       at != pods_.failure_times().rend() && at->first > success && failures < kEnoughFailures;
+       ++at) {
+    failures += at->second;
   }
-  return failures == 0 ? Duration{} : last + failure_backoff(failures) - now_;
+  return failures == 0 ? Duration{} : last->first + failure_backoff(failures) - now_;
 }
 
 void JobPlanner::make_indexed(std::int64_t count) {
-  IndexSet taken = active_indexes_;
+  IndexSet taken = pods_.active_indexes();
   taken.insert(succeeded_indexes_);
   taken.insert(failed_indexes_);
-  if (replaces_failed_only_) {
-    for (const ObjectPtr& pod : pods_) {
-      const auto index = index_of(*pod);
-      if (index && pod_terminating(pod->root())) taken.insert(*index);
-    }
-  }
+  if (replaces_failed_only_) taken.insert(pods_.terminating_indexes());
   for (const std::int64_t index : taken.missing(static_cast<std::size_t>(count), completions_)) {
     const auto last = waiting_.find(index);
     if (last != waiting_.end()) {
-      const WallTime at = finished_at(last->second->root());
+      const WallTime at = last->second->finished;
       const Duration left = at + failure_backoff(failures_at_index(*last->second) + 1) - now_;
-      if (left > Duration{} && !is_in_future(at, now_)) {
+      if (left > Duration{} && at <= latest_plausible(now_)) {
         requeue_after(left);
         continue;
       }
@@ -459,50 +382,44 @@ Value JobPlanner::new_indexed_pod(std::int64_t index) const {
   std::int64_t failures = 0;
   std::int64_t ignored = 0;
   if (const auto last = waiting_.find(index); last != waiting_.end()) {
-    failures = number_in(*last->second, kFailureCount);
-    ignored = number_in(*last->second, kIgnoredCount);
-    const bool counts = verdict(*last->second).action != FailurePolicyMatch::Action::ignore;
-    ++(counts ? failures : ignored);
+    failures = last->second->earlier_failures;
+    ignored = last->second->earlier_ignored;
+    ++(is_ignored(*last->second) ? ignored : failures);
   }
   annotations.set(kFailureCount, std::to_string(failures));
   if (ignored > 0) annotations.set(kIgnoredCount, std::to_string(ignored));
   return pod;
 }
 
-// Records finished pods in the status and removes their finalizers.
+// Records finished pods in the status and removes their finalizers. When the Job ends, that applies
+// to all of its pods.
 void JobPlanner::collect() {
-  for (const ObjectPtr& pod : pods_) {
-    if (!has_job_finalizer(pod->root()) || !collectable(pod)) continue;
-    plan_.released.push_back(pod);
-    if (!known_.contains(pod->uid())) count(*pod);
+  const bool all = job_.deleting() || end_;
+  const std::set<ObjectPtr> scaled_down(plan_.uncounted.begin(), plan_.uncounted.end());
+  const auto is_waiting = [this](const JobPod& pod) {
+    const auto last = pod.index ? waiting_.find(*pod.index) : waiting_.end();
+    return last != waiting_.end() && last->second->pod == pod.pod;
+  };
+  for (const auto& [uid, pod] : all ? pods_.tracked() : pods_.finished()) {
+    if (all ? scaled_down.contains(pod.pod) : is_waiting(pod)) continue;
+    plan_.released.push_back(pod.pod);
+    if (pod.valid && !known_.contains(uid)) count(pod);
     if (plan_.released.size() >= kMaxReleased) break;  // the others next time
   }
 }
 
-bool JobPlanner::collectable(const ObjectPtr& pod) const {
-  if (std::ranges::find(plan_.uncounted, pod) != plan_.uncounted.end()) return false;
-  if (job_.deleting() || end_ || succeeded(*pod)) return true;
-  if (!failed(*pod)) return false;
-  const auto index = index_of(*pod);
-  const auto last = index ? waiting_.find(*index) : waiting_.end();
-  return last == waiting_.end() || last->second != pod;
-}
-
-void JobPlanner::count(const api::Object& pod) {
-  if (succeeded(pod)) {
-    if (indexed_) {
-      if (valid_index(pod)) counted_indexes_.insert(*index_of(pod));
-      return;  // an index cannot be counted twice
-    }
-    uncounted_succeeded_.push_back(pod.uid());
-  } else if (failed(pod) || (end_ && !end_->success)) {
-    // When the job has failed, so have all that were running.
-    if (!valid_index(pod) || verdict(pod).action == FailurePolicyMatch::Action::ignore) return;
-    uncounted_failed_.push_back(pod.uid());
-  } else {
-    return;
+void JobPlanner::count(const JobPod& pod) {
+  if (pod.succeeded && indexed_) {
+    counted_indexes_.insert(*pod.index);  // an index cannot be counted twice
+  } else if (pod.succeeded) {
+    uncounted_succeeded_.push_back(pod.pod->uid());
+  } else if (pod.failed || (end_ && !end_->success)) {
+    // When the Job has failed, so have all that were running.
+    const FailurePolicyMatch match =
+        match_failure_policy(spec_["podFailurePolicy"], pod.pod->root());
+    if (match.action != FailurePolicyMatch::Action::ignore)
+      uncounted_failed_.push_back(pod.pod->uid());
   }
-  known_.insert(pod.uid());
 }
 
 void JobPlanner::record_suspension() {
@@ -519,11 +436,9 @@ void JobPlanner::record_suspension() {
 }
 
 void JobPlanner::write_status() {
-  const auto ready = std::ranges::count_if(
-      active_, [](const ObjectPtr& pod) { return api::is_ready(pod->root()); });
-  set_count(status_, "active", std::ssize(active_) + std::ssize(plan_.created));
-  status_.set("terminating", terminating_);
-  status_.set("ready", static_cast<std::int64_t>(ready));
+  set_count(status_, "active", counts_.active + std::ssize(plan_.created));
+  status_.set("terminating", counts_.terminating);
+  status_.set("ready", counts_.ready);
   if (indexed_) {
     if (counted_indexes_.empty()) {
       status_.erase("completedIndexes");
@@ -543,7 +458,7 @@ void JobPlanner::write_status() {
   if (api::find_condition(status_, interim).is_null()) {
     set_condition(status_, job_condition(interim, "True", end_->reason, end_->message, now_));
   }
-  if (all_counted && plan_.released.empty() && terminating_ == 0) write_end();
+  if (all_counted && plan_.released.empty() && counts_.terminating == 0) write_end();
 }
 
 void JobPlanner::write_end() {
@@ -554,8 +469,8 @@ void JobPlanner::write_end() {
 
 }  // namespace
 
-JobPlan plan_job(const api::Object& job, std::vector<ObjectPtr> pods, WallTime now) {
-  return JobPlanner(job, std::move(pods), now).run();
+JobPlan plan_job(const api::Object& job, const JobTally& pods, WallTime now) {
+  return JobPlanner(job, pods, now).run();
 }
 
 }  // namespace skiff::controllers

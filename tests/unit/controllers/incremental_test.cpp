@@ -4,13 +4,11 @@
 #include <catch2/generators/catch_generators.hpp>
 #include <set>
 
+#include "manager.hpp"
 #include "objects.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/log.hpp"
-#include "skiff/controllers/controllers.hpp"
-#include "support/fake_client.hpp"
-#include "support/loop.hpp"
 
 using namespace skiff;
 using namespace skiff::controllers;
@@ -26,29 +24,6 @@ const client::Ref kBudget = resources::kPodDisruptionBudgets.at("a", "web");
 constexpr std::size_t kNodes = 20;
 
 Value yaml(const std::string& text) { return api::parse_yaml(text).value(); }
-
-// One run of the controllers, from start to stop.
-struct Manager {
-  Manager(test::Loop& loop, test::FakeClient& api)
-      : informers(loop.env, api),
-        controllers(
-            loop.env, [&api](const std::string&) -> client::Client& { return api; }, informers,
-            options()),
-        tasks(loop) {
-    controllers.start(tasks.group);
-    informers.start(tasks.group);
-  }
-  static Options options() {
-    Options options;
-    for (const std::string_view name : Controllers::names()) {
-      if (!kIncremental.contains(std::string(name))) options.disabled.emplace(name);
-    }
-    return options;
-  }
-  client::InformerFactory informers;
-  Controllers controllers;
-  test::Tasks tasks;
-};
 
 // A ReplicaSet with a dual-stack Service and a PodDisruptionBudget.
 class Workload {
@@ -102,12 +77,6 @@ class Workload {
     loop.run(1s);
     failing_ = false;
     if (pick(3) == 0) edit([&] { run_kubelets(); });
-  }
-
-  double examined(const std::string& controller) {
-    return loop.metrics
-        .counter("skiff_controller_examined_objects_total", "", {"controller"}, {controller})
-        .value();
   }
 
   test::Loop loop;
@@ -221,7 +190,7 @@ class Workload {
   std::size_t addresses_ = 0;
   bool by_controller_ = true;
   bool failing_ = false;
-  Manager manager_{loop, api};
+  test::Manager manager_{loop, api, kIncremental};
 };
 
 // Counts without the controllers' code.
@@ -280,7 +249,7 @@ TEST_CASE("after random changes, controllers that scan all pods find nothing to 
     w.loop.run(60s - w.loop.clock.wall().time_since_epoch() % 1s + 500ms);
     check_counts(w);
     const std::size_t before = w.writes;
-    const Manager restarted(w.loop, w.api);
+    const test::Manager restarted(w.loop, w.api, kIncremental);
     w.loop.run();
     REQUIRE(w.writes == before);
   }
@@ -291,10 +260,12 @@ TEST_CASE("the work for a changed pod does not depend on the number of pods") {
   Workload w(replicas, 1);
   const auto examined_after = [&w](const std::function<void()>& change) {
     std::map<std::string, double> examined;
-    for (const std::string& name : kIncremental) examined[name] = -w.examined(name);
+    for (const std::string& name : kIncremental)
+      examined[name] = -test::examined_objects(w.loop, name);
     w.edit(change);
     w.loop.run(5s);
-    for (const std::string& name : kIncremental) examined[name] += w.examined(name);
+    for (const std::string& name : kIncremental)
+      examined[name] += test::examined_objects(w.loop, name);
     check_counts(w);
     return examined;
   };

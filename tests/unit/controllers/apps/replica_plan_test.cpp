@@ -77,7 +77,6 @@ TEST_CASE("a scale-down deletes the least valuable pods first") {
       const auto victims = tally_of(owner, pods).pods_to_delete(1, crowd, kNow);
       REQUIRE(victims.size() == 1);
       CHECK(victims[0]->name() == row.goes.name);
-      CHECK(pods_to_delete(pods, 1, crowd, kNow) == victims);
     }
   }
 }

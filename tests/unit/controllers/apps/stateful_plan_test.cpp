@@ -42,11 +42,17 @@ struct World {
   StatefulView view() const {
     StatefulView v;
     v.set = set();
-    for (const auto& [ordinal, pod] : pods) v.pods.push_back(api::Object::make(pod));
     v.current.name = current;
     v.update.name = update;
-    v.claim = [](const std::string&) { return nullptr; };
     return v;
+  }
+
+  StatefulPlan plan(const StatefulView& view) const {
+    StatefulTally tally(view.set, {}, {}, [](const std::string&) { return nullptr; });
+    for (const auto& [ordinal, pod] : pods) {
+      tally.set(pod["metadata"]["name"].as_string(), api::Object::make(pod));
+    }
+    return plan_stateful_set(view, tally, kNow);
   }
 
   bool healthy(std::int64_t ordinal) const {
@@ -112,7 +118,7 @@ void check(const World& w, const StatefulPlan& plan) {
 
 void settle(World& w) {
   for (int step = 0; step < 200; ++step) {
-    const StatefulPlan plan = plan_stateful_set(w.view(), kNow);
+    const StatefulPlan plan = w.plan(w.view());
     check(w, plan);
     w.apply(plan);
     w.current = plan.status["currentRevision"].as_string();
@@ -128,7 +134,7 @@ void settle(World& w) {
     const std::string& revision = pod["metadata"]["labels"][kRevisionLabel].as_string();
     if (!w.on_delete && ordinal - w.start >= w.partition) REQUIRE(revision == w.update);
   }
-  const StatefulPlan plan = plan_stateful_set(w.view(), kNow);
+  const StatefulPlan plan = w.plan(w.view());
   REQUIRE(plan.new_pods.empty());
   REQUIRE(plan.removed_pods.empty());
   REQUIRE(plan.status["readyReplicas"].as_int() == w.replicas);
@@ -159,7 +165,7 @@ TEST_CASE("StatefulSet invariants hold in any state, and it converges") {
         if (what == 10) pod.member("status").set("phase", below(2) == 0 ? "Failed" : "Succeeded");
         if (what == 11) w.reap();
       }
-      const StatefulPlan plan = plan_stateful_set(w.view(), kNow);
+      const StatefulPlan plan = w.plan(w.view());
       check(w, plan);
       w.apply(plan);
       w.current = plan.status["currentRevision"].as_string();
@@ -172,7 +178,8 @@ TEST_CASE("ordinals are read from names") {
   CHECK(ordinal_of("db", "db-0") == 0);
   CHECK(ordinal_of("db", "db-12") == 12);
   CHECK(ordinal_of("db-1", "db-1-2") == 2);
-  for (const char* other : {"db", "db-", "db-x", "db-1-2", "web-1", "db--1", "dbx-1"}) {
+  for (const char* other : {"db", "db-", "db-x", "db-1-2", "web-1", "db--1", "dbx-1", "db-01",
+                            "db-+1", "db--0", "db-9223372036854775807"}) {
     CHECK_FALSE(ordinal_of("db", other));
   }
 }
@@ -202,13 +209,13 @@ TEST_CASE("a rollback gives the old revision a new number") {
 TEST_CASE("the size of a StatefulSet plan does not depend on the replica count") {
   World w;
   w.replicas = w.start = w.unavailable = 2'000'000'000;
-  CHECK(plan_stateful_set(w.view(), kNow).new_pods.size() == 1);
+  CHECK(w.plan(w.view()).new_pods.size() == 1);
   w.ordered = false;
-  for (int i = 0; i < 2; ++i) w.apply(plan_stateful_set(w.view(), kNow));
+  for (int i = 0; i < 2; ++i) w.apply(w.plan(w.view()));
   REQUIRE(w.pods.size() == 1000);
   CHECK(w.pods.rbegin()->first == w.start + 999);
 
   StatefulView large = w.view();
   large.update.pod_template.member("spec").set("nodeName", std::string(1 << 20, 'x'));
-  CHECK(plan_stateful_set(large, kNow).new_pods.size() == 16);
+  CHECK(w.plan(large).new_pods.size() == 16);
 }

@@ -1,7 +1,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <random>
 
-#include "batch/job.hpp"
+#include "batch/job_tally.hpp"
 
 using namespace skiff;
 using namespace skiff::controllers;
@@ -41,10 +41,10 @@ class World {
 
   void reconcile(bool reliable) {
     if (ended()) return;
-    std::vector<ObjectPtr> pods;
-    for (const auto& [name, pod] : pods_) pods.push_back(api::Object::make(pod));
+    JobTally pods(job(), {}, {});
+    for (const auto& [name, pod] : pods_) pods.set(name, api::Object::make(pod));
     const auto stops = [&] { return !reliable && below(8) == 0; };
-    const JobPlan plan = plan_job(*job(), std::move(pods), now_);
+    const JobPlan plan = plan_job(*job(), pods, now_);
     for (const ObjectPtr& pod : plan.uncounted) {
       if (stops()) return;
       release(*pod);
@@ -190,6 +190,10 @@ TEST_CASE("indexes are kept as intervals") {
       truth.insert(a);
       other.insert(b);
       truth_other.insert(b);
+      if (i % 2 == 1) continue;
+      const std::int64_t erased = random() % 30;
+      set.erase(erased);
+      truth.erase(erased);
     }
     REQUIRE(set.size() == std::ssize(truth));
     REQUIRE(IndexSet::parse(set.to_string(), 30) == set);
@@ -197,6 +201,10 @@ TEST_CASE("indexes are kept as intervals") {
     std::vector<std::int64_t> missing;
     for (std::int64_t i = 0; i < 30; ++i) {
       REQUIRE(set.contains(i) == truth.contains(i));
+      const auto from = truth.lower_bound(i);
+      REQUIRE(set.count(i, i + 7) == std::distance(from, truth.lower_bound(i + 7)));
+      REQUIRE(set.last_below(i).value_or(-1) == (from == truth.begin() ? -1 : *std::prev(from)));
+      REQUIRE(set.first_missing(i) == (truth.contains(i) ? set.first_missing(i + 1) : i));
       if (truth.contains(i) && truth_other.contains(i)) ++common;
       if (!truth.contains(i) && missing.size() < 5) missing.push_back(i);
     }

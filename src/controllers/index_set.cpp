@@ -1,4 +1,4 @@
-#include "batch/index_set.hpp"
+#include "index_set.hpp"
 
 #include <algorithm>
 
@@ -44,6 +44,18 @@ void IndexSet::insert(const IndexSet& others) {
   for (const Interval& i : all) insert(i.first, i.last);
 }
 
+void IndexSet::erase(std::int64_t index) {
+  const auto at = std::ranges::lower_bound(intervals_, index, {}, &Interval::last);
+  if (at == intervals_.end() || at->first > index) return;
+  if (at->first == at->last) {
+    intervals_.erase(at);
+  } else if (index == at->last) {
+    --at->last;
+  } else if (const std::int64_t first = std::exchange(at->first, index + 1); first < index) {
+    intervals_.insert(at, {first, index - 1});
+  }
+}
+
 bool IndexSet::contains(std::int64_t index) const {
   const auto at = std::ranges::lower_bound(intervals_, index, {}, &Interval::last);
   return at != intervals_.end() && at->first <= index;
@@ -66,17 +78,27 @@ std::int64_t IndexSet::common(const IndexSet& other) const {
   return sum;
 }
 
+std::int64_t IndexSet::count(std::int64_t first, std::int64_t end) const {
+  IndexSet range;
+  if (first < end) range.insert(first, end - 1);
+  return common(range);
+}
+
+std::optional<std::int64_t> IndexSet::last_below(std::int64_t end) const {
+  const auto after = std::ranges::lower_bound(intervals_, end, {}, &Interval::first);
+  if (after == intervals_.begin()) return std::nullopt;
+  return std::min(std::prev(after)->last, end - 1);
+}
+
+std::int64_t IndexSet::first_missing(std::int64_t first) const {
+  const auto at = std::ranges::lower_bound(intervals_, first, {}, &Interval::last);
+  return at != intervals_.end() && at->first <= first ? at->last + 1 : first;
+}
+
 std::vector<std::int64_t> IndexSet::missing(std::size_t count, std::int64_t end) const {
   std::vector<std::int64_t> out;
-  std::int64_t next = 0;
-  auto taken = intervals_.begin();
-  while (next < end && out.size() < count) {
-    if (taken != intervals_.end() && taken->first <= next) {
-      next = taken->last + 1;
-      ++taken;
-    } else {
-      out.push_back(next++);
-    }
+  for (auto i = first_missing(0); i < end && out.size() < count; i = first_missing(i + 1)) {
+    out.push_back(i);
   }
   return out;
 }

@@ -1,0 +1,100 @@
+#include "apps/stateful_tally.hpp"
+
+#include "apps/revisions.hpp"
+#include "burst.hpp"
+
+namespace skiff::controllers {
+
+StatefulTally::StatefulTally(ObjectPtr set, api::LabelSelector selector,
+                             std::vector<ObjectPtr> pods, FindClaim find_claim)
+    : OwnerTally(std::move(set), std::move(selector), std::move(pods)),
+      find_claim_(std::move(find_claim)) {}
+
+bool StatefulTally::has_same_inputs(const api::Object& set) const {
+  const auto inputs = [](const Value& spec) {
+    return std::tie(spec["volumeClaimTemplates"], spec["persistentVolumeClaimRetentionPolicy"],
+                    spec["template"]["spec"]["nodeName"]);
+  };
+  return inputs(set["spec"]) == inputs(owner()["spec"]);
+}
+
+void StatefulTally::set(const std::string& name, const ObjectPtr& pod) {
+  // A member must have a matching name as well as matching labels.
+  const std::optional<std::int64_t> ordinal = ordinal_of(owner().name(), name);
+  if (!ordinal) return;
+  if (const auto old = members_.extract(*ordinal)) count(*ordinal, old.mapped(), -1);
+  to_repair_.erase(*ordinal);
+  to_prepare_.erase(*ordinal);
+  if (!keeps(name, pod)) return;
+  Member member{pod, std::nullopt, pod->deleting()};
+  if ((*pod)["status"]["phase"].as_string() == "Running" && api::is_ready(pod->root())) {
+    member.ready_since = pod_ready_since(pod->root()).value_or(WallTime::max());
+  }
+  count(*ordinal, members_.emplace(*ordinal, std::move(member)).first->second, 1);
+  const ReplicaRules rules(owner(), find_claim_);
+  if (!rules.repair(*pod, *ordinal).empty()) to_repair_.insert(*ordinal);
+  if (!rules.corrected_claims(*pod, *ordinal, true).empty()) to_prepare_.insert(*ordinal);
+}
+
+void StatefulTally::count(std::int64_t ordinal, const Member& member, std::int64_t change) {
+  counts_.pods += change;
+  if (counts_as_unscheduled(owner().root(), *member.pod)) counts_.unscheduled += change;
+  set_member(present_, ordinal, change > 0);
+  if (member.ready_since) {
+    counts_.ready += change;
+    set_member(ready_since_, std::pair(*member.ready_since, ordinal), change > 0);
+    if (*member.ready_since <= cutoff_) count_available(ordinal, member, change);
+  }
+  const std::string& revision = member.pod->labels()[kRevisionLabel].as_string();
+  add_count(revisions_, revision, change);
+  if (member.terminating) return;
+  std::set<std::int64_t>& live = live_by_revision_[revision];
+  set_member(live, ordinal, change > 0);
+  if (live.empty()) live_by_revision_.erase(revision);
+}
+
+void StatefulTally::count_available(std::int64_t ordinal, const Member& member,
+                                    std::int64_t change) {
+  counts_.available += change;
+  if (!member.terminating) set_member(available_, ordinal, change > 0);
+}
+
+// The cutoff moves back if the clock is set back, or if minReadySeconds grows.
+std::optional<Duration> StatefulTally::update_availability(std::chrono::seconds min_ready,
+                                                           WallTime now) {
+  const auto after = [this](WallTime time) {
+    return ready_since_.upper_bound({time, std::numeric_limits<std::int64_t>::max()});
+  };
+  const WallTime cutoff = min_ready > Duration{} ? now - min_ready : WallTime::max();
+  const auto end = after(std::max(cutoff, cutoff_));
+  for (auto at = after(std::min(cutoff, cutoff_)); at != end; ++at) {
+    count_available(at->second, members_.at(at->second), cutoff > cutoff_ ? 1 : -1);
+  }
+  cutoff_ = cutoff;
+  const auto next = after(cutoff);
+  if (next == ready_since_.end() || next->first == WallTime::max()) return std::nullopt;
+  return next->first - cutoff;
+}
+
+std::int64_t StatefulTally::count_at_revision(const std::string& revision) const {
+  const auto live = live_by_revision_.find(revision);
+  return live == live_by_revision_.end() ? 0 : std::ssize(live->second);
+}
+
+std::vector<std::int64_t> StatefulTally::highest(std::int64_t first, std::int64_t end,
+                                                 std::size_t count,
+                                                 const std::string* except_revision) const {
+  std::vector<std::int64_t> found;
+  for (const auto& [revision, ordinals] : live_by_revision_) {
+    if (except_revision != nullptr && revision == *except_revision) continue;
+    auto at = std::make_reverse_iterator(ordinals.lower_bound(end));
+    for (std::size_t left = count; left > 0 && at != ordinals.rend() && *at >= first; --left) {
+      found.push_back(*at++);
+    }
+  }
+  std::ranges::sort(found, std::greater());
+  found.resize(std::min(found.size(), count));
+  return found;
+}
+
+}  // namespace skiff::controllers
