@@ -21,6 +21,7 @@
 #include "skiff/base/crash_report.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/linux/huge_pages.hpp"
 #include "skiff/linux/program.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -83,6 +84,24 @@ Task<void> trim_memory(Clock* clock) {
     const TimePoint began = clock->now();
     ::malloc_trim(0);
     period = std::clamp<Duration>((clock->now() - began) * kPeriodPerTrimTime, 1min, 15min);
+  }
+}
+
+Task<void> use_huge_pages(Env env) {
+  constexpr std::size_t kLargeHeapBytes = 128U << 20U;
+  constexpr long kMinPageFaults = 2000;  // NOLINT: the type of ru_minflt
+  if (!sys::huge_pages_allowed()) co_return;
+  for (rusage before{}, usage{};;) {
+    const std::span<std::byte> heap = sys::main_heap();
+    const bool large = heap.size() >= kLargeHeapBytes;
+    ::getrusage(RUSAGE_THREAD, &usage);
+    // Only page faults add small pages. Compacting memory for huge pages adds to memory pressure.
+    if (large && usage.ru_minflt - before.ru_minflt >= kMinPageFaults && !MemoryMonitor::is_low()) {
+      before = usage;
+      std::function<void()> collapse = [heap] { sys::collapse_resident_pages(heap); };
+      co_await env.blocking->run(std::move(collapse));
+    }
+    co_await env.clock->sleep_for(large ? 1s : 10s);
   }
 }
 

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "options/options.hpp"
+#include "skiff/base/env.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/base/program.hpp"
@@ -29,6 +30,9 @@ Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir);
 // Shortly after startup, releases the executable pages and memory that only startup needed. Then
 // returns free heap memory to the kernel about once a minute, until it is cancelled.
 Task<void> trim_memory(Clock* clock);
+
+// Keeps the heap in huge pages while it is large, until it is cancelled. Call on the main thread.
+Task<void> use_huge_pages(Env env);
 
 // The init process of a local cluster's node creates this file before it stops the node.
 inline constexpr const char* kShutdownMarker = "/run/skiff-shutdown";

@@ -388,8 +388,10 @@ class Server {
       supervise(component_env(env_, "manifests"), parts_, &manifests_,
                 [this] { return make_manifests(); });
     }
-    supervise(env_, "memory-trimming", parts_,
-              [this](TaskGroup& group) { group.spawn("trim memory", trim_memory(&clock_)); });
+    supervise(env_, "memory-trimming", parts_, [this](TaskGroup& group) {
+      group.spawn("trim memory", trim_memory(&clock_));
+      group.spawn("huge pages", use_huge_pages(env_));
+    });
     co_return Result<void>();
   }
 
