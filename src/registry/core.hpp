@@ -83,7 +83,7 @@ struct Core {
   // Counts work on documents of that size. In-process clients make many calls without suspending,
   // so the caller must yield when this returns true.
   bool should_yield(std::size_t bytes) {
-    constexpr std::size_t kYieldBytes = 2 * 1024 * 1024;
+    constexpr std::size_t kYieldBytes = 512 * 1024;
     if ((work_bytes += bytes) <= kYieldBytes) return false;
     work_bytes = 0;
     return true;

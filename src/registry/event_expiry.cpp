@@ -11,10 +11,7 @@ constexpr std::size_t kMaxPerCommit = 1000;
 }  // namespace
 
 void EventExpiry::note(const store::Item& item, Duration lifetime) {
-  const TimePoint deadline = env_.clock->now() + lifetime;
-  auto at = entries_.end();
-  while (at != entries_.begin() && std::prev(at)->deadline > deadline) --at;
-  entries_.insert(at, Entry{deadline, item.key, item.modified});
+  entries_.push({env_.clock->now() + lifetime, item.key, item.modified});
   if (entries_.size() == 1) changed_.notify_all();
 }
 
@@ -22,9 +19,9 @@ std::vector<store::Op> EventExpiry::due(store::Store& store) {
   static const store::Author author = std::make_shared<const std::string>("system:apiserver");
   std::vector<store::Op> ops;
   const TimePoint now = env_.clock->now();
-  while (!entries_.empty() && entries_.front().deadline <= now && ops.size() < kMaxPerCommit) {
-    const Entry entry = std::move(entries_.front());
-    entries_.pop_front();
+  while (!entries_.empty() && entries_.top().deadline <= now && ops.size() < kMaxPerCommit) {
+    const Entry entry = entries_.top();
+    entries_.pop();
     const auto item = store.get(entry.key);
     if (!item || (*item)->modified != entry.modified) continue;  // deleted or updated
     Encoded last = reopen((*item)->value);
@@ -48,7 +45,7 @@ Task<void> EventExpiry::run(store::Store* store) {
       co_await changed_.wait();
       continue;
     }
-    const TimePoint deadline = entries_.front().deadline;
+    const TimePoint deadline = entries_.top().deadline;
     if (deadline > env_.clock->now()) {
       co_await env_.clock->sleep_until(deadline + kGather);
       continue;

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <deque>
+#include <queue>
 #include <string>
 
 #include "skiff/base/env.hpp"
@@ -23,12 +24,17 @@ class EventExpiry {
     TimePoint deadline;
     std::string key;
     store::Revision modified;
+    bool operator>(const Entry& other) const {
+      return std::tie(deadline, modified) > std::tie(other.deadline, other.modified);
+    }
   };
   std::vector<store::Op> due(store::Store& store);
 
   Env env_;
   Signal changed_;
-  std::deque<Entry> entries_;  // by deadline; as many as there were Event writes in one lifetime
+  // As many as there were Event writes in one lifetime. After a restart, they are added in the
+  // order of their keys.
+  std::priority_queue<Entry, std::deque<Entry>, std::greater<>> entries_;
 };
 
 }  // namespace skiff::registry

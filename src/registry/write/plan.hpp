@@ -25,6 +25,8 @@ struct Plan {
   // The requested object, decoded and defaulted, in its storage version; after finish(), the object
   // to commit. A retry after a conflict starts from it.
   Value document;
+  // The object to commit as JSON, if `document` was freed and a retry needs it.
+  std::string encoded;
   // The resulting managedFields (managed_fields.hpp); nullopt if unchanged.
   std::optional<std::string> managed_fields;
   // Whether `document` is the object itself. Otherwise it is a request about it: a Scale, a

@@ -84,6 +84,9 @@ Error explain(const Core& core, const Target& target, const Plan& plan, const Er
 void restore_document(Write& write, Plan& plan) {
   if (write.type == Write::Type::patch || write.type == Write::Type::remove) return;
   write.object = std::move(plan.document);
+  if (!plan.encoded.empty()) {
+    write.object = api::Object::wrap(nullptr, plan.encoded)->root();
+  }
   if (!plan.is_object) return;
   to_served(*write.target.resource, write.object);
   for (const std::string_view name : {"resourceVersion", "uid"}) {
@@ -91,12 +94,17 @@ void restore_document(Write& write, Plan& plan) {
   }
 }
 
-// Frees the document of a write that cannot be retried. That is much faster before the commit,
-// while it is in the CPU's cache, and the next request reuses the memory.
-void drop_unneeded_document(const Core& core, const Write& write, Plan& plan) {
-  const bool creates = write.type == Write::Type::create && plan.operation == Operation::create;
+// Frees the document of a write unless a retry is likely to need it. That is much faster before the
+// commit, while it is in the CPU's cache, and the next write reuses the memory.
+void drop_document(const Core& core, const Write& write, Plan& plan) {
+  const bool starts_over = write.type == Write::Type::patch || write.type == Write::Type::remove;
+  const bool pinned =
+      write.type == Write::Type::update && plan.operation == Operation::update && plan.pinned;
   // A local store rejects the creation of a key only because it exists, never as a conflict.
-  if (creates && plan.is_object && !plan.generated && !core.options.shared) plan.document = {};
+  const bool creates = write.type == Write::Type::create && plan.operation == Operation::create &&
+                       plan.is_object && !core.options.shared;
+  if (creates && plan.generated) plan.encoded = plan.ops.front().value;
+  if (starts_over || pinned || creates) plan.document = {};
 }
 
 // Decides whether to retry, and adjusts the write for the next attempt.
@@ -365,7 +373,7 @@ Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
       co_await core->env.clock->sleep_for(kRaceWait);
       continue;
     }
-    drop_unneeded_document(*core, write, plan);
+    drop_document(*core, write, plan);
     std::vector<store::Op> ops = std::move(plan.ops);
     for (store::Op& op : ops) op.author = core->authors.of(context);
     const store::Op lost{.type = ops.front().type, .key = ops.front().key};
@@ -508,6 +516,7 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
         writes[i].object = std::move(original);
         if (took.error().code == Code::already_exists) again.push_back(i);
       } else {
+        drop_document(*core, writes[i], plan);
         const std::size_t first = ops.size();
         for (store::Op& op : plan.ops) op.author = author;
         std::move(plan.ops.begin(), plan.ops.end(), std::back_inserter(ops));
@@ -548,7 +557,7 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions whi
   if (converts_by_webhook(*target.resource)) {
     SKIFF_CO_TRY(listing, co_await list_converted(core, target, which));
   } else {
-    SKIFF_CO_TRY(listing, read_list(*core, target, which));
+    SKIFF_CO_TRY(listing, co_await read_list_at(core, target, which));
   }
   // A deletion copies its object several times, so a large collection is deleted in batches.
   constexpr std::size_t kBatchBytes = 4U << 20U;

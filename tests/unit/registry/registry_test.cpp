@@ -257,6 +257,50 @@ TEST_CASE("a generated name is retried on conflict") {
   CHECK((**created)["data"]["k"].as_string() == "v");
 }
 
+TEST_CASE("a generated name is retried on conflict in a batch") {
+  Fixture f;
+  f.create({"", "v1", "serviceaccounts", "default", "", ""}, R"({"metadata":{"name":"default"}})")
+      .value();
+  const SeededRandom before = f.random;
+  const auto create = [&] {
+    f.random = before;
+    Value pod = parse(
+        R"({"metadata":{"generateName":"x-"},"spec":{"containers":[{"name":"c","image":"i"}]}})");
+    std::vector<client::Write> writes{write(client::Write::Type::create, kPods.in("default"), pod)};
+    return f.run(f.client->batch(std::move(writes))).front().value();
+  };
+  const ObjectPtr first = create(), second = create();
+  CHECK(first->name() != second->name());
+  CHECK(first->uid() != second->uid());
+  CHECK((*first)["spec"] == (*second)["spec"]);
+}
+
+TEST_CASE("after a restart, each Event expires by its own age") {
+  Fixture f;
+  const client::Ref events = client::resources::kEvents.in("default");
+  for (const std::string name : {"c", "a", "d", "b"}) {
+    REQUIRE(f.create(events, R"({"metadata":{"name":")" + name +
+                                 R"("},"involvedObject":{"namespace":"default"}})")
+                .has_value());
+    f.run(f.clock.sleep_for(10min));
+  }
+  f.group.cancel();
+  f.run(f.group.join());
+  registry::Registry restarted(f.env, *f.store, {});
+  TaskGroup group(f.io.get_executor());
+  REQUIRE(f.run(restarted.start(group)).has_value());
+  f.run(f.clock.sleep_for(15min));
+  for (const std::string expected : {"abcd", "abd", "bd", "b", ""}) {
+    const client::List list = f.run(f.client->list(events, {})).value();
+    std::string names;
+    for (const ObjectPtr& event : list.items) names += event->name();
+    CHECK(names == expected);
+    f.run(f.clock.sleep_for(10min));
+  }
+  group.cancel();
+  f.run(group.join());
+}
+
 TEST_CASE("bindings in one batch") {
   Fixture f;
   f.create({"", "v1", "serviceaccounts", "default", "", ""}, R"({"metadata":{"name":"default"}})")
