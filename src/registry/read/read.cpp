@@ -282,11 +282,34 @@ Result<Listing> finish_list(Reading& r, const Result<bool>& more) {
 std::size_t selection_work(const Core& core, const Reading& r) {
   if (r.selection.everything()) return 0;
   const Result<store::Page> page = core.store.range(r.range, kScanChunk);
-  std::size_t bytes = 0;
+  std::size_t work = 0;
   if (page) {
-    for (const ItemPtr& item : page->items) bytes += item->value.size();
+    for (const ItemPtr& item : page->items) work += r.selection.work(*item);
   }
-  return bytes / 4;
+  return work;
+}
+
+// Like gather(), for a list with a selector, whose first kScanChunk objects have been paid for. If
+// those do not fill the page, it holds on to all others before it first yields, so that neither
+// writes nor compaction can affect the result.
+Task<Result<bool>> gather_paced(const Core* core, Reading* r) {
+  Revision at = r->point.at;
+  for (const std::size_t chunk : {kScanChunk, std::size_t{0}}) {
+    SKIFF_CO_TRY(const store::Page page, core->store.range(r->range, chunk, at));
+    at = r->out.revision = page.revision;
+    std::size_t work = 0;
+    for (const ItemPtr& item : page.items) {
+      if (chunk == 0 && (work += r->selection.work(*item)) >= 8 * Pacer::kMinWork) {
+        co_await core->pacer.take_turn(std::exchange(work, 0));
+      }
+      if (!r->selection.matches(*item)) continue;
+      r->out.items.push_back(item);
+      if (r->out.items.size() == r->limit) co_return page.more || &item != &page.items.back();
+    }
+    if (!page.more) break;
+    r->range.begin = page.items.back()->key + '\0';
+  }
+  co_return false;
 }
 
 }  // namespace
@@ -304,10 +327,12 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
   std::size_t work = selection_work(*core, r);
   if (work >= Pacer::kMinWork) co_await core->pacer.take_turn(std::exchange(work, 0));
   Result<bool> more = false;
-  if (r.point.at == 0 || r.point.at >= core->store.window()) {
+  if (r.point.at != 0 && r.point.at < core->store.window()) {
+    more = co_await gather_history(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
+  } else if (r.selection.everything()) {
     more = gather(*core, r.selection, r.range, r.limit, r.point.at, r.out, r.left);
   } else {
-    more = co_await gather_history(core, &r.selection, r.range, r.limit, r.point.at, &r.out);
+    more = co_await gather_paced(core, &r);
   }
   SKIFF_CO_TRY(Listing listing, finish_list(r, more));
   for (ItemPtr& item : listing.items) {

@@ -170,6 +170,8 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
                          "\" is not a known field selector: only \"metadata.name\", "
                          "\"metadata.namespace\"");
     }
+    if (!s.node_ && test.equal && test.label == kNodeName && test.path.size() == 2)
+      s.node_ = test.value;
     s.fields_.push_back(std::move(test));
   }
   std::ranges::stable_sort(s.fields_, {}, &FieldTest::label);
@@ -211,8 +213,20 @@ bool Selection::fields_match(std::string_view json) const {
   return true;
 }
 
+bool Selection::is_on_other_node(const store::Item& item) const {
+  const auto is_other = [this](const auto& attribute) {
+    return attribute.first == kNodeName && attribute.second != *node_;
+  };
+  return node_ && std::ranges::any_of(item.attributes, is_other);
+}
+
+std::size_t Selection::work(const store::Item& item) const {
+  constexpr std::size_t kLookup = 32;
+  return is_on_other_node(item) ? kLookup : item.value.size() / 4;
+}
+
 bool Selection::matches(const store::Item& item) const {
-  return fields_match(item.value) && labels_match(item.value);
+  return !is_on_other_node(item) && fields_match(item.value) && labels_match(item.value);
 }
 
 store::Range Selection::range(const api::Resource& served, std::string_view ns) const {
@@ -230,12 +244,8 @@ store::Range Selection::range(const api::Resource& served, std::string_view ns) 
 }
 
 std::optional<std::pair<std::string, std::string>> Selection::attribute() const {
-  for (const FieldTest& test : fields_) {
-    if (test.equal && test.label == kNodeName && test.path.size() == 2) {
-      return std::pair(test.label, test.value);
-    }
-  }
-  return std::nullopt;
+  if (!node_) return std::nullopt;
+  return std::pair(std::string(kNodeName), *node_);
 }
 
 store::Attributes attributes_of(const api::Resource& stored, const api::Value& root) {

@@ -21,6 +21,8 @@ class Selection {
 
   bool everything() const noexcept { return labels_.empty() && fields_.empty(); }
   bool matches(const store::Item& item) const;
+  // About what matches() costs, in the unit of Pacer.
+  std::size_t work(const store::Item& item) const;
 
   // Where matching objects can be: one key if the selector names the object.
   store::Range range(const api::Resource& served, std::string_view ns) const;
@@ -36,13 +38,16 @@ class Selection {
     std::string value;
     bool equal = true;
   };
+  // Reads only the attributes, which an item need not have.
+  bool is_on_other_node(const store::Item& item) const;
   bool labels_match(std::string_view json) const;
   bool fields_match(std::string_view json) const;
 
   api::LabelSelector labels_;
   // Scratch space for reading the keys of a long selector in one pass. Empty for a short one.
   mutable std::map<std::string, std::string_view, std::less<>> values_;
-  std::vector<FieldTest> fields_;  // sorted by label, so that each field is looked up once
+  std::vector<FieldTest> fields_;    // sorted by label, so that each field is looked up once
+  std::optional<std::string> node_;  // the required spec.nodeName
 };
 
 // Returns a stored object's index attributes.
