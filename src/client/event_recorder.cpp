@@ -2,6 +2,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <list>
 
+#include "skiff/base/lru_map.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "wait.hpp"
 
@@ -75,8 +76,8 @@ struct EventRecorder::State {
   std::list<Record> records;  // most recently used first
   std::map<std::string, std::list<Record>::iterator> by_key;
   std::deque<std::list<Record>::iterator> pending;
-  std::map<std::string, AggregateRecord> similar;
-  std::map<std::string, Bucket> buckets;
+  LruMap<AggregateRecord> similar{kMaxRecords};
+  LruMap<Bucket> buckets{kMaxRecords};
   std::uint64_t sequence = 0;
   TimePoint last_sweep{};
 
@@ -95,7 +96,7 @@ struct EventRecorder::State {
 // Upstream's spam filter: a token bucket per object and Event type.
 bool EventRecorder::State::is_rate_limited(const std::string& object_key) {
   const TimePoint now = env.clock->now();
-  Bucket& bucket = buckets.try_emplace(object_key, Bucket{kSpamBurst, now}).first->second;
+  Bucket& bucket = buckets[object_key];
   const double elapsed = std::chrono::duration<double>(now - bucket.last).count();
   bucket.tokens = std::min(kSpamBurst, bucket.tokens + elapsed / kSpamRefillSeconds);
   bucket.last = now;
@@ -127,14 +128,12 @@ void EventRecorder::State::sweep() {
     by_key.erase(it->key);
     it = records.erase(it);
   }
-  std::erase_if(similar, [&](const auto& s) { return now - s.second.last > kSimilarWindow; });
-  std::erase_if(buckets, [&](const auto& b) {
-    const double idle = std::chrono::duration<double>(now - b.second.last).count();
-    return b.second.tokens + idle / kSpamRefillSeconds >= kSpamBurst ||
-           now - b.second.last > kIdleObject;
+  similar.erase_if([&](const AggregateRecord& group) { return now - group.last > kSimilarWindow; });
+  buckets.erase_if([&](const Bucket& bucket) {
+    const double idle = std::chrono::duration<double>(now - bucket.last).count();
+    return bucket.tokens + idle / kSpamRefillSeconds >= kSpamBurst ||
+           now - bucket.last > kIdleObject;
   });
-  while (similar.size() > kMaxRecords) similar.erase(similar.begin());
-  while (buckets.size() > kMaxRecords) buckets.erase(buckets.begin());
 }
 
 void EventRecorder::State::evict() {

@@ -8,7 +8,7 @@ namespace skiff::client {
 namespace {
 
 constexpr std::int64_t kPageSize = 500;
-constexpr std::ptrdiff_t kObjectsPerYield = 100;
+constexpr std::size_t kObjectsPerYield = 100, kBytesPerYield = 512 * 1024;
 constexpr Duration kInitialRetry = 100ms;
 constexpr Duration kMaxRetryDelay = 30s;
 constexpr Duration kHealthyWatch = 5s;  // a stream that lived this long was no failure
@@ -37,12 +37,17 @@ Task<Result<void>> list_all(Reflector* r) {
     r->revision = page.resource_version;
     options.continue_token = std::move(page.continue_token);
     // The sink parses and handles every object, and a list within the process need not suspend.
-    for (auto at = page.items.begin(); at != page.items.end();) {
-      const auto count = std::min(kObjectsPerYield, page.items.end() - at);
-      r->sink->list_page({std::make_move_iterator(at), std::make_move_iterator(at + count)});
-      at += count;
-      if (count == kObjectsPerYield) co_await yield();
+    std::vector<ObjectPtr> part;
+    std::size_t bytes = 0;
+    for (ObjectPtr& object : page.items) {
+      bytes += object->json().size();
+      part.push_back(std::move(object));
+      if (part.size() < kObjectsPerYield && bytes < kBytesPerYield) continue;
+      r->sink->list_page(std::exchange(part, {}));
+      bytes = 0;
+      co_await yield();
     }
+    if (!part.empty()) r->sink->list_page(std::move(part));
     if (options.continue_token.empty()) break;
     options.resource_version.clear();
     options.resource_version_match.clear();

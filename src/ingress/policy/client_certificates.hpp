@@ -2,8 +2,8 @@
 // handshake only collects them: a connection or a resumed session may carry requests for any host.
 #pragma once
 
-#include "lru_map.hpp"
 #include "policy/policy.hpp"
+#include "skiff/base/lru_map.hpp"
 #include "skiff/http/message.hpp"
 
 namespace skiff::ingress {

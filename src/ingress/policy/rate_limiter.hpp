@@ -4,8 +4,8 @@
 #include <map>
 #include <memory>
 
-#include "lru_map.hpp"
 #include "policy/policy.hpp"
+#include "skiff/base/lru_map.hpp"
 
 namespace skiff::ingress {
 

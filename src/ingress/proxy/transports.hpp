@@ -4,9 +4,9 @@
 
 #include <memory>
 
-#include "lru_map.hpp"
 #include "policy/policy.hpp"
 #include "proxy/backends.hpp"
+#include "skiff/base/lru_map.hpp"
 #include "skiff/http/h2c_client.hpp"
 
 namespace skiff::ingress {

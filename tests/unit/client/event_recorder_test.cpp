@@ -100,6 +100,19 @@ TEST_CASE("one object cannot flood the store") {
   CHECK(f.api.all(kEvents).size() == 26);
 }
 
+TEST_CASE("an object stays rate-limited among the Events of many others") {
+  Fixture f;
+  for (int round = 0; round < 30; ++round) {
+    f.recorder.event(pod("noisy"), "Normal", "R" + std::to_string(round), "m");
+    for (int i = 0; i < 500; ++i) {
+      f.recorder.event(pod("quiet-" + std::to_string(round * 500 + i)), "Normal", "R", "m");
+    }
+    f.loop.run(5s);
+  }
+  const auto is_noisy = [](const api::ObjectPtr& e) { return e->name().starts_with("noisy"); };
+  CHECK(std::ranges::count_if(f.api.all(kEvents), is_noisy) == 25);
+}
+
 TEST_CASE("an Event that expired on the server is recreated") {
   Fixture f;
   f.recorder.event(pod("x"), "Normal", "A", "a");

@@ -1,8 +1,8 @@
 #include <catch2/catch_test_macros.hpp>
 
-#include "lru_map.hpp"
 #include "plan.hpp"
 #include "skiff/api/ingress_support.hpp"
+#include "skiff/base/lru_map.hpp"
 
 using namespace skiff;
 using namespace skiff::ingress;

@@ -1,4 +1,4 @@
-// A map of bounded size that drops the least recently used entry.
+// A map of bounded size that drops the least recently used entry. Not thread-safe.
 #pragma once
 
 #include <list>
@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-namespace skiff::ingress {
+namespace skiff {
 
 template <class T>
 class LruMap {
@@ -28,6 +28,21 @@ class LruMap {
     return entries_.front().second;
   }
 
+  bool empty() const noexcept { return entries_.empty(); }
+
+  // Drops the entries for whose value `matches` returns true.
+  template <class Predicate>
+  void erase_if(Predicate matches) {
+    for (auto at = entries_.begin(); at != entries_.end();) {
+      if (!matches(at->second)) {
+        ++at;
+        continue;
+      }
+      index_.erase(at->first);
+      at = entries_.erase(at);
+    }
+  }
+
  private:
   using Entries = std::list<std::pair<std::string, T>>;
   std::size_t capacity_;
@@ -35,4 +50,4 @@ class LruMap {
   std::map<std::string_view, typename Entries::iterator> index_;
 };
 
-}  // namespace skiff::ingress
+}  // namespace skiff
