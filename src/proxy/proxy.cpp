@@ -12,7 +12,7 @@
 #include "skiff/base/activity.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/nft_drift.hpp"
-#include "skiff/linux/sysctl.hpp"
+#include "sysctls.hpp"
 #include "userspace/balancer.hpp"
 
 namespace skiff::proxy {
@@ -27,28 +27,6 @@ constexpr const char* kServiceLabel = "kubernetes.io/service-name";
 constexpr const char* kIndex = "service-name";  // DNS has the same
 constexpr Duration kInitialRetry = 1s, kLastRetry = 1min;
 constexpr Duration kSysctlPeriod = 5s, kLinkEventDelay = 1s;
-
-// Sets the proxy's sysctls and returns the names of those that changed. `localnet` requires the
-// IPv4 table, which guards 127.0.0.0/8.
-std::vector<std::string> apply_sysctls(bool localnet, bool log_errors) {
-  // Packets that conntrack considers invalid are not translated back, and the receiver resets the
-  // connection. This affects out-of-window packets and connections half-closed for a minute.
-  // Failure to set these is not fatal.
-  const sys::Sysctl conntrack[] = {{"net/netfilter/nf_conntrack_tcp_be_liberal", "1"},
-                                   {"net/netfilter/nf_conntrack_tcp_timeout_close_wait", "3600"}};
-  std::vector<std::string> changed;
-  for (const sys::Sysctl& s : conntrack) {
-    if (s.differs() && netlink::write_sysctl(s.name, s.value)) changed.push_back(s.name);
-  }
-  const sys::Sysctl loopback{"net/ipv4/conf/all/route_localnet", "1"};
-  if (!localnet || !loopback.differs()) return changed;
-  const Result<void> set = netlink::write_sysctl(loopback.name, loopback.value);
-  if (set) changed.push_back(loopback.name);
-  if (!set && log_errors) {
-    log::warn("proxy", "failed to enable NodePorts on 127.0.0.1", {{"error", set.error()}});
-  }
-  return changed;
-}
 
 client::ListOptions of_node(const std::string& name) {
   client::ListOptions options;
@@ -455,8 +433,14 @@ Task<bool> Proxy::State::write(Table* table, bool whole) {
   const nft::IpHeader ip = nft::ip_header(table->v6());
   nft::Batch batch(ip.family, options.table);
   if (whole) write_skeleton(batch, options, ip);
-  const Changes changes = whole ? table->take_everything() : table->take_changes();
-  changes.write(batch);
+  std::function<void()> add_changes = [table, whole, &batch] {
+    (whole ? table->take_everything() : table->take_changes()).write(batch);
+  };
+  if (table->endpoints() > kLargeService) {
+    co_await env.blocking->run(std::move(add_changes));
+  } else {
+    add_changes();
+  }
   auto udp = table->take_udp();
   if (!batch.empty()) {
     const auto begun = env.clock->now();
