@@ -3,6 +3,8 @@
 
 #include "controller.hpp"
 #include "custom_resources.hpp"
+#include "pod_control.hpp"
+#include "pod_tally.hpp"
 #include "skiff/api/schema.hpp"
 
 namespace skiff::controllers {
@@ -13,8 +15,8 @@ constexpr std::int64_t kPage = 500;
 // As upstream. `kubectl delete -f` of a manifest that starts with its Namespace goes on to delete
 // the contents, and fails if they are already gone.
 constexpr Duration kContentDeletionDelay = 5s;
-// Backoff for content held by finalizers or grace periods. Pods are watched; other resources are
-// polled.
+// Backoff for content held by finalizers or grace periods. Each check lists all remaining objects,
+// so only the deletion of the last pod causes an earlier one.
 constexpr Duration kInitialRecheck = 500ms;
 constexpr Duration kMaxRecheck = 30s;
 
@@ -46,7 +48,8 @@ class NamespaceController final : public LoopController {
         pods_(informer(resources::kPods)),
         definitions_(informer(resources::kCustomResourceDefinitions)),
         services_(informer(kApiServices)),
-        read_api_(std::move(read_api)) {}
+        read_api_(std::move(read_api)),
+        pacer_(context.env, "namespace") {}
 
   std::string_view name() const override { return "namespace"; }
 
@@ -56,13 +59,20 @@ class NamespaceController final : public LoopController {
         recheck_delays_.erase(previous->name());
         start_times_.erase(previous->name());
       } else if (current->deleting() && holds(current->root())) {
-        queue.add(current->key());
+        // A check writes its counts to the status.
+        const bool checked =
+            previous && previous->deleting() && (*previous)["status"] != (*current)["status"];
+        if (!checked) queue.add(current->key());
       }
     });
     pods_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (current) return;
       const ObjectPtr ns = namespaces_.get("", previous->ns());
-      if (ns && ns->deleting()) queue.add(ns->key());
+      if (!ns || !ns->deleting()) return;
+      const auto other = pods_.all().lower_bound({ns->name(), ""});
+      if (other != pods_.all().end() && other->first.ns == ns->name()) return;
+      recheck_delays_.erase(ns->name());
+      queue.add(ns->key());
     });
   }
 
@@ -81,6 +91,7 @@ class NamespaceController final : public LoopController {
   Informer& definitions_;
   Informer& services_;
   ReadApi read_api_;
+  ScanPacer pacer_;
   std::map<std::string, Duration> recheck_delays_;  // recheck backoff
   std::map<std::string, TimePoint> start_times_;    // of deleting the content
 };
@@ -171,6 +182,7 @@ Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent
     SKIFF_CO_TRY(client::List page, co_await context_.client->list(ref, options));
     any = any || !page.items.empty();
     options.continue_token = std::move(page.continue_token);
+    if (pacer_.examine(page.items.size())) co_await yield();
     SKIFF_CO_CHECK(co_await delete_all(ref, std::move(page.items), remains));
   } while (!options.continue_token.empty());
   if (any) co_return co_await count(std::move(ref), remains);
@@ -189,6 +201,7 @@ Task<Result<void>> NamespaceController::count(Ref ref, RemainingContent* remains
         ++remains->finalizers[f.as_string()];
       }
     }
+    if (pacer_.examine(page.items.size())) co_await yield();
   } while (!options.continue_token.empty());
   co_return Result<void>{};
 }
@@ -206,7 +219,7 @@ Task<Result<void>> NamespaceController::delete_all(Ref ref, std::vector<ObjectPt
     writes.push_back(std::move(write));
   }
   if (writes.empty()) co_return Result<void>{};
-  const auto results = co_await context_.client->batch(std::move(writes));
+  const auto results = co_await write_in_batches(context_.client, std::move(writes));
   for (const auto& result : results) {
     if (result || result.error().code == Code::not_found) continue;
     remains->failure = result.error().message;
