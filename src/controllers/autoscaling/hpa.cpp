@@ -2,6 +2,7 @@
 #include <set>
 
 #include "autoscaling/hpa_replica_calculator.hpp"
+#include "pod_index.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::controllers {
@@ -51,7 +52,9 @@ class HpaController final : public LoopController {
         pods_(informer(resources::kPods)),
         kinds_(informer(resources::kCustomResourceDefinitions)),
         metrics_(options.read_api),
-        period_(options.autoscaler_period) {}
+        period_(options.autoscaler_period) {
+    index_by_label(pods_);
+  }
 
   std::string_view name() const override { return "horizontalpodautoscaler"; }
 
@@ -141,7 +144,7 @@ Result<void> HpaController::check_selector(SyncState& state) {
     give_up(state, "InvalidSelector", "InvalidSelector", selector.error().message);
     return selector.error();
   }
-  for (ObjectPtr& pod : pods_.in_namespace(state.autoscaler->ns())) {
+  for (ObjectPtr& pod : pod_candidates(pods_, state.autoscaler->ns(), *selector)) {
     if (selector->matches(pod->labels())) state.target.pods.push_back(std::move(pod));
   }
   const auto rivals = claims_.claim(state.autoscaler->key(), state.target.pods);
