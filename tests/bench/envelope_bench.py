@@ -3,8 +3,8 @@
 `skiff server` with its durable store. The nodes are simulated.
 
 One large Deployment has a fifth of the pods. The others are in Deployments of 100, 30 to a namespace. Each Deployment has a
-Service and a PodDisruptionBudget. The phases are: create all pods, update the large Deployment, restart the server, and replace
-single pods of the large Deployment.
+Service and a PodDisruptionBudget. The phases are: create all pods, update the large Deployment, restart the server, replace
+single pods of the large Deployment, and delete that Deployment and the namespaces of the others.
 
 Another client sends a GET every 20 ms meanwhile. "stall" is the CPU time that the event loop uses while one such request is
 unanswered; unlike the latencies, it hardly depends on other load on the machine."""
@@ -179,6 +179,15 @@ class Envelope:
             self.wait("the deletion of " + name, lambda: not exists(name))
             time.sleep(1.5)  # longer than the controllers' batching delays
 
+    def delete(self):
+        self.api.call("DELETE", "/apis/apps/v1/namespaces/default/deployments/large")
+        namespaces = {d[0] for d in self.deployments} - {"default"}
+        for namespace in sorted(namespaces):
+            self.api.call("DELETE", "/api/v1/namespaces/" + namespace)
+        self.wait("the deletion of the pods", lambda: not self.api.call("GET", "/api/v1/namespaces/default/pods?limit=1")["items"])
+        self.wait("the deletion of the namespaces",
+                  lambda: not namespaces & {n["metadata"]["name"] for n in self.api.call("GET", "/api/v1/namespaces")["items"]})
+
     def metrics(self):
         text = self.api.call("GET", "/metrics")
         busy = {m[1]: float(m[2]) for m in re.finditer(r'^skiff_component_busy_seconds_total\{component="(.*)"\} (\S+)', text, re.M)}
@@ -220,6 +229,7 @@ class Envelope:
         self.measure(f"replace {REPLACED_PODS} pods one by one", REPLACED_PODS, self.replace_pods)
         self.wait_rolled_out(*self.large, generation=2)
         self.check_endpoints()
+        self.measure(f"delete {options.pods} pods", options.pods, self.delete)
         check("unexpected exception" not in self.cluster.log_file.read_text(errors="replace"), "the server logged an exception")
 
 
