@@ -78,9 +78,23 @@ bool range_in_use(State& state, const api::Object& object) {
                              [&](const ObjectPtr& a) { return a->name().starts_with(start); });
 }
 
+// PVC protection keeps a PVC for as long as a scheduled pod uses it. An orphaned pod can do so
+// indefinitely.
+bool claim_in_use(State& state, const api::Object& object) {
+  if (object.kind() != "PersistentVolumeClaim") return false;
+  const auto is_claim = [&](const Value& volume) {
+    return volume["persistentVolumeClaim"]["claimName"].as_string() == object.name();
+  };
+  return std::ranges::any_of(state.of("pods"), [&](const ObjectPtr& pod) {
+    return pod->ns() == object.ns() && api::controller_of(pod->root()) == nullptr &&
+           (*pod)["status"]["phase"].as_string() == "Running" &&
+           std::ranges::any_of((*pod)["spec"]["volumes"].items(), is_claim);
+  });
+}
+
 void nothing_is_stuck(State& state) {
   for (const auto& [uid, object] : state.by_uid) {
-    if (object->deleting() && !range_in_use(state, *object)) {
+    if (object->deleting() && !range_in_use(state, *object) && !claim_in_use(state, *object)) {
       state.report_error(*object, "stays Terminating, finalizers {}",
                          api::to_json(object->metadata()["finalizers"]));
     }
