@@ -32,6 +32,9 @@ void SchedulingQueue::leave(Entry& e) {
   for (std::size_t kind = 0; kind < kKinds; ++kind) {
     if (has(e.retry_on, kind)) waiting_[kind].erase(e.pod->uid);
   }
+  for (const std::string& claim : e.pod->claims) {
+    waiting_by_claim_.erase({e.pod->key.ns, claim, e.pod->uid});
+  }
 }
 
 void SchedulingQueue::activate(Entry& e) {
@@ -137,13 +140,31 @@ void SchedulingQueue::failed(const std::string& uid, bool retry, Changes retry_o
   for (std::size_t kind = 0; kind < kKinds; ++kind) {
     if (has(retry_on, kind)) waiting_[kind].insert(uid);
   }
+  if ((retry_on & change::storage) == 0) return;
+  for (const std::string& claim : e.pod->claims)
+    waiting_by_claim_.insert({e.pod->key.ns, claim, uid});
+}
+
+void SchedulingQueue::record_change(Changes what) {
+  ++changes_;
+  for (std::size_t kind = 0; kind < kKinds; ++kind) {
+    if (has(what, kind)) last_change_[kind] = changes_;
+  }
+}
+
+void SchedulingQueue::wake_users_of(const std::string& ns, const std::string& claim) {
+  record_change(change::storage);
+  for (;;) {
+    const auto at = waiting_by_claim_.lower_bound({ns, claim, ""});
+    if (at == waiting_by_claim_.end() || (*at)[0] != ns || (*at)[1] != claim) return;
+    requeue_pod(waiting_by_claim_.extract(at).value()[2]);
+  }
 }
 
 void SchedulingQueue::wake(Changes what, const std::function<bool(const PodInfo&)>& may_fit) {
-  ++changes_;
+  record_change(what);
   for (std::size_t kind = 0; kind < kKinds; ++kind) {
     if (!has(what, kind)) continue;
-    last_change_[kind] = changes_;
     const std::vector<std::string> uids(waiting_[kind].begin(), waiting_[kind].end());
     for (const std::string& uid : uids) {
       Entry& e = entries_.at(uid);

@@ -40,6 +40,8 @@ class SchedulingQueue {
   // Requeues the pods that this cluster event may help, filtered by `may_fit` if set. The cost is
   // proportional to their number.
   void wake(Changes what, const std::function<bool(const PodInfo&)>& may_fit = {});
+  // Like wake(change::storage), for the users of one PVC. The cost is proportional to their number.
+  void wake_users_of(const std::string& ns, const std::string& claim);
   void requeue_all() { wake(change::any); }
   // One pod, whatever it waits for.
   void requeue_pod(const std::string& uid);
@@ -79,6 +81,7 @@ class SchedulingQueue {
   static constexpr std::size_t kKinds = 10;  // of changes
   void leave(Entry& e);
   void activate(Entry& e);
+  void record_change(Changes what);
   void back_off(Entry& e);
   void promote_due();
   bool missed_event(const Entry& e, Changes retry_on) const;
@@ -90,6 +93,8 @@ class SchedulingQueue {
   Active active_{Order{nullptr}};
   std::set<std::pair<TimePoint, std::string>> backoff_;
   std::array<std::unordered_set<std::string>, kKinds> waiting_;  // by kind of change
+  // The namespace, PVC and UID of the pods that wait for change::storage.
+  std::set<std::array<std::string, 3>> waiting_by_claim_;
   std::array<std::uint64_t, kKinds> last_change_{};
   std::uint64_t changes_ = 0;
   std::uint64_t arrivals_ = 0;

@@ -169,10 +169,8 @@ void Scheduler::Impl::on_namespace(const ObjectPtr& old, const ObjectPtr& now) {
 
 // `claim` of "": a volume that any may get.
 void Scheduler::Impl::on_claim(const std::string& ns, const std::string& claim) {
-  queue_.wake(change::storage, [&](const PodInfo& pod) {
-    if (claim.empty()) return !pod.claims.empty();
-    return pod.key.ns == ns && std::ranges::find(pod.claims, claim) != pod.claims.end();
-  });
+  if (!claim.empty()) return queue_.wake_users_of(ns, claim);
+  queue_.wake(change::storage, [](const PodInfo& pod) { return !pod.claims.empty(); });
 }
 
 // Two null arguments mean that the available devices changed.

@@ -157,3 +157,27 @@ TEST_CASE("a waiting consumer can be cancelled during a back-off") {
   f.loop.run();
   CHECK(tasks.group.size() == 0);
 }
+
+TEST_CASE("a change of a PVC wakes only its users that wait for storage") {
+  Fixture f;
+  const auto user = [](const std::string& name, const std::string& claim) {
+    return pod(name, "{volumes: [{name: d, persistentVolumeClaim: {claimName: " + claim + "}}]}");
+  };
+  const std::string ns = user("a", "data")->key.ns;
+  for (const char* name : {"a", "b", "removed", "too-large"}) f.queue.set(user(name, "data"));
+  f.queue.set(user("c", "other"));
+  f.pop();
+  for (const char* name : {"a", "b", "c", "removed"}) f.fail(name);
+  f.queue.failed("uid-too-large", false, change::any & ~change::storage);
+  f.queue.remove("uid-removed");
+  f.loop.run(10s);
+  f.queue.wake_users_of("elsewhere", "data");
+  CHECK(f.pop().empty());
+  f.queue.wake_users_of(ns, "data");
+  CHECK(f.pop() == "a b");
+
+  f.queue.wake_users_of(ns, "data");  // while they are in flight
+  f.fail("a");
+  f.loop.run(10s);
+  CHECK(f.pop() == "a");
+}
