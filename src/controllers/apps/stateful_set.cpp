@@ -40,7 +40,9 @@ class StatefulSetController final : public LoopController {
   std::shared_ptr<StatefulTally> new_tally(ObjectPtr set, api::LabelSelector selector,
                                            std::vector<ObjectPtr> pods) const;
   Task<Result<void>> apply_plan(ObjectPtr set, StatefulPlan plan, Outcome* outcome);
-  Task<Result<void>> write(ObjectPtr set, std::vector<Step> steps, Outcome* outcome);
+  // Adds the subjects of the steps that fail to `failed`.
+  Task<Result<void>> write(ObjectPtr set, std::vector<Step> steps, Outcome* outcome,
+                           std::set<std::string>* failed);
 
   Informer& sets_;
   Informer& claims_;
@@ -147,15 +149,27 @@ Task<Result<void>> StatefulSetController::apply_plan(ObjectPtr set, StatefulPlan
     to.push_back({std::move(write), &cache, verb, std::move(subject), nullptr});
   };
   const auto pod = [](const std::string& name) { return "Pod " + name; };
-  for (Value& claim : plan.new_claims) {
-    const std::string name = claim["metadata"]["name"].as_string();
-    add(first, Write::Type::create, claims_, "Create", "Claim " + name, std::move(claim));
+  const auto claim = [](const std::string& name) { return "Claim " + name; };
+  for (Value& object : plan.new_claims) {
+    const std::string name = object["metadata"]["name"].as_string();
+    add(first, Write::Type::create, claims_, "Create", claim(name), std::move(object));
   }
-  for (Value& claim : plan.changed_claims) {
-    const std::string name = claim["metadata"]["name"].as_string();
-    add(first, Write::Type::update, claims_, "Update", "Claim " + name, std::move(claim));
+  std::vector<std::string> changed;
+  for (Value& object : plan.changed_claims) {
+    changed.push_back(claim(object["metadata"]["name"].as_string()));
+    add(first, Write::Type::update, claims_, "Update", changed.back(), std::move(object));
   }
+  std::set<std::string> failed;
+  const Result<void> prepared = co_await write(set, std::move(first), outcome, &failed);
+  // No pod may be deleted while a PVC has the wrong owner. A missing PVC delays only its own pod.
+  if (std::ranges::any_of(changed, [&](const auto& subject) { return failed.contains(subject); })) {
+    co_return prepared;
+  }
+  const auto is_missing = [&](const Value& volume) {
+    return failed.contains(claim(volume["persistentVolumeClaim"]["claimName"].as_string()));
+  };
   for (Value& object : plan.new_pods) {
+    if (std::ranges::any_of(object["spec"]["volumes"].items(), is_missing)) continue;
     const std::string name = object["metadata"]["name"].as_string();
     add(then, Write::Type::create, pods_.informer(), "Create", pod(name), std::move(object));
   }
@@ -169,12 +183,12 @@ Task<Result<void>> StatefulSetController::apply_plan(ObjectPtr set, StatefulPlan
     then.back().write.delete_options.uid = object->uid();
     then.back().before = object;
   }
-  SKIFF_CO_CHECK(co_await write(set, std::move(first), outcome));
-  co_return co_await write(set, std::move(then), outcome);
+  SKIFF_CO_CHECK(co_await write(set, std::move(then), outcome, &failed));
+  co_return prepared;
 }
 
 Task<Result<void>> StatefulSetController::write(ObjectPtr set, std::vector<Step> steps,
-                                                Outcome* outcome) {
+                                                Outcome* outcome, std::set<std::string>* failed) {
   if (steps.empty()) co_return Result<void>{};
   std::vector<Write> writes;
   for (Step& step : steps) writes.push_back(std::move(step.write));
@@ -196,6 +210,7 @@ Task<Result<void>> StatefulSetController::write(ObjectPtr set, std::vector<Step>
     const Error& error = results[i].error();
     if ((step.before && error.code == Code::not_found) || namespace_terminating(error)) continue;
     if (!first) first = error;
+    failed->insert(step.subject);
     event(*set, "Warning", "Failed" + std::string(step.verb),
           about + " failed error: " + error.message);
   }

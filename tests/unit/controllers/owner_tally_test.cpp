@@ -281,3 +281,15 @@ TEST_CASE("a large Job that fails stops all of its pods and counts each once") {
   CHECK(w["status"]["failed"].as_int() == 1200);
   CHECK(w.count_pods(has_job_finalizer) == 0);
 }
+
+TEST_CASE("a PVC that cannot be created delays only its own pod of a parallel StatefulSet") {
+  Workload w = stateful_set("replicas: 3, podManagementPolicy: Parallel");
+  w.converge();
+  w.refuse_claims = true;
+  w.patch(w.ref, "spec: {replicas: 4}");
+  w.remove(kPods.at("a", "web-0"), 0);
+  w.set_status(*w.api.find(kPods.at("a", "web-1")), "Failed", false);
+  w.converge();
+  CHECK(w["status"]["readyReplicas"].as_int() == 3);
+  CHECK_FALSE(w.api.find(kPods.at("a", "web-3")));
+}
