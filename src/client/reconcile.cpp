@@ -103,8 +103,8 @@ struct Loop {
   bool record(const api::NamespacedName& key, const Result<Outcome>& result,
               const Activity& activity) {
     KeyLimiter::Reconcile done;
-    done.wrote = !result || !result->empty();
-    if (result && done.wrote) done.content = result->content();
+    done.wrote = !result || result->retry || !result->empty();
+    if (result && !result->empty()) done.content = result->content();
     done.immediate_requeue =
         !done.wrote && result->requeue_after && *result->requeue_after < kImmediateRequeue;
     if (limiter.empty()) recorded.notify_all();
@@ -120,6 +120,8 @@ struct Loop {
     if (!result) return failed(key, result.error());
     if (result->retry) {
       failed(key, *result->retry);
+      // The backoff must not delay a deadline, such as a Job's.
+      if (result->requeue_after > Duration{}) queue.add_after(key, *result->requeue_after);
     } else if (result->requeue_after && *result->requeue_after <= Duration{} && result->empty()) {
       // Nothing was written, so an immediate retry would give the same result forever.
       queue.add_rate_limited(key);

@@ -35,6 +35,7 @@ struct Rewriter final : client::Reconciler {
       outcome.wrote(maps, **fake.patch_now(kTarget, patch));
     }
     outcome.requeue_after = requeue_after;
+    outcome.retry = retry;
     if (adds_own_key) queue->add(key);
     co_return outcome;
   }
@@ -52,6 +53,7 @@ struct Rewriter final : client::Reconciler {
 
   std::function<std::string(int)> next_value = [](int) { return ""; };
   std::optional<Duration> requeue_after;
+  std::optional<Error> retry;
   bool adds_own_key = false;
   bool reverted = false;  // another client undoes each write
   int runs = 0;
@@ -119,4 +121,13 @@ TEST_CASE("a requeue time that does not advance is limited and reported") {
     CHECK(r.runs < 1100);
     CHECK(r.incidents == kReported);
   }
+}
+
+TEST_CASE("a key that fails with work left is retried with backoff and not reported") {
+  Rewriter r;
+  r.requeue_after = Duration::zero();
+  r.retry = Error{Code::conflict, "injected"};
+  r.run(30s);
+  CHECK(r.runs < 20);
+  CHECK(r.incidents.empty());
 }

@@ -293,3 +293,14 @@ TEST_CASE("a PVC that cannot be created delays only its own pod of a parallel St
   CHECK(w["status"]["readyReplicas"].as_int() == 3);
   CHECK_FALSE(w.api.find(kPods.at("a", "web-3")));
 }
+
+TEST_CASE("a Job reaches its deadline on time while the creation of its pods keeps failing") {
+  Workload w = job("parallelism: 0, activeDeadlineSeconds: 700");
+  w.api.check_admission = [](std::string_view, const client::Ref& at) -> std::optional<Error> {
+    if (at.resource == "pods") return Error{Code::forbidden, "exceeded quota"};
+    return std::nullopt;
+  };
+  w.patch(w.ref, "spec: {parallelism: 1}");
+  w.loop.run(700s);
+  CHECK(job_end(w.api.find(w.ref)->root())["reason"].as_string() == "DeadlineExceeded");
+}
