@@ -1,6 +1,7 @@
 #include "controller_ref_manager.hpp"
 
 #include "objects.hpp"
+#include "pod_control.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -114,7 +115,7 @@ void ControllerRefManager::enqueue_adopters(const api::Object& orphan) {
   for (const ObjectPtr& owner : owners_->in_namespace(orphan.ns())) {
     const auto selector = selector_of_(*owner);
     if (selector && !selector->empty() && selector->matches(orphan.labels())) {
-      queue_->add(owner->key());
+      enqueue_batched(*owner);
     }
   }
 }
@@ -159,47 +160,50 @@ Task<Result<void>> ControllerRefManager::adopt(ObjectPtr owner, std::vector<Obje
     co_return Error{Code::conflict, kind_ + " " + owner->key().to_string() +
                                         " is being deleted and cannot adopt dependents"};
   }
-  std::vector<Write> writes;
-  for (const ObjectPtr& orphan : orphans) {
-    Value next = orphan->root();
+  std::function<void(Value&)> edit = [&](Value& next) {
     next.member("metadata").member("ownerReferences").push_back(controller_reference(*owner));
     const auto held = next["metadata"]["finalizers"].items();
     if (!finalizer_.empty() && std::ranges::find(held, Value(finalizer_)) == held.end()) {
       next.member("metadata").member("finalizers").push_back(finalizer_);
     }
-    writes.push_back(update_of(children_->ref(), *orphan, std::move(next)));
-  }
-  const auto results = co_await context_.client->batch(std::move(writes));
-  for (const auto& result : results) {
-    if (result) {
-      outcome->wrote(*children_, **result);
-      mine->push_back(*result);
-    } else if (result.error().code != Code::not_found) {
-      co_return result.error();
-    }
-  }
-  co_return Result<void>{};
+  };
+  co_return co_await update_all(std::move(orphans), std::move(edit), outcome, mine);
 }
 
 Task<Result<void>> ControllerRefManager::release(ObjectPtr owner, std::vector<ObjectPtr> children,
                                                  Outcome* outcome) {
-  std::vector<Write> writes;
-  for (const ObjectPtr& child : children) {
-    Value next = child->root();
+  std::function<void(Value&)> edit = [&](Value& next) {
     erase_from(next, "ownerReferences",
                [&](const Value& o) { return o["uid"].as_string() == owner->uid(); });
     erase_from(next, "finalizers", [&](const Value& f) { return f.as_string() == finalizer_; });
-    writes.push_back(update_of(children_->ref(), *child, std::move(next)));
-  }
-  const auto results = co_await context_.client->batch(std::move(writes));
-  for (const auto& result : results) {
-    if (result) {
-      outcome->wrote(*children_, **result);
-    } else if (result.error().code != Code::not_found) {
-      co_return result.error();
+  };
+  co_return co_await update_all(std::move(children), std::move(edit), outcome, nullptr);
+}
+
+// Copies only one batch of objects at a time, because there can be tens of thousands.
+Task<Result<void>> ControllerRefManager::update_all(std::vector<ObjectPtr> objects,
+                                                    std::function<void(Value&)> edit,
+                                                    Outcome* outcome,
+                                                    std::vector<ObjectPtr>* written) {
+  Result<void> first;
+  for (auto at = objects.begin(); at != objects.end();) {
+    std::vector<Write> writes;
+    for (; at != objects.end() && std::ssize(writes) < kWritesPerBatch; ++at) {
+      Value next = (*at)->root();
+      edit(next);
+      writes.push_back(update_of(children_->ref(), **at, std::move(next)));
+    }
+    const auto results = co_await context_.client->batch(std::move(writes));
+    for (const auto& result : results) {
+      if (result) {
+        outcome->wrote(*children_, **result);
+        if (written != nullptr) written->push_back(*result);
+      } else if (first && result.error().code != Code::not_found) {
+        first = result.error();
+      }
     }
   }
-  co_return Result<void>{};
+  co_return first;
 }
 
 }  // namespace skiff::controllers

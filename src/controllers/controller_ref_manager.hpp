@@ -75,6 +75,9 @@ class ControllerRefManager {
   Task<Result<void>> adopt(ObjectPtr owner, std::vector<ObjectPtr> orphans, Outcome* outcome,
                            std::vector<ObjectPtr>* mine);
   Task<Result<void>> release(ObjectPtr owner, std::vector<ObjectPtr> children, Outcome* outcome);
+  // Tries every object and returns the first error. `written` may be null.
+  Task<Result<void>> update_all(std::vector<ObjectPtr> objects, std::function<void(Value&)> edit,
+                                Outcome* outcome, std::vector<ObjectPtr>* written);
 
   Context context_;
   Informer* owners_;

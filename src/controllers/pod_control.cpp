@@ -6,7 +6,6 @@ namespace skiff::controllers {
 
 Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
                                                       std::vector<Write> writes) {
-  constexpr std::ptrdiff_t kWritesPerBatch = 50;
   std::vector<Result<ObjectPtr>> results;
   for (auto at = writes.begin(); at != writes.end();) {
     const auto end = at + std::min(kWritesPerBatch, writes.end() - at);

@@ -7,6 +7,8 @@
 
 namespace skiff::controllers {
 
+inline constexpr std::ptrdiff_t kWritesPerBatch = 50;
+
 // Like Client::batch(), in parts, because a batch occupies the event loop for its whole length.
 Task<std::vector<Result<ObjectPtr>>> write_in_batches(client::Client* client,
                                                       std::vector<Write> writes);

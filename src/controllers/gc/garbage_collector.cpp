@@ -5,6 +5,7 @@
 #include "custom_resources.hpp"
 #include "gc/owner_graph.hpp"
 #include "objects.hpp"
+#include "pod_tally.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/client/reflector.hpp"
 
@@ -72,7 +73,8 @@ class GarbageCollector final : public LoopController {
         services_(informer(kApiServices)),
         read_api_(std::move(read_api)),
         resources_(collectable()),
-        synced_(context.env.executor) {
+        synced_(context.env.executor),
+        pacer_(context.env, "garbagecollector") {
     for (std::size_t i = 0; i < resources_.size(); ++i) {
       sinks_.push_back(std::make_unique<Sink>(this, static_cast<std::uint16_t>(i)));
     }
@@ -129,7 +131,12 @@ class GarbageCollector final : public LoopController {
   };
 
   void enqueue(const GcCandidates& suspects) {
-    for (const GcCandidate& s : suspects) queue_->add({s.orphan ? kOrphan : "", s.uid});
+    for (const GcCandidate& s : suspects) {
+      // An owner that waits for its dependents visits all of them.
+      const GraphNode* node = graph_.find(s.uid);
+      const std::size_t visits = node && node->foreground ? graph_.count_dependents(s.uid) : 0;
+      queue_->add_after({s.orphan ? kOrphan : "", s.uid}, batch_period(visits));
+    }
   }
   std::optional<std::uint16_t> resource_of(const Value& reference) const;
   // Handles a custom resource being added or removed.
@@ -157,6 +164,7 @@ class GarbageCollector final : public LoopController {
   std::vector<Resource> resources_;
   std::vector<std::unique_ptr<Sink>> sinks_;
   Signal synced_;
+  ScanPacer pacer_;
   OwnerGraph graph_;
   WorkQueue* queue_ = nullptr;
 };
@@ -370,6 +378,7 @@ Task<Result<Owners>> GarbageCollector::classify(ObjectPtr object, bool namespace
 // Foreground deletion: the owner is deleted once it has no blocking dependents.
 Task<Result<void>> GarbageCollector::wait_for_dependents(GraphNode node) {
   const std::vector<const GraphNode*> blocking = graph_.blocking(node.uid);
+  pacer_.examine(blocking.size());
   if (blocking.empty()) {
     co_return co_await remove_finalizer(at(node), node.uid, kForeground);
   }

@@ -39,6 +39,11 @@ std::vector<const GraphNode*> OwnerGraph::dependents(const std::string& uid) con
   return out;
 }
 
+std::size_t OwnerGraph::count_dependents(const std::string& uid) const {
+  const auto it = owners_.find(uid);
+  return it == owners_.end() ? 0 : it->second.dependents.size();
+}
+
 std::vector<const GraphNode*> OwnerGraph::blocking(const std::string& uid) const {
   std::vector<const GraphNode*> out = dependents(uid);
   std::erase_if(out, [&](const GraphNode* node) {

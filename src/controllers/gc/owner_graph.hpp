@@ -56,6 +56,7 @@ class OwnerGraph {
 
   const GraphNode* find(const std::string& uid) const;
   std::vector<const GraphNode*> dependents(const std::string& uid) const;  // by UID
+  std::size_t count_dependents(const std::string& uid) const;
   // Returns the dependents that block a foreground deletion.
   std::vector<const GraphNode*> blocking(const std::string& uid) const;
 

@@ -2,6 +2,8 @@
 // nodes, unscheduled terminating pods, and pods stuck on an out-of-service node.
 #include "controller.hpp"
 #include "node/node_plan.hpp"
+#include "pod_control.hpp"
+#include "pod_tally.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -16,13 +18,18 @@ bool out_of_service(const api::Object& node) {
                              [](const Value& t) { return t["key"].as_string() == kOutOfService; });
 }
 
+bool counts_as_finished(const ObjectPtr& pod) {
+  return pod && api::is_pod_terminal(pod->root()) && !pod->deleting();
+}
+
 class PodGcController final : public LoopController {
  public:
   PodGcController(Context context, std::size_t limit)
       : LoopController(context),
         limit_(limit),
         nodes_(informer(resources::kNodes)),
-        pods_(informer(resources::kPods)) {
+        pods_(informer(resources::kPods)),
+        pacer_(context.env, "podgc") {
     pods_.add_index(kPodsByNode, node_of_pod);
   }
 
@@ -53,15 +60,16 @@ class PodGcController final : public LoopController {
   std::size_t limit_;
   Informer& nodes_;
   Informer& pods_;
-  std::size_t finished_ = 0;
+  ScanPacer pacer_;
+  std::set<std::pair<WallTime, NamespacedName>> finished_;  // by creation time
 };
 
 void PodGcController::pod_changed(const ObjectPtr& previous, const ObjectPtr& current,
                                   WorkQueue& queue) {
-  if (previous && api::is_pod_terminal(previous->root())) --finished_;
+  if (counts_as_finished(previous)) finished_.erase({created_at(*previous), previous->key()});
   if (!current) return;
-  if (api::is_pod_terminal(current->root())) ++finished_;
-  if (limit_ > 0 && finished_ > limit_) queue.add(kFinished);
+  if (counts_as_finished(current)) finished_.emplace(created_at(*current), current->key());
+  if (limit_ > 0 && finished_.size() > limit_) queue.add(kFinished);
   const std::string& node = (*current)["spec"]["nodeName"].as_string();
   if (node.empty()) {
     if (current->deleting()) queue.add(current->key());
@@ -132,12 +140,17 @@ Task<Result<Outcome>> PodGcController::force(ObjectPtr pod, std::string reason,
 Task<Result<Outcome>> PodGcController::trim() {
   Outcome outcome;
   std::vector<ObjectPtr> finished;
-  for (const auto& [key, pod] : pods_.all()) {
-    if (api::is_pod_terminal(pod->root()) && !pod->deleting()) finished.push_back(pod);
+  for (auto at = finished_.begin(); finished_.size() > limit_ + finished.size();) {
+    ObjectPtr pod = pods_.get(at->second);
+    // The events of a quarantined pod are skipped.
+    if (!counts_as_finished(pod)) {
+      at = finished_.erase(at);
+      continue;
+    }
+    finished.push_back(std::move(pod));
+    ++at;
   }
-  if (limit_ == 0 || finished.size() <= limit_) co_return outcome;
-  std::ranges::stable_sort(finished, {}, [](const ObjectPtr& p) { return created_at(*p); });
-  finished.resize(finished.size() - limit_);
+  pacer_.examine(finished.size());
   std::vector<Write> writes;
   for (const ObjectPtr& pod : finished) {
     Write write;
@@ -147,7 +160,7 @@ Task<Result<Outcome>> PodGcController::trim() {
     write.delete_options.grace_period_seconds = 0;
     writes.push_back(std::move(write));
   }
-  const auto results = co_await context_.client->batch(std::move(writes));
+  const auto results = co_await write_in_batches(context_.client, std::move(writes));
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (results[i]) {
       outcome.removed(pods_, *finished[i]);

@@ -1,6 +1,6 @@
 // The PersistentVolume controller: binds each PersistentVolumeClaim (PVC) to a volume or requests
 // dynamic provisioning, and updates volumes whose PVC was deleted.
-#include "controller.hpp"
+#include "pod_tally.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "storage/volume_plan.hpp"
@@ -31,9 +31,12 @@ class PvcBinder final : public LoopController {
         claims_(informer(resources::kPersistentVolumeClaims)),
         volumes_(informer(resources::kPersistentVolumes)),
         classes_(informer(kClasses)),
-        nodes_(informer(resources::kNodes)) {
+        nodes_(informer(resources::kNodes)),
+        pacer_(context.env, "persistentvolume-binder") {
     volumes_.add_index(kByClass, [](const api::Object& v) {
-      return std::vector<std::string>{api::storage_class_of(v.root())};
+      const bool free = v["spec"]["claimRef"].is_null();
+      return free ? std::vector<std::string>{api::storage_class_of(v.root())}
+                  : std::vector<std::string>();
     });
     volumes_.add_index(kByClaim, claim_of);
     claims_.add_index(kByClass, [](const api::Object& c) {
@@ -57,6 +60,10 @@ class PvcBinder final : public LoopController {
   Informer& volumes_;
   Informer& classes_;
   Informer& nodes_;
+  ScanPacer pacer_;
+  // The volumes that are being bound, until the cache shows that. Otherwise concurrent reconciles
+  // would all choose the same one.
+  std::set<std::string> chosen_;
 };
 
 void PvcBinder::watch(WorkQueue& queue) {
@@ -66,6 +73,7 @@ void PvcBinder::watch(WorkQueue& queue) {
   // A volume that changes concerns its claim; one without, those that wait for its class.
   volumes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
     const api::Object& volume = current ? *current : *previous;
+    chosen_.erase(volume.name());
     const Value& ref = volume["spec"]["claimRef"];
     if (!ref.is_null()) queue.add({ref["namespace"].as_string(), ref["name"].as_string()});
     if (!ref.is_null() || !current) return;
@@ -108,13 +116,17 @@ Task<Result<void>> PvcBinder::find_volume(ObjectPtr claim, Outcome* outcome) {
   if (!selected.empty() && !node) co_return co_await reschedule(claim, outcome);
   std::vector<ObjectPtr> candidates =
       volumes_.by_index(kByClaim, claim->ns() + "/" + claim->name());
+  std::vector<ObjectPtr> contended;
   const bool waits = delayed(storage_class) && !node;
   if (!waits) {
     for (ObjectPtr& v : volumes_.by_index(kByClass, api::storage_class_of(claim->root()))) {
-      candidates.push_back(std::move(v));
+      (chosen_.contains(v->name()) ? contended : candidates).push_back(std::move(v));
     }
   }
-  const ObjectPtr volume = best_volume(*claim, candidates, node.get());
+  pacer_.examine(candidates.size());
+  ObjectPtr volume = best_volume(*claim, candidates, node.get());
+  // The other binding may fail. If it succeeds, this one is retried after a conflict.
+  if (!volume) volume = best_volume(*claim, contended, node.get());
   if (volume) co_return co_await bind(claim, volume, outcome);
   if (waits) {
     event(*claim, "Normal", "WaitForFirstConsumer",
@@ -159,7 +171,13 @@ Task<Result<void>> PvcBinder::reschedule(ObjectPtr claim, Outcome* outcome) {
 Task<Result<void>> PvcBinder::bind(ObjectPtr claim, ObjectPtr volume, Outcome* outcome) {
   if ((*volume)["spec"]["claimRef"]["uid"].as_string() != claim->uid()) {
     Ref at = resources::kPersistentVolumes.at(volume->key());
-    SKIFF_CO_TRY(volume, co_await update(std::move(at), bound_volume(*volume, *claim)));
+    chosen_.insert(volume->name());
+    const Result<ObjectPtr> bound = co_await update(std::move(at), bound_volume(*volume, *claim));
+    if (!bound) {
+      chosen_.erase(volume->name());
+      co_return bound.error();
+    }
+    volume = *bound;
     outcome->wrote(volumes_, *volume);
   }
   const bool complete = claim->annotations().has(kBindCompleted) &&
