@@ -23,6 +23,7 @@ bool reaches(const Value& volume, const api::Object& node) {
 
 ObjectPtr best_volume(const api::Object& claim, std::span<const ObjectPtr> volumes,
                       const api::Object* node) {
+  const auto requested = api::storage_size(claim["spec"]["resources"]["requests"]);
   ObjectPtr best;
   for (const ObjectPtr& volume : volumes) {
     if (volume->deleting()) continue;
@@ -33,6 +34,7 @@ ObjectPtr best_volume(const api::Object& claim, std::span<const ObjectPtr> volum
     if (!api::volume_matches_claim(volume->root(), claim.root())) continue;
     if (node != nullptr && !reaches(volume->root(), *node)) continue;
     const auto size = api::storage_size((*volume)["spec"]["capacity"]);
+    if (size <= requested) return volume;  // no smaller one satisfies the PVC
     if (!best || size < api::storage_size((*best)["spec"]["capacity"])) best = volume;
   }
   return best;

@@ -31,7 +31,7 @@ bool prebound_to(const Value& volume, const api::Object& claim);
 bool reaches(const Value& volume, const api::Object& node);
 
 // Returns a PV pre-bound to the PVC, else the smallest available one that satisfies it, else null.
-// `node` is the pod's node, or null to ignore topology.
+// Pre-bound PVs must come first in `volumes`. `node` is the pod's node, or null to ignore topology.
 ObjectPtr best_volume(const api::Object& claim, std::span<const ObjectPtr> volumes,
                       const api::Object* node);
 

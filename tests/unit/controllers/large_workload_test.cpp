@@ -80,6 +80,24 @@ TEST_CASE("the PVC binder does not examine bound volumes") {
   CHECK(test::examined_objects(c.loop, "persistentvolume-binder") == 1);
 }
 
+TEST_CASE("a PVC gets its pre-bound volume, or else the smallest that is large enough") {
+  Cluster c;
+  for (const int size : {1, 10, 2, 3}) {
+    c.create_volume(size, fmt::format("capacity: {{storage: {}Gi}}", size));
+  }
+  c.create_volume(9, "capacity: {storage: 9Gi}, claimRef: {namespace: a, name: pre-bound}");
+  const test::Manager manager(c.loop, c.api, {"persistentvolume-binder"});
+  for (const auto& [name, volume] :
+       {std::pair("pre-bound", "v9"), {"exact", "v2"}, {"next", "v3"}}) {
+    c.create(kClaims,
+             fmt::format(
+                 "{{metadata: {{name: {}}}, spec: {{resources: {{requests: {{storage: 2Gi}}}}}}}}",
+                 name));
+    c.loop.run(5s);
+    CHECK((*c.api.find(kClaims.at("a", name)))["spec"]["volumeName"].as_string() == volume);
+  }
+}
+
 TEST_CASE("PVCs that are bound at the same time choose different volumes") {
   constexpr int kCount = 100;
   Cluster c;
