@@ -146,7 +146,7 @@ Task<Result<RemainingContent>> NamespaceController::empty(std::string ns) {
       log::warn("controllers", "failed to delete namespace content",
                 {{"namespace", ns}, {"resource", content.plural}, {"error", done.error()}});
     }
-    if (pods && !remains.instances.empty()) break;
+    if (pods && (!done || !remains.instances.empty())) break;
   }
   co_return remains;
 }

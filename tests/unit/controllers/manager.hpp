@@ -11,7 +11,7 @@ namespace skiff::test {
 
 // One run of the controllers in `enabled`, from start to stop.
 struct Manager {
-  Manager(Loop& loop, FakeClient& api, const std::set<std::string>& enabled)
+  Manager(Loop& loop, client::Client& api, const std::set<std::string>& enabled)
       : informers(loop.env, api),
         controllers(
             loop.env, [&api](const std::string&) -> client::Client& { return api; }, informers,

@@ -2,9 +2,69 @@
 
 #include "../manager.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 
 using namespace skiff;
 namespace resources = client::resources;
+
+namespace {
+
+using api::ObjectPtr;
+using api::Value;
+using client::Ref;
+
+// Fails to list the pods of a namespace. Informers, which list all namespaces, still work.
+struct NoPodLists final : client::Client {
+  explicit NoPodLists(client::Client& inner) : api(inner) {}
+  Task<Result<client::List>> list(Ref ref, client::ListOptions options) override {
+    if (ref.resource == "pods" && !ref.ns.empty()) co_return Error{Code::expired, "injected"};
+    co_return co_await api.list(ref, options);
+  }
+  Task<Result<ObjectPtr>> get(Ref ref) override { return api.get(ref); }
+  Task<Result<std::unique_ptr<client::WatchStream>>> watch(Ref ref,
+                                                           client::ListOptions options) override {
+    return api.watch(ref, options);
+  }
+  Task<Result<ObjectPtr>> create(Ref ref, Value object, client::WriteOptions options) override {
+    return api.create(ref, object, options);
+  }
+  Task<Result<ObjectPtr>> update(Ref ref, Value object, client::WriteOptions options) override {
+    return api.update(ref, object, options);
+  }
+  Task<Result<ObjectPtr>> patch(Ref ref, api::PatchType type, Value patch,
+                                client::WriteOptions options) override {
+    return api.patch(ref, type, patch, options);
+  }
+  Task<Result<ObjectPtr>> remove(Ref ref, client::DeleteOptions options) override {
+    return api.remove(ref, options);
+  }
+  Task<std::vector<Result<ObjectPtr>>> batch(std::vector<client::Write> writes) override {
+    return api.batch(writes);
+  }
+
+  client::Client& api;
+};
+
+}  // namespace
+
+TEST_CASE("a terminating namespace keeps its other objects while its pods cannot be listed") {
+  test::Loop loop;
+  test::FakeClient api(loop.env);
+  const Value object =
+      api::parse_yaml("{metadata: {name: a}, spec: {finalizers: [kubernetes]}}").value();
+  for (const Ref& kind :
+       {resources::kNamespaces, resources::kSecrets.in("a"), resources::kPods.in("a")}) {
+    REQUIRE(api.create_now(kind, object).has_value());
+  }
+  NoPodLists failing(api);
+  const test::Manager manager(loop, failing, {"namespace"});
+  REQUIRE(api.remove_now(resources::kNamespaces.at("", "a")).has_value());
+  loop.run(1min);
+  const ObjectPtr secret = api.find(resources::kSecrets.at("a", "a"));
+  CHECK((secret && !secret->deleting()));
+  const ObjectPtr ns = api.find(resources::kNamespaces.at("", "a"));
+  CHECK(api::is_condition_true(ns->root(), "NamespaceDeletionContentFailure"));
+}
 
 TEST_CASE("a terminating namespace is not listed again for each pod that ends") {
   constexpr int kPods = 1000;
