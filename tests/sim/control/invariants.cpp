@@ -81,7 +81,8 @@ bool range_in_use(State& state, const api::Object& object) {
 // PVC protection keeps a PVC for as long as a scheduled pod uses it. An orphaned pod can do so
 // indefinitely.
 bool claim_in_use(State& state, const api::Object& object) {
-  if (object.kind() != "PersistentVolumeClaim") return false;
+  if (object.metadata()["finalizers"] != Value::array({"kubernetes.io/pvc-protection"}))
+    return false;
   const auto is_claim = [&](const Value& volume) {
     return volume["persistentVolumeClaim"]["claimName"].as_string() == object.name();
   };

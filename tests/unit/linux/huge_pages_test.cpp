@@ -41,20 +41,23 @@ TEST_CASE("only completely resident memory is collapsed into huge pages") {
   const std::span all(static_cast<std::byte*>(std::align(kHuge, 8 * kHuge, start, space)),
                       8 * kHuge);
   std::ranges::fill(all, std::byte{7});
-  if (::sysconf(_SC_PAGESIZE) != kPage || ::madvise(&all[7 * kHuge], kHuge, kCollapse) != 0) {
-    SKIP("needs transparent huge pages");
+  // In the other modes, the kernel collapses pages by itself, or must not be asked to.
+  std::string modes;
+  std::getline(std::ifstream("/sys/kernel/mm/transparent_hugepage/enabled"), modes);
+  if (modes.find("[madvise]") == std::string::npos || ::sysconf(_SC_PAGESIZE) != kPage ||
+      ::madvise(&all[7 * kHuge], kHuge, kCollapse) != 0) {
+    SKIP("needs transparent huge pages on request");
   }
-  // Splits the huge pages that the kernel may have used by itself. The third part keeps its hole.
-  for (std::size_t part = 0; part < 7; ++part) {
-    REQUIRE(::madvise(&all[part * kHuge], kPage, MADV_DONTNEED) == 0);
-    if (part != 2) std::ranges::fill(all.subspan(part * kHuge, kPage), std::byte{7});
+  REQUIRE(::madvise(&all[2 * kHuge], kPage, MADV_DONTNEED) == 0);
+  const std::size_t expected = bytes_of("AnonHugePages") + 4 * kHuge;
+
+  // Of seven parts, the third has a hole, and the first and last are not completely in the range.
+  // The kernel skips pages that it is working on, which the server's next call then collapses.
+  for (int call = 0; call < 10 && bytes_of("AnonHugePages") < expected; ++call) {
+    sys::collapse_resident_pages(all.subspan(100, 7 * kHuge - 200));
   }
-  const std::size_t before = bytes_of("AnonHugePages");
 
-  // The first and the last part are not completely in the range.
-  sys::collapse_resident_pages(all.subspan(100, 7 * kHuge - 200));
-
-  CHECK(bytes_of("AnonHugePages") - before >= 4 * kHuge);
+  CHECK(bytes_of("AnonHugePages") == expected);
   CHECK(resident_pages(all, kPage) == all.size() / kPage - 1);
   CHECK(std::ranges::count(all, std::byte{7}) == std::ssize(all.subspan(kPage)));
 }
