@@ -7,6 +7,9 @@ get_property(modules GLOBAL PROPERTY SKIFF_MODULES)
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
   set(CMAKE_CXX_FLAGS_RELEASE "-O0")
 endif()
+# Where ./dev unpacks the Debian packages that it does not install.
+set(debian_root ${CMAKE_SOURCE_DIR}/build/tools/debian)
+
 add_library(skiff_test_pch OBJECT ${CMAKE_SOURCE_DIR}/cmake/pch.cpp)
 target_link_libraries(skiff_test_pch PRIVATE skiff_base)
 target_precompile_headers(skiff_test_pch PRIVATE ${CMAKE_SOURCE_DIR}/src/base/pch.hpp <catch2/catch_test_macros.hpp>)

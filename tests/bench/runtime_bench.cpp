@@ -27,6 +27,8 @@ using namespace skiff::runtime;
 
 namespace {
 
+constexpr const char* kBusybox = SKIFF_DEBIAN_ROOT "/usr/bin/busybox";
+
 struct Samples {
   std::vector<double> ms;
   void add(Duration d) { ms.push_back(std::chrono::duration<double, std::milli>(d).count()); }
@@ -176,8 +178,8 @@ Task<int> life(Bench* b) {
 
 int main(int argc, char** argv) {
   if (argc > 1 && std::strcmp(argv[1], "shim") == 0) return shim_main(argc - 1, argv + 1);
-  if (::geteuid() != 0 || ::access("/bin/busybox", X_OK) != 0) {
-    std::printf("left out: needs root and /bin/busybox\n");
+  if (::geteuid() != 0 || ::access(kBusybox, X_OK) != 0) {
+    std::printf("left out: needs root and Debian's busybox-static\n");
     return 0;
   }
   // crun refuses hybrid cgroups: in a mount namespace of our own, for both, the v2 half is away.
@@ -188,7 +190,7 @@ int main(int argc, char** argv) {
   char name[] = "/tmp/skiff-bench-XXXXXX";
   std::string dir = ::mkdtemp(name);
   fs::create_directories(dir + "/image/bin");
-  fs::copy_file("/bin/busybox", dir + "/image/bin/busybox");
+  fs::copy_file(kBusybox, dir + "/image/bin/busybox");
   for (const char* d : {"proc", "dev", "sys", "etc"}) fs::create_directories(dir + "/image/" + d);
   asio::io_context io;
   RealClock clock;

@@ -32,3 +32,6 @@ target_include_directories(integration_etcd PRIVATE ${CMAKE_SOURCE_DIR}/tests)
 target_precompile_headers(integration_etcd REUSE_FROM skiff_test_pch)
 add_test(NAME integration.etcd COMMAND integration_etcd)
 set_tests_properties(integration.etcd PROPERTIES LABELS integration)
+
+set_source_files_properties(runtime_fixture.cpp images_test.cpp etcd_fixture.cpp
+  PROPERTIES COMPILE_DEFINITIONS SKIFF_DEBIAN_ROOT="${debian_root}")

@@ -7,7 +7,7 @@
 
 namespace skiff::etcd::test {
 
-// A process of /usr/bin/etcd with its data in a directory of its own.
+// A process of Debian's etcd with its data in a directory of its own.
 class EtcdProcess {
  public:
   EtcdProcess();

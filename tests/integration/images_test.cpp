@@ -24,7 +24,7 @@ namespace fs = std::filesystem;
 
 namespace {
 
-constexpr const char* kRegistry = "/usr/bin/docker-registry";
+constexpr const char* kRegistry = SKIFF_DEBIAN_ROOT "/usr/bin/docker-registry";
 constexpr std::uint16_t kPort = 5000;
 
 // docker-registry in this thread's network namespace, its storage in a scratch directory.

@@ -17,9 +17,11 @@ namespace skiff::test {
 
 namespace fs = std::filesystem;
 
+constexpr const char* kBusybox = SKIFF_DEBIAN_ROOT "/usr/bin/busybox";
+
 std::string missing_privilege() {
   if (::geteuid() != 0) return "running containers takes root";
-  if (!exists("/bin/busybox")) return "/bin/busybox is missing (package busybox-static)";
+  if (!exists(kBusybox)) return "needs Debian's busybox-static";
   return "";
 }
 
@@ -49,7 +51,7 @@ void make_image(const std::string& dir) {
   for (const char* d : {"/bin", "/etc", "/tmp", "/root", "/home/app"}) {
     fs::create_directories(dir + d);
   }
-  fs::copy_file("/bin/busybox", dir + "/bin/busybox");
+  fs::copy_file(kBusybox, dir + "/bin/busybox");
   for (const char* applet :
        {"sh",    "cat",   "echo", "sleep", "true", "false",  "id",  "ls",     "mount",   "hostname",
         "touch", "mkdir", "head", "tail",  "dd",   "kill",   "nc",  "wc",     "grep",    "ps",

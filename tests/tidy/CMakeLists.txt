@@ -3,3 +3,5 @@ add_test(NAME tidy.sources COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_
 set_tests_properties(tidy.sources PROPERTIES LABELS tidy)
 add_test(NAME tidy.documents COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/documents.py)
 set_tests_properties(tidy.documents PROPERTIES LABELS tidy)
+add_test(NAME tidy.packages COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
+set_tests_properties(tidy.packages PROPERTIES LABELS tidy)

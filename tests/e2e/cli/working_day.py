@@ -11,12 +11,14 @@ import subprocess
 import tempfile
 import threading
 
+import debian
 import harness
 from harness import check, wait_for
 from local_clusters import LocalCluster
 
 harness.fetch_kubectl()
 harness.enter_namespace()
+debian.mount_over_host()  # the user may be unable to read the checkout
 
 UID = 12346
 if subprocess.run(["unshare", "-Ur", "true"], capture_output=True, user=UID, group=UID, extra_groups=[]).returncode != 0:

@@ -22,6 +22,7 @@ import tempfile
 import time
 import zipfile
 
+import debian
 import slowdown
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
@@ -346,7 +347,7 @@ def busybox_rootfs():
             info.type = tarfile.DIRTYPE
             info.mode = 0o1777 if directory == "tmp" else 0o755
             tar.addfile(info)
-        binary = pathlib.Path("/bin/busybox").read_bytes()
+        binary = debian.BUSYBOX.read_bytes()
         info = tarfile.TarInfo("bin/busybox")
         info.size, info.mode = len(binary), 0o755
         tar.addfile(info, io.BytesIO(binary))

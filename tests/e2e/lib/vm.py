@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 
+import debian
 import harness
 
 KERNEL = harness.ROOT / "build" / "tools" / "kernel"
@@ -43,7 +44,7 @@ echo 8 > /proc/sys/vm/nr_hugepages
 export TMPDIR=/scratch SKIFF_E2E_VM=1
 {commands}
 echo "vm: ended with $?"
-busybox poweroff -f
+{busybox} poweroff -f
 """
 
 
@@ -69,7 +70,7 @@ def initramfs(root, release, modules, init, script):
     needed = output("modprobe", "-d", KERNEL, "-S", release, "--show-depends", "-a", *modules, text=True)
     for number, module in enumerate(dict.fromkeys(re.findall(r"^insmod (\S+)", needed, re.M))):
         shutil.copy(module, root / "modules" / f"{number:02}-{os.path.basename(module)}")
-    shutil.copy("/bin/busybox", root)
+    shutil.copy(debian.BUSYBOX, root)
     (root / "init").write_text(init)
     (root / "init").chmod(0o755)
     (root / "tests").write_text(script)
@@ -87,7 +88,8 @@ def main(names):
     release = fetch_kernel()
     with tempfile.TemporaryDirectory() as tmp, tempfile.NamedTemporaryFile() as archive:
         commands = " && ".join(shlex.join([str(harness.ROOT / "tests" / "e2e" / "run"), name]) for name in names)
-        script = TESTS.format(modules=shlex.quote(str(KERNEL / "lib" / "modules")), commands=commands)
+        script = TESTS.format(modules=shlex.quote(str(KERNEL / "lib" / "modules")), commands=commands,
+                              busybox=shlex.quote(str(debian.BUSYBOX)))
         archive.write(initramfs(pathlib.Path(tmp), release, FIRST_MODULES, INIT, script))
         archive.flush()
         machine = subprocess.Popen(

@@ -5,10 +5,12 @@ import json
 import pathlib
 import subprocess
 
+import debian
 import harness
 from harness import check, wait_for
 
-if not pathlib.Path("/usr/lib/cni/ptp").exists():
+PLUGINS = debian.ROOT / "usr/lib/cni"
+if not (PLUGINS / "ptp").exists():
     harness.skip("needs containernetworking-plugins")
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -17,7 +19,7 @@ for words in ("link add uplink type bridge", "addr add 10.77.0.1/24 dev uplink",
     subprocess.run(["ip", *words.split()], check=True)
 cluster = harness.Cluster()
 home = cluster.data / "plugins"
-cluster.flags = ["--pod-network", "cni", "--node-ip", "10.77.0.1", "--cni-conf-dir", f"{home}/net.d", "--cni-bin-dir", f"{home},/usr/lib/cni"]
+cluster.flags = ["--pod-network", "cni", "--node-ip", "10.77.0.1", "--cni-conf-dir", f"{home}/net.d", "--cni-bin-dir", f"{home},{PLUGINS}"]
 
 WITNESS = f"""#!/bin/sh
 told=$(cat)

@@ -4,17 +4,16 @@
 import pathlib
 import subprocess
 import sys
-import tempfile
 
+import debian
 import harness
 from harness import check, wait_for
 from node_network import EXTERNAL, NODE, PORT, Node, service, sh
 
 harness.fetch_kubectl()
 harness.enter_namespace()  # also a mount namespace
-scratch = tempfile.mkdtemp(prefix="skiff-firewalls-")
-sh(f"mount -t tmpfs tmpfs {scratch} && mkdir {scratch}/upper {scratch}/work && mount -t tmpfs tmpfs /run && mkdir /run/dbus /run/lock"
-   f" && mount -t overlay overlay -o lowerdir=/etc,upperdir={scratch}/upper,workdir={scratch}/work /etc && umount -l {scratch} && rmdir {scratch}")
+debian.mount_over_host()
+sh("mount -t tmpfs tmpfs /run && mkdir /run/dbus /run/lock")
 node = Node(["--cluster-cidr", "10.52.0.0/16"])
 pods = node.pods
 
@@ -89,6 +88,7 @@ def nftables_rules():
 
 
 def ufw():
+    sh("cp /usr/share/ufw/ufw.conf /usr/share/ufw/iptables/*.rules /etc/ufw")  # as its package does when it is installed
     sh("sed -i 's/^IPT_SYSCTL=.*/IPT_SYSCTL=/; s/^IPT_MODULES=.*/IPT_MODULES=/; s/^IPV6=.*/IPV6=no/' /etc/default/ufw && ufw --force enable")
     follow_advice("ufw")
     node.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "far"}, "spec": {"podCIDR": "10.52.7.0/24", "unschedulable": True},

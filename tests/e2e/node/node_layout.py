@@ -5,11 +5,13 @@ import os
 import pathlib
 import subprocess
 
+import debian
 import harness
 from harness import Cluster, busybox_pod, check, metric_value, wait_for
 
 harness.fetch_kubectl()
 harness.enter_namespace()
+debian.mount_over_host()  # systemd's programs find their library by its absolute path
 cluster = Cluster()
 LINKS = pathlib.Path("/var/log/containers")
 uids = {}

@@ -13,6 +13,7 @@ import subprocess
 import tarfile
 import threading
 
+import debian
 import harness
 from harness import check, named, text_of, wait_for
 from image_lab import ImageLab, RootlessLab, Testbeds, entry, hard_link, layer, link, process_with
@@ -205,7 +206,7 @@ def tracing_the_runtime(testbed):
         check(output == "checked\n", output)
     volume = SHARED / str(next(testbed.numbers))
     volume.mkdir()
-    program = shutil.copy(shutil.which("busybox"), volume / "true")
+    program = shutil.copy(debian.BUSYBOX, volume / "true")
     command, mounts = ["sleep", f"{os.getpid()}2{volume.name}"], [{"name": "v", "mountPath": "/v"}]
     tracer = {"name": "tracer", "image": IMAGE, "command": command, "volumeMounts": mounts, "securityContext": {"capabilities": {"add": ["SYS_PTRACE"]}}}
     with leased(program) as wait:  # a container that joins
