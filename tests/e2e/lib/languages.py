@@ -25,7 +25,8 @@ def run(words, **more):
     return done.returncode, (done.stdout + done.stderr).strip()[-2000:]
 
 
-def go(program):
+def go(program, module=SOURCES / "go"):
+    """Builds the package `program` of the Go module in the directory `module`."""
     target = TOOLS / program
     if inside():
         if not target.exists():
@@ -35,13 +36,13 @@ def go(program):
         raise Missing("needs Go")
     # Uses the installed Go, without downloading another toolchain.
     env = dict(os.environ, GOTOOLCHAIN="local", GOFLAGS="-mod=readonly")
-    wanted = re.search(r"^go (\d+)\.(\d+)", (SOURCES / "go" / "go.mod").read_text(), re.M)
+    wanted = re.search(r"^go (\d+)\.(\d+)", (module / "go.mod").read_text(), re.M)
     found = re.match(r"go(\d+)\.(\d+)", run(["go", "env", "GOVERSION"], env=env)[1])
     if found is None or tuple(map(int, found.groups())) < tuple(map(int, wanted.groups())):
         raise Missing(f"needs Go {wanted[1]}.{wanted[2]}, here is {found[0] if found else 'an unknown one'}")
-    code, said = run(["go", "mod", "download"], cwd=SOURCES / "go", env=env)
+    code, said = run(["go", "mod", "download"], cwd=module, env=env)
     harness.check(code == 0, "failed to download the libraries: " + said)
-    code, said = run(["go", "build", "-o", str(target), "./" + program], cwd=SOURCES / "go", env=env)
+    code, said = run(["go", "build", "-o", str(target), "./" + program], cwd=module, env=env)
     harness.check(code == 0, "go build: " + said)
     return [str(target)]
 
