@@ -32,6 +32,7 @@ class EtcdElection final : public Election {
 
   Task<Result<void>> campaign() override;
   bool is_leader() const override { return lease_ != 0 && env_.clock->now() < until_; }
+  Revision term() const override { return term_; }
   Task<void> lost() override;
   std::string leader() const override { return leader_; }
   Task<Result<std::vector<Candidate>>> candidates() override;
@@ -53,7 +54,8 @@ class EtcdElection final : public Election {
   const Keys keys_;
   Gateway gateway_;
   std::string leader_;
-  Revision seen_ = 0;       // when the key was found taken
+  Revision seen_ = 0;  // when the key was found taken
+  Revision term_ = 0;
   std::int64_t lease_ = 0;  // while it holds the key
   std::int64_t spare_ = 0;  // granted, but the key was taken
   TimePoint until_{};       // when the lease may have run out
@@ -140,6 +142,7 @@ Task<Result<bool>> EtcdElection::run_campaign() {
   }
   if (won) {
     leader_ = candidate_;
+    term_ = read->revision;
     lease_ = std::exchange(spare_, 0);
     until_ = begun + ttl;
     won = is_leader();

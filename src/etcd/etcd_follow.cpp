@@ -16,7 +16,7 @@ constexpr Duration kMinRetention = 250ms;
 void EtcdLog::set_online(bool online, const Error* problem) {
   if (problem != nullptr && (online_ || problem_ != problem->message)) {
     problem_ = problem->message;
-    log::warn("etcd", "etcd is unavailable; writes fail and reads may be stale",
+    log::warn("etcd", "etcd is unavailable; writes and consistent reads fail",
               {{"error", *problem}});
   }
   if (online == online_) return;

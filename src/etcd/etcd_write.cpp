@@ -26,6 +26,16 @@ std::optional<Error> rejection(const Op& op, bool exists, Revision modified) {
                                    ", not at " + std::to_string(*op.expect)};
 }
 
+// With a fencing token, a failed transaction also reads the leader's key, to tell the causes apart.
+void add_conditions(TxnRequest& txn, const Keys& keys, const Op& op) {
+  for (const store::Guard& guard : op.guards) {
+    const store::Range range = keys.objects(guard.range);
+    txn.require(range.begin, guard.modified == 0 ? range.end : "", guard.modified);
+  }
+  if (op.election_term == 0) return;
+  txn.require(keys.leader, "", op.election_term).otherwise({keys.leader, "", 0, 1, true});
+}
+
 std::size_t cost(const Op& op) { return op.key.size() + op.value.size() + 256; }
 
 }  // namespace
@@ -154,6 +164,9 @@ Task<Result<Revision>> EtcdLog::decide(JobPtr job) {
     if (written->revision != 0) co_return written->revision;
     const KeyState& found = written->found;
     if (auto no = rejection(op, found.exists, found.modified)) co_return *no;
+    if (!op.guards.empty()) {
+      co_return Error{Code::conflict, quoted(op) + " depends on a key that has changed"};
+    }
     if (!needs_read) {
       co_return Error{Code::conflict, quoted(op) + " was modified concurrently"};
     }
@@ -195,6 +208,7 @@ Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, KeyState known) {
     txn.put(name, encode(envelope)).put(codec_.keys.newest, "");
   }
   txn.otherwise({name, "", 0, 1, true});
+  add_conditions(txn, codec_.keys, op);
   const std::uint64_t write_id = envelope.write_id;
   bool maybe_done = false;
   const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &maybe_done);
@@ -217,6 +231,11 @@ Task<Result<EtcdLog::Written>> EtcdLog::write(JobPtr job, KeyState known) {
     if (!own) co_return own.error();
     out.revision = *own;
     co_return out;
+  }
+  if (op.election_term != 0) {
+    const bool leads = read->ranges.size() == 2 && !read->ranges[1].kvs.empty() &&
+                       read->ranges[1].kvs[0].modified == op.election_term;
+    if (!leads) co_return unavailable("this server is no longer the leader: nothing was written");
   }
   if (!read->ranges.empty() && !read->ranges[0].kvs.empty()) {
     const KeyValue& kv = read->ranges[0].kvs[0];

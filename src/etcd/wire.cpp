@@ -87,12 +87,19 @@ std::string to_body(const RangeRequest& request) {
   return out;
 }
 
-TxnRequest::TxnRequest(std::string_view key, Revision expect) {
-  compare_ += '{';
+TxnRequest::TxnRequest(std::string_view key, Revision expect) { require(key, "", expect); }
+
+TxnRequest& TxnRequest::require(std::string_view key, std::string_view end, Revision modified) {
+  compare_ += compare_.empty() ? "{" : ",{";
   add_bytes(compare_, "key", key);
+  if (!end.empty()) {
+    compare_ += ',';
+    add_bytes(compare_, "range_end", end);
+  }
   compare_ += R"(,"target":"MOD","result":"EQUAL")";
-  add_number(compare_, "mod_revision", expect);
+  add_number(compare_, "mod_revision", modified);
   compare_ += '}';
+  return *this;
 }
 
 TxnRequest& TxnRequest::put(std::string_view key, std::string_view value, std::int64_t lease) {

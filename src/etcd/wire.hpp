@@ -37,9 +37,12 @@ std::string to_body(const RangeRequest& request);
 class TxnRequest {
  public:
   TxnRequest(std::string_view key, Revision expect);
+  // Also requires this modified revision of every key in [key, end), or of `key` if `end` is empty.
+  // A range without keys has revision 0.
+  TxnRequest& require(std::string_view key, std::string_view end, Revision modified);
   TxnRequest& put(std::string_view key, std::string_view value, std::int64_t lease = 0);
   TxnRequest& erase(std::string_view key);
-  // Sets the read to perform if the comparison fails.
+  // Adds a read to perform if a comparison fails.
   TxnRequest& otherwise(const RangeRequest& request);
   std::string body() &&;
 

@@ -169,8 +169,7 @@ Task<Result<Revision>> RaftLogImpl::barrier() {
   if (leader_role() == LeaderRole::here) co_return co_await confirm_leadership();
   const auto response = co_await pending_batch(FrameType::read, {});
   if (leader_role() == LeaderRole::none) {
-    co_return Error{Code::unavailable,
-                    "a majority of the servers cannot be reached: reads may be stale"};
+    co_return Error{Code::unavailable, "a majority of the servers cannot be reached"};
   }
   if (!response) co_return Error{Code::unavailable, response.error().message};
   if (response->size() != 1) co_return Error{Code::unavailable, "the leader's response is corrupt"};

@@ -131,13 +131,20 @@ void put_ops(std::string& out, const std::vector<store::Op>& ops) {
   for (const store::Op& op : ops) {
     put_number(out, (op.type == store::Op::Type::erase ? 1U : 0U) | (op.is_volatile ? 2U : 0U) |
                         (op.expect ? 4U : 0U) | (op.author ? 8U : 0U) |
-                        (op.revision_slot != store::kNoSlot ? 16U : 0U));
+                        (op.revision_slot != store::kNoSlot ? 16U : 0U) |
+                        (op.guards.empty() ? 0U : 32U));
     put_bytes(out, op.key);
     if (op.expect) put_signed(out, *op.expect);
     if (op.author) put_bytes(out, *op.author);
     if (op.revision_slot != store::kNoSlot) put_number(out, op.revision_slot);
     put_attributes(out, op.attributes);
     put_bytes(out, op.value);
+    if (!op.guards.empty()) put_number(out, op.guards.size());
+    for (const store::Guard& guard : op.guards) {
+      put_bytes(out, guard.range.begin);
+      put_bytes(out, guard.range.end);
+      put_signed(out, guard.modified);
+    }
   }
 }
 
@@ -161,6 +168,14 @@ Result<std::vector<store::Op>> get_ops(WireReader& in) {
     op.attributes = get_attributes(in);
     op.value = in.bytes();
     if (op.revision_slot != store::kNoSlot && op.revision_slot > op.value.size()) in.fail();
+    const std::size_t guards = (flags & 32U) != 0 ? in.count() : 0;
+    for (std::size_t g = 0; g < guards && in.ok(); ++g) {
+      store::Guard& guard = op.guards.emplace_back();
+      guard.range.begin = in.bytes();
+      guard.range.end = in.bytes();
+      guard.modified = in.signed_number();
+      if (!guard.range.end.empty() && guard.range.end <= guard.range.begin) in.fail();
+    }
     out.push_back(std::move(op));
   }
   if (!in.ok()) return Error{Code::bad_request, "forwarded writes are corrupt"};

@@ -159,6 +159,15 @@ const Slot* MvccStore::newest(std::string_view key) const {
   return index_.find(key);
 }
 
+bool MvccStore::holds(const Guard& guard) const {
+  if (guard.modified == 0) {
+    const Result<Page> page = range(guard.range, 1, 0);
+    return page && page->items.empty();
+  }
+  const Slot* slot = newest(guard.range.begin);
+  return slot != nullptr && !slot->erased && slot->item->modified == guard.modified;
+}
+
 // Returns the slot that the Op supersedes (null or erased if none), or the reason for rejection.
 Result<const Slot*> MvccStore::verdict(const Op& op) const {
   const auto quoted = [&] { return "\"" + op.key + "\""; };
@@ -184,6 +193,11 @@ Result<const Slot*> MvccStore::verdict(const Op& op) const {
   }
   if (op.type == Op::Type::erase && !exists) {
     return Error{Code::not_found, quoted() + " not found"};  // expect 0: nothing there to erase
+  }
+  for (const Guard& guard : op.guards) {
+    if (holds(guard)) continue;
+    return Error{Code::conflict,
+                 quoted() + " depends on \"" + guard.range.begin + "\", which has changed"};
   }
   return slot;
 }
@@ -242,7 +256,7 @@ std::optional<Error> MvccStore::not_leader_error() const {
   }
   return Error{Code::unavailable,
                "nothing was written: there is no leader, because a majority of the servers (or the "
-               "datastore) cannot be reached; reads may be stale"};
+               "datastore) cannot be reached"};
 }
 
 Task<std::vector<Result<ItemPtr>>> MvccStore::decide(std::vector<Op> ops) {

@@ -101,6 +101,7 @@ class MvccStore final : public Store {
   Result<void> check_readable(Revision at) const;
 
   const Slot* newest(std::string_view key) const;
+  bool holds(const Guard& guard) const;
   Result<const Slot*> verdict(const Op& op) const;
   Result<ItemPtr> accept(Op&& op, Batch& batch);
   Task<std::vector<Result<ItemPtr>>> decide(std::vector<Op> ops);

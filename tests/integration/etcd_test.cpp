@@ -278,6 +278,41 @@ TEST_CASE("leader election fails over to another server") {
   lab.run(body);
 }
 
+TEST_CASE("guards and the election term are checked with the write") {
+  TestNetwork lab;
+  Server& a = lab.add();
+  auto election = open_election(lab.loop.env, lab.options(), "one");
+  REQUIRE(election.has_value());
+  auto body = [&]() -> Task<void> {
+    co_await lab.begin(a);
+    const auto parent = co_await a.write(put("/parent", "1"));
+    const auto elected = co_await (*election)->campaign();
+    REQUIRE(elected.has_value());
+    store::Op op = put("/child", "x");
+    op.guards = {{store::Range::key("/parent"), parent.value()}, {store::Range::prefix("/q/"), 0}};
+    op.election_term = (*election)->term();
+    const auto allowed = co_await a.write(op);
+    CHECK(allowed.has_value());
+
+    co_await a.write(put("/q/one", ""));
+    const auto not_empty = co_await a.write(op);
+    CHECK(not_empty.error().code == Code::conflict);
+    op.guards.pop_back();
+    co_await a.write(erase("/parent"));
+    const auto erased = co_await a.write(op);
+    CHECK(erased.error().code == Code::conflict);
+
+    op.guards.clear();
+    co_await (*election)->close();
+    const auto deposed = co_await a.write(op);
+    CHECK(deposed.error().code == Code::unavailable);
+    const auto newest = co_await a.log->barrier();
+    co_await a.mirror.reach(newest.value());
+    CHECK(a.mirror.items.at("/child")->modified == allowed.value());
+  };
+  lab.run(body);
+}
+
 TEST_CASE("etcd authentication with user name and password") {
   TestNetwork lab;
   EtcdOptions named = lab.options();

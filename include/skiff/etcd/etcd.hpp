@@ -65,6 +65,9 @@ class Election {
   // Returns false as soon as the lease may have expired by the local monotonic clock, which is
   // before another server can become leader. Cheap.
   virtual bool is_leader() const = 0;
+  // The fencing token of the last campaign that this server won, for store::Op::election_term: the
+  // revision of the leader's key.
+  virtual store::Revision term() const = 0;
   // Resolves when is_leader() has become false.
   virtual Task<void> lost() = 0;
   // Name of the newest leader that campaign() saw; "" when none.

@@ -38,6 +38,23 @@ using Author = std::shared_ptr<const std::string>;
 
 inline constexpr std::uint32_t kNoSlot = std::numeric_limits<std::uint32_t>::max();
 
+// Keys in [begin, end). An empty end means to the last key.
+struct Range {
+  std::string begin;
+  std::string end;
+  static Range prefix(std::string_view p);  // every key that starts with p
+  static Range key(std::string_view k);     // that key alone
+  bool contains(std::string_view k) const;
+};
+
+// A condition on other keys than the one that an Op writes.
+struct Guard {
+  Range range;
+  // 0: the range has no key; a creation that is not durable yet may be missed. Otherwise the range
+  // is one key, which exists and has this modified revision.
+  Revision modified = 0;
+};
+
 struct Op {
   enum class Type : std::uint8_t { put, erase };
   Type type = Type::put;
@@ -59,15 +76,11 @@ struct Op {
   bool is_volatile = false;
   // The user and field manager, recorded in the history. May be null.
   Author author;
-};
-
-// Keys in [begin, end). An empty end means to the last key.
-struct Range {
-  std::string begin;
-  std::string end;
-  static Range prefix(std::string_view p);  // every key that starts with p
-  static Range key(std::string_view k);     // that key alone
-  bool contains(std::string_view k) const;
+  // Checked after `expect`, atomically with the write. The Op fails with conflict unless all hold.
+  std::vector<Guard> guards;
+  // With etcd, the fencing token of the writer (etcd::Election::term()), or 0 for none. The Op
+  // fails with unavailable, and has no effect, once that term has ended. Other logs ignore it.
+  Revision election_term = 0;
 };
 
 }  // namespace skiff::store

@@ -32,7 +32,7 @@ using Records = std::shared_ptr<const std::vector<Record>>;
 enum class LeaderRole : std::uint8_t {
   here,       // by the local store
   elsewhere,  // by the leader or an external datastore, through forward()
-  none,       // no quorum or no connection: writes fail immediately, reads may be stale
+  none,       // no quorum or no connection: writes and barriers fail immediately
 };
 
 // A log's position after replay, or after its state was replaced.
