@@ -67,7 +67,7 @@ struct ApiServer::State {
   Router router{env, registry, admission, flow_control, request_metrics, handlers};
 
   AuthenticationFilter authentication{env, authenticator, options.access};
-  FilterChain filters{env, registry.catalog(), authentication, authorizer, options.access, router};
+  FilterChain filters{env, registry, authentication, authorizer, options.access, router};
 };
 
 ApiServer::ApiServer(Env env, registry::Registry& registry, ServiceAccountTokens* tokens,

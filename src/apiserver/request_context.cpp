@@ -70,6 +70,10 @@ void finish_response(Context& c, http::Response& response) {
   if (!response.headers.has("Cache-Control")) {
     response.headers.add("Cache-Control", "no-cache, private");
   }
+  if (c.stale) {
+    response.headers.add("Skiff-Stale", "true");
+    c.warnings.emplace_back("this response may be stale: the server has no quorum");
+  }
   add_warnings(c.warnings, response.headers);
   record_response(c, response);
 }

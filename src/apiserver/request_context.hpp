@@ -1,6 +1,7 @@
 // The per-request state that filters fill in and handlers read, and what all responses share.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -32,6 +33,9 @@ struct Context {
   std::string reason;  // the authorizer's reason for allowing it, if any
   api::ResourcePtr resource;
   FlowControl::SchemaPtr flow;  // null: it is not classified
+  // Set if the request was authorized without a read barrier: see registry::WriteContext.
+  std::function<Task<Result<void>>()> recheck_access;
+  bool stale = false;  // served from the local copy because there is no quorum
   std::vector<std::string> warnings;
   std::string audit_id;
   registry::AuditAnnotations* audit = nullptr;  // null if not audited

@@ -11,6 +11,7 @@
 #include "admission/event_rate_limit.hpp"
 #include "admission/quota_usage.hpp"
 #include "event_expiry.hpp"
+#include "read_barrier.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/base/pacer.hpp"
 #include "skiff/registry/admission.hpp"
@@ -18,6 +19,7 @@
 #include "skiff/registry/registry.hpp"
 #include "strategy/service_allocator.hpp"
 #include "write/key_locks.hpp"
+#include "write/reservations.hpp"
 
 namespace skiff::registry {
 
@@ -44,8 +46,8 @@ struct Core {
   Admission* admission = nullptr;  // may be null
   QuotaUsage quotas;
   EventRateLimiter event_rate;
-  // The first objects are written in one commit, with the namespaces they live in.
-  bool bootstrapping = false;
+  TaskGroup& tasks;  // of Registry::start()
+  ReadBarrier barrier;
   std::size_t work_bytes = 0;  // see should_yield()
   mutable Pacer pacer;
   // Objects of earlier revisions that writes in progress have loaded from the log, because
@@ -58,7 +60,7 @@ struct Core {
   std::list<Pinned> pinned;
 
   Core(Env env_, store::Store& store_, Catalog& catalog_, Options options_,
-       ServiceAllocator services_)
+       ServiceAllocator services_, TaskGroup& tasks_)
       : env(env_),
         store(store_),
         catalog(catalog_),
@@ -67,7 +69,9 @@ struct Core {
         services(std::move(services_)),
         expiry(env_),
         quotas(store_),
-        event_rate(options.admission->event_limits) {}
+        event_rate(options.admission->event_limits),
+        tasks(tasks_),
+        barrier(env_, options.shared ? &store_ : nullptr, tasks_) {}
 
   // The newest version of a stored object, or null.
   ItemPtr find(std::string_view group, std::string_view plural, std::string_view ns,
@@ -93,33 +97,6 @@ struct Core {
   bool has(Plugin plugin) const { return options.admission->has(plugin); }
 };
 
-// The allocations (addresses, ports) that a write takes or releases outside the store. Settled
-// once, when the write's outcome is known.
-class Reservations {
- public:
-  Reservations() = default;
-  Reservations(Reservations&&) noexcept = default;
-  Reservations& operator=(Reservations&&) noexcept = default;
-  void on_commit(std::function<void()> f) { committed_.push_back(std::move(f)); }
-  void on_abort(std::function<void()> f) { refused_.push_back(std::move(f)); }
-  // Names of allocations (allocations.hpp) that this write needs, or no longer needs.
-  void take(std::string name) { taken_.push_back(std::move(name)); }
-  void mark_released(std::string name) { released_.push_back(std::move(name)); }
-  const std::vector<std::string>& taken() const noexcept { return taken_; }
-  const std::vector<std::string>& released() const noexcept { return released_; }
-  void settle(bool committed) {
-    for (auto& f : committed ? committed_ : refused_) f();
-    committed_.clear();
-    refused_.clear();
-  }
-
- private:
-  std::vector<std::function<void()>> committed_;
-  std::vector<std::function<void()>> refused_;
-  std::vector<std::string> taken_;
-  std::vector<std::string> released_;
-};
-
 // The context of one write.
 struct Call {
   Core& core;
@@ -129,6 +106,11 @@ struct Call {
   Reservations& reservations;
 
   void warn(std::string message) const { context.warn(std::move(message)); }
+  // With several servers, what the write has read here may be outdated. These make its commit
+  // conditional: on `item` being the newest version, or on the target's namespace having no object
+  // of the core resource `plural`. If that is not so, the write is planned again.
+  void require_unchanged(const store::Item& item) const;
+  void require_none(std::string_view plural) const;
 };
 
 }  // namespace skiff::registry

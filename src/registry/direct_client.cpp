@@ -13,6 +13,11 @@ std::string_view verb_of(const client::Write& write) {
   return kVerbs[static_cast<std::size_t>(write.type)];
 }
 
+Error unknown_resource(const client::Ref& ref) {
+  return {Code::not_found, "the server could not find the requested resource (" + ref.group + "/" +
+                               ref.version + " " + ref.resource + ")"};
+}
+
 Result<ObjectPtr> shown(Result<Written> written) {
   if (!written) return written.error();
   return object_of(written->item);
@@ -82,27 +87,38 @@ User controller_user(const std::string& account) {
 User master_user(std::string name) { return user_in(std::move(name), {"system:masters"}); }
 
 DirectClient::DirectClient(Registry& registry, User user)
-    : registry_(registry), user_(std::make_shared<const User>(std::move(user))) {}
+    : DirectClient(registry, std::move(user), Options()) {}
 
+DirectClient::DirectClient(Registry& registry, User user, Options options)
+    : registry_(registry),
+      user_(std::make_shared<const User>(std::move(user))),
+      options_(std::move(options)) {}
+
+// An unknown resource or a refusal counts only if this server has caught up.
 Task<Result<Target>> DirectClient::target_of(std::string_view verb, const client::Ref* ref,
                                              const ListOptions* options) const {
-  api::ResourcePtr resource = registry_.catalog().find(ref->group, ref->version, ref->resource);
-  if (!resource) {
-    co_return Error{Code::not_found, "the server could not find the requested resource (" +
-                                         ref->group + "/" + ref->version + " " + ref->resource +
-                                         ")"};
+  for (bool current = !registry_.options().shared;; current = true) {
+    api::ResourcePtr resource = registry_.catalog().find(ref->group, ref->version, ref->resource);
+    if (resource) {
+      std::string ns = resource->namespaced ? ref->ns : "";
+      Target target{std::move(resource), std::move(ns), ref->name, ref->subresource};
+      Result<void> allowed;
+      if (Admission* admission = registry_.admission()) {
+        allowed = co_await admission->authorize(user_.get(), verb, &target, options);
+      }
+      if (allowed) co_return target;
+      if (current) co_return allowed.error();
+    } else if (current) {
+      co_return unknown_resource(*ref);
+    }
+    SKIFF_CO_CHECK(co_await registry_.catch_up());
   }
-  std::string ns = resource->namespaced ? ref->ns : "";
-  Target target{std::move(resource), std::move(ns), ref->name, ref->subresource};
-  if (Admission* admission = registry_.admission()) {
-    SKIFF_CO_CHECK(co_await admission->authorize(user_.get(), verb, &target, options));
-  }
-  co_return target;
 }
 
 WriteContext DirectClient::context(client::WriteOptions options) const {
   WriteContext c;
   c.user = user_;
+  c.leadership = options_.leadership;
   c.manager = std::move(options.field_manager);
   c.dry_run = options.dry_run;
   c.force = options.force;
@@ -124,7 +140,12 @@ Task<Result<ObjectPtr>> DirectClient::get(client::Ref ref) {
 
 Task<Result<client::List>> DirectClient::list(client::Ref ref, ListOptions options) {
   SKIFF_CO_TRY(const Target target, co_await target_of("list", &ref, &options));
-  SKIFF_CO_TRY(const Listing listing, co_await registry_.fetch_list(target, std::move(options)));
+  if (options.continue_token.empty() && registry_.needs_catch_up(options.resource_version)) {
+    const Result<void> current = co_await registry_.catch_up();
+    if (!current && !options_.lists_without_quorum) co_return current.error();
+  }
+  SKIFF_CO_TRY(const Listing listing,
+               co_await registry_.fetch_list(target, std::move(options), Consistency::local));
   client::List out;
   out.items.reserve(listing.items.size());
   for (const ItemPtr& item : listing.items) out.items.push_back(object_of(item));
@@ -139,6 +160,9 @@ Task<Result<std::unique_ptr<client::WatchStream>>> DirectClient::watch(client::R
   SKIFF_CO_TRY(const Target target, co_await target_of("watch", &ref, &options));
   // In process a watcher that falls behind lists again from memory: bookmarks would only wake it.
   options.bookmarks = false;
+  if (registry_.needs_catch_up(options.resource_version)) {
+    SKIFF_CO_CHECK(co_await registry_.catch_up());
+  }
   SKIFF_CO_TRY(std::unique_ptr<Watcher> watcher, registry_.watch(target, options));
   co_return std::unique_ptr<client::WatchStream>(
       std::make_unique<DirectWatch>(*registry_.env().clock, std::move(watcher)));

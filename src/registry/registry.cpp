@@ -134,7 +134,7 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
   SKIFF_CO_TRY(ServiceAllocator services,
                ServiceAllocator::make(*s.env.random, s.options.service_cidr,
                                       s.options.node_port_min, s.options.node_port_max));
-  s.core = std::make_unique<Core>(s.env, s.store, s.catalog, s.options, std::move(services));
+  s.core = std::make_unique<Core>(s.env, s.store, s.catalog, s.options, std::move(services), group);
   s.core->admission = s.admission;
   adopt_ranges(*s.core);
   adopt_services(*s.core);
@@ -219,14 +219,16 @@ Result<std::unique_ptr<Watcher>> Registry::watch(const Target& target, const Lis
   return start_watch(*state_->core, target, options);
 }
 
-Task<Result<void>> Registry::catch_up(std::string resource_version,
-                                      std::vector<std::string>* warnings) {
-  return registry::catch_up(state_->core.get(), std::move(resource_version), warnings);
+Task<Result<void>> Registry::catch_up() { return state_->core->barrier.wait(); }
+
+bool Registry::needs_catch_up(std::string_view resource_version) const {
+  return registry::needs_catch_up(*state_->core, resource_version);
 }
 
-Task<Result<ItemPtr>> Registry::fetch(Target target, ListOptions options,
-                                      std::vector<std::string>* warnings) {
-  SKIFF_CO_CHECK(co_await catch_up(options.resource_version, warnings));
+Task<Result<ItemPtr>> Registry::fetch(Target target, ListOptions options, Consistency consistency) {
+  if (consistency == Consistency::linearizable && needs_catch_up(options.resource_version)) {
+    SKIFF_CO_CHECK(co_await catch_up());
+  }
   Core* core = state_->core.get();
   constexpr std::size_t kReadCost = 2048;
   if (core->should_yield(kReadCost)) co_await yield();
@@ -240,9 +242,9 @@ Task<Result<ItemPtr>> Registry::fetch(Target target, ListOptions options,
 }
 
 Task<Result<Listing>> Registry::fetch_list(Target target, ListOptions options,
-                                           std::vector<std::string>* warnings) {
-  if (options.continue_token.empty()) {
-    SKIFF_CO_CHECK(co_await catch_up(options.resource_version, warnings));
+                                           Consistency consistency) {
+  if (consistency == Consistency::linearizable && needs_catch_up(options.resource_version)) {
+    SKIFF_CO_CHECK(co_await catch_up());
   }
   Core* core = state_->core.get();
   if (converts_by_webhook(*target.resource)) {

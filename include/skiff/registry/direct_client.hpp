@@ -10,9 +10,17 @@ namespace skiff::registry {
 
 class DirectClient final : public client::Client {
  public:
+  struct Options {
+    LeadershipPtr leadership;  // see WriteContext; may be null
+    // Lists fall back to the local copy if there is no quorum. Only for the informers of a server's
+    // own node, so that pods, Services and DNS work after a restart during an outage.
+    bool lists_without_quorum = false;
+  };
+
   // `registry` must outlive the client. Members of system:masters may do everything, as may any
   // user until Registry::set_admission is called.
   DirectClient(Registry& registry, User user);
+  DirectClient(Registry& registry, User user, Options options);
 
   Task<Result<ObjectPtr>> get(client::Ref ref) override;
   Task<Result<client::List>> list(client::Ref ref, client::ListOptions options) override;
@@ -33,6 +41,7 @@ class DirectClient final : public client::Client {
   WriteContext context(client::WriteOptions options = client::WriteOptions()) const;
   Registry& registry_;
   UserPtr user_;
+  Options options_;
   std::size_t unpaced_bytes_ = 0;  // that reads have returned without suspending
 };
 

@@ -8,11 +8,16 @@
 // compare-and-swap restarts from the draft. Reads return the stored bytes, without parsing unless
 // the served version differs from the storage version.
 //
+// With several servers, the local copy may be behind. A write that commits is checked by the
+// store, and needs no read barrier. Any other outcome (a refusal, no change, a dry run) is returned
+// only from a copy that is known to be current, or else is unavailable.
+//
 // Semantics follow "API Concepts" and "API Conventions" in the Kubernetes documentation, and error
 // messages match upstream. Everything runs on env.executor.
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -63,11 +68,30 @@ enum class FieldValidation : std::uint8_t { ignore, warn, strict };
 
 using AuditAnnotations = std::map<std::string, std::string>;
 
+// One term of a server as the leader that runs the controllers and the scheduler.
+class Leadership {
+ public:
+  virtual ~Leadership() = default;
+  // Returns false once another server may have become the leader.
+  virtual bool is_held() const = 0;
+  // See store::Op::election_term.
+  virtual Revision election_term() const = 0;
+};
+using LeadershipPtr = std::shared_ptr<const Leadership>;
+
 struct WriteContext {
   UserPtr user;  // may be null
   // The field manager, or "" if unknown. History records it with the user.
   std::string manager;
+  // If set, the write fails with unavailable unless this leadership is held when it is committed.
+  LeadershipPtr leadership;
+  // Repeats authentication and authorization, which may have used an outdated copy. Called once if
+  // this server catches up before the write has a result. May be empty.
+  std::function<Task<Result<void>>()> recheck_access;
   bool dry_run = false;
+  // The server's own first objects, which are written together with their namespaces. Validating
+  // admission and the check of the namespace are skipped.
+  bool bootstrap = false;
   bool force = false;  // server-side apply: take ownership of conflicting fields
   FieldValidation field_validation = FieldValidation::ignore;
   // Duplicates found while parsing the body (`duplicate field "spec.paused"`). They cause an error
@@ -202,6 +226,11 @@ struct Options {
 
 class Admission;  // admission.hpp
 
+enum class Consistency : std::uint8_t {
+  linearizable,  // catch_up() first, unless the resourceVersion permits the local copy
+  local,         // the caller has caught up already, or accepts an outdated answer
+};
+
 class Registry {
  public:
   Registry(Env env, store::Store& store, Options options);
@@ -218,7 +247,8 @@ class Registry {
   void set_admission(Admission* admission) noexcept;
   Admission* admission() const noexcept;
 
-  // Writes.
+  // Writes. Once a write has been passed to the store, it is completed even if the caller is
+  // cancelled. Before that, cancellation releases whatever it has reserved.
   Task<Result<Written>> create(Target target, Value object, WriteContext context);
   Task<Result<Written>> update(Target target, Value object, WriteContext context);
   Task<Result<Written>> patch(Target target, api::PatchType type, Value patch,
@@ -241,18 +271,19 @@ class Registry {
   Result<Listing> list(const Target& target, const ListOptions& options) const;
   Result<std::unique_ptr<Watcher>> watch(const Target& target, const ListOptions& options);
 
-  // The same, but linearizable where the API promises it (catch_up() first), and at any revision
-  // that the log retains, not only at those in memory. GET supports resourceVersionMatch=Exact
-  // here.
+  // The same, but linearizable where the API promises it, and at any revision that the log retains,
+  // not only at those in memory. GET supports resourceVersionMatch=Exact here.
   Task<Result<ItemPtr>> fetch(Target target, ListOptions options,
-                              std::vector<std::string>* warnings = nullptr);
+                              Consistency consistency = Consistency::linearizable);
   Task<Result<Listing>> fetch_list(Target target, ListOptions options,
-                                   std::vector<std::string>* warnings = nullptr);
-  // The read barrier: waits until this server reflects every write acknowledged by any server,
-  // unless `resource_version` permits an older state ("0", or a revision already present). Free on
-  // a single server. Without quorum, the read may proceed and a warning is added to `warnings` (may
-  // be null).
-  Task<Result<void>> catch_up(std::string resource_version, std::vector<std::string>* warnings);
+                                   Consistency consistency = Consistency::linearizable);
+  // The read barrier: waits until this server reflects every write that any server acknowledged
+  // before the call. Free on a single server. Waits a few seconds for a leader, and then fails with
+  // unavailable.
+  Task<Result<void>> catch_up();
+  // Whether a read with this resourceVersion needs catch_up(): the store is shared, and the version
+  // is empty or not present here yet.
+  bool needs_catch_up(std::string_view resource_version) const;
 
   // Returns the change history of one object (target.name), one kind or, without target.resource,
   // all non-volatile kinds in target.ns.

@@ -172,6 +172,10 @@ Result<UserPtr> Authenticator::check_token(std::string_view token,
   return UserPtr(std::make_shared<const User>(std::move(verified.user)));
 }
 
+bool Authenticator::may_be_valid_elsewhere(std::string_view token) {
+  return registry_.options().shared && tokens_ && tokens_->verify(token, {}).has_value();
+}
+
 Result<UserPtr> Authenticator::authenticate(const http::Request& request) {
   const http::ConnectionInfo* connection = request.connection.get();
   if (connection && connection->client_certificate) {

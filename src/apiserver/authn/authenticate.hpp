@@ -26,6 +26,10 @@ class Authenticator {
   // A token on its own (TokenReview); `audiences` receives those it carries.
   Result<UserPtr> check_token(std::string_view token, std::vector<std::string>& audiences);
 
+  // Whether a token that was just rejected was signed by this cluster, and may be valid for a
+  // ServiceAccount or pod that this server has not seen yet.
+  bool may_be_valid_elsewhere(std::string_view token);
+
   static UserPtr anonymous();
 
  private:

@@ -187,7 +187,7 @@ Task<Result<void>> NodeBindings::try_bind_agent(std::string name, std::string ke
 
 Task<Result<void>> NodeBindings::bind_agent(std::string name, std::string key) {
   SKIFF_CO_CHECK(check_name_syntax(name));
-  SKIFF_CO_CHECK(co_await registry_.store().barrier());
+  SKIFF_CO_CHECK(co_await registry_.catch_up());
   Result<void> bound = co_await try_bind_agent(name, key);
   // The second attempt sees the concurrent join that won.
   if (is_write_conflict(bound)) bound = co_await try_bind_agent(name, key);
@@ -196,7 +196,7 @@ Task<Result<void>> NodeBindings::bind_agent(std::string name, std::string key) {
 }
 
 Task<Result<void>> NodeBindings::renew(std::string name, std::string current, std::string key) {
-  SKIFF_CO_CHECK(co_await registry_.store().barrier());
+  SKIFF_CO_CHECK(co_await registry_.catch_up());
   Binding binding = read(name);
   if (binding.revision == 0) co_return Result<void>();
   if (current.empty() && !binding.keys.empty()) current = binding.keys.back();
@@ -234,7 +234,7 @@ Task<Result<void>> NodeBindings::check_server(std::string name) {
 
 Task<Result<void>> NodeBindings::bind_server(std::string name,
                                              std::vector<std::string> alternative_names) {
-  SKIFF_CO_CHECK(co_await registry_.store().barrier());
+  SKIFF_CO_CHECK(co_await registry_.catch_up());
   Binding binding = read(name);
   for (std::string& host : alternative_names) host = canonical_host(host);
   if (binding.server && (alternative_names.empty() || alternative_names == binding.hosts)) {
@@ -249,6 +249,7 @@ Task<Result<void>> NodeBindings::bind_server(std::string name,
 
 // The record is kept, so that certificates of an earlier agent of this name stay invalid.
 Task<Result<void>> NodeBindings::release_server(std::string name) {
+  SKIFF_CO_CHECK(co_await registry_.catch_up());
   Binding binding = read(name);
   if (!binding.server) co_return Error{Code::not_found, "there is no server named " + name};
   binding.server = false;

@@ -73,7 +73,9 @@ http::Authentication AuthenticationFilter::check_header(const http::Request& hea
   using enum http::Authentication;
   if (const auto user = authenticator_.authenticate(header); user && *user) return succeeded;
   const std::string token = bearer_token(header);
-  if (token.empty() || !access_) return failed;
+  if (token.empty()) return failed;
+  if (authenticator_.may_be_valid_elsewhere(token)) return unknown;
+  if (!access_) return failed;
   Access::State& external = access_->state();
   if (external.known_tokens.find(token, env_.clock->now()) != nullptr) return succeeded;
   return external.issuers.empty() && !external.tokens ? failed : unknown;

@@ -3,6 +3,7 @@
 #include "access/state.hpp"
 #include "filters/audit.hpp"
 #include "filters/authorization.hpp"
+#include "filters/consistency.hpp"
 #include "filters/impersonation.hpp"
 #include "handlers/history.hpp"
 #include "router.hpp"
@@ -26,32 +27,78 @@ Task<void> FilterChain::handle(http::Request request, http::Exchange& exchange) 
   c.request = std::move(request);
   take_token_from_protocols(c.request.headers);
   c.info = parse_request(c.request);
-  c.history = parse_history_request(catalog_, c.request);
+  c.history = parse_history_request(registry_.catalog(), c.request);
   c.audit_id = audit_id_of(c.request, *env_.random);
-  if (access_ && access_->state().uses_remote_auth()) {
-    return with_remote_auth(std::move(context), &exchange);
+  if (registry_.options().shared || uses_remote_auth()) {
+    return with_waiting_auth(std::move(context), &exchange);
   }
-  return with_local_auth(std::move(context), &exchange);
+  Result<void> allowed = check_locally(c);
+  return with_audit(std::move(context), &exchange, std::move(allowed));
 }
 
-Task<void> FilterChain::with_local_auth(std::unique_ptr<Context> context,
-                                        http::Exchange* exchange) {
-  Result<void> allowed = authentication_.authenticate(*context);
+bool FilterChain::uses_remote_auth() const {
+  return access_ && access_->state().uses_remote_auth();
+}
+
+Result<void> FilterChain::check_locally(Context& c) {
+  SKIFF_CHECK(authentication_.authenticate(c));
   AccessChecks checks(authorizer_);  // never pending: no webhook is configured
-  if (allowed) allowed = impersonate_and_authorize(*context, checks);
-  return with_audit(std::move(context), exchange, std::move(allowed));
+  return impersonate_and_authorize(c, checks);
 }
 
-Task<void> FilterChain::with_remote_auth(std::unique_ptr<Context> context,
-                                         http::Exchange* exchange) {
-  Result<void> allowed = co_await authentication_.authenticate_remote(context.get());
-  if (allowed) {
-    AccessChecks checks(authorizer_);
-    for (;;) {
-      allowed = impersonate_and_authorize(*context, checks);
-      if (!checks.pending()) break;
-      co_await checks.resolve();
+Task<Result<void>> FilterChain::check_access(Context* c) {
+  c->user = c->real_user = nullptr;
+  c->reason.clear();
+  if (!uses_remote_auth()) co_return check_locally(*c);
+  SKIFF_CO_CHECK(co_await authentication_.authenticate_remote(c));
+  AccessChecks checks(authorizer_);
+  for (;;) {
+    const Result<void> allowed = impersonate_and_authorize(*c, checks);
+    if (!checks.pending()) co_return allowed;
+    co_await checks.resolve();
+  }
+}
+
+// The handlers that are running rely on the request having a user, whatever the outcome.
+Task<Result<void>> FilterChain::recheck_access(Context* c) {
+  const UserPtr user = c->user, real_user = c->real_user;
+  const Result<void> allowed = co_await check_access(c);
+  c->user = user;
+  c->real_user = real_user;
+  co_return allowed;
+}
+
+Task<Result<void>> FilterChain::check_consistently(Context* c) {
+  const Freshness freshness = freshness_of(registry_, *c);
+  bool required = freshness == Freshness::required;
+  if (!required) {
+    const Result<void> allowed = co_await check_access(c);
+    required = !allowed || !may_skip_barrier(registry_, *c);
+    if (!required && freshness == Freshness::optional) {
+      c->recheck_access = [this, c] { return recheck_access(c); };
+      co_return allowed;
     }
+  }
+  Result<void> current = unavailable("no quorum");
+  if (required || registry_.store().leader_role() != store::LeaderRole::none) {
+    current = co_await registry_.catch_up();
+  }
+  // Its target may be a kind that has only just arrived.
+  if (c->history) c->history = parse_history_request(registry_.catalog(), c->request);
+  // Also if the request fails, so that its audit event names the user.
+  const Result<void> allowed = co_await check_access(c);
+  if (!current && (required || !allowed)) co_return current;
+  c->stale = !current;
+  co_return allowed;
+}
+
+Task<void> FilterChain::with_waiting_auth(std::unique_ptr<Context> context,
+                                          http::Exchange* exchange) {
+  Result<void> allowed;
+  if (registry_.options().shared && has_credentials(context->request)) {
+    allowed = co_await check_consistently(context.get());
+  } else {
+    allowed = co_await check_access(context.get());
   }
   co_await with_audit(std::move(context), exchange, std::move(allowed));
 }

@@ -1,9 +1,10 @@
 // The filters that every request passes before the router (upstream: DefaultBuildHandlerChain):
-// request info, authentication, impersonation, authorization, audit. The router applies flow
-// control and metrics, because their scope depends on the route.
+// request info, read barrier, authentication, impersonation, authorization, audit. The router
+// applies flow control and metrics, because their scope depends on the route.
 //
-// A stage returns the next stage's task and is a coroutine only if it has to wait. Without external
-// authentication, authorization webhooks and auditing, the chain allocates no coroutine frame.
+// A stage returns the next stage's task and is a coroutine only if it has to wait. Without other
+// servers, external authentication, authorization webhooks and auditing, the chain allocates no
+// coroutine frame.
 #pragma once
 
 #include "authz/authorizer.hpp"
@@ -18,10 +19,10 @@ class Router;
 // `access` may be null. All dependencies must outlive the chain.
 class FilterChain {
  public:
-  FilterChain(Env env, registry::Catalog& catalog, AuthenticationFilter& authentication,
+  FilterChain(Env env, registry::Registry& registry, AuthenticationFilter& authentication,
               Authorizer& authorizer, Access* access, Router& router)
       : env_(env),
-        catalog_(catalog),
+        registry_(registry),
         authentication_(authentication),
         authorizer_(authorizer),
         access_(access),
@@ -30,8 +31,14 @@ class FilterChain {
   Task<void> handle(http::Request request, http::Exchange& exchange);
 
  private:
-  Task<void> with_local_auth(std::unique_ptr<Context> context, http::Exchange* exchange);
-  Task<void> with_remote_auth(std::unique_ptr<Context> context, http::Exchange* exchange);
+  bool uses_remote_auth() const;
+  // Authentication, impersonation and authorization. May be repeated.
+  Result<void> check_locally(Context& c);
+  Task<Result<void>> check_access(Context* c);
+  Task<Result<void>> recheck_access(Context* c);
+  // The same with several servers, after a read barrier if the request needs one.
+  Task<Result<void>> check_consistently(Context* c);
+  Task<void> with_waiting_auth(std::unique_ptr<Context> context, http::Exchange* exchange);
   // A rejection is passed along in `allowed`, so that it is audited too.
   Task<void> with_audit(std::unique_ptr<Context> context, http::Exchange* exchange,
                         Result<void> allowed);
@@ -41,7 +48,7 @@ class FilterChain {
                       Result<void> allowed);
 
   Env env_;
-  registry::Catalog& catalog_;
+  registry::Registry& registry_;
   AuthenticationFilter& authentication_;
   Authorizer& authorizer_;
   Access* access_;

@@ -150,7 +150,6 @@ Task<Result<http::Response>> HistoryHandler::serve(Context* c) {
   options.limit = static_cast<std::size_t>(limit == 0 ? kMaxChanges : std::min(limit, kMaxChanges));
   SKIFF_CO_TRY(options.after, number(q, "after", 0));
   SKIFF_CO_TRY(options.until, number(q, "until", 0));
-  SKIFF_CO_CHECK(co_await registry_.catch_up("", &c->warnings));
   while (busy_) co_await idle_.wait();
   busy_ = true;
   struct Release {

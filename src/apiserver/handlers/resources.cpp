@@ -32,6 +32,9 @@ Result<bool> parse_dry_run(const http::Query& query, std::string_view kind) {
 // Printable, as Go's unicode.IsPrint sees ASCII; beyond it everything counts as printable.
 bool printable(char c) { return static_cast<unsigned char>(c) >= 0x20 && c != 0x7f; }
 
+// The filter chain has passed the read barrier if the request needs it.
+constexpr registry::Consistency kCaughtUp = registry::Consistency::local;
+
 constexpr std::size_t kMaxManager = 128;
 
 Result<FieldValidation> parse_validation(std::string_view text, std::string_view kind) {
@@ -167,6 +170,7 @@ Result<std::string> manager_of(const http::Request& request, std::string_view op
 Result<registry::WriteContext> write_context(Context& c, std::string_view options_kind) {
   registry::WriteContext w;
   w.user = c.user;
+  w.recheck_access = c.recheck_access;
   w.warnings = &c.warnings;
   w.audit = c.audit;
   SKIFF_TRY(w.manager, manager_of(c.request, options_kind));
@@ -186,7 +190,7 @@ Task<Result<http::Response>> ResourceHandler::read(Context* c) {
   if (c->info.name.empty()) {
     if (!c->resource->allows(api::kList)) co_return method_not_allowed();
     SKIFF_CO_TRY(registry::Listing listing,
-                 co_await registry_.fetch_list(std::move(target), options, &c->warnings));
+                 co_await registry_.fetch_list(std::move(target), options, kCaughtUp));
     Task<Result<http::Buffers>> encoding = encode_response(c, p, std::move(listing));
     SKIFF_CO_TRY(body, co_await std::move(encoding));
   } else {
@@ -195,7 +199,7 @@ Task<Result<http::Response>> ResourceHandler::read(Context* c) {
                                                      : sub && (sub->verbs & api::kGet) != 0;
     if (!allowed) co_return method_not_allowed();
     SKIFF_CO_TRY(const registry::ItemPtr item,
-                 co_await registry_.fetch(std::move(target), options, &c->warnings));
+                 co_await registry_.fetch(std::move(target), options, kCaughtUp));
     Task<Result<http::Buffers>> encoding = encode_response(c, p, item);
     SKIFF_CO_TRY(body, co_await std::move(encoding));
   }

@@ -53,7 +53,6 @@ Task<Result<void>> send_part(http::Exchange* exchange, std::string* text) {
 Task<Result<void>> stream_state(registry::Registry* registry, Context* c,
                                 http::Exchange* exchange) {
   store::Store& store = registry->store();
-  SKIFF_CO_CHECK(co_await registry->catch_up("", &c->warnings));
   store::Revision at = store.revision();
   if (const std::string* text = c->request.query.find("revision")) {
     const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), at);

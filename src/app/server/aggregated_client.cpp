@@ -67,8 +67,11 @@ class RemoteWatch final : public client::WatchStream {
 }  // namespace
 
 AggregatedClient::AggregatedClient(registry::Registry& registry, http::Handler& api,
-                                   const registry::User& user)
-    : registry_(registry), here_(registry, user), api_(api, user.name, user.groups) {}
+                                   const registry::User& user,
+                                   registry::DirectClient::Options options)
+    : registry_(registry),
+      here_(registry, user, std::move(options)),
+      api_(api, user.name, user.groups) {}
 
 bool AggregatedClient::elsewhere(const client::Ref& ref) const {
   return !ref.group.empty() && !registry_.catalog().find(ref.group, ref.version, ref.resource);

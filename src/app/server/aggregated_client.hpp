@@ -11,7 +11,8 @@ namespace skiff::app {
 class AggregatedClient final : public client::Client {
  public:
   // `registry` and `api` outlive this.
-  AggregatedClient(registry::Registry& registry, http::Handler& api, const registry::User& user);
+  AggregatedClient(registry::Registry& registry, http::Handler& api, const registry::User& user,
+                   registry::DirectClient::Options options = {});
 
   Task<Result<client::ObjectPtr>> get(client::Ref ref) override;
   Task<Result<client::List>> list(client::Ref ref, client::ListOptions options) override;

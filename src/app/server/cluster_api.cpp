@@ -100,6 +100,7 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   const std::string id = token.substr(0, dot);
   registry::Target target{api::find_resource("", "v1", "secrets"), "kube-system",
                           "bootstrap-token-" + id, ""};
+  SKIFF_CO_CHECK(co_await registry_.catch_up());  // the token may be new, or revoked
   const auto secret = registry_.get(target);
   const std::string shown = dot == std::string::npos ? "" : token.substr(dot + 1);
   const api::Value none;
@@ -151,6 +152,7 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
     co_return Error{Code::unauthorized, "invalid node certificate or key"};
   }
   const std::string name = subject.common_name.substr(kNode.size());
+  SKIFF_CO_CHECK(co_await registry_.catch_up());
   if (!registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""})) {
     co_return Error{Code::forbidden, "the cluster has no node " + name +
                                          " any more: empty its data directory and join with a "

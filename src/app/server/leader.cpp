@@ -12,27 +12,53 @@
 
 namespace skiff::app {
 
+// Lasts until the components that write under it are told to stop, so that a write of theirs cannot
+// pass under a later term of the same server.
+class Leader::Term final : public registry::Leadership {
+ public:
+  Term(const store::Store& store, const etcd::Election* election)
+      : store_(store), election_(election), token_(election ? election->term() : 0) {}
+
+  bool is_held() const override {
+    if (ended_) return false;
+    return election_ ? election_->is_leader() : store_.leader_role() == store::LeaderRole::here;
+  }
+  store::Revision election_term() const override { return token_; }
+  void end() noexcept { ended_ = true; }
+
+ private:
+  const store::Store& store_;
+  const etcd::Election* election_;
+  store::Revision token_;
+  bool ended_ = false;
+};
+
 struct Leader::Components {
-  Components(Env env, registry::Registry& registry, http::Handler& api)
+  Components(Env env, registry::Registry& registry, http::Handler& api,
+             const etcd::Election* election)
       : registry(registry),
         api(api),
-        manager(registry, registry::component_user("system:kube-controller-manager")),
-        scheduler_client(registry, registry::component_user("system:kube-scheduler")),
-        helm_client(registry, registry::master_user("system:helm-controller")),
-        builtins_client(registry, registry::master_user("system:builtin-addons")),
+        term(std::make_shared<Term>(registry.store(), election)),
+        fenced{.leadership = term},
+        manager(registry, registry::component_user("system:kube-controller-manager"), fenced),
+        scheduler_client(registry, registry::component_user("system:kube-scheduler"), fenced),
+        helm_client(registry, registry::master_user("system:helm-controller"), fenced),
+        builtins_client(registry, registry::master_user("system:builtin-addons"), fenced),
         informers(component_env(env, "leader-informers"), manager) {}
 
   client::Client& controller_client(const std::string& account) {
     const auto [at, added] = accounts.try_emplace(account, nullptr);
     if (added) {
       const registry::User user = registry::controller_user(account);
-      at->second = std::make_unique<AggregatedClient>(registry, api, user);
+      at->second = std::make_unique<AggregatedClient>(registry, api, user, fenced);
     }
     return *at->second;
   }
 
   registry::Registry& registry;
   http::Handler& api;
+  std::shared_ptr<Term> term;
+  registry::DirectClient::Options fenced;
   registry::DirectClient manager;  // reads for all controllers
   std::map<std::string, std::unique_ptr<AggregatedClient>> accounts;
   registry::DirectClient scheduler_client;
@@ -189,7 +215,7 @@ controllers::Options Leader::controller_options() const {
 }
 
 void Leader::start_components() {
-  parts_ = std::make_unique<Components>(env_, registry_, api_);
+  parts_ = std::make_unique<Components>(env_, registry_, api_, election_);
   const auto client_of = [this](const std::string& account) -> client::Client& {
     return parts_->controller_client(account);
   };
@@ -246,6 +272,7 @@ Task<void> Leader::follow() {
 }
 
 Task<void> Leader::resign() {
+  if (parts_) parts_->term->end();
   leading_.cancel();
   co_await leading_.join();
   parts_.reset();

@@ -1,7 +1,7 @@
 // Runs the controllers and the scheduler on the leader only: the server that commits writes or,
 // with an external datastore, the winner of the leader election. They start and stop as leadership
-// is gained and lost. Two servers may briefly both act as leader; compare-and-swap makes that
-// harmless.
+// is gained and lost. Two servers may briefly both act as leader, but only the writes of the
+// current one are committed (registry::Leadership).
 #pragma once
 
 #include <memory>
@@ -33,6 +33,7 @@ class Leader {
   bool leading() const noexcept { return parts_ != nullptr; }
 
  private:
+  class Term;
   struct Components;
   Task<void> follow();
   Task<void> await_leadership();

@@ -371,8 +371,9 @@ class Server {
     leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_, simulated_,
                                        identity_, membership_->election());
     leader_->start();
-    node_client_ = std::make_unique<AggregatedClient>(*registry_, *api_,
-                                                      registry::node_user(options_.node_name));
+    const registry::DirectClient::Options own_node{.lists_without_quorum = true};
+    node_client_ = std::make_unique<AggregatedClient>(
+        *registry_, *api_, registry::node_user(options_.node_name), own_node);
     worker_ = std::make_unique<Worker>(env_, options_, ranges_, *node_client_);
     SKIFF_CO_CHECK(co_await worker_->make(identity_));
     SKIFF_CO_CHECK(co_await worker_->start(parts_));

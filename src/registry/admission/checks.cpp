@@ -1,5 +1,5 @@
-// Validating admission plugins, which run on the final document: AlwaysDeny, AlwaysPullImages,
-// DenyServiceExternalIPs, EventRateLimit, PersistentVolumeClaimResize, PodResizeValidator.
+// Small validating admission plugins: DenyServiceExternalIPs, PersistentVolumeClaimResize,
+// PodResizeValidator, and LimitRanger's check of a resize.
 #include <algorithm>
 
 #include "errors.hpp"
@@ -103,46 +103,29 @@ Result<void> pod_resize(const Call& call, const Value& pod, const Value& old) {
 
 }  // namespace
 
-Result<void> checks(Call& call, const AdmissionRequest& request) {
-  Core& core = call.core;
-  if (core.bootstrapping) return {};
-  if (core.has(Plugin::always_deny)) {
-    return errors::forbidden(call.resource, call.target.name,
-                             "admission control is denying all modifications");
-  }
-  if (!request.object || !call.resource.group.empty()) return {};
-  const Value& doc = *request.object;
-  const api::Resource& kind = call.resource;
-  const std::string& part = call.target.subresource;
+Result<void> check_resized_limits(Call& call, const AdmissionRequest& request) {
+  if (!request.object || !request.old) return {};
   const bool claim_changes =
-      kind.is("", "persistentvolumeclaims") && request.old &&
-      corev1::PersistentVolumeClaim(doc).spec().resources().json() !=
+      call.resource.is("", "persistentvolumeclaims") &&
+      corev1::PersistentVolumeClaim(*request.object).spec().resources().json() !=
           corev1::PersistentVolumeClaim(*request.old).spec().resources().json();
-  if (part == "resize" || claim_changes) SKIFF_CHECK(check_limit_ranges(call, doc));
-  if (kind.is("", "pods") && part == "resize" && request.old &&
-      core.has(Plugin::pod_resize_validator)) {
-    return pod_resize(call, doc, *request.old);
-  }
-  const bool ephemeral = part == "ephemeralcontainers";
-  if (kind.is("", "pods") && (ephemeral || (part.empty() && !request.old)) &&
-      core.has(Plugin::service_account)) {
-    SKIFF_CHECK(mountable_secrets(call, doc, ephemeral));
-  }
-  if (!part.empty()) return {};
-  if (kind.is("", "pods") && core.has(Plugin::always_pull_images)) {
-    return check_pull_policies(call, doc, request.old);
-  }
-  if (kind.is("", "services") && core.has(Plugin::deny_service_external_ips)) {
-    return external_ips(call, doc, request.old);
-  }
-  if (kind.is("", "persistentvolumeclaims") && request.old &&
-      core.has(Plugin::persistent_volume_claim_resize)) {
-    return pvc_resize(call, doc, *request.old);
-  }
-  if (kind.is("", "events") && core.has(Plugin::event_rate_limit)) {
-    return core.event_rate.admit(request, core.env.clock->now());
-  }
-  return {};
+  if (call.target.subresource != "resize" && !claim_changes) return {};
+  return check_limit_ranges(call, *request.object);
+}
+
+Result<void> check_pod_resize(Call& call, const AdmissionRequest& request) {
+  if (!request.object || !request.old || call.target.subresource != "resize") return {};
+  return pod_resize(call, *request.object, *request.old);
+}
+
+Result<void> check_claim_resize(Call& call, const AdmissionRequest& request) {
+  if (!request.object || !request.old || !call.target.subresource.empty()) return {};
+  return pvc_resize(call, *request.object, *request.old);
+}
+
+Result<void> check_external_ips(Call& call, const AdmissionRequest& request) {
+  if (!request.object || !call.target.subresource.empty()) return {};
+  return external_ips(call, *request.object, request.old);
 }
 
 }  // namespace skiff::registry::admission

@@ -146,7 +146,6 @@ void check_pod(const Value& pod, corev1::LimitRangeItem limit,
 
 std::vector<ObjectPtr> ranges_of(Call& call) {
   std::vector<ObjectPtr> out;
-  if (!call.core.has(Plugin::limit_ranger)) return out;
   for (const ItemPtr& item : call.core.all("", "limitranges", call.target.ns)) {
     out.push_back(object_of(item));
   }
@@ -195,6 +194,7 @@ Result<void> check_limit_ranges(Call& call, const Value& doc) {
   const bool pod = call.resource.is("", "pods");
   std::vector<std::string> rejections;
   const std::vector<ObjectPtr> ranges = ranges_of(call);
+  if (ranges.empty()) call.require_none("limitranges");
   SKIFF_CHECK(check_work(call, doc, ranges));
   for (const ObjectPtr& range : ranges) {
     for (const auto limit : corev1::LimitRange(range->root()).spec().limits()) {

@@ -22,17 +22,22 @@ bool is_namespace_terminating(const store::Item& ns) {
 
 }  // namespace
 
-Result<void> namespace_usable(Core& core, const WriteContext& context,
-                              const api::Resource& resource, std::string_view ns,
-                              std::string_view name) {
+Result<void> namespace_usable(Call& call, std::string_view name) {
+  const Core& core = call.core;
+  const WriteContext& context = call.context;
+  const api::Resource& resource = *call.target.resource;
+  const std::string& ns = call.target.ns;
   const bool lifecycle = core.has(Plugin::namespace_lifecycle);
-  if (core.bootstrapping || !(lifecycle || core.has(Plugin::namespace_exists))) return {};
+  if (!resource.namespaced || context.bootstrap) return {};
+  if (!lifecycle && !core.has(Plugin::namespace_exists)) return {};
   const ItemPtr item = core.find("", "namespaces", "", ns);
   if (!item) {
     if (core.find_for(context, "namespaces", "", ns)) return {};
     static const api::Resource* namespaces = api::find_resource("", "v1", "namespaces");
     return errors::not_found(*namespaces, ns);
   }
+  // Otherwise the object could outlive a namespace that another server has just deleted.
+  call.require_unchanged(*item);
   if (!lifecycle || !is_namespace_terminating(*item)) return {};
   Error rejection = errors::forbidden(resource, name,
                                       "unable to create new content in namespace " +

@@ -115,6 +115,15 @@ Result<Value> tolerations_of(const Value& annotations, const char* name, const V
   return api::parse_json(text);
 }
 
+// Names with a domain that is not Kubernetes' own: "example.com/gpu".
+bool is_extended(std::string_view resource) {
+  const bool own = resource.find('/') == std::string_view::npos ||
+                   resource.find("kubernetes.io/") != std::string_view::npos;
+  return !own && !resource.starts_with("requests.");
+}
+
+}  // namespace
+
 Result<void> restrict_nodes(const Call& call, Value& pod) {
   const Value annotations = annotations_of_namespace(call);
   const std::string text = annotations.has(kNodeSelector)
@@ -140,11 +149,11 @@ Result<void> restrict_nodes(const Call& call, Value& pod) {
   return {};
 }
 
-Result<void> restrict_tolerations(const Call& call, Value& pod, bool created) {
+Result<void> restrict_tolerations(Call& call, Value& pod, const Value* old) {
   const AdmissionSettings& settings = *call.core.options.admission;
   const Value annotations = annotations_of_namespace(call);
   Value extra = Value::array();
-  if (created) {
+  if (old == nullptr) {
     SKIFF_TRY(extra,
               tolerations_of(annotations, kDefaultTolerations, settings.default_tolerations));
   }
@@ -172,13 +181,6 @@ Result<void> restrict_tolerations(const Call& call, Value& pod, bool created) {
   return {};
 }
 
-// Names with a domain that is not Kubernetes' own: "example.com/gpu".
-bool is_extended(std::string_view resource) {
-  const bool own = resource.find('/') == std::string_view::npos ||
-                   resource.find("kubernetes.io/") != std::string_view::npos;
-  return !own && !resource.starts_with("requests.");
-}
-
 // Nodes with an extended resource can be tainted with its name, to reserve them for pods that
 // request it.
 void tolerate_devices(Value& pod) {
@@ -200,7 +202,7 @@ void tolerate_devices(Value& pod) {
   }
 }
 
-Result<void> limit_anti_affinity(const Call& call, const Value& pod) {
+Result<void> limit_anti_affinity(Call& call, Value& pod, const Value*) {
   constexpr std::string_view kHost = "kubernetes.io/hostname";
   const auto anti_affinity = corev1::Pod(pod).spec().affinity().pod_anti_affinity();
   for (const auto term : anti_affinity.required_during_scheduling_ignored_during_execution()) {
@@ -213,8 +215,6 @@ Result<void> limit_anti_affinity(const Call& call, const Value& pod) {
   return {};
 }
 
-}  // namespace
-
 void copy_topology(const Core& core, std::string_view node, Value& pod) {
   if (node.empty() || !core.has(Plugin::pod_topology_labels)) return;
   const ItemPtr item = core.find("", "nodes", "", node);
@@ -226,19 +226,6 @@ void copy_topology(const Core& core, std::string_view node, Value& pod) {
       api::edit<corev1::Pod>(pod).metadata().labels().set(name, labels[name]);
     }
   }
-}
-
-Result<void> placement(const Call& call, Value& pod, bool created) {
-  const Core& core = call.core;
-  if (core.has(Plugin::limit_pod_hard_anti_affinity_topology)) {
-    SKIFF_CHECK(limit_anti_affinity(call, pod));
-  }
-  if (created && core.has(Plugin::pod_node_selector)) SKIFF_CHECK(restrict_nodes(call, pod));
-  if (core.has(Plugin::pod_toleration_restriction)) {
-    SKIFF_CHECK(restrict_tolerations(call, pod, created));
-  }
-  if (core.has(Plugin::extended_resource_toleration)) tolerate_devices(pod);
-  return {};
 }
 
 }  // namespace skiff::registry::admission

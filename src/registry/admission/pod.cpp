@@ -209,7 +209,7 @@ void keep_token(api::Editor<corev1::PodSpec> spec, corev1::PodSpec old) {
 
 }  // namespace
 
-void keep_added(const Core& core, Value& pod, const Value& old) {
+void keep_added(Value& pod, const Value& old) {
   const auto spec = api::edit<corev1::Pod>(pod).spec();
   const corev1::PodSpec now = spec.view(), before = corev1::Pod(old).spec();
   if (now.service_account_name().empty() && !before.service_account_name().empty())
@@ -223,7 +223,6 @@ void keep_added(const Core& core, Value& pod, const Value& old) {
     spec.set_preemption_policy(before.preemption_policy());
   if (!now.image_pull_secrets().is_set() && before.image_pull_secrets().is_set())
     spec.set_image_pull_secrets(before.image_pull_secrets());
-  if (core.has(Plugin::default_toleration_seconds)) default_tolerations(pod);
   keep_token(spec, before);
 }
 

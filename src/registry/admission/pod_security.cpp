@@ -151,9 +151,8 @@ bool is_exempt(const Call& call, const Value& pod) {
 
 }  // namespace
 
-Result<void> pod_security(const Call& call, const AdmissionRequest& request) {
-  if (!request.object || !request.resource || call.core.bootstrapping) return {};
-  if (!call.core.has(Plugin::pod_security)) return {};
+Result<void> pod_security(Call& call, const AdmissionRequest& request) {
+  if (!request.object || !request.resource) return {};
   const api::Resource& resource = *request.resource;
   const std::string& subresource = request.target->subresource;
   const bool core = resource.group.empty();

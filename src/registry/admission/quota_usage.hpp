@@ -1,9 +1,8 @@
 // Tracks ResourceQuota usage per namespace on the write path.
 //
 // The quota's status, written by the controller, lags behind. Exact counts allow concurrent writes
-// (one commit for all pods of a ReplicaSet) without exceeding the quota. Only this process's
-// in-flight writes are counted, so several servers can together exceed a quota by their in-flight
-// writes.
+// (one commit for all pods of a ReplicaSet) without exceeding the quota. Writes in flight are
+// counted in memory; those of other servers are added by write/quota_reservation.hpp.
 #pragma once
 
 #include <map>
@@ -18,6 +17,18 @@ namespace skiff::registry {
 
 struct AdmissionRequest;
 struct Call;
+struct Core;
+
+// Amounts by the name of the ResourceQuota that they count against.
+using QuotaCharges = std::map<std::string, api::ResourceList, std::less<>>;
+
+// A write to an object in a namespace.
+struct QuotaRequest {
+  const api::Resource& resource;  // as stored
+  const std::string& ns;
+  const api::Value& doc;
+  const api::Value* old;  // null on create
+};
 
 class QuotaUsage {
  public:
@@ -26,6 +37,9 @@ class QuotaUsage {
   // Rejects a write that exceeds a quota; otherwise reserves its usage until the write settles.
   // Namespaces without quotas are not tracked.
   Result<void> admit(Call& call, const AdmissionRequest& request);
+  // Checks the write again, against the committed usage plus `in_flight`. Reserves nothing.
+  Result<void> recheck(const Core& core, const QuotaRequest& request,
+                       const QuotaCharges& in_flight);
 
  private:
   // One quota, as far as one kind is concerned.
@@ -47,7 +61,7 @@ class QuotaUsage {
   };
 
   // Returns the page, brought up to date with the store and with `quotas`.
-  Page& page_of(const Call& call, const api::Resource& resource,
+  Page& page_of(const Core& core, const std::string& ns, const api::Resource& resource,
                 const std::vector<store::ItemPtr>& quotas);
   void update_accounts(Page& page, const std::vector<store::ItemPtr>& quotas);
   // Extended resources are shared by pods and ResourceClaims.
@@ -57,16 +71,20 @@ class QuotaUsage {
     api::ResourceList claimed;  // by the namespace's claims
     api::ResourceList added;    // by the claim that is written
 
-    // Adds to `wanted` what the write takes of this quota, and returns the usage that the page of
-    // the written kind does not count.
+    // Adds to `wanted` what the write takes of this quota, and returns the committed usage that the
+    // page of the written kind does not count.
     api::ResourceList apply(const std::string& quota, api::ResourceList& wanted) const;
   };
-  ExtendedUsage extended_usage(const Call& call, const std::vector<store::ItemPtr>& quotas,
-                               const api::Value& doc);
+  ExtendedUsage extended_usage(const Core& core, const QuotaRequest& request,
+                               const std::vector<store::ItemPtr>& quotas);
+  // Returns what the write would use. If `in_flight` is null, this server's promises are counted.
+  Result<QuotaCharges> evaluate(const Core& core, const QuotaRequest& request,
+                                const std::vector<store::ItemPtr>& quotas,
+                                const QuotaCharges* in_flight);
   void follow(Page& page);
   void recount(Page& page, Account* only);
-  static Result<void> check(const Call& call, const std::string& quota, const Account& account,
-                            const api::Value& doc, const api::ResourceList& wanted,
+  static Result<void> check(const QuotaRequest& request, const std::string& quota,
+                            const Account& account, const api::ResourceList& wanted,
                             api::ResourceList taken);
 
   store::Store& store_;

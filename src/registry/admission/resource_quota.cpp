@@ -37,11 +37,11 @@ std::string list(const ResourceList& amounts, const ResourceList& which) {
   return out;
 }
 
-Result<void> check_specified(const Call& call, const std::string& quota,
-                             const api::QuotaTally& tally, const Value& pod) {
-  const std::string missing_constraints = tally.missing_constraints(pod);
+Result<void> check_specified(const QuotaRequest& request, const std::string& quota,
+                             const api::QuotaTally& tally) {
+  const std::string missing_constraints = tally.missing_constraints(request.doc);
   if (missing_constraints.empty()) return {};
-  return errors::forbidden(call.resource, api::object_meta(pod).name(),
+  return errors::forbidden(request.resource, api::object_meta(request.doc).name(),
                            "failed quota: " + quota + ": must specify " + missing_constraints);
 }
 
@@ -60,14 +60,14 @@ void QuotaUsage::Account::release(std::string_view key) {
   promised.erase(at);
 }
 
-QuotaUsage::Page& QuotaUsage::page_of(const Call& call, const api::Resource& resource,
+QuotaUsage::Page& QuotaUsage::page_of(const Core& core, const std::string& ns,
+                                      const api::Resource& resource,
                                       const std::vector<ItemPtr>& quotas) {
-  const std::string prefix = keys::of(resource, call.target.ns, "");
+  const std::string prefix = keys::of(resource, ns, "");
   if (!pages_.contains(prefix)) {
     // Forget the namespaces that no longer have quotas.
     std::erase_if(pages_, [&](const auto& entry) {
-      const std::string_view ns = keys::namespace_of(entry.first);
-      return call.core.all("", "resourcequotas", ns).empty();
+      return core.all("", "resourcequotas", keys::namespace_of(entry.first)).empty();
     });
     pages_[prefix].kind = {std::string(resource.group), std::string(resource.plural)};
     pages_[prefix].range = store::Range::prefix(prefix);
@@ -138,50 +138,51 @@ void QuotaUsage::update_accounts(Page& page, const std::vector<ItemPtr>& quotas)
   std::erase_if(page.accounts, [&](const auto& entry) { return !names.contains(entry.first); });
 }
 
-Result<void> QuotaUsage::check(const Call& call, const std::string& quota, const Account& account,
-                               const Value& doc, const ResourceList& wanted, ResourceList taken) {
+Result<void> QuotaUsage::check(const QuotaRequest& request, const std::string& quota,
+                               const Account& account, const ResourceList& wanted,
+                               ResourceList taken) {
   const ResourceList hard =
       api::amounts_of(corev1::ResourceQuotaSpec(account.tally.spec()).hard().json());
   api::add(taken, account.tally.used());
-  api::add(taken, account.total_reserved);
   ResourceList exceeded;
   for (const auto& [resource, quantity] : wanted) {
     if (of(taken, resource) + quantity > of(hard, resource)) exceeded.emplace(resource, quantity);
   }
   if (exceeded.empty()) return {};
-  return errors::forbidden(call.resource, api::object_meta(doc).name(),
+  return errors::forbidden(request.resource, api::object_meta(request.doc).name(),
                            "exceeded quota: " + quota + ", requested: " + list(wanted, exceeded) +
                                ", used: " + list(taken, exceeded) +
                                ", limited: " + list(hard, exceeded));
 }
 
-QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Call& call,
-                                                     const std::vector<ItemPtr>& quotas,
-                                                     const Value& doc) {
+QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Core& core, const QuotaRequest& request,
+                                                     const std::vector<ItemPtr>& quotas) {
+  const Value& doc = request.doc;
   constexpr std::string_view kGroup = "resource.k8s.io";
-  const bool claim = call.resource.is(kGroup, "resourceclaims");
+  const bool claim = request.resource.is(kGroup, "resourceclaims");
   if (!claim &&
-      !(call.resource.is("", "pods") && has_extended(api::quota_usage({"", "pods"}, doc))))
+      !(request.resource.is("", "pods") && has_extended(api::quota_usage({"", "pods"}, doc))))
     return {};
   ExtendedUsage out;
-  out.pods = &page_of(call, *api::storage_resource("", "pods"), quotas);
+  out.pods = &page_of(core, request.ns, *api::storage_resource("", "pods"), quotas);
   if (std::ranges::none_of(out.pods->accounts, [](const auto& entry) {
         return has_extended(entry.second.tally.used());
       }))
     return {};
   out.other =
-      claim ? out.pods : &page_of(call, *api::storage_resource(kGroup, "resourceclaims"), quotas);
+      claim ? out.pods
+            : &page_of(core, request.ns, *api::storage_resource(kGroup, "resourceclaims"), quotas);
   const auto objects = [&](std::string_view plural, std::string_view ns) {
     std::vector<ObjectPtr> out;
-    for (const ItemPtr& item : call.core.all(kGroup, plural, ns)) out.push_back(object_of(item));
+    for (const ItemPtr& item : core.all(kGroup, plural, ns)) out.push_back(object_of(item));
     return out;
   };
   const auto find_pod = [&](const std::string& name) {
-    const ItemPtr item = call.core.find("", "pods", call.target.ns, name);
+    const ItemPtr item = core.find("", "pods", request.ns, name);
     return item ? object_of(item) : nullptr;
   };
   const std::vector<ObjectPtr> classes = objects("deviceclasses", "");
-  std::vector<ObjectPtr> claims = objects("resourceclaims", call.target.ns);
+  std::vector<ObjectPtr> claims = objects("resourceclaims", request.ns);
   out.claimed = api::claimed_extended_resources(claims, classes, find_pod);
   if (!claim) return out;
   std::erase_if(claims,
@@ -201,16 +202,49 @@ ResourceList QuotaUsage::ExtendedUsage::apply(const std::string& quota,
   for (const auto& [name, ignored] : pods->accounts.at(quota).tally.used()) {
     if (!api::is_extended_quota(name)) continue;
     if (added.contains(name)) wanted[name] = added.at(name);
-    taken[name] =
-        of(claimed, name) + of(account.tally.used(), name) + of(account.total_reserved, name);
+    taken[name] = of(claimed, name) + of(account.tally.used(), name);
   }
   return taken;
+}
+
+Result<QuotaCharges> QuotaUsage::evaluate(const Core& core, const QuotaRequest& request,
+                                          const std::vector<ItemPtr>& quotas,
+                                          const QuotaCharges* in_flight) {
+  Page& page = page_of(core, request.ns, request.resource, quotas);
+  const ExtendedUsage extended = extended_usage(core, request, quotas);
+  QuotaCharges charges;
+  for (auto& [name, account] : page.accounts) {
+    account.tally.forget_stuck(core.env.clock->wall());
+    if (request.resource.is("", "pods") && request.old == nullptr) {
+      SKIFF_CHECK(check_specified(request, name, account.tally));
+    }
+    ResourceList wanted = account.tally.increase(page.kind, request.old, &request.doc);
+    ResourceList taken = extended.apply(name, wanted);
+    if (wanted.empty()) continue;
+    if (in_flight == nullptr) {
+      for (auto& [resource, quantity] : taken) {
+        quantity += of(extended.other->accounts.at(name).total_reserved, resource);
+      }
+      api::add(taken, account.total_reserved);
+    } else if (const auto at = in_flight->find(name); at != in_flight->end()) {
+      api::add(taken, at->second);
+    }
+    SKIFF_CHECK(check(request, name, account, wanted, std::move(taken)));
+    charges.emplace(name, std::move(wanted));
+  }
+  return charges;
+}
+
+Result<void> QuotaUsage::recheck(const Core& core, const QuotaRequest& request,
+                                 const QuotaCharges& in_flight) {
+  const std::vector<ItemPtr> quotas = core.all("", "resourcequotas", request.ns);
+  if (!quotas.empty()) SKIFF_CHECK(evaluate(core, request, quotas, &in_flight));
+  return {};
 }
 
 Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   const api::Resource& resource = call.resource;
   const std::string& part = call.target.subresource;
-  if (!call.core.has(Plugin::resource_quota)) return {};
   const bool deletes_quota = request.object == nullptr && resource.is("", "resourcequotas");
   if (deletes_quota && call.core.all("", "resourcequotas", call.target.ns).size() == 1) {
     // Nothing would read these pages again, and their watches would keep old objects in memory.
@@ -221,30 +255,20 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   const bool event = resource.is("", "events") || resource.is("events.k8s.io", "events");
   if (request.object == nullptr || !resource.namespaced || event) return {};
   if (!part.empty() && part != "resize") return {};
-  const Value& doc = *request.object;
-  const Value* old = request.old;
   const std::string& ns = call.target.ns;
   const std::vector<ItemPtr> quotas = call.core.all("", "resourcequotas", ns);
-  if (quotas.empty()) return {};
-  const std::string prefix = keys::of(resource, ns, "");
-  Page& page = page_of(call, resource, quotas);
-
-  const std::string key = prefix + api::object_meta(doc).name();
-  const ExtendedUsage extended = extended_usage(call, quotas, doc);
-  std::vector<std::pair<Account*, ResourceList>> charges;
-  for (auto& [name, account] : page.accounts) {
-    account.tally.forget_stuck(call.core.env.clock->wall());
-    if (resource.is("", "pods") && old == nullptr) {
-      SKIFF_CHECK(check_specified(call, name, account.tally, doc));
-    }
-    ResourceList wanted = account.tally.increase(page.kind, old, &doc);
-    ResourceList elsewhere = extended.apply(name, wanted);
-    if (wanted.empty()) continue;
-    SKIFF_CHECK(check(call, name, account, doc, wanted, std::move(elsewhere)));
-    charges.emplace_back(&account, std::move(wanted));
+  if (quotas.empty()) {
+    call.require_none("resourcequotas");
+    return {};
   }
+  const QuotaRequest write{resource, ns, *request.object, request.old};
+  SKIFF_TRY(QuotaCharges charges, evaluate(call.core, write, quotas, nullptr));
   if (charges.empty()) return {};
-  for (const auto& [account, wanted] : charges) account->promise(key, wanted);
+  const std::string prefix = keys::of(resource, ns, "");
+  const std::string key = prefix + api::object_meta(write.doc).name();
+  Page& page = pages_.at(prefix);
+  for (const auto& [name, wanted] : charges) page.accounts.at(name).promise(key, wanted);
+  call.reservations.charge(std::move(charges));
   // A write that happened is among the changes of the next follow().
   const auto release = [this, prefix, key] {
     const auto at = pages_.find(prefix);

@@ -158,9 +158,8 @@ Task<Result<void>> write_bootstrap(Core* core) {
       std::make_shared<User>(User{.name = "system:apiserver", .groups = {"system:masters"}});
   std::vector<Write> writes = missing(*core);
   if (writes.empty()) co_return Result<void>();
-  core->bootstrapping = true;
+  context.bootstrap = true;
   const auto results = co_await write_many(core, std::move(writes), context);
-  core->bootstrapping = false;
   for (const auto& r : results) {
     if (!r && r.error().code != Code::already_exists) {
       co_return annotate(r.error(), "failed to create bootstrap objects");

@@ -343,20 +343,12 @@ Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions 
   co_return listing;
 }
 
-Task<Result<void>> catch_up(Core* core, std::string resource_version,
-                            std::vector<std::string>* warnings) {
-  if (!resource_version.empty()) {
-    // The read itself rejects a malformed resourceVersion.
-    const auto requested = parse_revision(resource_version);
-    if (!requested || *requested <= core->store.revision()) co_return Result<void>();
-  }
-  const Result<Revision> reached = co_await core->store.barrier();
-  if (reached) co_return Result<void>();
-  if (reached.error().code != Code::unavailable) co_return reached.error();
-  if (warnings) {
-    warnings->emplace_back("this response may be stale: the server has no quorum");
-  }
-  co_return Result<void>();
+bool needs_catch_up(const Core& core, std::string_view resource_version) {
+  if (!core.options.shared) return false;
+  if (resource_version.empty()) return true;
+  // The read itself rejects a malformed resourceVersion.
+  const auto requested = parse_revision(resource_version);
+  return requested && *requested > core.store.revision();
 }
 
 namespace {

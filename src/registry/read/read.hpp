@@ -14,8 +14,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
 Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions options);
 Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options);
 // See Registry.
-Task<Result<void>> catch_up(Core* core, std::string resource_version,
-                            std::vector<std::string>* warnings);
+bool needs_catch_up(const Core& core, std::string_view resource_version);
 Task<Result<History>> read_history(Core* core, Target target, HistoryOptions options);
 
 // The most bytes of objects in one page of a list, or in one history response.

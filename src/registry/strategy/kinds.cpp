@@ -85,10 +85,13 @@ Result<void> namespace_remove(Call& call, const Value& doc) {
   return {};
 }
 
-Result<void> node_create(Call& call, Value& doc) {
+Result<void> node_create(Call&, Value& doc) {
   normalize_pod_cidrs(doc);
-  if (call.core.has(Plugin::taint_nodes_by_condition) && !api::is_ready(doc))
-    add_not_ready_taint(doc);
+  return {};
+}
+
+Result<void> taint_unready_node(Call&, Value& doc) {
+  if (!api::is_ready(doc)) add_not_ready_taint(doc);
   return {};
 }
 
@@ -194,7 +197,7 @@ Result<void> priority_class_remove(Call& call, const Value& doc) {
                            "this is a system priority class and cannot be deleted");
 }
 
-Result<void> priority_class_admit(Call& call, Value& doc, const Value*) {
+Result<void> check_default_priority_class(Call& call, const Value& doc) {
   if (!doc["globalDefault"].as_bool()) return {};
   const std::string& name = doc["metadata"]["name"].as_string();
   for (const ItemPtr& item : call.core.all("scheduling.k8s.io", "priorityclasses", "")) {
@@ -241,32 +244,37 @@ void normalize_data_source(Call& call, Value& spec) {
 
 }  // namespace
 
-// Handles PersistentVolumes and VolumeAttributesClasses.
-Result<void> pv_admit(Call& call, Value& doc, const Value* old) {
-  const bool protects = call.core.has(Plugin::storage_object_in_use_protection);
+void pvc_before_admission(Call& call, Value& doc, const Value* old) {
+  if (!old || doc["spec"] != (*old)["spec"]) normalize_data_source(call, doc.member("spec"));
+}
+
+Result<void> protect_storage(Call& call, Value& doc) {
+  const bool claim = call.resource.is("", "persistentvolumeclaims");
   const bool volume = call.resource.is("", "persistentvolumes");
-  const char* finalizer = volume ? "kubernetes.io/pv-protection" : "kubernetes.io/vac-protection";
-  if (!old && protects) protect(doc, finalizer);
+  protect(doc, claim    ? "kubernetes.io/pvc-protection"
+               : volume ? "kubernetes.io/pv-protection"
+                        : "kubernetes.io/vac-protection");
   return {};
 }
 
-Result<void> pvc_admit(Call& call, Value& doc, const Value* old) {
-  if (!old || doc["spec"] != (*old)["spec"]) normalize_data_source(call, doc.member("spec"));
-  if (!old) {
-    if (call.core.has(Plugin::storage_object_in_use_protection)) {
-      protect(doc, "kubernetes.io/pvc-protection");
-    }
-    const bool named =
-        !call.core.has(Plugin::default_storage_class) ||
-        !doc["spec"]["storageClassName"].is_null() ||
-        doc["metadata"]["annotations"].has("volume.beta.kubernetes.io/storage-class");
-    if (!named) {
-      const std::string chosen =
-          default_class(call.core, "storage.k8s.io", "storageclasses", kDefaultClass);
-      if (!chosen.empty()) doc.member("spec").set("storageClassName", chosen);
-    }
-  }
-  return admission::limit_ranges(call, doc);
+Result<void> default_storage_class(Call& call, Value& doc) {
+  const bool named = !doc["spec"]["storageClassName"].is_null() ||
+                     doc["metadata"]["annotations"].has("volume.beta.kubernetes.io/storage-class");
+  if (named) return {};
+  const std::string chosen =
+      default_class(call.core, "storage.k8s.io", "storageclasses", kDefaultClass);
+  if (!chosen.empty()) doc.member("spec").set("storageClassName", chosen);
+  return {};
+}
+
+Result<void> default_ingress_class(Call& call, Value& doc) {
+  constexpr const char* kMark = "ingressclass.kubernetes.io/is-default-class";
+  const bool named = !doc["spec"]["ingressClassName"].is_null() ||
+                     doc["metadata"]["annotations"].has("kubernetes.io/ingress.class");
+  if (named) return {};
+  const std::string chosen = default_class(call.core, "networking.k8s.io", "ingressclasses", kMark);
+  if (!chosen.empty()) doc.member("spec").set("ingressClassName", chosen);
+  return {};
 }
 
 }  // namespace skiff::registry::kinds

@@ -133,21 +133,8 @@ void on_status(Call&, Value& doc, const Value& old) {
   }
 }
 
-Result<void> admit(Call& call, Value& doc, const Value* old) {
-  const Core& core = call.core;
-  if (core.has(Plugin::always_pull_images)) admission::pull_always(doc, old);
-  if (old) {
-    admission::keep_added(core, doc, *old);
-    return admission::placement(call, doc, false);
-  }
-  SKIFF_CHECK(admission::limit_ranges(call, doc));
-  if (core.has(Plugin::service_account)) SKIFF_CHECK(admission::service_account(call, doc));
-  if (core.has(Plugin::priority)) SKIFF_CHECK(admission::priority(call, doc));
-  if (core.has(Plugin::runtime_class)) SKIFF_CHECK(admission::runtime_class(call, doc));
-  if (core.has(Plugin::default_toleration_seconds)) admission::default_tolerations(doc);
-  SKIFF_CHECK(admission::placement(call, doc, true));
-  admission::copy_topology(core, doc["spec"]["nodeName"].as_string(), doc);
-  return {};
+void before_admission(Call&, Value& doc, const Value* old) {
+  if (old) admission::keep_added(doc, *old);
 }
 
 std::int64_t grace(const Value& doc, std::optional<std::int64_t> requested) {

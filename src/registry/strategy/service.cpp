@@ -1,5 +1,6 @@
 // The Service strategy: IP families, cluster IPs and node ports (KEP-563, dual-stack).
 #include "errors.hpp"
+#include "keys.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::services {
@@ -166,6 +167,11 @@ Result<std::string> allocate_ip(Call& call, const Value& doc, const std::string&
   }
   call.reservations.on_abort([&allocator, ip] { allocator.release_ip(ip); });
   call.reservations.take("ip/" + ip);
+  // Another server may have just reserved the address by hand.
+  const std::string address = keys::of("networking.k8s.io", "ipaddresses", "", ip);
+  if (call.core.options.shared && !call.core.store.get(address)) {
+    call.reservations.require({store::Range::key(address), 0});
+  }
   return ip;
 }
 

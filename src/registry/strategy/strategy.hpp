@@ -44,12 +44,12 @@ struct Strategy {
   bool keeps_status = false;
 
   // All hooks work on the stored form and run after decoding and defaulting, before validation;
-  // `admit` first. The first two fill and keep what the server owns.
+  // `before_admission` first. The first two fill and keep what the server owns.
   Result<void> (*on_create)(Call&, Value& doc) = nullptr;
   Result<void> (*on_update)(Call&, Value& doc, const Value& old) = nullptr;
   void (*on_status)(Call&, Value& doc, const Value& old) = nullptr;
-  // Admission: may change `doc`; `old` is null on create.
-  Result<void> (*admit)(Call&, Value& doc, const Value* old) = nullptr;
+  // Runs before each pass of the mutating admission plugins; `old` is null on create.
+  void (*before_admission)(Call&, Value& doc, const Value* old) = nullptr;
   // Validation that needs more than the document. The rest is in the api module.
   void (*check)(Call&, const Value& doc, const Value* old, api::FieldErrors& errors) = nullptr;
   // Returns the deletion grace period in seconds. If null, objects are deleted immediately.
@@ -70,7 +70,7 @@ namespace pods {
 Result<void> on_create(Call& call, Value& doc);
 Result<void> on_update(Call& call, Value& doc, const Value& old);
 void on_status(Call& call, Value& doc, const Value& old);
-Result<void> admit(Call& call, Value& doc, const Value* old);
+void before_admission(Call& call, Value& doc, const Value* old);
 std::int64_t grace(const Value& doc, std::optional<std::int64_t> requested);
 }  // namespace pods
 
@@ -108,19 +108,27 @@ Result<void> crd_create(Call& call, Value& doc);
 Result<void> crd_update(Call& call, Value& doc, const Value& old);
 void crd_delete(Call& call, Value& doc);
 void deployment_status(Call& call, Value& doc, const Value& old);
-Result<void> priority_class_admit(Call& call, Value& doc, const Value* old);
 Result<void> priority_class_remove(Call& call, const Value& doc);
-Result<void> pvc_admit(Call& call, Value& doc, const Value* old);
-Result<void> pv_admit(Call& call, Value& doc, const Value* old);
+void pvc_before_admission(Call& call, Value& doc, const Value* old);
+// Steps of admission plugins (admission/plugins.cpp).
+Result<void> check_default_priority_class(Call& call, const Value& doc);
+Result<void> taint_unready_node(Call& call, Value& doc);
+Result<void> protect_storage(Call& call, Value& doc);
+Result<void> default_storage_class(Call& call, Value& doc);
+Result<void> default_ingress_class(Call& call, Value& doc);
 }  // namespace kinds
 
+// Steps of admission plugins. admission/plugins.cpp says when, and in which order, they run.
 namespace admission {
 Result<void> service_account(Call& call, Value& pod);
 Result<void> priority(Call& call, Value& pod);
 Result<void> runtime_class(Call& call, Value& pod);
 void default_tolerations(Value& pod);
-// Applies placement constraints from the pod's namespace and requests.
-Result<void> placement(const Call& call, Value& pod, bool created);
+// Placement constraints from the pod's namespace and requests.
+Result<void> limit_anti_affinity(Call& call, Value& pod, const Value* old);
+Result<void> restrict_nodes(const Call& call, Value& pod);
+Result<void> restrict_tolerations(Call& call, Value& pod, const Value* old);
+void tolerate_devices(Value& pod);
 // Copies the node's zone and region to the pod.
 void copy_topology(const Core& core, std::string_view node, Value& pod);
 // `old` is null for a new pod.
@@ -129,19 +137,20 @@ Result<void> check_pull_policies(const Call& call, const Value& pod, const Value
 // Rejects Secrets that the pod's ServiceAccount does not list. For a running pod, checks only its
 // new containers.
 Result<void> mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral);
-// Runs the validating plugins on the final document.
-Result<void> checks(Call& call, const AdmissionRequest& request);
+Result<void> check_resized_limits(Call& call, const AdmissionRequest& request);
+Result<void> check_pod_resize(Call& call, const AdmissionRequest& request);
+Result<void> check_claim_resize(Call& call, const AdmissionRequest& request);
+Result<void> check_external_ips(Call& call, const AdmissionRequest& request);
 // Pod Security admission: checks pods against their namespace's policy, and validates the policy
 // labels. Rejects or warns, on the final document.
-Result<void> pod_security(const Call& call, const AdmissionRequest& request);
+Result<void> pod_security(Call& call, const AdmissionRequest& request);
 // Copies what admission added at creation into an update that lacks it, so that a Pod can be
 // replaced from its original manifest.
-void keep_added(const Core& core, Value& pod, const Value& old);
+void keep_added(Value& pod, const Value& old);
 Result<void> limit_ranges(Call& call, Value& doc);
 Result<void> check_limit_ranges(Call& call, const Value& doc);  // without giving defaults
-Result<void> namespace_usable(Core& core, const WriteContext& context,
-                              const api::Resource& resource, std::string_view ns,
-                              std::string_view name);
+// Whether the target's namespace can take the new object `name`.
+Result<void> namespace_usable(Call& call, std::string_view name);
 }  // namespace admission
 
 }  // namespace skiff::registry

@@ -40,18 +40,6 @@ Result<void> daemon_set_update(Call&, Value& doc, const Value& old) {
   return {};
 }
 
-// One that names no class gets the default one.
-Result<void> ingress_admit(Call& call, Value& doc, const Value* old) {
-  constexpr const char* kMark = "ingressclass.kubernetes.io/is-default-class";
-  const bool named = !doc["spec"]["ingressClassName"].is_null() ||
-                     doc["metadata"]["annotations"].has("kubernetes.io/ingress.class");
-  if (old || named || !call.core.has(Plugin::default_ingress_class)) return {};
-  const std::string chosen =
-      kinds::default_class(call.core, "networking.k8s.io", "ingressclasses", kMark);
-  if (!chosen.empty()) doc.member("spec").set("ingressClassName", chosen);
-  return {};
-}
-
 // Warns if a node leaves NetworkPolicies to a CNI plugin, because some plugins ignore them.
 void network_policy_check(Call& call, const Value&, const Value*, api::FieldErrors& errors) {
   for (const ItemPtr& item : call.core.all("", "nodes", "")) {
@@ -100,7 +88,7 @@ void add_core(std::vector<Strategy>& rows) {
   pod.on_create = pods::on_create;
   pod.on_update = pods::on_update;
   pod.on_status = pods::on_status;
-  pod.admit = pods::admit;
+  pod.before_admission = pods::before_admission;
   pod.grace = pods::grace;
   rows.push_back(pod);
 
@@ -127,12 +115,11 @@ void add_core(std::vector<Strategy>& rows) {
 
   Strategy claim = with_status("", "persistentvolumeclaims", R"({"phase":"Pending"})");
   claim.returns_deleted = true;
-  claim.admit = kinds::pvc_admit;
+  claim.before_admission = kinds::pvc_before_admission;
   rows.push_back(claim);
 
   Strategy volume = with_status("", "persistentvolumes", R"({"phase":"Pending"})");
   volume.returns_deleted = true;
-  volume.admit = kinds::pv_admit;
   volume.on_create = kinds::pv_create;
   volume.on_status = kinds::pv_status;
   rows.push_back(volume);
@@ -191,7 +178,6 @@ void add_workloads(std::vector<Strategy>& rows) {
   rows.push_back(budget);
   Strategy priority = counted("scheduling.k8s.io", "priorityclasses");
   priority.raises_generation = [](const Value&, const Value&, bool) { return false; };
-  priority.admit = kinds::priority_class_admit;
   priority.on_remove = kinds::priority_class_remove;
   rows.push_back(priority);
 }
@@ -207,13 +193,10 @@ void add_others(std::vector<Strategy>& rows) {
     return spec_changed || doc["metadata"]["labels"] != old["metadata"]["labels"];
   };
   rows.push_back(slice);
-  Strategy ingress = counted("networking.k8s.io", "ingresses", R"({"loadBalancer":{}})");
-  ingress.admit = ingress_admit;
-  rows.push_back(ingress);
+  rows.push_back(counted("networking.k8s.io", "ingresses", R"({"loadBalancer":{}})"));
   rows.push_back(counted("networking.k8s.io", "ingressclasses"));
   Strategy attributes = row("storage.k8s.io", "volumeattributesclasses");
   attributes.returns_deleted = true;
-  attributes.admit = kinds::pv_admit;
   rows.push_back(attributes);
   Strategy policy = counted("networking.k8s.io", "networkpolicies");
   policy.check = network_policy_check;

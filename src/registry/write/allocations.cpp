@@ -5,6 +5,7 @@
 #include "keys.hpp"
 #include "skiff/registry/scan.hpp"
 #include "strategy/strategy.hpp"
+#include "write/quota_reservation.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -89,6 +90,17 @@ Task<void> drop_allocations(Core* core, std::vector<std::string> names) {
   }
   // The repair loop handles allocations that cannot be released now.
   if (!ops.empty()) co_await core->store.commit(std::move(ops));
+}
+
+Task<Result<void>> erase_items(Core* core, std::vector<ItemPtr> items) {
+  if (items.empty()) co_return Result<void>();
+  std::vector<store::Op> ops;
+  for (const ItemPtr& item : items) ops.push_back(erase(item->key, item->modified));
+  const auto verdicts = co_await core->store.commit(std::move(ops));
+  for (const Result<ItemPtr>& verdict : verdicts) {
+    if (!verdict && verdict.error().code != Code::not_found) co_return verdict.error();
+  }
+  co_return Result<void>();
 }
 
 Task<void> adopt_allocations(Core* core) {
@@ -187,30 +199,45 @@ Task<void> watch_services(Core* core) {
   }
 }
 
+namespace {
+
+std::vector<ItemPtr> leaked_allocations(const Core& core) {
+  std::set<std::string> used;
+  for (const ItemPtr& item : core.all("", "services", "")) {
+    for (std::string& name : services::allocations(object_of(item)->root())) {
+      used.insert(std::move(name));
+    }
+  }
+  std::vector<ItemPtr> items = core.store.range(store::Range::prefix(kPrefix)).value().items;
+  const WallTime now = core.env.clock->wall();
+  std::erase_if(items, [&](const ItemPtr& item) {
+    if (used.contains(item->key.substr(kPrefix.size()))) return true;
+    const auto document = api::parse_json(item->value);
+    const auto since = parse_time(document ? (*document)["time"].as_string() : "");
+    return since && now - *since <= kOld;
+  });
+  return items;
+}
+
+}  // namespace
+
 Task<void> repair_allocations(Core* core) {
-  co_await core->env.clock->sleep_for(kFirstRepairDelay);
-  for (;;) {
-    std::set<std::string> used;
-    for (const ItemPtr& item : core->all("", "services", "")) {
-      for (std::string& name : services::allocations(object_of(item)->root())) {
-        used.insert(std::move(name));
-      }
+  for (Duration pause = kFirstRepairDelay;; pause = kPollPeriod) {
+    const Revision before_pause = core->store.revision();
+    co_await core->env.clock->sleep_for(pause);
+    // In an outdated copy, an allocation may lack its Service.
+    if (!co_await core->barrier.wait()) continue;
+    std::vector<ItemPtr> leaked = leaked_allocations(*core);
+    const store::Page quota = core->store.range(store::Range::prefix(kQuotaReservations)).value();
+    for (const ItemPtr& item : quota.items) {
+      if (item->modified <= before_pause) leaked.push_back(item);
     }
-    std::vector<store::Op> ops;
-    const auto page = core->store.range(store::Range::prefix(kPrefix));
-    const WallTime now = core->env.clock->wall();
-    for (const ItemPtr& item : page ? page->items : std::vector<ItemPtr>()) {
-      if (used.contains(item->key.substr(kPrefix.size()))) continue;
-      const auto document = api::parse_json(item->value);
-      const auto since = parse_time(document ? (*document)["time"].as_string() : "");
-      if (!since || now - *since > kOld) ops.push_back(erase(item->key, item->modified));
+    const std::size_t count = leaked.size();
+    const Result<void> erased = co_await erase_items(core, std::move(leaked));
+    if (erased && count > 0) {
+      log::info("registry", "released unused Service IPs, node ports and quota reservations",
+                {{"count", count}});
     }
-    if (!ops.empty()) {
-      log::info("registry", "released unused Service IP and port allocations",
-                {{"count", ops.size()}});
-      co_await core->store.commit(std::move(ops));
-    }
-    co_await core->env.clock->sleep_for(kPollPeriod);
   }
 }
 

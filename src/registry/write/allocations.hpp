@@ -19,6 +19,9 @@ void record_taken(Core& core, const std::vector<std::string>& names);
 // Gives `names` back.
 Task<void> drop_allocations(Core* core, std::vector<std::string> names);
 
+// Deletes these versions of the registry's own keys. One that is gone already is not an error.
+Task<Result<void>> erase_items(Core* core, std::vector<ItemPtr> items);
+
 // The ranges of all ServiceCIDRs, and the addresses that IPAddresses made by hand hold: before the
 // Services are adopted.
 void adopt_ranges(Core& core);
@@ -30,7 +33,7 @@ Task<void> watch_addresses(Core* core);
 Task<void> adopt_allocations(Core* core);
 // Syncs the in-memory allocator with Services written by other servers. Runs until cancelled.
 Task<void> watch_services(Core* core);
-// Removes leaked allocations. Runs until cancelled.
+// Removes leaked allocations and quota reservations. Runs until cancelled.
 Task<void> repair_allocations(Core* core);
 
 }  // namespace skiff::registry

@@ -1,5 +1,6 @@
 #include "write/plan.hpp"
 
+#include "admission/plugins.hpp"
 #include "conversion.hpp"
 #include "decode_offloaded.hpp"
 #include "errors.hpp"
@@ -381,9 +382,7 @@ Result<void> finish(Core& core, const Write& write, const WriteContext& context,
     plan.needs_permit = !permitted.has_value();
     if (permitted.has_value() && permitted->has_error()) return permitted->error();
   }
-  SKIFF_CHECK(admission::pod_security(call, request));
-  SKIFF_CHECK(admission::checks(call, request));
-  return plan.is_object ? core.quotas.admit(call, request) : Result<void>();
+  return admission::validate(call, request);
 }
 
 }  // namespace skiff::registry

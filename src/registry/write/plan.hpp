@@ -15,6 +15,10 @@ namespace skiff::registry {
 using Write = Registry::Write;
 
 struct Plan {
+  // The revision that created a pod whose eviction an earlier attempt of this write has charged to
+  // its disruption budget, or 0. Set before draft().
+  Revision charged_pod = 0;
+
   // From draft() on.
 
   Operation operation = Operation::update;
@@ -46,8 +50,8 @@ struct Plan {
 
   // From finish() on.
 
-  // The Ops to commit, starting with the object's. If empty, the write is a no-op and `answer` is
-  // the response.
+  // The object's Op and, for an eviction, that of the disruption budget, which must succeed too. If
+  // empty, the write is a no-op and `response` is the response.
   std::vector<store::Op> ops;
   ItemPtr response;
   // How the committed item is shown (a Scale, a Status); null: as it is served.
@@ -62,8 +66,8 @@ struct Plan {
 // The keys a write must hold while it is worked out and committed. None: it can only create.
 std::vector<std::string> keys_to_lock(const Core& core, const Write& write);
 
-// The two halves. On failure the plan's reservations still have to be settled. draft() may consume
-// write.object; put plan.document back before drafting the same write again.
+// The two halves. draft() may consume write.object; put plan.document back before drafting the same
+// write again.
 Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan);
 // The plan as admission sees it.

@@ -1,4 +1,5 @@
 // Plans the creation of an object.
+#include "admission/plugins.hpp"
 #include "conversion.hpp"
 #include "errors.hpp"
 #include "keys.hpp"
@@ -59,15 +60,13 @@ Result<void> fill_status(const api::Resource& resource, const Strategy& strategy
   return {};
 }
 
-Result<void> check_can_hold(Core& core, const WriteContext& context, const Target& target,
-                            std::string_view name) {
-  const api::Resource& served = *target.resource;
+Result<void> check_can_hold(Call& call, std::string_view name) {
+  const api::Resource& served = *call.target.resource;
   if (served.custom) {
-    const api::ResourcePtr current = core.catalog.stored(served.group, served.plural);
+    const api::ResourcePtr current = call.core.catalog.stored(served.group, served.plural);
     if (!current || current->custom->terminating) return terminating_definition();
   }
-  if (!served.namespaced) return {};
-  return admission::namespace_usable(core, context, served, target.ns, name);
+  return admission::namespace_usable(call, name);
 }
 
 void inherit_labels(Value& doc) {
@@ -96,7 +95,7 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   }
   SKIFF_CHECK(add_put(call, std::move(key), 0, plan));
   // The namespace or the CRD may have been deleted while steps were offloaded.
-  if (is_offloading()) SKIFF_CHECK(check_can_hold(call.core, call.context, write.target, name));
+  if (is_offloading()) SKIFF_CHECK(check_can_hold(call, name));
   plan.created = true;
   return {};
 }
@@ -129,10 +128,6 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
     metadata.erase("resourceVersion");
   }
   SKIFF_CHECK(assign_name(core, target, metadata, plan));
-  if (served.namespaced) {
-    SKIFF_CHECK(admission::namespace_usable(core, context, served, target.ns,
-                                            metadata["name"].as_string()));
-  }
   // The server sets these, so the creator does not own them.
   metadata.erase("deletionTimestamp");
   metadata.erase("deletionGracePeriodSeconds");
@@ -146,10 +141,8 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
     to_stored(served, doc);
     SKIFF_CHECK(set_defaults(stored, doc));
   }
-  const Strategy& strategy = strategy_of(stored);
   Call call{core, target, stored, context, plan.reservations};
-  if (strategy.admit) SKIFF_CHECK(strategy.admit(call, doc, nullptr));
-  return {};
+  return admission::mutate(call, doc, nullptr);
 }
 
 }  // namespace skiff::registry

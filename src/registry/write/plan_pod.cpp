@@ -202,7 +202,9 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
   Value eviction = std::move(plan.document);
   Value doc = object_of(plan.replaces)->root();
   Plan charges;
-  SKIFF_CHECK(check_pdbs(call.core, doc, write.target.ns, charges));
+  if (plan.charged_pod != plan.replaces->created) {
+    SKIFF_CHECK(check_pdbs(call.core, doc, write.target.ns, charges));
+  }
   set_true_condition(doc, "DisruptionTarget", "EvictionByEvictionAPI", "Eviction API: evicting",
                      call.core.now());
   Target pod_target = write.target;

@@ -1,4 +1,5 @@
 // PUT and PATCH, also of subresources that show a part of the object.
+#include "admission/plugins.hpp"
 #include "conversion.hpp"
 #include "errors.hpp"
 #include "keys.hpp"
@@ -279,12 +280,9 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
     SKIFF_CHECK(set_defaults(stored, doc));
   }
   plan.finish = target.subresource.empty() ? finish_update : finish_subresource;
-  const Strategy& strategy = strategy_of(stored);
+  if (!target.subresource.empty()) return {};
   Call call{core, target, stored, context, plan.reservations};
-  if (strategy.admit && target.subresource.empty()) {
-    SKIFF_CHECK(strategy.admit(call, doc, &old->root()));
-  }
-  return {};
+  return admission::mutate(call, doc, &old->root());
 }
 
 Result<const api::Type*> document_type(const Target& target, api::Verb verb,

@@ -1,3 +1,5 @@
+// The write pipeline. A batch runs in rounds: select writes of distinct objects, lock them, plan
+// each (prepare.cpp), commit them together (commit.cpp), and put those that lost a race back.
 #include "write/write.hpp"
 
 #include "conversion.hpp"
@@ -8,18 +10,20 @@
 #include "skiff/api/undo_trial.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
-#include "skiff/base/offload.hpp"
 #include "skiff/registry/deletion.hpp"
-#include "skiff/registry/tenant.hpp"
-#include "write/allocations.hpp"
+#include "write/batch.hpp"
 #include "write/encode.hpp"
 #include "write/trial_objects.hpp"
 
 namespace skiff::registry {
 namespace {
 
-// Another writer can only win a race outside the locks (another server, event expiry): rare.
+using Stage = Job::Stage;
+
+// On a single server, only a webhook or event expiry can win a race against a write: rare. Other
+// servers do so whenever they write the same object.
 constexpr int kMaxAttempts = 16;
+constexpr int kMaxSharedAttempts = 256;
 constexpr Duration kRaceWait = 2ms;
 // The controller makes a namespace's default account a moment after the namespace.
 constexpr int kAccountAttempts = 400;
@@ -53,10 +57,9 @@ Written uncommitted(const Target& target, const Plan& plan) {
 }
 
 // A verdict of the store in the words of the API.
-Error explain(const Core& core, const Target& target, const Plan& plan, const Error& error,
-              const store::Op& lost) {
-  const api::Resource& served = *target.resource;
-  const std::string name(keys::name_of(lost.key));
+Error explain(const Core& core, const Job& job, const Error& error) {
+  const api::Resource& served = *job.write.target.resource;
+  const std::string name(keys::name_of(job.key));
   switch (error.code) {
     case Code::conflict:
       return errors::modified(served, name);
@@ -64,10 +67,10 @@ Error explain(const Core& core, const Target& target, const Plan& plan, const Er
       return errors::not_found(served, name);
     case Code::already_exists: {
       Error e = errors::already_exists(served, name);
-      if (plan.generated) {
+      if (job.plan.generated) {
         e.message += ", the server was not able to generate a unique name for the object";
       }
-      const auto item = core.store.get(lost.key);
+      const auto item = core.store.get(job.key);
       if (item && object_of(*item)->deleting()) {
         e.message = "object is being deleted: " + e.message;
       }
@@ -94,20 +97,7 @@ void restore_document(Write& write, Plan& plan) {
   }
 }
 
-// Frees the document of a write unless a retry is likely to need it. That is much faster before the
-// commit, while it is in the CPU's cache, and the next write reuses the memory.
-void drop_document(const Core& core, const Write& write, Plan& plan) {
-  const bool starts_over = write.type == Write::Type::patch || write.type == Write::Type::remove;
-  const bool pinned =
-      write.type == Write::Type::update && plan.operation == Operation::update && plan.pinned;
-  // A local store rejects the creation of a key only because it exists, never as a conflict.
-  const bool creates = write.type == Write::Type::create && plan.operation == Operation::create &&
-                       plan.is_object && !core.options.shared;
-  if (creates && plan.generated) plan.encoded = plan.ops.front().value;
-  if (starts_over || pinned || creates) plan.document = {};
-}
-
-// Decides whether to retry, and adjusts the write for the next attempt.
+// On a single server: decides whether to retry, and adjusts the write for the next attempt.
 bool should_retry(Write& write, Plan& plan, const Error& error) {
   const bool exists = error.code == Code::already_exists && plan.operation == Operation::create;
   // An apply to an object that was created concurrently.
@@ -122,6 +112,84 @@ bool should_retry(Write& write, Plan& plan, const Error& error) {
   return true;
 }
 
+bool depends_on_state(const Error& error) {
+  return error.code == Code::conflict || error.code == Code::already_exists ||
+         error.code == Code::not_found;
+}
+
+// With several servers, the store may have rejected a plan that was made from an outdated copy. It
+// has caught up since, so the next plan either succeeds or finds the true reason.
+bool should_plan_again(const Job& job, const Error& error) {
+  if (error.code != Code::already_exists) return depends_on_state(error);
+  return job.plan.generated || job.write.type != Write::Type::create;
+}
+
+void restore_request(Job& job) {
+  if (job.write.type != Write::Type::patch) job.write.object = std::move(job.original);
+  job.stage = Stage::waiting;
+}
+
+bool any_at(const Batch& batch, Stage stage) {
+  return std::ranges::any_of(batch.jobs, [&](const Job& job) { return job.stage == stage; });
+}
+
+void fail_remaining(Batch& batch, const Error& error) {
+  for (Job& job : batch.jobs) {
+    if (job.stage != Stage::done) job.result = error;
+    job.stage = Stage::done;
+  }
+}
+
+// Known before anything is sent: better at once than after a timeout.
+Error no_quorum() {
+  auto details = std::make_shared<ErrorDetails>();
+  details->retry_after_seconds = 1;
+  return {Code::unavailable,
+          "nothing was written: this server has no quorum or cannot reach its datastore",
+          std::move(details)};
+}
+
+// --- Catching up.
+
+bool needs_barrier(const Batch& batch) {
+  if (batch.current) return false;
+  return std::ranges::any_of(batch.jobs, [&](const Job& job) {
+    if (job.stage != Stage::waiting) return job.stage == Stage::unconfirmed;
+    // A dry run and a token request never commit. The commit of an eviction would not notice a
+    // disruption budget that this server has not seen yet.
+    const std::string& subresource = job.write.target.subresource;
+    return batch.context.dry_run || job.write.delete_options.dry_run || subresource == "token" ||
+           subresource == "eviction";
+  });
+}
+
+// Passes the read barrier if a write needs it. Once the copy is current, writes that had nothing to
+// commit are planned again, but webhooks are not called a second time if nothing has changed.
+Task<void> catch_up(Batch* batch) {
+  if (needs_barrier(*batch)) {
+    const Result<void> current = co_await batch->core->barrier.wait();
+    if (!current) fail_remaining(*batch, annotate(current.error(), "nothing was written"));
+    batch->current = current.has_value();
+  }
+  const bool open = any_at(*batch, Stage::waiting) || any_at(*batch, Stage::unconfirmed);
+  if (!open || !batch->current) co_return;
+  if (batch->context.recheck_access) {
+    const auto recheck = std::exchange(batch->context.recheck_access, nullptr);
+    const Result<void> allowed = co_await recheck();
+    if (!allowed) fail_remaining(*batch, allowed.error());
+  }
+  for (Job& job : batch->jobs) {
+    if (job.stage != Stage::unconfirmed) continue;
+    if (job.admitted_at == batch->core->store.revision()) {
+      job.stage = Stage::done;
+    } else {
+      restore_request(job);
+    }
+  }
+}
+
+// --- Objects that a write needs, and that may be about to appear.
+
 bool waits_for_service_account(const Core& core, const Write& write) {
   const Target& t = write.target;
   const bool pod = t.resource->is("", "pods");
@@ -135,264 +203,43 @@ bool waits_for_service_account(const Core& core, const Write& write) {
          !core.find("", "serviceaccounts", t.ns, "default");
 }
 
-Task<void> wait_for_service_account(Core* core, const Write* write) {
-  for (int i = 0; i < kAccountAttempts && waits_for_service_account(*core, *write); ++i) {
-    co_await core->env.clock->sleep_for(kAccountWait);
+bool waits_for_service_accounts(const Batch& batch) {
+  return !batch.waited_for_accounts && std::ranges::any_of(batch.jobs, [&](const Job& job) {
+    return job.stage == Stage::waiting && waits_for_service_account(*batch.core, job.write);
+  });
+}
+
+Task<void> wait_for_service_accounts(Batch* batch) {
+  for (int i = 0; i < kAccountAttempts && waits_for_service_accounts(*batch); ++i) {
+    co_await batch->core->env.clock->sleep_for(kAccountWait);
   }
+  batch->waited_for_accounts = true;
 }
 
 // NamespaceAutoProvision: the first object of a namespace makes it.
-bool lacks_namespace(const Core& core, const Write& write) {
-  const Target& t = write.target;
-  return core.has(Plugin::namespace_auto_provision) && write.type == Write::Type::create &&
-         !t.ns.empty() && !core.find("", "namespaces", "", t.ns);
-}
-
-Task<void> make_namespace(Core* core, std::string name) {
-  Write write;
-  write.type = Write::Type::create;
-  write.target.resource = core->catalog.find("", "v1", "namespaces");
-  write.object = Value::object({{"metadata", Value::object({{"name", name}})}});
-  // If this fails, the object is rejected because its namespace is missing.
-  WriteContext nobody;
-  co_await write_one(core, std::move(write), std::move(nobody));
-}
-
-// Known before anything is sent: better at once than after a timeout.
-Error no_quorum() {
-  auto details = std::make_shared<ErrorDetails>();
-  details->retry_after_seconds = 1;
-  return {Code::unavailable,
-          "nothing was written: this server has no quorum or cannot reach its datastore; reads may "
-          "be stale",
-          std::move(details)};
-}
-
-void committed(Core& core, const Target& target, const ItemPtr& item, const Plan& plan) {
-  if (!plan.removed && strategy_of(keys::stored(*target.resource)).expires) {
-    core.expiry.note(*item, core.options.event_ttl);
+Task<void> make_namespaces(Batch* batch) {
+  Core* core = batch->core;
+  for (const Job& job : batch->jobs) {
+    const std::string& ns = job.write.target.ns;
+    const bool creates = job.stage == Stage::waiting && job.write.type == Write::Type::create;
+    if (!creates || ns.empty() || core->find("", "namespaces", "", ns)) continue;
+    Write write;
+    write.type = Write::Type::create;
+    write.target.resource = core->catalog.find("", "v1", "namespaces");
+    write.object = Value::object({{"metadata", Value::object({{"name", ns}})}});
+    // If this fails, the object is rejected because its namespace is missing.
+    WriteContext nobody;
+    co_await write_one(core, std::move(write), std::move(nobody));
   }
 }
 
-// Copies the object if the write may be retried with other addresses; otherwise returns null.
-Value copy_for_retry(const Core& core, const Write& write) {
-  const api::Resource& resource = *write.target.resource;
-  const bool takes = core.options.shared && resource.is("", "services");
-  return takes ? write.object : Value();
-}
-
-Operation operation_of(const Write& write) {
-  switch (write.type) {
-    case Write::Type::create:
-      return Operation::create;
-    case Write::Type::remove:
-      return Operation::remove;
-    default:
-      return Operation::update;
+Task<void> load_trial_objects(Batch* batch, TrialObjects* trial, Revision revision) {
+  for (const Job& job : batch->jobs) {
+    if (job.stage == Stage::waiting) co_await trial->load(&job.write, revision);
   }
 }
 
-bool needs_external_admission(const Core& core, const Write& write) {
-  return core.admission && (converts_by_webhook(*write.target.resource) ||
-                            core.admission->has_hooks(operation_of(write), write.target));
-}
-
-// Converts the existing object to the API version of the request.
-Task<Result<void>> convert_replaced(Core* core, const Write* write, Plan* plan) {
-  const Target& target = write->target;
-  if (!converts_by_webhook(*target.resource) || write->type == Write::Type::create) {
-    co_return Result<void>();
-  }
-  const auto item = core->store.get(keys::of(*target.resource, target.ns, target.name));
-  if (!item) co_return Result<void>();  // the draft step reports the error
-  std::vector<ItemPtr> items{served_item(*target.resource, *item)};
-  SKIFF_CO_CHECK(co_await convert_items(core, target.resource, &items));
-  plan->replaces = std::move(items.front());
-  co_return Result<void>();
-}
-
-Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
-                                          const WriteContext* context, Plan* plan) {
-  AdmissionRequest request = admission_request(*write, *context, *plan);
-  Call call{*core, write->target, *request.resource, *context, plan->reservations};
-  const auto admit = strategy_of(call.resource).admit;
-  if (admit && plan->is_object && call.target.subresource.empty()) {
-    // So a container that a webhook adds gets its token and its default limits too.
-    request.readmit = [&] { return admit(call, plan->document, request.old); };
-  }
-  co_return co_await core->admission->mutate(request);
-}
-
-// About the memory of the documents that a write works on, in bytes. Some small requests can cause
-// much work, such as custom resources with defaults and CEL rules; they count as large.
-constexpr std::size_t kLargeWriteBytes = 128 * 1024;
-std::size_t size_of_work(const Core& core, const Write& write) {
-  constexpr std::size_t kExpansion = 4;  // from JSON to a document
-  const Target& t = write.target;
-  std::size_t bytes = write.object.footprint();
-  if (!t.name.empty()) {
-    const auto item = core.store.get(keys::of(*t.resource, t.ns, t.name));
-    if (item) bytes += kExpansion * (*item)->value.size();
-  }
-  const bool evaluates = t.resource->custom || t.resource->group == "apiextensions.k8s.io" ||
-                         t.resource->group == "admissionregistration.k8s.io";
-  const bool copies = std::ranges::any_of(write.object.items(), [](const Value& operation) {
-    constexpr std::string_view kOperation = "op";  // of a JSON patch
-    return operation[kOperation].as_string() == "copy";
-  });
-  const bool amplifies = write.type != Write::Type::remove && (evaluates || copies);
-  return amplifies ? std::max(bytes, kLargeWriteBytes) : bytes;
-}
-
-// Runs one or both halves of a plan, offloading their expensive steps if the write is large.
-enum class Half : std::uint8_t { draft, finish, both };
-Result<void> run_halves(Half half, Core& core, Write& write, const WriteContext& context,
-                        Plan& plan) {
-  if (half != Half::finish) SKIFF_CHECK(draft(core, write, context, plan));
-  return half == Half::draft ? Result<void>() : finish(core, write, context, plan);
-}
-
-Task<Result<void>> offload_halves(Half half, Core* core, Write* write, const WriteContext* context,
-                                  Plan* plan) {
-  return run_offloading(context->user ? tenant_of(context->user->name) : std::string(),
-                        [=] { return run_halves(half, *core, *write, *context, *plan); });
-}
-
-Result<void> check_no_version(const Plan& plan) {
-  if (!plan.creates_with_version) return {};
-  return bad_request("resourceVersion should not be set on objects to be created");
-}
-
-// Admits and validates the draft. Webhooks may write to the same object, so the locks are released
-// meanwhile; the commit detects concurrent changes.
-Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteContext* context,
-                                          Plan* plan, KeyLocks::Guard* guard,
-                                          std::vector<std::string> keys) {
-  SKIFF_CO_CHECK(co_await convert_replaced(core, write, plan));
-  const bool large = size_of_work(*core, *write) >= kLargeWriteBytes;
-  if (large) {
-    SKIFF_CO_CHECK(co_await offload_halves(Half::draft, core, write, context, plan));
-  } else {
-    SKIFF_CO_CHECK(draft(*core, *write, *context, *plan));
-  }
-  *guard = {};
-  SKIFF_CO_CHECK(co_await run_mutating_admission(core, write, context, plan));
-  if (!keys.empty()) *guard = co_await core->locks.lock(keys);
-  if (large || plan->document.footprint() >= kLargeWriteBytes) {
-    SKIFF_CO_CHECK(co_await offload_halves(Half::finish, core, write, context, plan));
-  } else {
-    SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
-  }
-  *guard = {};
-  const AdmissionRequest request = admission_request(*write, *context, *plan);
-  if (plan->needs_permit) {
-    SKIFF_CO_CHECK(co_await core->admission->permit(&request));
-  }
-  SKIFF_CO_CHECK(co_await core->admission->validate(request));
-  SKIFF_CO_CHECK(check_no_version(*plan));
-  if (!keys.empty()) *guard = co_await core->locks.lock(std::move(keys));
-  co_return Result<void>();
-}
-
-Task<Result<void>> prepare_write(Core* core, Write* write, const WriteContext* context,
-                                 Plan* plan) {
-  const std::size_t bytes = size_of_work(*core, *write);
-  if (bytes >= kLargeWriteBytes) {
-    SKIFF_CO_CHECK(co_await offload_halves(Half::both, core, write, context, plan));
-  } else {
-    if (core->should_yield(bytes)) co_await yield();
-    SKIFF_CO_CHECK(run_halves(Half::both, *core, *write, *context, *plan));
-  }
-  if (plan->needs_permit) {
-    const AdmissionRequest request = admission_request(*write, *context, *plan);
-    SKIFF_CO_CHECK(co_await core->admission->permit(&request));
-  }
-  co_return check_no_version(*plan);
-}
-
-// With several servers, reserves unique allocations before the object is written.
-Task<Result<void>> take(Core* core, Plan* plan) {
-  if (!core->options.shared || plan->reservations.taken().empty()) co_return Result<void>();
-  std::string owner(keys::tail(plan->ops.front().key));
-  std::vector<std::string> names = plan->reservations.taken();
-  co_return co_await take_allocations(core, std::move(names), std::move(owner));
-}
-
-Task<void> settle_allocations(Core* core, Plan* plan, Result<ItemPtr> verdict) {
-  // If the outcome is unknown, the repair loop releases unused allocations later.
-  const bool unknown = !verdict && verdict.error().code == Code::unavailable;
-  if (!core->options.shared || unknown) co_return;
-  std::vector<std::string> names =
-      verdict ? plan->reservations.released() : plan->reservations.taken();
-  if (!names.empty()) co_await drop_allocations(core, std::move(names));
-}
-
-}  // namespace
-
-Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
-  if (core->store.leader_role() == store::LeaderRole::none) co_return no_quorum();
-  TrialObjects trial(core);
-  const Revision undone = api::undo_trial_revision(context.manager, context.dry_run);
-  if (undone > 0) co_await trial.load(&write, undone);
-  if (undone <= 0 && lacks_namespace(*core, write)) co_await make_namespace(core, write.target.ns);
-  if (waits_for_service_account(*core, write)) co_await wait_for_service_account(core, &write);
-  const bool asks = needs_external_admission(*core, write);
-  for (int attempt = 1;; ++attempt) {
-    KeyLocks::Guard guard;
-    std::vector<std::string> keys = keys_to_lock(*core, write);
-    if (!keys.empty()) guard = co_await core->locks.lock(keys);
-    Plan plan;
-    Value original = copy_for_retry(*core, write);
-    Result<void> ready;
-    try {
-      if (asks) {
-        ready =
-            co_await prepare_with_admission(core, &write, &context, &plan, &guard, std::move(keys));
-      } else {
-        ready = co_await prepare_write(core, &write, &context, &plan);
-      }
-    } catch (...) {
-      ready = contain_exception(core->env, "registry", write.target.resource->plural);
-    }
-    if (!ready) {
-      plan.reservations.settle(false);
-      co_return ready.error();
-    }
-    if (plan.ops.empty() || plan.dry_run) {
-      plan.reservations.settle(false);
-      co_return uncommitted(write.target, plan);
-    }
-    if (const Result<void> took = co_await take(core, &plan); !took) {
-      plan.reservations.settle(false);
-      record_taken(*core, plan.reservations.taken());
-      if (took.error().code != Code::already_exists || attempt == kMaxAttempts) {
-        co_return took.error();
-      }
-      write.object = std::move(original);
-      guard = {};
-      co_await core->env.clock->sleep_for(kRaceWait);
-      continue;
-    }
-    drop_document(*core, write, plan);
-    std::vector<store::Op> ops = std::move(plan.ops);
-    for (store::Op& op : ops) op.author = core->authors.of(context);
-    const store::Op lost{.type = ops.front().type, .key = ops.front().key};
-    const std::vector<Result<ItemPtr>> verdicts = co_await core->store.commit(std::move(ops));
-    const Result<ItemPtr>& verdict = verdicts.front();
-    plan.reservations.settle(verdict.has_value());
-    co_await settle_allocations(core, &plan, verdict);
-    if (verdict) {
-      committed(*core, write.target, *verdict, plan);
-      co_return write_result(write.target, plan, *verdict);
-    }
-    const Error error = explain(*core, write.target, plan, verdict.error(), lost);
-    if (attempt == kMaxAttempts || !should_retry(write, plan, verdict.error())) co_return error;
-    guard = {};
-    co_await core->env.clock->sleep_for(kRaceWait);
-  }
-}
-
-namespace {
+// --- Rounds.
 
 // Creates take no lock, but later writes to the same name must follow them. Returns "" for other
 // writes and for generated names.
@@ -404,147 +251,169 @@ std::string key_of_new(const Write& write) {
   return keys::of(*write.target.resource, write.target.ns, name);
 }
 
-// Writes of a batch that do not touch the same object, planned together.
-struct Round {
-  std::vector<std::size_t> members;
-  std::vector<std::string> keys;
-};
-
-Round next_round(const Core& core, const std::vector<Write>& writes,
-                 std::vector<std::size_t>& left) {
-  Round round;
+// Selects the first waiting write of each object, and returns the keys to lock. Order counts only
+// among writes of one object: a later one waits for the next round.
+std::vector<std::string> select_round(Batch& batch) {
+  std::vector<std::string> locked;
   std::set<std::string> seen;
-  std::vector<std::size_t> later;
-  for (const std::size_t i : left) {
-    std::vector<std::string> keys = keys_to_lock(core, writes[i]);
-    std::string created = key_of_new(writes[i]);
-    const bool clash = (!created.empty() && seen.contains(created)) ||
-                       std::any_of(keys.begin(), keys.end(),
-                                   [&](const std::string& k) { return seen.contains(k); });
-    // Order counts only among writes of one object; a later one waits for the next round.
-    if (clash) {
-      later.push_back(i);
-    } else {
-      round.members.push_back(i);
+  for (Job& job : batch.jobs) {
+    if (job.stage != Stage::waiting) continue;
+    std::vector<std::string> keys = keys_to_lock(*batch.core, job.write);
+    if (batch.jobs.size() == 1) {
+      job.stage = Stage::selected;
+      return keys;
     }
+    std::string created = key_of_new(job.write);
+    const bool clash = seen.contains(created) ||
+                       std::ranges::any_of(keys, [&](const auto& k) { return seen.contains(k); });
+    if (!clash) job.stage = Stage::selected;
     for (std::string& k : keys) {
-      if (seen.insert(k).second && !clash) round.keys.push_back(std::move(k));
+      if (seen.insert(k).second && !clash) locked.push_back(std::move(k));
     }
     if (!created.empty()) seen.insert(std::move(created));
   }
-  left = std::move(later);
-  return round;
+  return locked;
 }
 
-struct Pending {
-  std::size_t write;
-  std::size_t first_op;
-  Plan plan;
-};
+// The one place where a write is answered without a commit.
+void end_planning(const Batch& batch, Job& job, const Result<void>& ready) {
+  if (ready && !job.plan.ops.empty() && !job.plan.dry_run) {
+    job.key = job.plan.ops.front().key;
+    job.stage = Stage::planned;
+    return;
+  }
+  if (ready) {
+    job.result = uncommitted(job.write.target, job.plan);
+  } else {
+    job.result = ready.error();
+  }
+  job.stage = batch.current ? Stage::done : Stage::unconfirmed;
+  job.plan = Plan();
+}
 
-// Writes of one object, in order.
-Task<void> write_in_order(Core* core, std::vector<Write>* writes, std::vector<std::size_t> members,
-                          const WriteContext* context, std::vector<Result<Written>>* results) {
-  for (const std::size_t i : members) {
-    (*results)[i] = co_await write_one(core, std::move((*writes)[i]), *context);
+// Turns a verdict into the job's result, or into another attempt.
+void conclude(Batch& batch, Job& job) {
+  const Core& core = *batch.core;
+  job.stage = Stage::done;
+  if (!job.verdict) {
+    job.result = errors::internal("the commit was interrupted, and its outcome is not known");
+    return;
+  }
+  const Result<ItemPtr>& verdict = *job.verdict;
+  // The store returns these only when the local copy has caught up with them.
+  if (verdict || depends_on_state(verdict.error())) batch.current = true;
+  if (verdict) {
+    job.result = write_result(job.write.target, job.plan, *verdict);
+    return;
+  }
+  job.result = explain(core, job, verdict.error());
+  if (++job.attempts == (core.options.shared ? kMaxSharedAttempts : kMaxAttempts)) return;
+  if (core.options.shared) {
+    if (should_plan_again(job, verdict.error())) restore_request(job);
+  } else if (should_retry(job.write, job.plan, verdict.error())) {
+    job.stage = Stage::waiting;
   }
 }
 
-// Writes a batch that needs dynamic admission, so that a slow call for one object does not delay
+// Returns how long to wait before the next round.
+Duration end_round(Batch& batch) {
+  int attempts = 0;
+  for (Job& job : batch.jobs) {
+    if (job.stage != Stage::planned) continue;
+    conclude(batch, job);
+    if (job.stage == Stage::waiting) attempts = std::max(attempts, job.attempts);
+    job.verdict.reset();
+    job.plan = Plan();
+  }
+  batch.locks = {};
+  // The write that won may not be durable yet, which takes long on a slow disk.
+  return attempts == 0 ? Duration::zero() : kRaceWait * (1 + attempts / 8);
+}
+
+Task<void> run_batch(BatchPtr batch) {
+  Core* core = batch->core;
+  const WriteContext& context = batch->context;
+  if (core->store.leader_role() == store::LeaderRole::none) fail_remaining(*batch, no_quorum());
+  TrialObjects trial(core);
+  const Revision undone = api::undo_trial_revision(context.manager, context.dry_run);
+  const bool provisions =
+      undone <= 0 && !context.bootstrap && core->has(Plugin::namespace_auto_provision);
+  for (;;) {
+    if (core->options.shared) co_await catch_up(batch.get());
+    if (!any_at(*batch, Stage::waiting)) co_return;
+    if (undone > 0) co_await load_trial_objects(batch.get(), &trial, undone);
+    if (provisions) co_await make_namespaces(batch.get());
+    if (waits_for_service_accounts(*batch)) co_await wait_for_service_accounts(batch.get());
+    const std::vector<std::string> keys = select_round(*batch);
+    if (!keys.empty()) batch->locks = co_await core->locks.lock(keys);
+    for (Job& job : batch->jobs) {
+      if (job.stage != Stage::selected) continue;
+      Result<void> ready;
+      try {
+        ready = co_await prepare(batch.get(), &job, &keys);
+      } catch (...) {
+        ready = contain_exception(core->env, "registry", job.write.target.resource->plural);
+      }
+      end_planning(*batch, job, ready);
+    }
+    if (any_at(*batch, Stage::planned)) co_await commit_round(batch);
+    const Duration pause = end_round(*batch);
+    if (pause > Duration::zero()) co_await core->env.clock->sleep_for(pause);
+  }
+}
+
+Task<Result<Written>> only_result(BatchPtr batch) {
+  co_await run_batch(batch);
+  co_return std::move(batch->jobs.front().result);
+}
+
+// Gives each object a batch of its own, so that a slow webhook call for one object does not delay
 // the others.
-Task<std::vector<Result<Written>>> write_with_async_admission(Core* core, std::vector<Write> writes,
-                                                              WriteContext context) {
-  std::vector<Result<Written>> results(writes.size(), Error{Code::internal, "not written"});
-  std::map<std::string, std::vector<std::size_t>> by_object;
-  for (std::size_t i = 0; i < writes.size(); ++i) {
-    const std::vector<std::string> keys = keys_to_lock(*core, writes[i]);
-    std::string key = keys.empty() ? key_of_new(writes[i]) : keys.front();
-    if (key.empty()) key = std::to_string(i);
-    by_object[std::move(key)].push_back(i);
+Task<std::vector<Result<Written>>> write_concurrently(Core* core, std::vector<Write> writes,
+                                                      WriteContext context) {
+  std::map<std::string, BatchPtr> by_object;
+  std::vector<std::pair<const Batch*, std::size_t>> places;
+  for (Write& write : writes) {
+    const std::vector<std::string> keys = keys_to_lock(*core, write);
+    std::string key = keys.empty() ? key_of_new(write) : keys.front();
+    if (key.empty()) key = std::to_string(places.size());
+    BatchPtr& batch = by_object[std::move(key)];
+    if (!batch) batch = std::make_shared<Batch>(core, WriteContext(context));
+    places.emplace_back(batch.get(), batch->jobs.size());
+    batch->jobs.emplace_back(std::move(write));
   }
   TaskGroup group(core->env.executor);
-  for (auto& [key, members] : by_object) {
-    group.spawn("write " + key,
-                contain(core->env, "registry", key,
-                        write_in_order(core, &writes, std::move(members), &context, &results)));
+  for (const auto& [key, batch] : by_object) {
+    group.spawn("write " + key, contain(core->env, "registry", key, run_batch(batch)));
   }
   co_await wait_for_all(&group);
+  std::vector<Result<Written>> results;
+  for (const auto& [batch, index] : places) results.push_back(batch->jobs[index].result);
   co_return results;
 }
 
 }  // namespace
 
+// Not a coroutine, so that no frame holds a second copy of the parameters.
+Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
+  auto batch = std::make_shared<Batch>(core, std::move(context));
+  batch->jobs.emplace_back(std::move(write));
+  return only_result(std::move(batch));
+}
+
 Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> writes,
                                               WriteContext context) {
-  std::vector<Result<Written>> results(writes.size(), Error{Code::internal, "not written"});
-  if (core->store.leader_role() == store::LeaderRole::none) {
-    std::fill(results.begin(), results.end(), no_quorum());
-    co_return results;
+  if (std::ranges::any_of(writes,
+                          [&](const Write& w) { return needs_external_admission(*core, w); })) {
+    co_return co_await write_concurrently(core, std::move(writes), std::move(context));
   }
-  if (std::any_of(writes.begin(), writes.end(),
-                  [&](const Write& w) { return needs_external_admission(*core, w); })) {
-    co_return co_await write_with_async_admission(core, std::move(writes), std::move(context));
-  }
-  const store::Author author = core->authors.of(context);
-  std::vector<std::size_t> left(writes.size());
-  for (std::size_t i = 0; i < left.size(); ++i) left[i] = i;
-  std::vector<std::size_t> again;
-  while (!left.empty()) {
-    Round round = next_round(*core, writes, left);
-    KeyLocks::Guard guard = co_await core->locks.lock(std::move(round.keys));
-    std::vector<Pending> pending;
-    std::vector<store::Op> ops;
-    for (const std::size_t i : round.members) {
-      Plan plan;
-      Value original = copy_for_retry(*core, writes[i]);
-      Result<void> ok;
-      try {
-        ok = co_await prepare_write(core, &writes[i], &context, &plan);
-      } catch (...) {
-        ok = contain_exception(core->env, "registry", writes[i].target.resource->plural);
-      }
-      if (!ok) {
-        plan.reservations.settle(false);
-        results[i] = ok.error();
-      } else if (plan.ops.empty() || plan.dry_run) {
-        plan.reservations.settle(false);
-        results[i] = uncommitted(writes[i].target, plan);
-      } else if (const Result<void> took = co_await take(core, &plan); !took) {
-        plan.reservations.settle(false);
-        record_taken(*core, plan.reservations.taken());
-        results[i] = took.error();
-        writes[i].object = std::move(original);
-        if (took.error().code == Code::already_exists) again.push_back(i);
-      } else {
-        drop_document(*core, writes[i], plan);
-        const std::size_t first = ops.size();
-        for (store::Op& op : plan.ops) op.author = author;
-        std::move(plan.ops.begin(), plan.ops.end(), std::back_inserter(ops));
-        pending.push_back({i, first, std::move(plan)});
-      }
-    }
-    if (ops.empty()) continue;
-    std::vector<store::Op> shown(pending.size());
-    for (std::size_t p = 0; p < pending.size(); ++p) shown[p].key = ops[pending[p].first_op].key;
-    const std::vector<Result<ItemPtr>> verdicts = co_await core->store.commit(std::move(ops));
-    for (std::size_t p = 0; p < pending.size(); ++p) {
-      Pending& one = pending[p];
-      const Target& target = writes[one.write].target;
-      const Result<ItemPtr>& verdict = verdicts[one.first_op];
-      one.plan.reservations.settle(verdict.has_value());
-      co_await settle_allocations(core, &one.plan, verdict);
-      if (verdict) {
-        committed(*core, target, *verdict, one.plan);
-        results[one.write] = write_result(target, one.plan, *verdict);
-      } else {
-        results[one.write] = explain(*core, target, one.plan, verdict.error(), shown[p]);
-        if (should_retry(writes[one.write], one.plan, verdict.error())) again.push_back(one.write);
-      }
-    }
-  }
-  for (const std::size_t i : again) {
-    results[i] = co_await write_one(core, std::move(writes[i]), context);
-  }
+  const auto batch = std::make_shared<Batch>(core, std::move(context));
+  batch->jobs.reserve(writes.size());
+  for (Write& write : writes) batch->jobs.emplace_back(std::move(write));
+  co_await run_batch(batch);
+  std::vector<Result<Written>> results;
+  results.reserve(batch->jobs.size());
+  for (Job& job : batch->jobs) results.push_back(std::move(job.result));
   co_return results;
 }
 
@@ -552,6 +421,11 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions whi
                                       DeleteOptions options, WriteContext context) {
   if (!target.resource->allows(api::kDeleteCollection)) {
     co_return errors::method_not_allowed(*target.resource, "deletecollection");
+  }
+  if (core->store.leader_role() == store::LeaderRole::none) co_return no_quorum();
+  if (core->options.shared) SKIFF_CO_CHECK(co_await core->barrier.wait());
+  if (const auto recheck = std::exchange(context.recheck_access, nullptr)) {
+    SKIFF_CO_CHECK(co_await recheck());
   }
   Listing listing;
   if (converts_by_webhook(*target.resource)) {

@@ -1,4 +1,4 @@
-// The write path: lock, plan, commit, settle and retry.
+// The write pipeline: catch up if necessary, lock, plan, commit, and retry. See Registry.
 #pragma once
 
 #include "write/plan.hpp"

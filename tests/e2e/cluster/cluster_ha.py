@@ -304,9 +304,10 @@ def without_a_quorum():
     for s in (b, c):
         s.kill()
     wait_for("no quorum", lambda: not testbed.status()["quorum"], 10)
-    status, body, headers = a.get(f"{MAPS}/before")
-    check(status == 200, f"read: {status} {body}")
-    check("stale" in headers.get("Warning", ""), f"no warning: {headers.items()}")
+    status, body, _ = a.get(f"{MAPS}/before", timeout=30)
+    check(status == 503, f"consistent read: {status} {body}")
+    status, body, _ = a.get(f"{MAPS}/before?resourceVersion=0")
+    check(status == 200, f"read of the local copy: {status} {body}")
     began = time.monotonic()
     status, _, body = a.ask("POST", MAPS, config_map("nobody"))
     took = time.monotonic() - began

@@ -26,6 +26,7 @@ struct SharedState {
   std::vector<Record> limbo;
   Signal released;
   int reads = 0;  // history() and state() asked
+  int barriers = 0;
 
   // The keys as they were at `at`.
   std::map<std::string, Record> state_at(Revision at) const {
@@ -122,6 +123,7 @@ class SharedLog final : public Log {
     co_return co_await leader->second->user_->decide(std::move(ops));
   }
   Task<Result<Revision>> barrier() override {
+    ++state_->barriers;
     if (leader_role() == LeaderRole::none) co_return Error{Code::unavailable, "no leader"};
     co_return state_->newest();
   }

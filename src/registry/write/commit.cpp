@@ -1,0 +1,237 @@
+// Commits the planned writes of a round. With several servers, whatever they take from something
+// shared (quota, a disruption budget, an address) is committed first, and only the writes that got
+// it go on.
+#include <algorithm>
+#include <map>
+
+#include "keys.hpp"
+#include "skiff/base/contain.hpp"
+#include "write/allocations.hpp"
+#include "write/batch.hpp"
+#include "write/quota_reservation.hpp"
+
+namespace skiff::registry {
+namespace {
+
+using QuotaReservations = std::map<std::string, QuotaReservation>;  // by namespace
+
+bool is_undecided(const Job& job) { return job.stage == Job::Stage::planned && !job.verdict; }
+
+void refuse(Job& job, Error error) {
+  job.verdict.emplace(std::move(error));
+  job.plan.reservations.abort();
+}
+
+// Must be followed by Store::commit() without suspending. A Raft leader then validates the Ops
+// itself, in its own term, instead of forwarding them to its successor.
+Result<void> check_leadership(const WriteContext& context) {
+  if (!context.leadership || context.leadership->is_held()) return {};
+  return unavailable("this server is no longer the leader: nothing was written");
+}
+
+void sign(const Batch& batch, std::vector<store::Op>& ops) {
+  const store::Author author = batch.core->authors.of(batch.context);
+  const LeadershipPtr& leadership = batch.context.leadership;
+  for (store::Op& op : ops) {
+    op.author = author;
+    if (leadership) op.election_term = leadership->election_term();
+  }
+}
+
+bool expires(const Job& job) {
+  return !job.plan.removed && strategy_of(keys::stored(*job.write.target.resource)).expires;
+}
+
+// Frees the document of a write unless a retry is likely to need it. That is much faster before the
+// commit, while it is in the CPU's cache, and the next write reuses the memory.
+void drop_document(const Core& core, const Write& write, Plan& plan) {
+  const bool starts_over =
+      core.options.shared || write.type == Write::Type::patch || write.type == Write::Type::remove;
+  const bool pinned =
+      write.type == Write::Type::update && plan.operation == Operation::update && plan.pinned;
+  // A local store rejects the creation of a key only because it exists, never as a conflict.
+  const bool creates = !starts_over && write.type == Write::Type::create &&
+                       plan.operation == Operation::create && plan.is_object;
+  if (creates && plan.generated) plan.encoded = plan.ops.front().value;
+  if (starts_over || pinned || creates) plan.document = {};
+}
+
+// Leaves each plan with as many Ops as it had, which tells whose verdicts are whose.
+std::vector<store::Op> take_ops(Batch& batch) {
+  const Result<void> leads = check_leadership(batch.context);
+  std::vector<store::Op> ops;
+  for (Job& job : batch.jobs) {
+    if (!is_undecided(job)) continue;
+    if (!leads) {
+      refuse(job, leads.error());
+      continue;
+    }
+    drop_document(*batch.core, job.write, job.plan);
+    job.plan.ops.front().guards = job.plan.reservations.guards();
+    std::ranges::move(job.plan.ops, std::back_inserter(ops));
+  }
+  sign(batch, ops);
+  return ops;
+}
+
+void record_verdict(Core& core, Job& job, Result<ItemPtr> verdict) {
+  Reservations& reservations = job.plan.reservations;
+  if (verdict) {
+    reservations.commit();
+    if (core.options.shared) job.unused_allocations = reservations.released();
+    if (expires(job)) core.expiry.note(**verdict, core.options.event_ttl);
+  } else {
+    reservations.abort();
+    // If the outcome is unknown, the repair loop releases unused allocations later.
+    if (verdict.error().code == Code::unavailable) job.unused_allocations.clear();
+  }
+  job.verdict.emplace(std::move(verdict));
+}
+
+Task<void> commit_objects(Batch* batch) {
+  std::vector<store::Op> ops = take_ops(*batch);
+  if (ops.empty()) co_return;
+  std::vector<Result<ItemPtr>> verdicts = co_await batch->core->store.commit(std::move(ops));
+  std::size_t first = 0;
+  for (Job& job : batch->jobs) {
+    if (!is_undecided(job)) continue;
+    record_verdict(*batch->core, job, std::move(verdicts[first]));
+    first += job.plan.ops.size();
+  }
+}
+
+bool uses_quota(const Job& job) {
+  return is_undecided(job) && !job.plan.reservations.charges().empty();
+}
+
+Task<void> confirm_quota(Job* job, QuotaReservation* reservation) {
+  Plan& plan = job->plan;
+  const Target& target = job->write.target;
+  ObjectPtr before;
+  if (plan.operation != Operation::create) before = object_of(plan.replaces);
+  const QuotaRequest request{keys::stored(*target.resource), target.ns, plan.document,
+                             before ? &before->root() : nullptr};
+  Result<store::Guard> guard =
+      co_await reservation->confirm(&request, &plan.reservations.charges());
+  if (guard) {
+    plan.reservations.require(std::move(*guard));
+  } else {
+    refuse(*job, guard.error());
+  }
+}
+
+Task<void> reserve_quota(Batch* batch, QuotaReservations* reservations) {
+  for (const Job& job : batch->jobs) {
+    if (!uses_quota(job)) continue;
+    const std::string& ns = job.write.target.ns;
+    reservations->try_emplace(ns, *batch->core, ns)
+        .first->second.add(job.plan.reservations.charges());
+  }
+  for (auto& entry : *reservations) {
+    Task<Result<void>> storing = entry.second.store(batch->core->authors.of(batch->context));
+    const Result<void> stored = co_await std::move(storing);
+    for (Job& job : batch->jobs) {
+      if (!uses_quota(job) || job.write.target.ns != entry.first) continue;
+      if (stored) {
+        co_await confirm_quota(&job, &entry.second);
+      } else {
+        refuse(job, stored.error());
+      }
+    }
+  }
+}
+
+// The Ops of one commit succeed or fail separately, and another server may have changed the budget.
+Task<Result<void>> charge_disruption_budget(Batch* batch, Job* job) {
+  SKIFF_CO_CHECK(check_leadership(batch->context));
+  std::vector<store::Op> ops;
+  ops.push_back(std::move(job->plan.ops.back()));
+  job->plan.ops.pop_back();
+  sign(*batch, ops);
+  const auto verdicts = co_await batch->core->store.commit(std::move(ops));
+  if (!verdicts.front()) co_return verdicts.front().error();
+  job->charged_pod = job->plan.replaces->created;
+  co_return Result<void>();
+}
+
+Task<void> allocate(Core* core, Job* job) {
+  std::vector<std::string> names = job->plan.reservations.taken();
+  Task<Result<void>> taking = take_allocations(core, names, std::string(keys::tail(job->key)));
+  const Result<void> took = co_await std::move(taking);
+  if (took) {
+    job->unused_allocations = std::move(names);
+    co_return;
+  }
+  // It is an address or port that exists already, not the Service.
+  const bool lost = took.error().code == Code::already_exists;
+  refuse(*job, lost ? Error{Code::conflict, took.error().message} : took.error());
+  record_taken(*core, names);
+}
+
+Task<void> commit_shared(Batch* batch) {
+  Core* core = batch->core;
+  QuotaReservations quota;
+  co_await reserve_quota(batch, &quota);
+  for (Job& job : batch->jobs) {
+    if (is_undecided(job) && job.plan.ops.size() > 1) {
+      const Result<void> charged = co_await charge_disruption_budget(batch, &job);
+      if (!charged) refuse(job, charged.error());
+    }
+    if (is_undecided(job) && !job.plan.reservations.taken().empty()) co_await allocate(core, &job);
+  }
+  co_await commit_objects(batch);
+  std::vector<std::string> unused;
+  for (Job& job : batch->jobs) {
+    for (std::string& name : job.unused_allocations) unused.push_back(std::move(name));
+    job.unused_allocations.clear();
+  }
+  co_await drop_allocations(core, std::move(unused));
+  for (auto& entry : quota) {
+    Task<void> releasing = entry.second.release(core->authors.of(batch->context));
+    co_await std::move(releasing);
+  }
+}
+
+struct Completion {
+  explicit Completion(Executor executor) : signal(std::move(executor)) {}
+  bool done = false;
+  Signal signal;
+};
+
+Task<void> run_commit(BatchPtr batch, std::shared_ptr<Completion> completion) {
+  struct Notify {
+    Completion& completion;
+    ~Notify() {
+      completion.done = true;
+      completion.signal.notify_all();
+    }
+  } const notify{*completion};
+  try {
+    if (batch->core->options.shared) {
+      co_await commit_shared(batch.get());
+    } else {
+      co_await commit_objects(batch.get());
+    }
+  } catch (...) {
+    contain_exception(batch->core->env, "registry", "commit");
+  }
+}
+
+Task<void> commit_in_own_task(BatchPtr batch) {
+  const auto completion = std::make_shared<Completion>(batch->core->env.executor);
+  batch->core->tasks.spawn("registry: commit", run_commit(batch, completion));
+  while (!completion->done) co_await completion->signal.wait();
+}
+
+}  // namespace
+
+// The store completes an Op whether or not its caller still waits, so most writes need no task.
+Task<void> commit_round(const BatchPtr& batch) {
+  const bool has_further_steps = std::ranges::any_of(batch->jobs, [](const Job& job) {
+    return is_undecided(job) &&
+           (job.plan.reservations.is_pending() || job.plan.ops.size() > 1 || expires(job));
+  });
+  return has_further_steps ? commit_in_own_task(batch) : commit_objects(batch.get());
+}
+
+}  // namespace skiff::registry

@@ -1,0 +1,180 @@
+// Plans one attempt of a write, with dynamic admission where it applies.
+#include "admission/plugins.hpp"
+#include "conversion.hpp"
+#include "custom_versions.hpp"
+#include "keys.hpp"
+#include "skiff/base/offload.hpp"
+#include "skiff/registry/tenant.hpp"
+#include "write/batch.hpp"
+
+namespace skiff::registry {
+namespace {
+
+Operation operation_of(const Write& write) {
+  switch (write.type) {
+    case Write::Type::create:
+      return Operation::create;
+    case Write::Type::remove:
+      return Operation::remove;
+    default:
+      return Operation::update;
+  }
+}
+
+// Converts the existing object to the API version of the request.
+Task<Result<void>> convert_replaced(Core* core, const Write* write, Plan* plan) {
+  const Target& target = write->target;
+  if (!converts_by_webhook(*target.resource) || write->type == Write::Type::create) {
+    co_return Result<void>();
+  }
+  const auto item = core->store.get(keys::of(*target.resource, target.ns, target.name));
+  if (!item) co_return Result<void>();  // the draft step reports the error
+  std::vector<ItemPtr> items{served_item(*target.resource, *item)};
+  SKIFF_CO_CHECK(co_await convert_items(core, target.resource, &items));
+  plan->replaces = std::move(items.front());
+  co_return Result<void>();
+}
+
+Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
+                                          const WriteContext* context, Plan* plan) {
+  AdmissionRequest request = admission_request(*write, *context, *plan);
+  Call call{*core, write->target, *request.resource, *context, plan->reservations};
+  if (request.object && plan->is_object && call.target.subresource.empty()) {
+    // So a container that a webhook adds gets its token and its default limits too.
+    request.readmit = [&] { return admission::mutate(call, plan->document, request.old); };
+  }
+  co_return co_await core->admission->mutate(request);
+}
+
+// About the memory of the documents that a write works on, in bytes. Some small requests can cause
+// much work, such as custom resources with defaults and CEL rules; they count as large.
+constexpr std::size_t kLargeWriteBytes = 128 * 1024;
+std::size_t size_of_work(const Core& core, const Write& write) {
+  constexpr std::size_t kExpansion = 4;  // from JSON to a document
+  const Target& t = write.target;
+  std::size_t bytes = write.object.footprint();
+  if (!t.name.empty()) {
+    const auto item = core.store.get(keys::of(*t.resource, t.ns, t.name));
+    if (item) bytes += kExpansion * (*item)->value.size();
+  }
+  const bool evaluates = t.resource->custom || t.resource->group == "apiextensions.k8s.io" ||
+                         t.resource->group == "admissionregistration.k8s.io";
+  const bool copies = std::ranges::any_of(write.object.items(), [](const Value& operation) {
+    constexpr std::string_view kOperation = "op";  // of a JSON patch
+    return operation[kOperation].as_string() == "copy";
+  });
+  const bool amplifies = write.type != Write::Type::remove && (evaluates || copies);
+  return amplifies ? std::max(bytes, kLargeWriteBytes) : bytes;
+}
+
+// Runs one or both halves of a plan, offloading their expensive steps if the write is large.
+enum class Half : std::uint8_t { draft, finish, both };
+Result<void> run_halves(Half half, Core& core, Write& write, const WriteContext& context,
+                        Plan& plan) {
+  if (half != Half::finish) SKIFF_CHECK(draft(core, write, context, plan));
+  return half == Half::draft ? Result<void>() : finish(core, write, context, plan);
+}
+
+Task<Result<void>> offload_halves(Half half, Core* core, Write* write, const WriteContext* context,
+                                  Plan* plan) {
+  return run_offloading(context->user ? tenant_of(context->user->name) : std::string(),
+                        [=] { return run_halves(half, *core, *write, *context, *plan); });
+}
+
+Result<void> check_no_version(const Plan& plan) {
+  if (!plan.creates_with_version) return {};
+  return bad_request("resourceVersion should not be set on objects to be created");
+}
+
+// Admits and validates the draft. Webhooks may write to the same object, so the locks are released
+// meanwhile; the commit detects concurrent changes.
+Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteContext* context,
+                                          Plan* plan, KeyLocks::Guard* guard,
+                                          const std::vector<std::string>* keys) {
+  SKIFF_CO_CHECK(co_await convert_replaced(core, write, plan));
+  const bool large = size_of_work(*core, *write) >= kLargeWriteBytes;
+  if (large) {
+    SKIFF_CO_CHECK(co_await offload_halves(Half::draft, core, write, context, plan));
+  } else {
+    SKIFF_CO_CHECK(draft(*core, *write, *context, *plan));
+  }
+  *guard = {};
+  SKIFF_CO_CHECK(co_await run_mutating_admission(core, write, context, plan));
+  if (!keys->empty()) *guard = co_await core->locks.lock(*keys);
+  if (large || plan->document.footprint() >= kLargeWriteBytes) {
+    SKIFF_CO_CHECK(co_await offload_halves(Half::finish, core, write, context, plan));
+  } else {
+    SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
+  }
+  *guard = {};
+  const AdmissionRequest request = admission_request(*write, *context, *plan);
+  if (plan->needs_permit) {
+    SKIFF_CO_CHECK(co_await core->admission->permit(&request));
+  }
+  SKIFF_CO_CHECK(co_await core->admission->validate(request));
+  SKIFF_CO_CHECK(check_no_version(*plan));
+  if (!keys->empty()) *guard = co_await core->locks.lock(*keys);
+  co_return Result<void>();
+}
+
+Task<Result<void>> prepare_write(Core* core, Write* write, const WriteContext* context,
+                                 Plan* plan) {
+  const std::size_t bytes = size_of_work(*core, *write);
+  if (bytes >= kLargeWriteBytes) {
+    SKIFF_CO_CHECK(co_await offload_halves(Half::both, core, write, context, plan));
+  } else {
+    if (core->should_yield(bytes)) co_await yield();
+    SKIFF_CO_CHECK(run_halves(Half::both, *core, *write, *context, *plan));
+  }
+  if (plan->needs_permit) {
+    const AdmissionRequest request = admission_request(*write, *context, *plan);
+    SKIFF_CO_CHECK(co_await core->admission->permit(&request));
+  }
+  co_return check_no_version(*plan);
+}
+
+// Another server may have changed the CRD since the request was routed, or before that without this
+// server knowing. An outdated schema would silently prune new fields.
+Result<void> use_current_definition(Core& core, Target& target, Plan& plan) {
+  const api::Resource& routed = *target.resource;
+  const std::string name = std::string(routed.plural) + '.' + std::string(routed.group);
+  const ItemPtr crd = core.find("apiextensions.k8s.io", "customresourcedefinitions", "", name);
+  api::ResourcePtr served = core.catalog.find(routed.group, routed.version, routed.plural);
+  if (!crd || !served) {
+    return Error{Code::not_found, "the server could not find the requested resource"};
+  }
+  plan.reservations.require({store::Range::key(crd->key), crd->modified});
+  target.resource = std::move(served);
+  return {};
+}
+
+Task<Result<void>> fail_to_prepare(Error error) { co_return error; }
+
+}  // namespace
+
+bool needs_external_admission(const Core& core, const Write& write) {
+  return core.admission && (converts_by_webhook(*write.target.resource) ||
+                            core.admission->has_hooks(operation_of(write), write.target));
+}
+
+// Not a coroutine itself: every write passes here, and a frame is an allocation.
+Task<Result<void>> prepare(Batch* batch, Job* job, const std::vector<std::string>* keys) {
+  Core* core = batch->core;
+  Write& write = job->write;
+  job->plan.charged_pod = job->charged_pod;
+  job->admitted_at.reset();
+  if (core->options.shared) {
+    if (write.type != Write::Type::patch) job->original = write.object;
+    if (write.target.resource->custom) {
+      const Result<void> found = use_current_definition(*core, write.target, job->plan);
+      if (!found) return fail_to_prepare(found.error());
+    }
+  }
+  if (!needs_external_admission(*core, write)) {
+    return prepare_write(core, &write, &batch->context, &job->plan);
+  }
+  job->admitted_at = core->store.revision();
+  return prepare_with_admission(core, &write, &batch->context, &job->plan, &batch->locks, keys);
+}
+
+}  // namespace skiff::registry

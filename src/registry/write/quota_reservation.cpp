@@ -1,0 +1,79 @@
+#include "write/quota_reservation.hpp"
+
+#include "write/allocations.hpp"
+
+namespace skiff::registry {
+namespace {
+
+// How long a write waits for earlier reservations before it deletes them.
+constexpr Duration kReservationWait = 5s;
+
+void add_charges(QuotaCharges& to, const QuotaCharges& more) {
+  for (const auto& [quota, amounts] : more) api::add(to[quota], amounts);
+}
+
+}  // namespace
+
+QuotaReservation::QuotaReservation(Core& core, const std::string& ns)
+    : core_(core),
+      prefix_(std::string(kQuotaReservations) + ns + '/'),
+      key_(prefix_ + core.env.random->uuid()) {}
+
+void QuotaReservation::add(const QuotaCharges& charges) { add_charges(total_, charges); }
+
+Task<Result<void>> QuotaReservation::store(store::Author author) {
+  Value value = Value::object();
+  for (const auto& [quota, amounts] : total_) value.set(quota, api::to_value(amounts));
+  std::vector<store::Op> ops(1);
+  ops[0].key = key_;
+  ops[0].value = api::to_json(value);
+  ops[0].expect = 0;
+  ops[0].author = std::move(author);
+  const auto verdicts = co_await core_.store.commit(std::move(ops));
+  if (!verdicts[0]) co_return annotate(verdicts[0].error(), "failed to reserve quota");
+  revision_ = (*verdicts[0])->modified;
+  co_return Result<void>();
+}
+
+std::vector<ItemPtr> QuotaReservation::earlier() const {
+  std::vector<ItemPtr> items = core_.store.range(store::Range::prefix(prefix_)).value().items;
+  std::erase_if(items, [&](const ItemPtr& item) { return item->modified >= revision_; });
+  return items;
+}
+
+Task<Result<store::Guard>> QuotaReservation::confirm(const QuotaRequest* request,
+                                                     const QuotaCharges* charges) {
+  const TimePoint deadline = core_.env.clock->now() + kReservationWait;
+  for (Duration pause = 2ms;; pause = std::min<Duration>(2 * pause, 50ms)) {
+    SKIFF_CO_CHECK(core_.quotas.recheck(core_, *request, confirmed_));
+    // A reservation whose objects are committed counts twice until it is released, which can only
+    // make this write wait.
+    const std::vector<ItemPtr> others = earlier();
+    QuotaCharges in_flight = confirmed_;
+    for (const ItemPtr& item : others) {
+      SKIFF_CO_TRY(const Value value, api::parse_json(item->value));
+      for (const api::Member& quota : value.members()) {
+        api::add(in_flight[std::string(quota.name)], api::amounts_of(quota.value));
+      }
+    }
+    if (others.empty() || core_.quotas.recheck(core_, *request, in_flight)) break;
+    if (core_.env.clock->now() < deadline) {
+      co_await core_.env.clock->sleep_for(pause);
+    } else {
+      SKIFF_CO_CHECK(co_await erase_items(&core_, others));
+    }
+  }
+  add_charges(confirmed_, *charges);
+  co_return store::Guard{store::Range::key(key_), revision_};
+}
+
+Task<void> QuotaReservation::release(store::Author author) {
+  std::vector<store::Op> ops(1);
+  ops[0].type = store::Op::Type::erase;
+  ops[0].key = key_;
+  ops[0].author = std::move(author);
+  // If this fails, the next write that needs the quota deletes the key, or the repair loop does.
+  co_await core_.store.commit(std::move(ops));
+}
+
+}  // namespace skiff::registry

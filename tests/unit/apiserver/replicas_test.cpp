@@ -1,0 +1,534 @@
+// Several servers answer as one, although their copies lag or they have no quorum.
+#include <catch2/catch_test_macros.hpp>
+#include <catch2/generators/catch_generators.hpp>
+#include <catch2/generators/catch_generators_range.hpp>
+
+#include "replicas.hpp"
+
+namespace skiff::test {
+namespace {
+
+const std::string kSpace = "/api/v1/namespaces/default";
+const std::string kMaps = kSpace + "/configmaps";
+const std::string kPods = kSpace + "/pods";
+const std::string kQuotas = kSpace + "/resourcequotas";
+const std::string kAccounts = kSpace + "/serviceaccounts";
+const std::string kGrants = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
+const std::string kBudgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
+const std::string kCrds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const std::string kWidgets = "/apis/example.com/v1/namespaces/default/widgets";
+
+std::string named(const std::string& name, const std::string& rest = "") {
+  return R"({"metadata":{"name":")" + name + "\"}" + (rest.empty() ? "" : ",") + rest + "}";
+}
+
+std::string data(const std::string& value) { return R"("data":{"v":")" + value + "\"}"; }
+
+std::string pod(const std::string& name) {
+  return named(name, R"("spec":{"nodeName":"n","containers":[{"name":"c","image":"x"}]})");
+}
+
+std::string grant(const std::string& subject) {
+  return named("grant", R"("roleRef":{"kind":"ClusterRole","name":"cluster-admin"},"subjects":[)" +
+                            subject + "]");
+}
+const std::string kNodePort =
+    R"("spec":{"type":"NodePort","ports":[{"port":80,"nodePort":30080}]})";
+const std::string kJane = R"({"kind":"User","name":"jane"})";
+
+api::Value json(const Recorder& response) { return api::parse_json(response.body).value(); }
+
+// On the leader.
+Recorder must(Replicas& r, std::string method, std::string path, std::string body = "") {
+  Recorder response =
+      r.send(0, Replicas::call(std::move(method), std::move(path), std::move(body)));
+  INFO(response.body);
+  REQUIRE(response.status / 100 == 2);
+  return response;
+}
+
+void make_running_pod(Replicas& r, const std::string& name) {
+  must(r, "POST", kPods, pod(name));
+  must(r, "PATCH", kPods + "/" + name + "/status",
+       R"({"status":{"phase":"Running","conditions":[{"type":"Ready","status":"True"}]}})");
+}
+
+void make_budget(Replicas& r, int allowed) {
+  must(r, "POST", kBudgets, named("b", R"("spec":{"minAvailable":2,"selector":{}})"));
+  must(r, "PATCH", kBudgets + "/b/status",
+       R"({"status":{"observedGeneration":1,"disruptionsAllowed":)" + std::to_string(allowed) +
+           "}}");
+}
+
+std::string widget_versions(const std::string& properties) {
+  return R"("versions":[{"name":"v1","served":true,"storage":true,"schema":{"openAPIV3Schema":
+      {"type":"object","properties":{)" +
+         properties + "}}}}]";
+}
+
+void make_widgets(Replicas& r) {
+  must(r, "POST", kCrds,
+       named("widgets.example.com",
+             R"("spec":{"group":"example.com",
+      "scope":"Namespaced","names":{"plural":"widgets","kind":"Widget"},)" +
+                 widget_versions(R"("size":{"type":"integer","maximum":1})") + "}"));
+  must(r, "PATCH", kCrds + "/widgets.example.com/status", R"({"status":{
+      "acceptedNames":{"plural":"widgets","kind":"Widget"},
+      "conditions":[{"type":"Established","status":"True"}]}})");
+}
+
+std::string token_of_new_account(Replicas& r) {
+  must(r, "POST", kAccounts, named("s"));
+  must(r, "POST", kGrants, grant(R"({"kind":"ServiceAccount","name":"s","namespace":"default"})"));
+  return json(must(r, "POST", kAccounts + "/s/token", R"({"spec":{}})"))["status"]["token"]
+      .as_string();
+}
+
+// Posts to all servers at once, and counts the statuses.
+std::map<int, int> at_once(Replicas& r, const std::vector<Call>& calls) {
+  std::vector<Recorder> responses(calls.size());
+  TaskGroup group(r.env.executor);
+  for (std::size_t i = 0; i < calls.size(); ++i) {
+    group.spawn("request", r.serve(i % Replicas::kCount, calls[i], "admin", &responses[i]));
+  }
+  r.run(group.join());
+  std::map<int, int> counts;
+  for (const Recorder& response : responses) ++counts[response.status];
+  return counts;
+}
+
+std::size_t keys_below(Replicas& r, std::string_view prefix) {
+  return r.store(0).range(store::Range::prefix(prefix)).value().items.size();
+}
+
+TEST_CASE("a lagging server answers writes as the leader would") {
+  Replicas r;
+  const std::string one = kMaps + "/c";
+  must(r, "POST", kMaps, named("c", data("old")));
+  SECTION("delete") { CHECK(r.status(1, "DELETE", one) == 200); }
+  SECTION("update") { CHECK(r.status(1, "PUT", one, named("c", data("new"))) == 200); }
+  SECTION("dry run") { CHECK(r.status(1, "POST", kMaps + "?dryRun=All", named("c")) == 409); }
+  SECTION("delete a collection") {
+    CHECK(r.status(1, "DELETE", kMaps) == 200);
+    CHECK(r.status(0, "GET", one) == 404);
+  }
+  SECTION("a patch that changes nothing in the outdated copy") {
+    r.replicate();
+    must(r, "PATCH", one, "{" + data("new") + "}");
+    CHECK(r.status(1, "PATCH", one, "{" + data("old") + "}") == 200);
+    CHECK(json(must(r, "GET", one))["data"]["v"].as_string() == "old");
+  }
+  SECTION("a precondition that only the newest version meets") {
+    r.replicate();
+    CHECK(r.status(1, "PUT", one, must(r, "PATCH", one, "{" + data("new") + "}").body) == 200);
+  }
+  SECTION("an apply to an object that was just deleted") {
+    r.replicate();
+    must(r, "DELETE", one);
+    Call apply = Replicas::call("PATCH", one + "?fieldManager=m&force=true");
+    apply.body = named("c", R"("apiVersion":"v1","kind":"ConfigMap",)" + data("new"));
+    apply.headers.add("Content-Type", "application/apply-patch+yaml");
+    CHECK(r.send(1, apply).status == 201);
+  }
+  SECTION("a node port that was just released") {
+    must(r, "POST", kSpace + "/services", named("one", kNodePort));
+    r.replicate();
+    must(r, "DELETE", kSpace + "/services/one");
+    CHECK(r.status(1, "POST", kSpace + "/services", named("two", kNodePort)) == 201);
+  }
+  SECTION("the next page of a list") {
+    must(r, "POST", kMaps, named("d"));
+    const std::string token =
+        json(must(r, "GET", kMaps + "?limit=1"))["metadata"]["continue"].as_string();
+    CHECK(r.status(1, "GET", kMaps + "?limit=1&continue=" + token) == 200);
+  }
+}
+
+TEST_CASE("a lagging server finds the objects of subresources") {
+  Replicas r;
+  must(r, "POST", kAccounts, named("default"));
+  must(r, "POST", kPods, named("p", R"("spec":{"containers":[{"name":"c","image":"x"}]})"));
+  const std::string p = kPods + "/p";
+  SECTION("token") {
+    CHECK(r.status(1, "POST", kAccounts + "/default/token", R"({"spec":{}})") == 201);
+  }
+  SECTION("binding") {
+    CHECK(r.status(1, "POST", p + "/binding", named("p", R"("target":{"name":"n"})")) == 201);
+  }
+  SECTION("eviction") { CHECK(r.status(1, "POST", p + "/eviction", named("p")) == 201); }
+  SECTION("log and exec") {
+    const auto [method, path] =
+        GENERATE(std::pair("GET", "/log"), std::pair("POST", "/exec?command=ls&stdout=1"));
+    const int expected = r.status(0, method, p + path);
+    REQUIRE(expected != 404);
+    CHECK(r.status(1, method, p + path) == expected);
+  }
+}
+
+TEST_CASE("a lagging server authenticates and authorizes as the leader would") {
+  Replicas r;
+  must(r, "POST", kMaps, named("c"));
+  SECTION("a new token") {
+    const std::string token = token_of_new_account(r);
+    CHECK(r.status(1, "POST", kMaps, named("d"), token) == 201);
+    CHECK(r.status(2, "GET", kMaps, "", token) == 200);
+  }
+  SECTION("a revoked token") {
+    const std::string token = token_of_new_account(r);
+    r.replicate();
+    must(r, "DELETE", kAccounts + "/s");
+    CHECK(r.status(1, "GET", kMaps + "?resourceVersion=0", "", token) == 401);
+    CHECK(r.status(2, "PATCH", kMaps + "/c", "{}", token) == 401);  // would return the object
+  }
+  SECTION("a new role") {
+    must(r, "POST", kGrants, grant(kJane));
+    CHECK(r.status(1, "POST", kMaps, named("d"), "jane") == 201);
+    const Call review =
+        Replicas::call("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
+                       R"({"spec":{"resourceAttributes":{"verb":"get","resource":"secrets"}}})");
+    CHECK(json(r.send(2, review, "jane"))["status"]["allowed"].as_bool());
+  }
+  SECTION("a new role, in process") {
+    must(r, "POST", kGrants, grant(kJane));
+    registry::DirectClient jane(r.registry(1), registry::component_user("jane"));
+    r.run([](client::Client* client) -> Task<void> {
+      const client::Ref ref = client::resources::kConfigMaps.at("default", "c");
+      const auto found = co_await client->get(ref);
+      CHECK(found.has_value());
+    }(&jane));
+  }
+}
+
+TEST_CASE("a lagging server uses the current CRD") {
+  Replicas r;
+  make_widgets(r);
+  const std::string type = R"("apiVersion":"example.com/v1","kind":"Widget",)";
+  SECTION("a new one") {
+    CHECK(r.status(1, "POST", kWidgets, named("w", type + R"("size":1)")) == 201);
+    CHECK(r.status(2, "GET", "/apis/example.com/v1") == 200);
+  }
+  SECTION("a new schema") {
+    r.replicate();
+    must(r, "PATCH", kCrds + "/widgets.example.com",
+         R"({"spec":{)" +
+             widget_versions(R"("size":{"type":"integer"},"color":{"type":"string"})") + "}}");
+    const Call create = Replicas::call("POST", kWidgets, named("w", type + R"("color":"red")"));
+    CHECK(json(r.send(1, create))["color"].as_string() == "red");
+    CHECK(r.status(2, "POST", kWidgets, named("large", type + R"("size":2)")) == 201);
+  }
+  SECTION("one that is being deleted") {
+    r.replicate();
+    must(r, "DELETE", kCrds + "/widgets.example.com");
+    CHECK(r.status(1, "POST", kWidgets, named("w", type + R"("size":1)")) == 405);
+  }
+}
+
+TEST_CASE("a lagging server applies limits that it has not seen yet") {
+  Replicas r;
+  must(r, "POST", kAccounts, named("default"));
+  must(r, "POST", "/api/v1/namespaces", named("other"));
+  make_running_pod(r, "running");
+  r.replicate();
+  SECTION("a deleted namespace") {
+    must(r, "DELETE", "/api/v1/namespaces/other");
+    CHECK(r.status(1, "POST", "/api/v1/namespaces/other/configmaps", named("c")) == 403);
+  }
+  SECTION("Pod Security") {
+    must(r, "PATCH", kSpace,
+         R"({"metadata":{"labels":{"pod-security.kubernetes.io/enforce":"restricted"}}})");
+    CHECK(r.status(1, "POST", kPods, pod("p")) == 403);
+  }
+  SECTION("a quota") {
+    must(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"2"}})"));
+    CHECK(r.status(2, "POST", kPods, pod("fits")) == 201);
+    r.replicate();
+    must(r, "PATCH", kQuotas + "/q", R"({"spec":{"hard":{"pods":"3"}}})");
+    CHECK(r.status(1, "POST", kPods, pod("raised")) == 201);
+    CHECK(r.status(2, "POST", kPods, pod("p")) == 403);
+  }
+  SECTION("a first quota") {
+    must(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"1"}})"));
+    CHECK(r.status(1, "POST", kPods, pod("p")) == 403);
+  }
+  SECTION("a first LimitRange") {
+    must(r, "POST", kSpace + "/limitranges",
+         named("l", R"("spec":{"limits":[{"type":"Pod","max":{"cpu":"1"}}]})"));
+    CHECK(r.status(1, "POST", kPods, pod("p")) == 403);
+  }
+  SECTION("an IPAddress") {
+    must(r, "POST", "/apis/networking.k8s.io/v1/ipaddresses",
+         named("10.96.0.77", R"("spec":{"parentRef":{"resource":"things","name":"t"}})"));
+    const std::string spec = R"("spec":{"clusterIP":"10.96.0.77","ports":[{"port":80}]})";
+    CHECK(r.status(1, "POST", kSpace + "/services", named("s", spec)) == 422);
+  }
+  SECTION("a disruption budget") {
+    make_budget(r, 0);
+    CHECK(r.status(1, "POST", kPods + "/running/eviction", named("running")) == 429);
+  }
+}
+
+TEST_CASE("successful writes pass no read barrier, and concurrent reads share them") {
+  Replicas r;
+  r.shared->barriers = 0;
+  CHECK(r.status(1, "POST", kMaps, named("c")) == 201);
+  CHECK(r.status(1, "PATCH", kMaps + "/c", "{" + data("new") + "}") == 200);
+  CHECK(r.status(1, "GET", kMaps + "?resourceVersion=0") == 200);
+  CHECK(r.status(1, "DELETE", kMaps + "/c") == 200);
+  CHECK(r.shared->barriers == 0);
+  CHECK(r.status(1, "GET", kMaps) == 200);
+  CHECK(r.shared->barriers == 1);
+  CHECK(at_once(r, std::vector<Call>(60, Replicas::call("GET", kMaps)))[200] == 60);
+  CHECK(r.shared->barriers < 30);
+}
+
+TEST_CASE("quotas and disruption budgets hold across servers") {
+  Replicas r(GENERATE(range(1U, 9U)));
+  must(r, "POST", kAccounts, named("default"));
+  for (const char* name : {"a", "b", "c"}) make_running_pod(r, name);
+  must(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"pods":"8"}})"));
+  make_budget(r, 1);
+  r.replicate();
+  std::vector<Call> calls;
+  for (int i = 0; i < 24; ++i)
+    calls.push_back(Replicas::call("POST", kPods, pod("p" + std::to_string(i))));
+  CHECK(at_once(r, calls) == std::map<int, int>{{201, 5}, {403, 19}});
+  CHECK(keys_below(r, "/core/pods/") == 8);
+  CHECK(keys_below(r, "/skiff/quota-reservations/") == 0);
+
+  calls.clear();
+  for (const std::string name : {"a", "b", "c"}) {
+    calls.push_back(Replicas::call("POST", kPods + "/" + name + "/eviction", named(name)));
+  }
+  CHECK(at_once(r, calls) == std::map<int, int>{{201, 1}, {429, 2}});
+  const api::Value pods = json(must(r, "GET", kPods));
+  CHECK(std::ranges::count_if(pods["items"].items(), [](const api::Value& p) {
+          return p["metadata"].has("deletionTimestamp");
+        }) == 1);
+}
+
+TEST_CASE("the quota reservation of a server that is cut off is taken over") {
+  Replicas r;
+  must(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"configmaps":"1"}})"));
+  r.replicate();
+  Recorder interrupted;
+  TaskGroup group(r.env.executor);
+  group.spawn("request",
+              r.serve(1, Replicas::call("POST", kMaps, named("late")), "admin", &interrupted));
+  r.settle();
+  REQUIRE(keys_below(r, "/skiff/quota-reservations/") == 1);
+  // Server 1 receives its reservation, but nothing that follows.
+  const store::Revision reserved = r.store(0).revision();
+  r.log(1).catch_up();
+  r.log(1).cut = true;
+  CHECK(r.status(2, "POST", kMaps, named("c")) == 201);
+  r.run(group.join());
+  CHECK(interrupted.status == 503);
+  CHECK(keys_below(r, "/skiff/quota-reservations/") == 0);
+  CHECK(r.store(1).revision() == reserved);
+}
+
+// Requests go to random servers one after another, so each response must match a simple model.
+TEST_CASE("random requests to lagging servers match a single map") {
+  Replicas r(GENERATE(range(1U, 9U)));
+  std::map<std::string, std::string> model;
+  for (int step = 0; step < 150; ++step) {
+    const std::size_t n = r.random.below(Replicas::kCount);
+    const std::string name = "c" + std::to_string(r.random.below(2));
+    const std::string value = std::to_string(r.random.below(2)), one = kMaps + "/" + name;
+    const bool exists = model.contains(name);
+    INFO("step " << step);
+    switch (r.random.below(6)) {
+      case 0:
+        REQUIRE(r.status(n, "POST", kMaps, named(name, data(value))) == (exists ? 409 : 201));
+        model.emplace(name, value);
+        break;
+      case 1:
+        REQUIRE(r.status(n, "PUT", one, named(name, data(value))) == (exists ? 200 : 404));
+        if (exists) model[name] = value;
+        break;
+      case 2:
+        REQUIRE(r.status(n, "PATCH", one, "{" + data(value) + "}") == (exists ? 200 : 404));
+        if (exists) model[name] = value;
+        break;
+      case 3:
+        REQUIRE(r.status(n, "DELETE", one) == (exists ? 200 : 404));
+        model.erase(name);
+        break;
+      default:
+        REQUIRE(json(r.send(n, Replicas::call("GET", one)))["data"]["v"].as_string() ==
+                (exists ? model[name] : ""));
+    }
+  }
+}
+
+TEST_CASE("without a quorum, only a request for the local copy gets it") {
+  Replicas r;
+  const std::string one = kMaps + "/c";
+  must(r, "POST", kMaps, named("c"));
+  const std::string token = token_of_new_account(r);
+  Call allow_stale = Replicas::call("GET", one);
+  allow_stale.headers.add("Skiff-Allow-Stale", "true");
+  const Recorder current = r.send(1, allow_stale);
+  CHECK(current.status == 200);
+  CHECK_FALSE(current.headers.has("Skiff-Stale"));
+
+  r.log(1).cut = true;
+  must(r, "DELETE", kAccounts + "/s");
+  for (const std::string& path :
+       {one, kMaps, kMaps + "?watch=1", kPods + "/p/log", kWidgets,
+        std::string("/skiff/v1/history"), std::string("/skiff/v1/state")}) {
+    INFO(path);
+    CHECK(r.status(1, "GET", path) == 503);
+  }
+  for (const std::string& path :
+       {one, one + "?resourceVersion=0", std::string("/skiff/v1/snapshot")}) {
+    CHECK(r.status(1, "GET", path, "", token) == 503);
+  }
+  CHECK(r.send(1, allow_stale, token).status == 503);
+
+  const TimePoint before = r.clock.now();
+  CHECK(r.status(1, "GET", kMaps + "?resourceVersion=0") == 200);
+  CHECK(r.status(1, "GET", "/api/v1") == 200);
+  CHECK(r.status(1, "GET", one, "", "") == 401);
+  CHECK(r.send(1, Replicas::call("GET", "/skiff/v1/store")).body.find("\"nobody\"") !=
+        std::string::npos);
+  const Recorder stale = r.send(1, allow_stale);
+  CHECK(stale.status == 200);
+  CHECK(stale.headers.get("Skiff-Stale") == "true");
+  CHECK(stale.headers.get("Warning").starts_with("299 - \"this response may be stale"));
+  CHECK(r.clock.now() == before);
+}
+
+TEST_CASE("a read waits for an election") {
+  Replicas r;
+  r.shared->leader = 0;
+  Recorder response;
+  TaskGroup group(r.env.executor);
+  group.spawn("request", r.serve(1, Replicas::call("GET", kMaps), "admin", &response));
+  r.clock.run_for(r.io, 2s);
+  r.shared->leader = 1;
+  r.run(group.join());
+  CHECK(response.status == 200);
+}
+
+TEST_CASE("writes without a quorum fail at once") {
+  Replicas r;
+  must(r, "POST", kMaps, named("c"));
+  r.replicate();
+  r.log(1).cut = true;
+  const store::Revision revision = r.store(0).revision();
+  const TimePoint before = r.clock.now();
+  for (const Call& call :
+       {Replicas::call("POST", kMaps, named("d")), Replicas::call("PUT", kMaps + "/c", named("c")),
+        Replicas::call("DELETE", kMaps + "/c"), Replicas::call("DELETE", kMaps)}) {
+    const Recorder response = r.send(1, call);
+    CHECK(response.status == 503);
+    CHECK(response.body.find("nothing was written") != std::string::npos);
+  }
+  CHECK(r.store(0).revision() == revision);
+  CHECK(r.clock.now() == before);
+  r.log(1).cut = false;
+  CHECK(r.status(1, "DELETE", kMaps + "/c") == 200);
+}
+
+// Holds each write in validating admission until `open` is set.
+class SlowAdmission final : public registry::Admission {
+ public:
+  explicit SlowAdmission(Clock& clock) : clock_(clock) {}
+  Task<Result<void>> authorize(const registry::User*, std::string_view, const registry::Target*,
+                               const registry::ListOptions*) override {
+    co_return Result<void>();
+  }
+  std::optional<Result<void>> try_permit(const registry::AdmissionRequest&) override {
+    return Result<void>();
+  }
+  Task<Result<void>> permit(const registry::AdmissionRequest*) override {
+    co_return Result<void>();
+  }
+  bool has_hooks(registry::Operation, const registry::Target&) override { return true; }
+  Task<Result<void>> mutate(registry::AdmissionRequest) override { co_return Result<void>(); }
+  Task<Result<std::vector<api::Value>>> convert(api::ResourcePtr,
+                                                std::vector<api::Value> documents) override {
+    co_return documents;
+  }
+  Task<Result<void>> validate(registry::AdmissionRequest) override {
+    ++calls;
+    while (!open) co_await clock_.sleep_for(1s);
+    co_return verdict;
+  }
+
+  bool open = false;
+  int calls = 0;
+  Result<void> verdict;
+
+ private:
+  Clock& clock_;
+};
+
+TEST_CASE("a webhook that refuses is asked again only if the server was behind") {
+  Replicas r;
+  SlowAdmission admission(r.clock);
+  admission.open = true;
+  admission.verdict = Error{Code::forbidden, "refused"};
+  r.registry(1).set_admission(&admission);
+  CHECK(r.status(1, "POST", kMaps, named("c")) == 403);
+  CHECK(admission.calls == 1);
+  must(r, "POST", kMaps, named("d"));
+  CHECK(r.status(1, "POST", kMaps, named("c")) == 403);
+  CHECK(admission.calls == 3);
+}
+
+struct TestLeadership final : registry::Leadership {
+  bool is_held() const override { return held; }
+  store::Revision election_term() const override { return 0; }
+  bool held = true;
+};
+
+Task<void> create_service(client::Client* client, std::optional<Code>* error) {
+  const client::Ref ref = client::resources::kServices.at("default", "");
+  auto creating = client->create(ref, api::parse_json(named("first", kNodePort)).value(), {});
+  const auto created = co_await std::move(creating);
+  if (!created) *error = created.error().code;
+}
+
+TEST_CASE("a write that is cancelled or deposed leaves nothing reserved") {
+  Replicas r;
+  must(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"services.nodeports":"1"}})"));
+  r.replicate();
+  SlowAdmission admission(r.clock);
+  r.registry(1).set_admission(&admission);
+  const auto leadership = std::make_shared<TestLeadership>();
+  registry::DirectClient client(r.registry(1), registry::master_user("test"),
+                                {.leadership = leadership});
+  std::optional<Code> error;
+  TaskGroup group(r.env.executor);
+  group.spawn("write", create_service(&client, &error));
+  r.settle();
+
+  SECTION("cancelled during admission") {
+    group.cancel();
+    r.run(group.join());
+  }
+  SECTION("deposed during admission") {
+    leadership->held = false;
+    admission.open = true;
+    r.run(group.join());
+    CHECK(error == Code::unavailable);
+  }
+  SECTION("cancelled during its commit, which is completed") {
+    admission.open = true;
+    r.clock.run_for(r.io, 1s);
+    REQUIRE(keys_below(r, "/skiff/quota-reservations/") == 1);
+    group.cancel();
+    r.run(group.join());
+    r.run(r.clock.sleep_for(1s));
+    must(r, "DELETE", kSpace + "/services/first");
+  }
+  admission.open = true;
+  CHECK(keys_below(r, "/core/services/default/first") == 0);
+  CHECK(keys_below(r, "/skiff/quota-reservations/") == 0);
+  CHECK(r.status(1, "POST", kSpace + "/services", named("second", kNodePort)) == 201);
+}
+
+}  // namespace
+}  // namespace skiff::test
