@@ -40,7 +40,7 @@ Task<Result<void>> proxy_plain(client::HttpClient* cluster, http::Request reques
   requested.url = request.target;
   requested.timeout = kTimeout;
   copy(http::end_to_end_headers(request.headers), requested.headers,
-       {"Accept", "Content-Type", "If-None-Match"});
+       {"Accept", "Content-Type", "If-None-Match", "Skiff-Allow-Stale"});
   requested.body = std::move(request.body);
   SKIFF_CO_TRY(auto response, co_await cluster->stream(std::move(requested)));
   http::Response head;
@@ -48,7 +48,7 @@ Task<Result<void>> proxy_plain(client::HttpClient* cluster, http::Request reques
   head.compressible = false;
   head.patient = true;
   copy(http::end_to_end_headers(response->headers()), head.headers,
-       {"Content-Type", "Content-Encoding", "ETag", "Warning", "Retry-After"});
+       {"Content-Type", "Content-Encoding", "ETag", "Warning", "Retry-After", "Skiff-Stale"});
   // Prevent browsers from rendering responses from pods or aggregated servers as HTML.
   head.headers.add("X-Content-Type-Options", "nosniff");
   head.headers.add("Content-Security-Policy", "default-src 'none'; sandbox");

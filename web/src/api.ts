@@ -1,5 +1,10 @@
 // Client for the API proxy of `skiff open`. The session token is stored per tab and sent in a header.
 
+import { signal } from "@preact/signals";
+
+// True while the server has no quorum and answers from its own copy of the data.
+export const stale = signal(false);
+
 export class ApiError extends Error {
   constructor(
     readonly status: number,
@@ -70,7 +75,10 @@ export async function request(path: string, options: RequestOptions = {}): Promi
   if (token) headers.Authorization = "Bearer " + token;
   if (options.body !== undefined) headers["Content-Type"] = options.type ?? "application/json";
   const init = { method: options.method ?? "GET", headers, body: options.body, signal: options.signal };
+  const reads = init.method === "GET";
+  if (reads) headers["Skiff-Allow-Stale"] = "true";
   const response = await fetch(path, init);
+  if (reads && response.ok) stale.value = response.headers.has("Skiff-Stale");
   return response.ok ? response : throwApiError(response);
 }
 

@@ -3,7 +3,7 @@ import { useSignal } from "@preact/signals";
 import { render } from "preact";
 import type { ComponentType, JSX } from "preact";
 import { useEffect } from "preact/hooks";
-import { begin } from "./api";
+import { begin, stale } from "./api";
 import { History } from "./changes";
 import { Events } from "./events";
 import { Helm } from "./helm";
@@ -76,6 +76,11 @@ function Frame(): JSX.Element {
         {unresponsive.value && (
           <p class="error-message" role="alert">
             The API server is not responding, so this page may be out of date. Run <code>skiff status</code>.
+          </p>
+        )}
+        {stale.value && (
+          <p class="error-message" role="alert">
+            The server has no quorum. This page shows its local copy, which may be out of date. Run <code>skiff status</code>.
           </p>
         )}
         <View key={view} />
