@@ -4,6 +4,7 @@
 #include <catch2/generators/catch_generators_range.hpp>
 
 #include "replicas.hpp"
+#include "skiff/registry/admission.hpp"
 
 namespace skiff::test {
 namespace {
