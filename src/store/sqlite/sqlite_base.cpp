@@ -58,7 +58,7 @@ Result<void> Connection::sync_wal() {
 
 Error Connection::damaged(std::string_view reason) const {
   return {Code::internal, "the database " + path() + " is corrupt (" + std::string(reason) +
-                              "); restore a snapshot, or move the file away to start empty"};
+                              "); restore a snapshot"};
 }
 
 Error Connection::error(int code, std::string_view doing) const {

@@ -75,7 +75,7 @@ int SqliteFile::retire(Revision revision, std::int64_t ended, std::int64_t until
     superseded_.reset();
     if (code != SQLITE_ROW && code != SQLITE_DONE) return code;
   }
-  return delete_.bind(1, revision).run();
+  return delete_row(revision);
 }
 
 int SqliteFile::move(const Tail& tail, Revision compacted, WallTime now, BlockWriter& block) {

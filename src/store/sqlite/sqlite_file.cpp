@@ -18,11 +18,14 @@ constexpr std::size_t kFlushBatch = 500;
 
 Result<void> SqliteFile::transaction(const std::function<int()>& body) {
   vfs_->disk().gathers = waiting_;
+  const DigestState before = digest_;
   int code = begin_.run();
   if (code == SQLITE_OK) code = body();
+  if (code == SQLITE_OK) code = write_digest();
   if (code == SQLITE_OK) code = commit_.run();
   vfs_->disk().gathers = false;
   if (code == SQLITE_OK) return {};
+  digest_ = before;
   Error failure = error(code, "write");
   if (sqlite3_get_autocommit(db_) == 0) exec("ROLLBACK");
   return failure;
@@ -104,6 +107,7 @@ int SqliteFile::insert(const Record& record, Revision previous) {
   insert_.bind(9, row.time).bind_text(10, row.author);
   const std::size_t bytes =
       row.key.size() + row.attributes.size() + row.value.size() + row.author.size();
+  count_row({row.revision, row.previous, row.flags}, bytes);
   tail_rows_ += 1;
   if (previous != 0 || record.erase) tail_supersedes_ = true;
   tail_bytes_ += bytes;
@@ -114,6 +118,8 @@ int SqliteFile::insert(const Record& record, Revision previous) {
 int SqliteFile::write_mark(const Mark& mark) {
   write_mark_.bind(1, mark.compacted).bind(2, mark.ceiling).bind(3, mark.clean ? 1 : 0);
   write_mark_.bind(4, mark.moved).bind(5, mark.history_bytes).bind(6, mark.open ? 1 : 0);
+  digest_.moved = mark.moved;
+  digest_.due = true;
   return write_mark_.run();
 }
 
@@ -125,7 +131,7 @@ int SqliteFile::write_held(const Held& held) {
     previous_of_.bind(1, held.on_disk);
     if (previous_of_.step() == SQLITE_ROW) inherited = previous_of_.integer(0);
     previous_of_.reset();
-    if (const int code = delete_.bind(1, held.on_disk).run(); code != SQLITE_OK) return code;
+    if (const int code = delete_row(held.on_disk); code != SQLITE_OK) return code;
   }
   // A tombstone is needed only to replace the record that marks the end of the log, or while an
   // older version of the key remains.

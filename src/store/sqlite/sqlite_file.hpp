@@ -104,6 +104,15 @@ class SqliteFile final : private Connection {
     std::int64_t time;
     unsigned flags;
   };
+  // Rolled back with a failed transaction.
+  struct DigestState {
+    RowDigest current;          // of all rows
+    RowDigest stored;           // as it is on disk
+    Revision moved = 0;         // Mark::moved, which the table repeats
+    std::size_t uncovered = 0;  // rows and pages appended after `stored`
+    bool due = false;           // `stored` is no longer true
+    bool has_table = false;
+  };
 
   SqliteFile(std::shared_ptr<const SqliteOptions> options, std::shared_ptr<MeteredVfs> vfs,
              WriteMeter* meter);
@@ -114,6 +123,11 @@ class SqliteFile final : private Connection {
   Result<void> prepare();
   Result<void> load_mark();
   Result<void> check_nothing_lost(Revision newest);
+
+  Result<void> load_digest();
+  void count_row(const RowLinks& row, std::size_t bytes);
+  int delete_row(Revision revision);
+  int write_digest();
 
   const Held* find_held(const HeldChanges& changes, std::string_view key) const;
   void plan(const Record& record, HeldChanges& changes, std::vector<Row>& rows) const;
@@ -151,6 +165,7 @@ class SqliteFile final : private Connection {
   DurableMark durable_;
   WriteMeter* meter_;  // may be null
   Log::Recovered recovered_;
+  DigestState digest_;
   Revision last_ = 0;               // newest revision seen
   Mark mark_;                       // as it is on disk
   Revision target_ = 0;             // of forget()

@@ -69,13 +69,14 @@ Result<std::unique_ptr<SqliteFile>> SqliteFile::open(SqliteOptions options,
   SKIFF_CHECK(file->connect());
   SKIFF_CHECK(file->prepare());
   SKIFF_CHECK(file->load_mark());
+  SKIFF_CHECK(file->load_digest());
   return file;
 }
 
 Result<std::unique_ptr<SqliteReader>> SqliteFile::reader() {
   auto reader = std::make_unique<SqliteReader>(options_, vfs_);
   SKIFF_CHECK(reader->open());
-  SKIFF_CHECK(reader->begin_replay(mark_.moved));
+  SKIFF_CHECK(reader->begin_replay(mark_.moved, digest_.stored));
   return reader;
 }
 
@@ -84,7 +85,7 @@ Result<void> SqliteFile::connect() {
   const bool has_wal = vfs_->exists(wal);
   if (has_wal && !vfs_->exists(path())) {
     return Error{Code::invalid, "found " + wal + " without its database " + path() +
-                                    "; copy both, or move it away to start empty"};
+                                    "; copy both, or restore a snapshot"};
   }
   // SQLite would create a write-ahead log even to read the format. An open database has one.
   if (!has_wal) SKIFF_CHECK(reject_obsolete_database(path()));
@@ -183,7 +184,7 @@ Result<void> SqliteFile::prepare() {
       {&commit_, "COMMIT"},
       {&insert_,
        "INSERT INTO records(" SKIFF_COLUMNS ") VALUES(?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)"},
-      {&delete_, "DELETE FROM records WHERE revision=?1"},
+      {&delete_, "DELETE FROM records WHERE revision=?1 RETURNING previous, flags"},
       {&previous_of_, "SELECT previous FROM records WHERE revision=?1"},
       {&write_mark_,
        "UPDATE mark SET compacted=?1, ceiling=?2, clean=?3, moved=?4, history_bytes=?5, open=?6"

@@ -35,7 +35,9 @@ Result<void> SqliteReader::open() {
   return code == SQLITE_OK ? Result<void>() : error(code, "read");
 }
 
-Result<void> SqliteReader::begin_replay(Revision moved) {
+Result<void> SqliteReader::begin_replay(Revision moved, const RowDigest& expected) {
+  expected_ = expected;
+  found_ = RowDigest();
   superseded_.clear();
   passed_ = 0;
   read_to_ = 0;
@@ -56,6 +58,7 @@ Result<std::vector<Record>> SqliteReader::read() {
   int code = SQLITE_ROW;
   while (bytes < kReadBytes && records.size() < kReadRows && (code = read_.step()) == SQLITE_ROW) {
     read_to_ = read_.integer(0);
+    if (read_to_ <= expected_.until) found_.add({read_to_, read_.integer(1), read_.integer(3)});
     while (passed_ < superseded_.size() && superseded_[passed_] < read_to_) ++passed_;
     const bool superseded = passed_ < superseded_.size() && superseded_[passed_] == read_to_;
     if (superseded || (static_cast<unsigned>(read_.integer(3)) & kErase) != 0) continue;
@@ -69,7 +72,13 @@ Result<std::vector<Record>> SqliteReader::read() {
   }
   read_.reset();
   if (code != SQLITE_ROW && code != SQLITE_DONE) return error(code, "read");
-  if (records.empty()) superseded_ = {};
+  if (!records.empty()) return records;
+  superseded_ = {};
+  if (found_.rows != expected_.rows) {
+    return damaged("it has " + std::to_string(found_.rows) + " records instead of " +
+                   std::to_string(expected_.rows));
+  }
+  if (found_.hash != expected_.hash) return damaged("its records do not match their hash");
   return records;
 }
 

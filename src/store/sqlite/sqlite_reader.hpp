@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "sqlite/row_digest.hpp"
 #include "sqlite/sqlite_base.hpp"
 
 namespace skiff::store {
@@ -22,8 +23,9 @@ class SqliteReader final : private Connection {
   Result<void> open();
 
   // Looks at what the tail of `records` supersedes; before the first read().
-  Result<void> begin_replay(Revision moved);
+  Result<void> begin_replay(Revision moved, const RowDigest& expected);
   // Some of the newest versions of keys that exist, in order of revision; none: that was all.
+  // Fails instead of ending if the rows do not match the digest.
   Result<std::vector<Record>> read();
 
   // A long read, done in slices so that checkpoints can run between them.
@@ -87,6 +89,7 @@ class SqliteReader final : private Connection {
   std::vector<Revision> superseded_;  // ascending
   std::size_t passed_ = 0;            // of those
   Revision read_to_ = 0;
+  RowDigest expected_, found_;
 };
 
 }  // namespace skiff::store

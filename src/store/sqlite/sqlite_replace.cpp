@@ -15,6 +15,7 @@ Result<void> SqliteFile::replace(const Log::Recovered& at, const std::vector<Rec
     if (const int code = exec("DELETE FROM records; DELETE FROM history"); code != SQLITE_OK) {
       return code;
     }
+    digest_.current = RowDigest();
     for (const Record& record : state) {
       if (record.erase) continue;
       if (const int code = insert(record, 0); code != SQLITE_OK) return code;
