@@ -8,6 +8,7 @@ constexpr char kBatchVersion = 1;
 constexpr std::uint64_t kState = 1;
 constexpr std::uint64_t kMark = 2;
 constexpr std::uint64_t kRestart = 4;
+constexpr std::uint64_t kMarkRevision = 8;
 
 Error damaged() { return {Code::internal, "a Raft log record is corrupt"}; }
 
@@ -19,8 +20,9 @@ std::string encode_batch(const Entries::Batch& batch) {
   for (const Entry& entry : batch.entries) size += entry.data->size() + 16;
   out.reserve(size);
   out.push_back(kBatchVersion);
+  const bool has_revision = batch.snapshot && batch.snapshot->revision != 0;
   put_number(out, (batch.state ? kState : 0U) | (batch.snapshot ? kMark : 0U) |
-                      (batch.restart ? kRestart : 0U));
+                      (batch.restart ? kRestart : 0U) | (has_revision ? kMarkRevision : 0U));
   if (batch.state) {
     put_number(out, batch.state->term);
     put_number(out, batch.state->vote);
@@ -32,6 +34,7 @@ std::string encode_batch(const Entries::Batch& batch) {
     put_number(out, batch.snapshot->term);
     put_number(out, batch.snapshot->servers_index);
     put_bytes(out, batch.snapshot->servers);
+    if (has_revision) put_signed(out, batch.snapshot->revision);
   }
   put_number(out, batch.keep_from);
   put_number(out, batch.committed);
@@ -67,6 +70,7 @@ Result<Entries::Batch> decode_batch(std::string_view bytes) {
     mark.term = in.number();
     mark.servers_index = in.number();
     mark.servers = in.bytes();
+    if ((flags & kMarkRevision) != 0) mark.revision = in.signed_number();
     if (mark.index != 0) SKIFF_CHECK(decode_servers(mark.servers));
     out.snapshot = std::move(mark);
   }
@@ -85,7 +89,7 @@ Result<Entries::Batch> decode_batch(std::string_view bytes) {
     if (entry.kind == Entry::Kind::servers) SKIFF_CHECK(decode_servers(*entry.data));
     out.entries.push_back(std::move(entry));
   }
-  if (!in.done() || flags > 7 || (n > 0 && out.first == 0)) return damaged();
+  if (!in.done() || flags > 15 || (n > 0 && out.first == 0)) return damaged();
   return out;
 }
 

@@ -74,6 +74,10 @@ TimePoint Core::next_timeout() const {
   return base_ + std::chrono::milliseconds(due);
 }
 
+void Core::set_election_timeout(Duration timeout) {
+  skiff_engine_set_election_timeout(engine_.get(), milliseconds(timeout));
+}
+
 std::size_t Core::voters() const {
   const Servers all = servers();
   return static_cast<std::size_t>(

@@ -60,6 +60,8 @@ class Core {
 
   bool timeout_due() const { return skiff_engine_next_timeout(engine_.get()) <= now(); }
   TimePoint next_timeout() const;  // a few milliseconds from now at the earliest
+  void set_election_timeout(Duration timeout);
+  bool waits_for_disks() const { return skiff_engine_waits_for_disks(engine_.get()); }
 
   // --- Current state.
 

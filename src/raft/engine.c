@@ -515,6 +515,17 @@ int skiff_engine_transfer(skiff_engine* e, uint64_t now, uint64_t id, struct ski
   return step(e, now, &event, out);
 }
 
+void skiff_engine_set_election_timeout(skiff_engine* e, unsigned election_ms) {
+  /* Each call draws a new random timeout. */
+  if (e->raft.election_timeout != election_ms) raft_set_election_timeout(&e->raft, election_ms);
+}
+
+/* Heartbeats and pre-votes involve no disk. */
+bool skiff_engine_waits_for_disks(const skiff_engine* e) {
+  if (e->raft.state == RAFT_CANDIDATE) return !e->raft.candidate_state.in_pre_vote;
+  return e->raft.state == RAFT_LEADER || e->raft.follower_state.current_leader.id == 0;
+}
+
 int skiff_engine_state(const skiff_engine* e) { return (int)e->raft.state; }
 uint64_t skiff_engine_term(const skiff_engine* e) { return e->raft.current_term; }
 uint64_t skiff_engine_vote(const skiff_engine* e) { return e->raft.voted_for; }

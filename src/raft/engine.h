@@ -103,6 +103,11 @@ int skiff_engine_submit(skiff_engine* e, uint64_t now, const struct skiff_entry*
 int skiff_engine_catch_up(skiff_engine* e, uint64_t now, uint64_t id, struct skiff_update* out);
 int skiff_engine_transfer(skiff_engine* e, uint64_t now, uint64_t id, struct skiff_update* out);
 
+/* Takes effect on the running timer. */
+void skiff_engine_set_election_timeout(skiff_engine* e, unsigned election_ms);
+/* Whether the election timer waits for messages that their senders first write to disk. */
+bool skiff_engine_waits_for_disks(const skiff_engine* e);
+
 int skiff_engine_state(const skiff_engine* e);
 uint64_t skiff_engine_term(const skiff_engine* e);
 uint64_t skiff_engine_vote(const skiff_engine* e);

@@ -8,6 +8,9 @@ namespace {
 constexpr std::uint32_t kMagic = 0x72666b73;  // "skfr"
 constexpr std::uint8_t kVersion = 2;
 constexpr std::size_t kFixed = 4 + 1 + 1 + 8;  // magic, version, type, checksum
+// A core message's flags hold the sender's disk latency above their first three bits.
+constexpr unsigned kLatencyShift = 3;
+constexpr std::uint64_t kMaxLatencyMs = 3'600'000;
 
 }  // namespace
 
@@ -60,14 +63,17 @@ Result<Frame> parse_frame(std::string_view bytes) {
   return frame;
 }
 
-std::string encode_core(const skiff_message& m, std::span<const Entry> entries) {
+std::string encode_core(const skiff_message& m, std::span<const Entry> entries,
+                        Duration disk_latency) {
   std::string out;
   std::size_t size = 96;
   for (const Entry& entry : entries) size += entry.data->size() + 16;
   out.reserve(size);
   out.push_back(static_cast<char>(m.type));
   out.push_back(static_cast<char>(m.version));
-  put_number(out, (m.disrupt ? 1U : 0U) | (m.pre_vote ? 2U : 0U) | (m.granted ? 4U : 0U));
+  const auto latency = static_cast<std::uint64_t>(disk_latency / std::chrono::milliseconds(1));
+  put_number(out, (m.disrupt ? 1U : 0U) | (m.pre_vote ? 2U : 0U) | (m.granted ? 4U : 0U) |
+                      latency << kLatencyShift);
   put_number(out, m.features);
   put_number(out, m.capacity);
   put_number(out, m.term);
@@ -94,6 +100,7 @@ Result<CoreMessage> decode_core(std::string_view payload) {
   m.disrupt = (flags & 1U) != 0;
   m.pre_vote = (flags & 2U) != 0;
   m.granted = (flags & 4U) != 0;
+  out.disk_latency = std::chrono::milliseconds(std::min(flags >> kLatencyShift, kMaxLatencyMs));
   m.features = static_cast<std::uint16_t>(in.number());
   m.capacity = static_cast<std::uint16_t>(in.number());
   m.term = in.number();

@@ -41,8 +41,10 @@ Result<Frame> parse_frame(std::string_view bytes);
 struct CoreMessage {
   skiff_message fields{};  // without pointers
   std::vector<Entry> entries;
+  Duration disk_latency{};  // of the sender, in whole milliseconds
 };
-std::string encode_core(const skiff_message& message, std::span<const Entry> entries);
+std::string encode_core(const skiff_message& message, std::span<const Entry> entries,
+                        Duration disk_latency = {});
 Result<CoreMessage> decode_core(std::string_view payload);
 
 // Parts carry the header in the first of them (seq 0).

@@ -170,6 +170,7 @@ Task<void> RaftLogImpl::compact_entries() {
   mark.index = std::min<Index>(applied_, core_.stored());
   mark.servers = encode_servers(core_.committed_servers());
   mark.servers_index = core_.servers_index();
+  mark.revision = applied_revision_;
   Result<void> synced = co_await inner_.flush();
   if (synced) synced = co_await inner_.log().sync();
   mark.term = entries_.term_of(mark.index);

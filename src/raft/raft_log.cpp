@@ -40,6 +40,7 @@ RaftLogImpl::RaftLogImpl(Env env, RaftOptions options)
       requests_(env.executor, env.random->next()),
       rounds_(env.executor),
       transfers_(env.executor),
+      latency_(*env.clock),
       tasks_(env.executor) {}
 
 RaftLogImpl::~RaftLogImpl() { options_.network->receive({}); }
@@ -135,6 +136,14 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
   };
   const auto recovered = co_await inner_.log().replay(std::move(filter));
   if (!recovered) co_return recovered.error();
+  // Revisions have gaps, so the first retained record alone does not show that any are missing.
+  const Revision expected = disk_.snapshot().revision;
+  const bool bridged = !tail.empty() && tail.front().item->modified <= recovered->revision + 1;
+  if (recovered->revision < expected && !bridged) {
+    co_return Error{Code::invalid, "the database is older than the Raft log: it ends at revision " +
+                                       std::to_string(recovered->revision) + ", but had reached " +
+                                       std::to_string(expected)};
+  }
   Recovered out = *recovered;
   for (auto& [key, record] : newer) {
     if (record.item->modified > recovered->revision && !record.erase) each(record);
@@ -175,6 +184,14 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
   applied_ = std::max(loaded.snapshot.index, std::min(loaded.committed, entries_.last()));
   const auto recovered = co_await replay_inner(each);
   if (!recovered) co_return recovered.error();
+  // A new cluster's snapshot is written before the inner log's revision is known.
+  if (entries_.empty() && loaded.snapshot.index != 0 && loaded.snapshot.revision == 0 &&
+      recovered->revision != 0) {
+    SKIFF_CO_CHECK(co_await inner_.log().sync());
+    SnapshotMark mark = loaded.snapshot;
+    mark.revision = recovered->revision;
+    disk_.put_snapshot(std::move(mark), entries_.first());
+  }
   SKIFF_CO_CHECK(start_core());
   members_changed();
   tasks_.spawn("raft disk", write_loop());

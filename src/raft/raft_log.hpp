@@ -7,6 +7,7 @@
 //   Requests          requests to and from other servers           requests.hpp
 //   LeadershipRounds  linearizable reads                           leadership_rounds.hpp
 //   Transfers         snapshot transfers                           transfers.hpp
+//   DiskLatency       duration of log writes on all servers        disk_latency.hpp
 //   Peers             observed state of other servers              peers.hpp
 // The methods that coordinate them are split across files:
 //   raft_log.cpp       store::Log, start and stop
@@ -18,6 +19,7 @@
 #pragma once
 
 #include "core.hpp"
+#include "disk_latency.hpp"
 #include "frames.hpp"
 #include "leadership_rounds.hpp"
 #include "local_appends.hpp"
@@ -88,6 +90,8 @@ class RaftLogImpl final : public RaftLog {
   void arm();
   Task<void> sleep_then_tick(TimePoint when);
   void tick();
+  void adapt_election_timeout();
+  void resign_if_stuck();
   Task<void> write_loop();
   void write_failed(const Error& error);
   void written(const DiskQueue::Write& write);
@@ -135,6 +139,8 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<void>> add_here(Server server);
   Task<Result<void>> promote_as_leader(Id id);
   Task<Result<void>> remove_as_leader(Id id);
+  Task<Result<void>> check_removal(Id id);
+  Task<Result<void>> check_majority(Servers servers);
   Task<Result<void>> submit_servers(Servers servers);
   Task<Result<void>> catch_up(Id id);
   Task<Result<void>> hand_over(Id to);
@@ -143,6 +149,7 @@ class RaftLogImpl final : public RaftLog {
   Servers with_current_addresses() const;
   void members_changed();
   Task<Result<void>> reset_now();
+  std::string own_failure() const;
   PeerStatus peer_status(const Server& server) const;
 
   // raft_snapshots.cpp
@@ -179,6 +186,7 @@ class RaftLogImpl final : public RaftLog {
   LeadershipRounds rounds_;
   Transfers transfers_;
   Peers peers_;
+  DiskLatency latency_;
 
   // Applying and compaction.
   Index applied_ = 0;
@@ -194,6 +202,7 @@ class RaftLogImpl final : public RaftLog {
   bool removed_ = false;
   bool changing_ = false;  // a membership change is in progress
   TimePoint next_address_check_{};
+  TimePoint next_resignation_{};
   struct PublishedState {  // last published by settle()
     Id leader = 0;
     Term term = 0;

@@ -3,6 +3,7 @@
 
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::raft {
 
@@ -10,7 +11,8 @@ using store::LeaderRole;
 
 namespace {
 
-constexpr Duration kTransferTimeout = std::chrono::seconds(2);
+constexpr Duration kMinTransferTimeout = std::chrono::seconds(2);
+constexpr Duration kMaxTransferTimeout = std::chrono::seconds(5);  // it delays a shutdown
 
 Server* find_in(Servers& servers, Id id) {
   const auto it =
@@ -85,6 +87,7 @@ Task<Result<void>> RaftLogImpl::remove(Id id) {
 Task<Result<void>> RaftLogImpl::change(Verb verb, Server server) {
   if (leader_role() == LeaderRole::here && verb == Verb::remove && server.id == options_.id &&
       core_.voters() > 1) {
+    SKIFF_CO_CHECK(co_await check_removal(server.id));
     // Let the next leader perform the change.
     SKIFF_CO_CHECK(co_await hand_over(0));
   }
@@ -173,6 +176,7 @@ Task<Result<void>> RaftLogImpl::promote_as_leader(Id id) {
   Server* server = find_in(all, id);
   if (server == nullptr) co_return Error{Code::not_found, named(id) + " is not a member"};
   server->role = Role::voter;
+  SKIFF_CO_CHECK(co_await check_majority(all));
   co_return co_await submit_servers(std::move(all));
 }
 
@@ -209,6 +213,7 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
                     "the last voter cannot be removed: promote another server first"};
   }
   if (id == options_.id) co_return Error{Code::conflict, "the leader cannot remove itself"};
+  if (server->role == Role::voter) SKIFF_CO_CHECK(co_await check_removal(id));
   log::info("raft", "removing server", {{"server", id}, {"address", server->address}});
   // Raft does not notify the removed server.
   const Server gone = *server;
@@ -220,6 +225,50 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
     send_frame_to(FrameType::not_a_member, gone, sent_notice);
   }
   co_return outcome;
+}
+
+Task<Result<void>> RaftLogImpl::check_removal(Id id) {
+  Servers remaining = core_.servers();
+  std::erase_if(remaining, [&](const Server& s) { return s.id == id; });
+  return check_majority(std::move(remaining));
+}
+
+// A configuration takes effect before it is committed, so one without a working majority cannot be
+// taken back. Recent contact would not prove enough: a server may have just failed, or be unable to
+// write.
+Task<Result<void>> RaftLogImpl::check_majority(Servers voters) {
+  std::erase_if(voters, [](const Server& s) { return s.role != Role::voter; });
+  Entry entry;
+  entry.term = core_.term();
+  entry.kind = Entry::Kind::barrier;
+  entry.data = std::make_shared<const std::string>();
+  skiff_update update;
+  if (core_.submit(entry, update) != 0) co_return not_leader_error();
+  const Index index = update.first;
+  process_update(update, {&entry, 1}, index);
+  settle();
+  std::vector<std::string> missing;
+  auto wait = [&]() -> Task<Result<void>> {
+    while (leading() && core_.term() == entry.term) {
+      missing.clear();
+      for (const Server& s : voters) {
+        const Index stored = s.id == options_.id ? core_.stored() : core_.matched(s.id);
+        if (stored < index) missing.push_back(s.address);
+      }
+      if (2 * missing.size() < voters.size()) co_return Result<void>();
+      co_await change_signal_.wait();
+    }
+    co_return not_leader_error();
+  };
+  // The server that forwarded the change must get this answer before its own timeout.
+  auto waiting =
+      with_timeout(*env_.clock, options_.request_timeout / 2, "membership change", wait());
+  const Result<void> outcome = co_await std::move(waiting);
+  if (outcome || outcome.error().code != Code::timeout) co_return outcome;
+  co_return Error{Code::conflict,
+                  "the cluster would lose its quorum, because " + join(missing, " and ") +
+                      " cannot store writes; nothing was changed; first repair or remove the "
+                      "servers that have failed"};
 }
 
 Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
@@ -293,8 +342,9 @@ Task<Result<void>> RaftLogImpl::hand_over(Id to) {
   };
   // The transfer target may have stopped and broken the quorum, so that no leader is ever elected.
   auto waiting = wait(this, term);
-  co_return co_await with_timeout(*env_.clock, kTransferTimeout, "leadership transfer",
-                                  std::move(waiting));
+  const Duration limit = std::clamp(latency_.election_timeout(options_.election_timeout),
+                                    kMinTransferTimeout, kMaxTransferTimeout);
+  co_return co_await with_timeout(*env_.clock, limit, "leadership transfer", std::move(waiting));
 }
 
 Task<Result<void>> RaftLogImpl::force_new_cluster() {
@@ -337,6 +387,13 @@ Task<Result<void>> RaftLogImpl::reset_now() {
 
 // --- Status.
 
+std::string RaftLogImpl::own_failure() const {
+  if (!broken_.empty()) return broken_;
+  if (!disk_.failure().empty()) return disk_.failure();
+  if (latency_.stalled()) return "the disk does not complete writes of the Raft log";
+  return inner_.failure();
+}
+
 PeerStatus RaftLogImpl::peer_status(const Server& server) const {
   PeerStatus out;
   out.server = server;
@@ -344,8 +401,8 @@ PeerStatus RaftLogImpl::peer_status(const Server& server) const {
   out.leader = server.id == core_.leader();
   if (out.self) {
     out.matched = core_.stored();
-    out.healthy = broken_.empty() && disk_.failure().empty() && !removed_;
-    out.failure = !broken_.empty() ? broken_ : disk_.failure();
+    out.failure = own_failure();
+    out.healthy = out.failure.empty() && !removed_;
     return out;
   }
   const Peer* peer = peers_.find(server.id);
@@ -356,7 +413,7 @@ PeerStatus RaftLogImpl::peer_status(const Server& server) const {
     out.lag = last > out.matched ? last - out.matched : 0;
     out.receiving_snapshot = transfers_.to(server.id) != nullptr;
   }
-  const Duration timeout = 2 * options_.election_timeout;
+  const Duration timeout = 2 * (options_.election_timeout + latency_.of(server.id));
   if (peer != nullptr && !peer->failure.empty()) {
     out.failure = peer->failure;
   } else if ((leading() || out.leader) && (!out.last_contact || *out.last_contact > timeout)) {
@@ -394,12 +451,10 @@ RaftStatus RaftLogImpl::status() const {
   out.revision = applied_revision_;
   out.entry_bytes = entries_.bytes();
   out.quorum = leader_role() != LeaderRole::none;
-  out.failure = !broken_.empty()           ? broken_
-                : !disk_.failure().empty() ? disk_.failure()
-                                           : inner_.failure();
+  out.failure = own_failure();
   if (out.failure.empty() && removed_) out.failure = "this server was removed from the cluster";
   if (out.failure.empty() && !out.quorum && out.state != "joining") {
-    out.failure = "a majority of the servers cannot be reached: reads may be stale, writes fail";
+    out.failure = "a majority of the servers cannot be reached";
   }
   for (const Server& server : core_.servers()) out.servers.push_back(peer_status(server));
   return out;

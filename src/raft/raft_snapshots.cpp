@@ -223,8 +223,9 @@ void RaftLogImpl::offer_snapshot(const FrameHeader& header) {
 // Update the inner log first. After a crash in between, it is ahead of the entries, and duplicates
 // are skipped.
 Task<void> RaftLogImpl::install(std::shared_ptr<IncomingSnapshot> snapshot) {
-  const SnapshotMark mark = snapshot->mark();
+  SnapshotMark mark = snapshot->mark();
   const store::Recovered at = snapshot->at();
+  mark.revision = at.revision;
   co_await inner_.replace(at, store::Records(snapshot, &snapshot->records()));
   const std::uint64_t write = disk_.put_received_snapshot(mark);
   entries_.reset(mark.index + 1);

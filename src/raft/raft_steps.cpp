@@ -12,6 +12,7 @@ namespace {
 constexpr std::size_t kMessageBytes = 512U << 10U;
 constexpr Duration kRetryDisk = std::chrono::seconds(1);
 constexpr int kLost = 2;
+constexpr Duration kResignationRetry = std::chrono::seconds(5);
 
 }  // namespace
 
@@ -79,7 +80,7 @@ void RaftLogImpl::send_core(const skiff_message& message) {
     send_append(message, *to);
     return;
   }
-  send_frame_to(FrameType::core, *to, encode_core(message, {}));
+  send_frame_to(FrameType::core, *to, encode_core(message, {}, latency_.own()));
 }
 
 // Splits large appends into several messages. A configuration entry always starts a message.
@@ -88,7 +89,7 @@ void RaftLogImpl::send_append(const skiff_message& message, const Server& to) {
   std::vector<Entry> entries;
   std::size_t bytes = 0;
   const auto send = [&] {
-    send_frame_to(FrameType::core, to, encode_core(part, entries));
+    send_frame_to(FrameType::core, to, encode_core(part, entries, latency_.own()));
     part.index += entries.size();
     part.log_term = entries.back().term;
     entries.clear();
@@ -146,6 +147,7 @@ void RaftLogImpl::state_changed() {
 // Runs after every event: rearms timers and notifies observers.
 void RaftLogImpl::settle() {
   if (!core_.started() || closed_) return;
+  adapt_election_timeout();
   arm();
   const PublishedState before = published_;
   published_.leader = core_.leader();
@@ -181,8 +183,29 @@ Task<void> RaftLogImpl::sleep_then_tick(TimePoint when) {
   tick();
 }
 
+// Followers still notice a lost leader after the configured timeout, however slow the disks are.
+void RaftLogImpl::adapt_election_timeout() {
+  const Duration base = options_.election_timeout;
+  core_.set_election_timeout(core_.waits_for_disks() ? latency_.election_timeout(base) : base);
+}
+
+// A leader that cannot apply entries blocks the whole cluster, and its heartbeats prevent an
+// election.
+void RaftLogImpl::resign_if_stuck() {
+  const bool database_blocked = inner_.full() && !inner_.failure().empty();
+  if (broken_.empty() && !latency_.stalled() && !database_blocked) return;
+  const TimePoint now = env_.clock->now();
+  if (!leading() || core_.voters() == 1 || now < next_resignation_) return;
+  next_resignation_ = now + kResignationRetry;
+  log::warn("raft", "transferring leadership because of a local failure",
+            {{"error", own_failure()}});
+  skiff_update update;
+  if (core_.transfer(0, update) == 0) process_update(update);
+}
+
 void RaftLogImpl::tick() {
   if (closed_ || !started_) return;
+  adapt_election_timeout();
   if (core_.timeout_due()) {
     skiff_update update;
     const int rv = core_.timeout(update);
@@ -195,6 +218,7 @@ void RaftLogImpl::tick() {
   // A message was lost, so start a new round.
   if (rounds_.give_up(env_.clock->now(), options_.heartbeat)) next_round();
   if (retained_for_lagging_ > 0) compact_when_due();
+  resign_if_stuck();
   settle();
 }
 
@@ -207,7 +231,9 @@ Task<void> RaftLogImpl::write_loop() {
         std::max(write.batch.committed, std::min<Index>(core_.committed(), entries_.last()));
     for (;;) {
       Entries::Batch copy = write.batch;
+      latency_.write_began();
       const auto outcome = co_await options_.entries->write(std::move(copy));
+      latency_.write_ended();
       if (outcome) break;
       write_failed(outcome.error());
       co_await env_.clock->sleep_for(kRetryDisk);
@@ -339,6 +365,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
     }
     return;
   }
+  latency_.report(header.from, message->disk_latency);
   skiff_message& m = message->fields;
   m.peer = header.from;
   m.address = header.address.c_str();

@@ -81,6 +81,7 @@ struct SnapshotMark {
   Term term = 0;
   std::string servers;  // encoded, as of `index`
   Index servers_index = 0;
+  store::Revision revision = 0;  // the inner log has at least this revision; 0: not known
 };
 
 // Durable storage of entries. Calls are made one at a time.
@@ -148,7 +149,8 @@ struct RaftOptions {
 
   // A follower starts an election after one to two timeouts without a leader's message. A leader
   // steps down after one timeout without contact to a majority. Failover takes two to four
-  // timeouts.
+  // timeouts. Where the timeout covers disk writes, it is raised to three times the duration of the
+  // slowest recent write on any server.
   Duration election_timeout = std::chrono::milliseconds(450);
   Duration heartbeat = std::chrono::milliseconds(150);
   // For forward(), barrier() and membership changes.
@@ -217,13 +219,16 @@ class RaftLog : public store::Log {
   virtual Task<Result<void>> add(Server server) = 0;
   // Waits until the standby has nearly caught up, then makes it a voter. Fails with not_found or
   // unavailable.
+  //
+  // promote() and remove() fail with conflict, and change nothing, unless a majority of the
+  // resulting voters first acknowledges a new entry.
   virtual Task<Result<void>> promote(Id id) = 0;
   // A leader that is being removed transfers leadership first. Fails with invalid for the last
   // voter.
   virtual Task<Result<void>> remove(Id id) = 0;
   // Transfers leadership to the voter `to`, or to the most up-to-date voter if 0, and waits for a
-  // new leader. Fails with unavailable if it does not take over or no leader appears within two
-  // seconds.
+  // new leader. Fails if it does not take over, or if no leader appears within the election
+  // timeout, but at least two and at most five seconds.
   virtual Task<Result<void>> transfer_leadership(Id to) = 0;
   // Start::reset at run time, after permanent quorum loss. Commits all local entries. Fails with
   // conflict while there is a leader.

@@ -114,6 +114,7 @@ void InnerLog::add(std::span<const Record> records) {
 
 bool InnerLog::due() const {
   if (buffer_.empty()) return false;
+  if (!failure_.empty()) return true;  // only a successful write shows that the failure has ended
   return buffer_.bytes() > options_.bytes || env_.clock->now() - flushed_at_ >= options_.age;
 }
 
@@ -138,7 +139,6 @@ Task<void> InnerLog::write(WaiterPtr waiter) {
   const auto outcome = co_await log_->append(std::move(records));
   if (outcome) {
     failure_.clear();
-    written_();
   } else {
     buffer_.put_back(std::move(taken));
     if (failure_.empty()) {
@@ -147,6 +147,7 @@ Task<void> InnerLog::write(WaiterPtr waiter) {
     }
     failure_ = outcome.error().message;
   }
+  written_();
   waiter->finish(outcome);
 }
 

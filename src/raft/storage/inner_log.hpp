@@ -45,7 +45,7 @@ class InnerLog {
     std::size_t bytes = 0;  // of records that wait
     Duration age{};         // of the oldest
   };
-  // `written` is called when buffer space becomes free.
+  // `written` is called after each write, which may have changed due() and full().
   InnerLog(Env env, std::unique_ptr<store::Log> log, Options options, ThrottledLog& error_messages,
            std::function<void()> written);
 

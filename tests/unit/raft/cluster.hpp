@@ -81,7 +81,9 @@ struct Disk {
   store::Recovered floor;       // what a snapshot said
   std::size_t synced = 0;       // of `records`
   bool full = false;
-  Clock* slow = nullptr;  // by it, an append of the inner log takes a second, a replacement 20
+  bool database_full = false;
+  Duration latency = 1ms;  // of a write of entries
+  Clock* slow = nullptr;   // by it, an append of the inner log takes a second, a replacement 20
   int replacements = 0;
   int writes = 0;
 };
@@ -91,7 +93,7 @@ class FakeEntries final : public Entries {
   FakeEntries(Clock& clock, std::shared_ptr<Disk> disk) : clock_(clock), disk_(std::move(disk)) {}
   Task<Result<Loaded>> load() override { co_return disk_->entries; }
   Task<Result<void>> write(Batch batch) override {
-    co_await clock_.sleep_for(1ms);
+    co_await clock_.sleep_for(disk_->latency);
     if (disk_->full) co_return Error{Code::unavailable, "the disk is full"};
     ++disk_->writes;
     const bool fits = apply_batch(disk_->entries, std::move(batch));
@@ -122,6 +124,7 @@ class FakeInner final : public store::Log {
   }
   Task<Result<void>> append(Records records) override {
     if (disk_->slow != nullptr) co_await disk_->slow->sleep_for(1s);
+    if (disk_->database_full) co_return Error{Code::unavailable, "the disk is full"};
     for (const Record& r : *records) {
       REQUIRE((disk_->records.empty() || r.item->modified > disk_->records.back().item->modified));
       REQUIRE_FALSE(r.is_volatile);
