@@ -80,10 +80,38 @@ Result<ObjectPtr> object_from(std::string body) {
   return api::Object::wrap(std::move(owner), json);
 }
 
+// Ends what is in progress on a server when the client switches to another one. The connections of
+// a server that has failed might otherwise block for minutes, or deliver nothing without failing.
+class ServerUse {
+ public:
+  explicit ServerUse(const Executor& executor) : ended_signal_(executor) {}
+
+  void end() {
+    ended_ = true;
+    ended_signal_.notify_all();
+  }
+  // Cancelling `task` closes its connection.
+  template <class T>
+  static Task<Result<T>> run(std::shared_ptr<ServerUse> use, Task<Result<T>> task) {
+    auto outcome = co_await race_for(std::move(task), use->wait());
+    if (outcome) co_return std::move(*outcome);
+    co_return Error{Code::unavailable, "the client switched to another server"};
+  }
+
+ private:
+  Task<void> wait() {
+    while (!ended_) co_await ended_signal_.wait();
+  }
+
+  bool ended_ = false;
+  Signal ended_signal_;
+};
+
 // JSON objects, one a line, as they arrive.
 class LineStream final : public WatchStream {
  public:
-  explicit LineStream(std::unique_ptr<http::ResponseStream> stream) : stream_(std::move(stream)) {}
+  LineStream(std::unique_ptr<http::ResponseStream> stream, std::shared_ptr<ServerUse> use)
+      : stream_(std::move(stream)), use_(std::move(use)) {}
 
   Task<Result<std::vector<WatchEvent>>> next() override {
     std::vector<WatchEvent> events;
@@ -98,13 +126,19 @@ class LineStream final : public WatchStream {
       if (buffer_.size() > kMaxEventBytes) {
         co_return Error{Code::too_large, "a watch event is larger than 16 MiB"};
       }
-      SKIFF_CO_TRY(const std::string more, co_await stream_->read());
-      if (more.empty()) co_return Error{Code::unavailable, "the server ended the watch"};
-      buffer_ += more;
+      auto reading = ServerUse::run(use_, read_more());
+      SKIFF_CO_CHECK(co_await std::move(reading));
     }
   }
 
  private:
+  Task<Result<void>> read_more() {
+    SKIFF_CO_TRY(const std::string more, co_await stream_->read());
+    if (more.empty()) co_return Error{Code::unavailable, "the server ended the watch"};
+    buffer_ += more;
+    co_return Result<void>();
+  }
+
   std::optional<Error> take_lines(std::vector<WatchEvent>& events) {
     std::size_t start = 0;
     std::optional<Error> error;
@@ -126,6 +160,7 @@ class LineStream final : public WatchStream {
   }
 
   std::unique_ptr<http::ResponseStream> stream_;
+  std::shared_ptr<ServerUse> use_;
   std::string buffer_;
   std::size_t scanned_ = 0;  // no newline before this
   std::optional<Error> failed_;
@@ -177,6 +212,7 @@ struct HttpClient::State {
   Env env;
   ClusterAccess access;
   http::Client http;
+  std::shared_ptr<ServerUse> use = std::make_shared<ServerUse>(env.executor);
 
   http::ClientRequest complete(http::ClientRequest request) const {
     request.url = access.server + request.url;
@@ -216,7 +252,8 @@ struct HttpClient::State {
     }
     http::ClientRequest whole = complete(std::move(request));
     const TimePoint began = env.clock->now();
-    Result<http::ClientResponse> sent = co_await http.request(std::move(whole));
+    auto sending = ServerUse::run(use, http.request(std::move(whole)));
+    Result<http::ClientResponse> sent = co_await std::move(sending);
     count(method, sent ? sent->status : 0);
     observe(method, began);
     SKIFF_CO_TRY(http::ClientResponse response, std::move(sent));
@@ -242,6 +279,9 @@ const ClusterAccess& HttpClient::access() const noexcept { return state_->access
 
 Result<void> HttpClient::set_access(ClusterAccess access) {
   SKIFF_CHECK(state_->http.set_tls(access.tls));
+  if (access.server != state_->access.server) {
+    std::exchange(state_->use, std::make_shared<ServerUse>(state_->env.executor))->end();
+  }
   state_->access = std::move(access);
   return {};
 }
@@ -279,7 +319,9 @@ Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOption
   http::ClientRequest request;
   request.url = with_query(ref, query);
   http::ClientRequest whole = state_->complete(std::move(request));
-  auto opened = co_await state_->http.stream(std::move(whole));
+  const std::shared_ptr<ServerUse> use = state_->use;
+  auto opening = ServerUse::run(use, state_->http.stream(std::move(whole)));
+  auto opened = co_await std::move(opening);
   state_->count(http::Method::get, opened ? (*opened)->status() : 0);
   SKIFF_CO_TRY(auto stream, std::move(opened));
   if (stream->status() != 200) {
@@ -287,7 +329,7 @@ Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOption
     SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
     co_return error_from_response(status, body);
   }
-  co_return std::unique_ptr<WatchStream>(std::make_unique<LineStream>(std::move(stream)));
+  co_return std::unique_ptr<WatchStream>(std::make_unique<LineStream>(std::move(stream), use));
 }
 
 Task<Result<ObjectPtr>> HttpClient::create(Ref ref, Value object, WriteOptions options) {

@@ -58,7 +58,8 @@ class HttpClient final : public Client {
   Task<Result<std::unique_ptr<http::ResponseStream>>> stream(http::ClientRequest request);
 
   const ClusterAccess& access() const noexcept;
-  // New credentials for new connections, e.g. after a certificate was renewed.
+  // New credentials for new connections, e.g. after a certificate was renewed. If the server
+  // changes, watches and Client requests in progress fail with unavailable and are disconnected.
   Result<void> set_access(ClusterAccess access);
 
  private:
