@@ -41,6 +41,9 @@ struct ServicePort {
   bool externally_accessible() const {
     return node_port != 0 || !external_ips.empty() || !load_balancer_ips.empty();
   }
+  bool is_apiserver() const {
+    return ns == "default" && service == "kubernetes" && protocol == Protocol::tcp && port == 443;
+  }
   bool uses_cluster() const { return !internal_local || externally_accessible(); }
   bool uses_local() const { return internal_local || (external_local && externally_accessible()); }
   // "web/frontend/tcp/80": unique in the cluster, and a valid nftables name.

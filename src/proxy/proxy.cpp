@@ -140,6 +140,7 @@ struct Proxy::State {
         tables(tables_for(options)),
         watcher(e),
         latency(e),
+        apiserver_connections(e),
         changed(e.executor),
         idle(e.executor) {
     if (!options.userspace) return;
@@ -158,6 +159,7 @@ struct Proxy::State {
   std::vector<Table> tables;  // one a family
   nft::RulesetWatcher watcher;
   ProgrammingLatency latency;
+  ApiServerConnections apiserver_connections;
   std::optional<nft::Check> due_check;
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
   std::unique_ptr<UserspaceProxy> balancer;  // used instead of nftables
@@ -449,6 +451,7 @@ Task<bool> Proxy::State::write(Table* table, bool whole) {
     if (!done) co_return false;
   }
   if (!udp.empty()) co_await clear_conntrack(ip.v6, std::move(udp));
+  if (table->apiserver()) co_await apiserver_connections.follow(*table->apiserver());
   co_return true;
 }
 

@@ -100,6 +100,9 @@ void Table::update_port(Port& port, const SlicePorts& slices) {
   port.local.targets = arrange(port.local.targets, port.spec.uses_local() ? backends.local : none);
   endpoints_ += port.cluster.targets.size() + port.local.targets.size();
   record_udp(port);
+  if (port.spec.is_apiserver() && !port.cluster.targets.empty()) {
+    apiserver_ = ApiServerPort{{port.spec.cluster_ip, port.spec.port}, targets(port)};
+  }
   std::vector<Target> on_this_node;
   port.local_ready.clear();
   for (const auto& e : endpoints) {

@@ -8,6 +8,7 @@
 
 #include "health_ports.hpp"
 #include "host_ports.hpp"
+#include "nftables/apiserver_connections.hpp"
 #include "nftables/conntrack.hpp"
 #include "userspace/frontends.hpp"
 
@@ -42,6 +43,8 @@ class Table {
   Changes take_everything();
   // UDP ports whose frontends or endpoints changed since the last call.
   std::vector<UdpFrontends> take_udp() { return std::exchange(udp_, {}); }
+  // The Service default/kubernetes as of the last time that it had endpoints in this family.
+  const std::optional<ApiServerPort>& apiserver() const noexcept { return apiserver_; }
 
   // Adds this family's Services to `out` as frontends for the userspace proxy.
   void add_frontends(Frontends& out) const;
@@ -81,6 +84,7 @@ class Table {
   std::map<api::NamespacedName, std::size_t> large_services_;         // estimated elements
   HealthMap health_;
   std::vector<UdpFrontends> udp_;
+  std::optional<ApiServerPort> apiserver_;
   std::uint32_t next_pool_ = 1;
   std::size_t endpoints_ = 0;
 };

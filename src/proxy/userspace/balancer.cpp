@@ -104,6 +104,7 @@ struct UserspaceProxy::State {
   std::shared_ptr<KernelState> kernel_state = std::make_shared<KernelState>();
   std::set<IpAddress> own;  // the node's addresses
   std::map<FrontendKey, ListenerPtr> listeners;
+  std::map<Target, TaskGroup> closable;  // the relays of frontends with `closes_removed`
   std::map<FrontendKey, std::string> error_messages;
   std::string failure;
   bool running = false;  // packets pass between the node and the services' namespace
@@ -145,6 +146,11 @@ void UserspaceProxy::State::change(const FrontendKey& key, Listener& listener, F
     std::set<Target> live(frontend.inside.targets.begin(), frontend.inside.targets.end());
     live.insert(frontend.outside.targets.begin(), frontend.outside.targets.end());
     datagrams.keep(listener.socket.get(), live);
+  }
+  if (frontend.closes_removed) {
+    for (auto& [target, relays] : closable) {
+      if (std::ranges::count(frontend.inside.targets, target) == 0) relays.cancel();
+    }
   }
   listener.rules = std::move(frontend);
 }
@@ -216,7 +222,10 @@ Task<void> UserspaceProxy::State::lead(ListenerPtr listener, int fd) {
     Task<bool> connecting = connect(&endpoint, *target);
     const auto reached = co_await race_for(std::move(connecting), env.clock->sleep_for(kTimeout));
     if (reached && *reached) {
-      relay(tasks, std::move(client), std::move(endpoint));
+      TaskGroup& group = listener->rules.closes_removed
+                             ? closable.try_emplace(*target, env.executor).first->second
+                             : tasks;
+      relay(group, std::move(client), std::move(endpoint));
       co_return;
     }
     selector.forget(listener->rules.inside, from);
@@ -294,6 +303,10 @@ Task<void> UserspaceProxy::stop() {
   while (!s.listeners.empty()) s.close(FrontendKey(s.listeners.begin()->first));
   s.tasks.cancel();
   co_await s.tasks.join();
+  for (auto& entry : s.closable) {
+    entry.second.cancel();
+    co_await entry.second.join();
+  }
   auto work = [kernel_state = s.kernel_state] { kernel_state->space.reset(); };
   co_await s.env.blocking->run(std::move(work));
 }

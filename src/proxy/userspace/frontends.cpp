@@ -17,7 +17,9 @@ void add_frontends(const ServicePort& port, const Pool& cluster, const Pool& loc
     out.open.try_emplace(key, std::move(frontend));
   };
   const Pool& within = port.internal_local ? local : cluster;
-  if (!held) open(port.cluster_ip, port.port, {within, within, port.affinity_seconds, {}});
+  if (!held)
+    open(port.cluster_ip, port.port,
+         {within, within, port.affinity_seconds, {}, port.is_apiserver()});
 
   const Frontend external{
       cluster, port.external_local ? local : cluster, port.affinity_seconds, {}};

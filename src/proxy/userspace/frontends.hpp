@@ -28,6 +28,7 @@ struct Frontend {
   Pool outside;  // for external clients; differs only with externalTrafficPolicy Local
   std::uint32_t affinity_seconds = 0;          // 0: no affinity
   std::optional<std::vector<Prefix>> sources;  // allowed source ranges; the node is always allowed
+  bool closes_removed = false;                 // TCP connections end when their endpoint is removed
   bool operator==(const Frontend&) const = default;
 };
 
