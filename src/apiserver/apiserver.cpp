@@ -49,7 +49,7 @@ struct ApiServer::State {
   Usage usage{env, registry, kubelets};
   RequestMetrics request_metrics{env};
 
-  HealthHandler health{registry.store(), options.checks};
+  HealthHandler health{env, registry.store(), options.checks};
   HistoryHandler history{env, registry, authorizer};
   Handlers handlers{
       .resources = {env, registry},

@@ -2,6 +2,7 @@
 
 #include <set>
 
+#include "filters/authentication.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/base/log.hpp"
 
@@ -37,8 +38,9 @@ void add_warnings(const std::vector<std::string>& warnings, http::Headers& heade
 // Logs the response with its audit ID: internal errors as warnings, all others at debug level.
 void record_response(const Context& c, const http::Response& response) {
   constexpr int kOurs = 500;
-  // A response that has no body yet is being proxied.
-  const bool failed = response.status == kOurs && !response.body.empty();
+  // A response that has no body yet is being proxied. Every agent polls the health endpoints.
+  const bool failed =
+      response.status == kOurs && !response.body.empty() && !is_public_path(c.info.path);
   const log::Level level = failed ? log::Level::warn : log::Level::debug;
   if (!log::enabled(level)) return;
   // The body is a Status, or plain text from a kubelet.

@@ -37,6 +37,8 @@ class NodeBindings {
   Task<Result<void>> bind_server(std::string name, std::vector<std::string> alternative_names);
   // Fails with not_found if `name` is not reserved for a server.
   Task<Result<void>> release_server(std::string name);
+  // The names reserved for servers, according to this server's state.
+  std::vector<std::string> server_names() const;
 
   // Fails if a serving certificate of `node` with these names and addresses would be valid for a
   // server, a Service or another node.

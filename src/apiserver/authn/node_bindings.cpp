@@ -256,6 +256,16 @@ Task<Result<void>> NodeBindings::release_server(std::string name) {
   co_return co_await write(name, binding);
 }
 
+std::vector<std::string> NodeBindings::server_names() const {
+  std::vector<std::string> out;
+  const auto page = registry_.store().range(store::Range::prefix(kBindingPrefix));
+  if (!page) return out;
+  for (const store::ItemPtr& item : page->items) {
+    if (Binding::parse(*item).server) out.push_back(item->key.substr(kBindingPrefix.size()));
+  }
+  return out;
+}
+
 Result<void> NodeBindings::check_serving_names(const std::string& node,
                                                std::span<const std::string> dns_names,
                                                std::span<const std::string> addresses) const {

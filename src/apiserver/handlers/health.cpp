@@ -2,7 +2,36 @@
 
 #include <fmt/format.h>
 
+#include "skiff/apiserver/readiness.hpp"
+
 namespace skiff::apiserver {
+
+Task<Result<void>> check_consistent_read(Clock* clock, store::Store* store) {
+  if (const auto failing = store->failing()) co_return *failing;
+  auto reading = with_timeout(*clock, kReadyCheckTimeout, "consistent read", store->barrier());
+  SKIFF_CO_CHECK(co_await std::move(reading));
+  co_return Result<void>();
+}
+
+// Anyone may request /readyz. Concurrent requests share one read, so that they cannot fill the
+// queue to the leader.
+Task<void> HealthHandler::read_store() {
+  const std::uint64_t before = reads_;
+  while (reading_ && reads_ == before) co_await read_ended_.wait();
+  if (reads_ != before) co_return;
+  struct Reading {
+    HealthHandler* handler;
+    ~Reading() {
+      handler->reading_ = false;
+      handler->read_ended_.notify_all();
+    }
+  } reading{this};
+  reading_ = true;
+  const Result<void> read = co_await check_consistent_read(clock_, &store_);
+  if (last_read_ && !read) log::warn("apiserver", "not ready", {{"error", read.error()}});
+  last_read_ = read;
+  ++reads_;
+}
 
 std::vector<std::pair<std::string, Result<void>>> HealthHandler::run_checks(
     std::string_view kind) const {
@@ -10,7 +39,9 @@ std::vector<std::pair<std::string, Result<void>>> HealthHandler::run_checks(
   std::vector<std::pair<std::string, Result<void>>> results;
   results.emplace_back("ping", Result<void>());
   const auto failing = store_.failing();
-  results.emplace_back("store", failing ? Result<void>(*failing) : Result<void>());
+  // A restart does not help a server that has lost contact with the others.
+  const Result<void> read = live ? Result<void>() : last_read_;
+  results.emplace_back("store", failing ? Result<void>(*failing) : read);
   if (!live) {
     results.emplace_back(
         "startup", ready_ ? Result<void>()
@@ -22,7 +53,8 @@ std::vector<std::pair<std::string, Result<void>>> HealthHandler::run_checks(
   return results;
 }
 
-std::string HealthHandler::slis() const {
+Task<std::string> HealthHandler::slis() {
+  co_await read_store();
   std::string out =
       "# HELP kubernetes_healthcheck 1 if the health check passes, else 0.\n"
       "# TYPE kubernetes_healthcheck gauge\n";
@@ -32,21 +64,22 @@ std::string HealthHandler::slis() const {
                          result ? 1 : 0);
     }
   }
-  return out;
+  co_return out;
 }
 
-http::Response HealthHandler::serve(const Context& c, std::string_view kind) const {
+Task<http::Response> HealthHandler::serve(const Context* c, std::string_view kind) {
+  if (kind != "livez") co_await read_store();
   auto results = run_checks(kind);
   // One check alone: /readyz/store. Existing probes know that one by upstream's name.
-  std::string_view path = c.request.path;
+  std::string_view path = c->request.path;
   path.remove_prefix(1);
   if (const auto slash = path.find('/'); slash != std::string_view::npos) {
     std::string_view wanted = path.substr(slash + 1);
     if (wanted == "etcd" || wanted == "etcd-readiness") wanted = "store";
     std::erase_if(results, [&](const auto& r) { return !wanted.empty() && r.first != wanted; });
-    if (results.empty()) return http::Response::text(404, "404 page not found\n");
+    if (results.empty()) co_return http::Response::text(404, "404 page not found\n");
   }
-  const auto excluded = c.request.query.all("exclude");
+  const auto excluded = c->request.query.all("exclude");
   std::string text;
   bool ok = true;
   for (const auto& [name, result] : results) {
@@ -60,8 +93,8 @@ http::Response HealthHandler::serve(const Context& c, std::string_view kind) con
     }
   }
   const std::string verdict = std::string(kind) + " check " + (ok ? "passed" : "failed") + "\n";
-  if (!ok) return http::Response::text(500, text + verdict);
-  return http::Response::text(200, c.request.query.has("verbose") ? text + verdict : "ok");
+  if (!ok) co_return http::Response::text(500, text + verdict);
+  co_return http::Response::text(200, c->request.query.has("verbose") ? text + verdict : "ok");
 }
 
 }  // namespace skiff::apiserver

@@ -7,21 +7,27 @@ namespace skiff::apiserver {
 
 class HealthHandler {
  public:
-  HealthHandler(const store::Store& store, const std::vector<HealthCheck>& checks)
-      : store_(store), checks_(checks) {}
+  HealthHandler(Env env, store::Store& store, const std::vector<HealthCheck>& checks)
+      : clock_(env.clock), store_(store), checks_(checks), read_ended_(env.executor) {}
 
   // `kind` is "healthz", "livez" or "readyz".
-  http::Response serve(const Context& c, std::string_view kind) const;
+  Task<http::Response> serve(const Context* c, std::string_view kind);
   // /metrics/slis: the result of each check, in the Prometheus text format.
-  std::string slis() const;
+  Task<std::string> slis();
   void set_ready(bool ready) noexcept { ready_ = ready; }
 
  private:
+  Task<void> read_store();
   std::vector<std::pair<std::string, Result<void>>> run_checks(std::string_view kind) const;
 
-  const store::Store& store_;
+  Clock* clock_;
+  store::Store& store_;
   const std::vector<HealthCheck>& checks_;
   bool ready_ = false;
+  bool reading_ = false;
+  std::uint64_t reads_ = 0;  // completed
+  Result<void> last_read_;
+  Signal read_ended_;
 };
 
 }  // namespace skiff::apiserver

@@ -73,6 +73,23 @@ std::string openid_configuration(const ServiceAccountTokens& tokens) {
   return api::to_json(doc);
 }
 
+// Returns "readyz" for /readyz and /readyz/CHECK, and so on; "" for other paths.
+std::string_view health_endpoint(std::string_view path) {
+  for (const std::string_view kind : {"healthz", "livez", "readyz"}) {
+    if (path.substr(1).starts_with(kind) &&
+        (path.size() == kind.size() + 1 || path[kind.size() + 1] == '/')) {
+      return kind;
+    }
+  }
+  return "";
+}
+
+http::Response metrics_response(std::string text) {
+  http::Buffers body;
+  body.emplace_back(std::move(text));
+  return http::Response::make(200, "text/plain; version=0.0.4; charset=utf-8", std::move(body));
+}
+
 }  // namespace
 
 std::string version_json(const Options& options) {
@@ -101,6 +118,17 @@ http::Response NonResourceHandler::version(const Context& c) const {
 }
 
 Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
+  if (c->request.method != http::Method::get && c->request.method != http::Method::head) {
+    co_return Error{Code::method_not_allowed,
+                    "the server does not allow this method on the requested resource"};
+  }
+  if (const std::string_view kind = health_endpoint(c->info.path); !kind.empty()) {
+    co_return co_await health_.serve(c, kind);
+  }
+  if (c->info.path == "/metrics/slis") {
+    std::string text = co_await health_.slis();
+    co_return metrics_response(std::move(text));
+  }
   std::vector<Value> documents;
   if (c->info.path.starts_with("/apis") || c->info.path.starts_with("/openapi")) {
     co_await remote_discovery_.refresh();
@@ -120,24 +148,10 @@ Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
 }
 
 Result<http::Response> NonResourceHandler::respond(Context& c, std::vector<Value> documents) {
-  if (c.request.method != http::Method::get && c.request.method != http::Method::head) {
-    return Error{Code::method_not_allowed,
-                 "the server does not allow this method on the requested resource"};
-  }
   const std::string_view path = c.info.path;
-  for (const std::string_view kind : {"healthz", "livez", "readyz"}) {
-    if (path.substr(1).starts_with(kind) &&
-        (path.size() == kind.size() + 1 || path[kind.size() + 1] == '/')) {
-      return health_.serve(c, kind);
-    }
-  }
   if (path == "/version" || path == "/version/") return version(c);
   if (path == "/") return json_text_response(api::to_json(root_paths(catalog_), 2));
-  if ((path == "/metrics" && env_.metrics) || path == "/metrics/slis") {
-    http::Buffers body;
-    body.emplace_back(path == "/metrics" ? env_.metrics->render() : health_.slis());
-    return http::Response::make(200, "text/plain; version=0.0.4; charset=utf-8", std::move(body));
-  }
+  if (path == "/metrics" && env_.metrics) return metrics_response(env_.metrics->render());
   if (tokens_ && path == "/.well-known/openid-configuration") {
     return json_text_response(openid_configuration(*tokens_));
   }

@@ -14,7 +14,7 @@ std::string version_json(const Options& options);
 // `tokens` may be null. `version` is the result of version_json().
 class NonResourceHandler {
  public:
-  NonResourceHandler(Env env, registry::Catalog& catalog, const HealthHandler& health,
+  NonResourceHandler(Env env, registry::Catalog& catalog, HealthHandler& health,
                      Discovery& discovery, RemoteDiscovery& remote_discovery, OpenApi& openapi,
                      const ServiceAccountTokens* tokens, std::string version)
       : env_(env),
@@ -35,7 +35,7 @@ class NonResourceHandler {
 
   Env env_;
   registry::Catalog& catalog_;
-  const HealthHandler& health_;
+  HealthHandler& health_;
   Discovery& discovery_;
   RemoteDiscovery& remote_discovery_;
   OpenApi& openapi_;
