@@ -153,7 +153,7 @@ Task<Result<void>> EtcdElection::wait_for_end(Revision after) {
   const std::string body = watch_body(keys_.leader, keys_.leader + '\0', after);
   auto lines = co_await gateway_.open("/v3/watch", body);
   if (!lines) co_return lines.error();
-  const TimePoint recheck_at = env_.clock->now() + options_.lease * 2 / 3;
+  const TimePoint recheck_at = env_.clock->now() + options_.lease / 2;
   while (env_.clock->now() < recheck_at) {
     const auto line = co_await (*lines)->next(recheck_at - env_.clock->now());
     if (!line && line.error().code == Code::timeout) break;

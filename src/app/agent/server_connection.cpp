@@ -24,6 +24,7 @@ Task<Result<void>> ServerConnection::open() {
   while (!found && is_transient(found.error())) {
     log::warn("app", "failed to obtain the node's certificates; retrying",
               {{"error", found.error()}});
+    servers_.demote_current();
     co_await clock_.sleep_for(kRetry);
     found = co_await find_identity();
   }

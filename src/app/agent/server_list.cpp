@@ -4,37 +4,56 @@
 #include <sstream>
 
 #include "agent/identity.hpp"
+#include "cluster/apiserver_endpoints.hpp"
 #include "cluster/join.hpp"
+#include "cluster/readiness.hpp"
 #include "process/start_error.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/seconds.hpp"
+#include "skiff/client/reflector.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::app {
 namespace {
 
-constexpr Duration kCheck = 10s;  // health check interval for the current server
-constexpr Duration kRetry = 2s;   // while none does
+constexpr Duration kCheck = 10s;  // between requests for the cluster's time and CA
+constexpr Duration kRetry = 2s;   // between readiness probes, and while no server responds
 constexpr Duration kResponseTimeout = 3s;
-constexpr Duration kDiscoveryPeriod = 5min;
 
 const client::Ref kSlices{"discovery.k8s.io", "v1", "endpointslices"};
 
-std::vector<std::string> urls_in(const api::Object& slice) {
-  const auto ports = slice["ports"].items();
-  const std::int64_t port = ports.empty() ? 6443 : ports.front()["port"].as_int(6443);
-  std::vector<std::string> out;
-  for (const api::Value& endpoint : slice["endpoints"].items()) {
-    for (const api::Value& address : endpoint["addresses"].items()) {
-      const std::string& a = address.as_string();
-      const std::string host = a.find(':') == std::string::npos ? a : "[" + a + "]";
-      out.push_back("https://" + host + ":" + std::to_string(port));
-    }
+// Receives the EndpointSlice of the Service `kubernetes`.
+class ServerSliceSink final : public client::WatchSink {
+ public:
+  explicit ServerSliceSink(const Executor& executor) : changed_(executor) {}
+
+  void list_begin() override {}
+  void list_page(std::vector<client::ObjectPtr> slices) override {
+    for (const client::ObjectPtr& slice : slices) take(slice);
   }
-  return out;
-}
+  void list_end(std::int64_t /*revision*/) override {}
+  void changes(std::span<const client::WatchEvent> events) override {
+    for (const client::WatchEvent& event : events) take(event.object);
+  }
+  void reached(std::int64_t /*revision*/) override {}
+
+  // Waits for a version that was not returned yet, and returns its servers.
+  Task<std::vector<std::string>> next() {
+    while (!slice_) co_await changed_.wait();
+    co_return endpoint_urls(*std::exchange(slice_, nullptr));
+  }
+
+ private:
+  void take(const client::ObjectPtr& slice) {
+    slice_ = slice;
+    changed_.notify_all();
+  }
+
+  client::ObjectPtr slice_;
+  Signal changed_;
+};
 
 }  // namespace
 
@@ -44,7 +63,8 @@ ServerList::ServerList(Env env, OffsetClock& clock, std::vector<std::string> giv
       clock_(clock),
       given_(std::move(given)),
       file_(std::move(file)),
-      current_(given_.front()) {
+      current_(given_.front()),
+      learned_(env.executor) {
   std::vector<std::string> listed;
   const auto text = files::read(file_);
   std::istringstream lines(text ? *text : std::string());
@@ -58,6 +78,10 @@ void ServerList::merge(const std::vector<std::string>& listed) {
     const bool known = std::find(all_.begin(), all_.end(), url) != all_.end();
     if (!known && http::Url::parse(url)) all_.push_back(url);
   }
+}
+
+void ServerList::demote_current() {
+  if (std::erase(all_, current_) > 0) all_.push_back(current_);
 }
 
 void ServerList::sync_clock(const api::Value& words) {
@@ -127,22 +151,61 @@ Task<bool> ServerList::fail_over(http::Client* http, std::string cluster_id) {
     if (url == current_) continue;
     const Result<void> responses = co_await check(http, url, cluster_id);
     if (!responses) continue;
-    log::info("app", "switched to another server", {{"server", url}, {"previous", current_}});
-    current_ = url;
-    if (callbacks_.moved) callbacks_.moved();
+    switch_to(url);
     co_return true;
   }
   co_return false;
 }
 
+void ServerList::switch_to(const std::string& url) {
+  log::info("app", "switched to another server", {{"server", url}, {"previous", current_}});
+  current_ = url;
+  if (callbacks_.moved) callbacks_.moved();
+}
+
+// Leaves a server that is not ready for one that is. Returns false if the current server is silent
+// and no other is ready.
+Task<bool> ServerList::choose_ready(http::Client* http) {
+  std::vector<std::string> others = all_;
+  std::erase(others, current_);
+  if (others.empty()) co_return true;
+  ReadinessQuery query;
+  query.through_proxy = query.first_ready = true;
+  const std::vector<std::string> own(1, current_);
+  std::vector<Readiness> current = co_await probe_servers(http, own, query);
+  if (current[0].ready()) co_return true;
+  const bool responds = current[0].state != Readiness::State::silent;
+  const std::vector<Readiness> results = co_await probe_servers(http, others, query);
+  const auto ready = std::ranges::find_if(results, &Readiness::ready);
+  if (ready == results.end()) co_return responds;
+  // No server is ready during an election, and one may have just ended.
+  if (responds) current = co_await probe_servers(http, own, query);
+  if (current[0].ready()) co_return true;
+  log::warn("app", "leaving the server", {{"server", current_}, {"error", current[0].cause}});
+  switch_to(others[static_cast<std::size_t>(ready - results.begin())]);
+  co_return true;
+}
+
+// A watch, because the agent must already know the other servers when its own fails.
 Task<void> ServerList::learn(client::Client* client) {
-  const client::Ref ref = kSlices.at("default", "kubernetes");
-  const auto slice = co_await client->get(ref);
-  if (!slice) co_return;
+  ServerSliceSink sink(env_.executor);
+  auto adopt_all = [](ServerList* self, ServerSliceSink* from) -> Task<void> {
+    for (;;) {
+      std::vector<std::string> listed = co_await from->next();
+      co_await self->adopt_list(std::move(listed));
+    }
+  };
+  client::ListOptions options;
+  options.field_selector = "metadata.name=kubernetes";
+  auto watching = client::reflect(env_, client, kSlices.in("default"), options, &sink);
+  co_await race(std::move(watching), adopt_all(this, &sink));
+}
+
+Task<void> ServerList::adopt_list(std::vector<std::string> listed) {
   const std::vector<std::string> before = all_;
-  const std::vector<std::string> listed = urls_in(**slice);
   merge(listed);
   if (all_ == before) co_return;
+  learned_.notify_all();
   std::string text;
   for (const std::string& url : listed) text += url + "\n";
   auto write = [file = file_, text] { return files::write_private(file, text); };
@@ -153,6 +216,10 @@ Task<void> ServerList::learn(client::Client* client) {
 
 Task<void> ServerList::follow(std::string ca_pem, client::Client* client, Callbacks callbacks) {
   callbacks_ = std::move(callbacks);
+  return race(monitor(std::move(ca_pem)), learn(client));
+}
+
+Task<void> ServerList::monitor(std::string ca_pem) {
   const auto ca = pki::Certificate::from_pem(ca_pem);
   std::string cluster_id = ca ? ca->fingerprint() : "";
   http::ClientOptions options;
@@ -160,8 +227,13 @@ Task<void> ServerList::follow(std::string ca_pem, client::Client* client, Callba
   options.tls.server_name = kServerName;
   options.connect_timeout = kResponseTimeout;
   http::Client http(env_, options);
-  TimePoint learn_at{};
-  for (;;) {
+  for (TimePoint check_at{};;) {
+    const bool responds = co_await choose_ready(&http);
+    if (responds && clock_.now() < check_at) {
+      const TimePoint next = all_.size() > 1 ? clock_.now() + kRetry : check_at;
+      co_await race(clock_.sleep_until(next), learned_.wait());
+      continue;
+    }
     const Result<void> responses = co_await check(&http, current_, cluster_id);
     if (!responses) log::debug("app", "server health check failed", {{"error", responses.error()}});
     const bool reached = responses || co_await fail_over(&http, cluster_id);
@@ -175,11 +247,8 @@ Task<void> ServerList::follow(std::string ca_pem, client::Client* client, Callba
         if (callbacks_.ca_changed) callbacks_.ca_changed(options.tls.ca_pem);
       }
     }
-    if (reached && clock_.now() >= learn_at) {
-      co_await learn(client);
-      learn_at = clock_.now() + kDiscoveryPeriod;
-    }
-    co_await clock_.sleep_for(reached ? kCheck : kRetry);
+    check_at = reached ? clock_.now() + kCheck : TimePoint();
+    co_await clock_.sleep_for(kRetry);
   }
 }
 

@@ -1,8 +1,8 @@
 // Server failover and clock synchronization for an agent.
 //
 // The server list consists of --server and the endpoints of the Service `kubernetes`, cached in
-// DATA_DIR/servers. If the current server does not respond, the agent switches to the next one that
-// does.
+// DATA_DIR/servers. If the current server is not ready, the agent switches to one that is. If none
+// is, it uses any that responds.
 //
 // A board without a battery boots in 1970, which would break certificate validation and the node's
 // timestamps. The cluster's time is therefore used while the local clock is off by more than
@@ -41,6 +41,9 @@ class ServerList {
   // of another cluster responds. Failed attempts are reported to `wait`, if given.
   Task<Result<api::Value>> handshake(std::string cluster_id, JoinWait* wait = nullptr);
 
+  // Makes handshake() try the current server last, after that failed to serve a request.
+  void demote_current();
+
   struct Callbacks {
     std::function<void()> moved;     // current() changed
     std::function<void()> learned;   // all() changed
@@ -55,7 +58,11 @@ class ServerList {
   Task<Result<void>> check(http::Client* http, std::string url, std::string cluster_id);
   Task<Result<void>> fetch_time(http::Client* http, std::string url);
   Task<bool> fail_over(http::Client* http, std::string cluster_id);
+  Task<void> monitor(std::string ca_pem);
+  Task<bool> choose_ready(http::Client* http);
+  void switch_to(const std::string& url);
   Task<void> learn(client::Client* client);
+  Task<void> adopt_list(std::vector<std::string> listed);
   void sync_clock(const api::Value& words);
   void merge(const std::vector<std::string>& listed);
 
@@ -67,6 +74,7 @@ class ServerList {
   std::string current_;
   std::string served_ca_pem_;  // from the latest verified response
   Callbacks callbacks_;
+  Signal learned_;
 };
 
 }  // namespace skiff::app

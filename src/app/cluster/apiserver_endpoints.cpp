@@ -1,16 +1,14 @@
-// In a high-availability cluster, sets the endpoints of the Service default/kubernetes to the
-// servers that the leader is in contact with.
+#include "cluster/apiserver_endpoints.hpp"
+
 #include <algorithm>
 
-#include "cluster/raft_membership.hpp"
+#include "cluster/readiness.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/api/views/discovery.hpp"
+#include "skiff/client/endpoints.hpp"
 
 namespace skiff::app {
 namespace {
-
-constexpr Duration kSettleDelay =
-    1s;  // several servers may change at once, and a stumble is no fall
-constexpr Duration kEndpointsSyncPeriod = 10s;  // health changes produce no event
 
 std::string host_of(const std::string& address) {
   const auto url = http::Url::parse(address);
@@ -61,19 +59,6 @@ api::Value slice_of(const std::vector<std::string>& addresses) {
   return doc;
 }
 
-}  // namespace
-
-std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
-                                          const std::string& own) {
-  const auto own_port = http::Url::parse(own)->port;
-  std::erase_if(addresses, [&](const std::string& address) {
-    const auto url = http::Url::parse(address);
-    return !url || url->port != own_port || url->host.starts_with("127.");
-  });
-  std::sort(addresses.begin(), addresses.end());
-  return addresses;
-}
-
 Task<Result<void>> write_endpoints(registry::Registry* registry,
                                    std::vector<std::string> addresses) {
   registry::WriteContext context;
@@ -97,34 +82,63 @@ Task<Result<void>> write_endpoints(registry::Registry* registry,
   co_return Result<void>();
 }
 
-// Only the leader knows which servers are reachable.
-Task<void> RaftMembership::reconcile_endpoints() {
-  store::Store& store = registry_->store();
-  std::vector<std::string> written;
-  for (;;) {
-    while (store.leader_role() != store::LeaderRole::here) {
-      written.clear();
-      co_await store.leader_changed();
-    }
-    std::vector<std::string> wanted;
-    std::size_t others = 0;
-    for (const raft::PeerStatus& p : log_->status().servers) {
-      others += p.self ? 0U : 1U;
-      if (p.self || p.healthy) wanted.push_back(p.server.address);
-    }
-    wanted = usable_endpoints(std::move(wanted), options_.own_url());
-    if (!wanted.empty() && wanted != written) {
-      const Result<void> ok = co_await write_endpoints(registry_, wanted);
-      if (ok) written = wanted;
-    }
-    // A single server needs no polling, because every change is signaled.
-    if (others == 0) {
-      co_await log_->status_changed();
-      co_await env_.clock->sleep_for(kSettleDelay);
-    } else {
-      co_await env_.clock->sleep_for(kEndpointsSyncPeriod);
+}  // namespace
+
+std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
+                                          const std::string& own) {
+  const auto own_port = http::Url::parse(own)->port;
+  std::erase_if(addresses, [&](const std::string& address) {
+    const auto url = http::Url::parse(address);
+    return !url || url->port != own_port || url->host.starts_with("127.");
+  });
+  std::sort(addresses.begin(), addresses.end());
+  return addresses;
+}
+
+std::vector<std::string> endpoint_urls(const api::Object& slice) {
+  const api::discoveryv1::EndpointSlice view(slice.root());
+  std::vector<std::string> out;
+  for (const auto port : view.ports()) {
+    for (const auto endpoint : view.endpoints()) {
+      for (const std::string& a : endpoint.addresses()) {
+        out.push_back("https://" + client::host_and_port(a, port.port()));
+      }
     }
   }
+  return out;
+}
+
+std::vector<std::string> ApiServerEndpoints::published() const {
+  const auto* kind = api::find_resource("discovery.k8s.io", "v1", "endpointslices");
+  const auto slice = registry_.get({kind, "default", "kubernetes", ""});
+  return slice ? endpoint_urls(*registry::object_of(*slice)) : std::vector<std::string>();
+}
+
+Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members) {
+  std::vector<std::string> others = usable_endpoints(std::move(members), own_);
+  std::erase(others, own_);
+  const ReadinessQuery query;
+  auto probing = probe_servers(&peers_, others, query);
+  const std::vector<Readiness> results = co_await std::move(probing);
+  const std::vector<std::string> current = published();
+  const std::set<std::string> failed_before = std::exchange(failed_, {});
+  std::vector<std::string> wanted(1, own_);
+  for (std::size_t i = 0; i < others.size(); ++i) {
+    const std::string& server = others[i];
+    if (!results[i].ready()) failed_.insert(server);
+    const bool listed = std::ranges::count(current, server) > 0;
+    if (results[i].ready() || (listed && !failed_before.contains(server))) {
+      wanted.push_back(server);
+    } else if (listed) {
+      log::warn("app", "removing a server from the kubernetes Service",
+                {{"server", server}, {"error", results[i].cause}});
+    }
+  }
+  wanted = usable_endpoints(std::move(wanted), own_);
+  if (wanted.empty() || (written_ && wanted == current)) co_return Result<void>();
+  const Result<void> outcome = co_await write_endpoints(&registry_, std::move(wanted));
+  written_ = outcome.has_value();
+  co_return outcome;
 }
 
 }  // namespace skiff::app

@@ -3,22 +3,29 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "cluster/apiserver_endpoints.hpp"
 #include "cluster/join.hpp"
 #include "cluster/raft_membership.hpp"
 #include "cluster/shared_tokens.hpp"
 #include "process/start_error.hpp"
 #include "server/server.hpp"
 #include "server/store.hpp"
+#include "skiff/apiserver/node_bindings.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/supervisor.hpp"
 
 namespace skiff::app {
 namespace {
 
-constexpr Duration kLivenessCheckPeriod = 5s;  // applies to the leader
-constexpr Duration kLeadCheck = 2s;            // whether it does
-
 std::string start_of(const std::string& cluster) { return cluster.substr(0, 12) + "..."; }
+
+std::vector<std::string> addresses_of(const std::vector<etcd::Candidate>& candidates) {
+  std::vector<std::string> out;
+  for (const etcd::Candidate& c : candidates) {
+    if (const auto record = ServerRecord::parse(c.about)) out.push_back(record->address);
+  }
+  return out;
+}
 
 }  // namespace
 
@@ -78,7 +85,12 @@ Result<http::Handler*> EtcdMembership::connect(const Identity& identity) {
     log::warn("app", "ignoring the local database because the datastore is etcd",
               {{"file", options_.data_dir + "/state.db"}});
   }
+  peers_ = std::make_unique<http::Client>(env_, http::ClientOptions{.tls = peer_tls(identity)});
   return nullptr;
+}
+
+Result<void> EtcdMembership::set_identity(const Identity& identity) {
+  return peers_->set_tls(peer_tls(identity));
 }
 
 Result<std::unique_ptr<store::Log>> EtcdMembership::open_log(
@@ -101,28 +113,15 @@ Task<void> EtcdMembership::leave_election() {
 }
 
 Task<void> EtcdMembership::reconcile_endpoints() {
-  std::vector<std::string> written;
   for (;;) {
-    bool is_leader = election_->is_leader();
-    if (is_leader) is_leader = co_await refresh_endpoints(&written);
-    if (!is_leader) written.clear();
-    co_await env_.clock->sleep_for(is_leader ? kLivenessCheckPeriod : kLeadCheck);
+    while (!election_->is_leader()) co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
+    ApiServerEndpoints endpoints(*registry_, *peers_, options_.own_url());
+    while (election_->is_leader()) {
+      const auto all = co_await election_->candidates();
+      if (all) co_await endpoints.sync(addresses_of(*all));
+      co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
+    }
   }
-}
-
-// False: to be tried again soon.
-Task<bool> EtcdMembership::refresh_endpoints(std::vector<std::string>* written) {
-  const auto all = co_await election_->candidates();
-  if (!all) co_return false;
-  std::vector<std::string> addresses;
-  for (const etcd::Candidate& c : *all) {
-    if (const auto record = ServerRecord::parse(c.about)) addresses.push_back(record->address);
-  }
-  addresses = usable_endpoints(std::move(addresses), options_.own_url());
-  if (addresses.empty() || addresses == *written) co_return true;
-  const Result<void> done = co_await write_endpoints(registry_, addresses);
-  if (done) *written = addresses;
-  co_return done.has_value();
 }
 
 Task<Result<void>> EtcdMembership::admit(ServerRecord role) {
@@ -151,7 +150,7 @@ api::Value EtcdMembership::describe(const etcd::Candidate& c) const {
 
 Task<Result<void>> EtcdMembership::remove(std::string /*name*/) {
   co_return Error{Code::conflict,
-                  "servers that use etcd need no removal; stop the server and it leaves the list"};
+                  "a server that uses etcd can be removed only after it has stopped"};
 }
 
 Task<api::Value> EtcdMembership::report() {
@@ -183,6 +182,11 @@ Task<api::Value> EtcdMembership::status() {
     if (!reason) out.set("error", reason.error().message);
   } else if (!all) {
     out.set("error", all.error().message);
+  }
+  for (const std::string& name : apiserver::NodeBindings(*registry_).server_names()) {
+    const bool present = !all || name == options_.node_name ||
+                         std::ranges::count(*all, name, &etcd::Candidate::name) > 0;
+    if (!present) out.member("absentServers").push_back(name);
   }
   out.set("servers", std::move(servers));
   co_return out;

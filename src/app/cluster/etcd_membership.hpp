@@ -27,30 +27,31 @@ class EtcdMembership final : public ClusterMembership {
   Result<http::Handler*> connect(const Identity& identity) override;
   Result<std::unique_ptr<store::Log>> open_log(
       std::shared_ptr<const store::Encryptor> encryptor) override;
+  Result<void> set_identity(const Identity& identity) override;
   etcd::Election* election() override { return election_.get(); }
 
-  // While leader, keeps the endpoints of default/kubernetes set to the live servers.
+  // While leader, keeps the endpoints of default/kubernetes set to the ready servers.
   void start(TaskGroup& group, std::function<void()> removed) override;
   Task<void> leave_election() override;
 
   // Fails with conflict if a live server has that name.
   Task<Result<void>> admit(ServerRecord role) override;
   Task<Result<void>> remove(std::string name) override;
-  // Returns "quorum" and "servers" like RaftMembership::status(). Queries etcd.
+  // Returns "quorum" and "servers" like RaftMembership::status(). Queries etcd. "absentServers"
+  // names those that have run and were not removed, but are not in contact with etcd.
   Task<api::Value> status();
   Task<api::Value> report() override;
   bool shared() const override { return true; }
-  std::string outage_cause() const override { return "etcd is unavailable"; }
 
  private:
   Task<void> reconcile_endpoints();
-  Task<bool> refresh_endpoints(std::vector<std::string>* written);
   api::Value describe(const etcd::Candidate& candidate) const;
 
   Env env_;
   ServerOptions options_;
   etcd::EtcdOptions settings_;
   std::unique_ptr<etcd::Election> election_;
+  std::unique_ptr<http::Client> peers_;  // for readiness probes
   TaskGroup tasks_;
 };
 

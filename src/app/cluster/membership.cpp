@@ -49,10 +49,15 @@ class SingleServer final : public ClusterMembership {
 
 }  // namespace
 
-Task<Result<void>> ClusterMembership::prepare() { co_return Result<void>(); }
-Task<Result<void>> ClusterMembership::remove_other_members(store::Store* /*store*/) {
-  co_return Error{Code::bad_request, "--cluster-reset requires a Raft cluster"};
+http::TlsClientOptions peer_tls(const Identity& identity) {
+  http::TlsClientOptions tls;
+  tls.ca_pem = identity.ca_pem;
+  tls.identity = {identity.peer.certificate_pem, identity.peer.key_pem};
+  tls.server_name = "kubernetes";  // in every server's certificate
+  return tls;
 }
+
+Task<Result<void>> ClusterMembership::prepare() { co_return Result<void>(); }
 Task<void> ClusterMembership::wait_for_state(store::Store* /*store*/) { co_return; }
 Task<void> ClusterMembership::leave_election() { co_return; }
 Task<void> ClusterMembership::transfer_leadership() { co_return; }

@@ -24,6 +24,9 @@ struct ServerRecord {
   std::string to_json() const;
 };
 
+// For connections from one server to another.
+http::TlsClientOptions peer_tls(const Identity& identity);
+
 // Used on the event loop only. Outlives the store. Steps do nothing unless overridden.
 class ClusterMembership {
  public:
@@ -37,8 +40,6 @@ class ClusterMembership {
   virtual Result<http::Handler*> connect(const Identity& /*identity*/) { return nullptr; }
   virtual Result<std::unique_ptr<store::Log>> open_log(
       std::shared_ptr<const store::Encryptor> encryptor) = 0;
-  // --cluster-reset: removes all other servers. Startup ends here.
-  virtual Task<Result<void>> remove_other_members(store::Store* store);
   // Returns once a joining server has received the cluster's state.
   virtual Task<void> wait_for_state(store::Store* store);
   // `registry` outlives the tasks of start() and all requests.
@@ -49,7 +50,7 @@ class ClusterMembership {
   // Shutdown, in this order, also after a failed startup.
 
   virtual Task<void> leave_election();       // after the controllers have stopped
-  virtual Task<void> transfer_leadership();  // before the port is closed
+  virtual Task<void> transfer_leadership();  // before the port is closed, if the store is open
   virtual Task<void> stop();                 // after the store is closed
 
   // Whether other servers can join and write to the datastore.
@@ -66,8 +67,8 @@ class ClusterMembership {
   virtual Task<api::Value> report() = 0;
   // URL of the server whose report() is more complete, or "".
   virtual std::string leader_address() const { return ""; }
-  // Why a store without a leader is unhealthy.
-  virtual std::string outage_cause() const { return "no quorum"; }
+  // Fails if this member cannot do its part, even though it may still serve reads.
+  virtual Result<void> check() const { return {}; }
 
  protected:
   registry::Registry* registry_ = nullptr;

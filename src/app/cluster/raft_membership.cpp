@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "cluster/apiserver_endpoints.hpp"
 #include "cluster/join.hpp"
 #include "cluster/shared_tokens.hpp"
 #include "process/start_error.hpp"
@@ -17,15 +18,18 @@ constexpr Duration kRetry = 1s;
 
 std::string membership_path(const std::string& data_dir) { return data_dir + "/server.json"; }
 
-http::TlsClientOptions peer_tls(const Identity& identity) {
-  http::TlsClientOptions tls;
-  tls.ca_pem = identity.ca_pem;
-  tls.identity = {identity.peer.certificate_pem, identity.peer.key_pem};
-  tls.server_name = "kubernetes";  // in every server's certificate
-  return tls;
+raft::Id parse_id(const std::string& text) { return std::strtoull(text.c_str(), nullptr, 10); }
+
+const ServerRecord* record_of(const std::vector<ServerRecord>& records, raft::Id id) {
+  const auto found = std::ranges::find(records, std::to_string(id), &ServerRecord::id);
+  return found == records.end() ? nullptr : &*found;
 }
 
-raft::Id parse_id(const std::string& text) { return std::strtoull(text.c_str(), nullptr, 10); }
+// A member without a record goes by its ID, so that it can be removed.
+std::string member_name(const std::vector<ServerRecord>& records, raft::Id id) {
+  const ServerRecord* record = record_of(records, id);
+  return record != nullptr ? record->name : std::to_string(id);
+}
 
 }  // namespace
 
@@ -153,6 +157,7 @@ Task<Result<void>> RaftMembership::prepare() {
 Result<http::Handler*> RaftMembership::connect(const Identity& identity) {
   raft::HttpNetworkOptions o;
   o.tls = peer_tls(identity);
+  peers_ = std::make_unique<http::Client>(env_, http::ClientOptions{.tls = o.tls});
   network_ = raft::make_http_network(env_, std::move(o));
   return &network_->handler();
 }
@@ -190,6 +195,7 @@ Task<api::Value> RaftMembership::report() {
 }
 
 Result<void> RaftMembership::set_identity(const Identity& identity) {
+  SKIFF_CHECK(peers_->set_tls(peer_tls(identity)));
   return network_->set_tls(peer_tls(identity));
 }
 
@@ -209,6 +215,10 @@ Result<std::unique_ptr<store::Log>> RaftMembership::make_log(
   o.network = network_.get();
   o.entries = entries_.get();
   o.encryptor = std::move(encryptor);
+  if (options_.raft_election_interval > Duration::zero()) {
+    o.election_timeout = options_.raft_election_interval;
+    o.heartbeat = std::min(o.heartbeat, o.election_timeout / 3);
+  }
 #if defined(__SANITIZE_THREAD__)
   // ThreadSanitizer slows the event loop so much that ordinary requests would cause elections.
   o.election_timeout *= 4;
@@ -217,23 +227,6 @@ Result<std::unique_ptr<store::Log>> RaftMembership::make_log(
   SKIFF_TRY(auto log, raft::make_raft_log(env_, std::move(o)));
   log_ = log.get();
   return std::unique_ptr<store::Log>(std::move(log));
-}
-
-Task<Result<void>> RaftMembership::remove_other_members(store::Store* store) {
-  std::vector<store::Op> ops;
-  for (const ServerRecord& r : server_records(*store)) {
-    if (r.id == std::to_string(me_.id)) continue;
-    store::Op op;
-    op.type = store::Op::Type::erase;
-    op.key = std::string(kServerRecords) + r.name;
-    ops.push_back(std::move(op));
-  }
-  if (ops.empty()) co_return Result<void>();
-  const auto verdicts = co_await store->commit(std::move(ops));
-  for (const auto& v : verdicts) {
-    if (!v) co_return v.error();
-  }
-  co_return Result<void>();
 }
 
 void RaftMembership::start(TaskGroup& group, std::function<void()> removed) {
@@ -311,66 +304,103 @@ Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
   removed();
 }
 
-Task<Result<void>> RaftMembership::admit(ServerRecord role) {
+// Only the leader can be sure of a quorum to write its observations.
+Task<void> RaftMembership::reconcile_endpoints() {
   store::Store& store = registry_->store();
-  const std::string key = std::string(kServerRecords) + role.name;
-  const raft::Id id = parse_id(role.id);
-  if (id == 0) co_return Error{Code::bad_request, "the join request has no server ID"};
-  const auto have = store.get(key);
-  if (have) {
-    const auto old = ServerRecord::parse((*have)->value);
-    if (!old || old->id != role.id) {
-      co_return Error{
-          Code::already_exists,
-          "this cluster has a server named " + role.name + " already, at " +
-              (old ? old->address : "an unknown address") +
-              "; use another --node-name, or remove the old server with skiff server remove " +
-              role.name};
+  for (;;) {
+    while (store.leader_role() != store::LeaderRole::here) co_await store.leader_changed();
+    ApiServerEndpoints endpoints(*registry_, *peers_, options_.own_url());
+    while (store.leader_role() == store::LeaderRole::here) {
+      std::vector<std::string> members;
+      for (const raft::PeerStatus& p : log_->status().servers) members.push_back(p.server.address);
+      const Result<void> synced = co_await endpoints.sync(std::move(members));
+      // A single server needs no polling.
+      if (synced && log_->status().servers.size() == 1) co_await log_->status_changed();
+      co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
     }
   }
-  store::Op op;
-  op.key = key;
-  op.value = role.to_json();
-  op.expect = have ? (*have)->modified : 0;
-  std::vector<store::Op> ops;
-  ops.push_back(std::move(op));
-  auto verdicts = co_await store.commit(std::move(ops));
+}
+
+Result<void> RaftMembership::check_newcomer(const ServerRecord& newcomer) const {
+  const std::vector<ServerRecord> records = server_records(registry_->store());
+  for (const raft::PeerStatus& member : log_->status().servers) {
+    if (member.server.id == parse_id(newcomer.id)) continue;  // it repeats its request
+    const std::string name = member_name(records, member.server.id);
+    if (name != newcomer.name && member.server.address != newcomer.address) continue;
+    return Error{Code::already_exists, "this cluster has a server named " + name + " already, at " +
+                                           member.server.address + "; use another " +
+                                           (name == newcomer.name ? "--node-name" : "address") +
+                                           ", or remove the old server with skiff server remove " +
+                                           name};
+  }
+  return {};
+}
+
+// `expect` is the record's present revision, or 0 if there is none. Returns the new one.
+Task<Result<store::Revision>> RaftMembership::write_record(ServerRecord record,
+                                                           store::Revision expect) {
+  std::vector<store::Op> ops(1);
+  ops[0].key = std::string(kServerRecords) + record.name;
+  ops[0].value = record.to_json();
+  ops[0].expect = expect;
+  const auto verdicts = co_await registry_->store().commit(std::move(ops));
   if (!verdicts.front()) co_return verdicts.front().error();
+  co_return (*verdicts.front())->modified;
+}
+
+Task<Result<void>> RaftMembership::admit(ServerRecord role) {
+  store::Store& store = registry_->store();
+  const raft::Id id = parse_id(role.id);
+  if (id == 0) co_return Error{Code::bad_request, "the join request has no server ID"};
+  SKIFF_CO_CHECK(co_await store.barrier());
+  SKIFF_CO_CHECK(check_newcomer(role));
+  const auto have = store.get(std::string(kServerRecords) + role.name);
+  auto claiming = write_record(role, have ? (*have)->modified : 0);
+  SKIFF_CO_TRY(const store::Revision claimed, co_await std::move(claiming));
   raft::Server server{id, role.address, raft::Role::standby};
-  const Result<void> added = co_await log_->add(std::move(server));
-  if (added || have) co_return added;
-  store::Op undo;
-  undo.type = store::Op::Type::erase;
-  undo.key = key;
-  undo.expect = (*verdicts.front())->modified;
-  std::vector<store::Op> undos;
-  undos.push_back(std::move(undo));
-  co_await store.commit(std::move(undos));
-  co_return added;
+  SKIFF_CO_CHECK(co_await log_->add(std::move(server)));
+  // Until now, another newcomer of this name could take the record for a leftover and replace it.
+  // Writing it again makes exactly one of the two fail.
+  auto confirming = write_record(role, claimed);
+  const auto confirmed = co_await std::move(confirming);
+  if (confirmed) co_return Result<void>();
+  if (confirmed.error().code != Code::conflict) co_return confirmed.error();
+  const std::vector<ServerRecord> records = server_records(store);
+  if (record_of(records, id) != nullptr) co_return Result<void>();  // its own repeated request
+  SKIFF_CO_CHECK(co_await log_->remove(id));
+  co_return Error{Code::already_exists,
+                  "another server is joining as " + role.name + "; use another --node-name"};
 }
 
 Task<Result<void>> RaftMembership::remove(std::string name) {
   store::Store& store = registry_->store();
+  SKIFF_CO_CHECK(co_await store.barrier());
+  const std::vector<ServerRecord> records = server_records(store);
+  const raft::RaftStatus status = log_->status();
+  const auto member = std::ranges::find_if(status.servers, [&](const raft::PeerStatus& p) {
+    return member_name(records, p.server.id) == name;
+  });
   const std::string key = std::string(kServerRecords) + name;
-  const auto have = store.get(key);
-  if (!have) {
+  const auto record = store.get(key);
+  if (member == status.servers.end() && !record) {
     co_return Error{Code::not_found,
                     "there is no server named " + name + ": skiff status shows them"};
   }
-  SKIFF_CO_TRY(const ServerRecord record, ServerRecord::parse((*have)->value));
-  const Result<void> removed = co_await log_->remove(parse_id(record.id));
-  if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-  store::Op op;
-  op.type = store::Op::Type::erase;
-  op.key = key;
-  std::vector<store::Op> ops;
-  ops.push_back(std::move(op));
-  const auto verdicts = co_await store.commit(std::move(ops));
-  // A server that removed itself may be unable to write. The leftover record is harmless.
-  if (!verdicts.front() && verdicts.front().error().code != Code::unavailable) {
-    co_return verdicts.front().error();
-  }
+  if (member != status.servers.end()) SKIFF_CO_CHECK(co_await log_->remove(member->server.id));
+  if (!record) co_return Result<void>();
+  std::vector<store::Op> ops(1);
+  ops[0].type = store::Op::Type::erase;
+  ops[0].key = key;
+  ops[0].expect = (*record)->modified;
+  // A server that removed itself cannot write, but a leftover record has no effect.
+  co_await store.commit(std::move(ops));
   co_return Result<void>();
+}
+
+Result<void> RaftMembership::check() const {
+  const std::string failure = log_->status().failure;
+  if (failure.empty()) return {};
+  return unavailable(failure);
 }
 
 std::string RaftMembership::leader_address() const {
@@ -400,17 +430,15 @@ api::Value RaftMembership::status() const {
   const raft::RaftStatus s = log_->status();
   const auto records = server_records(registry_->store());
   for (const raft::PeerStatus& p : s.servers) {
-    const auto r = std::find_if(records.begin(), records.end(), [&](const ServerRecord& record) {
-      return record.id == std::to_string(p.server.id);
-    });
+    const ServerRecord* record = record_of(records, p.server.id);
     api::Value one = api::Value::object(
-        {{"name", r == records.end() ? "?" : r->name},
+        {{"name", member_name(records, p.server.id)},
          {"address", p.server.address},
          {"role", p.leader || p.server.id == s.leader ? "leader" : name_of(p.server.role)},
          {"self", p.self},
          {"healthy", p.healthy},
          {"lag", p.lag}});
-    one.set("version", r == records.end() ? "" : r->version);
+    one.set("version", record == nullptr ? "" : record->version);
     if (p.last_contact) {
       one.set("lastContactMs",
               std::chrono::round<std::chrono::milliseconds>(*p.last_contact).count());

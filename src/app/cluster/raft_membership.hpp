@@ -30,17 +30,10 @@ struct Membership {
   Result<void> write(const std::string& data_dir) const;
 };
 
+// Records give members their names. One whose ID is not in the Raft configuration is left over from
+// a restore, a reset or a removal, and has no effect.
 inline constexpr std::string_view kServerRecords = "/skiff/servers/";
 std::vector<ServerRecord> server_records(const store::Store& store);
-
-// Returns, sorted, the `addresses` (https://HOST:PORT) usable as endpoints of default/kubernetes.
-// An Endpoints subset has one port, so only those with the port of `own` qualify.
-std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
-                                          const std::string& own);
-// Sets the endpoints of default/kubernetes to `addresses` (not empty). `registry` must outlive the
-// call.
-Task<Result<void>> write_endpoints(registry::Registry* registry,
-                                   std::vector<std::string> addresses);
 
 class RaftMembership final : public ClusterMembership {
  public:
@@ -63,8 +56,6 @@ class RaftMembership final : public ClusterMembership {
   Result<std::unique_ptr<store::Log>> make_log(std::unique_ptr<store::Log> inner,
                                                std::shared_ptr<const store::Encryptor> encryptor);
 
-  // Removes the other members for --cluster-reset. Call after opening the store.
-  Task<Result<void>> remove_other_members(store::Store* store) override;
   // Writes this server's record, becomes a voter, maintains the kubernetes endpoints. `removed` is
   // called once, when this server is removed from the cluster.
   void start(TaskGroup& group, std::function<void()> removed) override;
@@ -76,6 +67,7 @@ class RaftMembership final : public ClusterMembership {
   // Writes a joining server's record and adds it to the Raft configuration.
   Task<Result<void>> admit(ServerRecord role) override;
   Task<Result<void>> remove(std::string name) override;
+  Result<void> check() const override;
   api::Value status() const;
   Task<api::Value> report() override;
   bool shared() const override { return true; }
@@ -88,6 +80,8 @@ class RaftMembership final : public ClusterMembership {
 
  private:
   Result<void> check_new_directory() const;
+  Result<void> check_newcomer(const ServerRecord& newcomer) const;
+  Task<Result<store::Revision>> write_record(ServerRecord record, store::Revision expect);
   Task<void> register_member();
   Task<void> become_voter();
   Task<void> watch_removal(std::function<void()> removed);
@@ -99,6 +93,7 @@ class RaftMembership final : public ClusterMembership {
   Membership me_;
   bool first_start_ = false;
   std::unique_ptr<raft::HttpNetwork> network_;
+  std::unique_ptr<http::Client> peers_;  // for readiness probes
   std::unique_ptr<raft::Entries> entries_;
   raft::RaftLog* log_ = nullptr;  // owned by the store
   std::optional<raft::Index> settle_mark_;

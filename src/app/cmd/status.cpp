@@ -90,11 +90,12 @@ void print_table(const api::Value& status) {
       status["datastore"].as_string().c_str(), static_cast<long long>(status["revision"].as_int()),
       static_cast<long long>(status["compacted"].as_int()), status["servedBy"].as_string().c_str());
   if (over_etcd(status) && !status["quorum"].as_bool()) {
-    std::printf("NO ETCD: writes fail, reads may be stale.\n");
+    std::printf("NO ETCD: writes and consistent reads fail.\n");
   } else if (!status["quorum"].as_bool()) {
     std::printf(
-        "NO QUORUM: writes fail, reads may be stale. Restart the failed servers; if they are "
-        "permanently lost, see skiff server --cluster-reset.\n");
+        "NO QUORUM: writes and consistent reads fail. Restart the failed servers. If they are "
+        "permanently lost, stop one surviving server and run skiff server --cluster-reset "
+        "there.\n");
   }
   if (const std::string& failure = status["error"].as_string(); !failure.empty()) {
     std::printf("error: %s\n", failure.c_str());
@@ -130,19 +131,22 @@ Task<Result<Health>> read_health(Env env, client::HttpClient* client, const api:
   co_return health;
 }
 
-void print_warnings(const std::string& summary, const Health& health) {
+void print_warnings(const std::string& summary, const std::vector<Health::Warning>& warnings) {
   std::printf("%s. %s\n", summary.c_str(),
-              health.warnings.empty() ? "Nothing needs attention." : "Warnings:");
-  for (const Health::Warning& w : health.warnings) {
+              warnings.empty() ? "Nothing needs attention." : "Warnings:");
+  for (const Health::Warning& w : warnings) {
     std::printf("! %s\n    %s\n", w.what.c_str(), w.advice.c_str());
   }
   std::printf("\n");
 }
 
 // Prints node, pod and server health, with a remedy for each problem.
-void print_health(const Result<Health>& health) {
-  if (health) return print_warnings(health->nodes + "; " + health->pods, *health);
-  std::printf("The health of nodes and pods is unknown: %s\n\n", health.error().message.c_str());
+void print_health(const Result<Health>& health, const api::Value& status) {
+  if (health) return print_warnings(health->nodes + "; " + health->pods, health->warnings);
+  const std::string unknown = "The health of nodes and pods is unknown: " + health.error().message;
+  const std::vector<Health::Warning> warnings = machine_warnings(status, api::Value());
+  if (!warnings.empty()) return print_warnings(unknown, warnings);
+  std::printf("%s\n\n", unknown.c_str());
 }
 
 void print_moved_ports(const Health& health) {
@@ -183,7 +187,8 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments requested, std::st
     co_return error;
   }
   const api::Value nodes = api::Value::object({{"items", api::Value::array({(*node)->root()})}});
-  print_warnings("This is the agent " + name, cluster_health(api::Value(), nodes, Workloads()));
+  print_warnings("This is the agent " + name,
+                 cluster_health(api::Value(), nodes, Workloads()).warnings);
   std::printf("For the whole cluster, run skiff status on a server.\n");
   co_return Result<void>();
 }
@@ -202,17 +207,20 @@ Task<Result<void>> show_cluster_status(Env env, StatusArguments requested) {
   const bool json = requested.output.json();
   Result<Health> health = unavailable("the datastore has no quorum");
   const std::string flags = requested.cluster.as_flags();
-  if (!json || status["quorum"].as_bool()) {
+  const bool readable = status["quorum"].as_bool() && status["ready"].as_bool(true);
+  if (readable) {
     health = co_await read_health(env, client.get(), &status, flags);
+  } else if (status["quorum"].as_bool()) {
+    health = unavailable("this server is not ready, so run skiff status on another one");
   }
   if (json) {
     status.set("health", describe_health(health));
     print_json(status);
   } else {
-    print_health(health);
+    print_health(health, status);
     print_table(status);
     if (health) print_moved_ports(*health);
-    co_await print_manifests(client.get());
+    if (readable) co_await print_manifests(client.get());
   }
   co_return Result<void>();
 }

@@ -69,12 +69,36 @@ void check_node(const Value& node, Health& out) {
   }
 }
 
+// Removing a member takes a quorum, and a server that uses etcd must have stopped.
+void check_members(const Value& server, Health& out) {
+  const bool removable = server["datastore"].as_string() == "raft" && server["quorum"].as_bool();
+  const auto removal = [](const std::string& name) {
+    return "; if it is permanently lost: skiff server remove " + name;
+  };
+  for (const Value& member : server["servers"].items()) {
+    if (member["healthy"].as_bool()) continue;
+    const std::string& name = member["name"].as_string();
+    out.warnings.push_back({"server " + name + " is unhealthy: " +
+                                std::string(member["error"].as_string_or("unknown cause")),
+                            "check that skiff runs on that machine, and its log, disk and network" +
+                                (removable ? removal(name) : "")});
+  }
+  for (const Value& absent : server["absentServers"].items()) {
+    const std::string& name = absent.as_string();
+    out.warnings.push_back({"server " + name + " has stopped or cannot reach etcd",
+                            "start skiff on that machine, or see its log" + removal(name)});
+  }
+}
+
 void check_server(const Value& server, Health& out) {
   if (server.has("quorum") && !server["quorum"].as_bool()) {
+    const bool raft = server["datastore"].as_string() == "raft";
     out.warnings.push_back({"server " + server["servedBy"].as_string() +
                                 " cannot write, so the state of nodes and pods may be outdated",
-                            "restart the failed servers, or restore the connection to them"});
+                            raft ? "restart the failed servers, or restore the connection to them"
+                                 : "restart etcd, or restore the connection to it"});
   }
+  check_members(server, out);
   add_reported_warnings(server["warnings"], out);
   for (const Value& failure : server["snapshotTroubles"].items()) {
     out.warnings.push_back(

@@ -10,6 +10,7 @@
 #include "cluster/shared_tokens.hpp"
 #include "localcluster/user.hpp"
 #include "options/access_options.hpp"
+#include "options/cluster_options.hpp"
 #include "options/config_files.hpp"
 #include "options/flag_list.hpp"
 #include "options/node_identity.hpp"
@@ -157,6 +158,9 @@ void add_flags(kubectl::Flags& f, ServerOptions& o) {
         "file with the token that admits only agents; overrides --agent-token");
   f.add("cluster-reset", &o.cluster_reset, "",
         "recover from permanent loss of quorum: make this server the only member, then exit");
+  f.add("raft-election-timeout", &o.raft_election_timeout, "DURATION",
+        "in a high-availability cluster, how long a server waits for the leader before it starts "
+        "an election; set the same value on all servers (default 450ms)");
   f.group("Node");
   f.add("node-name", &o.node_name, "NAME",
         "node name (default: the name used at the last start, or else the host name)");
@@ -244,31 +248,6 @@ void add_node_flags(kubectl::Flags& f, ServerOptions& o) {
         "CNI configuration directory, for --pod-network cni (default /etc/cni/net.d)");
   f.add("cni-bin-dir", &o.cni_plugin_dirs, "DIR,...",
         "CNI plugin directories, for --pod-network cni (default /opt/cni/bin,/usr/lib/cni)");
-}
-
-Result<void> check_cluster(const ServerOptions& o) {
-  if (o.cluster_init && !o.server.empty()) {
-    return bad_request("--cluster-init and --server are mutually exclusive");
-  }
-  if (!o.agent_token.empty() && (!is_shared_token(o.agent_token) || o.agent_token == o.token)) {
-    return bad_request(
-        "--agent-token must have at least 16 characters and differ from --token; generate one with "
-        "openssl rand -hex 16");
-  }
-  const bool several = o.cluster_init || o.cluster_reset || !o.server.empty();
-  if (o.external_datastore() && (o.cluster_init || o.cluster_reset)) {
-    return bad_request(
-        "--cluster-init and --cluster-reset cannot be used with etcd: servers that share an etcd "
-        "already form a cluster");
-  }
-  if (several && !o.external_datastore() && o.datastore != "sqlite") {
-    return bad_request("high availability requires a persistent datastore; remove --datastore " +
-                       o.datastore);
-  }
-  if (!o.server.empty() && !o.server.starts_with("https://")) {
-    return bad_request("--server " + o.server + ": expected https://HOST:PORT");
-  }
-  return {};
 }
 
 Result<void> check_store(ServerOptions& o) {

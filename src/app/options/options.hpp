@@ -81,7 +81,9 @@ struct ServerOptions {
   std::string config;
   bool cluster_init = false;
   bool cluster_reset = false;
-  std::string server;  // the server to join, using `token`
+  std::string raft_election_timeout;
+  Duration raft_election_interval{};  // the same as a duration; 0: the default
+  std::string server;                 // the server to join, using `token`
   // For an agent: all configured servers. `server` is the current one.
   std::vector<std::string> servers;
   std::string scheduler_config;  // a file with a KubeSchedulerConfiguration

@@ -126,9 +126,15 @@ Result<void> check_state_is_present(const ServerOptions& options) {
 
 Error with_recovery_advice(Error error, const ServerOptions& options) {
   const std::string& data_dir = options.data_dir;
-  if (is_present(data_dir + "/server.json") || NodeRecord::read(data_dir).datastore == "raft") {
-    error.message += "; if other servers are running, run skiff server remove " +
-                     options.node_name + " on one and join again with an empty data directory";
+  const bool member =
+      is_present(data_dir + "/server.json") || NodeRecord::read(data_dir).datastore == "raft";
+  if (member) {
+    error.message +=
+        "; if another server is intact, run skiff server remove " + options.node_name +
+        " there (or skiff server --cluster-reset, if the intact servers are no majority), and join "
+        "again with an empty data directory, --server and --token; if none is, move " +
+        data_dir + "/server.json and " + data_dir +
+        "/raft away, and start with --cluster-init after a restore";
   }
   const std::string directory =
       options.snapshot_dir.empty() ? data_dir + "/snapshots" : options.snapshot_dir;

@@ -1,11 +1,13 @@
 #include "server/cluster_api.hpp"
 
 #include "cluster/join.hpp"
+#include "cluster/readiness.hpp"
 #include "cluster/trust.hpp"
 #include "server/server.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/apiserver/node_bindings.hpp"
+#include "skiff/apiserver/readiness.hpp"
 #include "skiff/base/loop_latency.hpp"
 #include "skiff/base/seconds.hpp"
 #include "skiff/pki/certificate.hpp"
@@ -171,6 +173,7 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
 
 Task<ClusterApi::Response> ClusterApi::status(bool local) {
   Response out = co_await servers(local);
+  if (out && !local && membership_.shared()) co_await measure_readiness(&*out);
   api::Value failures = api::Value::array();
   for (std::string& failure : snapshots_.failures()) failures.push_back(std::move(failure));
   if (out && failures.size() > 0) out->set("snapshotTroubles", std::move(failures));
@@ -191,9 +194,7 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   const std::string leader = local ? "" : membership_.leader_address();
   if (leader.empty()) co_return out;
   http::ClientOptions o;
-  o.tls.ca_pem = identity_.ca_pem;
-  o.tls.identity = {identity_.peer.certificate_pem, identity_.peer.key_pem};
-  o.tls.server_name = "kubernetes";
+  o.tls = peer_tls(identity_);
   o.connect_timeout = 1s;
   http::Client client(env_, std::move(o));
   http::ClientRequest request;
@@ -204,6 +205,39 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   auto theirs = api::parse_json(responded->body);
   if (!theirs) co_return out;
   co_return std::move(*theirs);
+}
+
+// Being in contact with the leader or with etcd does not mean that a server can serve. Sets "ready"
+// for this server, and corrects "quorum" and the members' health.
+Task<void> ClusterApi::measure_readiness(api::Value* report) {
+  Result<void> own = membership_.check();
+  if (own) own = co_await apiserver::check_consistent_read(env_.clock, &registry_.store());
+  report->set("ready", own.has_value());
+  const auto mark_unhealthy = [](api::Value* member, const std::string& cause) {
+    member->set("healthy", false);
+    member->set("error", cause);
+  };
+  std::vector<api::Value*> others;
+  std::vector<std::string> addresses;
+  for (api::Value& member : report->member("servers").mutable_items()) {
+    if (member["name"].as_string() == options_.node_name) {
+      if (!own) mark_unhealthy(&member, "not ready: " + own.error().message);
+    } else if (member["healthy"].as_bool()) {
+      others.push_back(&member);
+      addresses.push_back(member["address"].as_string());
+    }
+  }
+  http::ClientOptions options;
+  options.tls = peer_tls(identity_);
+  http::Client client(env_, std::move(options));
+  ReadinessQuery query;
+  query.components = true;
+  auto probing = probe_servers(&client, std::move(addresses), query);
+  const std::vector<Readiness> results = co_await std::move(probing);
+  for (std::size_t i = 0; i < others.size(); ++i) {
+    if (!results[i].ready()) mark_unhealthy(others[i], results[i].cause);
+  }
+  if (!own && std::ranges::none_of(results, &Readiness::ready)) report->set("quorum", false);
 }
 
 Task<ClusterApi::Response> ClusterApi::add_encryption_key(const http::Request* request) {

@@ -4,7 +4,8 @@
 //   POST   join                adds a server; requires a valid token (join.hpp)
 //   POST   node-certificate    {"certificate": PEM, "request": PEM}: renews an expired node
 //                              certificate; requires its private key
-//   GET    status              servers, roles, lag, health; ?local=true: this server's view
+//   GET    status              servers, roles, lag and measured readiness; ?local=true: only this
+//                              server's view, without contacting the others
 //   DELETE servers/NAME        removes a server
 //   GET    encryption          key IDs and the progress of key rotation
 //   POST   encryption/keys     {"key": TEXT, "encrypt": BOOL}
@@ -46,6 +47,7 @@ class ClusterApi final : public http::Handler {
   Task<Response> remove_server(std::string name);
   Task<Response> status(bool local);
   Task<Response> servers(bool local);
+  Task<void> measure_readiness(api::Value* report);
   Task<Response> add_encryption_key(const http::Request* request);
 
   Env env_;

@@ -132,7 +132,7 @@ class Server {
     SKIFF_CO_TRY(identity_, advised(load_or_create_identity(env_, options_, service_ip_)));
     SKIFF_CO_TRY(encryption_, Encryption::open(env_, options_));
     SKIFF_CO_CHECK(co_await open());
-    if (options_.cluster_reset) co_return co_await membership_->remove_other_members(store_.get());
+    if (options_.cluster_reset) co_return Result<void>();
     co_await membership_->wait_for_state(store_.get());
     SKIFF_CO_CHECK(co_await start_api());
     SKIFF_CO_CHECK(write_startup_files());
@@ -298,7 +298,7 @@ class Server {
     SKIFF_CO_TRY(auto access, access_settings(*options_.access, options_.data_dir));
     SKIFF_CO_TRY(access_, co_await apiserver::Access::make(api_env_, std::move(access)));
     api_options.access = access_.get();
-    api_options.checks.push_back(store_check());
+    api_options.checks.push_back({"membership", [this] { return membership_->check(); }});
     api_options.checks.push_back({"components", [this] { return supervision_.check(); }});
     SKIFF_CO_TRY(snapshots_,
                  ServerSnapshots::make(env_, options_, identity_, *encryption_, *store_));
@@ -339,19 +339,6 @@ class Server {
     if (worker_) worker_->problems().append_unpublished(out);
     append_ca_expiry(identity_.ca_pem, clock_.wall(), out);
     return out;
-  }
-
-  apiserver::HealthCheck store_check() {
-    store::Store* store = store_.get();
-    apiserver::HealthCheck check;
-    check.name = "store";
-    const std::string none = membership_->outage_cause() + ": reads may be stale, writes fail";
-    check.check = [store, none]() -> Result<void> {
-      if (const auto error = store->failing()) return *error;
-      if (store->leader_role() != store::LeaderRole::none) return {};
-      return Error{Code::unavailable, none};
-    };
-    return check;
   }
 
   Result<void> write_kubeconfigs() {
@@ -440,7 +427,7 @@ class Server {
     api_->set_kubelet_tls(node_client_tls(fresh));
     warn_on_failure("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(tls_identity(fresh.front_proxy));
-    warn_on_failure("Raft transport", membership_->set_identity(fresh));
+    warn_on_failure("connections to other servers", membership_->set_identity(fresh));
     worker_->set_identity(fresh);
   }
 
@@ -519,8 +506,7 @@ class Server {
     manifests_.reset();
     leader_.reset();
     stopping_ = "leadership transfer";
-    if (membership_)
-      co_await membership_->transfer_leadership();  // while peers are still connected
+    if (store_) co_await membership_->transfer_leadership();  // while peers are still connected
     stopping_ = "open connections";
     if (tunnels_) co_await tunnels_->stop();
     if (listening_) co_await https_->stop(2s);

@@ -49,6 +49,7 @@ Result<etcd::EtcdOptions> etcd_options(const ServerOptions& options, std::string
     o.password.pop_back();
   }
   o.history = options.history_age;
+  o.lease = 6s;  // a failed leader must be replaced in time to start a pod within 10 seconds
   return o;
 }
 

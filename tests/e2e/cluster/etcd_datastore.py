@@ -393,6 +393,7 @@ def etcd_hangs():
         began = time.monotonic()
         wait_for("/readyz fails", lambda: a.ask("GET", "/readyz")[0] != 200, HANGS + 1)
         print(f"     etcd that hangs is noticed after {time.monotonic() - began:.1f} s")
+        wait_for("the connection is given up", lambda: a.metric("skiff_etcd_connected") == 0, HANGS + 1)
         began = time.monotonic()
         status, document, _ = a.ask("POST", MAPS, config_map("nobody"))
         check(status == 503 and time.monotonic() - began < 2, f"{status} {document}")
@@ -445,6 +446,8 @@ def the_leader_dies():
     print(f"     kill -9 of the leader to the pods' objects: {time.monotonic() - began:.1f} s")
     # Its lease in etcd ran out, and so it is gone from the list.
     check([(s["name"], s["role"]) for s in b.status()["servers"]] == [("b", "leader")], b.status())
+    shown = b.command("status")
+    check("! server a has stopped" in shown and "skiff server remove a" in shown, shown)
     wait_for("default/kubernetes leads to the living", lambda: endpoints() == [b.ip], 10)
     a.start()
     wait_for("the pods run", lambda: all(p["status"]["phase"] == "Running" for p in

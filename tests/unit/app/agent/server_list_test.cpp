@@ -143,6 +143,25 @@ TEST_CASE("an agent fails over to another server and updates its server list") {
   CHECK(again.all() == std::vector<std::string>{Fixture::url(*first), Fixture::url(*second)});
 }
 
+TEST_CASE("an agent whose server failed its join tries another one") {
+  Fixture fixture;
+  const auto first = fixture.serve();
+  const auto second = fixture.serve();
+  ServerList servers(fixture.agent, fixture.clock, {Fixture::url(*first), Fixture::url(*second)},
+                     fixture.directory.path + "/servers");
+  auto test = [&]() -> Task<void> {
+    for (int attempt = 0; attempt < 3; ++attempt) {
+      const auto words = co_await servers.handshake(fixture.authority.certificate().fingerprint());
+      CHECK(words.has_value());
+      CHECK(servers.current() == Fixture::url(attempt == 1 ? *second : *first));
+      servers.demote_current();
+    }
+    co_await first->stop(Duration::zero());
+    co_await second->stop(Duration::zero());
+  };
+  fixture.run(test());
+}
+
 TEST_CASE("a clock offset applies only while the system clock is wrong") {
   VirtualClock machine;
   OffsetClock clock(machine);

@@ -1,6 +1,6 @@
 #include <catch2/catch_test_macros.hpp>
 
-#include "cluster/raft_membership.hpp"
+#include "cluster/apiserver_endpoints.hpp"
 
 using namespace skiff::app;
 

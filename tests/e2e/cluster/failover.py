@@ -1,0 +1,164 @@
+#!/usr/bin/env python3
+"""Agents, and pods that use the Service `kubernetes`, leave a server that is cut off from the others or silent, and lose
+their connections to it. One agent has the nftables proxy, the other the userspace proxy."""
+import json
+import re
+import subprocess
+import sys
+import threading
+import time
+
+import harness
+from harness import check, wait_for
+from multinode import Agent, TestCluster, run
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+
+PODS = "/api/v1/namespaces/default/pods"
+# Starts a watch on each server through the Service, sends nothing further, and prints the servers whose watch ends.
+WATCHER = """
+import http.client, json, ssl, sys, threading
+tls = ssl.create_default_context(cafile=sys.argv[1] + "/ca.crt")
+tls.load_cert_chain(sys.argv[1] + "/admin.crt", sys.argv[1] + "/admin.key")
+watches = {}
+while len(watches) < 3:
+    link = http.client.HTTPSConnection("10.43.0.1", context=tls)
+    link.request("GET", "/skiff/v1/status?local=true")
+    server = json.load(link.getresponse())["servedBy"]
+    if server not in watches:
+        link.request("GET", "/api/v1/namespaces/none/secrets?watch=true")
+        watches[server] = link.getresponse()
+print("watching", flush=True)
+def wait(server):
+    try:
+        watches[server].read()
+    finally:
+        print(server, flush=True)
+for server in watches:
+    threading.Thread(target=wait, args=(server,)).start()
+"""
+
+testbed = TestCluster(["--disable", "kubelet,ingress"])
+servers = a, b, c = [testbed.servers[n] for n in "abc"]
+agents = [Agent(testbed, "g", 4), Agent(testbed, "h", 5)]
+watchers = []
+
+
+class Watcher:
+    """WATCHER in the network namespace of one of the agent's pods."""
+
+    def __init__(self, agent):
+        pid = harness.children_of(harness.shims_of(agent.state)[0])[0]
+        self.process = subprocess.Popen(["nsenter", "-t", str(pid), "-n", sys.executable, "-c", WATCHER, str(a.data / "pki")],
+                                        stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        watchers.append(self)
+        self.lines = []
+        threading.Thread(daemon=True, target=self.read).start()
+
+    def read(self):
+        for line in self.process.stdout:
+            self.lines.append(line.strip())
+
+    def stop(self):
+        self.process.kill()
+        self.process.wait()
+
+
+def server_of(agent):
+    address = re.search(r"server: \"?https://([\d.]+)", (agent.data / "kubeconfig").read_text())[1]
+    return next(s for s in servers if s.ip == address)
+
+
+def endpoints(at):
+    status, body, _ = at.get("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes")
+    return status == 200 and {e["addresses"][0] for e in json.loads(body)["endpoints"]}
+
+
+def run_pods(name, at):
+    """One on each agent."""
+    def running(pod):
+        status, body, _ = at.get(f"{PODS}/{pod}")
+        return status == 200 and json.loads(body)["status"]["phase"] == "Running"
+    for agent in agents:
+        pod = {"metadata": {"name": f"{name}-{agent.name}"}, "spec": {
+            "nodeName": agent.name, "containers": [{"name": "c", "image": "skiff/demo", "imagePullPolicy": "Never"}]}}
+        wait_for("a new pod", lambda: at.ask("POST", PODS, pod)[0] in (201, 409), 10)
+    for agent in agents:
+        wait_for(f"the pod on {agent.name}", lambda: running(f"{name}-{agent.name}"), 20)
+
+
+def isolate(server, on):
+    """Only from the other servers."""
+    others = ", ".join(s.ip for s in servers if s is not server)
+    rules = (f"table ip isolated {{\n chain in {{ type filter hook input priority 0; ip saddr {{ {others} }} drop; }}\n}}\n"
+             if on else "delete table ip isolated\n")
+    run("ip", "netns", "exec", server.space, "nft", "-f", "-", input=rules)
+
+
+def fail_over(name, fault):
+    failed = server_of(agents[0])
+    other = next(s for s in servers if s is not failed)
+    wait_for("three endpoints", lambda: endpoints(other) == {s.ip for s in servers})
+    watching = [Watcher(agent) for agent in agents]
+    wait_for("watches on all servers", lambda: all(w.lines for w in watching))
+    fault(failed, True)
+    began = time.monotonic()
+    run_pods(name, other)
+    print(f"     new pods ran after {time.monotonic() - began:.1f} s")
+    check(all(server_of(agent) is not failed for agent in agents), "an agent stayed")
+    wait_for("the end of the pods' watches", lambda: all(len(w.lines) > 1 for w in watching), 20)
+    print(f"     the pods' watches had ended after {time.monotonic() - began:.1f} s")
+    check(endpoints(other) == {s.ip for s in servers if s is not failed}, f"endpoints: {endpoints(other)}")
+    for watcher in watching:
+        check(watcher.lines == ["watching", failed.name], f"watches that ended: {watcher.lines}")
+        watcher.stop()
+    fault(failed, False)
+
+
+def agents_learn_of_servers_that_join_later():
+    a.start("--cluster-init")
+    join = ["--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create").stdout.strip()]
+    for agent, mode in zip(agents, ("nftables", "userspace")):
+        agent.begin(*join, "--proxy-mode", mode, "--disable", "ingress")
+    run_pods("first", a)
+    for server in (b, c):
+        server.start(*join)
+    testbed.whole()
+    for agent in agents:
+        wait_for("the server list", lambda: len(harness.text_of(agent.data / "servers").split()) == 3, 15)
+
+
+def a_server_is_cut_off_from_the_others():
+    fail_over("cut", isolate)
+
+
+def a_server_becomes_silent():
+    fail_over("silent", lambda server, on: server.cut(on))
+
+
+def an_agent_prefers_a_server_that_responds_to_none():
+    """No server is ready, so the agent cannot tell which will recover."""
+    testbed.whole()
+    last = next(s for s in servers if s is not server_of(agents[0]))
+    for server in testbed.others(last):
+        server.kill()
+    wait_for("the last server", lambda: server_of(agents[0]) is last, 20)
+    check(all(agent.process.poll() is None for agent in agents), "an agent ended")
+
+
+class Machines:
+    def tail(self, lines):
+        return "\n".join(m.tail(lines // 2) for m in servers + agents)
+
+    def remove(self):
+        for watcher in watchers:
+            watcher.stop()
+        for agent in agents:
+            agent.remove()
+        testbed.remove()
+
+
+raise SystemExit(harness.run_steps("failover", [
+    agents_learn_of_servers_that_join_later, a_server_is_cut_off_from_the_others, a_server_becomes_silent,
+    an_agent_prefers_a_server_that_responds_to_none], Machines()))

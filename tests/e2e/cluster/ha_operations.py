@@ -1,0 +1,155 @@
+#!/usr/bin/env python3
+"""Failed members of a three-server cluster are reported, and the advice of each message works when it is followed."""
+import contextlib
+import json
+import re
+import shutil
+import sqlite3
+import subprocess
+
+import harness
+from harness import check, wait_for
+from multinode import SKIFF, TestCluster, run
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+
+MAPS = "/api/v1/namespaces/default/configmaps"
+CALM = "Nothing needs attention"
+
+testbed = TestCluster(["--disable", "kubelet,network,proxy"])
+a, b, c = (testbed.servers[n] for n in "abc")
+
+
+def write(server, name, size=1):
+    return server.ask("POST", MAPS, {"metadata": {"name": name}, "data": {"k": "x" * size}})[0] == 201
+
+
+def status(at):
+    return testbed.command("status", at=at.name).stdout
+
+
+def join(*servers):
+    token = testbed.command("token", "create").stdout.strip()
+    for server in servers:
+        server.start("--server", f"https://{a.ip}:6443", "--token", token)
+    testbed.whole()
+
+
+def three_servers_start():
+    c.data.mkdir()
+    run("mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", str(c.data))
+    a.start("--cluster-init")
+    join(b, c)
+    check(write(a, "kept"), "write")
+
+
+def a_full_disk_is_reported_by_every_server():
+    with open(c.data / "filler", "wb", buffering=0) as filler:
+        try:
+            while filler.write(bytes(1 << 20)):
+                pass
+        except OSError:
+            pass
+    for i in range(6):  # more than a segment of the Raft log
+        wait_for("a write", lambda: write(a, f"large-{i}", 900_000) or a.get(f"{MAPS}/large-{i}")[0] == 200)
+    wait_for("/readyz fails", lambda: c.get("/readyz")[0] == 500, 10)
+    check(c.get("/livez")[0] == 200, "/livez fails")
+    for server in (a, c):
+        shown = status(server)
+        check(re.search("! server c is unhealthy: .*the disk is full", shown) and CALM not in shown, shown)
+    (c.data / "filler").unlink()
+    wait_for("/readyz recovers", lambda: c.get("/readyz")[0] == 200, 10)
+    wait_for("the warning ends", lambda: "unhealthy" not in status(a), 10)
+
+
+def a_removal_cannot_destroy_the_quorum():
+    b.kill()
+    wait_for("a leader", lambda: a.get("/readyz")[0] == 200)
+    refused = testbed.command("server", "remove", "c", ok=False)
+    check(refused.returncode != 0 and "would lose its quorum" in refused.stderr and b.ip in refused.stderr, refused.stderr)
+    check(write(a, "still-writable"), "the quorum is lost")
+    shown = status(c)
+    check("! server b is unhealthy" in shown and "skiff server remove b" in shown, shown)
+    testbed.command("server", "remove", "b")
+    b.wipe()
+    join(b)
+
+
+def a_server_that_removed_itself_joins_again():
+    testbed.command("server", "remove", "b", at="b", ok=False)  # it may stop before it has answered
+    wait_for("b ends", lambda: b.process.poll() is not None, 20)
+    check("empty --data-dir" in b.refused(), "b starts")
+    b.wipe()
+    join(b)
+
+
+def a_database_that_lacks_a_row_is_refused():
+    b.stop()
+    with contextlib.closing(sqlite3.connect(b.data / "state.db")) as database, database:
+        check(database.execute("DELETE FROM records WHERE key LIKE '%/kept'").rowcount == 1, "no such row")
+    advice = b.refused()
+    check("is corrupt" in advice, advice)
+    check("! server b is unhealthy" in status(a), "b is not reported")
+    testbed.command(*re.search(r"run skiff (server remove \S+) there", advice)[1].split())
+    b.wipe()
+    join(b)
+    check(b.get(f"{MAPS}/kept")[0] == 200, "the object is missing")
+
+
+def a_snapshot_of_three_servers_is_restored():
+    """All servers are lost, and a has kept its keys and a snapshot."""
+    (a.data / "snapshots").mkdir(exist_ok=True)
+    testbed.command("snapshot", "save", str(a.data / "snapshots" / "skiff-20260101T000000Z-r1.snapshot"))
+    for server in (b, c):
+        server.kill()
+        server.wipe()
+    wait_for("the report of the lost quorum", lambda: "NO QUORUM" in status(a), 10)
+    shown = status(a)
+    check("! server b is unhealthy" in shown and "! server c is unhealthy" in shown and "skiff server remove" not in shown, shown)
+    a.kill()
+    (a.data / "state.db").unlink()
+    advice = a.refused()
+    for path in re.search(r"move (\S+) and (\S+) away", advice).groups():
+        shutil.move(path, testbed.directory)
+    run(SKIFF, *re.search(r"run: skiff (snapshot restore \S+ --data-dir \S+)", advice)[1].split())
+    a.start("--cluster-init")
+    join(b, c)
+    check(c.get(f"{MAPS}/kept")[0] == 200, "the data is lost")
+    check([s["name"] for s in testbed.status()["servers"]] == ["a", "b", "c"], status(a))
+
+
+def slow_disks_elect_a_leader():
+    """Each fdatasync of the Raft log takes a second."""
+    for server in (a, b, c):
+        server.kill()
+    for server in (a, b, c):
+        segments = [word for path in (server.data / "raft").glob("entries-*") for word in ("-P", str(path))]
+        strace = ["strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", *segments, "-e", "trace=fdatasync", "-e",
+                  "inject=fdatasync:delay_exit=1000000"]
+        server.process = subprocess.Popen(strace + server.command(), stdout=server.log, stderr=server.log)
+    wait_for("a write", lambda: write(b, "slow") or b.get(f"{MAPS}/slow")[0] == 200, 40)
+    for server in (a, b, c):
+        server.kill()
+
+
+def the_election_timeout_can_be_set():
+    check("100ms to 60s" in a.refused("--raft-election-timeout", "5"), "a duration without a unit")
+
+    def state(server):
+        code, body, _ = server.get("/skiff/v1/status?local=true")
+        return code == 200 and json.loads(body)["state"]
+    a.begin("--raft-election-timeout", "60s")
+    wait_for("the API of a", lambda: state(a))
+    a.cut(True)
+    b.begin()
+    wait_for("an election after the default timeout", lambda: state(b) == "candidate")
+    b.kill()
+    a.cut(False)
+    check(wait_for("the API of a", lambda: state(a)) == "follower", "a has started an election")
+
+
+raise SystemExit(harness.run_steps("ha_operations", [
+    three_servers_start, a_full_disk_is_reported_by_every_server, a_removal_cannot_destroy_the_quorum,
+    a_server_that_removed_itself_joins_again, a_database_that_lacks_a_row_is_refused, a_snapshot_of_three_servers_is_restored,
+    slow_disks_elect_a_leader, the_election_timeout_can_be_set], testbed))
