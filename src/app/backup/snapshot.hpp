@@ -7,6 +7,7 @@
 
 #include "backup/snapshot_names.hpp"
 #include "skiff/apiserver/apiserver.hpp"
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/store/snapshot.hpp"
 #include "skiff/store/store.hpp"
 
@@ -54,7 +55,8 @@ class SnapshotScheduler final : public apiserver::Backups {
   bool first_ = true;  // none was taken yet
   bool busy_ = false;
   Signal idle_;
-  store::Revision last_ = 0;  // of the last that was kept
+  IsolatedCalls listings_{env_};  // the directory may be a network mount
+  store::Revision last_ = 0;      // of the last that was kept
   WallTime last_time_{};
   std::string failure_;  // why the last attempt failed
 };

@@ -140,8 +140,9 @@ void Pool::release_connection(const std::string& origin, std::unique_ptr<Stream>
 Task<Result<std::vector<Endpoint>>> Pool::look_up(Url url) {
   if (is_numeric(url.host)) co_return resolve(url.host, url.port);
   auto work = [host = url.host, port = url.port] { return resolve(host, port); };
-  auto found = co_await env.blocking->run(std::move(work));
-  co_return found;
+  auto lookup = lookups.run(url.host + ":" + std::to_string(url.port), IsolatedCalls::kNoLimit,
+                            std::move(work));
+  co_return co_await std::move(lookup);
 }
 
 Task<Result<std::unique_ptr<Stream>>> Pool::connect_tcp(Url url) {

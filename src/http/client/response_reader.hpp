@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "parser.hpp"
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/http/bodies.hpp"
 #include "skiff/http/proxy.hpp"
 #include "sockets.hpp"
@@ -27,6 +28,7 @@ struct Pool {
 
   Env env;
   ClientOptions options;
+  IsolatedCalls lookups{env};  // by host and port
   Scratch scratch;
   std::shared_ptr<const TlsContext> tls;                    // null until the first HTTPS request
   std::map<std::string, std::vector<IdleConnection>> kept;  // by origin, the latest used last
