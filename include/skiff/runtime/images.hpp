@@ -70,6 +70,26 @@ struct ImageConfig {
   std::map<std::string, std::string> labels;
 };
 
+// Who may use an image without asking its registry (KEP-2535): every pod, or only those that have
+// a credential with which it was pulled.
+class ImageAccess {
+ public:
+  ImageAccess() = default;  // every pod
+  // `identities` are as from RegistryAuth::identities(), oldest first.
+  static ImageAccess only(std::vector<std::string> identities);
+
+  bool is_restricted() const noexcept { return identities_.has_value(); }
+  std::vector<std::string> identities() const {
+    return identities_.value_or(std::vector<std::string>());
+  }
+  bool allows(const std::vector<std::string>& identities) const;
+  // Also allows what `other` allows. Keeps the latest 200 identities.
+  void extend(const ImageAccess& other);
+
+ private:
+  std::optional<std::vector<std::string>> identities_;
+};
+
 struct Image {
   std::string id;                    // "sha256:..." of the configuration
   std::vector<std::string> tags;     // "localhost:5000/web:1", short names as "busybox:latest"
@@ -78,6 +98,7 @@ struct Image {
   ImageConfig config;
   std::vector<std::string> layers;  // directories, lowest first
   bool pinned = false;              // built in: cannot be removed
+  ImageAccess access;
 };
 
 // Returns {"id", "tags", "digests", "size", "pinned"}, as used by `skiff image ls` and the node
@@ -116,21 +137,29 @@ struct RegistryAuth {
   std::string username;
   std::string password;
   std::string identity_token;  // OAuth2 refresh token
+  // The Secret or ServiceAccount that it belongs to, as "KIND:UID". "": the node, and so every pod.
+  std::string owner = {};
+
+  // The owner, which outlasts a rotation, and a hash, which is the same for a copy. None if it is
+  // the node's.
+  std::vector<std::string> identities() const;
 };
 
 // Credentials by registry, as pull secrets hold them.
 class Keyring {
  public:
   // .dockerconfigjson: {"auths": {"host": {"auth": base64, ...}}}
-  Result<void> add_docker_config_json(std::string_view json);
+  // `owner` is as in RegistryAuth.
+  Result<void> add_docker_config_json(std::string_view json, const std::string& owner = "");
   // .dockercfg, the older form without "auths".
-  Result<void> add_docker_cfg(std::string_view json);
+  Result<void> add_docker_cfg(std::string_view json, const std::string& owner = "");
   void add(std::string registry, RegistryAuth auth);
   void add(const Keyring& others);  // tried after the existing entries
   // Those that match `registry/repository`, the most specific first.
   std::vector<RegistryAuth> find(const ImageReference& ref) const;
   bool empty() const noexcept { return entries_.empty(); }
-  std::string fingerprint() const;  // distinguishes keyrings; reveals nothing
+  std::vector<std::string> identities() const;  // of all entries
+  std::string fingerprint() const;              // distinguishes keyrings; reveals nothing
 
  private:
   std::multimap<std::string, RegistryAuth> entries_;  // "host[:port][/path]"
@@ -206,15 +235,18 @@ class ImageStore {
   Task<Result<std::vector<Image>>> list();
 
   // Fetches `ref` from its registry, even when a local image has that name. Pulls of the same
-  // reference with the same credentials that overlap are one pull. Fetches damaged layers again.
+  // reference with the same credentials that overlap are one pull. Fetches damaged layers again,
+  // and those that the node has only from other repositories and other owners' credentials: naming
+  // a layer in a manifest does not prove access to it. Extends the image's access.
   Task<Result<Image>> pull(std::string ref, Keyring keyring = {},
                            LayerCheck check = LayerCheck::metadata);
   std::vector<PullProgress> pulls() const;
 
   void set_peers(PeerImageMirror peers);
-  // Opens a compressed layer to serve to a peer. The caller must close the descriptor. Fails with
-  // not_found.
-  Task<Result<int>> open_packed(LayerName layer);
+  // Opens a compressed layer to serve to a peer that pulls `image`, a name without a tag. The
+  // caller must close the descriptor. Fails with not_found, also for a private layer of another
+  // repository.
+  Task<Result<int>> open_packed(LayerName layer, std::string image = "");
   // Deletes the compressed layers kept for peers. Called when the disk is nearly full.
   Task<void> drop_packed();
 

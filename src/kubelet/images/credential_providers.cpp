@@ -51,11 +51,7 @@ Result<Value> read_response(const CredentialProvider& provider, const sys::Progr
 
 CredentialProviders::CredentialProviders(Env env, client::Client& client,
                                          std::vector<CredentialProvider> providers)
-    : env_(env),
-      client_(client),
-      providers_(std::move(providers)),
-      thread_(providers_.empty() ? 0 : 1),
-      free_(env.executor) {}
+    : env_(env), client_(client), providers_(std::move(providers)), plugins_(env) {}
 
 Task<runtime::Keyring> CredentialProviders::credentials(ObjectPtr pod, std::string image) {
   runtime::Keyring all;
@@ -99,6 +95,7 @@ Task<Result<std::optional<CredentialProviders::Account>>> CredentialProviders::a
                co_await request_token(&client_, pod, provider->token_audience, kTokenSeconds));
   out.token = (*response)["status"]["token"].as_string();
   out.key = key_of({pod->ns(), name, account->uid(), api::to_json(out.annotations)});
+  out.owner = "ServiceAccount:" + account->uid();
   // Credentials cached per token apply only to this pod.
   if (provider->cached_by_token) out.key += pod->uid();
   co_return out;
@@ -119,16 +116,6 @@ Task<Result<runtime::Keyring>> CredentialProviders::try_allocate(const Credentia
                                                                  ObjectPtr pod, std::string image) {
   SKIFF_CO_TRY(std::optional<Account> account, co_await account_for(provider, pod));
   if (!account) co_return runtime::Keyring();
-  const std::string turn = key_of({provider->name, account->key, image});
-  while (!busy_.insert(turn).second) co_await free_.wait();
-  struct End {
-    CredentialProviders* self;
-    const std::string& turn;
-    ~End() {
-      self->busy_.erase(turn);
-      self->free_.notify_all();
-    }
-  } const end{this, turn};
   if (const CacheEntry* kept = find(*provider, image, account->key)) co_return kept->keys;
   co_return co_await run(provider, std::move(image), std::move(*account));
 }
@@ -147,7 +134,9 @@ Task<Result<runtime::Keyring>> CredentialProviders::run(const CredentialProvider
   program.environment = provider->environment;
   program.input = api::to_json(request);
   auto work = [program] { return sys::run_program(program); };
-  SKIFF_CO_TRY(const sys::ProgramResult end, co_await thread_.run(std::move(work)));
+  auto running = plugins_.run(key_of({provider->name, account.key, image}), IsolatedCalls::kNoLimit,
+                              std::move(work));
+  SKIFF_CO_TRY(const sys::ProgramResult end, co_await std::move(running));
   SKIFF_CO_TRY(const Value response, read_response(*provider, end));
   const std::string scope = scope_of(response, image);
   if (scope.empty()) {
@@ -163,7 +152,7 @@ Task<Result<runtime::Keyring>> CredentialProviders::run(const CredentialProvider
     }
   }
   CacheEntry kept;
-  SKIFF_CO_CHECK(kept.keys.add_docker_cfg(api::to_json(response["auth"])));
+  SKIFF_CO_CHECK(kept.keys.add_docker_cfg(api::to_json(response["auth"]), account.owner));
   Duration lasts = provider->cache;
   if (const Value* own = response.find("cacheDuration"); own != nullptr && !own->is_null()) {
     SKIFF_CO_TRY(lasts, parse_duration("cacheDuration", own->as_string()));

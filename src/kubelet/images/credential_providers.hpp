@@ -3,12 +3,12 @@
 #pragma once
 
 #include <map>
-#include <set>
 #include <string>
 #include <vector>
 
 #include "object_cache.hpp"
 #include "pod/pod.hpp"
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 
 namespace skiff::kubelet {
@@ -31,7 +31,8 @@ class CredentialProviders {
   struct Account {
     std::string token;
     Value annotations;
-    std::string key;  // cache key, so that responses are not shared across ServiceAccounts
+    std::string key;    // cache key, so that responses are not shared across ServiceAccounts
+    std::string owner;  // as in runtime::RegistryAuth
   };
   // Returns nullopt if the plugin should not be called for this pod.
   Task<Result<std::optional<Account>>> account_for(const CredentialProvider* provider,
@@ -46,10 +47,8 @@ class CredentialProviders {
   Env env_;
   client::Client& client_;
   std::vector<CredentialProvider> providers_;
-  BlockingPool thread_;  // dedicated, because a plugin may block for a minute
+  IsolatedCalls plugins_;  // equivalent requests share a call
   std::map<std::string, CacheEntry> kept_;
-  std::set<std::string> busy_;  // calls in progress, which equivalent requests wait for
-  Signal free_;
 };
 
 }  // namespace skiff::kubelet

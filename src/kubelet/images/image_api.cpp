@@ -64,7 +64,8 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageStore* images, http:
   const std::string names = request.path.substr(kLayers.size());
   const std::size_t slash = std::min(names.find('/'), names.size());
   runtime::LayerName layer{names.substr(0, slash), names.substr(std::min(slash + 1, names.size()))};
-  const auto opened = co_await images->open_packed(std::move(layer));
+  auto opening = images->open_packed(std::move(layer), std::string(request.query.get("image")));
+  const auto opened = co_await std::move(opening);
   if (!opened) {
     exchange->respond(http::Response::text(404, opened.error().message + "\n"));
     co_return;

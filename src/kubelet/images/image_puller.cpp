@@ -62,8 +62,21 @@ bool ImagePuller::always_pulls(const PullRequest& wanted, const runtime::Image& 
 Task<bool> ImagePuller::would_pull(ObjectPtr pod, std::string container) {
   const auto want = wanted(pod->root(), container);
   if (!want) co_return false;
-  const Result<runtime::Image> local = co_await images_.resolve(want->image);
-  co_return !local || always_pulls(*want, *local);
+  auto finding = usable_image(pod, *want);
+  const std::optional<runtime::Image> local = co_await std::move(finding);
+  co_return !local;
+}
+
+Task<std::optional<runtime::Image>> ImagePuller::usable_image(ObjectPtr pod, PullRequest want) {
+  Result<runtime::Image> local = co_await images_.resolve(want.image);
+  if (!local || always_pulls(want, *local)) co_return std::nullopt;
+  if (local->access.is_restricted() && !verified_[pod->uid()].contains(local->id)) {
+    // The pull that follows reports a malformed Secret.
+    const Result<runtime::Keyring> keys = co_await keyring(pod, want.image);
+    if (!keys || !local->access.allows(keys->identities())) co_return std::nullopt;
+    verified_[pod->uid()].insert(local->id);
+  }
+  co_return std::move(*local);
 }
 
 Task<PullOutcome> ImagePuller::ensure(ObjectPtr pod, std::string container) {
@@ -102,8 +115,9 @@ Task<PullOutcome> ImagePuller::ensure_volume(ObjectPtr pod, std::string containe
 
 Task<PullOutcome> ImagePuller::pull_image(ObjectPtr pod, PullRequest want) {
   PullOutcome out;
-  Result<runtime::Image> local = co_await images_.resolve(want.image);
-  if (local && !always_pulls(want, *local)) {
+  auto finding = usable_image(pod, want);
+  std::optional<runtime::Image> local = co_await std::move(finding);
+  if (local) {
     events_.event(*pod, "Normal", "Pulled",
                   "Container image \"" + want.image + "\" already present on machine",
                   want.field_path);
@@ -146,6 +160,7 @@ Task<PullOutcome> ImagePuller::pull(ObjectPtr pod, PullRequest want) {
   const std::pair key(pod->uid(), want.image);
   if (image) {
     back_off_.erase(key);
+    if (image->access.is_restricted()) verified_[pod->uid()].insert(image->id);
     const std::string took = seconds_text(env_.clock->now() - start);
     events_.event(*pod, "Normal", "Pulled",
                   fmt::format("Successfully pulled image \"{}\" in {} ({} including waiting). "
@@ -184,12 +199,13 @@ Task<Result<runtime::Keyring>> ImagePuller::keyring(ObjectPtr pod, std::string i
     const Result<ObjectPtr> secret = co_await objects_.get(ref);
     if (!secret) continue;  // upstream goes on without it, too: the image may be public
     const Value& data = (**secret)["data"];
+    const std::string owner = "Secret:" + (*secret)->uid();
     if (const Value* config = data.find(".dockerconfigjson")) {
       SKIFF_CO_TRY(const std::string json, base64_decode(config->as_string()));
-      SKIFF_CO_CHECK(keys.add_docker_config_json(json));
+      SKIFF_CO_CHECK(keys.add_docker_config_json(json, owner));
     } else if (const Value* old = data.find(".dockercfg")) {
       SKIFF_CO_TRY(const std::string json, base64_decode(old->as_string()));
-      SKIFF_CO_CHECK(keys.add_docker_cfg(json));
+      SKIFF_CO_CHECK(keys.add_docker_cfg(json, owner));
     }
   }
   const auto name = runtime::ImageReference::parse(image);
@@ -205,6 +221,7 @@ void ImagePuller::forget(const std::string& pod_uid) {
   auto last = first;
   while (last != back_off_.end() && last->first.first == pod_uid) ++last;
   back_off_.erase(first, last);
+  verified_.erase(pod_uid);
 }
 
 }  // namespace skiff::kubelet

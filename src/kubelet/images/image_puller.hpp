@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <string>
 
 #include "images/credential_providers.hpp"
@@ -57,6 +58,8 @@ class ImagePuller {
                                              std::string field_path);
   // Returns true if the image should be pulled although it exists locally.
   bool always_pulls(const PullRequest& wanted, const runtime::Image& local) const;
+  // Returns the image if the pod may use it without asking its registry (KEP-2535).
+  Task<std::optional<runtime::Image>> usable_image(ObjectPtr pod, PullRequest wanted);
   Task<PullOutcome> pull_image(ObjectPtr pod, PullRequest wanted);
   Task<Result<runtime::Keyring>> keyring(ObjectPtr pod, std::string image);
   Task<PullOutcome> pull(ObjectPtr pod, PullRequest wanted);
@@ -68,6 +71,9 @@ class ImagePuller {
   std::string default_registry_;
   CredentialProviders providers_;
   std::map<std::pair<std::string, std::string>, BackOff> back_off_;  // (pod uid, image)
+  // IDs of the private images that a pod has shown its credentials for, by pod UID. Its containers
+  // can then restart while the API server, which has its Secrets, is unreachable.
+  std::map<std::string, std::set<std::string>> verified_;
 };
 
 }  // namespace skiff::kubelet

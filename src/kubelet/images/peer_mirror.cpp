@@ -101,7 +101,7 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> PeerImageMirror::try_allocat
   for (const std::string& url : urls) {
     http::ClientRequest request;
     request.url = url + "/images/layers/" + layer.diff_id + "/" + layer.packed +
-                  "?from=" + std::to_string(offset);
+                  "?from=" + std::to_string(offset) + "&image=" + http::percent_encode(image);
     request.timeout = kResponseTimeout;
     auto response = co_await self->http_.stream(std::move(request));
     if (!response) {

@@ -188,6 +188,7 @@ void ImageDisk::adopt_unlisted(ImageIndex& index) const {
     record.id = "sha256:" + hex;
     record.layers = std::move(*layers);
     record.config = config->config;
+    record.access = ImageAccess::only({});  // it may be private
     index.add(std::move(record));
   }
 }

@@ -130,7 +130,7 @@ Task<Result<void>> from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer, La
   const std::uint64_t have = co_await state.env.blocking->run(std::move(inspect));
   if (layer.size == 0 || have >= layer.size)
     co_return Error{Code::not_found, "no layer data to request from peers"};
-  auto pending_call = state.peers(fetch->image, std::move(name), have);
+  auto pending_call = state.peers(fetch->origin.repository, std::move(name), have);
   auto stream = co_await std::move(pending_call);
   if (!stream) co_return stream.error();
   auto done = co_await receive(fetch, std::move(*stream), layer, path, have);
@@ -225,7 +225,7 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
     auto& state = *fetch->state;
     while (!state.downloading.insert(layer.digest).second) co_await state.download_ended.wait();
     const DownloadGuard guard{state, layer.digest};
-    if (state.missing_layers(std::vector<std::string>(1, diff_id)).empty()) {
+    if (!state.must_fetch(diff_id, fetch->origin)) {
       fetch->note(layer.digest, layer.size);
       continue;
     }
@@ -233,6 +233,7 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
     auto got = co_await std::move(fetching);
     if (got) {
       state.note_unpacked(*got);
+      state.origins[diff_id] = fetch->origin;
     } else if (!fetch->error) {
       fetch->error = annotate(got.error(), "layer " + layer.digest);
     }

@@ -21,7 +21,7 @@ struct Fetch {
   std::shared_ptr<ImageStore::State> state;
   std::shared_ptr<ImageStore::State::Pull> pull;
   std::shared_ptr<Repository> repository;
-  std::string image;                                       // its name, without tag
+  LayerOrigin origin;
   std::vector<std::pair<Descriptor, std::string>> wanted;  // and its diff id
   std::map<std::string, std::uint64_t> arrived;            // bytes of a packed layer
   std::size_t next = 0;

@@ -129,6 +129,9 @@ Result<ImageIndex> ImageIndex::parse(std::string_view json) {
     r.digests = strings_of<std::set<std::string>>(item["digests"]);
     r.imported_digests = strings_of<std::set<std::string>>(item["importedDigests"]);
     r.layers = strings_of<std::vector<std::string>>(item["layers"]);
+    if (item.has("restrictedTo")) {
+      r.access = ImageAccess::only(strings_of<std::vector<std::string>>(item["restrictedTo"]));
+    }
     r.manifest = item["manifest"].as_string();
     r.config = decode_config(item["config"]);
     index.images[r.id] = std::move(r);
@@ -151,6 +154,7 @@ std::string ImageIndex::encode() const {
     v.set("tags", array_of(r.tags));
     v.set("digests", array_of(r.digests));
     if (!r.imported_digests.empty()) v.set("importedDigests", array_of(r.imported_digests));
+    if (r.access.is_restricted()) v.set("restrictedTo", array_of(r.access.identities()));
     v.set("layers", array_of(r.layers));
     if (!r.manifest.empty()) v.set("manifest", r.manifest);
     v.set("config", encode_config(r.config));
@@ -209,6 +213,7 @@ void ImageIndex::add(ImageRecord record) {
   if (!fresh) {
     it->second.layers = record.layers;
     it->second.config = record.config;
+    it->second.access.extend(record.access);
     it->second.digests.merge(record.digests);
     it->second.imported_digests.merge(record.imported_digests);
   }

@@ -22,6 +22,7 @@ struct ImageRecord {
   // Like `digests`, but from archives. They are separate because garbage collection takes an
   // entry in `digests` to mean that the image can be pulled again.
   std::set<std::string> imported_digests;
+  ImageAccess access = {};
 
   // The tag by which `text` means this image; "" when it does so by digest or id.
   std::string tag_for(std::string_view text, const std::string& default_registry) const;

@@ -60,12 +60,12 @@ bool image_matches(std::string_view pattern, std::string_view name) {
   return cut(pattern, "/") == cut(name, "/") && name.starts_with(pattern);
 }
 
-Result<void> Keyring::add_docker_config_json(std::string_view json) {
+Result<void> Keyring::add_docker_config_json(std::string_view json, const std::string& owner) {
   SKIFF_TRY(const auto document, api::parse_json(json));
-  return add_docker_cfg(api::to_json(document["auths"]));
+  return add_docker_cfg(api::to_json(document["auths"]), owner);
 }
 
-Result<void> Keyring::add_docker_cfg(std::string_view json) {
+Result<void> Keyring::add_docker_cfg(std::string_view json, const std::string& owner) {
   SKIFF_TRY(const auto document, api::parse_json(json));
   if (!document.is_object() && !document.is_null()) {
     return Error{Code::invalid, "the pull secret's credentials must be an object"};
@@ -77,6 +77,7 @@ Result<void> Keyring::add_docker_cfg(std::string_view json) {
       return Error{Code::invalid, fmt::format("the pull secret's \"auth\" for {} {}", member.name,
                                               auth.error().message)};
     }
+    auth->owner = owner;
     add(registry_key(member.name), std::move(*auth));
   }
   return {};
@@ -106,7 +107,8 @@ std::vector<RegistryAuth> Keyring::find(const ImageReference& ref) const {
 std::string Keyring::fingerprint() const {
   Sha256 hash;
   for (const auto& [key, auth] : entries_) {
-    for (const std::string* part : {&key, &auth.username, &auth.password, &auth.identity_token}) {
+    for (const std::string* part :
+         {&key, &auth.username, &auth.password, &auth.identity_token, &auth.owner}) {
       hash.update(*part);
       hash.update(std::string_view("\0", 1));
     }

@@ -82,13 +82,12 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   work->state = self;
   work->pull = pull;
   work->repository = repository;
-  work->image = ref.name();
+  work->origin = {ref.name(), repository->access()};
   pull->progress = {pull->progress.ref};
-  std::set<std::string> missing;
-  for (const auto& id : missing_layers(config_document->diff_ids)) missing.insert(id);
+  std::set<std::string> seen;
   for (std::size_t i = 0; i < parsed->layers.size(); ++i) {
     const auto& id = config_document->diff_ids[i];
-    if (missing.erase(id) == 0) continue;
+    if (!seen.insert(id).second || !must_fetch(id, work->origin)) continue;
     work->wanted.emplace_back(parsed->layers[i], id);
     pull->progress.total += parsed->layers[i].size;
   }
@@ -99,6 +98,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   while (work->running != 0) co_await work->progress.wait();
   if (work->error) co_return *work->error;
 
+  arrival.access = repository->access();
   arrival.config = std::move(*config);
   arrival.manifest = std::move(manifest->document);
   arrival.parsed = std::move(*config_document);

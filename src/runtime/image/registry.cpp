@@ -156,6 +156,12 @@ Repository::Repository(http::Client& http, ImageReference ref, std::vector<Regis
       settings_(std::move(settings)),
       document_bytes_(document_bytes) {}
 
+ImageAccess Repository::access() const {
+  if (authorization_.empty() || auths_.empty()) return {};
+  const RegistryAuth& used = auths_[std::min(next_auth_, auths_.size() - 1)];
+  return used.owner.empty() ? ImageAccess() : ImageAccess::only(used.identities());
+}
+
 Task<Result<Repository::Response>> Repository::send(std::string url, http::Headers headers) {
   http::ClientRequest request;
   request.url = url;

@@ -53,6 +53,8 @@ class Repository {
   static Task<Result<std::unique_ptr<http::ResponseStream>>> blob_at(http::Client* http,
                                                                      std::string url,
                                                                      std::uint64_t offset);
+  // Who else could have made the requests so far: everyone, unless they used an owner's credential.
+  ImageAccess access() const;
 
  private:
   struct Response {

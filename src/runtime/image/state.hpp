@@ -26,6 +26,13 @@ struct PendingImage {
   std::vector<std::string> tags;
   std::vector<std::string> digests;
   std::set<std::string> imported_digests;
+  ImageAccess access = {};
+};
+
+// Where a pull gets its layers from, and with which credential.
+struct LayerOrigin {
+  std::string repository;  // with its registry
+  ImageAccess access;
 };
 
 struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
@@ -70,6 +77,10 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   PackedRule packed_rule() const;
   // The layers that have to be unpacked: absent ones, and those that verify_layers() found damaged.
   std::vector<std::string> missing_layers(const std::vector<std::string>& diff_ids) const;
+  // Whether a pull from `reader` may have this node's copy of a layer: it is part of an image from
+  // the same repository, or of one that the pull's credential may use.
+  bool may_read_layer(const std::string& diff_id, const LayerOrigin& reader) const;
+  bool must_fetch(const std::string& diff_id, const LayerOrigin& reader) const;
   Task<void> verify_layers(std::vector<std::string> diff_ids, LayerCheck check);
   void note_unpacked(const NewLayer& layer);
 
@@ -93,6 +104,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   LocalNodeSettings local_node;
   SharedImages shared;
   std::map<std::string, std::uint64_t> unpacked;  // layers in place that the index lacks still
+  std::map<std::string, LayerOrigin> origins;     // of those among them that were pulled
   std::set<std::string> damaged;                  // layers
   bool changing = false;
   Signal changed;

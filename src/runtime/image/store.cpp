@@ -77,6 +77,7 @@ Image ImageStore::State::view(const ImageRecord& record, bool is_shared) const {
   image.tags.assign(record.tags.begin(), record.tags.end());
   image.digests.assign(record.digests.begin(), record.digests.end());
   image.config = record.config;
+  image.access = record.access;
   for (const auto& id : distinct_layers(record.layers)) {
     image.layers.push_back(place.layer_path(id));
     const auto it = sizes.find(id);
@@ -116,6 +117,7 @@ Task<Result<Image>> ImageStore::State::admit(PendingImage arrival) {
   record.tags.insert(arrival.tags.begin(), arrival.tags.end());
   record.digests.insert(arrival.digests.begin(), arrival.digests.end());
   record.imported_digests = std::move(arrival.imported_digests);
+  record.access = std::move(arrival.access);
   record.config = arrival.parsed.config;
   if (!arrival.manifest.empty()) record.manifest = sha256_hex(arrival.manifest);
   const std::vector<std::string> generated = generated_layer_ids(arrival.parsed.diff_ids);
@@ -152,7 +154,10 @@ Task<Result<Image>> ImageStore::State::admit(PendingImage arrival) {
   };
   auto admitted = co_await change(std::move(edit));
   if (!admitted) co_return admitted.error();
-  for (const auto& l : index.images.at(id).layers) unpacked.erase(l);
+  for (const auto& l : index.images.at(id).layers) {
+    unpacked.erase(l);
+    origins.erase(l);
+  }
   co_return view(index.images.at(id));
 }
 
@@ -172,7 +177,9 @@ Task<void> ImageStore::State::collect() {
   for (const auto& id : dropped) damaged.erase(id);
   for (auto it = unpacked.begin(); it != unpacked.end();) {
     const bool kept = leases.contains(it->first);
-    if (!kept) dropped.push_back(it->first);
+    // A failed pull may have fetched again a layer that an image has.
+    if (!kept && !index.layers.contains(it->first)) dropped.push_back(it->first);
+    if (!kept) origins.erase(it->first);
     it = kept ? std::next(it) : unpacked.erase(it);
   }
   auto remove = [target = disk, dropped] {
@@ -375,7 +382,10 @@ Task<Result<void>> ImageStore::tag(std::string ref, std::string new_name) {
     if (record == nullptr) {
       return Error{Code::not_found, fmt::format("image \"{}\" is not present on this node", ref)};
     }
-    i.tag(std::string(record->id), tag);
+    const std::string id = record->id;
+    // An image that was recovered without its index entry waits for an administrator to name it.
+    if (record->access.identities().empty()) i.images.at(id).access = ImageAccess();
+    i.tag(id, tag);
     return {};
   };
   auto done = co_await state->change(std::move(edit));
@@ -434,8 +444,12 @@ PackedRule ImageStore::State::packed_rule() const {
 
 void ImageStore::set_peers(PeerImageMirror peers) { state_->peers = std::move(peers); }
 
-Task<Result<int>> ImageStore::open_packed(LayerName layer) {
+Task<Result<int>> ImageStore::open_packed(LayerName layer, std::string image) {
   const auto state = state_;
+  const LayerOrigin reader{std::move(image), ImageAccess()};
+  if (!state->may_read_layer(layer.diff_id, reader)) {
+    co_return Error{Code::not_found, "this node does not have the layer of that image"};
+  }
   auto open = [target = state->disk, layer = std::move(layer)] {
     return target.open_packed(layer);
   };

@@ -1,0 +1,68 @@
+// Who may use a pulled image and its layers (KEP-2535).
+#include <algorithm>
+
+#include "image/digest.hpp"
+#include "image/state.hpp"
+
+namespace skiff::runtime {
+
+ImageAccess ImageAccess::only(std::vector<std::string> identities) {
+  ImageAccess access;
+  access.identities_ = std::move(identities);
+  return access;
+}
+
+bool ImageAccess::allows(const std::vector<std::string>& identities) const {
+  return !identities_ || std::ranges::find_first_of(*identities_, identities) != identities_->end();
+}
+
+void ImageAccess::extend(const ImageAccess& other) {
+  constexpr std::ptrdiff_t kMaxIdentities = 200;
+  if (!other.identities_) identities_.reset();
+  if (!identities_) return;
+  for (const std::string& identity : *other.identities_) {
+    std::erase(*identities_, identity);
+    identities_->push_back(identity);
+  }
+  if (std::ssize(*identities_) > kMaxIdentities) {
+    identities_->erase(identities_->begin(), identities_->end() - kMaxIdentities);
+  }
+}
+
+std::vector<std::string> RegistryAuth::identities() const {
+  if (owner.empty()) return {};
+  const std::string parts =
+      sha256_hex(username) + sha256_hex(password) + sha256_hex(identity_token);
+  return {owner, "sha256:" + sha256_hex(parts)};
+}
+
+std::vector<std::string> Keyring::identities() const {
+  std::vector<std::string> all;
+  for (const auto& [registry, auth] : entries_) {
+    for (std::string& identity : auth.identities()) all.push_back(std::move(identity));
+  }
+  return all;
+}
+
+bool ImageStore::State::may_read_layer(const std::string& diff_id,
+                                       const LayerOrigin& reader) const {
+  const std::vector<std::string> identities = reader.access.identities();
+  const auto same_repository = [prefix = reader.repository + "@"](const std::string& name) {
+    return name.starts_with(prefix);
+  };
+  for (const auto& [id, image] : index.images) {
+    if (std::ranges::count(image.layers, diff_id) == 0) continue;
+    if (image.access.allows(identities) || std::ranges::any_of(image.digests, same_repository)) {
+      return true;
+    }
+  }
+  const auto pending = origins.find(diff_id);
+  return pending != origins.end() && (pending->second.access.allows(identities) ||
+                                      pending->second.repository == reader.repository);
+}
+
+bool ImageStore::State::must_fetch(const std::string& diff_id, const LayerOrigin& reader) const {
+  return !missing_layers({diff_id}).empty() || !may_read_layer(diff_id, reader);
+}
+
+}  // namespace skiff::runtime
