@@ -84,28 +84,43 @@ Result<void> CgroupsImpl::create(const std::string& group) {
     std::string target = path(i, group);
     // The common case first: everything above exists.
     int r = system_.make_directory(target.c_str(), 0755);
-    if (r == 0 || r == -EEXIST) {
-      if (h.unified && !h.controllers.empty()) SKIFF_CHECK(enable_in_ancestors(h, target));
-      continue;
-    }
-    for (auto slash = target.find('/', h.mount_point.size() + 1);;
-         slash = target.find('/', slash + 1)) {
+    const bool exists = r == 0 || r == -EEXIST;
+    for (auto slash = h.mount_point.size(); !exists && slash != std::string::npos;) {
+      slash = target.find('/', slash + 1);
       std::string part = target.substr(0, slash);
       r = system_.make_directory(part.c_str(), 0755);
       if (r < 0 && r != -EEXIST) return errno_error(-r, "failed to create the cgroup " + part);
-      if (slash == std::string::npos) break;
     }
     if (h.unified && !h.controllers.empty()) SKIFF_CHECK(enable_in_ancestors(h, target));
+    if (!h.unified && std::ranges::count(h.controllers, "cpuset") != 0) {
+      SKIFF_CHECK(inherit_cpuset(h, target));
+    }
+  }
+  return {};
+}
+
+// A new v1 cpuset has no CPUs and no memory nodes, and no process can join it. Its ancestors may be
+// as new, also if another thread has created them.
+Result<void> CgroupsImpl::inherit_cpuset(const Hierarchy& h, const std::string& directory) {
+  if (directory.size() <= h.mount_point.size()) return {};
+  const std::string parent = directory.substr(0, directory.rfind('/'));
+  for (const char* file : {"/cpuset.cpus", "/cpuset.mems"}) {
+    SKIFF_TRY(const std::string own, read(directory + file));
+    if (!trim(own).empty()) continue;
+    SKIFF_CHECK(inherit_cpuset(h, parent));
+    SKIFF_TRY(const std::string inherited, read(parent + file));
+    SKIFF_CHECK(write(directory + file, trim(inherited)));
   }
   return {};
 }
 
 // v2 hands controllers down one level at a time; a group with controllers holds no process.
 Result<void> CgroupsImpl::enable_in_ancestors(const Hierarchy& h, const std::string& target) {
-  auto offered = read_or_empty(target + "/cgroup.controllers");
+  const auto offered =
+      split_nonempty<std::string>(read_or_empty(target + "/cgroup.controllers"), " \n");
   std::string wanted;
   for (const auto& c : h.controllers) {
-    if (offered.find(c) == std::string::npos) wanted += (wanted.empty() ? "+" : " +") + c;
+    if (std::ranges::count(offered, c) == 0) wanted += (wanted.empty() ? "+" : " +") + c;
   }
   if (wanted.empty()) return {};
   for (std::size_t end = h.mount_point.size(); end != std::string::npos;
@@ -172,7 +187,7 @@ std::vector<std::pair<std::string, std::string>> CgroupsImpl::directories(
   std::vector<std::pair<std::string, std::string>> out;
   for (std::size_t i = 0; i < roots_.size(); ++i) {
     const auto& h = layout_.hierarchies[i];
-    if (h.controllers.empty()) continue;
+    if (h.unified && h.controllers.empty()) continue;
     out.emplace_back(layout_.unified() ? "" : h.name, path(i, group));
   }
   return out;

@@ -1,5 +1,6 @@
 // Detects the host's cgroup hierarchies.
 #include <algorithm>
+#include <set>
 
 #include "skiff/linux/cgroup.hpp"
 
@@ -14,9 +15,14 @@ namespace skiff::sys {
 namespace {
 
 // Freezer is there for kill(): nothing forks away from a frozen group.
-constexpr std::string_view v1_wanted[] = {"cpu",     "cpuacct", "memory",  "pids",
-                                          "devices", "freezer", "hugetlb", "blkio"};
-constexpr std::string_view v2_wanted[] = {"cpu", "io", "memory", "pids"};
+constexpr std::string_view v1_used[] = {"cpu",     "cpuacct", "memory",  "pids",
+                                        "devices", "freezer", "hugetlb", "blkio"};
+// skiff sets nothing in these, but runc joins them and programs expect them: without cpuset, a JVM
+// ignores all limits.
+constexpr std::string_view v1_joined[] = {"cpuset",     "net_cls", "net_prio",
+                                          "perf_event", "rdma",    "misc"};
+constexpr std::string_view v2_wanted[] = {"cpu", "cpuset", "io", "memory", "pids"};
+constexpr std::string_view systemd_hierarchy = "name=systemd";
 
 template <class List>
 bool contains(const List& list, std::string_view word) {
@@ -60,6 +66,13 @@ const std::string* own_path(const std::vector<Membership>& memberships, std::str
   return nullptr;
 }
 
+// A container that skiff itself runs in may get the hierarchies that it does not need read-only.
+bool is_optional_and_read_only(const CgroupLayout::Hierarchy& h) {
+  const auto used = [](const std::string& controller) { return contains(v1_used, controller); };
+  if (h.unified || std::ranges::any_of(h.controllers, used)) return false;
+  return ::access((h.mount_point + h.own_path).c_str(), W_OK) != 0;
+}
+
 }  // namespace
 
 bool CgroupLayout::has(std::string_view controller) const noexcept {
@@ -77,6 +90,7 @@ CgroupLayout parse_cgroup_layout(std::string_view mountinfo, std::string_view se
   CgroupLayout layout;
   auto memberships = parse_memberships(self_cgroup);
   std::optional<CgroupLayout::Hierarchy> unified;
+  std::set<std::string> named;  // a hierarchy can be mounted more than once
   for (const auto& mount : parse_mountinfo(mountinfo)) {
     if (mount.type != "cgroup" && mount.type != "cgroup2") continue;
     CgroupLayout::Hierarchy h;
@@ -92,17 +106,20 @@ CgroupLayout parse_cgroup_layout(std::string_view mountinfo, std::string_view se
       unified = std::move(h);
       continue;
     }
+    const auto options = split_nonempty<std::string>(mount.super_options, ",");
+    if (contains(options, "noprefix")) continue;  // cpuset with the file names of Linux 2.6
     std::string tracking;
-    for (const auto& option : split_nonempty<std::string>(mount.super_options, ",")) {
-      if (contains(v1_wanted, option) && !layout.has(option)) h.controllers.push_back(option);
-      if (option.starts_with("name=")) tracking = option;
+    for (const auto& option : options) {
+      const bool wanted = contains(v1_used, option) || contains(v1_joined, option);
+      if (wanted && !layout.has(option)) h.controllers.push_back(option);
+      if (option.starts_with("name=") && named.insert(option).second) tracking = option;
     }
     const std::string& key = h.controllers.empty() ? tracking : h.controllers.front();
     if (key.empty()) continue;
     if (auto* path = own_path(memberships, key)) h.own_path = below_mount(*path, mount.root);
     // A hierarchy that only tracks services matters when a service manager put us into it: it
-    // would kill the shims together with skiff.
-    if (h.controllers.empty() && h.own_path.empty()) continue;
+    // would kill the shims together with skiff. A systemd in a container needs its own.
+    if (h.controllers.empty() && h.own_path.empty() && key != systemd_hierarchy) continue;
     layout.hierarchies.push_back(std::move(h));
   }
   if (unified) {
@@ -140,6 +157,7 @@ Result<CgroupLayout> detect_cgroup_layout(System& system) {
     break;
   }
   auto layout = parse_cgroup_layout(mountinfo, self, controllers);
+  std::erase_if(layout.hierarchies, is_optional_and_read_only);
   if (!layout.has("memory") && !layout.has("pids") && !layout.has("cpu")) {
     return Error{
         Code::unavailable,
@@ -165,14 +183,18 @@ Result<void> mount_cgroup_hierarchies(System& system, const std::string& directo
     const std::size_t second = line.find(':', first + 1);
     if (first == std::string_view::npos || second == std::string_view::npos) continue;
     const std::string controllers(line.substr(first + 1, second - first - 1));
-    if (controllers.find('=') != std::string::npos) continue;  // a named hierarchy without any
+    const bool systemd = controllers == systemd_hierarchy;
+    if (controllers.find('=') != std::string::npos && !systemd) continue;
     const bool unified = controllers.empty();
-    const std::string target = directory + "/" + (unified ? "unified" : controllers);
+    const std::string name = systemd ? "systemd" : controllers;
+    const std::string target = directory + "/" + (unified ? "unified" : name);
     system.make_directory(target.c_str(), 0755);
     const int r =
         system.mount("cgroup", target.c_str(), unified ? "cgroup2" : "cgroup",
                      MS_NOSUID | MS_NODEV | MS_NOEXEC, unified ? nullptr : controllers.c_str());
-    if (r < 0 && r != -EBUSY) return errno_error(-r, "failed to mount cgroups at " + target);
+    if (r < 0 && r != -EBUSY && !systemd) {
+      return errno_error(-r, "failed to mount cgroups at " + target);
+    }
   }
   return {};
 }

@@ -51,7 +51,14 @@ TEST_CASE("cgroup hierarchies are discovered") {
        "hugetlb\n",
        "/sys/fs/cgroup/cpu,cpuacct[cpu,cpuacct]\n/sys/fs/cgroup/memory[memory]/session/1\n"
        "/sys/fs/cgroup/pids[pids]\n/sys/fs/cgroup/devices[devices]\n"
-       "/sys/fs/cgroup/blkio[blkio]\n"},
+       "/sys/fs/cgroup/blkio[blkio]\n/sys/fs/cgroup/systemd[]\n"},
+      // Hierarchies that only containers need; one of them is mounted twice.
+      {"31 30 0:27 / /cg/cpuset rw - cgroup cgroup rw,cpuset\n"
+       "32 30 0:28 / /cg/net_cls,net_prio rw - cgroup cgroup rw,net_cls,net_prio\n"
+       "33 30 0:29 / /cg/systemd rw - cgroup cgroup rw,name=systemd\n"
+       "34 30 0:29 / /again rw - cgroup cgroup rw,name=systemd\n",
+       "3:cpuset:/\n2:net_cls,net_prio:/\n1:name=systemd:/\n", "",
+       "/cg/cpuset[cpuset]\n/cg/net_cls,net_prio[net_cls,net_prio]\n/cg/systemd[]\n"},
       // Hybrid under systemd: its own hierarchies count, or it would kill shims with the service.
       {v1_mounts,
        "8:memory:/\n7:cpu,cpuacct:/\n1:name=systemd:/system.slice/skiff.service\n"
@@ -63,7 +70,7 @@ TEST_CASE("cgroup hierarchies are discovered") {
        "/sys/fs/cgroup/systemd[]/system.slice/skiff.service\n"
        "/sys/fs/cgroup/unified[]/system.slice/skiff.service v2\n"},
       {v2_mount, "0::/system.slice/skiff.service\n", "cpuset cpu io memory hugetlb pids\n",
-       "/sys/fs/cgroup[cpu,io,memory,pids]/system.slice/skiff.service v2\n"},
+       "/sys/fs/cgroup[cpuset,cpu,io,memory,pids]/system.slice/skiff.service v2\n"},
       // In a container without a cgroup namespace: the mount shows a part of the hierarchy.
       {"31 25 0:27 /docker/abc /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n", "0::/docker/abc\n",
        "cpu memory pids", "/sys/fs/cgroup[cpu,memory,pids] v2\n"},
@@ -196,6 +203,22 @@ TEST_CASE("cgroup v1 limits") {
   REQUIRE(cgroups.remove("pods").has_value());
   CHECK(v.system.directories.count("/cg/memory/skiff/pods") == 0);
   CHECK(v.system.directories.count("/cg/memory/skiff") == 1);
+}
+
+TEST_CASE("a new cgroup v1 cpuset inherits CPUs and memory nodes") {
+  FakeSystem system;
+  system.directories.insert("/cg");
+  system.files = {{"/cg/cpuset.cpus", "0-3\n"}, {"/cg/cpuset.mems", "0\n"}};
+  system.new_directory_files = {{"cpuset.cpus", "\n"}, {"cpuset.mems", "\n"}};
+  CgroupLayout layout;
+  layout.hierarchies.push_back({"/cg", {"cpuset"}, "", false, "cpuset"});
+  CgroupsImpl cgroups(system, layout, "/skiff");
+  REQUIRE(cgroups.create("pods/a").has_value());
+  CHECK(system.files["/cg/skiff/pods/a/cpuset.cpus"] == "0-3");
+  CHECK(system.files["/cg/skiff/pods/a/cpuset.mems"] == "0");
+  system.files["/cg/skiff/pods/cpuset.cpus"] = "1\n";  // by an administrator
+  REQUIRE(cgroups.create("pods/b").has_value());
+  CHECK(system.files["/cg/skiff/pods/b/cpuset.cpus"] == "1");
 }
 
 TEST_CASE("cgroup v2 limits") {
