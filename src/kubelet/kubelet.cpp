@@ -1,6 +1,8 @@
 // The kubelet: wires up its components and runs the pod workers.
 #include "skiff/kubelet/kubelet.hpp"
 
+#include <sys/stat.h>
+
 #include "devices/device_plugins.hpp"
 #include "devices/pod_resources_api.hpp"
 #include "eviction/eviction_manager.hpp"
@@ -23,6 +25,7 @@ namespace resources = client::resources;
 namespace {
 
 constexpr Duration kNetworkTimeout = 5s;
+constexpr Duration kOrphanTimeout = 10s;
 constexpr Duration kApiTimeout = 3s;  // for startup steps that can proceed without the API
 
 client::ListOptions on_node(const std::string& node) {
@@ -145,6 +148,7 @@ class Kubelet::Impl {
       network_is_late_ = true;
     }
     events_.start(group);
+    group.spawn("storage directory", restrict_storage());
     group.spawn("kubelet statuses", statuses_.run());
     group.spawn("kubelet", run(&group));
     co_return Result<void>();
@@ -186,6 +190,20 @@ class Kubelet::Impl {
   }
 
  private:
+  // Volumes are writable by everyone, for the pods' users. So their parent keeps local users out,
+  // also where it is a link to another disk.
+  Task<void> restrict_storage() {
+    auto restrict = [dir = options_.storage_dir]() -> Result<void> {
+      if (dir.empty() || ::chmod(dir.c_str(), 0700) == 0 || errno == ENOENT) return {};
+      return errno_error(errno, "failed to set the mode of " + dir);
+    };
+    IsolatedCalls calls(env_);
+    auto restricting = calls.run("chmod", IsolatedCalls::kNoLimit, std::move(restrict));
+    const Result<void> done = co_await std::move(restricting);
+    if (!done)
+      log::warn("kubelet", "local users may be able to read volumes", {{"error", done.error()}});
+  }
+
   Task<void> shut_down_pods(bool critical, Duration grace, bool terminate) {
     constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
     std::vector<std::shared_ptr<PodWorker>> ending;
@@ -231,6 +249,14 @@ class Kubelet::Impl {
       if (!detached) co_return detached;
     }
     co_return co_await runtime_.remove_sandbox(id);
+  }
+
+  Task<void> remove_orphans(std::vector<std::string> sandboxes) {
+    for (const std::string& id : sandboxes) {
+      log::info("kubelet", "removing orphaned pod sandbox", {{"sandbox", id}});
+      const Result<void> removed = co_await remove_sandbox(id);
+      if (!removed) log::warn("kubelet", "failed to remove sandbox", {{"error", removed.error()}});
+    }
   }
 
   // Removes the sandboxes and volumes of a pod that has no worker. Retries until that succeeds; a
@@ -377,11 +403,9 @@ class Kubelet::Impl {
       }
       worker(pod->second).adopt(sandbox, containers);
     }
-    for (const std::string& id : orphans) {
-      log::info("kubelet", "removing orphaned pod sandbox", {{"sandbox", id}});
-      const Result<void> removed = co_await remove_sandbox(id);
-      if (!removed) log::warn("kubelet", "failed to remove sandbox", {{"error", removed.error()}});
-    }
+    // Their processes may be blocked on a hung mount. remove_leftovers() takes over what remains.
+    Task<void> removing = remove_orphans(std::move(orphans));
+    co_await race(std::move(removing), env_.clock->sleep_for(kOrphanTimeout));
     const std::set<std::string> on_disk = co_await pods_with_leftovers();
     for (const std::string& uid : on_disk) {
       if (selected(uid) && !known.contains(uid))

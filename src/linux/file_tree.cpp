@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -14,6 +15,25 @@
 
 namespace skiff::sys {
 namespace {
+
+// Returns the type, mode, device and blocks of an entry. It uses cached attributes, because the
+// entry may be the mount point of a file system that does not respond.
+bool cached_status(int directory, const char* name, struct stat& out) {
+  struct statx found {};
+  if (::statx(directory, name, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC,
+              STATX_TYPE | STATX_MODE | STATX_BLOCKS, &found) != 0) {
+    return false;
+  }
+  out.st_mode = found.stx_mode;
+  out.st_dev = makedev(found.stx_dev_major, found.stx_dev_minor);
+  out.st_blocks = static_cast<blkcnt_t>(found.stx_blocks);
+  return true;
+}
+
+std::uint64_t allocated_bytes(const struct stat& status) {
+  constexpr std::uint64_t kBlockBytes = 512;
+  return static_cast<std::uint64_t>(status.st_blocks) * kBlockBytes;
+}
 
 // Visits a tree depth-first, without recursion.
 class TreeWalk {
@@ -71,8 +91,7 @@ class TreeWalk {
     while (const dirent* entry = ::readdir(entries.get())) {
       const std::string_view child = entry->d_name;
       struct stat status {};
-      if (child != "." && child != ".." &&
-          ::fstatat(level.fd.get(), entry->d_name, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
+      if (child != "." && child != ".." && cached_status(level.fd.get(), entry->d_name, status) &&
           visit_(level.fd.get(), entry->d_name, status)) {
         level.pending.emplace_back(child);
       }
@@ -112,14 +131,18 @@ class TreeWalk {
 
 }  // namespace
 
+std::uint64_t file_usage(const std::string& path) {
+  struct stat status {};
+  return cached_status(AT_FDCWD, path.c_str(), status) ? allocated_bytes(status) : 0;
+}
+
 TreeUsage tree_usage(const std::string& path) {
-  constexpr std::uint64_t kBlockBytes = 512;
   TreeUsage usage;
   struct stat top {};
   if (::stat(path.c_str(), &top) != 0) return usage;
   const auto count = [&](int, const char*, const struct stat& status) {
     if (status.st_dev != top.st_dev) return false;
-    usage.bytes += static_cast<std::uint64_t>(status.st_blocks) * kBlockBytes;
+    usage.bytes += allocated_bytes(status);
     ++usage.files;
     return S_ISDIR(status.st_mode);
   };

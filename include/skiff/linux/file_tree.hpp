@@ -19,6 +19,8 @@ struct TreeUsage {
 
 // Counts what is below `path` on the same file system, and skips what it cannot read.
 TreeUsage tree_usage(const std::string& path);
+// The allocated bytes of one file; 0 if it does not exist.
+std::uint64_t file_usage(const std::string& path);
 
 // Removes `path` and everything below it. Succeeds if it does not exist. After an error it removes
 // what it can, and returns the first one.

@@ -208,6 +208,12 @@ struct ContainerUsage {
   std::uint64_t writable_layer_bytes = 0;
 };
 
+// Bytes on disk that the containers of a sandbox can write, apart from volumes and logs.
+struct SandboxDiskUsage {
+  std::map<std::string, std::uint64_t> containers;  // writable layers of running ones, by name
+  std::uint64_t shared_files = 0;                   // /etc/hostname, /etc/hosts, /etc/resolv.conf
+};
+
 // A change notification, sent for every change. It is only a hint: the status calls are
 // authoritative.
 struct RuntimeEvent {
@@ -323,6 +329,7 @@ class Runtime {
   // In-place pod resize: the pod's cgroup.
   virtual Task<Result<void>> update_sandbox_resources(std::string id, Resources resources) = 0;
 
+  // Fails with timeout if the file system of a mount or a device does not respond.
   virtual Task<Result<std::string>> create_container(std::string sandbox_id,
                                                      ContainerConfig config) = 0;
   // Returns once the program has been executed. On failure (`exec: "foo": executable file not found
@@ -355,6 +362,8 @@ class Runtime {
   virtual Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id) = 0;
   // Returns the usage of the pod's cgroup.
   virtual Task<Result<Usage>> sandbox_stats(std::string id) = 0;
+  // Works without cgroups too.
+  virtual Task<Result<SandboxDiskUsage>> disk_usage(std::string sandbox_id) = 0;
 
   // Waits for the next event. Returns nullopt once closed. Only one task may read.
   virtual Task<std::optional<RuntimeEvent>> next_event() = 0;

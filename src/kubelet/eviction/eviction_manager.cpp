@@ -5,9 +5,11 @@
 #include "eviction/storage_limits.hpp"
 #include "pod/container_config.hpp"
 #include "pod/resources.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/runtime/image_origin.hpp"
 #include "stats/operations.hpp"
 #include "volumes/layout.hpp"
+#include "volumes/mount_points.hpp"
 #include "volumes/released_volumes.hpp"
 
 namespace skiff::kubelet {
@@ -17,6 +19,8 @@ constexpr Duration kInterval = 10s;
 constexpr Duration kTransition = 5min;  // how long a pressure condition outlasts the pressure
 constexpr Duration kTimeout = 30s;      // for an evicted pod to be gone
 constexpr Duration kImageAge = 2min;    // an image that was needed just now may be needed again
+constexpr Duration kPurgeLimit = 1min;
+constexpr Duration kScanLimit = 5s;
 constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
 
 std::uint64_t used_percent(const DiskUsage& disk) {
@@ -28,6 +32,36 @@ std::string empty_dirs_of(const Options& options, const api::Object& pod) {
 }
 std::string logs_of(const Options& options, const api::Object& pod) {
   return options.log_dir + "/" + log_directory_name(pod.root()) + "/";
+}
+std::string directory_of(const Options& options, const api::Object& pod) {
+  return options.root_dir + "/pods/" + pod.uid();
+}
+
+// The files in the pod's directory that are mounted into its containers, other than volumes.
+std::uint64_t pod_file_bytes(const std::string& directory) {
+  return sys::file_usage(directory + "/etc-hosts") +
+         sys::tree_usage(directory + "/containers").bytes;
+}
+
+DiskUse measure_disk_use(const Value& pod, const std::string& directory, const std::string& volumes,
+                         const std::string& logs) {
+  DiskUse use;
+  const auto spec = api::corev1::Pod(pod).spec();
+  for (const api::corev1::Volume volume : spec.volumes()) {
+    const std::string path = volumes + volume.name();
+    // What is mounted there is not on this disk: memory, or a container's own file system.
+    if (!volume.has_empty_dir() || is_mounted(path)) continue;
+    use.volumes[volume.name()] = sys::tree_usage(path).bytes;
+  }
+  const auto add_logs = [&](const auto& containers) {
+    for (const auto c : containers)
+      use.containers[c.name()] = sys::tree_usage(logs + c.name()).bytes;
+  };
+  add_logs(spec.containers());
+  add_logs(spec.init_containers());
+  add_logs(spec.ephemeral_containers());
+  use.pod_files = pod_file_bytes(directory);
+  return use;
 }
 
 }  // namespace
@@ -76,8 +110,8 @@ Task<void> EvictionManager::synchronize() {
            std::ranges::any_of(thresholds_met(soft_, signals), on_disk);
   };
   while (low_on_disk()) {
-    auto purge = [&dir = options_.storage_dir] { return purge_oldest_released_volume(dir); };
-    if (!co_await env_.blocking->run(std::move(purge))) break;
+    const bool purged = co_await purge_released_volume();
+    if (!purged) break;
     signals = co_await read();
   }
   if (full()) {
@@ -118,33 +152,33 @@ std::vector<ThresholdBreach> EvictionManager::overdue(const std::vector<Threshol
   return out;
 }
 
+Task<bool> EvictionManager::purge_released_volume() {
+  auto purge = [dir = options_.storage_dir]() -> Result<bool> {
+    return purge_oldest_released_volume(dir);
+  };
+  auto purging = calls_.run("purge", kPurgeLimit, std::move(purge));
+  const Result<bool> purged = co_await std::move(purging);
+  co_return purged.has_value() && purged.value();
+}
+
 Task<void> EvictionManager::check_storage() {
-  std::vector<std::shared_ptr<PodWorker>> watched;
-  for (const auto& worker : workers_()) {
-    if (worker->runs() && has_storage_limits(worker->pod()->root())) watched.push_back(worker);
-  }
-  if (watched.empty()) co_return;
-  const auto usages = co_await runtime_.container_stats("");
-  for (const auto& worker : watched) {
+  const auto workers = workers_();
+  for (const auto& worker : workers) {
     const ObjectPtr pod = worker->pod();
-    const std::string volumes = empty_dirs_of(options_, *pod);
-    const std::string logs = logs_of(options_, *pod);
-    auto measure = [pod, volumes, logs] {
-      DiskUse use;
-      for (const Value& v : (*pod)["spec"]["volumes"].items()) {
-        const std::string& name = v["name"].as_string();
-        if (v["emptyDir"].is_object()) use.volumes[name] = sys::tree_usage(volumes + name).bytes;
-      }
-      for (const Value& c : (*pod)["spec"]["containers"].items()) {
-        const std::string& name = c["name"].as_string();
-        use.containers[name] = sys::tree_usage(logs + name).bytes;
-      }
-      return use;
+    if (!worker->runs() || !has_storage_limits(pod->root())) continue;
+    auto measure = [pod, volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod),
+                    directory = directory_of(options_, *pod)]() -> Result<DiskUse> {
+      return measure_disk_use(pod->root(), directory, volumes, logs);
     };
-    DiskUse use = co_await env_.blocking->run(std::move(measure));
-    for (const runtime::ContainerUsage& u :
-         usages ? *usages : std::vector<runtime::ContainerUsage>()) {
-      if (u.sandbox_id == worker->sandbox()) use.containers[u.name] += u.writable_layer_bytes;
+    // A scan that takes longer is used by the next check.
+    auto measuring = calls_.run("limits " + pod->uid(), kScanLimit, std::move(measure));
+    const Result<DiskUse> measured = co_await std::move(measuring);
+    DiskUse use = measured ? *measured : DiskUse();
+    const std::string sandbox = worker->sandbox();
+    const Result<runtime::SandboxDiskUsage> inside = co_await runtime_.disk_usage(sandbox);
+    if (inside) {
+      for (const auto& [name, bytes] : inside->containers) use.containers[name] += bytes;
+      use.pod_files += inside->shared_files;
     }
     std::string reason = over_storage_limit(pod->root(), use);
     if (!reason.empty()) worker->evict(std::move(reason));
@@ -164,12 +198,16 @@ Task<void> EvictionManager::record_conditions(const std::vector<ThresholdBreach>
 
 // Measures a pod's disk usage outside its containers' writable layers.
 Task<sys::TreeUsage> EvictionManager::dir_usage_of(ObjectPtr pod) {
-  auto measure = [volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod)] {
+  auto measure = [volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod),
+                  directory = directory_of(options_, *pod)]() -> Result<sys::TreeUsage> {
     const sys::TreeUsage a = sys::tree_usage(volumes);
     const sys::TreeUsage b = sys::tree_usage(logs);
-    return sys::TreeUsage{a.bytes + b.bytes, a.files + b.files};
+    return sys::TreeUsage{a.bytes + b.bytes + pod_file_bytes(directory), a.files + b.files};
   };
-  co_return co_await env_.blocking->run(std::move(measure));
+  // No limit: the largest pod must not be overlooked, and the scan enters no other file system.
+  auto measuring = calls_.run("usage " + pod->uid(), IsolatedCalls::kNoLimit, std::move(measure));
+  const Result<sys::TreeUsage> usage = co_await std::move(measuring);
+  co_return usage ? *usage : sys::TreeUsage();
 }
 
 Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) {
@@ -188,15 +226,20 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) 
     for (const runtime::ContainerUsage& u :
          usages ? *usages : std::vector<runtime::ContainerUsage>()) {
       if (u.sandbox_id != worker->sandbox()) continue;
-      // Files in there are not counted: a block each is the best guess.
-      c.usage += memory                          ? u.usage.memory_working_set
-                 : shortage.resource == "pids"   ? u.usage.processes
-                 : shortage.resource == "inodes" ? u.writable_layer_bytes / 4096
-                                                 : u.writable_layer_bytes;
+      if (memory) c.usage += u.usage.memory_working_set;
+      if (shortage.resource == "pids") c.usage += u.usage.processes;
     }
     if (shortage.condition == "DiskPressure") {
       const sys::TreeUsage fill = co_await dir_usage_of(worker->pod());
       c.usage += shortage.resource == "inodes" ? fill.files : fill.bytes;
+      const std::string sandbox = worker->sandbox();
+      const Result<runtime::SandboxDiskUsage> inside = co_await runtime_.disk_usage(sandbox);
+      if (inside) {
+        std::uint64_t bytes = inside->shared_files;
+        for (const auto& [name, layer] : inside->containers) bytes += layer;
+        // Files in there are not counted: a block each is the best guess.
+        c.usage += shortage.resource == "inodes" ? bytes / 4096 : bytes;
+      }
     }
     candidates.push_back(std::move(c));
   }

@@ -34,6 +34,7 @@ class EvictionManager {
   Task<void> record_conditions(const std::vector<ThresholdBreach>& found);
   Task<bool> evict_one(ThresholdBreach shortage, Duration grace);
   Task<sys::TreeUsage> dir_usage_of(ObjectPtr pod);
+  Task<bool> purge_released_volume();  // false if there was none
   // Returns the soft thresholds whose grace period has expired. All crossed thresholds set
   // conditions.
   std::vector<ThresholdBreach> overdue(const std::vector<ThresholdBreach>& soft);
@@ -55,6 +56,7 @@ class EvictionManager {
   std::map<std::string, TimePoint> crossed_;         // soft thresholds by signal: since when
   std::map<std::string, TimePoint> under_pressure_;  // condition -> last seen
   std::map<std::string, TimePoint> used_;            // image id -> last seen in use
+  IsolatedCalls calls_{env_, kVolumeResultRetention};
 };
 
 }  // namespace skiff::kubelet

@@ -1,5 +1,6 @@
 #include "eviction/storage_limits.hpp"
 
+#include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 
 namespace skiff::kubelet {
@@ -20,6 +21,15 @@ std::uint64_t limit_of_container(const Value& container) {
   return amount(container["resources"]["limits"]["ephemeral-storage"]);
 }
 
+// As upstream, a container without a limit adds nothing to it.
+std::uint64_t limit_of_pod(const Value& pod) {
+  const api::ResourceList limits = api::pod_limits(pod);
+  const auto it = limits.find("ephemeral-storage");
+  return it == limits.end() || it->second.negative()
+             ? 0
+             : static_cast<std::uint64_t>(it->second.value());
+}
+
 std::uint64_t found(const std::map<std::string, std::uint64_t>& in, const Value& named) {
   const auto it = in.find(named["name"].as_string());
   return it == in.end() ? 0 : it->second;
@@ -29,15 +39,13 @@ std::uint64_t found(const std::map<std::string, std::uint64_t>& in, const Value&
 
 bool has_storage_limits(const Value& pod) {
   const auto volumes = pod["spec"]["volumes"].items();
-  const auto containers = pod["spec"]["containers"].items();
   return std::any_of(volumes.begin(), volumes.end(),
                      [](const Value& v) { return limit_of(v) > 0; }) ||
-         std::any_of(containers.begin(), containers.end(),
-                     [](const Value& c) { return limit_of_container(c) > 0; });
+         limit_of_pod(pod) > 0;
 }
 
 std::string over_storage_limit(const Value& pod, const DiskUse& use) {
-  std::uint64_t total = 0;
+  std::uint64_t total = use.pod_files;
   for (const Value& v : pod["spec"]["volumes"].items()) {
     const std::uint64_t used = found(use.volumes, v);
     total += used;
@@ -46,23 +54,19 @@ std::string over_storage_limit(const Value& pod, const DiskUse& use) {
              v["emptyDir"]["sizeLimit"].as_string() + "\". ";
     }
   }
-  std::uint64_t limits = 0;
-  bool all_limited = true;
   for (const Value& c : pod["spec"]["containers"].items()) {
-    const std::uint64_t used = found(use.containers, c);
     const std::uint64_t limit = limit_of_container(c);
-    total += used;
-    limits += limit;
-    all_limited = all_limited && limit > 0;
-    if (limit > 0 && used > limit) {
+    if (limit > 0 && found(use.containers, c) > limit) {
       return "Container " + c["name"].as_string() +
              " exceeded its local ephemeral storage limit \"" +
              c["resources"]["limits"]["ephemeral-storage"].as_string() + "\". ";
     }
   }
-  if (!all_limited || total <= limits) return "";
+  for (const auto& [name, used] : use.containers) total += used;
+  const std::uint64_t limit = limit_of_pod(pod);
+  if (limit == 0 || total <= limit) return "";
   return "Pod ephemeral local storage usage exceeds the total limit of containers " +
-         api::Quantity::of(static_cast<std::int64_t>(limits)).to_string() + ". ";
+         api::Quantity::of(static_cast<std::int64_t>(limit)).to_string() + ". ";
 }
 
 }  // namespace skiff::kubelet

@@ -10,8 +10,9 @@
 namespace skiff::kubelet {
 
 struct DiskUse {
-  std::map<std::string, std::uint64_t> volumes;     // emptyDirs, bytes by volume
+  std::map<std::string, std::uint64_t> volumes;     // emptyDirs on disk, bytes by volume
   std::map<std::string, std::uint64_t> containers;  // writable layers and logs, bytes by container
+  std::uint64_t pod_files = 0;  // termination messages, and the files that are mounted in /etc
 };
 
 // Whether there is anything to be watched.

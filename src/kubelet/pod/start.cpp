@@ -1,10 +1,6 @@
 // Starts a pod's sandbox and containers.
-#include <filesystem>
-#include <fstream>
-
 #include "pod/container_config.hpp"
 #include "pod/dns.hpp"
-#include "pod/hostname.hpp"
 #include "pod/log_files.hpp"
 #include "pod/worker.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -15,23 +11,11 @@
 namespace skiff::kubelet {
 namespace {
 
-namespace fs = std::filesystem;
-
 constexpr Duration kInitialBackOff = 10s;
 constexpr Duration kMaxBackOff = 300s;
+constexpr Duration kSlowStart = 15s;
 constexpr Duration kBackoffReset =
     600s;  // a container that ran this long starts with a clean slate
-
-Result<void> write_text(const std::string& path, const std::string& text, int mode) {
-  std::error_code ec;
-  fs::create_directories(fs::path(path).parent_path(), ec);
-  std::ofstream out(path, std::ios::trunc);
-  out << text;
-  out.close();
-  if (!out) return errno_error(errno, "write " + path);
-  fs::permissions(path, static_cast<fs::perms>(mode), ec);
-  return {};
-}
 
 std::string whole_seconds(Duration d) {
   const auto s = std::chrono::duration_cast<std::chrono::seconds>(d).count();
@@ -475,6 +459,24 @@ Task<Result<void>> PodWorker::launch(std::string name, runtime::Image image) {
   co_return co_await std::move(running);
 }
 
+Task<void> PodWorker::report_blocked(std::string name) {
+  co_await env_.clock->sleep_for(kSlowStart);
+  ctx_.events.event(*pod_, "Warning", "SlowContainerStart",
+                    "The container has not started after " + whole_seconds(kSlowStart) +
+                        "; the file system of a volume may be slow or not responding",
+                    container_field(pod_->root(), name));
+  if (!stopping()) publish();
+  co_await wait_stopping();
+}
+
+template <class T>
+Task<Result<T>> PodWorker::unless_blocked(std::string name, Task<Result<T>> call) {
+  Task<void> reporting = report_blocked(name);
+  std::optional<Result<T>> result = co_await race_for(std::move(call), std::move(reporting));
+  if (!result) co_return Error{Code::canceled, "the pod was stopped before the container started"};
+  co_return std::move(*result);
+}
+
 Task<Result<void>> PodWorker::create_and_start(ObjectPtr pod, runtime::ContainerConfig config) {
   const std::string name = config.name;
   const int attempt = static_cast<int>(config.attempt);
@@ -485,7 +487,8 @@ Task<Result<void>> PodWorker::create_and_start(ObjectPtr pod, runtime::Container
   VolumeManager::Lock lock = co_await ctx_.volumes.lock(pod->uid());
   const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config);
   if (!prepared) co_return refuse("CreateContainerError", prepared.error());
-  auto creating = ctx_.runtime.create_container(sandbox_id_, std::move(config));
+  auto creating =
+      unless_blocked(name, ctx_.runtime.create_container(sandbox_id_, std::move(config)));
   Result<std::string> id = co_await measure_runtime(env_, "create_container", std::move(creating));
   if (!id) {
     // Where a subPath leads shows only now, and is a fault of the pod's.
@@ -497,7 +500,7 @@ Task<Result<void>> PodWorker::create_and_start(ObjectPtr pod, runtime::Container
   const std::string container_id = *id;
   instances_[name].push_back({container_id, attempt});
   in_effect_[name] = container["resources"];
-  auto starting = ctx_.runtime.start_container(container_id);
+  auto starting = unless_blocked(name, ctx_.runtime.start_container(container_id));
   const Result<void> started =
       co_await measure_runtime(env_, "start_container", std::move(starting));
   lock.reset();
@@ -508,86 +511,6 @@ Task<Result<void>> PodWorker::create_and_start(ObjectPtr pod, runtime::Container
   ctx_.events.event(*pod_, "Normal", "Started", "Container started", path);
   if (container["lifecycle"].has("postStart")) co_await run_post_start(pod, name, container_id);
   co_return Result<void>();
-}
-
-// /etc/hosts and the termination message, both plain files of this pod.
-Task<Result<std::vector<runtime::Mount>>> PodWorker::extra_mounts(std::string name, int attempt) {
-  const Value& root = pod_->root();
-  const Value& container = *find_container(root, name);
-  const std::string base = ctx_.volumes.pod_directory(pod_->uid());
-  std::vector<runtime::Mount> mounts;
-  const auto has_mount = [&](const std::string& path) {
-    for (const Value& m : container["volumeMounts"].items()) {
-      if (m["mountPath"].as_string() == path) return true;
-    }
-    return false;
-  };
-  const bool uses_host_file = is_host_network(root) && root["spec"]["hostAliases"].empty();
-  const bool managed = !uses_host_file && !has_mount("/etc/hosts");
-  if (managed) {
-    runtime::Mount m;
-    m.container_path = "/etc/hosts";
-    m.host_path = base + "/etc-hosts";
-    m.relabel = true;
-    mounts.push_back(std::move(m));
-  }
-  const std::string& message_path = container["terminationMessagePath"].as_string();
-  const std::string message_file = base + "/containers/" + name + "/" + std::to_string(attempt);
-  if (!message_path.empty()) {
-    runtime::Mount m;
-    m.container_path = message_path;
-    m.host_path = message_file;
-    m.relabel = true;
-    mounts.push_back(std::move(m));
-  }
-  std::vector<std::string> ips;
-  for (const std::string& ip : {pod_ip_, second_pod_ip_}) {
-    if (!ip.empty()) ips.push_back(ip);
-  }
-  auto write = [managed, pod = pod_, ips, domain = ctx_.options.cluster_domain,
-                hosts_path = base + "/etc-hosts", message_file,
-                with_message = !message_path.empty()]() -> Result<void> {
-    if (managed) SKIFF_CHECK(write_text(hosts_path, hosts_file(pod->root(), ips, domain), 0644));
-    if (with_message) SKIFF_CHECK(write_text(message_file, "", 0666));
-    return {};
-  };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));
-  co_return mounts;
-}
-
-Task<void> PodWorker::link_log(std::string name) {
-  const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
-  const auto container = instance(name, false);
-  if (!sandbox || !container || container->log_path.empty()) co_return;
-  auto link = [&] { return link_container_log(ctx_.options, sandbox->config, *container); };
-  const Result<void> linked = co_await env_.blocking->run(std::move(link));
-  if (!linked) {
-    log::warn("kubelet", "failed to link a container log for log collectors",
-              {{"pod", pod_->key().to_string()}, {"error", linked.error()}});
-  }
-}
-
-// The newest instance and the one before stay: for `kubectl logs --previous` and lastState.
-Task<void> PodWorker::prune_instances(std::string name) {
-  auto& list = instances_[name];
-  while (list.size() > 2) {
-    const std::string id = list.front().id;
-    messages_.erase(id);
-    list.erase(list.begin());
-    const auto status = container_status(id);
-    restored_.erase(id);
-    co_await ctx_.runtime.remove_container(id);
-    if (!status) continue;
-    // A crash loop would otherwise leave two files for each restart.
-    const std::string message_file = ctx_.volumes.pod_directory(pod_->uid()) + "/containers/" +
-                                     name + "/" + std::to_string(status->config.attempt);
-    auto remove = [&] {
-      remove_container_log(ctx_.options, *status);
-      std::error_code ec;
-      fs::remove(message_file, ec);
-    };
-    co_await env_.blocking->run(std::move(remove));
-  }
 }
 
 }  // namespace skiff::kubelet

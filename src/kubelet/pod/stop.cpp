@@ -73,6 +73,8 @@ Task<void> PodWorker::stop_container(std::string name, std::string id, Duration 
   if (!stopped) {
     log::warn("kubelet", "failed to stop container",
               {{"pod", pod_->key().to_string()}, {"container", name}, {"error", stopped.error()}});
+    ctx_.events.event(*pod, "Warning", "FailedKillPod",
+                      "Failed to stop container " + name + ": " + stopped.error().message);
   }
 }
 
@@ -197,6 +199,8 @@ Task<bool> PodWorker::clean_up() {
     if (!stopped) {
       log::warn("kubelet", "failed to stop sandbox",
                 {{"pod", pod_->key().to_string()}, {"error", stopped.error()}});
+      ctx_.events.event(*pod_, "Warning", "FailedKillPod",
+                        "Failed to stop pod sandbox: " + stopped.error().message);
       clean = false;
     }
   }
@@ -205,6 +209,10 @@ Task<bool> PodWorker::clean_up() {
   if (!volumes) {
     log::warn("kubelet", "failed to remove volumes",
               {{"pod", pod_->key().to_string()}, {"error", volumes.error()}});
+    if (volumes.error().code == Code::timeout) {
+      ctx_.events.event(*pod_, "Warning", "FailedUnmount",
+                        "Failed to remove volumes: " + volumes.error().message);
+    }
     clean = false;
   }
   const bool devices = co_await release_devices();
@@ -224,9 +232,10 @@ Task<void> PodWorker::terminate() {
     last = final_status_.is_null() ? status(true) : final_status_;
   }
   // Wait until CSI volumes are unmounted, so that no other pod gets them earlier.
-  for (int attempt = 0; !co_await clean_up(); ++attempt) {
+  const TimePoint give_up = env_.clock->now() + 1min;
+  while (!co_await clean_up()) {
     const bool devices = ctx_.claims != nullptr && ctx_.claims->holds(pod_->uid());
-    if (attempt >= 60 && !devices && !ctx_.volumes.holds(pod_->uid())) break;
+    if (env_.clock->now() >= give_up && !devices && !ctx_.volumes.holds(pod_->uid())) break;
     co_await env_.clock->sleep_for(1s);
   }
   if (!sandbox_id_.empty()) retired_.push_back(sandbox_id_);

@@ -118,6 +118,11 @@ class PodWorker {
   Error start_failed(const std::string& name, const char* reason, const Error& error);
   Task<Result<void>> launch(std::string name, runtime::Image image);
   Task<Result<void>> create_and_start(ObjectPtr pod, runtime::ContainerConfig config);
+  // Awaits the runtime's call to create or start a container. If it takes long, says so in an Event
+  // and gives up once the pod is stopping.
+  template <class T>
+  Task<Result<T>> unless_blocked(std::string name, Task<Result<T>> call);
+  Task<void> report_blocked(std::string name);
   Task<void> link_log(std::string name);
   Task<Result<std::vector<runtime::Mount>>> extra_mounts(std::string name, int attempt);
   Task<void> run_post_start(ObjectPtr pod, std::string name, std::string id);

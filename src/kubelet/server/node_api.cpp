@@ -187,10 +187,14 @@ std::string NodeApi::probe_metrics() const {
 
 // Tells `skiff undo` which deleted volumes it can restore, as "NAMESPACE_VOLUME".
 Task<http::Response> NodeApi::released_volumes() {
-  auto list = [&dir = options_.storage_dir] { return list_released_volumes(dir); };
-  const std::vector<ReleasedVolume> volumes = co_await env_.blocking->run(std::move(list));
+  auto list = [dir = options_.storage_dir]() -> Result<std::vector<ReleasedVolume>> {
+    return list_released_volumes(dir);
+  };
+  auto listing = storage_.run("list", kVolumeCallLimit, std::move(list));
+  const Result<std::vector<ReleasedVolume>> volumes = co_await std::move(listing);
+  if (!volumes) co_return error_response(volumes.error());
   Value names = Value::array();
-  for (const ReleasedVolume& volume : volumes) names.push_back(volume.name);
+  for (const ReleasedVolume& volume : *volumes) names.push_back(volume.name);
   co_return json(std::move(names));
 }
 

@@ -40,6 +40,7 @@ class NodeApi final : public http::Handler {
   FindWorker find_;
   ListPods list_;
   StatsProvider stats_;
+  IsolatedCalls storage_{env_};
   NodeStreams streams_;
 };
 

@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <set>
 
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/base/unique_fd.hpp"
 #include "skiff/linux/program.hpp"
@@ -160,15 +161,19 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
     co_return;
   }
   const std::string path = "." + request->path.substr(std::string_view("/logs").size());
-  auto open = [&] {
-    return query ? query_node_log(root, request->query) : open_node_log(root, path);
+  auto open = [=, parameters = request->query]() -> Result<std::shared_ptr<NodeLog>> {
+    SKIFF_TRY(NodeLog found, query ? query_node_log(root, parameters) : open_node_log(root, path));
+    return std::make_shared<NodeLog>(std::move(found));
   };
-  Result<NodeLog> log = co_await env.blocking->run(std::move(open));
-  if (!log) {
-    const int status = log.error().code == Code::not_found ? 404 : query ? 400 : 403;
-    exchange->respond(http::Response::text(status, log.error().message + "\n"));
+  IsolatedCalls calls(env);  // journalctl can take half a minute
+  auto opening = calls.run(path, IsolatedCalls::kNoLimit, std::move(open));
+  const Result<std::shared_ptr<NodeLog>> opened = co_await std::move(opening);
+  if (!opened) {
+    const int status = opened.error().code == Code::not_found ? 404 : query ? 400 : 403;
+    exchange->respond(http::Response::text(status, opened.error().message + "\n"));
     co_return;
   }
+  const std::shared_ptr<NodeLog> log = *opened;
   if (!log->file) {
     http::Buffers body;
     body.emplace_back(std::move(log->text));

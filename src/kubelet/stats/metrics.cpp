@@ -216,12 +216,13 @@ Task<std::string> StatsProvider::kubelet_metrics() {
   std::set<Labels> seen;  // pods can share a claim
   std::size_t desired = 0;
   std::size_t actual = 0;
-  for (const ObjectPtr& pod : pods_()) {
+  const std::vector<ObjectPtr> all_pods = pods_();
+  VolumeManager::UsageByPod claims = co_await volumes_.usage(all_pods);
+  for (const ObjectPtr& pod : all_pods) {
     if (api::is_pod_terminal(pod->root())) continue;
     desired += (*pod)["spec"]["volumes"].size();
     actual += volumes_.count_set_up(pod->uid());
-    const std::vector<VolumeManager::ClaimUsage> claims = co_await volumes_.usage(pod);
-    for (const VolumeManager::ClaimUsage& claim : claims) {
+    for (const VolumeManager::ClaimUsage& claim : claims[pod->uid()]) {
       const Labels labels{{"namespace", pod->ns()}, {"persistentvolumeclaim", claim.claim}};
       if (seen.insert(labels).second) add_claim(out, labels, claim.disk);
     }

@@ -187,8 +187,8 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
     node.member("runtime").set("imageFs", disk_stats(seen.disk, images_.used_bytes(), now));
   }
   std::map<std::string, int> pids = network_processes();
-  std::map<std::string, ObjectPtr> objects;
-  for (const ObjectPtr& pod : pods_()) objects[pod->uid()] = pod;
+  VolumeManager::UsageByPod claims;
+  if (!only_cpu_and_memory) claims = co_await volumes_.usage(pods_());
   Value pods = Value::array();
   for (const SandboxStatus& sandbox : runtime_.list_sandboxes()) {
     if (sandbox.state != runtime::SandboxState::ready) continue;
@@ -213,9 +213,8 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
       pod.set("ephemeral-storage", disk_stats(seen.disk, written, format_time(at)));
       const auto interfaces = co_await network_usage(pids[id]);
       if (!interfaces.empty()) pod.set("network", network_stats(interfaces, format_time(at)));
-      if (const auto found = objects.find(sandbox.config.uid); found != objects.end()) {
-        Value volumes = co_await volume_stats(found->second);
-        pod.set("volume", std::move(volumes));
+      if (const auto found = claims.find(sandbox.config.uid); found != claims.end()) {
+        pod.set("volume", volume_stats(sandbox.config.name_space, found->second));
       }
     }
     pods.push_back(std::move(pod));
@@ -238,16 +237,16 @@ Task<std::vector<InterfaceUsage>> StatsProvider::network_usage(int pid) {
   co_return co_await env_.blocking->run(std::move(read));
 }
 
-Task<Value> StatsProvider::volume_stats(ObjectPtr pod) {
-  const std::vector<VolumeManager::ClaimUsage> claims = co_await volumes_.usage(pod);
+Value StatsProvider::volume_stats(const std::string& ns,
+                                  const std::vector<VolumeManager::ClaimUsage>& claims) const {
   Value out = Value::array();
   for (const VolumeManager::ClaimUsage& claim : claims) {
     Value one = disk_stats(claim.disk, claim.disk.used, format_time(env_.clock->wall()));
     one.set("name", claim.volume);
-    one.set("pvcRef", Value::object({{"name", claim.claim}, {"namespace", pod->ns()}}));
+    one.set("pvcRef", Value::object({{"name", claim.claim}, {"namespace", ns}}));
     out.push_back(std::move(one));
   }
-  co_return out;
+  return out;
 }
 
 }  // namespace skiff::kubelet

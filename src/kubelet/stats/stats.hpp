@@ -44,7 +44,8 @@ class StatsProvider {
   Task<std::optional<runtime::Usage>> own_usage(NodeUsage host);
   Value node_stats(const NodeUsage& host, const std::optional<runtime::Usage>& own, WallTime at);
   Value container_stats(const runtime::ContainerUsage& usage);
-  Task<Value> volume_stats(ObjectPtr pod);
+  Value volume_stats(const std::string& ns,
+                     const std::vector<VolumeManager::ClaimUsage>& claims) const;
   // Returns a process in the network namespace of each sandbox that has a running container.
   std::map<std::string, int> network_processes() const;
   Task<std::vector<InterfaceUsage>> network_usage(int pid);

@@ -14,6 +14,7 @@
 #include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"
 #include "skiff/runtime/mount_targets.hpp"
+#include "skiff/runtime/state_space.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
@@ -166,6 +167,13 @@ bool source_is_directory(const runtime::Mount& mount) {
 
 }  // namespace
 
+std::uint64_t tmpfs_bytes(const VolumeFiles& files) {
+  const auto page = static_cast<std::uint64_t>(::sysconf(_SC_PAGESIZE));
+  std::uint64_t pages = 0;
+  for (const auto& [path, file] : files) pages += file.content.size() / page + 1;
+  return pages * page;
+}
+
 Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
                                    runtime::ContainerConfig& container) {
   if (volumes.empty()) return {};
@@ -211,13 +219,16 @@ Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
 }
 
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
-                              std::int64_t fs_group) {
+                              std::int64_t fs_group, SpaceCheck check) {
   const fs::path root(directory);
   const fs::path data = root / "..data";
   std::error_code ec;
   fs::create_directories(root, ec);
   if (ec) return errno_error(ec.value(), "mkdir " + directory);
   if (fs::exists(data, ec) && is_up_to_date(data, files)) return link_names(root, "..data");
+  if (check == SpaceCheck::keep_reserve) {
+    SKIFF_CHECK(runtime::check_state_space(directory, tmpfs_bytes(files)));
+  }
 
   std::string fresh = (root / "..XXXXXX").string();
   if (::mkdtemp(fresh.data()) == nullptr) return errno_error(errno, "mkdir " + fresh);

@@ -95,7 +95,13 @@ Result<void> write_csi_record(const std::string& root, const CsiCheckpoint& r) {
   const std::string directory = directory_of(root, r);
   SKIFF_CHECK(make(directory));
   if (!r.target.empty()) SKIFF_CHECK(make(fs::path(r.target).parent_path()));
-  if (!r.staging.empty()) SKIFF_CHECK(make(r.staging));
+  if (!r.staging.empty()) {
+    // Unlike make(), mkdir does not look into a volume that is staged already, and may be hung.
+    SKIFF_CHECK(make(fs::path(r.staging).parent_path()));
+    if (::mkdir(r.staging.c_str(), 0777) != 0 && errno != EEXIST) {
+      return errno_error(errno, "mkdir " + r.staging);
+    }
+  }
   Value out = Value::object({{"driverName", r.driver},
                              {"volumeHandle", r.handle},
                              {"specVolID", r.name},

@@ -371,7 +371,8 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
       api::corev1::Pod(pod->root()).spec().security_context().fs_group_change_policy() !=
       api::corev1::PodFSGroupChangePolicy::kOnRootMismatch;
   auto own = [target, group, always] { return apply_fs_group(target, group, always); };
-  co_return co_await env_.blocking->run(std::move(own));
+  auto owning = ownership_.run(target, kVolumeCallLimit, std::move(own));
+  co_return co_await std::move(owning);
 }
 
 namespace {

@@ -19,6 +19,7 @@
 #include "skiff/kubelet/kubelet.hpp"
 #include "volumes/csi_checkpoint.hpp"
 #include "volumes/csi_driver.hpp"
+#include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
 
@@ -132,6 +133,7 @@ class CsiVolumes {
   std::set<std::string> unstaging_;  // owners of checkpoints that defer_unstage() wrote
   Signal deferred_;
   std::function<Task<void>()> report_;
+  IsolatedCalls ownership_{env_, kVolumeResultRetention};  // fsGroup changes, by target path
 };
 
 }  // namespace skiff::kubelet

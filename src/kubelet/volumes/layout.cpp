@@ -124,9 +124,9 @@ Result<void> make_empty_dir(const std::string& path, const Value& pod, const Val
 }
 
 Result<void> check_host_path(const std::string& path, const std::string& type) {
+  if (type.empty()) return {};
   struct stat st {};
   const bool exists = ::stat(path.c_str(), &st) == 0;
-  if (type.empty()) return {};
   if (type == "DirectoryOrCreate" && !exists) return make_directory(path, 0755, -1);
   if (type == "FileOrCreate" && !exists) {
     const int fd = ::open(path.c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0644);

@@ -48,18 +48,21 @@ Task<void> LocalVolumes::expire() {
       std::chrono::duration_cast<std::chrono::seconds>(options_.deleted_volume_retention);
   for (;;) {
     const std::uint64_t seen = releases_;
-    auto purge = [&dir = options_.storage_dir, before = env_.clock->wall() - retention] {
+    auto purge = [dir = options_.storage_dir,
+                  before =
+                      env_.clock->wall() - retention]() -> Result<std::vector<ReleasedVolume>> {
       purge_released_volumes(dir, before);
       return list_released_volumes(dir);
     };
-    const std::vector<ReleasedVolume> left = co_await env_.blocking->run(std::move(purge));
-    if (left.empty()) {
+    auto purging = storage_.run("purge", IsolatedCalls::kNoLimit, std::move(purge));
+    const Result<std::vector<ReleasedVolume>> left = co_await std::move(purging);
+    if (left && left->empty()) {
       while (releases_ == seen) co_await released_.wait();
       continue;
     }
     // The minimum delay applies when the oldest volume cannot be removed.
-    const WallTime next =
-        std::max<WallTime>(left.front().released_at + retention, env_.clock->wall() + 10s);
+    WallTime next = env_.clock->wall() + 10s;
+    if (left) next = std::max<WallTime>(left->front().released_at + retention, next);
     co_await env_.clock->sleep_until_wall(next);
   }
 }
@@ -79,14 +82,18 @@ Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
   const std::string& directory = options_.storage_dir;
   if (!volume->deleting()) {
     // Takes the data before it expires, even if no pod uses it yet. A pod reports a failure.
-    auto restore = [&] { return restore_volume(directory, *volume).has_value(); };
-    co_await env_.blocking->run(std::move(restore));
+    auto restore = [=] { return restore_volume(directory, *volume); };
+    auto restoring =
+        storage_.run("restore " + volume->uid(), IsolatedCalls::kNoLimit, std::move(restore));
+    std::ignore = co_await std::move(restoring);
   }
   if (!waits(*volume)) co_return outcome;
   const bool retain = options_.deleted_volume_retention > Duration::zero() &&
                       !volume->annotations().has(api::local_path::kEphemeral);
-  auto release = [&] { return release_volume(directory, *volume, retain); };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(release)));
+  auto release = [=] { return release_volume(directory, *volume, retain); };
+  auto releasing =
+      storage_.run("release " + volume->uid(), IsolatedCalls::kNoLimit, std::move(release));
+  SKIFF_CO_CHECK(co_await std::move(releasing));
   ++releases_;
   released_.notify_all();
   Value next = volume->root();

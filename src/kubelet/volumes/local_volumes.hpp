@@ -4,6 +4,7 @@
 
 #include <string>
 
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 
@@ -30,6 +31,7 @@ class LocalVolumes final : public client::Reconciler {
   const Options& options_;
   std::uint64_t releases_ = 0;
   Signal released_;
+  IsolatedCalls storage_{env_};  // the storage directory may be a network mount
 };
 
 }  // namespace skiff::kubelet

@@ -7,6 +7,7 @@
 #include <fstream>
 #include "skiff/api/local_path.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/base/fan_out.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/program.hpp"
 #include "volumes/csi_checkpoint.hpp"
@@ -23,6 +24,7 @@ using client::resources::kPersistentVolumeClaims;
 using client::resources::kPersistentVolumes;
 
 constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
+constexpr Duration kMeasureLimit = 5s;  // half of Prometheus' default scrape timeout
 
 // Returns the name of the PersistentVolume's source field.
 std::string_view type_of_source(const Value& spec) {
@@ -53,17 +55,28 @@ Result<void> run(const std::vector<std::string>& words) {
 }
 
 // A disk gets a file system only when nothing is known to be on it, not even a partition table.
-Result<void> mount_disk(const std::string& device, const Value& spec, const std::string& at) {
-  if (is_mounted(at)) return {};
-  const std::string type(spec["local"]["fsType"].as_string_or("ext4"));
+Result<void> format_if_empty(const std::string& device, const std::string& type) {
   if (type.find('/') != std::string::npos)
     return invalid("\"" + type + "\" is not a valid file system type");
   // blkid does not distinguish an empty disk from an unreadable one.
   if (std::ifstream(device).get() == EOF) return invalid("failed to read " + device);
   constexpr int kNothingFound = 2;
   SKIFF_TRY(const auto probe, sys::run_program({.words = {"blkid", "-p", device}}));
-  if (probe.status == kNothingFound && probe.errors.empty())
-    SKIFF_CHECK(run({"mkfs." + type, device}));
+  if (probe.status != kNothingFound || !probe.errors.empty()) return {};
+  return run({"mkfs." + type, device});
+}
+
+// Returns the canonical path of the block device at `path`, or "" if it is something else.
+Result<std::string> find_disk(const std::string& path) {
+  std::error_code ec;
+  if (!std::filesystem::is_block_file(path, ec)) return std::string();
+  std::string device = std::filesystem::canonical(path, ec);
+  if (ec) return errno_error(ec.value(), "failed to resolve " + path);
+  return device;
+}
+
+Result<void> mount_disk(const std::string& device, const Value& spec, const std::string& at) {
+  if (is_mounted(at)) return {};
   SKIFF_CHECK(prepare(at, true));
   std::string options = "defaults";
   for (const Value& option : spec["mountOptions"].items()) options += "," + option.as_string();
@@ -71,11 +84,12 @@ Result<void> mount_disk(const std::string& device, const Value& spec, const std:
 }
 
 // Where the files of a volume of the type `local` are: in its directory, or at `spare` for a disk.
-Result<std::string> open_local(const Value& pod, const Value& spec, const std::string& spare) {
+Result<std::string> mount_local(const Value& pod, const Value& spec, const std::string& disk,
+                                const std::string& spare) {
   std::string path = spec["local"]["path"].as_string();
   std::error_code ec;
-  if (std::filesystem::is_block_file(path, ec)) {
-    SKIFF_CHECK(mount_disk(path, spec, spare));
+  if (!disk.empty()) {
+    SKIFF_CHECK(mount_disk(disk, spec, spare));
     path = spare;
   } else if (!is_mounted(spare)) {
     // For backup tools, which look for volumes in the pod's directory. Containers do not depend on
@@ -109,22 +123,65 @@ Result<void> VolumeManager::reserve_claim(const api::Object& pod, const api::Obj
                "volume uses the ReadWriteOncePod access mode and is already in use by another pod"};
 }
 
-Task<std::vector<VolumeManager::ClaimUsage>> VolumeManager::usage(ObjectPtr pod) {
-  std::vector<ClaimUsage> out;
-  for (const api::corev1::Volume volume : api::corev1::Pod(pod->root()).spec().volumes()) {
-    const std::string claim = claim_name(*pod, volume.json());
-    const std::string path = claim.empty() ? "" : path_of(pod->root(), volume.json());
-    // statvfs blocks without a limit if an NFS server is down.
-    if (path.empty() || path.starts_with(volume_directory(root_, pod->uid(), "nfs"))) continue;
-    std::optional<DiskUsage> disk;
-    if (drivers_ != nullptr) disk = co_await drivers_->usage(pod->uid(), path);
-    if (!disk) {
-      auto read = [&path] { return read_disk_usage(path); };
-      disk = co_await env_.blocking->run(std::move(read));
+Task<Result<DiskUsage>> VolumeManager::measure(std::string uid, std::string path) {
+  if (drivers_ != nullptr) {
+    const std::optional<DiskUsage> reported = co_await drivers_->usage(uid, path);
+    if (reported) co_return *reported;
+  }
+  auto read = [path]() -> Result<DiskUsage> { return read_disk_usage(path); };
+  auto reading = calls_.run("measure " + path, kMeasureLimit, std::move(read));
+  co_return co_await std::move(reading);
+}
+
+Task<void> VolumeManager::measure_into(std::string uid, std::string path, DiskUsage* out) {
+  auto measuring = with_timeout(*env_.clock, kMeasureLimit, path, measure(uid, path));
+  const Result<DiskUsage> disk = co_await std::move(measuring);
+  if (disk) *out = *disk;
+}
+
+Task<VolumeManager::UsageByPod> VolumeManager::usage(std::vector<ObjectPtr> pods) {
+  UsageByPod out;
+  TaskGroup measuring(co_await asio::this_coro::executor);
+  for (const ObjectPtr& pod : pods) {
+    const auto volumes = api::corev1::Pod(pod->root()).spec().volumes();
+    std::vector<ClaimUsage>& claims = out[pod->uid()];
+    claims.reserve(volumes.size());  // the tasks point into it
+    for (const api::corev1::Volume volume : volumes) {
+      const std::string claim = claim_name(*pod, volume.json());
+      const std::string path = claim.empty() ? "" : path_of(pod->root(), volume.json());
+      if (path.empty()) continue;
+      claims.push_back({volume.name(), claim, DiskUsage()});
+      measuring.spawn("measure volume", measure_into(pod->uid(), path, &claims.back().disk));
     }
-    if (disk->capacity > 0) out.push_back({volume.name(), claim, *disk});
+  }
+  co_await wait_for_all(&measuring);
+  for (auto& [uid, claims] : out) {
+    std::erase_if(claims, [](const ClaimUsage& claim) { return claim.disk.capacity == 0; });
   }
   co_return out;
+}
+
+Task<Result<std::string>> VolumeManager::open_local(ObjectPtr pod, ObjectPtr volume) {
+  const auto spec = api::corev1::PersistentVolume(volume->root()).spec();
+  const std::string spare = volume_directory(root_, pod->uid(), "local") + volume->name();
+  auto find = [path = spec.local().path()] { return find_disk(path); };
+  auto finding = isolated("find disk " + spec.local().path(), std::move(find));
+  SKIFF_CO_TRY(const std::string disk, co_await std::move(finding));
+  if (!disk.empty()) {
+    // Pods that use one disk share this call, so it is formatted once.
+    std::string type = spec.local().fs_type();
+    if (type.empty()) type = "ext4";
+    auto format = [disk, spare, type] {
+      return is_mounted(spare) ? Result<void>() : format_if_empty(disk, type);
+    };
+    auto formatting = isolated("format " + disk, std::move(format));
+    SKIFF_CO_CHECK(co_await std::move(formatting));
+  }
+  auto mount = [pod, volume, disk, spare] {
+    return mount_local(pod->root(), (*volume)["spec"], disk, spare);
+  };
+  auto mounting = isolated(pod->uid() + " local " + volume->name(), std::move(mount));
+  co_return co_await std::move(mounting);
 }
 
 Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume_name,
@@ -165,18 +222,16 @@ Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume
       volume->annotations()[kProvisionedBy].as_string() == api::local_path::kProvisioner;
   const bool make =
       !block && (provisioned || kind == "DirectoryOrCreate" || (!local && kind.empty()));
-  auto work = [&]() -> Result<void> {
-    if (provisioned && path == storage_ + "/" + name)
-      SKIFF_CHECK(restore_volume(storage_, *volume));
+  auto work = [=, storage = storage_]() -> Result<void> {
+    if (provisioned && path == storage + "/" + volume->name())
+      SKIFF_CHECK(restore_volume(storage, *volume));
     return prepare(path, make);
   };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(work)));
+  auto preparing = isolated("prepare " + volume->uid(), std::move(work));
+  SKIFF_CO_CHECK(co_await std::move(preparing));
   std::string where = path;
   if (local && !block) {  // a directory of the host's keeps its owner, as upstream has it
-    const std::string spare = volume_directory(root_, pod->uid(), "local") + name;
-    auto open = [&root = pod->root(), &spec, &spare] { return open_local(root, spec, spare); };
-    if (!local_thread_) local_thread_ = std::make_unique<BlockingPool>(1);
-    SKIFF_CO_TRY(where, co_await local_thread_->run(std::move(open)));
+    SKIFF_CO_TRY(where, co_await open_local(pod, volume));
   }
   claims_[pod->uid()][volume_name] = std::move(where);
   co_return Result<void>();

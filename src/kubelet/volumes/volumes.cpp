@@ -16,6 +16,7 @@
 #include "skiff/linux/file_tree.hpp"
 #include "skiff/linux/overlay.hpp"
 #include "skiff/linux/system.hpp"
+#include "skiff/runtime/state_space.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
@@ -133,6 +134,12 @@ bool offset_changed(const Clock& clock, Duration earlier) {
 
 }  // namespace
 
+// Of the volumes of one pod that come from the API.
+struct VolumeManager::ProjectedSize {
+  Budget all{kMaxProjectedBytes};
+  std::uint64_t in_memory = 0;
+};
+
 struct VolumeManager::Content {
   explicit Content(Budget* budget) : bytes(budget) {}
   Result<void> add(const std::string& path, VolumeFile file) {
@@ -177,12 +184,12 @@ std::string VolumeManager::path_of(const Value& pod, const Value& volume) const 
 
 Task<Result<void>> VolumeManager::set_up(ObjectPtr pod, EnvironmentSources sources) {
   Result<void> result;
-  Budget bytes(kMaxProjectedBytes);
+  ProjectedSize size;
   std::size_t ready = 0;
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
-    if (bytes.exceeded()) break;
+    if (size.all.exceeded()) break;
     if (is_unused_storage(pod->root(), volume)) continue;
-    Result<void> done = co_await set_up_one(pod, &volume, &sources, &bytes);
+    Result<void> done = co_await set_up_one(pod, &volume, &sources, &size);
     ready += done ? 1U : 0U;
     if (!done && result) {
       result = annotate(done.error(), "MountVolume.SetUp failed for volume \"" +
@@ -213,25 +220,36 @@ Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr pod,
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
     if (is_from_api(type_of(volume))) volumes.insert(path_of(pod->root(), volume));
   }
-  auto prepare = [&volumes, container] { return prepare_nested_mounts(volumes, *container); };
-  co_return co_await env_.blocking->run(std::move(prepare));
+  auto prepare = [volumes, mounts = container->mounts,
+                  rootfs = container->rootfs]() -> Result<std::vector<runtime::Mount>> {
+    runtime::ContainerConfig config;
+    config.mounts = mounts;
+    config.rootfs = rootfs;
+    SKIFF_CHECK(prepare_nested_mounts(volumes, config));
+    return std::move(config.mounts);
+  };
+  auto preparing = isolated(pod->uid() + " mount points " + container->name, std::move(prepare));
+  SKIFF_CO_TRY(container->mounts, co_await std::move(preparing));
+  co_return Result<void>();
 }
 
 Task<Result<void>> VolumeManager::set_up_one(ObjectPtr pod, const Value* volume,
-                                             EnvironmentSources* sources, Budget* bytes) {
+                                             EnvironmentSources* sources, ProjectedSize* size) {
   const std::string type = type_of(*volume);
   const std::string path = path_of(pod->root(), *volume);
   const std::int64_t group = fs_group_of(pod->root());
   const Value& source = (*volume)[type];
   if (type == "emptyDir" || type.empty()) {
-    auto make = [&path, &root = pod->root(), &source] {
-      return make_empty_dir(path, root, source);
-    };
-    co_return co_await env_.blocking->run(std::move(make));
+    // A container can mount a file system there.
+    auto make = [path, pod, source] { return make_empty_dir(path, pod->root(), source); };
+    auto making = isolated(pod->uid() + " emptyDir " + path, std::move(make));
+    co_return co_await std::move(making);
   }
   if (type == "hostPath") {
-    auto check = [path, kind = source["type"].as_string()] { return check_host_path(path, kind); };
-    co_return co_await env_.blocking->run(std::move(check));
+    const std::string kind = source["type"].as_string();
+    auto check = [path, kind] { return check_host_path(path, kind); };
+    auto checking = isolated("hostPath " + kind + " " + path, std::move(check));
+    co_return co_await std::move(checking);
   }
   std::string claim = claim_name(*pod, *volume);
   if (!claim.empty()) {
@@ -251,7 +269,7 @@ Task<Result<void>> VolumeManager::set_up_one(ObjectPtr pod, const Value* volume,
     co_return co_await set_up_nfs(pod, name, source, Value());
   }
   if (!is_from_api(type)) co_return not_ours(type);
-  Content content(bytes);
+  Content content(&size->all);
   const int mode = static_cast<int>(source["defaultMode"].as_int(0644));
   if (type == "projected") {
     for (const Value& part : source["sources"].items()) {
@@ -264,9 +282,14 @@ Task<Result<void>> VolumeManager::set_up_one(ObjectPtr pod, const Value* volume,
     SKIFF_CO_CHECK(co_await add_source(pod, type, &source, mode, sources, &content));
   }
   const Lock held = co_await lock(pod->uid());
-  auto write = [path, files = std::move(content.files), group,
+  if (is_in_memory(type)) size->in_memory += tmpfs_bytes(content.files);
+  const bool large = is_in_memory(type) && size->in_memory > runtime::kSmallStateBytes;
+  auto write = [path, files = std::move(content.files), group, large,
+                top = (is_in_memory(type) ? memory_ : root_) + "/pods/" + pod->uid(),
                 visible = volume_directory(root_, pod->uid(), type)]() -> Result<void> {
-    SKIFF_CHECK(write_atomically(path, files, group));
+    SKIFF_CHECK(make_directory(top, 0750, -1));  // the files' modes are for the pod's users
+    SKIFF_CHECK(
+        write_atomically(path, files, group, large ? SpaceCheck::keep_reserve : SpaceCheck::none));
     return link_volume(path, visible);
   };
   co_return co_await env_.blocking->run(std::move(write));
@@ -388,13 +411,12 @@ Error VolumeManager::not_ours(std::string_view type) {
                  " have no built-in support; install a CSI driver for them");
 }
 
-// An unresponsive NFS server blocks only the pods that use it.
 Task<Result<void>> VolumeManager::set_up_nfs(ObjectPtr pod, std::string volume, Value source,
                                              Value options) {
   const std::string path = volume_directory(root_, pod->uid(), "nfs") + volume;
-  if (!nfs_thread_) nfs_thread_ = std::make_unique<BlockingPool>(1);
   auto mount = [share = nfs_share(source, options), path] { return mount_nfs(share, path); };
-  SKIFF_CO_CHECK(co_await nfs_thread_->run(std::move(mount)));
+  auto mounting = isolated(pod->uid() + " nfs " + volume, std::move(mount));
+  SKIFF_CO_CHECK(co_await std::move(mounting));
   claims_[pod->uid()][volume] = path;
   co_return Result<void>();
 }
@@ -418,7 +440,8 @@ Task<Result<std::string>> VolumeManager::read_file(ObjectPtr pod, std::string vo
   const Value* found = find_named((*pod)["spec"]["volumes"], volume);
   if (found == nullptr) co_return invalid("volume " + volume + " not found");
   auto read = [root = path_of(pod->root(), *found), path] { return read_inside(root, path); };
-  co_return co_await env_.blocking->run(std::move(read));
+  auto reading = isolated("read " + pod->uid() + "/" + volume + "/" + path, std::move(read));
+  co_return co_await std::move(reading);
 }
 
 TimePoint VolumeManager::renewal(const std::string& uid) const {
@@ -453,11 +476,15 @@ bool VolumeManager::holds(const std::string& uid) const {
 Task<Result<void>> VolumeManager::tear_down(std::string uid) {
   if (drivers_ != nullptr) SKIFF_CO_CHECK(co_await drivers_->unpublish_all(uid));
   forget(uid);
+  // A call in progress could still mount a volume in the directory that is being removed.
+  auto draining = calls_.drain(uid + " ", kVolumeCallLimit);
+  SKIFF_CO_CHECK(co_await std::move(draining));
   auto remove = [path = pod_directory(uid), memory = memory_ + "/pods/" + uid]() -> Result<void> {
     SKIFF_CHECK(remove_tree(memory));
     return remove_tree(path);
   };
-  co_return co_await env_.blocking->run(std::move(remove));
+  auto removing = isolated("remove " + uid, std::move(remove));
+  co_return co_await std::move(removing);
 }
 
 Task<std::vector<std::string>> VolumeManager::pods_on_disk() {

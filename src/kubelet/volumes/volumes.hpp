@@ -6,6 +6,9 @@
 // configMap, secret, downwardAPI and projected volumes are written atomically (a new timestamped
 // directory, then one rename of the ..data link), so that a container sees all of a change or
 // nothing of it, and updated live.
+//
+// Any other volume can be on a file system that does not respond. An operation on it fails with
+// timeout after kVolumeCallLimit and continues in the background; a retry gets its result.
 #pragma once
 
 #include <map>
@@ -17,6 +20,7 @@
 #include "object_cache.hpp"
 #include "pod/environment.hpp"
 #include "pod/pod.hpp"
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/runtime/runtime.hpp"
 #include "stats/node_usage.hpp"
 
@@ -35,6 +39,9 @@ using VolumeFiles = std::map<std::string, VolumeFile>;  // by relative path
 inline Duration set_up_retry_delay(int earlier_failures) {
   return 1s * (1 << std::min(earlier_failures, 5));
 }
+
+inline constexpr Duration kVolumeCallLimit = 10s;
+inline constexpr Duration kVolumeResultRetention = 1min;  // longer than any back-off
 
 class VolumeManager {
  public:
@@ -82,8 +89,10 @@ class VolumeManager {
     std::string claim;
     DiskUsage disk;
   };
-  // Measures the file systems of the pod's PVCs. Omits those that cannot be measured.
-  Task<std::vector<ClaimUsage>> usage(ObjectPtr pod);
+  using UsageByPod = std::map<std::string, std::vector<ClaimUsage>>;  // by UID
+  // Measures the file systems of the pods' PVCs concurrently. Omits those that cannot be measured
+  // within 5 s.
+  Task<UsageByPod> usage(std::vector<ObjectPtr> pods);
   std::string pod_directory(const std::string& uid) const { return root_ + "/pods/" + uid; }
 
   // When the soonest token of the pod wants to be renewed; TimePoint::max() without tokens.
@@ -105,13 +114,24 @@ class VolumeManager {
   std::string path_of(const Value& pod, const Value& volume) const;
   // Finds the volume that the claim is bound to, and makes it ready (persistent_volumes.cpp).
   Task<Result<void>> set_up_claim(ObjectPtr pod, std::string volume, std::string claim);
+  // Returns the directory that has the files of a volume of the type `local`.
+  Task<Result<std::string>> open_local(ObjectPtr pod, ObjectPtr volume);
+  Task<Result<DiskUsage>> measure(std::string uid, std::string path);
+  Task<void> measure_into(std::string uid, std::string path, DiskUsage* out);
+  // Runs `function` on a thread of its own. Calls that change a pod's directory have a `key` that
+  // starts with the pod's UID, so that tear_down() waits for them.
+  template <class F>
+  auto isolated(std::string key, F function) {
+    return calls_.run(std::move(key), kVolumeCallLimit, std::move(function));
+  }
   Result<void> reserve_claim(const api::Object& pod, const api::Object& claim);
   static std::string claim_name(const api::Object& pod, const Value& volume);
   struct Content;  // the files of one volume, charged to the budget of the pod
+  struct ProjectedSize;
   static Error not_ours(std::string_view type);
   Task<Result<void>> set_up_nfs(ObjectPtr pod, std::string volume, Value source, Value options);
   Task<Result<void>> set_up_one(ObjectPtr pod, const Value* volume, EnvironmentSources* sources,
-                                Budget* bytes);
+                                ProjectedSize* size);
   Task<Result<void>> add_source(ObjectPtr pod, std::string type, const Value* source, int mode,
                                 EnvironmentSources* sources, Content* content);
   Task<Result<void>> add_object(ObjectPtr pod, bool secret, const Value* source, int mode,
@@ -136,14 +156,17 @@ class VolumeManager {
   std::map<std::string, std::map<std::string, std::string>> images_;
   // pod uid -> volume -> host path, for PVC and network volumes
   std::map<std::string, std::map<std::string, std::string>> claims_;
-  std::unique_ptr<BlockingPool> nfs_thread_;    // made when it is first needed
-  std::unique_ptr<BlockingPool> local_thread_;  // likewise; one, so no two pods format one disk
+  IsolatedCalls calls_{env_, kVolumeResultRetention};
 };
+
+enum class SpaceCheck : std::uint8_t { none, keep_reserve };  // see runtime::check_state_space()
 
 // Writes `files` below `directory` as described above; nothing happens when they are there already.
 // Blocking.
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
-                              std::int64_t fs_group);
+                              std::int64_t fs_group, SpaceCheck check = SpaceCheck::none);
+// The space that `files` take on a tmpfs, which allocates whole pages.
+std::uint64_t tmpfs_bytes(const VolumeFiles& files);
 
 // Creates the mount points of a container that are nested in one of `volumes`, the directories
 // written by write_atomically(). The runtime cannot, because these are mounted read-only. The mount

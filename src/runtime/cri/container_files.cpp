@@ -11,6 +11,7 @@
 #include "image/layer_stack.hpp"
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/users.hpp"
+#include "skiff/runtime/state_space.hpp"
 #include "spec/mount_order.hpp"
 #include "spec/oci_config.hpp"
 #include "spec/seccomp_json.hpp"
@@ -52,17 +53,6 @@ Result<Value> seccomp_section(const ContainerStart& s) {
   if (!json) return annotate(json.error(), "cannot load seccomp profile " + path);
   SKIFF_TRY(auto profile, seccomp_from_json(*json, capabilities));
   return seccomp_to_json(profile);
-}
-
-Result<std::vector<HostDevice>> devices(const ContainerConfig& c) {
-  std::vector<HostDevice> out;
-  if (c.security.privileged) out = all_host_devices();
-  for (const auto& d : c.devices) {
-    SKIFF_TRY(auto found, find_device(d));
-    std::erase_if(out, [&](const HostDevice& other) { return other.path == found.path; });
-    out.push_back(std::move(found));
-  }
-  return out;
 }
 
 // A link would move the kernel file system away from its masks (CVE-2023-27561). This is checked
@@ -162,9 +152,9 @@ Result<void> make_root(const ContainerStart& s) {
 Result<void> relabel_files(const ContainerStart& s, const RootSource& root,
                            const std::string& of_layers) {
   if (root.label.empty()) return {};
-  for (const char* file : {"/hostname", "/hosts", "/resolv.conf", "/shm"}) {
-    SKIFF_CHECK(sys::relabel(s.layout.sandbox(s.sandbox_id) + file, root.label));
-  }
+  const std::string shared = find_shared_files(s.layout, s.sandbox_id);
+  for (const char* file : shared_file_names) SKIFF_CHECK(sys::relabel(shared + file, root.label));
+  SKIFF_CHECK(sys::relabel(s.layout.sandbox(s.sandbox_id) + "/shm", root.label));
   for (const Mount& mount : s.config.mounts) {
     if (mount.relabel) SKIFF_CHECK(sys::relabel(mount.host_path, root.label));
   }
@@ -183,7 +173,7 @@ Result<void> make_cgroup(const ContainerStart& s, const Value& config) {
 }
 
 std::string pod_hostname(const ContainerStart& s) {
-  auto text = read_text(s.layout.sandbox(s.sandbox_id) + "/hostname");
+  auto text = read_text(find_shared_files(s.layout, s.sandbox_id) + "/hostname");
   std::string name = text ? *text : s.sandbox.hostname;
   while (name.ends_with('\n')) name.pop_back();
   return name;
@@ -203,12 +193,14 @@ Result<void> finalize_mounts(const ContainerStart& s, std::vector<Mount>& mounts
   return resolve_and_check_targets(s.config.rootfs.lower_dirs, mounts);
 }
 
-Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::string& dir) {
+Result<PreparedContainer> prepare_steps(const ContainerStart& s, const HostPaths& paths,
+                                        const std::string& dir) {
   OciInputs in;
   in.sandbox = &s.sandbox;
   in.container = &s.config;
   in.container_id = s.id;
   in.sandbox_dir = s.layout.sandbox(s.sandbox_id);
+  in.shared_files_dir = find_shared_files(s.layout, s.sandbox_id);
   in.netns_path = s.layout.netns(s.sandbox_id);
   if (s.sandbox.user_namespace) in.users_path = s.layout.users(s.sandbox_id);
   in.shim_pid = s.shim_pid;
@@ -222,10 +214,11 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::stri
             resolve_user(s.config.security, s.config.image_config.user,
                          read_layered(layers, "/etc/passwd"), read_layered(layers, "/etc/group")));
   LaunchContext context = launch_context(s);
-  SKIFF_TRY(in.mounts, resolve_mounts(s.config.mounts, context.canonical_sources));
+  context.canonical_sources = paths.canonical_sources;
+  in.mounts = paths.mounts;
   SKIFF_TRY(in.anonymous_volumes, make_anonymous_volumes(s, in.mounts));
   in.finalize_mounts = [&](std::vector<Mount>& all) { return finalize_mounts(s, all); };
-  SKIFF_TRY(in.devices, devices(s.config));
+  in.devices = paths.devices;
   SKIFF_TRY(in.seccomp, seccomp_section(s));
   SKIFF_TRY(in.apparmor,
             sys::apparmor_profile(s.config.security.apparmor, s.config.security.privileged));
@@ -245,7 +238,10 @@ Result<PreparedContainer> prepare_steps(const ContainerStart& s, const std::stri
   }
   SKIFF_CHECK(make_root(s));
   SKIFF_CHECK(relabel_files(s, context.root, in.selinux.layers));
-  SKIFF_CHECK(write_text(dir + "/config.json", api::to_json(config)));
+  const std::string json = api::to_json(config);
+  const std::size_t bytes = 2 * json.size();  // container.json is about as large
+  if (bytes > kSmallStateBytes) SKIFF_CHECK(check_state_space(dir, bytes));
+  SKIFF_CHECK(write_text(dir + "/config.json", json));
   SKIFF_CHECK(make_cgroup(s, config));
   PreparedContainer out;
   SKIFF_TRY(out.plan, s.executor->launch(config, context));
@@ -278,8 +274,8 @@ Result<Value> load_json(const std::string& path) {
 
 }  // namespace
 
-Result<PreparedContainer> prepare_container(const ContainerStart& s) {
-  auto prepared = prepare_steps(s, s.layout.container(s.sandbox_id, s.id));
+Result<PreparedContainer> prepare_container(const ContainerStart& s, const HostPaths& paths) {
+  auto prepared = prepare_steps(s, paths, s.layout.container(s.sandbox_id, s.id));
   if (!prepared) {
     (void)remove_container_files(s.layout, s.sandbox, s.sandbox_id, s.id, *s.cgroups);
   }

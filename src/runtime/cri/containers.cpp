@@ -16,6 +16,7 @@ using protocol::Tag;
 using protocol::Type;
 
 constexpr Duration kill_limit = 10s;  // how long the kernel may take to end a killed process
+constexpr Duration host_path_limit = 10s;
 constexpr int start_error_code = 128;
 
 WallTime from_nanoseconds(std::int64_t ns) {
@@ -117,11 +118,28 @@ ContainerStart RuntimeImpl::container_start(const SandboxRecord& sandbox,
 
 Task<Result<std::string>> RuntimeImpl::create_container(std::string sandbox_id,
                                                         ContainerConfig config) {
-  return whole("create container", do_create_container(std::move(sandbox_id), std::move(config)));
+  // Outside of whole() and the sandbox's lock, so that a hung mount keeps neither the pod nor skiff
+  // from stopping.
+  auto resolve = [mounts = config.mounts, devices = config.devices,
+                  privileged = config.security.privileged] {
+    return resolve_host_paths(mounts, devices, privileged);
+  };
+  auto resolving = isolated_.run("resolve " + sandbox_id + "/" + config.name, host_path_limit,
+                                 std::move(resolve));
+  Result<HostPaths> paths = co_await std::move(resolving);
+  if (!paths && paths.error().code == Code::timeout) {
+    co_return annotate(paths.error(), "failed to open the container's volumes");
+  }
+  if (!paths) co_return paths.error();
+  auto creating =
+      whole("create container",
+            do_create_container(std::move(sandbox_id), std::move(config), std::move(*paths)));
+  co_return co_await std::move(creating);
 }
 
 Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_id,
-                                                           ContainerConfig config) {
+                                                           ContainerConfig config,
+                                                           HostPaths paths) {
   auto found = find_sandbox(sandbox_id);
   if (!found) co_return found.error();
   SandboxPtr sandbox = *found;
@@ -153,8 +171,12 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   c->status.log_path = absolute_log_path(sandbox->status.config, config);
   c->status.config = std::move(config);
   c->overlay = overlay_;
-  auto work = [start = container_start(*sandbox, *c)] { return prepare_container(start); };
-  SKIFF_CO_TRY(PreparedContainer prepared, co_await env_.blocking->run(work));
+  auto work = [start = container_start(*sandbox, *c), paths = std::move(paths)] {
+    return prepare_container(start, paths);
+  };
+  auto preparing =
+      isolated_.run("prepare " + c->status.id, IsolatedCalls::kNoLimit, std::move(work));
+  SKIFF_CO_TRY(PreparedContainer prepared, co_await std::move(preparing));
   c->plan = std::move(prepared.plan);
   c->status.user = prepared.user;
   c->status.group = prepared.group;
@@ -258,9 +280,11 @@ void RuntimeImpl::finish_exit(const SandboxPtr& sandbox, const ContainerPtr& con
 }
 
 Task<void> RuntimeImpl::kill_remaining(SandboxPtr sandbox, std::string container_id) {
-  auto work = [group = container_cgroup(sandbox->status.config, container_id),
-               cgroups = cgroups_.get()] { return cgroups->kill(group); };
-  auto killed = co_await env_.blocking->run(work);
+  auto work = [group = container_cgroup(sandbox->status.config, container_id), cgroups = cgroups_] {
+    return cgroups->kill(group);
+  };
+  auto killing = clean_up("kill " + container_id, std::move(work));
+  auto killed = co_await std::move(killing);
   if (!killed) {
     log::warn("runtime", "failed to kill remaining container processes",
               {{"container", container_id}, {"error", killed.error()}});
@@ -326,10 +350,11 @@ Task<Result<void>> RuntimeImpl::do_remove_container(std::string id) {
     sandbox->shim->post(Frame(Type::remove, request).put(Tag::container, id).finish());
   }
   auto work = [layout = layout_, config = sandbox->status.config, sandbox_id = sandbox->status.id,
-               id, cgroups = cgroups_.get()] {
+               id, cgroups = cgroups_] {
     return remove_container_files(layout, config, sandbox_id, id, *cgroups);
   };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(work));
+  auto removing = clean_up("remove " + id, std::move(work));
+  SKIFF_CO_CHECK(co_await std::move(removing));
   containers_.erase(id);
   c->status.state = ContainerState::exited;
   c->changed.notify_all();

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -10,6 +11,7 @@
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/fnv.hpp"
 #include "skiff/linux/file_tree.hpp"
+#include "skiff/runtime/state_space.hpp"
 
 namespace skiff::runtime {
 
@@ -21,6 +23,11 @@ std::string Layout::netns(const std::string& id) const {
   std::string rest = id;
   rest.resize(24, '0');
   return netns_prefix() + rest.insert(12, "-").insert(8, "-").insert(4, "-");
+}
+
+std::string find_shared_files(const Layout& layout, const std::string& sandbox_id) {
+  std::string directory = layout.shared_files(sandbox_id);
+  return ::access(directory.c_str(), F_OK) == 0 ? directory : layout.sandbox(sandbox_id);
 }
 
 std::string qos_cgroup(const std::string& qos_class) {
@@ -99,6 +106,18 @@ Result<void> write_text(const std::string& path, std::string_view text) {
   SKIFF_CHECK(file.open(0644));  // containers read some of these files
   SKIFF_CHECK(file.write(text));
   return file.commit();  // no sync(): it would delay every pod start
+}
+
+Result<void> check_state_space(const std::string& directory, std::uint64_t bytes) {
+  constexpr std::uint64_t max_reserve = 256U << 20U;
+  struct statvfs disk {};
+  if (::statvfs(directory.c_str(), &disk) != 0) return errno_error(errno, "statvfs " + directory);
+  const auto reserve = std::min<std::uint64_t>(disk.f_blocks * disk.f_frsize / 2, max_reserve);
+  if (disk.f_blocks == 0 || disk.f_bavail * disk.f_frsize >= reserve + bytes) return {};
+  return Error{
+      Code::too_large,
+      "the node's /run has too little free space; enlarge it, or make the pod's environment and "
+      "its secret, projected and downwardAPI volumes smaller"};
 }
 
 Result<void> make_directories(const std::string& path, unsigned mode) {

@@ -1,4 +1,4 @@
-// On-disk state of sandboxes and containers. All functions block; they run in env.blocking and
+// On-disk state of sandboxes and containers. All functions block; they run on other threads and
 // touch no event loop state.
 #pragma once
 
@@ -9,6 +9,7 @@
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/runtime/executor.hpp"
 #include "skiff/runtime/runtime.hpp"
+#include "spec/oci_config.hpp"
 
 namespace skiff::runtime {
 
@@ -31,7 +32,15 @@ struct Layout {
   std::string netns_prefix() const;  // of this instance's paths
   std::string layers() const { return data_dir + "/containers"; }
   std::string layer(const std::string& container_id) const { return layers() + "/" + container_id; }
+  // The shared files of pods are on disk, because containers can write to them.
+  std::string all_shared_files() const { return data_dir + "/sandboxes"; }
+  std::string shared_files(const std::string& id) const { return all_shared_files() + "/" + id; }
 };
+
+// The files that the containers of a pod have in common, in /etc.
+inline constexpr const char* shared_file_names[] = {"/hostname", "/hosts", "/resolv.conf"};
+// The directory that holds them. An older version kept them in the sandbox's own directory.
+std::string find_shared_files(const Layout& layout, const std::string& sandbox_id);
 
 // cgroup names, relative to the Cgroups' parent.
 inline constexpr const char* shims_cgroup = "shims";
@@ -67,7 +76,8 @@ struct SandboxStart {
 };
 Result<void> start_sandbox(const SandboxStart& start);
 // Undoes what lives outside the sandbox's directory once the shim is gone: kills what is left in
-// the containers' cgroups, unpins the namespace, unmounts shm. Idempotent.
+// the containers' cgroups, unpins the namespace, unmounts shm, and removes the writable layers and
+// the shared files. Idempotent.
 Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,
                              const std::string& id, const std::vector<std::string>& containers,
                              sys::Cgroups& cgroups);
@@ -75,6 +85,15 @@ Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,
 // Creates the directory as a shared mount point, as `ip netns add` does. If that command did it
 // later, it would duplicate the existing pins, which could then not be removed.
 Result<void> share_netns_directory(const std::string& path);
+
+// What a container gets from the host's file systems, any of which may not respond.
+struct HostPaths {
+  std::vector<Mount> mounts;  // as from resolve_mounts()
+  std::vector<std::string> canonical_sources;
+  std::vector<HostDevice> devices;
+};
+Result<HostPaths> resolve_host_paths(const std::vector<Mount>& mounts,
+                                     const std::vector<Device>& devices, bool privileged);
 
 // A container's bundle, writable layer and cgroup.
 struct ContainerStart {
@@ -97,7 +116,7 @@ struct PreparedContainer {
   std::int64_t user = 0, group = 0;
   std::vector<std::int64_t> groups;
 };
-Result<PreparedContainer> prepare_container(const ContainerStart& start);
+Result<PreparedContainer> prepare_container(const ContainerStart& start, const HostPaths& paths);
 // The plan again, from the bundle: after a restart between create and start.
 Result<LaunchPlan> load_plan(const ContainerStart& start);
 Result<LaunchPlan> exec_plan(const ContainerStart& start, const std::vector<std::string>& command,

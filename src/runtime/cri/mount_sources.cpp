@@ -1,4 +1,4 @@
-// Resolves the host paths of volume mounts.
+// Resolves the host paths of volume mounts and devices.
 #include <fcntl.h>
 #include <linux/openat2.h>
 #include <sys/stat.h>
@@ -98,6 +98,19 @@ Result<std::vector<Mount>> resolve_mounts(const std::vector<Mount>& mounts,
       SKIFF_CHECK(make_directories(m.host_path));
     }
     if (m.propagation == Propagation::bidirectional) SKIFF_CHECK(check_shared(m.host_path));
+  }
+  return out;
+}
+
+Result<HostPaths> resolve_host_paths(const std::vector<Mount>& mounts,
+                                     const std::vector<Device>& devices, bool privileged) {
+  HostPaths out;
+  SKIFF_TRY(out.mounts, resolve_mounts(mounts, out.canonical_sources));
+  if (privileged) out.devices = all_host_devices();
+  for (const auto& d : devices) {
+    SKIFF_TRY(auto found, find_device(d));
+    std::erase_if(out.devices, [&](const HostDevice& other) { return other.path == found.path; });
+    out.devices.push_back(std::move(found));
   }
   return out;
 }

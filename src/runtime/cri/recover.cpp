@@ -20,6 +20,7 @@ using protocol::Tag;
 using protocol::Type;
 
 constexpr int unknown_exit_code = 255;  // CRI convention for an unobserved exit
+constexpr Duration recovery_limit = 5s;
 
 struct FoundContainer {
   std::string id;
@@ -55,10 +56,12 @@ std::vector<std::string> names_in(const std::string& path) {
 
 Result<Found> find_all(const Layout& layout) {
   SKIFF_CHECK(make_directories(layout.sandboxes(), 0711));
-  SKIFF_CHECK(make_directories(layout.layers(), 0711));
-  // Containers can create setuid programs, which other local users must not run (CVE-2021-41103).
-  if (::chmod(layout.layers().c_str(), 0700) != 0) {
-    return errno_error(errno, "failed to set the mode of " + layout.layers());
+  // Other local users must neither read the pods' Secrets, nor run the setuid programs that
+  // containers create (CVE-2021-41103). Older versions left these directories open.
+  for (const std::string& path : {layout.state_dir, layout.layers(), layout.all_shared_files()}) {
+    SKIFF_CHECK(make_directories(path, 0711));
+    if (::chmod(path.c_str(), 0700) != 0)
+      return errno_error(errno, "failed to set the mode of " + path);
   }
   Found found;
   if (auto probed = sys::probe_overlay(layout.data_dir); !probed) {
@@ -115,6 +118,9 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
   }
   for (const auto& id : names_in(layout.layers())) {
     if (containers.count(id) == 0) log_failure(remove_all(layout.layer(id)));
+  }
+  for (const auto& id : names_in(layout.all_shared_files())) {
+    if (!sandboxes.contains(id)) log_failure(remove_all(layout.shared_files(id)));
   }
   for (const char* qos : qos_classes) {
     auto pods = cgroups.children(qos_cgroup(qos));
@@ -216,8 +222,9 @@ Task<void> RuntimeImpl::resync() {
   }
 }
 
-// Learns what runs in the sandbox of an earlier run; a sandbox without shim is stopped.
-Task<void> RuntimeImpl::adopt(SandboxPtr sandbox) {
+// Learns what runs in the sandbox of an earlier run; a sandbox without shim is stopped. After
+// `deadline` that continues in the background: its processes may be blocked on a hung mount.
+Task<void> RuntimeImpl::adopt(SandboxPtr sandbox, TimePoint deadline) {
   const std::string id = sandbox->status.id;
   std::set<std::string> running;
   const Result<void> connected = co_await list_running(sandbox, &running);
@@ -229,7 +236,9 @@ Task<void> RuntimeImpl::adopt(SandboxPtr sandbox) {
   if (connected) co_return;
   log::warn("runtime", "failed to reconnect to shim; stopping the pod",
             {{"sandbox", id}, {"error", connected.error()}});
-  auto stopped = co_await do_stop_sandbox(sandbox);
+  auto stopping = with_timeout(*env_.clock, deadline - env_.clock->now(), "stopping the pod",
+                               whole("stop sandbox", do_stop_sandbox(sandbox)));
+  const Result<void> stopped = co_await std::move(stopping);
   if (!stopped) {
     log::error("runtime", "failed to clean up stopped pod",
                {{"sandbox", id}, {"error", stopped.error()}});
@@ -274,6 +283,7 @@ Task<Result<void>> RuntimeImpl::recover() {
               "slower and uses more disk space",
               {{"error", found.overlay_error}});
   }
+  const TimePoint deadline = env_.clock->now() + recovery_limit;
   for (auto& f : found.sandboxes) {
     if (f.record.is_null()) {
       co_await remove_incomplete(f.id);
@@ -305,7 +315,7 @@ Task<Result<void>> RuntimeImpl::recover() {
     if (f.stopped) {
       for (const auto& fc : f.containers) load_container(sandbox, fc.id);
     } else {
-      co_await adopt(sandbox);
+      co_await adopt(sandbox, deadline);
       // In another mount namespace than the last run's the pin is an empty file; the shim lives in
       // the pod's network and serves as well.
       const int shim = sandbox->status.shim_pid;
@@ -339,8 +349,21 @@ Task<void> RuntimeImpl::sweep() {
     sandboxes.insert(id);
     pod_groups.insert(pod_cgroup(s->status.config));
   }
-  for (const auto& [id, c] : containers_) containers.insert(id);
-  auto work = [layout = layout_, sandboxes, containers, pod_groups, cgroups = cgroups_.get()] {
+  std::vector<std::string> live_groups;
+  for (const auto& [id, c] : containers_) {
+    containers.insert(id);
+    if (c->status.state == ContainerState::exited) continue;
+    live_groups.push_back(container_cgroup(sandboxes_.at(c->status.sandbox_id)->status.config, id));
+  }
+  auto work = [layout = layout_, sandboxes, containers, pod_groups, live_groups,
+               cgroups = cgroups_.get()] {
+    // An exec joins every hierarchy, and the version that started a container may have used fewer.
+    for (const std::string& group : live_groups) {
+      const Result<void> created = cgroups->create(group);
+      if (!created)
+        log::warn("runtime", "failed to complete a container's cgroups",
+                  {{"error", created.error()}});
+    }
     sweep_files(layout, sandboxes, containers, pod_groups, *cgroups);
     return 0;
   };

@@ -10,6 +10,7 @@
 #include "cri/shim_client.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/runtime/executor.hpp"
 #include "skiff/runtime/runtime.hpp"
@@ -99,6 +100,7 @@ class RuntimeImpl final : public Runtime {
   Task<Result<void>> reopen_log(std::string id) override;
   Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id) override;
   Task<Result<Usage>> sandbox_stats(std::string id) override;
+  Task<Result<SandboxDiskUsage>> disk_usage(std::string sandbox_id) override;
   Task<std::optional<RuntimeEvent>> next_event() override;
 
  private:
@@ -118,9 +120,14 @@ class RuntimeImpl final : public Runtime {
   Task<Result<std::string>> do_run_sandbox(SandboxConfig config);
   Task<Result<void>> do_stop_sandbox(SandboxPtr sandbox);
   Task<Result<void>> do_remove_sandbox(std::string id);
-  Task<Result<std::string>> do_create_container(std::string sandbox_id, ContainerConfig config);
+  Task<Result<std::string>> do_create_container(std::string sandbox_id, ContainerConfig config,
+                                                HostPaths paths);
   Task<Result<void>> do_start_container(std::string id);
   Task<Result<void>> do_remove_container(std::string id);
+  // Runs cleanup that may wait for processes that cannot be killed. Shortly after close(), fails
+  // with canceled and leaves the rest to the next recover(). So `work` must own what it uses.
+  Task<Result<void>> clean_up(std::string key, std::function<Result<void>()> work);
+  Task<void> wait_closed();
   Task<void> update_qos_shares();
   Task<Result<void>> stop_shim(SandboxPtr sandbox);
   Task<Result<void>> connect(SandboxPtr sandbox, std::string directory);
@@ -129,7 +136,7 @@ class RuntimeImpl final : public Runtime {
   Task<Result<void>> save_config(std::string path, api::Value config);
 
   Task<Result<void>> list_running(SandboxPtr sandbox, std::set<std::string>* running);
-  Task<void> adopt(SandboxPtr sandbox);
+  Task<void> adopt(SandboxPtr sandbox, TimePoint deadline);
   Task<Result<void>> resync_sandbox(SandboxPtr sandbox);
   Task<void> sweep();
   Task<void> remove_incomplete(std::string id);
@@ -166,7 +173,7 @@ class RuntimeImpl final : public Runtime {
   Env env_;
   RuntimeOptions options_;
   Layout layout_;
-  std::unique_ptr<sys::Cgroups> cgroups_;
+  std::shared_ptr<sys::Cgroups> cgroups_;
   std::unique_ptr<OciExecutor> executor_;
   // Executors for sandboxes with a runtime_handler, by handler. Created on first use.
   mutable std::map<std::string, std::unique_ptr<OciExecutor>> external_;
@@ -179,6 +186,9 @@ class RuntimeImpl final : public Runtime {
   bool events_lost_ = false;
   TaskLock qos_lock_;
   std::uint64_t burstable_shares_ = 0;  // as last written
+  // For work that touches volumes, waits for processes to exit, or walks what a container wrote.
+  IsolatedCalls isolated_{env_};
+  Signal closed_{env_.executor};
   TaskGroup tasks_;
 };
 

@@ -55,7 +55,9 @@ std::string host_file(const char* path) {
   return text ? *text : std::string();
 }
 
-Result<void> write_pod_files(const SandboxStart& s, const std::string& dir) {
+Result<void> write_shared_files(const SandboxStart& s) {
+  const std::string dir = s.layout.shared_files(s.id);
+  SKIFF_CHECK(make_directories(dir, private_mode));
   SKIFF_CHECK(write_text(dir + "/resolv.conf", s.config.dns ? resolv_conf(*s.config.dns)
                                                             : host_file("/etc/resolv.conf")));
   std::string name = s.config.hostname.empty() ? host_name() : s.config.hostname;
@@ -171,7 +173,7 @@ Result<void> start_steps(const SandboxStart& s, const std::string& dir) {
   record.set("createdAt", format_micro_time(s.created_at));
   record.set("config", to_value(s.config));
   SKIFF_CHECK(write_text(dir + "/sandbox.json", api::to_json(record)));
-  SKIFF_CHECK(write_pod_files(s, dir));
+  SKIFF_CHECK(write_shared_files(s));
   SKIFF_CHECK(s.cgroups->create(shims_cgroup));
   SKIFF_CHECK(s.cgroups->create(pod_cgroup(s.config)));
   SKIFF_CHECK(s.cgroups->set_limits(pod_cgroup(s.config), cgroup_limits(s.config.resources)));
@@ -215,7 +217,10 @@ Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,
   std::string shm = layout.sandbox(id) + "/shm";
   int r = sys::real_system().unmount(shm.c_str(), MNT_DETACH | UMOUNT_NOFOLLOW);
   if (r < 0 && r != -EINVAL && r != -ENOENT) return errno_error(-r, "failed to unmount " + shm);
-  return {};
+  // An evicted pod's object stays, and must not keep the disk space that it was evicted for.
+  // Removing the container tries again, and reports a failure.
+  for (const auto& c : containers) (void)remove_all(layout.layer(c));
+  return remove_all(layout.shared_files(id));
 }
 
 }  // namespace skiff::runtime

@@ -101,7 +101,21 @@ Task<void> RuntimeImpl::close() {
     if (sandbox->shim) sandbox->shim->close();
   }
   events_.close();
+  closed_.notify_all();
   co_await tasks_.join();
+}
+
+Task<void> RuntimeImpl::wait_closed() {
+  constexpr Duration kGrace = 2s;
+  while (!events_.closed()) co_await closed_.wait();
+  co_await env_.clock->sleep_for(kGrace);
+}
+
+Task<Result<void>> RuntimeImpl::clean_up(std::string key, std::function<Result<void>()> work) {
+  auto running = isolated_.run(std::move(key), IsolatedCalls::kNoLimit, std::move(work));
+  const std::optional<Result<void>> done = co_await race_for(std::move(running), wait_closed());
+  if (!done) co_return Error{Code::canceled, "the runtime was closed"};
+  co_return *done;
 }
 
 RuntimeInfo RuntimeImpl::info() const {
@@ -291,11 +305,12 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
   const std::string id = sandbox->status.id;
   auto containers = containers_of(id);
   auto work = [layout = layout_, config = sandbox->status.config, id, containers,
-               cgroups = cgroups_.get()]() -> Result<void> {
+               cgroups = cgroups_]() -> Result<void> {
     SKIFF_CHECK(release_sandbox(layout, config, id, containers, *cgroups));
     return write_text(layout.sandbox(id) + "/stopped", "");
   };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(work));
+  auto releasing = clean_up("release " + id, std::move(work));
+  SKIFF_CO_CHECK(co_await std::move(releasing));
   sandbox->released = true;
   sandbox->shim.reset();
   sandbox->status.shim_pid = 0;
@@ -358,13 +373,14 @@ Task<Result<void>> RuntimeImpl::do_remove_sandbox(std::string id) {
   bool alone = std::none_of(sandboxes_.begin(), sandboxes_.end(), [&](const auto& other) {
     return other.first != id && other.second->status.config.uid == config.uid;
   });
-  auto work = [layout = layout_, config, id, alone, cgroups = cgroups_.get()]() -> Result<void> {
+  auto work = [layout = layout_, config, id, alone, cgroups = cgroups_]() -> Result<void> {
     if (alone) SKIFF_CHECK(cgroups->remove(pod_cgroup(config)));
     // Delete the marker first, so that recover() finishes an interrupted removal.
     ::unlink((layout.sandbox(id) + "/ready").c_str());
     return remove_all(layout.sandbox(id));
   };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(work));
+  auto removing = clean_up("remove " + id, std::move(work));
+  SKIFF_CO_CHECK(co_await std::move(removing));
   if (sandboxes_.erase(id) > 0) emit_event(RuntimeEvent::Type::sandbox_removed, **sandbox);
   co_return Result<void>();
 }

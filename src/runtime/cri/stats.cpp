@@ -54,4 +54,22 @@ Task<Result<Usage>> RuntimeImpl::sandbox_stats(std::string id) {
   co_return co_await env_.blocking->run(work);
 }
 
+Task<Result<SandboxDiskUsage>> RuntimeImpl::disk_usage(std::string sandbox_id) {
+  std::map<std::string, std::string> running;  // container IDs by name
+  for (const std::string& id : containers_of(sandbox_id)) {
+    const ContainerStatus& status = containers_.at(id)->status;
+    if (status.state == ContainerState::running) running[status.config.name] = id;
+  }
+  auto work = [layout = layout_, sandbox_id, running]() -> Result<SandboxDiskUsage> {
+    SandboxDiskUsage out;
+    for (const auto& [name, id] : running) {
+      out.containers[name] = sys::tree_usage(layout.layer(id)).bytes;
+    }
+    const std::string shared = find_shared_files(layout, sandbox_id);
+    for (const char* file : shared_file_names) out.shared_files += sys::file_usage(shared + file);
+    return out;
+  };
+  return isolated_.run("measure " + sandbox_id, IsolatedCalls::kNoLimit, std::move(work));
+}
+
 }  // namespace skiff::runtime

@@ -191,9 +191,9 @@ void add_pod_mounts(const OciInputs& in, std::vector<Mount>& mounts) {
   };
   const bool ro = in.container->security.read_only_root;
   add("/dev/shm", in.sandbox->host_ipc ? "/dev/shm" : in.sandbox_dir + "/shm", false);
-  add("/etc/hostname", in.sandbox_dir + "/hostname", ro);
-  add("/etc/hosts", in.sandbox_dir + "/hosts", ro);
-  add("/etc/resolv.conf", in.sandbox_dir + "/resolv.conf", ro);
+  add("/etc/hostname", in.shared_files_dir + "/hostname", ro);
+  add("/etc/hosts", in.shared_files_dir + "/hosts", ro);
+  add("/etc/resolv.conf", in.shared_files_dir + "/resolv.conf", ro);
 }
 
 Result<Value> all_mounts(const OciInputs& in) {

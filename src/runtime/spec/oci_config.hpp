@@ -27,13 +27,14 @@ struct OciInputs {
   const SandboxConfig* sandbox = nullptr;
   const ContainerConfig* container = nullptr;
   std::string container_id;
-  std::string sandbox_dir;  // resolv.conf, hostname, hosts, shm
-  std::string netns_path;   // "" with the host's network
-  std::string users_path;   // the pod's user namespace; "" with the host's users
-  int shim_pid = 0;         // holds ipc and uts
-  int pause_pid = 0;        // of a shared PID namespace; else 0
-  int target_pid = 0;       // of the container whose processes this one sees; else 0
-  std::string hostname;     // for $HOSTNAME
+  std::string sandbox_dir;       // holds shm
+  std::string shared_files_dir;  // holds resolv.conf, hostname and hosts
+  std::string netns_path;        // "" with the host's network
+  std::string users_path;        // the pod's user namespace; "" with the host's users
+  int shim_pid = 0;              // holds ipc and uts
+  int pause_pid = 0;             // of a shared PID namespace; else 0
+  int target_pid = 0;            // of the container whose processes this one sees; else 0
+  std::string hostname;          // for $HOSTNAME
   std::string cgroups_path;
   UserIds user;
   std::vector<Mount> mounts;        // host paths resolved, sub paths included

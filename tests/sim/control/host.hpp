@@ -75,6 +75,9 @@ class SimRuntime final : public runtime::Runtime {
   }
   Task<Result<int>> dial(std::string, std::uint16_t) override { return unsupported<int>(); }
   Task<Result<void>> reopen_log(std::string) override { return unsupported<void>(); }
+  Task<Result<runtime::SandboxDiskUsage>> disk_usage(std::string) override {
+    co_return runtime::SandboxDiskUsage();
+  }
   Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string) override {
     return unsupported<std::vector<runtime::ContainerUsage>>();
   }

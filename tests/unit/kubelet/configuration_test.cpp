@@ -80,6 +80,8 @@ spec:
   CHECK(over_storage_limit(pod, {{}, {{"two", kMega + 1}}}) ==
         "Container two exceeded its local ephemeral storage limit \"1Mi\". ");
   CHECK(over_storage_limit(pod, {{{"rest", 3 * kMega}}, {}}).empty());
+  CHECK(!over_storage_limit(pod, {{{"rest", 3 * kMega}}, {}, 1}).empty());
+  CHECK(!over_storage_limit(pod, {{{"rest", 3 * kMega}}, {{"debugger", 1}}}).empty());
   CHECK(over_storage_limit(pod, {{{"rest", 3 * kMega + 1}}, {}})
             .starts_with("Pod ephemeral local storage usage exceeds the total limit"));
 }

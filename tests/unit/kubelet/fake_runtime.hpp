@@ -144,6 +144,9 @@ class FakeRuntime final : public runtime::Runtime {
   }
   Task<Result<int>> dial(std::string, std::uint16_t) override { co_return refused(); }
   Task<Result<void>> reopen_log(std::string) override { co_return refused(); }
+  Task<Result<runtime::SandboxDiskUsage>> disk_usage(std::string) override {
+    co_return runtime::SandboxDiskUsage();
+  }
   Task<Result<std::vector<runtime::ContainerUsage>>> container_stats(std::string) override {
     co_return refused();
   }

@@ -29,6 +29,7 @@ struct Fixture {
     in.container = &container;
     in.container_id = "cid";
     in.sandbox_dir = "/run/skiff/sandboxes/sid";
+    in.shared_files_dir = "/var/lib/skiff/runtime/sandboxes/sid";
     in.netns_path = "/run/skiff/netns/sid";
     in.shim_pid = 50;
     in.hostname = "web-0";
@@ -235,7 +236,8 @@ TEST_CASE("the OCI configuration of an ordinary container") {
   CHECK(joined(mount_at(c, "/data")["options"]) == "rbind rslave ro");
   CHECK(joined(mount_at(c, "/data/deep")["options"]) == "rbind rshared rw");
   CHECK(mount_at(c, "/etc/hosts")["source"].as_string() == "/kubelet/hosts");
-  CHECK(mount_at(c, "/etc/resolv.conf")["source"].as_string() == f.in.sandbox_dir + "/resolv.conf");
+  CHECK(mount_at(c, "/etc/resolv.conf")["source"].as_string() ==
+        f.in.shared_files_dir + "/resolv.conf");
   CHECK(mount_at(c, "/dev/shm")["source"].as_string() == f.in.sandbox_dir + "/shm");
   std::vector<std::string> order;
   for (const auto& m : c["mounts"].items()) order.push_back(m["destination"].as_string());
