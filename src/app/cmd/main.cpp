@@ -19,6 +19,7 @@
 #include "localcluster/user.hpp"
 #include "options/config_files.hpp"
 #include "options/options.hpp"
+#include "process/command_line.hpp"
 #include "process/start_error.hpp"
 #include "process/upgrade.hpp"
 #include "server/server.hpp"
@@ -215,6 +216,7 @@ int main(int argc, char** argv) {
   }
   if (argc > 1 && std::strcmp(argv[1], "ingress-proxy") == 0) return skiff::ingress::proxy_main();
   std::vector<std::string> args(argv + 1, argv + argc);
+  skiff::app::hide_tokens(argc, argv);
   const std::string called = argc > 0 ? argv[0] : "skiff";
   const std::string name = called.substr(called.rfind('/') + 1);
   if (name == "kubectl") return with_local_clusters<skiff::kubectl::kubectl_main>(args);

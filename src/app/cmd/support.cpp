@@ -1,6 +1,7 @@
 // `skiff support`: writes a support bundle.
 #include <archive.h>
 #include <archive_entry.h>
+#include <fcntl.h>
 
 #include <cstdio>
 
@@ -8,6 +9,7 @@
 #include "cmd/connection.hpp"
 #include "diagnostics/support_bundle.hpp"
 #include "options/options.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/linux/check.hpp"
 #include "skiff/linux/program.hpp"
@@ -41,10 +43,10 @@ constexpr const char* kDocuments[] = {"/skiff/v1/status",
 
 class Bundle {
  public:
-  explicit Bundle(const std::string& path) : archive_(archive_write_new()) {
+  explicit Bundle(int fd) : archive_(archive_write_new()) {
     archive_write_add_filter_gzip(archive_);
     archive_write_set_format_pax_restricted(archive_);
-    good_ = archive_write_open_filename(archive_, path.c_str()) == ARCHIVE_OK;
+    good_ = archive_write_open_fd(archive_, fd) == ARCHIVE_OK;
   }
   ~Bundle() { archive_write_free(archive_); }
   Bundle(const Bundle&) = delete;
@@ -115,7 +117,11 @@ Task<std::string> text_at(client::HttpClient* client, std::string path) {
 
 Task<Result<void>> collect(Env env, SupportArguments requested) {
   SKIFF_CO_CHECK(requested.cluster.select());
-  Bundle bundle(requested.output);
+  // It has the cluster's objects and the service's log, which other local users may not read.
+  const UniqueFd file(
+      ::open(requested.output.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+  if (!file) co_return errno_error(errno, "failed to create " + requested.output);
+  Bundle bundle(file.get());
   bundle.add("machine.txt", machine());
   bundle.add("journal.txt", journal());
   // The bundle is most useful when the server is down, so continue without it.

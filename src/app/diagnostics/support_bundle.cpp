@@ -7,18 +7,25 @@ using api::Value;
 
 constexpr const char* kRedacted = "(redacted)";
 
+// Of a container, a probe or a lifecycle hook. Only the program's name is kept.
+void redact_command(Value& owner) {
+  if (Value* command = owner.find("command"); command && command->size() > 1) {
+    const Value first = command->items().front();
+    owner.set("command", Value::array({first, kRedacted}));
+  }
+}
+
+// Environment variables or HTTP headers.
+void redact_values(Value& list) {
+  for (Value& item : list.mutable_items()) {
+    if (item.has("value")) item.set("value", kRedacted);
+  }
+}
+
 void redact_container(Value& container) {
   if (container.has("args")) container.set("args", Value::array({kRedacted}));
-  // A shell's script stands behind its name.
-  if (Value* command = container.find("command"); command && command->size() > 1) {
-    const Value first = command->items().front();
-    container.set("command", Value::array({first, kRedacted}));
-  }
-  Value* environment = container.find("env");
-  if (!environment) return;
-  for (Value& variable : environment->mutable_items()) {
-    if (variable.has("value")) variable.set("value", kRedacted);
-  }
+  redact_command(container);
+  if (Value* environment = container.find("env")) redact_values(*environment);
 }
 
 void redact_metadata(Value& metadata) {
@@ -41,6 +48,8 @@ void redact(Value& document) {
   if (!document.is_object()) return;
   for (api::Member& m : document.mutable_members()) {
     if (m.name == "metadata" && m.value.is_object()) redact_metadata(m.value);
+    if (m.name == "exec" && m.value.is_object()) redact_command(m.value);
+    if (m.name == "httpHeaders" && m.value.is_array()) redact_values(m.value);
     if (holds_containers(m.name) && m.value.is_array()) {
       for (Value& container : m.value.mutable_items()) redact_container(container);
     }

@@ -19,6 +19,7 @@
 #include "localcluster/port_forwarding.hpp"
 #include "localcluster/registry.hpp"
 #include "process/process.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/linux/system.hpp"
@@ -154,11 +155,14 @@ class Supervisor {
       if (running_.contains(node_name(n))) continue;
       if (token.empty()) {
         SKIFF_CO_TRY(token, co_await make_token());
+        // Every local user can read a command line.
+        SKIFF_CO_CHECK(files::write_private(cluster_.file("join-token"), token));
       }
       if (shutting_down_) break;
       const std::string server =
           "https://" + machine_address(1) + ":" + std::to_string(settings_.port);
-      const std::vector<std::string> flags = {"--server", server, "--token", token};
+      const std::vector<std::string> flags = {"--server", server, "--token-file",
+                                              cluster_.file("join-token")};
       SKIFF_CO_CHECK(start_machine(n, flags));
     }
     co_return Result<void>();

@@ -15,6 +15,7 @@
 #include <fstream>
 #include <vector>
 
+#include "process/command_line.hpp"
 #include "process/crash_history.hpp"
 #include "process/watchdog_options.hpp"
 #include "skiff/base/atomic_file.hpp"
@@ -115,9 +116,7 @@ std::shared_ptr<void> watch_process(const std::string& data_dir) {
 }
 
 int reexec() {
-  std::ifstream file("/proc/self/cmdline", std::ios::binary);
-  std::vector<std::string> words;
-  for (std::string word; std::getline(file, word, '\0');) words.push_back(word);
+  std::vector<std::string> words = original_command_line();
   std::vector<char*> argv;
   for (std::string& word : words) argv.push_back(word.data());
   argv.push_back(nullptr);
