@@ -366,7 +366,8 @@ def deep_directories():
         {"name": "c", "image": IMAGE, "command": ["sh", "-c", script], "volumeMounts": [{"name": "v", "mountPath": "/v"}]}])
     wait_for("the eviction", lambda: as_root.json("get", "pod", "deep")["status"].get("reason") == "Evicted", 90, 1)
     as_root.kubectl("delete", "pod", "deep")
-    wait_for("their removal", lambda: not [*as_root.data.glob("kubelet/pods/*/volumes/*/v/old"), *as_root.data.glob("runtime/containers/*/upper/tmp/old")])
+    wait_for("their removal", lambda: not [path for top in ("kubelet/pods/*/volumes/*/v", "runtime/containers/*/upper/tmp")
+                                           for name in ("old", "new", "a") for path in as_root.data.glob(f"{top}/{name}")])
     resource.prlimit(as_root.process.pid, resource.RLIMIT_NOFILE, limits)
 
 
