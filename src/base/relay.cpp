@@ -9,6 +9,13 @@ namespace {
 struct Pair {
   TcpSocket one;
   TcpSocket other;
+  Shares::Lease lease;
+
+  void close() {
+    boost::system::error_code ignored;
+    one.close(ignored);
+    other.close(ignored);
+  }
 };
 
 Task<void> pump(std::shared_ptr<Pair> pair, TcpSocket* from, TcpSocket* to) {
@@ -19,6 +26,7 @@ Task<void> pump(std::shared_ptr<Pair> pair, TcpSocket* from, TcpSocket* to) {
     const std::size_t n = co_await from->async_read_some(
         asio::buffer(buffer), asio::redirect_error(asio::use_awaitable, ec));
     if (ec) break;
+    pair->lease.touch();
     co_await asio::async_write(*to, asio::buffer(buffer, n),
                                asio::redirect_error(asio::use_awaitable, ec));
   }
@@ -27,17 +35,17 @@ Task<void> pump(std::shared_ptr<Pair> pair, TcpSocket* from, TcpSocket* to) {
     to->shutdown(TcpSocket::shutdown_send, ignored);
     co_return;
   }
-  pair->one.close(ignored);  // broken: the other direction ends too
-  pair->other.close(ignored);
+  pair->close();  // broken: the other direction ends too
 }
 
 }  // namespace
 
-void relay(TaskGroup& group, TcpSocket one, TcpSocket other) {
+void relay(TaskGroup& group, TcpSocket one, TcpSocket other, Shares::Lease lease) {
   boost::system::error_code ignored;
   one.set_option(asio::ip::tcp::no_delay(true), ignored);
   other.set_option(asio::ip::tcp::no_delay(true), ignored);
-  auto pair = std::make_shared<Pair>(Pair{std::move(one), std::move(other)});
+  auto pair = std::make_shared<Pair>(Pair{std::move(one), std::move(other), std::move(lease)});
+  pair->lease.on_revoked([sockets = pair.get()] { sockets->close(); });
   group.spawn("relay", pump(pair, &pair->one, &pair->other));
   group.spawn("relay", pump(pair, &pair->other, &pair->one));
 }

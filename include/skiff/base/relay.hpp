@@ -3,6 +3,7 @@
 
 #include <boost/asio/ip/tcp.hpp>
 
+#include "skiff/base/shares.hpp"
 #include "skiff/base/task.hpp"
 
 namespace skiff {
@@ -10,7 +11,8 @@ namespace skiff {
 using TcpSocket = asio::ip::tcp::socket;
 
 // Copies both directions in tasks of `group`, which outlives the sockets' loop. A half-close is
-// propagated and leaves the other direction open, as programs such as `nc` require.
-void relay(TaskGroup& group, TcpSocket one, TcpSocket other);
+// propagated and leaves the other direction open, as programs such as `nc` require. `lease`
+// is held until the end and touched by traffic; revoking it closes both sockets.
+void relay(TaskGroup& group, TcpSocket one, TcpSocket other, Shares::Lease lease = {});
 
 }  // namespace skiff
