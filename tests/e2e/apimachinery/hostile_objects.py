@@ -7,12 +7,14 @@ import sys
 
 import harness
 from harness import check, wait_for
+from memory_cgroup import limit_memory
 from rest import RestCluster
 
 harness.fetch_kubectl()
 harness.enter_namespace()
 cluster = RestCluster(users=["owner"])
 cluster.flags[1] = "dns,ingress"  # the value of --disable
+limit_memory(cluster, 768 << 20)
 expect = cluster.expect
 CORE = "/api/v1/namespaces/default/"
 APPS = "/apis/apps/v1/namespaces/default/"
@@ -35,8 +37,7 @@ def wait_for_text(path, text):
 def start():
     cluster.start()
     if harness.SANITIZER:
-        return harness.skip_case("not with a sanitizer: the limits on memory and CPU time")
-    resource.prlimit(cluster.process.pid, resource.RLIMIT_DATA, (768 << 20,) * 2)
+        return harness.skip_case("not with a sanitizer: the limit on CPU time")
     resource.prlimit(cluster.process.pid, resource.RLIMIT_CPU, (20, 20))
 
 

@@ -7,18 +7,16 @@ import contextlib
 import http.client
 import json
 import os
-import pathlib
 import re
 import resource
 import signal
 import socket
 import ssl
-import subprocess
 import sys
-import tempfile
 
 import harness
 from harness import check, wait_for
+from memory_cgroup import limit_memory
 from rest import RestCluster
 
 LIMIT = 256 << 20
@@ -33,23 +31,6 @@ harness.enter_namespace()
 cluster = RestCluster(users=["other"])
 cluster.flags[1] = "kubelet,network,proxy,dns,ingress"  # the value of --disable
 expect = cluster.expect
-
-
-@contextlib.contextmanager
-def memory_cgroup():
-    """Yields the cgroup.procs file of a new cgroup. Mounts the hierarchy again, because a network namespace's /sys shows none."""
-    with tempfile.TemporaryDirectory(prefix="skiff-e2e-groups-") as place:
-        v1 = subprocess.run(["mount", "-t", "cgroup", "-o", "memory", "none", place], capture_output=True).returncode == 0
-        if not v1:
-            subprocess.run(["mount", "-t", "cgroup2", "none", place], check=True)
-        group = pathlib.Path(place, f"skiff-e2e-memory-{os.getpid()}")
-        try:
-            group.mkdir()
-            (group / ("memory.limit_in_bytes" if v1 else "memory.max")).write_text(str(LIMIT))
-            yield group / "cgroup.procs"
-        finally:
-            group.rmdir()
-            subprocess.run(["umount", place], check=True)
 
 
 def start():
@@ -289,9 +270,11 @@ def main():
     names = [argument for argument in sys.argv[1:] if argument != "--rlimit"]
     steps = [unfinished_bodies, other_users_keep_their_share, large_documents, deep_indentation, large_default, slow_watchers, large_history,
              large_lists, replica_counts, stored_objects, full_namespace, exhausting_object_is_quarantined]
-    with contextlib.nullcontext() if "--rlimit" in sys.argv else memory_cgroup() as procs:
-        cluster.before_exec = lambda: procs.write_text("0") if procs else resource.setrlimit(resource.RLIMIT_DATA, (LIMIT, LIMIT))
-        return harness.run_steps("memory_limit", [start] + [s for s in steps if s.__name__ in names or not names], cluster)
+    if "--rlimit" in sys.argv:
+        cluster.before_exec = lambda: resource.setrlimit(resource.RLIMIT_DATA, (LIMIT, LIMIT))
+    else:
+        limit_memory(cluster, LIMIT)
+    return harness.run_steps("memory_limit", [start] + [s for s in steps if s.__name__ in names or not names], cluster)
 
 
 sys.exit(main())

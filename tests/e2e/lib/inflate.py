@@ -10,13 +10,13 @@ import itertools
 import json
 import os
 import re
-import resource
 import select
 import threading
 import time
 
 import harness
 from harness import Failure, check, wait_for
+from memory_cgroup import limit_memory
 from rest import RestCluster
 from seeds import FIELDS, NAMES, signing_request
 
@@ -259,13 +259,11 @@ class Inflater:
             self.cluster.remove()
         cluster = self.cluster = RestCluster()
         del cluster.flags[:2]  # --disable
+        limit_memory(cluster, MEMORY_LIMIT)
         cluster.start()
         if harness.SANITIZER:
-            harness.skip_case("not with a sanitizer: the memory limit")
             # An Ingress is deleted before the node has listed all its Secrets, which ends the node's right to them.
             cluster.expected_refusal = r'secrets \\"n\d+\\" is forbidden: User \\"system:node:'
-        else:
-            resource.prlimit(cluster.process.pid, resource.RLIMIT_DATA, (MEMORY_LIMIT,) * 2)
         self.connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=cluster.tls)
         pods = f"/api/v1/namespaces/{NAMESPACE}/pods"
         for path, text in (("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGETS),
