@@ -5,6 +5,7 @@
 #include <set>
 
 #include "skiff/base/text.hpp"
+#include "skiff/http/header_names.hpp"
 
 namespace skiff::http {
 namespace {
@@ -31,9 +32,7 @@ Headers end_to_end_headers(const Headers& headers) {
   Headers out;
   out.reserve(headers.size() + 8);  // callers add X-Forwarded-* headers
   for (const Headers::Field& field : headers) {
-    const auto is_field = [&](std::string_view name) {
-      return name.size() == field.name.size() && iequals(name, field.name);
-    };
+    const auto is_field = [&](std::string_view name) { return same_header_name(name, field.name); };
     if (std::ranges::any_of(kNeverForwarded, is_field)) continue;
     if (!named.empty() && named.contains(lower(field.name))) continue;
     out.add(field.name, field.value);

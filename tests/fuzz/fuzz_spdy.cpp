@@ -24,7 +24,11 @@ std::string describe(std::string_view bytes, std::size_t piece) {
       if (!frame) return out + "!";
       if (!*frame) break;
       const spdy::Frame& f = **frame;
-      SKIFF_ASSERT(f.headers.size() <= spdy::Decoder::kMaxControl, "headers are bounded");
+      std::size_t decoded = 0;
+      for (const Headers::Field& h : f.headers) decoded += h.name.size() + h.value.size();
+      SKIFF_ASSERT(f.headers.size() <= spdy::Decoder::kMaxHeaders &&
+                       decoded <= spdy::Decoder::kMaxHeaderBytes,
+                   "headers are bounded");
       if (f.type == spdy::FrameType::data) {
         out += f.data;
         if (f.last) out += '|';

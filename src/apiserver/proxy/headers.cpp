@@ -1,6 +1,6 @@
 #include "proxy/headers.hpp"
 
-#include "skiff/base/text.hpp"
+#include "skiff/http/header_names.hpp"
 #include "skiff/http/reverse_proxy.hpp"
 #include "skiff/http/websocket.hpp"
 
@@ -8,7 +8,8 @@ namespace skiff::apiserver {
 namespace {
 
 bool is_one_of(std::string_view name, std::initializer_list<std::string_view> names) {
-  return std::find(names.begin(), names.end(), name) != names.end();
+  return std::ranges::any_of(names,
+                             [&](std::string_view n) { return http::same_header_name(n, name); });
 }
 
 }  // namespace
@@ -16,9 +17,10 @@ bool is_one_of(std::string_view name, std::initializer_list<std::string_view> na
 http::Headers forwarded_request_headers(const http::Request& request) {
   http::Headers out;
   for (const http::Headers::Field& f : http::end_to_end_headers(request.headers)) {
-    const std::string name = lower(f.name);
-    const bool ours = is_one_of(name, {"authorization", "x-forwarded-uri", "x-forwarded-for"}) ||
-                      name.starts_with("impersonate-") || name.starts_with("x-remote-");
+    const bool ours =
+        is_one_of(f.name, {"authorization", "proxy", "x-forwarded-uri", "x-forwarded-for"}) ||
+        http::header_name_starts_with(f.name, "impersonate-") ||
+        http::header_name_starts_with(f.name, "x-remote-");
     if (!ours) out.add(f.name, f.value);
   }
   std::string through(request.headers.get("X-Forwarded-For"));
@@ -36,12 +38,11 @@ http::Response forwarded_response_headers(const http::ResponseStream& response) 
   out.compressible = false;
   out.patient = true;
   for (const http::Headers::Field& f : http::end_to_end_headers(response.headers())) {
-    const std::string name = lower(f.name);
     // The API server controls the CORS headers.
     const bool ours =
-        is_one_of(name, {"date", "audit-id", "access-control-allow-credentials",
-                         "access-control-allow-headers", "access-control-allow-methods",
-                         "access-control-allow-origin"});
+        is_one_of(f.name, {"date", "audit-id", "access-control-allow-credentials",
+                           "access-control-allow-headers", "access-control-allow-methods",
+                           "access-control-allow-origin"});
     if (!ours) out.headers.add(f.name, f.value);
   }
   return out;

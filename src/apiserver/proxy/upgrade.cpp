@@ -19,6 +19,9 @@ http::Headers upgrade_headers(const http::Headers& given) {
 Task<Result<void>> join_upgrade(Clock* clock, std::unique_ptr<Context>* context,
                                 std::unique_ptr<http::ResponseStream> response,
                                 http::Exchange* exchange) {
+  // The connection to the backend, and one read in each direction.
+  constexpr std::size_t kRelayBytes = 96 * 1024;
+  exchange->set_read_ahead(kRelayBytes);
   auto client = co_await exchange->upgrade(upgrade_headers(response->headers()));
   if (!client) co_return client.error();
   const std::unique_ptr<http::ByteStream> node = response->upgraded();

@@ -5,7 +5,12 @@ namespace skiff::http {
 
 class UpgradedStream final : public ByteStream {
  public:
-  explicit UpgradedStream(Http1& connection) : connection_(connection) {}
+  // Reading ahead is what a relay does all the time, so it is a base cost here.
+  explicit UpgradedStream(Http1& connection)
+      : connection_(connection), relay_charge_(connection.connection_.memory) {
+    const std::size_t bytes = std::exchange(connection.read_ahead_, 0);
+    relay_charge_.set(bytes, bytes);
+  }
 
   Task<Result<std::size_t>> read_some(std::span<char> into) override {
     std::string& ahead = connection_.input_;
@@ -46,6 +51,7 @@ class UpgradedStream final : public ByteStream {
 
  private:
   Http1& connection_;
+  MemoryCharge relay_charge_;
 };
 
 Error Http1::disconnected_error() const {

@@ -7,8 +7,6 @@ namespace skiff::http {
 namespace {
 
 constexpr std::uint32_t kClose = 255;
-// A message in base64 is decoded whole; those of Kubernetes' clients are a few KiB long.
-constexpr std::size_t kMaxTextLength = 1024 * 1024;
 
 class MessageChannels final : public Channels {
  public:
@@ -69,20 +67,25 @@ class MessageChannels final : public Channels {
     return event;
   }
 
+  // Decodes the groups of four digits that are complete, so that no message is held whole.
   Result<std::optional<Event>> take_text(std::string_view bytes, bool last) {
-    text_ += bytes;
-    if (text_.size() > kMaxTextLength) {
-      return Error{Code::too_large, "a message in base64 is longer than 1 MiB"};
+    if (!channel_ && !bytes.empty()) {
+      channel_ = static_cast<unsigned char>(bytes.front() - '0');
+      bytes.remove_prefix(1);
     }
+    std::string text = std::move(digits_);
+    std::ranges::copy_if(bytes, std::back_inserter(text),
+                         [](char c) { return c != '\r' && c != '\n'; });
+    const std::size_t complete = last ? text.size() : text.size() / 4 * 4;
+    digits_ = text.substr(complete);
+    SKIFF_TRY(std::string decoded, base64_decode(std::string_view(text).substr(0, complete)));
     std::optional<Event> event;
-    if (!last) return event;
-    const std::string text = std::exchange(text_, std::string());
-    if (text.size() < 2) return event;
-    SKIFF_TRY(std::string decoded, base64_decode(std::string_view(text).substr(1)));
-    if (decoded.empty()) return event;
-    event.emplace();
-    event->channel = static_cast<unsigned char>(text.front() - '0');
-    event->bytes = std::move(decoded);
+    if (!decoded.empty()) {
+      event.emplace();
+      event->channel = *channel_;
+      event->bytes = std::move(decoded);
+    }
+    if (last) channel_.reset();
     return event;
   }
 
@@ -91,7 +94,7 @@ class MessageChannels final : public Channels {
   WriteLock write_lock_;
   std::string buffer_ = std::string(1024, '\0');
   std::optional<std::uint32_t> channel_;  // of the message that is being read
-  std::string text_;                      // the same, in base64
+  std::string digits_;                    // of its base64, not yet decoded
 };
 
 }  // namespace

@@ -118,7 +118,7 @@ Result<std::string> Inflater::inflate(std::string_view block, std::size_t limit)
 }
 
 Result<Headers> Decoder::headers(std::string_view block) {
-  SKIFF_TRY(const std::string text, inflater_.inflate(block, kMaxControl));
+  SKIFF_TRY(const std::string text, inflater_.inflate(block, kMaxHeaderBytes));
   std::string_view rest = text;
   const auto take_text = [&rest]() -> std::optional<std::string_view> {
     if (rest.size() < 4) return std::nullopt;
@@ -132,12 +132,17 @@ Result<Headers> Decoder::headers(std::string_view block) {
   const std::uint32_t count = take32(rest);
   if (count > kMaxHeaders) return broken("it has too many headers");
   Headers out;
+  std::size_t bytes = 0;
   for (std::uint32_t i = 0; i < count; ++i) {
     const auto name = take_text();
     auto value = name ? take_text() : std::nullopt;
     if (!value || name->empty()) return broken("its headers are truncated");
     while (!value->empty()) {  // several values of one name are divided by a zero byte
-      out.add(std::string(*name), std::string(next_token(*value, '\0')));
+      const std::string_view one = next_token(*value, '\0');
+      bytes += name->size() + one.size();
+      if (out.size() == kMaxHeaders) return broken("it has too many headers");
+      if (bytes > kMaxHeaderBytes) return broken("its headers are too long");
+      out.add(std::string(*name), std::string(one));
     }
   }
   return out;

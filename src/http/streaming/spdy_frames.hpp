@@ -61,7 +61,8 @@ class Decoder {
 
   // Control frames are buffered whole, up to this size.
   static constexpr std::size_t kMaxControl = 64 * 1024;
-  static constexpr std::size_t kMaxHeaders = 100;
+  // The decoded headers of a frame. A name counts once for each of its values.
+  static constexpr std::size_t kMaxHeaders = 100, kMaxHeaderBytes = 8 * 1024;
 
  private:
   Result<std::optional<Frame>> control(std::uint16_t type, std::uint8_t flags,

@@ -81,6 +81,19 @@ TEST_CASE("broken SPDY frames are refused") {
   CHECK(!refused(std::string("\x80\x03\0\4\0\0\0\0", 8)));            // settings are left out
 }
 
+TEST_CASE("a name counts once for each of its values") {
+  const auto is_decoded = [](std::size_t name_bytes, std::size_t values) {
+    Headers headers;
+    headers.add(std::string(name_bytes, 'n'), std::string(values, '\0'));
+    const std::string bytes = Encoder().syn_stream(1, headers, false);
+    std::string_view rest = bytes;
+    return Decoder().next(rest).has_value();
+  };
+  CHECK(is_decoded(10, Decoder::kMaxHeaders));
+  CHECK(!is_decoded(10, Decoder::kMaxHeaders + 1));
+  CHECK(!is_decoded(Decoder::kMaxHeaderBytes / 2, 3));
+}
+
 TEST_CASE("headers that decompress beyond the limit are rejected") {
   Headers headers;
   headers.add("a", std::string(200'000, 'a'));
