@@ -85,7 +85,10 @@ std::vector<std::string> subresources_for(std::string_view path) {
 }
 
 KubeletAuth::KubeletAuth(Env env, client::Client& client, const Options& options)
-    : env_(env), client_(client), options_(options) {}
+    : env_(env),
+      client_(client),
+      options_(options),
+      pending_reviews_(kMaxPendingReviews, Shares::WhenLargest::refuse) {}
 
 http::Authentication KubeletAuth::authenticate(const http::Request& header) const {
   using enum http::Authentication;
@@ -120,17 +123,22 @@ Task<Result<void>> KubeletAuth::check(const http::Request* request) {
     co_return known->second.allowed;
   }
   const bool allowed_before = known != verdicts_.end() && known->second.allowed;
-  if (!certificate && !allowed_before && pending_reviews_ >= kMaxPendingReviews) {
-    co_return Error{Code::too_many_requests,
-                    "failed to verify the token: too many reviews are pending; try again later"};
+  Task<Result<void>> review = try_allocate(request);
+  if (!certificate && !allowed_before) {
+    review = review_within_share(std::move(review), request->connection->peer_address);
   }
-  struct Pending {
-    std::size_t& count;
-    ~Pending() { --count; }
-  } const pending{++pending_reviews_};
-  const Result<void> allowed = co_await try_allocate(request);
+  const Result<void> allowed = co_await std::move(review);
   remember(std::move(key), allowed);
   co_return allowed;
+}
+
+Task<Result<void>> KubeletAuth::review_within_share(Task<Result<void>> review, std::string client) {
+  Shares::Lease lease = pending_reviews_.acquire(client);
+  std::optional<Result<void>> allowed;
+  if (lease) allowed = co_await race_for(std::move(review), lease.revoked());
+  if (allowed) co_return *allowed;
+  co_return Error{Code::too_many_requests,
+                  "failed to verify the token: too many reviews are pending; try again later"};
 }
 
 Task<Result<void>> KubeletAuth::try_allocate(const http::Request* request) {

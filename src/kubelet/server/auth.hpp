@@ -11,6 +11,7 @@
 #include <string_view>
 #include <vector>
 
+#include "skiff/base/shares.hpp"
 #include "skiff/client/client.hpp"
 #include "skiff/http/server.hpp"
 #include "skiff/kubelet/kubelet.hpp"
@@ -39,6 +40,7 @@ class KubeletAuth {
     Result<void> allowed;
     TimePoint until;
   };
+  Task<Result<void>> review_within_share(Task<Result<void>> review, std::string client);
   Task<Result<void>> try_allocate(const http::Request* request);
   Task<Result<RequestAttributes>> who(const http::Request* request);
   Task<Result<bool>> may(RequestAttributes who, std::string verb, std::string subresource);
@@ -47,7 +49,7 @@ class KubeletAuth {
   Env env_;
   client::Client& client_;
   const Options& options_;
-  std::size_t pending_reviews_ = 0;
+  Shares pending_reviews_;                          // of unknown tokens, by client address
   std::map<std::string, CachedDecision> verdicts_;  // by identity and requested access
 };
 

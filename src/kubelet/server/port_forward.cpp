@@ -9,7 +9,8 @@ using http::Channels;
 
 namespace {
 
-constexpr std::size_t kMaxConnections = 1000;  // incomplete stream pairs per client
+constexpr std::size_t kMaxRequestIdBytes = 256;
+constexpr std::size_t kMaxPorts = 128;  // each has two channels, whose numbers are one byte
 
 Result<std::uint16_t> parse_port(std::string_view text) {
   const std::uint16_t port = parse_integer<std::uint16_t>(text).value_or(0);
@@ -37,6 +38,9 @@ Result<std::vector<std::uint16_t>> parse_ports(const http::Query& query) {
     while (!list.empty()) {
       const std::size_t comma = std::min(list.find(','), list.size());
       SKIFF_TRY(const std::uint16_t port, parse_port(list.substr(0, comma)));
+      if (ports.size() == kMaxPorts) {
+        return bad_request("at most " + std::to_string(kMaxPorts) + " ports can be forwarded");
+      }
       ports.push_back(port);
       list.remove_prefix(std::min(comma + 1, list.size()));
     }
@@ -44,26 +48,41 @@ Result<std::vector<std::uint16_t>> parse_ports(const http::Query& query) {
   return ports;
 }
 
-PortForward::PortForward(Env env, runtime::Runtime& runtime, std::string sandbox_id,
-                         std::unique_ptr<http::Channels> link)
+PortForward::PortForward(Env env, runtime::Runtime& runtime, StreamQuota& quota,
+                         std::string sandbox_id, std::unique_ptr<http::Channels> link)
     : env_(env),
       runtime_(runtime),
+      quota_(quota),
       sandbox_id_(std::move(sandbox_id)),
       link_(std::move(link)),
       tasks_(env.executor) {}
 
+Result<PortForward::ConnectionPtr> PortForward::new_connection() {
+  SKIFF_TRY(Shares::Lease lease, quota_.reserve(kForwardedConnectionBytes));
+  return std::make_shared<Connection>(env_.executor, std::move(lease));
+}
+
 Task<void> PortForward::run(std::vector<std::uint16_t> ports) {
+  Task<void> serving = serve(std::move(ports));
+  co_await race(std::move(serving), quota_.revoked());
+  tasks_.cancel();
+  co_await tasks_.join();
+}
+
+Task<void> PortForward::serve(std::vector<std::uint16_t> ports) {
   fixed_ = !ports.empty();
   std::uint32_t channel = 0;
   for (const std::uint16_t port : ports) {
-    auto connection = std::make_shared<Connection>(env_.executor);
-    connection->port = port;
-    connection->data = channel++;
-    connection->errors = channel++;
+    const std::uint32_t data = channel++, errors = channel++;
     const std::string number{static_cast<char>(port & 0xffU), static_cast<char>(port >> 8U)};
-    co_await link_->write(*connection->data, number);
-    co_await link_->write(*connection->errors, number);
-    begin(connection);
+    co_await link_->write(data, number);
+    co_await link_->write(errors, number);
+    const Result<ConnectionPtr> connection = new_connection();
+    if (!connection) co_return co_await refuse(errors, connection.error().message);
+    (*connection)->port = port;
+    (*connection)->data = data;
+    (*connection)->errors = errors;
+    begin(*connection);
   }
   for (;;) {
     auto event = co_await link_->next();
@@ -82,11 +101,9 @@ Task<void> PortForward::run(std::vector<std::uint16_t> ports) {
       co_await connection->from_client.push(std::move(event->bytes));
     }
   }
-  tasks_.cancel();
-  co_await tasks_.join();
 }
 
-Task<void> PortForward::check_admission(std::uint32_t channel, std::string reason) {
+Task<void> PortForward::refuse(std::uint32_t channel, std::string reason) {
   co_await link_->write(channel, std::move(reason));
   co_await link_->finish(channel);
 }
@@ -96,25 +113,30 @@ Task<void> PortForward::open(const Channels::Event* event) {
   const http::Headers& headers = event->headers;
   const std::string type(headers.get("streamType"));
   const Result<std::uint16_t> port = parse_port(headers.get("port"));
-  if (!port) co_return co_await check_admission(event->channel, port.error().message);
+  if (!port) co_return co_await refuse(event->channel, port.error().message);
   if (type != "data" && type != "error") {
-    co_return co_await check_admission(event->channel, "invalid stream type \"" + type + "\"");
+    co_return co_await refuse(event->channel, "invalid stream type \"" + type + "\"");
   }
   std::string request(headers.get("requestID"));
   // Old clients send no request ID and open the error stream first.
   if (request.empty()) {
     request = "#" + std::to_string(type == "error" ? event->channel : event->channel - 2);
   }
-  ConnectionPtr& connection = half_[request];
-  if (!connection) connection = std::make_shared<Connection>(env_.executor);
+  if (request.size() > kMaxRequestIdBytes) {
+    co_return co_await refuse(event->channel, "the request ID is too long");
+  }
+  const auto first = half_.find(request);
+  const Result<ConnectionPtr> found =
+      first == half_.end() ? new_connection() : Result<ConnectionPtr>(first->second);
+  if (!found) co_return co_await refuse(event->channel, found.error().message);
+  const ConnectionPtr& connection = *found;
   connection->port = *port;
   (type == "data" ? connection->data : connection->errors) = event->channel;
   if (connection->data && connection->errors) {
     begin(connection);
     half_.erase(request);
-  } else if (half_.size() > kMaxConnections) {
-    half_.erase(request);
-    co_await check_admission(event->channel, "too many unpaired port-forward streams");
+  } else {
+    half_[request] = connection;
   }
 }
 

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "server/stream_quota.hpp"
 #include "skiff/http/channels.hpp"
 #include "skiff/runtime/runtime.hpp"
 
@@ -17,16 +18,19 @@ namespace skiff::kubelet {
 
 class PortForward {
  public:
-  PortForward(Env env, runtime::Runtime& runtime, std::string sandbox_id,
+  // `quota` outlives this.
+  PortForward(Env env, runtime::Runtime& runtime, StreamQuota& quota, std::string sandbox_id,
               std::unique_ptr<http::Channels> link);
 
-  // Runs until the client disconnects. `ports` is for plain WebSocket; if empty, the client opens
-  // streams. The calling task must ignore cancellation; close the connection to stop it.
+  // Runs until the client disconnects or the quota is revoked. `ports` is for plain WebSocket; if
+  // empty, the client opens streams. The calling task must ignore cancellation.
   Task<void> run(std::vector<std::uint16_t> ports);
 
  private:
   struct Connection {
-    explicit Connection(Executor executor) : from_client(std::move(executor), 16) {}
+    Connection(Executor executor, Shares::Lease lease)
+        : memory(std::move(lease)), from_client(std::move(executor), 1) {}
+    Shares::Lease memory;
     std::optional<std::uint32_t> data;
     std::optional<std::uint32_t> errors;
     std::uint16_t port = 0;
@@ -34,13 +38,16 @@ class PortForward {
   };
   using ConnectionPtr = std::shared_ptr<Connection>;
 
+  Result<ConnectionPtr> new_connection();
+  Task<void> serve(std::vector<std::uint16_t> ports);
   Task<void> open(const http::Channels::Event* event);
   void begin(const ConnectionPtr& connection);
   Task<void> forward(ConnectionPtr connection);
-  Task<void> check_admission(std::uint32_t channel, std::string reason);
+  Task<void> refuse(std::uint32_t channel, std::string reason);
 
   Env env_;
   runtime::Runtime& runtime_;
+  StreamQuota& quota_;
   std::string sandbox_id_;
   std::unique_ptr<http::Channels> link_;
   bool fixed_ = false;                                // the client cannot ask for more connections
@@ -49,7 +56,7 @@ class PortForward {
   TaskGroup tasks_;
 };
 
-// "80", "8080,9090"; bad_request for what is no port.
+// "80", "8080,9090"; bad_request for what is no port, and for more than there are channels for.
 Result<std::vector<std::uint16_t>> parse_ports(const http::Query& query);
 
 }  // namespace skiff::kubelet

@@ -74,7 +74,7 @@ RemoteCommand::RemoteCommand(Env env, RemoteChannels channels, Mode mode)
       output_done_(env.executor),
       tasks_(env.executor) {}
 
-Task<void> RemoteCommand::run(Start start) {
+Task<void> RemoteCommand::run(Start start, Task<void> stop) {
   auto started = co_await std::move(start);
   if (started) {
     process_ = std::move(*started);
@@ -92,7 +92,7 @@ Task<void> RemoteCommand::run(Start start) {
     tasks_.spawn("remote end", report(failure_status("error " + verb +
                                                      " container: " + started.error().message)));
   }
-  co_await listen();
+  co_await race(listen(), std::move(stop));
   tasks_.cancel();
   co_await tasks_.join();
 }

@@ -57,9 +57,9 @@ class RemoteCommand {
 
   RemoteCommand(Env env, RemoteChannels channels, Mode mode);
 
-  // Starts the process and returns when its exit was reported or the client disconnects. The
-  // calling task must ignore cancellation; close the connection to stop it.
-  Task<void> run(Start start);
+  // Starts the process and returns when its exit was reported, the client disconnects or `stop`
+  // returns. The calling task must ignore cancellation.
+  Task<void> run(Start start, Task<void> stop);
 
  private:
   struct Output {

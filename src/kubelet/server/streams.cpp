@@ -135,10 +135,11 @@ Task<Result<RemoteChannels>> accept_streams(Env env, http::Request request,
 }
 
 http::Response stream_error_response(const Error& reason) {
-  const int status = reason.code == Code::bad_request ? 400
-                     : reason.code == Code::forbidden ? 403
-                     : reason.code == Code::not_found ? 404
-                                                      : 500;
+  const int status = reason.code == Code::bad_request         ? 400
+                     : reason.code == Code::forbidden         ? 403
+                     : reason.code == Code::not_found         ? 404
+                     : reason.code == Code::too_many_requests ? 429
+                                                              : 500;
   return http::Response::text(status, reason.message);
 }
 
@@ -162,13 +163,14 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange,
     co_return exchange->respond(http::Response::text(404, "404 page not found\n"));
   }
   Result<void> done = Error{Code::not_found, "pod does not exist"};
+  StreamQuota quota(env_.executor, memory_, path[1]);
   if (PodWorker* worker = find_(path[1], path[2])) {
     const std::string uid = worker->pod()->uid();
     if (forwards) {
-      done = co_await forward(std::move(request), exchange, uid);
+      done = co_await forward(std::move(request), exchange, &quota, uid);
     } else if (const auto container = worker->instance(path[3], false)) {
       const std::string id = container->id;
-      done = co_await command(std::move(request), exchange, id, path.front() == "exec");
+      done = co_await command(std::move(request), exchange, &quota, id, path.front() == "exec");
     } else {
       done = Error{Code::internal, "container not found (\"" + path[3] + "\")"};
     }
@@ -177,7 +179,7 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange,
 }
 
 Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* exchange,
-                                        std::string id, bool exec) {
+                                        StreamQuota* quota, std::string id, bool exec) {
   runtime::ExecRequest what;
   for (const std::string_view part : request.query.all("command")) what.command.emplace_back(part);
   const StreamOptions wants(request.query);
@@ -190,30 +192,34 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   if (!status || status->state != runtime::ContainerState::running) {
     co_return Error{Code::internal, "the container is not running"};
   }
+  SKIFF_CO_TRY(const Shares::Lease memory, quota->reserve(kSessionBytes));
   // From here on closing the connection is what ends this, also when the server stops: the streams'
   // tasks have to be joined.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   const bool messages = http::is_websocket_request(request);
   auto accepting = messages ? accept_messages(env_, std::move(request), exchange, wants)
                             : accept_streams(env_, std::move(request), exchange, wants);
-  auto channels = co_await std::move(accepting);
+  auto accepted = co_await race_for(std::move(accepting), quota->revoked());
+  if (!accepted) co_return Error{Code::too_many_requests, "this node has too many streams"};
+  Result<RemoteChannels>& channels = *accepted;
   if (!channels) co_return channels.error();
   using Mode = RemoteCommand::Mode;
   const Mode attach = status->config.stdin_once ? Mode::attach_once : Mode::attach;
   RemoteCommand session(env_, std::move(*channels), exec ? Mode::exec : attach);
   auto start = exec ? runtime_.exec(id, std::move(what)) : runtime_.attach(id);
-  co_await session.run(std::move(start));
+  co_await session.run(std::move(start), quota->revoked());
   co_return Result<void>{};
 }
 
 Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* exchange,
-                                        std::string uid) {
+                                        StreamQuota* quota, std::string uid) {
   std::string sandbox;
   for (const runtime::SandboxStatus& s : runtime_.list_sandboxes()) {
     if (s.config.uid == uid && s.state == runtime::SandboxState::ready) sandbox = s.id;
   }
   if (sandbox.empty()) co_return Error{Code::internal, "the pod is not running"};
   SKIFF_CO_TRY(std::vector<std::uint16_t> ports, parse_ports(request.query));
+  SKIFF_CO_TRY(const Shares::Lease memory, quota->reserve(kSessionBytes));
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   std::unique_ptr<http::ByteStream> tunnel;  // SPDY within WebSocket, as kubectl has it
   std::unique_ptr<Channels> link;
@@ -240,7 +246,7 @@ Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* e
     ports.clear();
     link = http::spdy_channels(env_, *bytes);
   }
-  PortForward session(env_, runtime_, sandbox, std::move(link));
+  PortForward session(env_, runtime_, *quota, sandbox, std::move(link));
   co_await session.run(std::move(ports));
   co_return Result<void>{};
 }

@@ -11,6 +11,7 @@
 
 #include "pod/worker.hpp"
 #include "server/remote_command.hpp"
+#include "server/stream_quota.hpp"
 #include "skiff/http/server.hpp"
 
 namespace skiff::kubelet {
@@ -27,13 +28,15 @@ class NodeStreams {
   Task<void> handle(http::Request request, http::Exchange* exchange, std::vector<std::string> path);
 
  private:
-  Task<Result<void>> command(http::Request request, http::Exchange* exchange, std::string id,
-                             bool exec);
-  Task<Result<void>> forward(http::Request request, http::Exchange* exchange, std::string sandbox);
+  Task<Result<void>> command(http::Request request, http::Exchange* exchange, StreamQuota* quota,
+                             std::string id, bool exec);
+  Task<Result<void>> forward(http::Request request, http::Exchange* exchange, StreamQuota* quota,
+                             std::string uid);
 
   Env env_;
   runtime::Runtime& runtime_;
   FindWorker find_;
+  Shares memory_{0, Shares::WhenLargest::refuse};  // StreamQuota sets its capacity
 };
 
 }  // namespace skiff::kubelet

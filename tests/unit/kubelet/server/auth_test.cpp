@@ -20,6 +20,7 @@ class Reviewer final : public client::Client {
     ++asked;
     if (away) co_return Error{Code::unavailable, "the API is away"};
     const Value spec = review["spec"];
+    if (spec["token"].as_string() == "slow") co_await clock->sleep_for(1h);
     Value& status = review.member("status");
     if (ref.resource == "tokenreviews") {
       const bool good = spec["token"].as_string() == "good";
@@ -58,6 +59,7 @@ class Reviewer final : public client::Client {
   }
   static Error other() { return {Code::internal, "this is not asked"}; }
 
+  Clock* clock = nullptr;  // for the token "slow"
   int asked = 0;
   bool away = false;
   bool revoked = false;
@@ -155,6 +157,28 @@ TEST_CASE("authorization results are cached, but review failures are not") {
   CHECK(f.api.asked == asked);
   f.loop.run(3min);
   CHECK(f.authorize("/metrics", "good") == "forbidden");
+}
+
+TEST_CASE("one client's pending reviews do not keep another client out") {
+  Fixture f;
+  f.api.clock = &f.loop.clock;
+  auto connection = std::make_shared<http::ConnectionInfo>();
+  connection->peer_address = "10.42.0.9";
+  http::Request slow;
+  slow.path = "/metrics";
+  slow.headers.add("Authorization", "Bearer slow");
+  slow.connection = connection;
+  int refused = 0;
+  const auto ask = [&]() -> Task<void> {
+    const Result<void> allowed = co_await f.access.check(&slow);
+    if (!allowed && allowed.error().code == Code::too_many_requests) ++refused;
+  };
+  for (int i = 0; i < 300; ++i) f.tasks.group.spawn("slow", ask());
+  f.loop.run();
+  CHECK(refused == 300 - 256);
+  CHECK(f.authorize("/metrics", "good") == "in");
+  CHECK(refused == 300 - 255);
+  f.loop.run(2h);
 }
 
 TEST_CASE("a path is authorized by its subresource or by proxy") {

@@ -94,7 +94,7 @@ struct Session {
     channels.numbers = {0, 1, 2, 3, 4};
     command = std::make_unique<RemoteCommand>(env, std::move(channels), RemoteCommand::Mode::exec);
     auto start = [](std::unique_ptr<Process> p) -> RemoteCommand::Start { co_return std::move(p); };
-    tasks.spawn("command", command->run(start(std::move(process_owner))));
+    tasks.spawn("command", command->run(start(std::move(process_owner)), stop.wait()));
   }
   ~Session() {
     for (const int fd : {process->in[0], process->out[1], process->err[1]}) ::close(fd);
@@ -108,6 +108,7 @@ struct Session {
   RealClock clock;
   Env env{io.get_executor(), &clock, nullptr, nullptr, nullptr};
   TaskGroup tasks{env.executor};
+  Signal stop{env.executor};
   std::unique_ptr<RemoteCommand> command;
   Client* client = nullptr;
   Process* process = nullptr;
