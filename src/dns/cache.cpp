@@ -7,7 +7,8 @@ namespace {
 
 constexpr std::uint32_t kMaxTtl = 300,
                         kMaxNegativeTtl = 30;  // seconds; moved servers are found soon
-constexpr std::size_t kMaxRecords = 100;       // larger responses are not cached
+// Larger responses are not cached. A pod chooses the names, and so the servers that answer.
+constexpr std::size_t kMaxRecords = 100, kMaxRecordBytes = 4096;
 
 std::string key_of(const QueryKey& requested) {
   std::string key = lower(requested.question.name);
@@ -27,10 +28,17 @@ std::uint32_t minimum_of(const Record& soa) {
   return value;
 }
 
-std::uint32_t seconds_of(const Message& m) {
-  if (m.truncated || m.answer.size() + m.authority.size() + m.additional.size() > kMaxRecords) {
-    return 0;
+bool is_too_large(const Message& m) {
+  std::size_t count = 0, bytes = 0;
+  for (const auto* records : {&m.answer, &m.authority, &m.additional}) {
+    count += records->size();
+    for (const Record& r : *records) bytes += r.name.size() + r.data.size();
   }
+  return count > kMaxRecords || bytes > kMaxRecordBytes;
+}
+
+std::uint32_t seconds_of(const Message& m) {
+  if (m.truncated || is_too_large(m)) return 0;
   const bool yes = m.rcode == Rcode::ok && !m.answer.empty();
   if (yes) {
     std::uint32_t minimum = kMaxTtl;

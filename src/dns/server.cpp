@@ -14,6 +14,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/shares.hpp"
 
 namespace skiff::dns {
 namespace {
@@ -24,7 +25,7 @@ using Descriptor = asio::posix::stream_descriptor;
 constexpr std::size_t kBatchSize = 32;
 constexpr std::size_t kMaxQuery = 1280;    // bytes; questions are short
 constexpr std::size_t kMaxWaiting = 1000;  // questions that wait for other servers
-constexpr std::size_t kMaxStreams = 200;   // TCP connections
+constexpr std::size_t kMaxStreams = 500;   // TCP connections
 constexpr Duration kIdle = 10s;            // TCP idle timeout
 
 // An IPv4 or IPv6 socket address.
@@ -33,6 +34,11 @@ union Endpoint {
   sockaddr_in v4;
   sockaddr_in6 v6;
   socklen_t size() const { return any.sa_family == AF_INET6 ? sizeof v6 : sizeof v4; }
+  // The bytes of the IP address.
+  std::string_view host() const {
+    if (any.sa_family == AF_INET6) return {reinterpret_cast<const char*>(&v6.sin6_addr), 16};
+    return {reinterpret_cast<const char*>(&v4.sin_addr), 4};
+  }
 };
 
 Endpoint address_of(const netlink::IpAddress& address, std::uint16_t port) {
@@ -140,6 +146,12 @@ std::size_t datagram_limit(const Message& query) {
   return query.edns ? std::clamp(query.edns->payload, kPlain, kSafePayload) : kPlain;
 }
 
+Message server_failure(const Message& query) {
+  Message reply = reply_to(query);
+  reply.rcode = Rcode::server_failure;
+  return reply;
+}
+
 // Builds the reply to a malformed query. Returns "" for responses, which must never be answered.
 std::string error_reply(std::string_view packet) {
   if (packet.size() < kHeader || (static_cast<unsigned char>(packet[2]) & 0x80U) != 0) return "";
@@ -187,7 +199,9 @@ struct Server::State {
   };
   std::vector<std::unique_ptr<Port>> ports;  // one an address
   TaskGroup* tasks = nullptr;
-  std::size_t waiting = 0, streams = 0;
+  // By client address. A server may close idle connections (RFC 7766 section 6.2.3).
+  Shares waiting{kMaxWaiting, Shares::WhenLargest::refuse};
+  Shares streams{kMaxStreams, Shares::WhenLargest::replace_oldest};
   metrics::Counter* requests = nullptr;
 
   void configure(const client::ObjectPtr& map) {
@@ -229,8 +243,9 @@ struct Server::State {
   Task<void> keep_addresses();
   Task<void> serve_datagrams(Descriptor* socket);
   Task<void> accept(Descriptor* listener);
-  Task<void> serve_stream(int fd);
-  Task<void> resolve_async(Message query, Endpoint to, int fd);
+  Task<void> serve_stream(asio::ip::tcp::socket socket, Shares::Lease lease);
+  Task<void> answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease);
+  Task<void> resolve_async(Message query, Endpoint to, int fd, Shares::Lease lease);
   void ingest(std::string_view packet, const Endpoint& from, int fd, Replies& replies);
 };
 
@@ -266,28 +281,26 @@ void Server::State::ingest(std::string_view packet, const Endpoint& from, int fd
   }
   if (query->response) return;
   std::optional<Message> reply = resolver.resolve_local(*query);
-  if (!reply && waiting >= kMaxWaiting) {
-    reply = reply_to(*query);
-    reply->rcode = Rcode::server_failure;
+  Shares::Lease lease;
+  if (!reply) lease = waiting.acquire(from.host());
+  if (lease) {
+    tasks->spawn("DNS question", resolve_async(std::move(*query), from, fd, std::move(lease)));
+    return;
   }
-  if (reply) {
-    replies.add(from, encode(*reply, datagram_limit(*query)));
-  } else {
-    ++waiting;
-    tasks->spawn("DNS question", resolve_async(std::move(*query), from, fd));
-  }
+  if (!reply) reply = server_failure(*query);
+  replies.add(from, encode(*reply, datagram_limit(*query)));
 }
 
-Task<void> Server::State::resolve_async(Message query, Endpoint to, int fd) {
-  const std::size_t limit = datagram_limit(query);
+Task<void> Server::State::resolve_async(Message query, Endpoint to, int fd, Shares::Lease lease) {
   try {
-    const Message reply = co_await resolver.answer(std::move(query));
-    const std::string packet = encode(reply, limit);
+    Task<Message> resolving = resolver.answer(query);
+    std::optional<Message> reply = co_await race_for(std::move(resolving), lease.revoked());
+    if (!reply) reply = server_failure(query);
+    const std::string packet = encode(*reply, datagram_limit(query));
     (void)::sendto(fd, packet.data(), packet.size(), MSG_DONTWAIT, &to.any, to.size());
   } catch (...) {
     contain_exception(env, "dns", "query");
   }
-  --waiting;
 }
 
 Task<void> Server::State::serve_datagrams(Descriptor* socket) {
@@ -312,18 +325,19 @@ Task<void> Server::State::serve_datagrams(Descriptor* socket) {
 Task<void> Server::State::accept(Descriptor* listener) {
   for (;;) {
     co_await listener->async_wait(Descriptor::wait_read, asio::use_awaitable);
+    Endpoint peer{};
+    socklen_t size = sizeof peer;
     const int fd =
-        ::accept4(listener->native_handle(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK);
+        ::accept4(listener->native_handle(), &peer.any, &size, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0) {
       // Without a free descriptor, the connection stays in the backlog and the socket readable.
       if (errno != EAGAIN && errno != ECONNABORTED) co_await env.clock->sleep_for(100ms);
       continue;
     }
-    if (streams >= kMaxStreams) {
-      ::close(fd);
-      continue;
-    }
-    tasks->spawn("DNS connection", contain(env, "dns", "connection", serve_stream(fd)));
+    // The address family does not matter for reads and writes.
+    asio::ip::tcp::socket socket(env.executor, asio::ip::tcp::v4(), fd);
+    Task<void> serving = serve_stream(std::move(socket), streams.acquire(peer.host()));
+    tasks->spawn("DNS connection", contain(env, "dns", "connection", std::move(serving)));
   }
 }
 
@@ -357,17 +371,16 @@ Task<bool> write_framed(asio::ip::tcp::socket* socket, std::string packet) {
 
 }  // namespace
 
-Task<void> Server::State::serve_stream(int fd) {
-  struct Guard {
-    std::size_t* count;
-    ~Guard() { --*count; }
-  } const guard{&++streams};
-  // The address family does not matter for reads and writes.
-  asio::ip::tcp::socket socket(env.executor, asio::ip::tcp::v4(), fd);
+Task<void> Server::State::serve_stream(asio::ip::tcp::socket socket, Shares::Lease lease) {
+  co_await race(answer_queries(&socket, &lease), lease.revoked());
+}
+
+Task<void> Server::State::answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease) {
   for (;;) {
-    Task<std::string> reading = read_framed(&socket);
+    Task<std::string> reading = read_framed(socket);
     const auto packet = co_await race_for(std::move(reading), env.clock->sleep_for(kIdle));
     if (!packet || packet->empty()) break;
+    lease->touch();
     if (requests != nullptr) requests->add();
     auto query = parse_message(*packet);
     std::string reply = error_reply(*packet);
@@ -377,7 +390,7 @@ Task<void> Server::State::serve_stream(int fd) {
       reply = encode(answer);
     }
     if (reply.empty()) break;
-    Task<bool> writing = write_framed(&socket, std::move(reply));
+    Task<bool> writing = write_framed(socket, std::move(reply));
     const auto written = co_await race_for(std::move(writing), env.clock->sleep_for(kIdle));
     if (!written || !*written) break;
   }

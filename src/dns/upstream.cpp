@@ -96,11 +96,12 @@ Task<void> Upstream::refresh() {
   const TimePoint now = env_.clock->now();
   if (read_at_ && now - *read_at_ < (failed_ ? kReloadPeriodAfterFailure : kReloadPeriod))
     co_return;
-  read_at_ = now;
+  if (read_at_) read_at_ = now;  // other queries use the previous list meanwhile, if there is one
   auto read = [path = resolv_conf_] {
     return path.empty() ? sys::read_resolv_conf() : sys::read_resolv_conf(path);
   };
   sys::ResolvConf conf = co_await env_.blocking->run(std::move(read));
+  read_at_ = now;
   if (conf.servers.empty()) conf.servers = {"127.0.0.1"};  // the default in resolv.conf(5)
   std::vector<Peer> peers;
   for (std::string_view text : conf.servers) {

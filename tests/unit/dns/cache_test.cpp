@@ -46,6 +46,15 @@ TEST_CASE("DNS responses are cached for their TTL") {
   CHECK_FALSE(cache.find(a, at(200 + 301)).has_value());
 }
 
+TEST_CASE("large DNS responses are not cached") {
+  Cache cache(10);
+  const QueryKey a = asked("a.example");
+  Message large = yes(a, 60);
+  large.answer[0].data.resize(60'000);
+  cache.put(a, large, at(0));
+  CHECK(cache.size() == 0);
+}
+
 TEST_CASE("negative responses are cached as the SOA record specifies") {
   Cache cache(10);
   const QueryKey a = asked("a.example");
