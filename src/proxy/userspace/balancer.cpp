@@ -7,6 +7,7 @@
 #include <algorithm>
 
 #include "skiff/base/log.hpp"
+#include "skiff/base/memory.hpp"
 #include "skiff/base/relay.hpp"
 #include "userspace/endpoint_selector.hpp"
 #include "userspace/service_namespace.hpp"
@@ -18,6 +19,13 @@ namespace {
 constexpr int kAttempts = 3;
 constexpr Duration kTimeout = 5s, kPause = 100ms;
 constexpr Duration kLinkTimeout = 3s, kLinkDelay = 2ms;
+
+// How many connections may be relayed. Each has two buffers and two file descriptors.
+std::size_t connection_capacity() {
+  constexpr std::size_t kConnectionBytes = 40 * 1024;
+  const auto descriptors = static_cast<std::size_t>(::sysconf(_SC_OPEN_MAX));
+  return std::min(MemoryMonitor::limit() / 8 / kConnectionBytes, descriptors / 4);
+}
 
 // Accessed only from the blocking pool, by one thread at a time.
 struct KernelState {
@@ -100,6 +108,7 @@ struct UserspaceProxy::State {
   TaskGroup tasks;
   EndpointSelector selector;
   UdpProxy datagrams;
+  Shares connections{connection_capacity(), Shares::WhenLargest::refuse};  // by client address
   LocalLink near;
   std::shared_ptr<KernelState> kernel_state = std::make_shared<KernelState>();
   std::set<IpAddress> own;  // the node's addresses
@@ -209,14 +218,16 @@ Task<void> UserspaceProxy::State::lead(ListenerPtr listener, int fd) {
   if (::getpeername(fd, peer.data(), &size) != 0) co_return;
   peer.resize(size);
   const IpAddress from = target_of(peer).address;
-  for (int i = 0; i < kAttempts; ++i) {
+  Shares::Lease lease = connections.acquire(from.to_string());
+  for (int i = 0; i < kAttempts && lease; ++i) {
     const std::optional<Target> target = choose(*listener, from);
     if (!target) break;
     TcpSocket endpoint(env.executor);
     Task<bool> connecting = connect(&endpoint, *target);
     const auto reached = co_await race_for(std::move(connecting), env.clock->sleep_for(kTimeout));
+    if (!lease) break;
     if (reached && *reached) {
-      relay(tasks, std::move(client), std::move(endpoint));
+      relay(tasks, std::move(client), std::move(endpoint), std::move(lease));
       co_return;
     }
     selector.forget(listener->rules.inside, from);

@@ -6,6 +6,8 @@
 
 #include <array>
 
+#include "skiff/base/memory.hpp"
+
 namespace skiff::proxy {
 namespace {
 
@@ -14,8 +16,14 @@ constexpr Duration kOnce = 30s, kOften = 2min;
 constexpr Duration kSweep = 5s;
 constexpr std::size_t kMaxFlows = 16'384;
 constexpr int kAtOnce = 64;
+constexpr std::size_t kPacketBytes = 65'536;
 
-using Packet = std::array<char, 65'536>;
+// Each flow has a socket and a task.
+std::size_t flow_capacity() {
+  constexpr std::size_t kFlowBytes = 4096;
+  const auto descriptors = static_cast<std::size_t>(::sysconf(_SC_OPEN_MAX));
+  return std::min({kMaxFlows, MemoryMonitor::limit() / 16 / kFlowBytes, descriptors / 4});
+}
 
 // One datagram with the address of this machine that it was sent to, or is to be sent from.
 class Datagram {
@@ -93,9 +101,16 @@ struct UdpProxy::Flow {
   Descriptor socket;
   Target target;
   std::shared_ptr<Descriptor> frontend;
+  Shares::Lease lease;
   TimePoint used;
   bool responded = false;
 };
+
+UdpProxy::UdpProxy(Env env, TaskGroup& tasks)
+    : env_(env),
+      tasks_(tasks),
+      packet_(kPacketBytes),
+      flow_shares_(flow_capacity(), Shares::WhenLargest::replace_oldest) {}
 
 UdpProxy::~UdpProxy() = default;
 
@@ -106,8 +121,6 @@ std::shared_ptr<UdpProxy::Flow> UdpProxy::flow_for(const std::shared_ptr<Descrip
   const Key key{frontend.get(), client, requested};
   const auto known = flows_.find(key);
   if (known != flows_.end()) return known->second;
-  if (flows_.size() >= kMaxFlows) expire_idle(1s, kOnce);
-  if (flows_.size() >= kMaxFlows) return nullptr;
   const std::optional<Target> target = choose(target_of(client).address);
   if (!target) return nullptr;
   const SocketAddress to = socket_address(*target);
@@ -120,6 +133,11 @@ std::shared_ptr<UdpProxy::Flow> UdpProxy::flow_for(const std::shared_ptr<Descrip
   }
   auto flow = std::make_shared<Flow>(env_.executor, fd, *target);
   flow->frontend = frontend;
+  flow->lease = flow_shares_.acquire(target_of(client).address.to_string());
+  flow->lease.on_revoked([this, key, revoked = flow.get()] {
+    revoked->socket.close();
+    forget(key, revoked);
+  });
   flows_.emplace(key, flow);
   tasks_.spawn("UDP answers", relay_replies(key, flow));
   if (!std::exchange(sweeping_, true)) tasks_.spawn("UDP flows", sweep());
@@ -127,7 +145,6 @@ std::shared_ptr<UdpProxy::Flow> UdpProxy::flow_for(const std::shared_ptr<Descrip
 }
 
 Task<void> UdpProxy::serve(std::shared_ptr<Descriptor> frontend, Choose choose) {
-  const auto packet = std::make_unique<Packet>();
   boost::system::error_code ec;
   while (frontend->is_open()) {
     co_await frontend->async_wait(Descriptor::wait_read,
@@ -136,12 +153,13 @@ Task<void> UdpProxy::serve(std::shared_ptr<Descriptor> frontend, Choose choose) 
     for (int i = 0; i < kAtOnce; ++i) {
       SocketAddress client;
       IpAddress requested;
-      Datagram datagram(packet->data(), packet->size());
+      Datagram datagram(packet_.data(), packet_.size());
       if (!datagram.receive(frontend->native_handle(), &client, &requested)) break;
       const auto flow = flow_for(frontend, client, requested, choose);
       if (!flow) continue;
       flow->used = env_.clock->now();
-      (void)::send(flow->socket.native_handle(), packet->data(), datagram.size(),
+      flow->lease.touch();
+      (void)::send(flow->socket.native_handle(), packet_.data(), datagram.size(),
                    MSG_DONTWAIT | MSG_NOSIGNAL);
     }
   }
@@ -149,23 +167,28 @@ Task<void> UdpProxy::serve(std::shared_ptr<Descriptor> frontend, Choose choose) 
 
 Task<void> UdpProxy::relay_replies(Key key, std::shared_ptr<Flow> flow) {
   const auto& [frontend, client, requested] = key;
-  const auto packet = std::make_unique<Packet>();
   boost::system::error_code ec;
   for (;;) {
     co_await flow->socket.async_wait(Descriptor::wait_read,
                                      asio::redirect_error(asio::use_awaitable, ec));
     if (ec || !flow->frontend->is_open()) break;
     const ssize_t n =
-        ::recv(flow->socket.native_handle(), packet->data(), packet->size(), MSG_DONTWAIT);
+        ::recv(flow->socket.native_handle(), packet_.data(), packet_.size(), MSG_DONTWAIT);
     if (n < 0 && errno == EAGAIN) continue;
     if (n < 0) break;  // no listener: the next datagram picks another endpoint
     flow->used = env_.clock->now();
+    flow->lease.touch();
     flow->responded = true;
-    Datagram datagram(packet->data(), static_cast<std::size_t>(n));
+    Datagram datagram(packet_.data(), static_cast<std::size_t>(n));
     datagram.send(flow->frontend->native_handle(), client, requested);
   }
+  forget(key, flow.get());
+}
+
+// The key may belong to a newer flow by now.
+void UdpProxy::forget(const Key& key, const Flow* flow) {
   const auto known = flows_.find(key);
-  if (known != flows_.end() && known->second == flow) flows_.erase(known);
+  if (known != flows_.end() && known->second.get() == flow) flows_.erase(known);
 }
 
 void UdpProxy::keep(const Descriptor* frontend, const std::set<Target>& live) {
@@ -176,10 +199,10 @@ void UdpProxy::keep(const Descriptor* frontend, const std::set<Target>& live) {
   });
 }
 
-void UdpProxy::expire_idle(Duration once, Duration often) {
+void UdpProxy::expire_idle() {
   const TimePoint now = env_.clock->now();
   std::erase_if(flows_, [&](const auto& entry) {
-    const bool gone = now - entry.second->used > (entry.second->responded ? often : once);
+    const bool gone = now - entry.second->used > (entry.second->responded ? kOften : kOnce);
     if (gone) entry.second->socket.close();
     return gone;
   });
@@ -188,7 +211,7 @@ void UdpProxy::expire_idle(Duration once, Duration often) {
 Task<void> UdpProxy::sweep() {
   while (!flows_.empty()) {
     co_await env_.clock->sleep_for(kSweep);
-    expire_idle(kOnce, kOften);
+    expire_idle();
   }
   sweeping_ = false;
 }

@@ -9,6 +9,7 @@
 #include <set>
 
 #include "skiff/base/env.hpp"
+#include "skiff/base/shares.hpp"
 #include "userspace/frontend_socket.hpp"
 
 namespace skiff::proxy {
@@ -20,7 +21,7 @@ class UdpProxy {
   // Selects the endpoint for a client; empty if there is none.
   using Choose = std::function<std::optional<Target>(const IpAddress& client)>;
 
-  UdpProxy(Env env, TaskGroup& tasks) : env_(env), tasks_(tasks) {}
+  UdpProxy(Env env, TaskGroup& tasks);
   ~UdpProxy();  // after the group was joined
 
   // Serves the frontend's socket until that is closed or the group is cancelled.
@@ -38,11 +39,14 @@ class UdpProxy {
                                  const SocketAddress& client, const IpAddress& requested,
                                  const Choose& choose);
   Task<void> relay_replies(Key key, std::shared_ptr<Flow> flow);
+  void forget(const Key& key, const Flow* flow);
   Task<void> sweep();
-  void expire_idle(Duration once, Duration often);
+  void expire_idle();
 
   Env env_;
   TaskGroup& tasks_;
+  std::vector<char> packet_;  // shared by all tasks, so never used across a suspension
+  Shares flow_shares_;        // by client address
   Flows flows_;
   bool sweeping_ = false;
 };
