@@ -202,9 +202,8 @@ struct PolicyController::State {
       touch();
     });
     client::Informer& nodes = factory.get(resources::kNodes);
-    nodes.add_handler([this](const ObjectPtr& before, const ObjectPtr& now) {
-      if ((now ? now : before)->name() != options.node_name) update_proxy(before, now);
-    });
+    nodes.add_handler(
+        [this](const ObjectPtr& before, const ObjectPtr& now) { update_proxy(before, now); });
     factory.start(*group);
     co_await nodes.wait_synced();
     co_await namespaces.wait_synced();

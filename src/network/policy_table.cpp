@@ -6,6 +6,7 @@
 #include "skiff/base/activity.hpp"
 #include "skiff/base/fnv.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/linux/ingress_user.hpp"
 
 namespace skiff::network {
 
@@ -151,12 +152,14 @@ void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip) {
   batch.add_set({.name = "selves", .key = {ip.part, ip.part}});
   batch.add_set({.name = "peers", .key = {Part::mark, ip.part}});
   batch.add_set({.name = "named", .key = {Part::mark, ip.part, Part::protocol, Part::port}});
-  // What the node itself sends passes neither hook: probes always reach their pods.
+  // Of what the node itself sends, only the Ingress proxy's packets are checked, so probes always
+  // reach their pods. The rules see them after the translation of Service addresses and host ports.
   // Each direction has its own base chain, so a packet accepted as egress is still checked as
   // ingress.
   for (const auto& [name, hook, egress] : {std::tuple{"forward-egress", nft::Hook::forward, true},
                                            std::tuple{"forward-ingress", nft::Hook::forward, false},
-                                           std::tuple{"input", nft::Hook::input, true}}) {
+                                           std::tuple{"input", nft::Hook::input, true},
+                                           std::tuple{"output", nft::Hook::output, false}}) {
     batch.add_chain(name, nft::BaseChain{"filter", hook, nft::kPriorityFilter});
     Rule known;
     known.ct_state(Reg{0})
@@ -174,6 +177,10 @@ void write_policy_skeleton(nft::Batch& batch, const nft::IpHeader& ip) {
         .comment("always allow a pod to reach itself");
     batch.add_rule(name, self);
     Rule dispatch;
+    if (hook == nft::Hook::output) {
+      dispatch.meta(nft::Meta::skuid, Reg{0})
+          .compare_u32(Compare::eq, Reg{0}, sys::kIngressProxyUid);
+    }
     dispatch.payload(Base::network, egress ? ip.source : ip.destination, ip.size, Reg{0})
         .verdict_map(egress ? "egress" : "ingress", Reg{0});
     batch.add_rule(name, dispatch);

@@ -46,6 +46,7 @@ enum class Meta : std::uint8_t {  // linux/netfilter/nf_tables.h, enum nft_meta_
   oif = 5,
   iifname = 6,
   oifname = 7,
+  skuid = 10,  // the user of the sending socket
   l4proto = 16,
   pkttype = 19,
 };
