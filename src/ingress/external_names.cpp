@@ -8,40 +8,50 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::size_t kMaxNames = 1000, kMaxAddresses = 32;
+constexpr std::size_t kMaxAddresses = 32;
 constexpr Duration kLookupPeriod = 30s, kLookupRetry = 5s;
 
 }  // namespace
 
-std::vector<std::string> ExternalNames::addresses(const std::string& name) {
-  if (const auto known = entries_.find(name); known != entries_.end()) {
-    return known->second.addresses;
-  }
-  if (entries_.size() < kMaxNames) {
-    entries_[name];
+std::vector<std::string> ExternalNames::addresses(const Name& name) {
+  const auto [entry, added] = entries_.try_emplace(name);
+  if (added) {
+    schedules_[name.ns].emplace(entry->second.due, name.name);
     added_.notify_all();
-  } else {
-    log::warn("ingress", "too many external backends; not resolving this one",
-              {{"name", name}, {"limit", kMaxNames}});
   }
-  return {};
+  return entry->second.addresses;
 }
 
-void ExternalNames::forget_if(const std::function<bool(const std::string&)>& unused) {
-  std::erase_if(entries_, [&](const auto& entry) { return unused(entry.first); });
+void ExternalNames::unschedule(const Name& name, const Entry& entry) {
+  const auto schedule = schedules_.find(name.ns);
+  schedule->second.erase({entry.due, name.name});
+  if (schedule->second.empty()) schedules_.erase(schedule);
+}
+
+void ExternalNames::forget_if(const std::function<bool(const Name&)>& unused) {
+  std::erase_if(entries_, [&](const auto& entry) {
+    if (!unused(entry.first)) return false;
+    unschedule(entry.first, entry.second);
+    return true;
+  });
 }
 
 Task<void> ExternalNames::run() {
   for (;;) {
-    const auto next =
-        std::ranges::min_element(entries_, {}, [](const auto& entry) { return entry.second.due; });
-    if (next == entries_.end()) {
+    std::vector<Name> round;  // the most overdue name of each namespace
+    TimePoint next = TimePoint::max();
+    for (const auto& [ns, schedule] : schedules_) {
+      const auto& [due, host] = *schedule.begin();
+      if (due <= env_.clock->now()) round.push_back({ns, host});
+      next = std::min(next, due);
+    }
+    if (schedules_.empty()) {
       co_await added_.wait();
-    } else if (const TimePoint due = next->second.due; due > env_.clock->now()) {
-      co_await race(added_.wait(), env_.clock->sleep_until(due));
-    } else {
-      const std::string name = next->first;
-      auto look_up = [name] { return http::resolve_addresses(name); };
+    } else if (round.empty()) {
+      co_await race(added_.wait(), env_.clock->sleep_until(next));
+    }
+    for (const Name& name : round) {
+      auto look_up = [host = name.name] { return http::resolve_addresses(host); };
       auto found = co_await env_.blocking->run(std::move(look_up));
       if (entries_.contains(name)) record(name, std::move(found));
     }
@@ -49,16 +59,18 @@ Task<void> ExternalNames::run() {
 }
 
 // A failed lookup keeps the previous addresses.
-void ExternalNames::record(const std::string& name, Result<std::vector<std::string>> found) {
+void ExternalNames::record(const Name& name, Result<std::vector<std::string>> found) {
   Entry& entry = entries_.at(name);
+  unschedule(name, entry);
   entry.due = env_.clock->now() + (found ? kLookupPeriod : kLookupRetry);
+  schedules_[name.ns].emplace(entry.due, name.name);
   std::string problem = found ? "" : found.error().message;
   if (found && std::erase_if(*found, std::not_fn(http::is_allowed_destination)) > 0) {
     problem = "loopback and link-local addresses are not allowed";
   }
   if (std::exchange(entry.problem, problem) != problem && !problem.empty()) {
     log::warn("ingress", "failed to resolve an external backend",
-              {{"name", name}, {"error", problem}});
+              {{"namespace", name.ns}, {"name", name.name}, {"error", problem}});
   }
   if (!found) return;
   found->resize(std::min(found->size(), kMaxAddresses));

@@ -1,5 +1,8 @@
 // Keeps the addresses of host names outside the cluster up to date. The proxy cannot look them up
 // in its sandbox, and so only ever connects to addresses that were checked here. Loop thread only.
+//
+// A name is a host name and the namespace that uses it. The NamespaceBudget of routes bounds how
+// many a namespace has.
 #pragma once
 
 #include <functional>
@@ -8,24 +11,27 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/object.hpp"
 #include "skiff/base/env.hpp"
 
 namespace skiff::ingress {
 
 class ExternalNames {
  public:
+  using Name = api::NamespacedName;
+
   // `changed` is called with a name whose addresses have changed.
-  ExternalNames(Env env, std::function<void(const std::string& name)> changed)
+  ExternalNames(Env env, std::function<void(const Name&)> changed)
       : env_(env), changed_(std::move(changed)), added_(env.executor) {}
 
   // The known addresses of `name` that are http::is_allowed_destination(). The first call starts to
-  // follow the name, unless too many are followed already.
-  std::vector<std::string> addresses(const std::string& name);
+  // follow the name.
+  std::vector<std::string> addresses(const Name& name);
   // Stops following the names for which `unused` is true.
-  void forget_if(const std::function<bool(const std::string& name)>& unused);
+  void forget_if(const std::function<bool(const Name&)>& unused);
 
-  // Looks up one name at a time, so that it occupies one blocking thread at most. Runs until
-  // cancelled.
+  // Looks up one name at a time, so that it occupies one blocking thread at most. Namespaces take
+  // turns. Runs until cancelled.
   Task<void> run();
 
  private:
@@ -35,12 +41,15 @@ class ExternalNames {
     std::string problem;  // already logged
   };
 
-  void record(const std::string& name, Result<std::vector<std::string>> found);
+  void unschedule(const Name& name, const Entry& entry);
+  void record(const Name& name, Result<std::vector<std::string>> found);
 
   Env env_;
-  std::function<void(const std::string&)> changed_;
+  std::function<void(const Name&)> changed_;
   Signal added_;
-  std::map<std::string, Entry> entries_;
+  std::map<Name, Entry> entries_;
+  // `due` and host name of each entry, by namespace. No set is empty.
+  std::map<std::string, std::set<std::pair<TimePoint, std::string>>> schedules_;
 };
 
 }  // namespace skiff::ingress

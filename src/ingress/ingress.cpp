@@ -17,6 +17,7 @@ namespace {
 
 constexpr Duration kGather = 10ms;  // debounce interval
 constexpr Duration kRetry = 1s;
+constexpr Duration kStableRun = 1min;  // of a restarted proxy
 constexpr Duration kLogCheckPeriod = 60s;
 constexpr off_t kLogSize = 64 * 1024 * 1024;
 
@@ -56,13 +57,17 @@ struct Ingress::State {
                     {{"error", reported.error()}});
         }
         failure = reported.error().message;
-        co_await env.clock->sleep_for(kRetry);
+        co_await race(until_lost(), env.clock->sleep_for(kRetry));
         continue;
       }
       failure.clear();
       while (!lost && !log_old && !catalog.changed()) co_await moved.wait();
       co_await env.clock->sleep_for(kGather);
     }
+  }
+
+  Task<void> until_lost() {
+    while (!lost) co_await moved.wait();
   }
 
   // Brings the proxy up to date, and into being with the first route.
@@ -74,7 +79,7 @@ struct Ingress::State {
       catalog.forget_taken();
       co_return Result<void>{};
     }
-    if (lost || !process) SKIFF_CO_CHECK(co_await begin());
+    if (lost || !process) begin();
     if (log_old) SKIFF_CO_CHECK(co_await send_log());
     Task<Result<void>> sending =
         catalog.take([this](api::Value frame) { return process->send(std::move(frame)); });
@@ -82,20 +87,28 @@ struct Ingress::State {
     co_return co_await serve_ports();
   }
 
-  Task<Result<void>> begin() {
+  // One exit is repaired at once, while the ports stay open. If the proxy does not stay up, this
+  // fails the component, so that supervision backs off and reports it.
+  void on_exit(const std::string& how) {
+    const TimePoint now = env.clock->now();
+    const std::optional<TimePoint> previous = std::exchange(last_exit, now);
+    if (previous && now - *previous < kStableRun) {
+      throw std::runtime_error("the ingress proxy keeps exiting (" + how + "); see the node's log");
+    }
+    log::error("ingress", "ingress proxy exited; restarting", {{"cause", how}});
+    lost = true;
+    moved.notify_all();
+  }
+
+  void begin() {
     process.reset();
-    auto started = Process::start(env, *group, [this] {
-      log::error("ingress", "ingress proxy exited; restarting");
-      lost = true;
-      moved.notify_all();
-    });
-    if (!started) co_return started.error();
+    auto started = Process::start(env, *group, [this](const std::string& how) { on_exit(how); });
+    if (!started) throw std::runtime_error(started.error().message);
     process = std::move(*started);
     lost = false;
     log_old = true;
     served.clear();
     catalog.forget_taken();
-    co_return Result<void>{};
   }
 
   // Ports are opened last, so that the first client finds the complete configuration.
@@ -161,6 +174,7 @@ struct Ingress::State {
   Listeners listeners;
   TaskGroup* group = nullptr;
   std::unique_ptr<Process> process;
+  std::optional<TimePoint> last_exit;
   bool lost = false;                     // the process has ended
   bool log_old = false;                  // the file is to be opened again
   std::map<std::uint16_t, bool> served;  // port -> over TLS

@@ -312,6 +312,7 @@ class IngressPlanner {
     route.new_host = nginx.backend.host;
     if (api::ingress_class_of(ingress.object->root()) == "nginx") {
       route.timeout = kNginxReadTimeoutSeconds * 1000;
+      route.drops_ambiguous_headers = true;
     }
     if (nginx.backend.read_timeout != 0) route.timeout = nginx.backend.read_timeout * 1000;
     if (nginx.rewrite_target != route.path) route.rewrite_template = nginx.rewrite_target;
@@ -320,7 +321,10 @@ class IngressPlanner {
     }
     if (const auto& auth = nginx.external_auth) {
       const std::string& host = auth->host.empty() ? route.host : auth->host;
-      route.auth_pool = PoolSource{{"", host}, std::to_string(auth->port)}.name();
+      route.auth_pool =
+          PoolSource{
+              {ingress.object->ns(), host}, std::to_string(auth->port), PoolSource::Kind::host}
+              .name();
     }
     if (nginx.redirect) {
       route.redirect.emplace().status = nginx.redirect->status;

@@ -39,8 +39,11 @@ std::string authority_of(const std::string& address, std::string_view port) {
 PoolSource PoolSource::parse(const std::string& name) {
   const std::size_t slash = name.find('/');
   const std::size_t colon = name.rfind(':');
-  return {{name.substr(0, slash), name.substr(slash + 1, colon - slash - 1)},
-          name.substr(colon + 1)};
+  const bool host = name[slash + 1] == '@';
+  const std::size_t begin = slash + (host ? 2 : 1);
+  return {{name.substr(0, slash), name.substr(begin, colon - begin)},
+          name.substr(colon + 1),
+          host ? Kind::host : Kind::service};
 }
 
 std::vector<std::string> endpoints_of(const PoolSource& pool, const Value& service,

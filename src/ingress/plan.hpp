@@ -18,12 +18,18 @@ struct WebPorts {
 };
 
 // A pool's name says where its endpoints come from: "default/web:80" or "default/web:http".
-// Without a namespace, as in "/auth.example:443", the name is a host name or an IP address.
+// After "@", as in "default/@auth.example:443", is a host name or an IP address that the namespace
+// uses. Namespaces do not share such pools, so each has limits of its own.
 struct PoolSource {
+  enum class Kind : std::uint8_t { service, host };
+
   NamespacedName service;
   std::string port;  // a number or a name of the Service's ports
+  Kind kind = Kind::service;
 
-  std::string name() const { return service.ns + "/" + service.name + ":" + port; }
+  std::string name() const {
+    return service.ns + (kind == Kind::host ? "/@" : "/") + service.name + ":" + port;
+  }
   static PoolSource parse(const std::string& name);
 };
 

@@ -35,17 +35,17 @@ PoolTracker::PoolTracker(Env env, client::InformerFactory& informers, std::strin
       moved_(std::move(moved)),
       services_(informers.get(client::resources::kServices)),
       slices_(informers.get(client::resources::kEndpointSlices)),
-      names_(env, [this](const std::string& name) {
-        invalidate({"", name});
+      names_(env, [this](const NamespacedName& name) {
+        invalidate({PoolSource::Kind::host, name});
       }) {
   slices_.add_index(kByService, [](const api::Object& slice) {
     return std::vector<std::string>{service_of(slice).to_string()};
   });
   services_.add_handler([this](const api::ObjectPtr& before, const api::ObjectPtr& now) {
-    invalidate((now ? now : before)->key());
+    invalidate({PoolSource::Kind::service, (now ? now : before)->key()});
   });
   slices_.add_handler([this](const api::ObjectPtr& before, const api::ObjectPtr& now) {
-    invalidate(service_of(now ? *now : *before));
+    invalidate({PoolSource::Kind::service, service_of(now ? *now : *before)});
   });
 }
 
@@ -55,7 +55,7 @@ Task<void> PoolTracker::wait_synced() {
 }
 
 // The pools record their dependencies again when they are recomputed.
-void PoolTracker::invalidate(const NamespacedName& dependency) {
+void PoolTracker::invalidate(const Dependency& dependency) {
   auto entry = dependents_.extract(dependency);
   if (!entry) return;
   stale_.merge(entry.mapped());
@@ -77,7 +77,9 @@ std::vector<NamespacedName> PoolTracker::follow(std::set<std::string> names) {
 
 void PoolTracker::refresh() {
   for (const std::string& name : std::exchange(stale_, {})) pools_[name] = look_up(name);
-  names_.forget_if([this](const std::string& name) { return !dependents_.contains({"", name}); });
+  names_.forget_if([this](const NamespacedName& name) {
+    return !dependents_.contains({PoolSource::Kind::host, name});
+  });
 }
 
 // "NAME.NAMESPACE.svc", with or without the cluster domain, which the node's resolver does not
@@ -91,21 +93,24 @@ std::optional<NamespacedName> PoolTracker::service_named(std::string_view host) 
 Pool PoolTracker::look_up(const std::string& name) {
   constexpr int kMaxAliases = 4;  // ExternalName Services may refer to each other
   PoolSource source = PoolSource::parse(name);
+  const std::string ns = source.service.ns;  // external names are charged to it
   Pool pool;
   const std::size_t siblings = pool_counts_.at(source.service);
   if (siblings > kMaxPools) return pool;
   for (int aliases = 0; aliases <= kMaxAliases; ++aliases) {
-    const bool through_name = source.service.ns.empty();
+    const bool through_name = source.kind == PoolSource::Kind::host;
     if (through_name) {
       const std::string host(trim(source.service.name, "."));
       if (pool.server_name.empty()) pool.server_name = host;
-      source.service = service_named(host).value_or(NamespacedName{"", host});
+      const std::optional<NamespacedName> inside = service_named(host);
+      source.service = inside.value_or(NamespacedName{ns, host});
+      if (inside) source.kind = PoolSource::Kind::service;
     }
-    dependents_[source.service].insert(name);
-    if (source.service.ns.empty()) {
+    dependents_[{source.kind, source.service}].insert(name);
+    if (source.kind == PoolSource::Kind::host) {
       pool.external = true;
       if (!parse_integer<std::uint16_t>(source.port)) break;
-      for (const std::string& address : names_.addresses(source.service.name)) {
+      for (const std::string& address : names_.addresses(source.service)) {
         pool.endpoints.push_back(authority_of(address, source.port));
       }
       break;
@@ -116,7 +121,8 @@ Pool PoolTracker::look_up(const std::string& name) {
     if (pool.refused) break;
     const auto spec = api::corev1::Service(service->root()).spec();
     if (spec.type() == api::corev1::ServiceType::kExternalName) {
-      source = {{"", spec.external_name()}, external_port(spec, source.port)};
+      source = {
+          {ns, spec.external_name()}, external_port(spec, source.port), PoolSource::Kind::host};
       continue;
     }
     if (pool.server_name.empty()) pool.server_name = service->name() + "." + service->ns() + ".svc";

@@ -29,9 +29,11 @@ class PoolTracker {
   const Pools& pools() const noexcept { return pools_; }
 
  private:
+  using Dependency = std::pair<PoolSource::Kind, NamespacedName>;
+
   Pool look_up(const std::string& name);
   std::optional<NamespacedName> service_named(std::string_view host) const;
-  void invalidate(const NamespacedName& dependency);
+  void invalidate(const Dependency& dependency);
 
   std::string cluster_domain_;
   std::function<void()> moved_;
@@ -41,8 +43,8 @@ class PoolTracker {
   Pools pools_;
   std::set<std::string> stale_;
   std::map<NamespacedName, std::size_t> pool_counts_;  // by the Service that a pool names
-  // The pools that were computed from a Service or, without a namespace, from an external name.
-  std::map<NamespacedName, std::set<std::string>> dependents_;
+  // The pools that were computed from a Service or an external name.
+  std::map<Dependency, std::set<std::string>> dependents_;
 };
 
 }  // namespace skiff::ingress

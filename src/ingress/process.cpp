@@ -15,11 +15,10 @@ struct Process::Watched {
   Watched(const Executor& executor, pid_t p, int pidfd) : pid(p), end(executor, pidfd) {}
   pid_t pid;
   asio::posix::stream_descriptor end;  // readable when the process has ended
-  std::function<void()> ended;
+  Ended ended;
 };
 
-Result<std::unique_ptr<Process>> Process::start(Env env, TaskGroup& group,
-                                                std::function<void()> ended) {
+Result<std::unique_ptr<Process>> Process::start(Env env, TaskGroup& group, Ended ended) {
   int pair[2];
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
     return errno_error(errno, "failed to start the proxy");
@@ -45,8 +44,11 @@ Task<void> Process::wait(std::shared_ptr<Watched> watched) {
   co_await watched->end.async_wait(asio::posix::descriptor_base::wait_read,
                                    asio::redirect_error(asio::use_awaitable, ec));
   if (ec) co_return;
-  ::waitpid(watched->pid, nullptr, WNOHANG);
-  if (watched->ended) watched->ended();
+  int status = 0;
+  ::waitpid(watched->pid, &status, WNOHANG);
+  if (!watched->ended) co_return;
+  watched->ended(WIFSIGNALED(status) ? "signal " + std::to_string(WTERMSIG(status))
+                                     : "exit code " + std::to_string(WEXITSTATUS(status)));
 }
 
 }  // namespace skiff::ingress

@@ -11,10 +11,11 @@ namespace skiff::ingress {
 
 class Process {
  public:
-  // Starts it. `ended` is called once when it has ended, unless this was destroyed before. The task
-  // that waits for that lives in `group`, and outlives this.
-  static Result<std::unique_ptr<Process>> start(Env env, TaskGroup& group,
-                                                std::function<void()> ended);
+  using Ended = std::function<void(const std::string& how)>;
+
+  // Starts it. `ended` is called once with how it has ended, such as "exit code 1", unless this was
+  // destroyed before. The task that waits for that lives in `group`, and outlives this.
+  static Result<std::unique_ptr<Process>> start(Env env, TaskGroup& group, Ended ended);
   // Notifies the process to shut down.
   ~Process();
 

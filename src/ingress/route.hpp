@@ -80,6 +80,7 @@ struct Route {
   std::uint32_t timeout = 0;        // response timeout in milliseconds; 0: none
   bool is_default_backend = false;  // default backend, used if no other route matches
   bool refused = false;  // answers 403: it has access restrictions that are not implemented
+  bool drops_ambiguous_headers = false;  // all of the client's, as nginx does (header_names.hpp)
   // Only for Ingresses that use ingress-nginx annotations. Policies are named like their routes.
   std::string policy;
   bool restricted = false;         // a policy decides who may use this route
@@ -89,6 +90,12 @@ struct Route {
   std::string redirect_template;  // api::nginx::Template; answers with `redirect->status`
   std::string rewrite_template;   // the same; may refer to the groups of a pattern
   bool operator==(const Route&) const = default;
+
+  // The namespace in `name`.
+  std::string_view ns() const {
+    const std::string_view key = std::string_view(name).substr(name.find('/') + 1);
+    return key.substr(0, key.find('/'));
+  }
 };
 
 // What the proxy builds an Ingress's Policy from.

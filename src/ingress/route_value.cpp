@@ -125,6 +125,7 @@ Value to_value(const Route& route) {
                              {"timeout", route.timeout},
                              {"refused", route.refused},
                              {"restricted", route.restricted},
+                             {"dropsAmbiguousHeaders", route.drops_ambiguous_headers},
                              {"lastResort", route.is_default_backend}});
   for (const auto& [key, field] : kPolicyFields) out.set(key, route.*field);
   Value shares = Value::array();
@@ -166,6 +167,7 @@ Route route_from(const Value& value) {
   route.new_host = value["newHost"].as_string();
   route.timeout = static_cast<std::uint32_t>(value["timeout"].as_int());
   route.refused = value["refused"].as_bool();
+  route.drops_ambiguous_headers = value["dropsAmbiguousHeaders"].as_bool();
   route.restricted = value["restricted"].as_bool();
   for (const auto& [key, field] : kPolicyFields) route.*field = value[key].as_string();
   route.is_default_backend = value["lastResort"].as_bool();

@@ -99,6 +99,11 @@ class Agent {
     worker_ =
         std::make_unique<Worker>(env_, options_, ranges_, *pods_client, offline_client_.get());
     SKIFF_CO_CHECK(co_await worker_->make(worker_identity()));
+    // A server reports its own failed components directly.
+    worker_->problems().add_source([this]() -> NodeProblems::Problem {
+      const Result<void> running = supervision_.check();
+      return {running ? "" : running.error().message, "that node's log names the cause"};
+    });
     worker_->problems().add_source([this]() -> NodeProblems::Problem {
       if (!offline_store_->failing()) return {};
       return {"failed to write the offline cache, so pods may not start without a server",

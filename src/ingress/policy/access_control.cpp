@@ -23,7 +23,7 @@ void remove_credentials(Admission& admission) {
   if (settings.basic_auth) admission.to_backend.remove.emplace_back("Authorization");
   if (!settings.external_auth) return;
   for (const std::string& name : settings.external_auth->response_headers) {
-    remove_client_header(*admission.request, name, admission.to_backend);
+    admission.to_backend.remove.push_back(name);
   }
 }
 
@@ -64,7 +64,7 @@ Verdict AccessControl::check_before_authentication(Admission& admission) {
       policy.credentials.backend_certificate_pem.empty()) {
     return DirectResponse::missing_secret();
   }
-  return limiter_.check(policy, request.connection->peer_address, env_.clock->now(),
+  return limiter_.check(policy, route.ns(), request.connection->peer_address, env_.clock->now(),
                         admission.permit);
 }
 
@@ -82,7 +82,8 @@ Task<Verdict> AccessControl::authenticate(Admission* admission) {
   }
   if (settings.basic_auth) {
     Task<Verdict> checking = policy.users.check(std::string(request.headers.get("Authorization")),
-                                                settings.basic_auth->realm, &hashing_);
+                                                settings.basic_auth->realm, &hashing_,
+                                                std::string(admission->route->ns()));
     verdict = co_await std::move(checking);
     if (decided()) co_return verdict;
   }

@@ -15,7 +15,7 @@ class AccessControl {
   AccessControl(Env env, BlockingPool& hashing, const Policies& policies, Backends& backends,
                 Transports& transports)
       : env_(env),
-        hashing_(hashing),
+        hashing_(env.executor, hashing),
         policies_(policies),
         backends_(backends),
         transports_(transports),
@@ -29,7 +29,7 @@ class AccessControl {
   Task<Verdict> authenticate(Admission* admission);
 
   Env env_;
-  BlockingPool& hashing_;
+  SharedThread hashing_;
   const Policies& policies_;
   Backends& backends_;
   Transports& transports_;

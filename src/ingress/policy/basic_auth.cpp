@@ -26,7 +26,7 @@ BasicAuthenticator::BasicAuthenticator(Env env, std::string_view htpasswd)
 }
 
 Task<Verdict> BasicAuthenticator::check(std::string authorization, std::string realm,
-                                        BlockingPool* hashing) {
+                                        SharedThread* hashing, std::string ns) {
   if (users_.empty()) co_return DirectResponse::missing_secret();
   std::string_view encoded = authorization;
   if (!iequals(next_token(encoded, ' '), "Basic")) co_return basic_challenge(realm);
@@ -40,14 +40,15 @@ Task<Verdict> BasicAuthenticator::check(std::string authorization, std::string r
   if (waiting_ >= kMaxWaitingForHash) {
     co_return DirectResponse{503, "Too many passwords are waiting to be verified."};
   }
-  Task<bool> verifying = verify(&user->second, std::string(password), std::move(mac), hashing);
+  Task<bool> verifying =
+      verify(&user->second, std::string(password), std::move(mac), hashing, std::move(ns));
   const bool matches = co_await std::move(verifying);
   if (matches) co_return std::nullopt;
   co_return basic_challenge(realm);
 }
 
 Task<bool> BasicAuthenticator::verify(User* user, std::string password, std::string mac,
-                                      BlockingPool* hashing) {
+                                      SharedThread* hashing, std::string ns) {
   struct Turn {
     BasicAuthenticator& owner;
     bool taken = false;
@@ -62,8 +63,10 @@ Task<bool> BasicAuthenticator::verify(User* user, std::string password, std::str
   while (hashing_ && mac != user->verified) co_await hashed_.wait();
   if (mac == user->verified) co_return true;  // by a concurrent request
   hashing_ = turn.taken = true;
-  auto work = [password, hash = user->hash] { return pki::verify_password(password, hash); };
-  const bool matches = co_await hashing->run(std::move(work));
+  bool matches = false;
+  Task<void> verifying =
+      hashing->run(std::move(ns), [&] { matches = pki::verify_password(password, user->hash); });
+  co_await std::move(verifying);
   if (matches) user->verified = mac;
   co_return matches;
 }

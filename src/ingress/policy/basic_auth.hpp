@@ -5,6 +5,7 @@
 #include <string>
 
 #include "policy/verdict.hpp"
+#include "shared_thread.hpp"
 #include "skiff/base/env.hpp"
 
 namespace skiff::ingress {
@@ -15,8 +16,9 @@ class BasicAuthenticator {
  public:
   BasicAuthenticator(Env env, std::string_view htpasswd);
 
-  // `authorization` is the request's header of that name.
-  Task<Verdict> check(std::string authorization, std::string realm, BlockingPool* hashing);
+  // `authorization` is the request's header of that name, and `ns` the namespace of the Ingress.
+  Task<Verdict> check(std::string authorization, std::string realm, SharedThread* hashing,
+                      std::string ns);
 
  private:
   struct User {
@@ -24,7 +26,8 @@ class BasicAuthenticator {
     std::string verified;  // HMAC of the password that last matched
   };
 
-  Task<bool> verify(User* user, std::string password, std::string mac, BlockingPool* hashing);
+  Task<bool> verify(User* user, std::string password, std::string mac, SharedThread* hashing,
+                    std::string ns);
 
   std::string mac_key_;
   std::map<std::string, User, std::less<>> users_;

@@ -63,7 +63,7 @@ Verdict ClientCertificates::check(const Policy& policy, const http::Request& req
   }
   for (const char* name :
        {"ssl-client-verify", "ssl-client-subject-dn", "ssl-client-issuer-dn", "ssl-client-cert"}) {
-    remove_client_header(request, name, to_backend);
+    to_backend.remove.emplace_back(name);
   }
   const std::string outcome = result.error.empty() ? "SUCCESS" : "FAILED:" + result.error;
   to_backend.add.emplace_back("ssl-client-verify", presented ? outcome : "NONE");

@@ -16,7 +16,9 @@ http::Headers subrequest_headers(const Admission& admission, const nginx::Extern
   const http::Request& request = *admission.request;
   const Route& route = *admission.route;
   const auto expand = [&](std::string_view text) { return expand_for(text, request, route); };
-  http::Headers headers = request_headers(request, {}, {});
+  Route to_service;
+  to_service.drops_ambiguous_headers = true;
+  http::Headers headers = request_headers(request, to_service, {});
   apply_changes(admission.to_backend, headers);
   headers.erase("Upgrade");
   const std::string port = std::to_string(auth.port);

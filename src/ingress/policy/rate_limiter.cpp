@@ -15,8 +15,19 @@ bool add_to_bucket(TimePoint& empty_at, TimePoint now, std::uint32_t rate, Durat
 
 }  // namespace
 
-Verdict RateLimiter::check(const Policy& policy, const std::string& address, TimePoint now,
-                           Permit& permit) {
+RateLimiter::Buckets& RateLimiter::buckets_of(const std::string& key, std::string_view ns) {
+  const auto [client, added] = clients_.try_emplace(key);
+  Shares::Lease& lease = client->second.lease;
+  if (added) {
+    lease = client_shares_.acquire(ns);
+    lease.on_revoked([this, at = client] { clients_.erase(at); });
+  }
+  lease.touch();
+  return client->second.buckets;
+}
+
+Verdict RateLimiter::check(const Policy& policy, std::string_view ns, const std::string& address,
+                           TimePoint now, Permit& permit) {
   const nginx::RateLimits& limits = policy.settings.rate_limits;
   const bool limits_rate = limits.per_second != 0 || limits.per_minute != 0;
   if ((!limits_rate && limits.concurrent == 0) || policy.unlimited.contains(address)) return {};
@@ -32,7 +43,7 @@ Verdict RateLimiter::check(const Policy& policy, const std::string& address, Tim
     });
   }
   if (!limits_rate) return {};
-  Buckets& stored = buckets_[key];
+  Buckets& stored = buckets_of(key, ns);
   Buckets next = stored;  // a rejected request counts against neither limit
   if (!add_to_bucket(next.per_minute, now, limits.per_minute, 1min, limits.burst_multiplier) ||
       !add_to_bucket(next.per_second, now, limits.per_second, 1s, limits.burst_multiplier)) {

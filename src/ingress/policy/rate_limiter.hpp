@@ -5,7 +5,7 @@
 #include <memory>
 
 #include "policy/policy.hpp"
-#include "skiff/base/lru_map.hpp"
+#include "skiff/base/shares.hpp"
 
 namespace skiff::ingress {
 
@@ -14,11 +14,13 @@ class RateLimiter {
   // Counts as a concurrent request until it is destroyed, which must be before the limiter is.
   using Permit = std::shared_ptr<void>;
 
-  // Beyond this number of tracked clients, those that were seen least recently start afresh.
+  // Beyond this number of tracked clients, the namespace with the most loses the one that was seen
+  // least recently, which starts afresh.
   static constexpr std::size_t kMaxClients = 50'000;
 
-  // Sets `permit` if the policy limits concurrent requests.
-  Verdict check(const Policy& policy, const std::string& address, TimePoint now, Permit& permit);
+  // `ns` is the namespace of the policy. Sets `permit` if the policy limits concurrent requests.
+  Verdict check(const Policy& policy, std::string_view ns, const std::string& address,
+                TimePoint now, Permit& permit);
 
  private:
   // The generic cell rate algorithm: when each limit's leaky bucket will be empty.
@@ -26,7 +28,15 @@ class RateLimiter {
     TimePoint per_second{}, per_minute{};
   };
 
-  LruMap<Buckets> buckets_{kMaxClients};
+  struct Client {
+    Buckets buckets;
+    Shares::Lease lease;
+  };
+
+  Buckets& buckets_of(const std::string& key, std::string_view ns);
+
+  Shares client_shares_{kMaxClients, Shares::WhenLargest::replace_oldest};  // by namespace
+  std::map<std::string, Client> clients_;
   std::map<std::string, std::uint32_t> concurrent_;  // only clients with requests in flight
 };
 

@@ -12,8 +12,9 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr std::size_t kMaxTried = 4;  // endpoints for one request
-constexpr Duration kTimeout = 120s;   // time to first response byte
+constexpr std::size_t kMaxTried = 4;     // endpoints for one request
+constexpr std::size_t kMaxCopies = 200;  // mirrored requests in flight
+constexpr Duration kTimeout = 120s;      // time to first response byte
 // Requests and responses below this size are buffered instead of streamed.
 constexpr std::size_t kWhole = 64 * 1024;
 
@@ -101,7 +102,8 @@ Forwarder::Forwarder(Env env, TaskGroup& group, BlockingPool& hashing, BlockingP
                      std::size_t tunnels)
     : env_(env),
       group_(group),
-      free_tunnel_slots_(tunnels),
+      tunnel_slots_(tunnels, Shares::WhenLargest::refuse),
+      copies_(kMaxCopies, Shares::WhenLargest::refuse),
       transports_(env, group),
       backends_(env),
       policies_(env),
@@ -230,26 +232,25 @@ Task<void> Forwarder::try_endpoints(RequestState* work) {
 
 // Sends a copy of the request to each mirror. Large requests are not mirrored.
 void Forwarder::mirror(const RequestState& work) {
-  constexpr std::size_t kMaxCopies = 200;
   for (const Mirror& m : work.route->mirrors) {
-    if (work.body != nullptr || copies_ >= kMaxCopies || m.whole == 0) continue;
+    if (work.body != nullptr || m.whole == 0) continue;
     if (env_.random->below(m.whole) >= m.part) continue;
     const EndpointPtr endpoint = backends_.pick(m.pool, {});
     if (!endpoint) continue;
+    Shares::Lease lease = copies_.acquire(work.route->ns());
+    if (!lease) continue;
     http::ClientRequest request = request_for(work, *endpoint);
     request.body = work.request.body;
     TransportPtr transport = transports_.get(nullptr, *endpoint, endpoint->tls);
-    group_.spawn("copy of a request", send_mirror(std::move(transport), std::move(request)));
+    group_.spawn("copy of a request",
+                 send_mirror(std::move(transport), std::move(request), std::move(lease)));
   }
 }
 
-Task<void> Forwarder::send_mirror(TransportPtr transport, http::ClientRequest request) {
-  struct Count {
-    std::size_t& copies;
-    explicit Count(std::size_t& c) : copies(c) { ++copies; }
-    ~Count() { --copies; }
-  } const count(copies_);
-  (void)co_await transport->http1.request(std::move(request));
+Task<void> Forwarder::send_mirror(TransportPtr transport, http::ClientRequest request,
+                                  Shares::Lease lease) {
+  auto sending = transport->http1.request(std::move(request));
+  (void)co_await race_for(std::move(sending), lease.revoked());
 }
 
 http::ClientRequest Forwarder::request_for(const RequestState& work,
@@ -274,17 +275,6 @@ struct Busy {
   Endpoint& endpoint;
   explicit Busy(Endpoint& e) : endpoint(e) { ++e.active; }
   ~Busy() { --endpoint.active; }
-};
-
-// Takes one of `*available` for its lifetime, unless that is null.
-struct TunnelSlot {
-  std::size_t* available;
-  explicit TunnelSlot(std::size_t* slots) : available(slots) {
-    if (available != nullptr) --*available;
-  }
-  ~TunnelSlot() {
-    if (available != nullptr) ++*available;
-  }
 };
 
 }  // namespace
@@ -458,11 +448,15 @@ Task<void> Forwarder::proxy_upgrade(RequestState* work, http::ResponseStream* re
   if (!client) co_return;
   // The backend accepted this client, and the connection carries no further requests. Within the
   // budget, idle tunnels would be the first to be evicted.
-  const bool has_slot = free_tunnel_slots_ > 0 && fits_tunnel_slot(work->request);
-  const TunnelSlot slot(has_slot ? &free_tunnel_slots_ : nullptr);
-  if (has_slot) work->exchange->mark_authenticated();
+  Shares::Lease slot;
+  if (fits_tunnel_slot(work->request)) slot = tunnel_slots_.acquire(work->route->ns());
   const std::unique_ptr<http::ByteStream> backend = response->upgraded();
-  co_await http::join(env_.clock, *client, backend.get());
+  Task<void> relaying = http::join(env_.clock, *client, backend.get());
+  if (slot) {
+    work->exchange->mark_authenticated();
+    relaying = race(std::move(relaying), slot.revoked());
+  }
+  co_await std::move(relaying);
 }
 
 }  // namespace skiff::ingress

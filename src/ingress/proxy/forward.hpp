@@ -9,6 +9,7 @@
 #include "proxy/backends.hpp"
 #include "proxy/response_timeouts.hpp"
 #include "proxy/routing.hpp"
+#include "skiff/base/shares.hpp"
 
 namespace skiff::ingress {
 
@@ -36,7 +37,7 @@ class Forwarder final : public http::BodyHandler {
   Verdict choose_destination(RequestState& work);
   Task<void> try_endpoints(RequestState* work);
   void mirror(const RequestState& work);
-  Task<void> send_mirror(TransportPtr transport, http::ClientRequest request);
+  Task<void> send_mirror(TransportPtr transport, http::ClientRequest request, Shares::Lease lease);
   http::ClientRequest request_for(const RequestState& work, const Endpoint& endpoint) const;
   Task<void> send_request(RequestState* work, EndpointPtr endpoint);
   Task<void> pass_through(RequestState* work, EndpointPtr endpoint);
@@ -51,8 +52,8 @@ class Forwarder final : public http::BodyHandler {
 
   Env env_;
   TaskGroup& group_;
-  std::size_t free_tunnel_slots_;
-  std::size_t copies_ = 0;  // mirrored requests in flight
+  Shares tunnel_slots_;  // by the namespace of the route
+  Shares copies_;        // mirrored requests in flight; the same
   Transports transports_;
   Backends backends_;
   Policies policies_;

@@ -1,20 +1,58 @@
 #include "proxy/headers.hpp"
 
 #include <algorithm>
-#include <array>
 
 #include "router.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/http/header_names.hpp"
 #include "skiff/http/reverse_proxy.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::ingress {
 namespace {
 
-// Only the proxy can know.
-constexpr std::array<std::string_view, 7> kUntrustedHeaders = {
-    "x-forwarded-for",    "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto",
-    "x-forwarded-scheme", "x-real-ip",        "forwarded"};
+// Backends take these for the word of their proxy. CGI turns Proxy into HTTP_PROXY (CVE-2016-5385).
+constexpr std::string_view kProxyHeaders[] = {"forwarded",
+                                              "proxy",
+                                              "x-forwarded-client-cert",
+                                              "x-forwarded-for",
+                                              "x-forwarded-host",
+                                              "x-forwarded-method",
+                                              "x-forwarded-port",
+                                              "x-forwarded-prefix",
+                                              "x-forwarded-proto",
+                                              "x-forwarded-protocol",
+                                              "x-forwarded-scheme",
+                                              "x-forwarded-server",
+                                              "x-forwarded-ssl",
+                                              "x-forwarded-tls-client-cert",
+                                              "x-forwarded-tls-client-cert-info",
+                                              "x-forwarded-uri",
+                                              "x-original-forwarded-for",
+                                              "x-real-ip",
+                                              "x-scheme"};
+// The others of these families may come from an earlier proxy, but only in their usual spelling.
+constexpr std::string_view kProxyHeaderPrefixes[] = {"ssl-client-", "x-auth-request-",
+                                                     "x-forwarded-", "x-original-"};
+
+bool is_untrusted(std::string_view name, const Route& route) {
+  const auto is = [&](std::string_view other) { return http::same_header_name(name, other); };
+  const auto starts = [&](std::string_view p) { return http::header_name_starts_with(name, p); };
+  return std::ranges::any_of(kProxyHeaders, is) ||
+         (http::is_ambiguous_header_name(name) &&
+          (route.drops_ambiguous_headers || std::ranges::any_of(kProxyHeaderPrefixes, starts)));
+}
+
+// In one pass, because a client may send a thousand fields that match.
+template <class Predicate>
+void erase_fields(http::Headers& headers, Predicate has_name) {
+  if (std::ranges::none_of(headers, has_name, &http::Headers::Field::name)) return;
+  http::Headers kept;
+  for (const auto& [name, value] : headers) {
+    if (!has_name(name)) kept.add(name, value);
+  }
+  headers = std::move(kept);
+}
 
 constexpr std::string_view kLoopHeader = "CDN-Loop", kLoopName = "skiff";
 
@@ -71,17 +109,13 @@ std::optional<std::size_t> length_of(const http::Headers& headers) {
 }
 
 void apply_changes(const HeaderChanges& changes, http::Headers& headers) {
-  for (const std::string& name : changes.remove) headers.erase(name);
+  erase_fields(headers, [&](std::string_view name) {
+    const auto is = [&](std::string_view other) { return http::same_header_name(name, other); };
+    return std::ranges::any_of(changes.remove, is) ||
+           std::ranges::any_of(changes.set, is, &Fields::value_type::first);
+  });
   for (const auto& [name, value] : changes.set) headers.set(name, value);
   for (const auto& [name, value] : changes.add) headers.add(name, value);
-}
-
-void remove_client_header(const http::Request& request, std::string_view name,
-                          HeaderChanges& changes) {
-  const auto fold = [](unsigned char c) { return c == '_' ? '-' : std::tolower(c); };
-  for (const http::Headers::Field& field : request.headers) {
-    if (std::ranges::equal(field.name, name, {}, fold, fold)) changes.remove.push_back(field.name);
-  }
 }
 
 // The count is taken from the request as it arrived, whatever the route has removed since.
@@ -101,7 +135,7 @@ bool is_looping(const http::Request& request) {
 http::Headers request_headers(const http::Request& request, const Route& route,
                               const WeightedBackend& share) {
   http::Headers out = http::end_to_end_headers(request.headers);
-  for (const std::string_view name : kUntrustedHeaders) out.erase(name);
+  erase_fields(out, [&](std::string_view name) { return is_untrusted(name, route); });
   const http::ConnectionInfo& from = *request.connection;
   const std::string host(request.headers.get("Host"));
   out.add("X-Forwarded-For", from.peer_address);

@@ -12,12 +12,9 @@ inline constexpr std::string_view kKeptInPaths = "/:@!$&'()*+,;=";
 bool over_tls(const http::Request& request);
 std::optional<std::size_t> length_of(const http::Headers& headers);  // Content-Length
 
-// Removes, then sets, then adds.
+// Removes, then sets, then adds. Removing or setting a header also removes its other spellings
+// (header_names.hpp).
 void apply_changes(const HeaderChanges& changes, http::Headers& headers);
-// Makes `changes` remove the client's header `name`, and those that differ from it in "_" for "-":
-// CGI and WSGI backends cannot tell them apart.
-void remove_client_header(const http::Request& request, std::string_view name,
-                          HeaderChanges& changes);
 
 // An external backend or authentication service may be this proxy again. count_hop() records in
 // CDN-Loop (RFC 8586) that `request` has passed it once more.

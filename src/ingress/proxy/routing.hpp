@@ -2,10 +2,8 @@
 // loop (docs/decisions/0046-loop-allowance.md). Use only on that loop.
 #pragma once
 
-#include <list>
-
 #include "router.hpp"
-#include "skiff/base/task.hpp"
+#include "shared_thread.hpp"
 
 namespace skiff::ingress {
 
@@ -19,7 +17,7 @@ class Routing {
  public:
   // `thread` has one thread, which compiles all patterns and runs the expensive matches.
   Routing(Executor executor, BlockingPool& thread)
-      : executor_(std::move(executor)), thread_(thread) {}
+      : thread_(thread), matching_(std::move(executor), thread) {}
 
   // Applies to new requests, once it has returned. One call at a time.
   Task<void> set_routes(std::vector<Route> routes);
@@ -30,10 +28,9 @@ class Routing {
   Task<void> find_on_thread(const http::Request* request, RouteMatch* match, std::string queue);
 
  private:
-  Executor executor_;
   BlockingPool& thread_;
+  SharedThread matching_;
   std::shared_ptr<const Router> router_ = std::make_shared<const Router>(std::vector<Route>());
-  std::map<std::string, std::list<Signal>> queues_;  // the first of each uses the thread
 };
 
 }  // namespace skiff::ingress

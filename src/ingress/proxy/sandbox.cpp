@@ -11,14 +11,13 @@
 #include <cerrno>
 
 #include "skiff/base/text.hpp"
+#include "skiff/linux/ingress_user.hpp"
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/system.hpp"
+#include "skiff/linux/users.hpp"
 
 namespace skiff::ingress {
 namespace {
-
-// An unused UID: above the ranges of distributions and systemd, below "nobody".
-constexpr unsigned kUser = 60'980;
 
 // Sockets that are there, memory, time, waiting.
 constexpr std::string_view kAllowed =
@@ -27,7 +26,7 @@ constexpr std::string_view kAllowed =
     "epoll_create1 epoll_ctl epoll_wait epoll_pwait epoll_pwait2 eventfd2 timerfd_create "
     "timerfd_settime poll ppoll munmap mremap madvise brk futex clock_gettime "
     "clock_nanosleep nanosleep gettimeofday getrandom exit exit_group rt_sigreturn "
-    "rt_sigprocmask rt_sigaction sigaltstack getpid gettid tgkill sched_yield "
+    "rt_sigprocmask rt_sigaction sigaltstack getpid gettid sched_yield "
     "restart_syscall fstat lseek getuid geteuid getgid getegid membarrier rseq";
 
 sys::SeccompRule allow(std::vector<std::string> names, std::vector<sys::SeccompArg> args = {}) {
@@ -52,6 +51,8 @@ sys::SeccompProfile profile() {
   out.rules.push_back(allow(split_nonempty<std::string>(kAllowed, " ")));
   out.rules.push_back(allow({"socket"}, {equals(0, AF_INET)}));
   out.rules.push_back(allow({"socket"}, {equals(0, AF_INET6)}));
+  // For abort(). Without a user of its own, the proxy could otherwise signal the node.
+  out.rules.push_back(allow({"tgkill"}, {equals(0, static_cast<std::uint64_t>(::getpid()))}));
   // Memory is never code.
   out.rules.push_back(allow({"mmap", "mprotect"}, {without(2, PROT_EXEC)}));
   // Libraries that open configuration files get an error instead of being killed.
@@ -74,10 +75,12 @@ Result<void> enter_sandbox(const std::function<void()>& start_threads) {
   sys::System& system = sys::real_system();
   // Compiling the filter takes files; being ruled by it needs none.
   SKIFF_TRY(const sys::SeccompProgram program, sys::compile_seccomp(profile()));
-  if (::geteuid() == 0) {
+  // In a rootless cluster without enough subordinate IDs, UID 0 is an ordinary user of the host.
+  const sys::UserRange users = sys::user_range();
+  if (::geteuid() == 0 && (users.everybody || users.count > sys::kIngressProxyUid)) {
     SKIFF_CHECK(done(system.set_groups(nullptr, 0), "failed to drop supplementary groups"));
-    SKIFF_CHECK(done(system.set_gid(kUser), "failed to set the proxy's GID"));
-    SKIFF_CHECK(done(system.set_uid(kUser), "failed to set the proxy's UID"));
+    SKIFF_CHECK(done(system.set_gid(sys::kIngressProxyUid), "failed to set the proxy's GID"));
+    SKIFF_CHECK(done(system.set_uid(sys::kIngressProxyUid), "failed to set the proxy's UID"));
   }
   SKIFF_CHECK(done(system.set_capabilities(0, 0, 0), "failed to drop capabilities"));
   SKIFF_CHECK(done(system.prctl(PR_SET_NO_NEW_PRIVS, 1, 0), "PR_SET_NO_NEW_PRIVS"));

@@ -8,10 +8,11 @@
 
 namespace skiff::ingress {
 
-// Switches to a dedicated user (if root), drops all capabilities for good, and limits system calls
-// to outbound sockets and non-executable memory, without file access. The process must be
-// single-threaded. `start_threads` is called after the switch of user, which they inherit, and
-// before the filter, which covers them and allows no further ones.
+// Switches to a dedicated user (if root, and its user namespace has that user), drops all
+// capabilities for good, and limits system calls to outbound sockets and non-executable memory,
+// without file access. The process must be single-threaded. `start_threads` is called after the
+// switch of user, which they inherit, and before the filter, which covers them and allows no
+// further ones.
 Result<void> enter_sandbox(const std::function<void()>& start_threads);
 
 }  // namespace skiff::ingress

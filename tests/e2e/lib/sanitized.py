@@ -13,6 +13,8 @@ import harness
 NOT_APPLICABLE = {
     "anonymous_memory": "measures resident memory, which a sanitizer multiplies",
     "memory_limit": "limits memory, and a sanitizer's shadow memory exceeds the limit",
+    "hostile_streams": "limits memory, and a sanitizer's shadow memory exceeds the limit",
+    "shared_tables": "limits memory, and a sanitizer's shadow memory exceeds the limit",
     "arm64": "tests the arm64 release binary",
     "embedded": "tests the release libraries",
     "hardening": "tests the static release binary",

@@ -106,6 +106,8 @@ def ufw():
 
 
 def firewalld():
+    # Without polkit, which not every host has, firewalld accepts requests from root.
+    sh("rm -f /usr/share/dbus-1/system-services/org.freedesktop.PolicyKit1.service")
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     daemons = [subprocess.Popen(["dbus-daemon", "--system", "--nofork", "--nopidfile"], **quiet)]
     try:

@@ -1,6 +1,9 @@
 #include <catch2/catch_test_macros.hpp>
+#include <future>
 
 #include "plan.hpp"
+#include "policy/rate_limiter.hpp"
+#include "shared_thread.hpp"
 #include "skiff/api/ingress_support.hpp"
 #include "skiff/base/lru_map.hpp"
 
@@ -45,7 +48,7 @@ TEST_CASE("a client cannot choose the authentication server") {
   }
   const auto ingress =
       annotated_ingress("a", "shop.example", "/", {{"auth-url", "https://$host/"}});
-  CHECK(plan_ingresses({ingress}, {}).routes.at(0).auth_pool == "/shop.example:443");
+  CHECK(plan_ingresses({ingress}, {}).routes.at(0).auth_pool == "a/@shop.example:443");
 }
 
 TEST_CASE("canaries and regular expressions do not reach into other namespaces") {
@@ -68,6 +71,40 @@ endpoints: [{addresses: [localhost]}, {addresses: ['fe80::1']}, {addresses: ['::
 )"));
   CHECK(endpoints_of({{"a", "b"}, "80"}, *api::parse_yaml("spec: {ports: [{port: 80}]}"),
                      {slice}) == std::vector<std::string>{"10.42.0.5:80"});
+}
+
+TEST_CASE("the clients of one namespace cannot reset the rate limits of another") {
+  asio::io_context io;
+  SystemRandom random;
+  const Env env{io.get_executor(), nullptr, &random, nullptr, nullptr};
+  const auto ingress = annotated_ingress("a", "shop", "/", {{"limit-rpm", "1"}});
+  const PolicySource source{api::nginx::annotation_source(ingress->root()), {}};
+  const Policy quiet(env, "1", source), busy(env, "2", source);
+  RateLimiter limiter;
+  RateLimiter::Permit permit;
+  const TimePoint now = TimePoint() + 1h;
+  while (!limiter.check(quiet, "quiet", "client", now, permit)) continue;
+  for (std::size_t i = 0; i <= RateLimiter::kMaxClients; ++i) {
+    (void)limiter.check(busy, "busy", std::to_string(i), now, permit);
+  }
+  CHECK(limiter.check(quiet, "quiet", "client", now, permit).has_value());
+}
+
+TEST_CASE("namespaces take turns on a shared thread") {
+  asio::io_context io;
+  BlockingPool pool(1);
+  SharedThread thread(io.get_executor(), pool);
+  TaskGroup tasks(io.get_executor());
+  std::promise<void> submitted;
+  pool.post([ready = submitted.get_future().share()] { ready.wait(); });
+  std::string order;
+  for (const char ns : std::string("aaab")) {
+    tasks.spawn("work", thread.run(std::string(1, ns), [&order, ns] { order += ns; }));
+  }
+  io.poll();
+  submitted.set_value();
+  io.run();
+  CHECK(order == "abaa");
 }
 
 TEST_CASE("a full LruMap drops the least recently used entry") {
