@@ -4,6 +4,7 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
+#include "localcluster/registry.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/dns/host_record.hpp"
 #include "skiff/linux/resolv_conf.hpp"
@@ -17,7 +18,7 @@ using asio::ip::udp;
 
 constexpr std::uint16_t kDnsPort = 53;
 constexpr std::size_t kMaxQueries = 1000;  // on their way at a time; more are lost, as in a flood
-constexpr std::size_t kMaxHandshakes = 4096;  // beyond this, clients must retransmit
+constexpr std::size_t kMaxHandshakes = 4096;  // the clients of displaced ones must retransmit
 
 // Returns the host's resolvers, including loopback ones that clusters cannot reach directly.
 std::vector<asio::ip::address> resolvers() {
@@ -44,12 +45,15 @@ std::optional<tcp::endpoint> wanted_by(TcpSocket& socket) {
 
 }  // namespace
 
-EgressProxy::EgressProxy(Env env, const InitClient& inside)
+EgressProxy::EgressProxy(Env env, const InitClient& inside, std::uint16_t registry_port)
     : env_(env),
       connections_(env.executor, tcp::v4(), inside.outbound()),
       tcp_queries_(env.executor, tcp::v4(), inside.dns_stream()),
       udp_queries_(env.executor, udp::v4(), inside.dns_packets()),
       gate_(env.executor, inside.syn_socket()),
+      registry_port_(registry_port),
+      handshake_shares_(kMaxHandshakes, Shares::WhenLargest::replace_oldest),
+      query_shares_(kMaxQueries, Shares::WhenLargest::refuse),
       admitted_(env.executor),
       tasks_(env.executor) {}
 EgressProxy::~EgressProxy() = default;
@@ -77,25 +81,27 @@ Task<void> EgressProxy::watch_handshakes() {
   for (;;) {
     SynGate::Syn syn = co_await gate_.next();
     if (stopping_) co_return;
-    if (handshakes_.size() >= kMaxHandshakes) continue;
     const auto [it, fresh] = handshakes_.try_emplace({syn.from, syn.to});
     if (fresh) {
-      tasks_.spawn("handshake", complete_handshake(std::move(syn)));
+      Shares::Lease lease = handshake_shares_.acquire(syn.to.address().to_string());
+      tasks_.spawn("handshake", complete_handshake(std::move(syn), std::move(lease)));
     } else if (it->second.outside) {
       gate_.admit(syn);
     }
   }
 }
 
-Task<void> EgressProxy::complete_handshake(SynGate::Syn syn) {
+Task<void> EgressProxy::complete_handshake(SynGate::Syn syn, Shares::Lease lease) {
   const Flow flow(syn.from, syn.to);
-  std::optional<TcpSocket> outside = co_await connect_outside(syn.to);
-  if (!outside) {
+  auto connecting = connect_outside(syn.to);
+  auto outside = co_await race_for(std::move(connecting), lease.revoked());
+  if (!lease || !outside || !*outside) {
     handshakes_.erase(flow);
-    gate_.refuse(syn);
+    if (lease) gate_.refuse(syn);
     co_return;
   }
-  handshakes_[flow] = {std::move(outside), env_.clock->now()};
+  lease.on_revoked([this, flow] { handshakes_.erase(flow); });
+  handshakes_[flow] = {std::move(*outside), env_.clock->now(), std::move(lease)};
   admitted_.notify_all();
   gate_.admit(syn);
 }
@@ -132,6 +138,11 @@ Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
   for (const tcp::endpoint& candidate : candidates) {
     TcpSocket outside(env_.executor);
     boost::system::error_code ec;
+    if (address == kHostLoopbackAddress && to.port() == registry_port_) {
+      outside.open(candidate.protocol(), ec);
+      if (!ec) outside.bind({asio::ip::make_address(kRelayedFromNodes), 0}, ec);
+      if (ec) break;
+    }
     co_await outside.async_connect(candidate, asio::redirect_error(asio::use_awaitable, ec));
     if (stopping_) break;
     if (!ec) co_return std::move(outside);
@@ -195,12 +206,13 @@ Task<void> EgressProxy::serve_dns() {
       udp_queries_.send_to(asio::buffer(*answer), from, 0, ec);
       continue;
     }
-    if (tasks_.size() > kMaxQueries) continue;
-    tasks_.spawn("DNS question", forward_query(buffer.substr(0, n), from));
+    Shares::Lease lease = query_shares_.acquire(from.address().to_string());
+    if (!lease) continue;
+    tasks_.spawn("DNS question", forward_query(buffer.substr(0, n), from, std::move(lease)));
   }
 }
 
-Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from) {
+Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Shares::Lease lease) {
   constexpr Duration kTimeout = 2s;
   for (const auto& server : resolvers()) {
     const udp::endpoint to(server, kDnsPort);
@@ -218,7 +230,9 @@ Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from) {
       co_return text;
     };
     Task<std::string> waiting = response(&socket);
-    const auto text = co_await race_for(std::move(waiting), env_.clock->sleep_for(kTimeout));
+    Task<void> giving_up = race(env_.clock->sleep_for(kTimeout), lease.revoked());
+    const auto text = co_await race_for(std::move(waiting), std::move(giving_up));
+    if (!lease) co_return;
     if (!text || text->empty()) continue;
     udp_queries_.send_to(asio::buffer(*text), from, 0, ec);
     co_return;

@@ -8,12 +8,13 @@
 
 #include "localcluster/init_client.hpp"
 #include "localcluster/syn_gate.hpp"
+#include "skiff/base/shares.hpp"
 
 namespace skiff::app {
 
 class EgressProxy {
  public:
-  EgressProxy(Env env, const InitClient& inside);
+  EgressProxy(Env env, const InitClient& inside, std::uint16_t registry_port);
   ~EgressProxy();
   void start();
   Task<void> stop();  // before the destructor
@@ -26,16 +27,17 @@ class EgressProxy {
   struct Handshake {
     std::optional<TcpSocket> outside;  // empty while connecting
     TimePoint admitted{};
+    Shares::Lease lease;
   };
 
   Task<void> watch_handshakes();
-  Task<void> complete_handshake(SynGate::Syn syn);
+  Task<void> complete_handshake(SynGate::Syn syn, Shares::Lease lease);
   Task<void> expire_handshakes();
   Task<std::optional<TcpSocket>> connect_outside(asio::ip::tcp::endpoint to);
   Task<void> accept(asio::ip::tcp::acceptor* listener, bool is_dns);
   Task<void> forward_tcp_query(TcpSocket inside);
   Task<void> serve_dns();
-  Task<void> forward_query(std::string query, asio::ip::udp::endpoint from);
+  Task<void> forward_query(std::string query, asio::ip::udp::endpoint from, Shares::Lease lease);
 
   Env env_;
   bool stopping_ = false;
@@ -43,6 +45,9 @@ class EgressProxy {
   asio::ip::tcp::acceptor tcp_queries_;
   asio::ip::udp::socket udp_queries_;
   SynGate gate_;
+  std::uint16_t registry_port_;
+  Shares handshake_shares_;  // by destination, because nodes masquerade their pods
+  Shares query_shares_;      // by node
   std::map<Flow, Handshake> handshakes_;
   Signal admitted_;
   std::set<std::uint16_t> host_ports_;

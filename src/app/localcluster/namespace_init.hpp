@@ -32,9 +32,10 @@ std::string machine_address(int number);
 // Pods reach the ports of the host's loopback interface that the user allows under this name.
 inline constexpr const char* kHostName = "host.skiff.internal";
 inline constexpr const char* kHostAddress = "10.41.1.1";
-// Nodes reach all of them under this name, to pull from registries such as localhost:5000.
+// Nodes reach all of them under this name, to pull from registries such as localhost:5000. The
+// address is link-local, so no Ingress, Service endpoint or API server proxy can lead to it.
 inline constexpr const char* kHostLoopbackName = "host.localhost";
-inline constexpr const char* kHostLoopbackAddress = "10.41.1.2";
+inline constexpr const char* kHostLoopbackAddress = "169.254.41.2";
 
 // A message between supervisor and namespace init: words, with optional file descriptors.
 //

@@ -93,6 +93,27 @@ http::Response registry_error(const Error& error, const std::string& kind) {
   return http::Response::make(reply.first, "application/json", {api::to_json(body)});
 }
 
+bool is_read(http::Method method) {
+  return method == http::Method::get || method == http::Method::head;
+}
+
+// The socket of a browser, a proxy or the supervisor has its user's UID, whoever the request is
+// from.
+Result<void> check_not_relayed(const http::Request& request) {
+  const http::Headers& headers = request.headers;
+  const std::string_view site = headers.get("Sec-Fetch-Site");  // "none": the user typed the URL
+  if (headers.has("Origin") || (!site.empty() && site != "none")) {
+    return Error{Code::forbidden, "web pages cannot use this registry"};
+  }
+  if (headers.has("X-Forwarded-For") || headers.has("Forwarded") || headers.has("Via")) {
+    return Error{Code::forbidden, "this registry cannot be used through a proxy"};
+  }
+  if (request.connection->peer_address == kRelayedFromNodes && !is_read(request.method)) {
+    return Error{Code::forbidden, "nodes can only pull from this registry"};
+  }
+  return {};
+}
+
 http::ServerOptions registry_options(std::uint16_t port) {
   http::ServerOptions options;
   options.address = "127.0.0.1";
@@ -168,6 +189,7 @@ Task<Result<void>> LocalRegistry::authorize(Call* call) {
       host != kHostName) {
     co_return Error{Code::forbidden, "this registry must be addressed as localhost"};
   }
+  SKIFF_CO_CHECK(check_not_relayed(call->request));
   auto find = [connection = *call->request.connection] { return peer_uid(connection); };
   const std::optional<uid_t> uid = co_await env_.blocking->run(std::move(find));
   if (uid && (*uid == 0 || *uid == owner_ || *uid == ::geteuid())) co_return Result<void>();
@@ -176,7 +198,7 @@ Task<Result<void>> LocalRegistry::authorize(Call* call) {
 
 Task<Result<void>> LocalRegistry::dispatch(Call* call) {
   const http::Method method = call->request.method;
-  const bool reads = method == http::Method::get || method == http::Method::head;
+  const bool reads = is_read(method);
   if (reads && (call->request.path == "/v2/" || call->request.path == "/v2")) {
     http::Response response = http::Response::make(200, "application/json", {std::string("{}")});
     response.headers.add("Docker-Distribution-API-Version", "registry/2.0");

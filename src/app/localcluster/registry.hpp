@@ -1,7 +1,8 @@
 // The image registry of a local cluster: push and pull of the OCI distribution-spec v1.1, over
 // plain HTTP on 127.0.0.1. Listing and deletion are not supported.
 //
-// A pushed image runs in the cluster, so only root and the cluster's owner may connect.
+// A pushed image runs in the cluster, so only root and the cluster's owner may connect. Browsers
+// and proxies that run as them are refused, and nodes may only pull.
 //
 //   DIRECTORY/blobs/HEX       layers, configurations and manifests, shared by all repositories
 //             types/HEX       the media type of a manifest
@@ -16,6 +17,9 @@
 #include "skiff/http/bodies.hpp"
 
 namespace skiff::app {
+
+// The source address of connections that the supervisor relays from the nodes to the registry.
+inline constexpr const char* kRelayedFromNodes = "127.41.0.1";
 
 class LocalRegistry final : public http::BodyHandler {
  public:

@@ -105,7 +105,8 @@ class Supervisor {
  private:
   Task<Result<void>> start() {
     SKIFF_CO_CHECK(co_await init_client_.start(tasks_));
-    outbound_ = std::make_unique<EgressProxy>(env_, init_client_);
+    outbound_ = std::make_unique<EgressProxy>(env_, init_client_,
+                                              static_cast<std::uint16_t>(settings_.registry_port));
     outbound_->allow_host_ports(settings_.allow_host_ports);
     outbound_->start();
     ports_ = std::make_unique<PortForwarder>(env_, init_client_, settings_.address,

@@ -298,7 +298,7 @@ for address in ("host.skiff.internal", 5432), ("{LAN}", 8000):
               spec={"volumes": PYTHON_VOLUMES, "hostNetwork": True, "restartPolicy": "Never"})
     wait_for("the client", lambda: dev.get("pod/client", ".status.phase") in ("Succeeded", "Failed"))
     check(dev.kubectl("logs", "client") == "a row\na row\n", "two connections from one source port: " + dev.kubectl("logs", "client"))
-    check("a row" not in ask("10.41.1.2:6379"), "a pod used the address that is reserved for image pulls")
+    check("a row" not in ask("169.254.41.2:6379"), "a pod used the address that is reserved for image pulls")
     dev.up("up", "shop", "--allow-host-ports", "5432,6379")
     wait_for("the newly allowed port", lambda: ask("host.skiff.internal:6379") == "a row")
 
