@@ -6,6 +6,8 @@
 #include <atomic>
 #include <mutex>
 
+#include "skiff/base/terminal.hpp"
+
 namespace skiff::log {
 namespace {
 
@@ -90,6 +92,7 @@ void write(Level level, std::string_view component, std::string_view message, Fi
     line += '=';
     append_value(line, field.value);
   }
+  line = escape_controls(line);  // values come from API objects and clients
   const std::scoped_lock lock(sink().mutex);
   if (sink().function) {
     sink().function(line);

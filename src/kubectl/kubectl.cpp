@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <cstdio>
 #include <fstream>
-#include <iostream>
 #include <map>
 
 #include "cmd/config.hpp"
@@ -12,6 +11,7 @@
 #include "kustomize/kustomize.hpp"
 #include "output.hpp"
 #include "skiff/base/program.hpp"
+#include "skiff/base/terminal.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "verbs.hpp"
 
@@ -123,9 +123,8 @@ Result<void> print_kustomization(const Request& r) {
   for (const api::Value& object : objects) {
     text += (text.empty() ? "" : "---\n") + api::to_yaml(object);
   }
-  std::ofstream file;
-  if (!r.output.empty()) file.open(r.output);
-  if ((r.output.empty() ? std::cout : file) << text << std::flush) return {};
+  if (r.output.empty() ? write_data(text) : !(std::ofstream(r.output) << text << std::flush).fail())
+    return {};
   return errno_error(errno, "failed to write " + (r.output.empty() ? "the output" : r.output));
 }
 

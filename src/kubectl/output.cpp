@@ -6,6 +6,7 @@
 #include "session.hpp"
 #include "skiff/api/json_path.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/terminal.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -216,9 +217,13 @@ Result<std::string> custom_columns(const std::string& spec, const Value& documen
 
 }  // namespace
 
-std::string columns(const std::vector<Row>& rows, std::vector<std::size_t>* remembered) {
+std::string columns(const std::vector<Row>& cells, std::vector<std::size_t>* remembered) {
   constexpr std::size_t kGap = 3;
   constexpr std::size_t kNarrowest = 6;
+  std::vector<Row> rows = cells;
+  for (Row& row : rows) {
+    for (std::string& cell : row) cell = escape_controls(cell);  // this changes their widths
+  }
   std::vector<std::size_t> own;
   std::vector<std::size_t>& widths = remembered != nullptr ? *remembered : own;
   for (const Row& row : rows) {

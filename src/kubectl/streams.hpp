@@ -31,6 +31,7 @@ class Input {
 struct Output {
   std::function<Result<void>(std::string_view)> text;
   bool quiet = false;  // do not print the exit status
+  bool raw = true;     // false: escape control characters in what is printed
 };
 
 // Runs a command in a pod's container; its exit code. `input` may be null.

@@ -3,6 +3,7 @@
 
 #include "output.hpp"
 #include "session.hpp"
+#include "skiff/base/terminal.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -99,7 +100,7 @@ void report(Session& s, const api::Resource& r, const Value& object, const std::
   if (!format.empty()) {
     const auto text = render(format, object, s.request.options.on("show-managed-fields"));
     if (text) {
-      std::fputs(text->c_str(), stdout);
+      write_data(*text);
     } else {
       s.complain(text.error());
     }

@@ -8,6 +8,7 @@
 #include <boost/asio/signal_set.hpp>
 #include <filesystem>
 
+#include "skiff/base/terminal.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/http/server.hpp"
 #include "skiff/kubectl/flags.hpp"
@@ -220,7 +221,7 @@ Task<void> fetch(Program* program, std::string url, int* exit_code) {
     *exit_code = 1;
     co_return;
   }
-  std::fwrite(result->body.data(), 1, result->body.size(), stdout);
+  write_data(result->body);
   if (result->status >= 400) *exit_code = 1;
 }
 

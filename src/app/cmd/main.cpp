@@ -22,6 +22,7 @@
 #include "process/start_error.hpp"
 #include "process/upgrade.hpp"
 #include "server/server.hpp"
+#include "skiff/base/terminal.hpp"
 #include "skiff/ingress/ingress.hpp"
 #include "skiff/kubectl/flags.hpp"
 #include "skiff/kubectl/history.hpp"
@@ -214,6 +215,7 @@ int main(int argc, char** argv) {
     return skiff::runtime::unpack_main(argc - 1, argv + 1);
   }
   if (argc > 1 && std::strcmp(argv[1], "ingress-proxy") == 0) return skiff::ingress::proxy_main();
+  skiff::escape_standard_streams();
   std::vector<std::string> args(argv + 1, argv + argc);
   const std::string called = argc > 0 ? argv[0] : "skiff";
   const std::string name = called.substr(called.rfind('/') + 1);

@@ -7,6 +7,7 @@
 #include <cstdio>
 
 #include "skiff/api/value.hpp"
+#include "skiff/base/terminal.hpp"
 
 namespace skiff::app {
 namespace {
@@ -20,10 +21,10 @@ class Line {
   Line(const Line&) = delete;
   Line& operator=(const Line&) = delete;
   ~Line() {
-    if (drawn_) std::fputs("\r\x1b[K", stderr);
+    if (drawn_) write_unescaped(stderr, "\r\x1b[K");
   }
   void draw(const runtime::PullProgress& progress) {
-    std::fprintf(stderr, "\r%s\x1b[K", pull_bar(progress).c_str());
+    write_unescaped(stderr, "\r" + pull_bar(progress) + "\x1b[K");
     drawn_ = true;
   }
 

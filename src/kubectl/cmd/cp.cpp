@@ -44,8 +44,7 @@ std::string base_of(std::string path) {
 Task<Result<int>> copy_in(Session* s, std::string from, FileSpec to) {
   std::error_code ec;
   if (!fs::exists(from, ec)) co_return bad_request(from + " doesn't exist in local filesystem");
-  Output quiet;
-  quiet.quiet = true;
+  Output quiet{.quiet = true, .raw = false};
   const std::vector<std::string> test = {"test", "-d", to.path};
   const auto directory = co_await run_in_pod(s, to.pod, test, nullptr, &quiet);
   if (!directory) co_return directory.error();
@@ -58,7 +57,7 @@ Task<Result<int>> copy_in(Session* s, std::string from, FileSpec to) {
     packed = packer.next();
     return packed ? *packed : std::string();
   });
-  Output output;
+  Output output{.raw = false};
   const std::vector<std::string> unpack = {"tar", "-xmf", "-", "-C", above};
   const Result<int> code = co_await run_in_pod(s, to.pod, unpack, &input, &output);
   if (!packed) co_return packed.error();
@@ -89,7 +88,7 @@ Task<Result<int>> copy_out(Session* s, FileSpec from, std::string to) {
   Result<void> extracted;
   TaskGroup group(s->env.executor);
   group.spawn("extract", extract_in_pool(s->env, sockets[0], from.path, target, &extracted));
-  Output output;
+  Output output{.raw = false};
   output.text = [fd = sockets[1]](std::string_view bytes) -> Result<void> {
     while (!bytes.empty()) {
       const ssize_t n = ::send(fd, bytes.data(), bytes.size(), MSG_NOSIGNAL);

@@ -11,6 +11,7 @@
 #include <cstdio>
 
 #include "channel_client.hpp"
+#include "skiff/base/terminal.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {
@@ -91,9 +92,8 @@ Task<Result<int>> copy_output(ChannelClient* channels, Output* out) {
       SKIFF_CO_CHECK(out->text(piece->bytes));
       continue;
     }
-    FILE* to = errors ? stderr : stdout;
-    std::fwrite(piece->bytes.data(), 1, piece->bytes.size(), to);
-    std::fflush(to);
+    write_unescaped(errors ? stderr : stdout,
+                    out->raw ? piece->bytes : escape_controls(piece->bytes));
   }
   if (status.empty()) co_return 0;
   co_return exit_code_of(status, out->quiet);

@@ -4,6 +4,7 @@
 #include "output.hpp"
 #include "session.hpp"
 #include "skiff/api/json_path.hpp"
+#include "skiff/base/terminal.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::kubectl {
@@ -22,8 +23,10 @@ std::string query_of(const Request& r) {
 }
 
 std::string cell_text(const Value& cell) {
-  if (cell.is_string()) return cell.as_string();
-  return cell.is_null() ? "<none>" : api::to_json(cell);
+  if (!cell.is_string()) return cell.is_null() ? "<none>" : api::to_json(cell);
+  // As in kubectl, so that a value cannot add rows.
+  const std::size_t line_end = cell.as_string().find_first_of("\f\n\r");
+  return cell.as_string().substr(0, line_end) + (line_end == std::string::npos ? "" : "...");
 }
 
 std::string labels_text(const Value& labels) {
@@ -173,7 +176,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<Named> names) {
   SKIFF_CO_TRY(const std::string text,
                render(s->request.output, shown, s->request.options.on("show-managed-fields"),
                       !s->request.no_headers));
-  std::fwrite(text.data(), 1, text.size(), stdout);
+  write_data(text);
   co_return exit_code;
 }
 
@@ -202,7 +205,7 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
     const auto text = render(r.output, whole ? event : object, managed, header);
     if (!text) return s->complain(text.error());
     if (r.output == "yaml" && !first) std::puts("---");
-    std::fputs(text->c_str(), stdout);
+    write_data(*text);
   } else {
     object.set("columnDefinitions", out->column_definitions);
     std::vector<Row> rows = rows_of(object, r, resource, "", header);
@@ -253,7 +256,7 @@ Task<Result<int>> print_raw(Session* s) {
   SKIFF_CO_TRY(const auto response,
                co_await s->get(s->request.options.text("raw"), "application/json"));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  std::fwrite(response.body.data(), 1, response.body.size(), stdout);
+  write_data(response.body);
   co_return 0;
 }
 

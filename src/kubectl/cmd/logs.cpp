@@ -2,6 +2,7 @@
 #include <cstdio>
 
 #include "kinds.hpp"
+#include "skiff/base/terminal.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {
@@ -103,15 +104,16 @@ Task<Result<void>> copy_log(Session* s, Source source, bool prefixed) {
     SKIFF_CO_TRY(const std::string piece, co_await stream->read());
     if (piece.empty()) co_return Result<void>();
     if (!prefixed) {
-      std::fwrite(piece.data(), 1, piece.size(), stdout);
-    } else {
-      for (const char c : piece) {
-        if (fresh) std::fputs(prefix.c_str(), stdout);
-        std::fputc(c, stdout);
-        fresh = c == '\n';
-      }
+      write_unescaped(stdout, piece);
+      continue;
     }
-    std::fflush(stdout);
+    std::string lines;
+    for (const char c : piece) {
+      if (fresh) lines += prefix;
+      lines += c;
+      fresh = c == '\n';
+    }
+    write_unescaped(stdout, lines);
   }
 }
 
