@@ -11,6 +11,9 @@
 
 namespace skiff::api {
 
+// The managedFields of a write by this field manager are stored as given, because the restored
+// fields belong to their earlier managers. Any client can replace managedFields in a second write.
+inline constexpr std::string_view kUndoManager = "skiff-undo";
 inline constexpr std::string_view kUndoTrialPrefix = "skiff-undo@";
 
 inline std::string undo_trial_manager(std::int64_t revision) {

@@ -2,9 +2,10 @@
 #include <cstdio>
 
 #include "diff.hpp"
-#include "restore.hpp"
+#include "restore_owners.hpp"
 #include "restore_volumes.hpp"
 #include "session.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/local_path.hpp"
 #include "skiff/api/undo_trial.hpp"
 #include "skiff/kubectl/history.hpp"
@@ -14,39 +15,25 @@ namespace {
 
 using api::Value;
 
-constexpr const char* kManager = "skiff-undo";
-constexpr const char* kDefinitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-constexpr int kMaxAttempts = 10;
-
 std::string compacted_error(std::int64_t revision, std::int64_t compacted) {
   return "revision " + std::to_string(revision) + " has been compacted: the oldest that can be " +
          "restored is " + std::to_string(compacted) +
          " (raise --history and --history-bytes on the server to retain more)";
 }
 
-// Returns the oldest revision that the store retains, or 0 if unknown.
-Task<std::int64_t> oldest_retained(Session* s) {
-  const auto response = co_await s->get("/skiff/v1/store", "application/json");
-  if (!response || response->status != 200) co_return 0;
-  const auto doc = api::parse_json(response->body);
-  co_return doc ? (*doc)["compacted"].as_int() : 0;
+// Explains a 410 response to a read at `revision`.
+Task<Error> unreadable_revision(Session* s, std::int64_t revision) {
+  auto reading = read_document(s, "/skiff/v1/store");
+  const Result<Value> store = co_await std::move(reading);
+  const std::int64_t oldest = store ? (*store)["compacted"].as_int() : 0;
+  if (revision < oldest) co_return bad_request(compacted_error(revision, oldest));
+  co_return bad_request(
+      "failed to read revision " + std::to_string(revision) +
+      ": it has been compacted, or you lack permission for the history subresource");
 }
 
-// GET with a query; null when there is none.
-Task<Result<Value>> read(Session* s, std::string path) {
-  SKIFF_CO_TRY(const auto response, co_await s->get(std::move(path), "application/json"));
-  if (response.status == 404) co_return Value();
-  if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
-  const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
-  co_return api::parse_json(response.body, limits);
-}
-
-std::string exactly(std::int64_t revision) {
-  return "?resourceVersion=" + std::to_string(revision) + "&resourceVersionMatch=Exact";
-}
-
-// The change to be undone: the last that was a user's and more than noise, else the last that was
-// more than noise.
+// The change to be undone: the object's deletion, whoever requested it, else the last change that
+// was a user's and more than noise, else the last that was more than noise.
 const Change* change_to_undo(const History& h) {
   const Change* fallback = nullptr;
   for (auto c = h.changes.rbegin(); c != h.changes.rend(); ++c) {
@@ -58,7 +45,7 @@ const Change* change_to_undo(const History& h) {
                          !c->previous["metadata"].has("deletionTimestamp");
     if (deletes) return &*c;
     if (noise || c->previous["metadata"].has("deletionTimestamp")) continue;
-    if (!by_component(*c)) return &*c;
+    if (!by_component(*c) || h.changes.back().verb == "deleted") return &*c;
     if (fallback == nullptr) fallback = &*c;
   }
   return fallback;
@@ -90,7 +77,7 @@ Task<Result<void>> recreate(Session* s, const RestoreStep* step, client::Ref ref
   if (done.error().code == Code::already_exists) {
     // It was created concurrently, e.g. a new namespace's ServiceAccount by a controller. That is
     // fine if the object is the same.
-    const auto there = co_await read(s, client::path_of(ref));
+    const auto there = co_await read_document(s, client::path_of(ref));
     const bool same = there && !there->is_null() &&
                       equal_ignoring_volatile(*step->resource, step->document, *there);
     if (same) co_return Result<void>();
@@ -125,8 +112,8 @@ Task<Result<void>> write_over(Session* s, const RestoreStep* step, client::Ref r
       done = co_await s->client.update(ref, std::move(document), options);
     }
     if (done) co_return Result<void>();
-    if (done.error().code != Code::conflict || attempt == kMaxAttempts) co_return done.error();
-    SKIFF_CO_TRY(now, co_await read(s, client::path_of(ref)));
+    if (done.error().code != Code::conflict || attempt == kMaxUndoAttempts) co_return done.error();
+    SKIFF_CO_TRY(now, co_await read_document(s, client::path_of(ref)));
     const bool same = now["metadata"]["uid"] == seen["metadata"]["uid"] &&
                       equal_ignoring_volatile(*step->resource, seen, now);
     if (!same) co_return done.error();
@@ -139,7 +126,8 @@ Task<Result<void>> perform(Session* s, const RestoreStep* step, std::int64_t tri
   ref.ns = step->resource->namespaced ? step->ns : "";
   client::WriteOptions options;
   options.dry_run = s->request.all;
-  options.field_manager = trial > 0 ? api::undo_trial_manager(trial) : kManager;
+  options.field_manager =
+      trial > 0 ? api::undo_trial_manager(trial) : std::string(api::kUndoManager);
   Result<void> done;
   if (step->type == RestoreStep::Type::create) {
     done = co_await recreate(s, step, ref, options);
@@ -199,148 +187,34 @@ Task<Result<void>> plan_volumes(Session* s, std::span<RestoreStep> steps, const 
   co_return Result<void>();
 }
 
-// Explains why undo does not revert the creation of `name` at `revision`.
-Error creation_error(const std::string& name, History h, std::int64_t revision) {
-  while (!h.changes.empty() && h.changes.back().verb != "deleted") h.changes.pop_back();
-  if (const Change* deletion = change_to_undo(h)) {
-    return bad_request(name +
-                       " was deleted and created again; to restore the earlier one, delete this "
-                       "one and run the same command with --to-revision " +
-                       std::to_string(deletion->revision - 1));
+// Returns the session's namespace as it was at `revision`, or an empty result if it exists.
+Task<Result<Dated>> deleted_namespace(Session* s, std::int64_t revision) {
+  const api::Resource& r = *api::find_resource("", "v1", "namespaces");
+  const std::string path = client::path_of(s->ref_of(r, s->ns));
+  SKIFF_CO_TRY(const Value now, co_await read_document(s, path));
+  if (now["metadata"].has("deletionTimestamp")) {
+    co_return bad_request("namespace " + s->ns +
+                          " is being deleted; retry once the deletion completes");
   }
-  return bad_request("nothing to undo: " + name + " was created at revision " +
-                     std::to_string(revision) +
-                     " and has not changed since; kubectl delete removes it");
+  if (!now.is_null()) co_return Dated();
+  const std::string earlier = path + exactly(revision);
+  SKIFF_CO_TRY(Value was, co_await read_document(s, earlier));
+  if (was.is_null()) {
+    co_return bad_request("namespace " + s->ns + " does not exist, nor did it at revision " +
+                          std::to_string(revision));
+  }
+  co_return Dated{&r, std::move(was)};
 }
 
-Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
-  const api::Resource& r = *named.resource;
-  const std::string name = display_name(r, named.name);
-  const std::string path = client::path_of(s->ref_of(r, named.name));
-  SKIFF_CO_TRY(const Value now, co_await read(s, path));
-  Value was;
-  const std::int64_t to = s->request.to_revision;
-  if (to > 0) {
-    auto old = co_await read(s, path + exactly(to));
-    if (!old && old.error().code == Code::expired) {
-      const std::int64_t oldest = co_await oldest_retained(s);
-      co_return Error{Code::bad_request, compacted_error(to, oldest)};
-    }
-    if (!old) co_return old.error();
-    if (old->is_null()) {
-      co_return Error{Code::bad_request, name + " did not exist at revision " + std::to_string(to) +
-                                             "; kubectl delete removes it"};
-    }
-    was = std::move(*old);
-  } else {
-    SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, 0));
-    const Change* c = change_to_undo(h);
-    if (c == nullptr && now.is_null()) {
-      co_return Error{Code::bad_request, "nothing to undo: " + name +
-                                             " does not exist and has no history from revision " +
-                                             std::to_string(h.compacted) +
-                                             " onward (older revisions are compacted)"};
-    }
-    if (c == nullptr) {
-      co_return Error{Code::bad_request,
-                      "nothing to undo: " + name + " has not changed since revision " +
-                          std::to_string(h.compacted) + ", the oldest retained revision"};
-    }
-    if (c->verb == "created") co_return creation_error(name, h, c->revision);
-    was = c->verb == "deleted" && c->previous.is_null() ? c->object : c->previous;
-    if (was.is_null()) {
-      co_return Error{Code::bad_request, compacted_error(c->revision - 1, h.compacted)};
-    }
-  }
-  const Omissions omitted = now.is_null() ? Omissions() : find_omissions({{&r, was}}, {{&r, now}});
-  if (!now.is_null() && omitted.replaced_claims.empty() && equal_ignoring_volatile(r, was, now)) {
-    report->text += name + " unchanged\n";
-    co_return Result<void>();
-  }
-  if (now["metadata"].find("deletionTimestamp") != nullptr) {
-    co_return Error{Code::bad_request,
-                    name + " is being deleted; retry once the deletion completes"};
-  }
+Task<Result<void>> recreate_namespace(Session* s, const Dated* was, UndoReport* report) {
   RestoreStep step;
-  step.type = now.is_null() ? RestoreStep::Type::create : RestoreStep::Type::update;
-  step.resource = &r;
-  step.name = named.name;
-  step.ns = s->ns;
-  step.document = now.is_null() ? recreated(r, was) : restored(r, was, now);
-  step.before = now.is_null() ? was : now;
-  const std::span<RestoreStep> steps(&step, 1);
-  SKIFF_CO_CHECK(co_await plan_volumes(s, steps, &omitted, report));
+  step.type = RestoreStep::Type::create;
+  step.resource = was->resource;
+  step.name = s->ns;
+  step.document = recreated(*was->resource, was->object);
   SKIFF_CO_CHECK(co_await perform(s, &step));
   emit(*s, step, report);
   co_return Result<void>();
-}
-
-// Reads all objects that a namespace undo covers, at `revision` (0: latest).
-Task<Result<std::vector<Dated>>> read_namespace(Session* s, std::int64_t revision,
-                                                UndoReport* report) {
-  SKIFF_CO_CHECK(co_await discover_kinds(s));
-  // An aggregated API server has no history, so only CRDs count.
-  auto reading = read(s, kDefinitions);
-  const Result<Value> crds = co_await std::move(reading);
-  if (!crds && crds.error().code != Code::forbidden) co_return crds.error();
-  if (!crds && revision > 0) {
-    report->text += "warning: custom resources are not restored: " + crds.error().message + "\n";
-  }
-  std::vector<const api::Resource*> kinds;
-  for (const api::Resource& r : api::resources()) kinds.push_back(&r);
-  for (const api::Resource& r : discovered_kinds()) {
-    const auto defines = [name = std::string(r.plural) + "." +
-                                 std::string(r.group)](const Value& crd) {
-      return crd["metadata"]["name"].as_string() == name;
-    };
-    if (crds && std::ranges::any_of((*crds)["items"].items(), defines)) kinds.push_back(&r);
-  }
-  std::set<std::pair<std::string_view, std::string_view>> seen;  // one version of each resource
-  std::vector<Dated> out;
-  for (const api::Resource* kind : kinds) {
-    const api::Resource& r = *kind;
-    const bool counts = r.namespaced && !r.is_volatile && r.allows(api::kList) &&
-                        r.allows(api::kCreate) && r.group == r.storage_group &&
-                        r.version == r.storage_version;
-    if (!counts || !seen.emplace(r.group, r.plural).second) continue;
-    std::string path = client::path_of(s->ref_of(r));
-    if (revision > 0) path += exactly(revision);
-    SKIFF_CO_TRY(Value list, co_await read(s, std::move(path)));
-    for (const Value& item : list["items"].items()) {
-      Dated d{&r, item};
-      d.object.set("apiVersion", list["apiVersion"]);
-      d.object.set("kind", r.kind);
-      out.push_back(std::move(d));
-    }
-  }
-  co_return out;
-}
-
-// Recreates the namespace if it was deleted.
-Task<Result<bool>> restore_namespace(Session* s, std::int64_t revision, UndoReport* report) {
-  const api::Resource& r = *api::find_resource("", "v1", "namespaces");
-  const std::string path = client::path_of(s->ref_of(r, s->ns));
-  SKIFF_CO_TRY(const Value now, co_await read(s, path));
-  if (now["metadata"].find("deletionTimestamp") != nullptr) {
-    co_return Error{Code::bad_request,
-                    "namespace " + s->ns + " is being deleted; retry once the deletion completes"};
-  }
-  if (!now.is_null()) co_return false;
-  SKIFF_CO_TRY(const Value was, co_await read(s, path + exactly(revision)));
-  if (was.is_null()) {
-    co_return Error{Code::bad_request, "namespace " + s->ns +
-                                           " does not exist, nor did it at "
-                                           "revision " +
-                                           std::to_string(revision)};
-  }
-  RestoreStep step;
-  step.type = RestoreStep::Type::create;
-  step.resource = &r;
-  step.name = s->ns;
-  step.document = recreated(r, was);
-  SKIFF_CO_CHECK(co_await perform(s, &step));
-  emit(*s, step, report);
-  co_return true;
 }
 
 // Returns the last revision before the deletion of the session's namespace began, or 0 if the
@@ -356,12 +230,12 @@ Task<Result<std::int64_t>> revision_before_deletion(Session* s) {
 // Names the namespaced CRDs of `revision` that no longer exist. Their objects cannot even be
 // listed.
 Task<std::string> deleted_definitions(Session* s, std::int64_t revision) {
-  const std::string path = kDefinitions;
-  const Result<Value> now = co_await read(s, path);
+  const std::string path = kDefinitionsPath;
+  const Result<Value> now = co_await read_document(s, path);
   const std::string earlier = path + exactly(revision);
-  const Result<Value> was = co_await read(s, earlier);
+  const Result<Value> was = co_await read_document(s, earlier);
   std::string out;
-  if (!was || !now) co_return out;  // read_namespace() reports this
+  if (!was || !now) co_return out;  // read_objects() reports this
   for (const Value& crd : (*was)["items"].items()) {
     const Value& name = crd["metadata"]["name"];
     const auto same = [&](const Value& other) { return other["metadata"]["name"] == name; };
@@ -394,6 +268,7 @@ void postpone_limits(std::vector<RestoreStep>& steps) {
     const api::Resource& r = *step.resource;
     if (step.type != RestoreStep::Type::create) return 2;
     if (r.is("", "resourcequotas") || r.is("", "limitranges")) return 1;
+    if (api::find_resource(r.group, r.version, r.plural) == nullptr) return 2;
     const bool early = r.group.empty() ? r.plural != "replicationcontrollers"
                                        : r.group == "policy" || r.group.ends_with(".k8s.io");
     return early ? 0 : 2;
@@ -402,16 +277,16 @@ void postpone_limits(std::vector<RestoreStep>& steps) {
 }
 
 // Fails before anything is written if the undo would be incomplete, unless the user accepts that.
-Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int64_t revision,
-                              UndoReport* report) {
-  std::string problems = co_await deleted_definitions(s, revision);
+// `problems` are the lines about what is already known to be missing.
+Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int64_t trial,
+                              std::string problems, UndoReport* report) {
   if (s->request.all || s->request.options.on("partial")) {
     if (!problems.empty()) report->text += "warning: " + problems;
     co_return Result<void>();
   }
   s->request.all = true;
   for (const RestoreStep& step : steps) {
-    const Result<void> tried = co_await try_step(s, &step, steps, revision);
+    const Result<void> tried = co_await try_step(s, &step, steps, trial);
     if (tried || tried.error().code == Code::conflict) continue;
     problems += tried.error().message + "\n";
   }
@@ -421,6 +296,192 @@ Task<Result<void>> check_plan(Session* s, std::span<RestoreStep> steps, std::int
       Code::bad_request,
       problems +
           "Nothing was changed. To restore the other objects, run skiff undo with --partial"};
+}
+
+std::string omissions_text(const Omissions& omitted, std::int64_t revision) {
+  std::string out;
+  std::string derived;
+  for (const auto& [d, omission] : omitted.objects) {
+    const std::string name = display_name(*d->resource, api::object_meta(d->object).name());
+    switch (omission) {
+      case Omission::derived:
+        derived += (derived.empty() ? "" : ", ") + name;
+        break;
+      case Omission::controlled:
+        out += name + " is not rolled back, because a controller manages it; undo it by name " +
+               "with --to-revision " + std::to_string(revision) + "\n";
+        break;
+      case Omission::finished_job:
+        out += name + " is not recreated: it had finished, and would run again\n";
+        break;
+      case Omission::terminating:
+        out += name + " is not restored: it is being deleted; retry once the deletion completes\n";
+        break;
+    }
+  }
+  return derived.empty() ? out : out + "left to their controllers: " + derived + "\n";
+}
+
+// A failure is reported, and does not stop the other steps. Returns the number of failures.
+Task<std::size_t> perform_all(Session* s, std::span<RestoreStep> steps, std::int64_t trial,
+                              UndoReport* report) {
+  std::size_t failed = 0;
+  for (const RestoreStep& step : steps) {
+    Result<void> done;
+    if (s->request.all) {
+      done = co_await try_step(s, &step, steps, trial);
+    } else {
+      done = co_await perform(s, &step);
+    }
+    if (done) {
+      emit(*s, step, report);
+    } else {
+      report->rejections.push_back(done.error().message);
+      ++failed;
+    }
+  }
+  co_return failed;
+}
+
+Task<void> report_owners(Session* s, const Dated* was, UndoReport* report) {
+  if (s->request.all) co_return;  // the owners may not exist yet
+  const Result<std::string> lines = co_await restore_owners(s, was);
+  if (lines) {
+    report->text += *lines;
+  } else {
+    const std::string name = display_name(*was->resource, api::object_meta(was->object).name());
+    report->rejections.push_back("failed to restore the owners of " + name + ": " +
+                                 lines.error().message);
+  }
+}
+
+// The same for all that the plan has restored or found unchanged.
+Task<void> report_all_owners(Session* s, const std::vector<Dated>* was, const Omissions* omitted,
+                             UndoReport* report) {
+  for (const Dated& d : *was) {
+    if (!is_derived(d) && !omitted->objects.contains(&d)) co_await report_owners(s, &d, report);
+  }
+}
+
+// Explains why undo does not revert the creation of an object at `revision`.
+Error creation_error(const Named& named, History h, std::int64_t revision) {
+  const api::Resource& r = *named.resource;
+  const std::string name = display_name(r, named.name);
+  while (!h.changes.empty() && h.changes.back().verb != "deleted") h.changes.pop_back();
+  if (const Change* deletion = change_to_undo(h)) {
+    const bool has_contents = r.is("", "namespaces") || r.is("", "persistentvolumeclaims");
+    return bad_request(name + " was deleted and created again; to restore the earlier one, " +
+                       (has_contents ? "delete this one and " : "") +
+                       "run the same command with --to-revision " +
+                       std::to_string(deletion->revision - 1));
+  }
+  return bad_request("nothing to undo: " + name + " was created at revision " +
+                     std::to_string(revision) +
+                     " and has not changed since; kubectl delete removes it");
+}
+
+// The state that an object is to be restored to.
+struct EarlierState {
+  Dated was;
+  std::int64_t revision = 0;
+};
+
+Task<Result<EarlierState>> find_earlier_state(Session* s, Named named, bool exists) {
+  const api::Resource& r = *named.resource;
+  const std::string name = display_name(r, named.name);
+  if (const std::int64_t to = s->request.to_revision; to > 0) {
+    const std::string path = client::path_of(s->ref_of(r, named.name)) + exactly(to);
+    Result<Value> old = co_await read_document(s, path);
+    if (!old && old.error().code == Code::expired) co_return co_await unreadable_revision(s, to);
+    if (!old) co_return old.error();
+    if (old->is_null()) {
+      co_return bad_request(name + " did not exist at revision " + std::to_string(to) +
+                            (exists ? "; kubectl delete removes it" : ""));
+    }
+    co_return EarlierState{{&r, std::move(*old)}, to};
+  }
+  SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, 0));
+  const Change* c = change_to_undo(h);
+  if (c == nullptr && !exists) {
+    co_return bad_request("nothing to undo: " + name +
+                          " does not exist and has no history from revision " +
+                          std::to_string(h.compacted) + " onward (older revisions are compacted)");
+  }
+  if (c == nullptr) {
+    co_return bad_request("nothing to undo: " + name + " has not changed since revision " +
+                          std::to_string(h.compacted) + ", the oldest retained revision");
+  }
+  if (c->verb == "created") co_return creation_error(named, h, c->revision);
+  const Value& was = c->verb == "deleted" && c->previous.is_null() ? c->object : c->previous;
+  if (was.is_null()) co_return bad_request(compacted_error(c->revision - 1, h.compacted));
+  co_return EarlierState{{&r, was}, c->revision - 1};
+}
+
+// Recreates a deleted object, and what the garbage collector deleted with it.
+Task<Result<void>> undo_deletion(Session* s, RestoreStep own, const EarlierState* earlier,
+                                 UndoReport* report) {
+  const api::Resource& r = *own.resource;
+  const UndoScope scope = r.namespaced ? UndoScope::session_namespace : UndoScope::everything;
+  auto finding = find_dependents(s, api::object_meta(own.before).uid(), scope, earlier->revision);
+  SKIFF_CO_TRY(const Dependents dependents, co_await std::move(finding));
+  std::vector<RestoreStep> steps = plan_restore(dependents.deleted, dependents.replacements);
+  steps.push_back(std::move(own));
+  const std::span<RestoreStep> all(steps);
+  const Omissions omitted = find_omissions(dependents.deleted, dependents.replacements);
+  SKIFF_CO_CHECK(co_await plan_volumes(s, all, &omitted, report));
+  report->text += dependents.warnings + omissions_text(omitted, earlier->revision);
+  if (steps.size() > 1) {
+    auto checking = check_plan(s, all, 0, "", report);
+    SKIFF_CO_CHECK(co_await std::move(checking));
+    co_await perform_all(s, all, 0, report);
+  } else {
+    SKIFF_CO_CHECK(co_await perform(s, &steps.back()));
+    emit(*s, steps.back(), report);
+  }
+  co_await report_owners(s, &earlier->was, report);
+  co_await report_all_owners(s, &dependents.deleted, &omitted, report);
+  co_await report_all_owners(s, &dependents.surviving, &omitted, report);
+  if (r.is("apiextensions.k8s.io", "customresourcedefinitions")) {
+    report->text +=
+        "its custom resources are not recreated; undo them or their namespaces with "
+        "--to-revision " +
+        std::to_string(earlier->revision) + "\n";
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> undo_one(Session* s, Named named, UndoReport* report) {
+  const api::Resource& r = *named.resource;
+  const std::string name = display_name(r, named.name);
+  const std::string path = client::path_of(s->ref_of(r, named.name));
+  SKIFF_CO_TRY(const Value now, co_await read_document(s, path));
+  SKIFF_CO_TRY(const EarlierState earlier, co_await find_earlier_state(s, named, !now.is_null()));
+  if (now["metadata"].has("deletionTimestamp")) {
+    co_return bad_request(name + " is being deleted; retry once the deletion completes");
+  }
+  const Value& was = earlier.was.object;
+  RestoreStep step;
+  step.type = now.is_null() ? RestoreStep::Type::create : RestoreStep::Type::update;
+  step.resource = &r;
+  step.name = named.name;
+  step.ns = s->ns;
+  step.document = now.is_null() ? recreated(r, was) : restored(r, was, now);
+  step.before = now.is_null() ? was : now;
+  if (now.is_null()) {
+    auto undoing = undo_deletion(s, std::move(step), &earlier, report);
+    co_return co_await std::move(undoing);
+  }
+  const std::vector<Dated> before(1, earlier.was);
+  const Omissions omitted = find_omissions(before, {{&r, now}});
+  if (omitted.replaced_claims.empty() && equal_ignoring_volatile(r, was, now)) {
+    report->text += name + " unchanged\n";
+    co_return Result<void>();
+  }
+  const std::span<RestoreStep> steps(&step, 1);
+  SKIFF_CO_CHECK(co_await plan_volumes(s, steps, &omitted, report));
+  SKIFF_CO_CHECK(co_await perform(s, &step));
+  emit(*s, step, report);
+  co_return Result<void>();
 }
 
 Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
@@ -433,43 +494,38 @@ Task<Result<void>> undo_namespace(Session* s, UndoReport* report) {
                     "undo of a namespace needs --to-revision N; skiff history -n " + s->ns +
                         " shows the revisions"};
   }
-  const auto was = co_await read_namespace(s, to, report);
-  if (!was && was.error().code == Code::expired) {
-    const std::int64_t oldest = co_await oldest_retained(s);
-    co_return Error{Code::bad_request, compacted_error(to, oldest)};
+  SKIFF_CO_TRY(ObjectSet was, co_await read_objects(s, UndoScope::session_namespace, to));
+  if (was.error && was.error->code == Code::expired) co_return co_await unreadable_revision(s, to);
+  if (was.error) co_return *was.error;
+  SKIFF_CO_TRY(ObjectSet now, co_await read_objects(s, UndoScope::session_namespace, 0));
+  if (now.error) co_return *now.error;
+  SKIFF_CO_TRY(const Dated deleted, co_await deleted_namespace(s, to));
+  if (deleted.resource != nullptr) {
+    auto finding =
+        find_dependents(s, api::object_meta(deleted.object).uid(), UndoScope::cluster_scoped, to);
+    SKIFF_CO_TRY(Dependents outside, co_await std::move(finding));
+    was.warnings += outside.warnings;
+    std::ranges::move(outside.deleted, std::back_inserter(was.objects));
+    std::ranges::move(outside.replacements, std::back_inserter(now.objects));
   }
-  if (!was) co_return was.error();
-  SKIFF_CO_TRY(const std::vector<Dated> now, co_await read_namespace(s, 0, report));
-  std::vector<RestoreStep> steps = plan_restore(*was, now);
+  std::vector<RestoreStep> steps = plan_restore(was.objects, now.objects);
   postpone_limits(steps);
   const std::span<RestoreStep> all(steps);
-  const Omissions omitted = find_omissions(*was, now);
+  const Omissions omitted = find_omissions(was.objects, now.objects);
   SKIFF_CO_CHECK(co_await plan_volumes(s, all, &omitted, report));
-  SKIFF_CO_CHECK(co_await check_plan(s, all, to, report));
-  for (const std::string& name : omitted.finished_jobs) {
-    report->text +=
-        "job.batch/" + name + " is not recreated: it had finished, and would run again\n";
-  }
-  SKIFF_CO_TRY(const bool created, co_await restore_namespace(s, to, report));
-  if (steps.empty() && !created) {
+  const std::string undefined = co_await deleted_definitions(s, to);
+  SKIFF_CO_CHECK(co_await check_plan(s, all, to, undefined, report));
+  report->text += was.warnings + omissions_text(omitted, to);
+  if (deleted.resource != nullptr) SKIFF_CO_CHECK(co_await recreate_namespace(s, &deleted, report));
+  const std::size_t written = report->text.size();
+  const std::size_t failed = co_await perform_all(s, all, to, report);
+  if (deleted.resource != nullptr) co_await report_owners(s, &deleted, report);
+  co_await report_all_owners(s, &was.objects, &omitted, report);
+  if (deleted.resource == nullptr && report->text.size() == written && report->rejections.empty()) {
     report->text += "namespace " + s->ns + " unchanged\n";
     co_return Result<void>();
   }
-  for (const RestoreStep& step : steps) {
-    Result<void> done;
-    if (s->request.all) {
-      done = co_await try_step(s, &step, all, to);
-    } else {
-      done = co_await perform(s, &step);
-    }
-    if (done) {
-      emit(*s, step, report);
-    } else {
-      report->rejections.push_back(done.error().message);
-    }
-  }
-  report->text += "namespace " + s->ns + ": " +
-                  std::to_string(steps.size() - report->rejections.size()) + " changes" +
+  report->text += "namespace " + s->ns + ": " + std::to_string(steps.size() - failed) + " changes" +
                   (s->request.all ? " would be made, " : " made, ") +
                   std::to_string(report->rejections.size()) + " failed\n";
   co_return Result<void>();

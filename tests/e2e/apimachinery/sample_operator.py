@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """An operator made with controller-runtime (clients/go/operator) runs against the server: its custom resource, finalizer,
-status, conditions, events, and the objects it owns and watches."""
+status, conditions, events, and the objects it owns and watches, also across a `skiff undo`."""
 import json
 import os
 import signal
@@ -35,7 +35,7 @@ DEFINITION = {
 }
 ROLE = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "gardener"}, "rules": [
     {"apiGroups": ["example.com"], "resources": ["gardens", "gardens/status", "gardens/finalizers"], "verbs": ["*"]},
-    {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["*"]},
+    {"apiGroups": [""], "resources": ["configmaps", "secrets"], "verbs": ["*"]},
     {"apiGroups": ["events.k8s.io", ""], "resources": ["events"], "verbs": ["create", "patch"]},
     {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["create", "get", "update"]}]}
 BINDING = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": "gardener"},
@@ -126,6 +126,43 @@ def main():
         operator.start()
         wait_for("the change", lambda: list(beds()) == ["back-fern"] and condition() == "1 plants grow")
 
+    def undo_keeps_the_generated_password():
+        def get(kind, name):
+            return json.loads(cluster.kubectl("-n", "farm", "get", kind, name, "-o", "json", ok=False).stdout or "{}")
+
+        def undo(*words):
+            return cluster.skiff_command("undo", *words, "-n", "farm", "--data-dir", str(cluster.data)).stdout
+
+        def reconciled_with_the_password(said):
+            cluster.kubectl("-n", "farm", "wait", "--for=condition=Planted", "garden/east", "--timeout=30s")
+            secret = get("secret", "east-password")
+            check(secret["data"] == password, "the password has changed: " + said)
+            check([o["uid"] for o in secret["metadata"]["ownerReferences"]] == [get("garden", "east")["metadata"]["uid"]], said)
+
+        cluster.kubectl("create", "namespace", "farm")
+        apply({**garden("rye"), "metadata": {"name": "east", "namespace": "farm"}})
+        cluster.kubectl("-n", "farm", "wait", "--for=condition=Planted", "garden/east", "--timeout=30s")
+        password = get("secret", "east-password")["data"]
+        cluster.kubectl("-n", "farm", "delete", "garden", "east", "--timeout=30s")
+        wait_for("the garbage collector", lambda: not get("secret", "east-password") and not get("configmap", "east-rye"))
+        reconciled_with_the_password(undo("garden", "east"))
+
+        before = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
+        cluster.kubectl("-n", "farm", "delete", "secret", "east-password")
+        wait_for("another password", lambda: get("secret", "east-password")["data"] != password)
+        reconciled_with_the_password(undo("--to-revision", str(before)))
+
+        # The operator's finalizer would write into the terminating namespace.
+        operator.stop()
+        cluster.kubectl("delete", "namespace", "farm", "--wait=false")
+        wait_for("the deletion", lambda: get("garden", "east")["metadata"]["deletionTimestamp"])
+        cluster.kubectl("-n", "farm", "patch", "garden", "east", "--type=merge", "-p", '{"metadata": {"finalizers": null}}')
+        cluster.kubectl("wait", "--for=delete", "namespace/farm", "--timeout=60s")
+        operator.start()
+        apply(garden("fern", "moss"))
+        wait_for("the operator to lead", lambda: "back-moss" in beds())
+        reconciled_with_the_password(undo("namespace", "farm"))
+
     def it_clears_up():
         cluster.kubectl("delete", "garden", "back", "--timeout=30s")
         check(cluster.json("get", "configmap", "compost")["data"] == {"of": "back"}, "the finalizer did nothing")
@@ -134,7 +171,8 @@ def main():
 
     try:
         return harness.run_steps("sample operator", [
-            it_starts_and_leads, what_is_asked_for_is_made, changes_are_followed, another_takes_over, it_clears_up], cluster)
+            it_starts_and_leads, what_is_asked_for_is_made, changes_are_followed, another_takes_over,
+            undo_keeps_the_generated_password, it_clears_up], cluster)
     finally:
         if operator.process and operator.process.poll() is None:
             operator.process.kill()

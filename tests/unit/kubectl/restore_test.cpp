@@ -151,5 +151,32 @@ TEST_CASE("an undo keeps StatefulSet PVCs and does not rerun finished Jobs") {
   CHECK(text == "cut-short my-db data-my-db-x1 ");
 }
 
+TEST_CASE("every missing object is either recreated or named, and dependents come first") {
+  const auto owned = [](std::string_view group, std::string_view plural, const std::string& name,
+                        const std::string& owner) {
+    return dated(group, plural,
+                 "{metadata: {name: " + name + ", uid: " + name +
+                     ", ownerReferences: [{controller: true, uid: " + owner + "}]}}");
+  };
+  std::vector<Dated> was;
+  was.push_back(dated("apps", "daemonsets", "{metadata: {name: top, uid: top}}"));
+  was.push_back(owned("apps", "deployments", "middle", "top"));
+  was.push_back(owned("apps", "replicasets", "set", "middle"));
+  was.push_back(owned("", "pods", "pod", "set"));
+  was.push_back(owned("", "secrets", "password", "middle"));
+  was.push_back(owned("", "configmaps", "cycle", "cycle"));
+  was.push_back(dated("", "endpoints", "{metadata: {name: manual, uid: manual}}"));
+  std::string text;
+  for (const RestoreStep& s : plan_restore(was, {})) text += s.name + " ";
+  CHECK(text == "password cycle middle top manual ");
+  text.clear();
+  for (const auto& [d, omission] : find_omissions(was, {}).objects) {
+    text += d->object["metadata"]["name"].as_string() + " ";
+  }
+  CHECK(text == "set pod ");
+  CHECK(dependents_of("top", was).size() == 4);
+  CHECK(dependents_of("cycle", was).empty());
+}
+
 }  // namespace
 }  // namespace skiff::kubectl

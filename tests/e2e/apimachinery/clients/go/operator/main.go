@@ -1,10 +1,12 @@
 // A typical controller-runtime operator: a Garden owns a ConfigMap for each of its plants, reports
-// their count in its status and conditions, and cleans up through a finalizer. With a directory of
-// manifests as its argument, it tests itself and its webhooks under envtest.
+// their count in its status and conditions, has a Secret with a generated password, and cleans up
+// through a finalizer. With a directory of manifests as its argument, it tests itself and its
+// webhooks under envtest.
 package main
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"os"
 
@@ -46,6 +48,9 @@ func (r *reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 			return ctrl.Result{}, err
 		}
 	}
+	if err := r.ensurePassword(ctx, garden); err != nil {
+		return ctrl.Result{}, err
+	}
 	if err := r.plant(ctx, garden); err != nil {
 		return ctrl.Result{}, err
 	}
@@ -55,6 +60,16 @@ func (r *reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	meta.SetStatusCondition(&garden.Status.Conditions, metav1.Condition{Type: "Planted", Status: metav1.ConditionTrue, Reason: "AllGrow",
 		Message: fmt.Sprintf("%d plants grow", len(garden.Spec.Plants)), ObservedGeneration: garden.Generation})
 	return ctrl.Result{}, r.Status().Patch(ctx, garden, client.MergeFrom(before))
+}
+
+// ensurePassword generates a password if its Secret is missing, as database operators do.
+func (r *reconciler) ensurePassword(ctx context.Context, garden *Garden) error {
+	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: garden.Name + "-password", Namespace: garden.Namespace},
+		StringData: map[string]string{"password": rand.Text()}}
+	if err := controllerutil.SetControllerReference(garden, secret, r.scheme); err != nil {
+		return err
+	}
+	return client.IgnoreAlreadyExists(r.Create(ctx, secret))
 }
 
 // plant makes what is missing, waters what is there and digs up what is no longer wanted.
@@ -132,7 +147,7 @@ func newManager(config *rest.Config, webhooks webhook.Server) (ctrl.Manager, err
 		return nil, err
 	}
 	garden := &reconciler{Client: manager.GetClient(), scheme: scheme, events: manager.GetEventRecorder("gardener")}
-	return manager, ctrl.NewControllerManagedBy(manager).For(&Garden{}).Owns(&corev1.ConfigMap{}).Complete(garden)
+	return manager, ctrl.NewControllerManagedBy(manager).For(&Garden{}).Owns(&corev1.ConfigMap{}).Owns(&corev1.Secret{}).Complete(garden)
 }
 
 func run() error {
