@@ -50,10 +50,11 @@ struct ApiServer::State {
   RequestMetrics request_metrics{env};
 
   HealthHandler health{registry.store(), options.checks};
-  HistoryHandler history{env, registry, authorizer};
+  HistoryAccess history_access{env, registry, authorizer};
+  HistoryHandler history{env, registry, authorizer, history_access};
   Handlers handlers{
-      .resources = {env, registry},
-      .watch = {env, registry, options.watch_timeout, options.bookmark_interval},
+      .resources = {env, registry, history_access},
+      .watch = {env, registry, history_access, options.watch_timeout, options.bookmark_interval},
       .reviews = {env, authenticator, authorizer, options.access},
       .metrics_api = {env, registry.store(), usage},
       .pod_log = {env, registry, kubelets},

@@ -3,9 +3,11 @@
 #include <algorithm>
 
 #include "admission/node_certificates.hpp"
+#include "authz/delegated_work.hpp"
 #include "authz/resource_claim_status.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/helm_chart.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/certificates.hpp"
 #include "skiff/base/text.hpp"
@@ -75,7 +77,7 @@ Result<void> admit_new_csr(const AdmissionRequest& request, bool restrict_subjec
   return {};
 }
 
-// Updates to a role's garbage collection fields grant no permissions.
+// Updates to garbage collection fields grant no permissions.
 bool only_for_collection(const AdmissionRequest& request) {
   const auto rest = [](Value doc) {
     const auto metadata = api::edit<metav1::PartialObjectMetadata>(doc).metadata();
@@ -206,6 +208,10 @@ Result<void> AdmissionChain::check_permissions(AccessChecks& checks,
   }
   if (resource.group == "certificates.k8s.io") return admit_certificate(checks, request);
   if (resource.group == "resource.k8s.io") return admit_claim_status(checks, request);
+  if (resource.is("", "persistentvolumeclaims")) return admit_volume_restore(checks, request);
+  if (resource.group == api::helm_chart::kGroup && !only_for_collection(request)) {
+    return admit_helm_chart(checks, request);
+  }
   return {};
 }
 

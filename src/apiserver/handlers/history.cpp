@@ -161,7 +161,10 @@ Task<Result<http::Response>> HistoryHandler::serve(Context* c) {
     }
   } const release{this};
   if (MemoryMonitor::available() < MemoryMonitor::limit() / 8) co_return low_memory_error();
+  SKIFF_CO_TRY(const store::Revision start, co_await history_access_.history_start(c));
+  options.after = std::max(options.after, start);
   SKIFF_CO_TRY(registry::History found, co_await registry_.history(target, options));
+  found.compacted = std::max(found.compacted, start);
   if (found.truncated) {
     c->warnings.emplace_back(
         "older changes are omitted because of their size; name an object, or set the until "

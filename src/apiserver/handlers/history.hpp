@@ -2,6 +2,7 @@
 #pragma once
 
 #include "authz/authorizer.hpp"
+#include "filters/history_access.hpp"
 #include "request_context.hpp"
 
 namespace skiff::apiserver {
@@ -12,8 +13,12 @@ std::unique_ptr<const HistoryRequest> parse_history_request(registry::Catalog& c
 
 class HistoryHandler {
  public:
-  HistoryHandler(const Env& env, registry::Registry& registry, Authorizer& authorizer)
-      : registry_(registry), authorizer_(authorizer), idle_(env.executor) {}
+  HistoryHandler(const Env& env, registry::Registry& registry, Authorizer& authorizer,
+                 HistoryAccess& history_access)
+      : registry_(registry),
+        authorizer_(authorizer),
+        history_access_(history_access),
+        idle_(env.executor) {}
 
   // Requires c->history.
   Task<Result<http::Response>> serve(Context* c);
@@ -23,6 +28,7 @@ class HistoryHandler {
 
   registry::Registry& registry_;
   Authorizer& authorizer_;
+  HistoryAccess& history_access_;
   // Requests take turns, because each may read a large share of the available memory from the log.
   bool busy_ = false;
   Signal idle_;

@@ -2,7 +2,9 @@
 
 #include "handlers/encoding.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/undo_trial.hpp"
 #include "skiff/http/query_flag.hpp"
+#include "skiff/registry/past_reads.hpp"
 #include "skiff/registry/scan.hpp"
 
 namespace skiff::apiserver {
@@ -181,6 +183,9 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
 Task<Result<http::Response>> ResourceHandler::read(Context* c) {
   SKIFF_CO_TRY(const ResponseFormat p, response_format(*c, env_.clock->wall()));
   SKIFF_CO_TRY(const registry::ListOptions options, read_options(c->request.query));
+  const store::Revision past =
+      c->info.name.empty() ? registry::list_revision(options) : registry::get_revision(options);
+  if (past > 0) SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &options));
   Target target = target_of(*c);
   http::Buffers body;
   if (c->info.name.empty()) {
@@ -235,6 +240,10 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
   SKIFF_CO_TRY(context, write_context(*c, create  ? "CreateOptions"
                                           : patch ? "PatchOptions"
                                                   : "UpdateOptions"));
+  if (const store::Revision past = api::undo_trial_revision(context.manager, context.dry_run)) {
+    static const registry::ListOptions kNone;
+    SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &kNone));
+  }
   if (patch) {
     SKIFF_CO_TRY(type, patch_type(c->request));
     const bool applies = type == api::PatchType::apply;
@@ -285,6 +294,10 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
   }
   registry::ListOptions which;
   SKIFF_CO_TRY(which, read_options(c->request.query));
+  // The response contains the objects as they were listed.
+  if (const store::Revision past = registry::list_revision(which)) {
+    SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &which));
+  }
   auto listing = co_await registry_.remove_collection(std::move(target), std::move(which),
                                                       std::move(options), std::move(context));
   if (!listing) co_return listing.error();

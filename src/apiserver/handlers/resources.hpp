@@ -1,13 +1,15 @@
 // Handlers for non-streaming resource requests.
 #pragma once
 
+#include "filters/history_access.hpp"
 #include "request_context.hpp"
 
 namespace skiff::apiserver {
 
 class ResourceHandler {
  public:
-  ResourceHandler(Env env, registry::Registry& registry) : env_(env), registry_(registry) {}
+  ResourceHandler(Env env, registry::Registry& registry, HistoryAccess& history_access)
+      : env_(env), registry_(registry), history_access_(history_access) {}
 
   Task<Result<http::Response>> read(Context* c);    // get, list
   Task<Result<http::Response>> write(Context* c);   // create, update, patch
@@ -18,6 +20,7 @@ class ResourceHandler {
 
   Env env_;
   registry::Registry& registry_;
+  HistoryAccess& history_access_;
 };
 
 }  // namespace skiff::apiserver

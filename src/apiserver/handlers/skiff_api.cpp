@@ -53,13 +53,15 @@ Task<Result<http::Response>> SkiffApiHandler::snapshots(Context* c) {
 
 // Monitoring roles often grant every non-resource URL, which must not expose objects. "*" covers
 // stored resources that are not served; the others are named for webhooks that deny one of them.
-Task<Result<void>> SkiffApiHandler::authorize_export(const User* user) {
+Task<Result<void>> SkiffApiHandler::authorize_export(const User* user,
+                                                     std::string_view subresource) {
   std::set<std::pair<std::string, std::string>> resources;
   resources.emplace("*", "*");
   for (const api::ResourcePtr& r : registry_.catalog().all())
     resources.emplace(r->group, r->plural);
   Attributes a;
   a.verb = "list";
+  a.subresource = subresource;
   for (const auto& resource : resources) {
     a.group = resource.first;
     a.resource = resource.second;
@@ -122,7 +124,10 @@ Task<void> SkiffApiHandler::serve(Context* c, http::Exchange* exchange) {
   } else if (path == "/skiff/v1/snapshots") {
     response = co_await snapshots(c);
   } else if (path == "/skiff/v1/snapshot" || path == "/skiff/v1/state") {
-    streamed = co_await authorize_export(c->user.get());
+    streamed = co_await authorize_export(c->user.get(), "");
+    if (streamed && c->request.query.has("revision")) {
+      streamed = co_await authorize_export(c->user.get(), "history");
+    }
     if (streamed && path == "/skiff/v1/snapshot") {
       streamed = co_await stream_snapshot(c, exchange);
     } else if (streamed) {

@@ -27,7 +27,7 @@ class SkiffApiHandler {
  private:
   http::Response store_status() const;
   Task<Result<http::Response>> snapshots(Context* c);
-  Task<Result<void>> authorize_export(const User* user);
+  Task<Result<void>> authorize_export(const User* user, std::string_view subresource);
   Task<Result<void>> stream_snapshot(Context* c, http::Exchange* exchange);
 
   Env env_;

@@ -4,6 +4,7 @@
 #include "serializer/protobuf.hpp"
 #include "skiff/base/pacer.hpp"
 #include "skiff/http/query_flag.hpp"
+#include "skiff/registry/past_reads.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -270,7 +271,11 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
   registry::Target target = target_of(*c);
   target.name.clear();
   SKIFF_CO_CHECK(co_await registry_.catch_up(wanted.options.resource_version, &c->warnings));
-  auto watcher = registry_.watch(target, wanted.options);
+  Result<void> allowed;
+  if (const store::Revision past = registry::watch_revision(wanted.options)) {
+    allowed = co_await history_access_.check_watch(c, past);
+  }
+  auto watcher = allowed ? registry_.watch(target, wanted.options) : allowed.error();
   if (!watcher && watcher.error().code != Code::expired) co_return watcher.error();
   http::Response head = http::Response::make(
       200, protobuf ? "application/vnd.kubernetes.protobuf;stream=watch" : "application/json", {});

@@ -2,6 +2,7 @@
 // literals, so that an event costs its watchers a reference and a system call.
 #pragma once
 
+#include "filters/history_access.hpp"
 #include "handlers/watch_throttle.hpp"
 #include "request_context.hpp"
 #include "serializer/event_cache.hpp"
@@ -12,10 +13,11 @@ class WatchSession;
 
 class WatchHandler {
  public:
-  WatchHandler(Env env, registry::Registry& registry, Duration default_timeout,
-               Duration bookmark_interval)
+  WatchHandler(Env env, registry::Registry& registry, HistoryAccess& history_access,
+               Duration default_timeout, Duration bookmark_interval)
       : env_(env),
         registry_(registry),
+        history_access_(history_access),
         default_timeout_(default_timeout),
         bookmark_interval_(bookmark_interval) {}
 
@@ -27,6 +29,7 @@ class WatchHandler {
  private:
   Env env_;
   registry::Registry& registry_;
+  HistoryAccess& history_access_;
   Duration default_timeout_;
   Duration bookmark_interval_;
   WatchThrottle throttle_;

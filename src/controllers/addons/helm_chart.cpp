@@ -183,6 +183,12 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
     SKIFF_CO_CHECK(co_await make(std::move(plan), &outcome));
     event(*chart, "Normal", "ApplyJob",
           "Applying HelmChart using Job " + chart->ns() + "/" + install_job_name(chart->root()));
+    if (!helm_is_privileged(chart->root())) {
+      event(*chart, "Normal", "NoDefaultPermissions",
+            "Outside kube-system, the Job has only the permissions that you grant to "
+            "ServiceAccount " +
+                chart->ns() + ":" + helm_account_name(chart->root()));
+    }
   }
   Value status = helm_status(chart->root(), job ? job->root() : none);
   const std::string failed = api::find_condition(status, "Failed")["status"].as_string();
@@ -270,9 +276,10 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
 
 Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
   const Value& root = chart->root();
-  const Ref all[] = {resources::kJobs.at(chart->ns(), uninstall_job_name(root)),
-                     resources::kServiceAccounts.at(chart->ns(), helm_account_name(root)),
-                     kBindings.at("", helm_binding_name(root))};
+  std::vector<Ref> all;
+  all.push_back(resources::kJobs.at(chart->ns(), uninstall_job_name(root)));
+  all.push_back(resources::kServiceAccounts.at(chart->ns(), helm_account_name(root)));
+  if (helm_is_privileged(root)) all.push_back(kBindings.at("", helm_binding_name(root)));
   client::DeleteOptions options;
   options.propagation_policy = "Background";
   for (const Ref& at : all) {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/helm_chart.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -304,16 +305,17 @@ Value job_of(const api::Object& chart, const std::string& name, Value pod, std::
 std::vector<Value> account_of(const api::Object& chart) {
   Value account = object("v1", "ServiceAccount", chart.ns(), helm_account_name(chart.root()));
   set_owner(account, chart);
+  std::vector<Value> out;
+  out.push_back(std::move(account));
+  if (!helm_is_privileged(chart.root())) return out;
   Value binding = object("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "",
                          helm_binding_name(chart.root()));
   binding.set("roleRef", Value::object({{"apiGroup", "rbac.authorization.k8s.io"},
                                         {"kind", "ClusterRole"},
-                                        {"name", "cluster-admin"}}));
+                                        {"name", api::helm_chart::kPrivilegedRole}}));
   Value subject = Value::object({{"kind", "ServiceAccount"}, {"namespace", chart.ns()}});
   subject.set("name", helm_account_name(chart.root()));
   binding.set("subjects", Value::array({std::move(subject)}));
-  std::vector<Value> out;
-  out.push_back(std::move(account));
   out.push_back(std::move(binding));
   return out;
 }
@@ -323,6 +325,9 @@ std::vector<Value> account_of(const api::Object& chart) {
 std::string install_job_name(const Value& chart) { return "helm-install-" + name_of(chart); }
 std::string uninstall_job_name(const Value& chart) { return "helm-delete-" + name_of(chart); }
 std::string helm_account_name(const Value& chart) { return "helm-" + name_of(chart); }
+bool helm_is_privileged(const Value& chart) {
+  return ns_of(chart) == api::helm_chart::kPrivilegedNamespace;
+}
 std::string helm_binding_name(const Value& chart) {
   return "helm-" + ns_of(chart) + "-" + name_of(chart);
 }

@@ -5,6 +5,7 @@
 #include "errors.hpp"
 #include "keys.hpp"
 #include "read/read.hpp"
+#include "skiff/registry/past_reads.hpp"
 #include "skiff/store/read_limit.hpp"
 
 namespace skiff::registry {
@@ -21,10 +22,7 @@ struct Part {
 std::vector<Part> parts_of(Core& core, const Target& target) {
   std::vector<Part> parts;
   if (target.resource) {
-    parts.push_back({target.resource,
-                     target.name.empty()
-                         ? keys::range(*target.resource, target.ns)
-                         : store::Range::key(keys::of(*target.resource, target.ns, target.name))});
+    parts.push_back({target.resource, key_range(target)});
     return parts;
   }
   for (const api::ResourcePtr& served : core.catalog.all()) {

@@ -9,6 +9,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/registry/past_reads.hpp"
 #include "skiff/registry/scan.hpp"
 #include "skiff/store/read_limit.hpp"
 #include "write/encode.hpp"
@@ -77,6 +78,11 @@ Error stale_continue(const ContinueToken& token) {
   return {Code::expired, std::string(kStaleContinue), std::move(details)};
 }
 
+bool is_exact(const ListOptions& o, Revision requested) {
+  return o.resource_version_match == "Exact" ||
+         (o.resource_version_match.empty() && o.limit > 0 && requested > 0);
+}
+
 Result<ReadPoint> find_point(const Core& core, const ListOptions& o) {
   SKIFF_CHECK(check_match(o));
   ReadPoint point;
@@ -101,9 +107,7 @@ Result<ReadPoint> find_point(const Core& core, const ListOptions& o) {
   SKIFF_TRY(const Revision requested, parse_revision(o.resource_version));
   const Revision newest = core.store.revision();
   if (requested > newest) return errors::future_revision(requested, newest);
-  const bool exact = o.resource_version_match == "Exact" ||
-                     (o.resource_version_match.empty() && o.limit > 0 && requested > 0);
-  if (exact) {
+  if (is_exact(o, requested)) {
     if (requested < core.store.compacted()) return too_old();
     point.at = requested;
   }
@@ -185,6 +189,31 @@ Result<Revision> parse_revision(std::string_view text) {
                        ": strconv.ParseUint: parsing " + quoted + ": invalid syntax");
   }
   return value;
+}
+
+Revision get_revision(const ListOptions& options) {
+  if (options.resource_version_match != "Exact") return 0;
+  const Result<Revision> requested = parse_revision(options.resource_version);
+  return requested ? *requested : 0;
+}
+
+Revision list_revision(const ListOptions& options) {
+  if (!options.continue_token.empty()) {
+    const Result<ContinueToken> token = ContinueToken::decode(options.continue_token);
+    return token ? std::max<Revision>(token->revision, 0) : 0;
+  }
+  const Result<Revision> requested = parse_revision(options.resource_version);
+  return requested && is_exact(options, *requested) ? *requested : 0;
+}
+
+Error read_expired(const ListOptions& options) {
+  const Result<ContinueToken> token = ContinueToken::decode(options.continue_token);
+  return token ? stale_continue(*token) : too_old();
+}
+
+store::Range key_range(const Target& target) {
+  if (target.name.empty()) return keys::range(*target.resource, target.ns);
+  return store::Range::key(keys::of(*target.resource, target.ns, target.name));
 }
 
 Result<ItemPtr> read_one(const Core& core, const Target& target, const ListOptions& options) {

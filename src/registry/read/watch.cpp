@@ -5,6 +5,7 @@
 #include "read/current_kind.hpp"
 #include "read/read.hpp"
 #include "read/selection.hpp"
+#include "skiff/registry/past_reads.hpp"
 #include "write/encode.hpp"
 
 namespace skiff::registry {
@@ -157,7 +158,21 @@ Result<void> check_options(const ListOptions& o) {
   return {};
 }
 
+bool sends_initial_events(const ListOptions& options, Revision requested) {
+  return options.send_initial_events.value_or(requested == 0);
+}
+
 }  // namespace
+
+Revision watch_revision(const ListOptions& options) {
+  const Result<Revision> requested = parse_revision(options.resource_version);
+  return requested && !sends_initial_events(options, *requested) ? *requested : 0;
+}
+
+Error watch_expired(Revision requested, Revision oldest) {
+  return errors::expired("too old resource version: " + std::to_string(requested) + " (" +
+                         std::to_string(oldest) + ")");
+}
 
 Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
                                              const ListOptions& options) {
@@ -166,7 +181,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
             Selection::make(served, options.label_selector, options.field_selector));
   SKIFF_CHECK(check_options(options));
   SKIFF_TRY(const Revision requested, parse_revision(options.resource_version));
-  const bool list_first = options.send_initial_events.value_or(requested == 0);
+  const bool list_first = sends_initial_events(options, requested);
 
   store::WatchOptions wanted;
   wanted.range = selection.range(served, target.ns);
@@ -187,8 +202,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   auto events = core.store.watch(std::move(wanted));
   if (!events) {
     if (events.error().code != Code::expired) return events.error();
-    return errors::expired("too old resource version: " + std::to_string(requested) + " (" +
-                           std::to_string(core.store.compacted()) + ")");
+    return watch_expired(requested, core.store.compacted());
   }
   const bool mark = options.send_initial_events.value_or(false) && options.bookmarks;
   return std::unique_ptr<Watcher>(std::make_unique<SelectingWatcher>(
