@@ -110,6 +110,14 @@ class TreeWalk {
   int error_ = 0;
 };
 
+// Also true for a bind mount within one file system, which has the device number of its parent.
+bool is_mount_root(int directory, const char* name) {
+  constexpr int kFlags = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
+  struct statx status {};
+  return ::statx(directory, name, kFlags, 0, &status) == 0 &&
+         (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+}
+
 }  // namespace
 
 TreeUsage tree_usage(const std::string& path) {
@@ -135,6 +143,10 @@ Result<void> remove_tree(const std::string& path) {
   const auto visit = [&](int directory, const char* name, const struct stat& status) {
     if (!S_ISDIR(status.st_mode)) {
       remove(directory, name, 0);
+      return false;
+    }
+    if (is_mount_root(directory, name)) {
+      if (error == 0) error = EBUSY;
       return false;
     }
     if ((status.st_mode & S_IRWXU) != S_IRWXU && ::geteuid() != 0) {

@@ -20,8 +20,9 @@ struct TreeUsage {
 // Counts what is below `path` on the same file system, and skips what it cannot read.
 TreeUsage tree_usage(const std::string& path);
 
-// Removes `path` and everything below it. Succeeds if it does not exist. After an error it removes
-// what it can, and returns the first one.
+// Removes `path` and everything below it. Succeeds if it does not exist. It never enters a mount
+// point, `path` included: that is an error (EBUSY). After an error it removes what it can, and
+// returns the first one.
 Result<void> remove_tree(const std::string& path);
 
 }  // namespace skiff::sys

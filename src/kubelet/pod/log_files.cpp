@@ -3,6 +3,7 @@
 #include <filesystem>
 
 #include "skiff/kubelet/pod_logs.hpp"
+#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -69,7 +70,7 @@ void remove_pod_logs(const std::string& root_dir,
     const fs::path directory = fs::read_symlink(record, ec);
     if (directory.filename() == name) {
       remove_links_to(directory.parent_path(), directory.string() + "/");
-      fs::remove_all(directory, ec);
+      if (!sys::remove_tree(directory)) continue;
     }
     if (!ec) fs::remove(record, ec);
   }

@@ -11,6 +11,7 @@
 #include "skiff/api/value.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/unique_fd.hpp"
+#include "skiff/linux/file_tree.hpp"
 #include "skiff/linux/system.hpp"
 #include "volumes/mount_points.hpp"
 
@@ -135,7 +136,6 @@ bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& rec
 
 Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint& record,
                                    bool last) {
-  std::error_code ec;
   const std::string directory = directory_of(root, record);
   // Drivers may leave the mount point itself, which is empty then.
   ::rmdir(record.target.c_str());
@@ -147,8 +147,7 @@ Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint&
   if (record.block) ::rmdir(fs::path(record.target).parent_path().c_str());
   SKIFF_CHECK(check_nothing_mounted(directory));
   // A checkpoint without a target belongs to no pod, so nothing else removes its parent.
-  fs::remove_all(record.target.empty() ? root + "/pods/" + record.uid : directory, ec);
-  return ec ? Result<void>(errno_error(ec.value(), "remove " + directory)) : Result<void>();
+  return sys::remove_tree(record.target.empty() ? root + "/pods/" + record.uid : directory);
 }
 
 Result<void> apply_fs_group(const std::string& path, std::int64_t group, bool always) {
