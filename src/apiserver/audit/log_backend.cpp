@@ -5,9 +5,11 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <optional>
 #include <vector>
 
 #include "skiff/base/atomic_file.hpp"
+#include "skiff/base/created_files.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::apiserver {
@@ -62,33 +64,45 @@ struct AuditLogBackend::File {
     if (const auto opened = open(); !opened) {
       log::error("apiserver", "failed to open the audit log", {{"error", opened.error()}});
     }
-    remove_old();
+    if (ec) return;
+    if (const auto removed = remove_old(rotated.filename()); !removed) {
+      log::error("apiserver", "failed to apply the retention of audit logs",
+                 {{"error", removed.error()}});
+    }
   }
 
-  void remove_old() const {
-    const std::string begin = path.stem().string() + "-";
-    std::vector<fs::path> kept;
+  // The directory may be shared, so backups are those in the list ".audit.log.backups".
+  Result<void> remove_old(std::string newest) const {
+    const fs::path directory = path.parent_path();
+    const std::string list = directory / ("." + path.filename().string() + ".backups");
+    SKIFF_TRY(std::vector<std::string> backups, files::read_created(list));
+    backups.push_back(std::move(newest));
     std::error_code ec;
-    for (const auto& entry : fs::directory_iterator(path.parent_path(), ec)) {
-      const std::string name = entry.path().filename();
-      if (name.starts_with(begin) && entry.path().extension() == path.extension()) {
-        kept.push_back(entry.path());
-      }
+    std::erase_if(backups, [&](const std::string& name) {
+      return !rotation_time(name) || (!fs::exists(directory / name, ec) && !ec);
+    });
+    std::vector<std::string> kept;
+    std::size_t left = backups.size();
+    for (const std::string& name : backups) {
+      const bool many = settings.max_backups > 0 && left-- > std::size_t(settings.max_backups);
+      const bool old = settings.max_age > 0 && clock->wall() - *rotation_time(name) >
+                                                   std::chrono::hours(24 * settings.max_age);
+      if (!(many || old) || !fs::remove(directory / name, ec)) kept.push_back(name);
     }
-    std::sort(kept.rbegin(), kept.rend());  // the newest first: names are times
-    for (std::size_t i = 0; i < kept.size(); ++i) {
-      const bool many = settings.max_backups > 0 && i >= std::size_t(settings.max_backups);
-      if (many || too_old(kept[i].stem().string().substr(begin.size()))) fs::remove(kept[i], ec);
-    }
+    return files::write_created(list, kept);
   }
 
-  bool too_old(std::string time) const {
-    if (settings.max_age <= 0) return false;
-    const std::size_t clock_part = time.find('T');
-    if (clock_part == std::string::npos) return false;
-    std::replace(time.begin() + static_cast<std::ptrdiff_t>(clock_part), time.end(), '-', ':');
-    const auto then = parse_time(time);
-    return then && clock->wall() - *then > std::chrono::hours(24 * settings.max_age);
+  // The inverse of the naming in rotate().
+  std::optional<WallTime> rotation_time(std::string_view name) const {
+    const std::string prefix = path.stem().string() + "-";
+    const std::string extension = path.extension();
+    if (!name.starts_with(prefix)) return std::nullopt;
+    name.remove_prefix(prefix.size());
+    if (!name.ends_with(extension)) return std::nullopt;
+    std::string time(name.substr(0, name.size() - extension.size()));
+    std::replace(std::ranges::find(time, 'T'), time.end(), '-', ':');
+    const auto parsed = parse_time(time);
+    return parsed ? std::optional(*parsed) : std::nullopt;
   }
 };
 

@@ -4,12 +4,27 @@
 #include <set>
 
 #include "backup/snapshot.hpp"
+#include "skiff/base/created_files.hpp"
 
 namespace skiff::app {
 namespace {
 
 constexpr Duration kInitialDelay = 1min;
 constexpr Duration kMaxDelay = 1h;
+
+// Plans among this server's own snapshots, and lists the uploads before they begin. Blocks.
+Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
+                                    std::vector<std::string> there) {
+  SKIFF_TRY(const std::vector<std::string> created, files::read_created(options.created));
+  SKIFF_TRY(const std::vector<std::string> uploaded, files::read_created(options.uploaded));
+  std::vector<std::string> here = list_snapshots(options.directory);
+  std::erase_if(here, [&](const auto& name) { return std::ranges::count(created, name) == 0; });
+  std::erase_if(there, [&](const auto& name) { return std::ranges::count(uploaded, name) == 0; });
+  UploadPlan plan = plan_uploads(here, there, options.owner, options.keep);
+  there.insert(there.end(), plan.send.begin(), plan.send.end());
+  if (there != uploaded) SKIFF_CHECK(files::write_created(options.uploaded, there));
+  return plan;
+}
 
 }  // namespace
 
@@ -59,15 +74,12 @@ Task<void> SnapshotUploader::pause(Duration limit) { co_await env_.clock->sleep_
 Task<Result<void>> SnapshotUploader::reconcile() {
   const std::string prefix = folder_prefix(options_.place);
   const std::string directory = options_.directory;
-  const std::function<std::vector<std::string>()> list_files = [directory] {
-    return list_snapshots(directory);
-  };
-  const std::vector<std::string> here = co_await env_.blocking->run(list_files);
   std::string requested = prefix;
   SKIFF_CO_TRY(const std::vector<s3::Object> objects, co_await bucket_.list(std::move(requested)));
   std::vector<std::string> there;
   for (const s3::Object& o : objects) there.push_back(o.key.substr(prefix.size()));
-  const UploadPlan plan = plan_uploads(here, there, options_.owner, options_.keep);
+  auto make_plan = [options = options_, there] { return plan_own_uploads(options, there); };
+  SKIFF_CO_TRY(const UploadPlan plan, co_await env_.blocking->run(std::move(make_plan)));
   for (const std::string& name : plan.send) {
     std::string key = prefix + name;
     std::string file = directory + "/" + name;

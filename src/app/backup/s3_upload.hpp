@@ -28,6 +28,10 @@ class SnapshotUploader {
   struct Options {
     s3::ServiceRef place;  // its key is the folder
     std::string directory;
+    // Files that list what this server created in the directory and in the bucket
+    // (created_files.hpp). Nothing else is uploaded or deleted.
+    std::string created;
+    std::string uploaded;
     std::string owner;
     std::size_t keep = 5;
   };

@@ -15,6 +15,7 @@ Result<SnapshotSchedulerOptions> snapshot_scheduler_options(Env env, const Serve
   SnapshotSchedulerOptions o;
   o.directory =
       options.snapshot_dir.empty() ? options.data_dir + "/snapshots" : options.snapshot_dir;
+  o.created = options.data_dir + "/created-snapshots";
   o.every = options.snapshot_interval;
   o.keep = static_cast<std::size_t>(options.snapshot_retention);
   const std::string& file = options.snapshots.passphrase_file;
@@ -60,6 +61,8 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(Env env,
   };
   SnapshotUploader::Options copies;
   copies.directory = snapshotter.directory;
+  copies.created = snapshotter.created;
+  copies.uploaded = options.data_dir + "/uploaded-snapshots";
   copies.owner = snapshotter.owner;
   std::unique_ptr<ServerSnapshots> out(
       new ServerSnapshots(env, options, std::move(snapshotter), std::move(save), store));

@@ -14,6 +14,7 @@ namespace skiff::app {
 
 struct SnapshotSchedulerOptions {
   std::string directory;
+  std::string created;   // file outside it that lists what was created there (created_files.hpp)
   Duration every{};      // 0: only on demand
   std::size_t keep = 5;  // number to retain; pruned after a newer one is verified
   // Encrypts a snapshot and verifies the result (encrypted_snapshot.hpp). Blocks. If unset,
@@ -59,7 +60,7 @@ class SnapshotScheduler final : public apiserver::Backups {
   std::string failure_;  // why the last attempt failed
 };
 
-// Snapshot files in `directory` that the snapshot scheduler wrote, oldest first. Blocks.
+// Files in `directory` with the name of a scheduled snapshot, of any server, oldest first. Blocks.
 std::vector<std::string> list_snapshots(const std::string& directory);
 // Returns a `skiff snapshot ls` row for every *.snapshot and *.snapshot.age, verifying each.
 // Without the passphrase, encrypted ones are described from their names only. Blocks.

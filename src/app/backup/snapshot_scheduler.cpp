@@ -1,9 +1,11 @@
 // Takes scheduled and on-demand snapshots.
 #include <algorithm>
 #include <filesystem>
+#include <set>
 
 #include "backup/encrypted_snapshot.hpp"
 #include "backup/snapshot.hpp"
+#include "skiff/base/created_files.hpp"
 
 namespace skiff::app {
 namespace {
@@ -15,34 +17,47 @@ using store::SnapshotInfo;
 constexpr std::string_view kTemporaryPrefix = ".aside-";
 constexpr Duration kRetry = 10min;
 
-Result<void> make_directory(const std::string& path, bool first) {
+// Lists `names` before they are created. With `first`, also removes the temporary files that a
+// killed process left.
+Result<void> prepare_directory(const SnapshotSchedulerOptions& options,
+                               const std::vector<std::string>& names, bool first) {
+  const fs::path directory = options.directory;
   std::error_code ec;
-  fs::create_directories(path, ec);
-  if (ec) return errno_error(ec.value(), "failed to create the snapshot directory " + path);
-  fs::permissions(path, fs::perms::owner_all, ec);
-  if (!first) return {};
-  // Remove temporary files left by a killed process.
-  for (const auto& entry : fs::directory_iterator(path, ec)) {
-    if (entry.path().filename().string().starts_with(kTemporaryPrefix))
-      fs::remove(entry.path(), ec);
+  fs::create_directories(directory, ec);
+  if (ec) {
+    return errno_error(ec.value(), "failed to create the snapshot directory " + options.directory);
   }
-  return {};
+  fs::permissions(directory, fs::perms::owner_all, ec);
+  SKIFF_TRY(std::vector<std::string> created, files::read_created(options.created));
+  std::set<std::string> present;
+  for (const auto& entry : fs::directory_iterator(directory, ec)) {
+    const std::string name = entry.path().filename();
+    for (const std::string& own : created) {
+      // A temporary name is random, and a file that is being written has a suffix after it.
+      const bool temporary = own.starts_with(kTemporaryPrefix) && name.starts_with(own);
+      if (temporary && first) fs::remove(entry.path(), ec);
+      if (temporary || name == own) present.insert(own);
+    }
+  }
+  present.insert(names.begin(), names.end());
+  return files::write_created(options.created, {present.begin(), present.end()});
 }
 
-// Deletes snapshots beyond `keep`, now that the newest is verified. Manually encrypted snapshots
-// are kept.
-void retire(const std::string& newest, const std::string& directory, const std::string& owner,
-            std::size_t keep) {
-  std::vector<std::string> files = list_snapshots(directory);
-  std::erase_if(files, [&](const std::string& file) {
-    const std::string whose = SnapshotName::parse(file)->owner;
-    return !whose.empty() && whose != owner;
-  });
-  for (std::size_t i = 0; i + keep < files.size(); ++i) {
-    std::error_code ec;
-    const fs::path old = fs::path(directory) / files[i];
-    if (old != fs::path(newest)) fs::remove(old, ec);
+// Deletes this server's snapshots beyond `keep`, now that the newest is verified.
+Result<void> retire(const SnapshotSchedulerOptions& options, const std::string& newest) {
+  SKIFF_TRY(const std::vector<std::string> created, files::read_created(options.created));
+  std::vector<std::string> own;
+  std::vector<std::string> kept;
+  for (const std::string& name : created) {
+    (SnapshotName::parse(name) && name != newest ? own : kept).push_back(name);
   }
+  std::ranges::sort(own);
+  for (std::size_t i = 0; i < own.size(); ++i) {
+    std::error_code ec;
+    const bool old = i + options.keep <= own.size();
+    if (!old || !fs::remove(fs::path(options.directory) / own[i], ec)) kept.push_back(own[i]);
+  }
+  return files::write_created(options.created, kept);
 }
 
 void describe(Value& one, const SnapshotInfo& info) {
@@ -126,31 +141,33 @@ std::string SnapshotScheduler::path_of(const SnapshotName& name) const {
 }
 
 Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bool kept) {
-  const std::string directory = options_.directory;
   const bool first = std::exchange(first_, false);
-  std::function<Result<void>()> prepare = [=] { return make_directory(directory, first); };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(prepare));
   const bool encrypted = kept && options_.encrypt;
   std::string plain = path;
   if (encrypted) {
-    plain = directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid();
+    plain = options_.directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid();
   }
+  std::function<Result<void>()> prepare = [options = options_, plain, path, first] {
+    const std::vector<std::string> names = {fs::path(plain).filename().string(),
+                                            fs::path(path).filename().string()};
+    return prepare_directory(options, names, first);
+  };
+  const Result<void> prepared = co_await env_.blocking->run(prepare);
+  // A download must be possible while the data directory, which holds the list, is full.
+  if (!prepared && kept) co_return prepared.error();
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_(plain));
   if (!kept) co_return info;
-  const std::size_t keep = options_.keep;
-  const std::string owner = options_.owner;
-  const auto encrypt = options_.encrypt;
-  std::function<Result<void>()> finish = [=]() -> Result<void> {
+  std::function<Result<void>()> finish = [options = options_, plain, path,
+                                          encrypted]() -> Result<void> {
     std::error_code ec;
     if (encrypted) {
-      const Result<void> done = encrypt(plain, path);
+      const Result<void> done = options.encrypt(plain, path);
       fs::remove(plain, ec);
       if (!done) return done.error();
     } else {
       SKIFF_CHECK(store::check_snapshot(path));
     }
-    retire(path, directory, owner, keep);
-    return {};
+    return retire(options, fs::path(path).filename());
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(finish));
   info.path = path;

@@ -22,6 +22,7 @@
 #include "options/snapshot_options.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/kubectl/flags.hpp"
 
 namespace skiff::app {
@@ -165,7 +166,8 @@ std::string temp_state_path(const std::string& data_dir) {
   for (const auto& entry : fs::directory_iterator(data_dir, ec)) {
     const std::string name = entry.path().filename();
     if (!name.starts_with(kBegin)) continue;
-    const int process = std::atoi(name.c_str() + kBegin.size());
+    const int process =
+        parse_integer<int>(name.substr(kBegin.size(), name.find('.') - kBegin.size())).value_or(0);
     if (process > 0 && ::kill(process, 0) != 0 && errno == ESRCH) fs::remove(entry.path(), ec);
   }
   return data_dir + "/" + std::string(kBegin) + std::to_string(::getpid());

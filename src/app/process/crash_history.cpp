@@ -1,5 +1,7 @@
 #include "process/crash_history.hpp"
 
+#include <fnmatch.h>
+
 #include "skiff/api/codec.hpp"
 #include "skiff/base/crash_report.hpp"
 #include "skiff/base/files.hpp"
@@ -86,10 +88,11 @@ Result<void> count_crash(const std::string& path, const Subject& subject, WallTi
 
 // Oldest first.
 std::vector<std::string> crash_reports_in(const std::string& directory) {
+  constexpr const char* kArchived = R"(crash-????-??-??T??????.??????Z.txt)";
   std::vector<std::string> out;
   std::error_code ec;
   for (const auto& file : std::filesystem::directory_iterator(directory, ec)) {
-    if (file.path().filename().string().starts_with("crash-")) out.push_back(file.path());
+    if (::fnmatch(kArchived, file.path().filename().c_str(), 0) == 0) out.push_back(file.path());
   }
   std::ranges::sort(out);
   return out;

@@ -1,6 +1,7 @@
 #include "process/data_dir.hpp"
 
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -46,6 +47,8 @@ bool has_capacity(const std::string& data_dir, std::uint64_t multiple) {
 }
 
 void remove_rotated_logs(const std::string& data_dir) {
+  constexpr const char* kRotatedLog =
+      R"([0-9]*.log.[0-9]???????-?????[0-9])";  // as the shim names it
   std::error_code ec;
   std::vector<fs::path> rotated;
   const auto device_of = [](const char* path) {
@@ -57,8 +60,7 @@ void remove_rotated_logs(const std::string& data_dir) {
   for (fs::recursive_directory_iterator it(data_dir + "/kubelet/pod-logs", kFollow, ec), end;
        !ec && it != end; it.increment(ec)) {
     if (it.depth() == 2) it.disable_recursion_pending();
-    const bool is_rotated = it->path().filename().string().find(".log.") != std::string::npos;
-    if (it.depth() != 2 || !is_rotated) continue;
+    if (it.depth() != 2 || ::fnmatch(kRotatedLog, it->path().filename().c_str(), 0) != 0) continue;
     if (device_of(it->path().c_str()) == device_of(data_dir.c_str())) rotated.push_back(it->path());
   }
   for (const fs::path& path : rotated) fs::remove(path, ec);

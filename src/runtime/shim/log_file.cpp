@@ -1,6 +1,5 @@
 #include "shim/log_file.hpp"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -8,7 +7,6 @@
 #include <algorithm>
 #include <cerrno>
 #include <ctime>
-#include <vector>
 
 namespace skiff::runtime::shim {
 
@@ -63,28 +61,16 @@ bool LogFile::rotate(std::int64_t now) {
   // Names have whole seconds and must sort by age, also under a flood or after a clock step.
   rotated_at_ = std::max(now, rotated_at_ + 1'000'000'000);
   const std::string old = path_ + "." + rotation_suffix(rotated_at_);
-  if (::rename(path_.c_str(), old.c_str()) != 0 && errno != ENOENT) return false;
-  remove_oldest();
+  if (::rename(path_.c_str(), old.c_str()) == 0) {
+    rotated_.push_back(old);
+  } else if (errno != ENOENT) {
+    return false;
+  }
+  if (rotated_.size() >= max_files_) {  // the limit includes the file that is being written
+    ::unlink(rotated_.front().c_str());
+    rotated_.erase(rotated_.begin());
+  }
   return reopen() == 0;
-}
-
-void LogFile::remove_oldest() const {
-  auto slash = path_.rfind('/');
-  std::string directory = path_.substr(0, slash);
-  std::string prefix = path_.substr(slash + 1) + ".";
-  DIR* dir = ::opendir(directory.c_str());
-  if (!dir) return;
-  std::vector<std::string> names;
-  while (dirent* entry = ::readdir(dir)) {
-    std::string_view name = entry->d_name;
-    if (name.starts_with(prefix)) names.emplace_back(name);
-  }
-  std::sort(names.begin(), names.end());
-  const std::size_t keep = max_files_ - 1;  // beside the one being written
-  for (std::size_t i = 0; i + keep < names.size(); ++i) {
-    ::unlinkat(::dirfd(dir), names[i].c_str(), 0);
-  }
-  ::closedir(dir);
 }
 
 }  // namespace skiff::runtime::shim

@@ -1,10 +1,12 @@
 // A container's log file, rotated before it exceeds its size: FILE is renamed to
-// FILE.YYYYMMDD-HHMMSS (as kubelets name them) and reopened; the oldest are removed.
+// FILE.YYYYMMDD-HHMMSS (as kubelets name them) and reopened. Of the files that this object has
+// rotated, the oldest are removed.
 #pragma once
 
 #include <cstdint>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "skiff/base/unique_fd.hpp"
 
@@ -26,13 +28,13 @@ class LogFile {
 
  private:
   bool rotate(std::int64_t now);
-  void remove_oldest() const;
 
   std::string path_;
   std::uint64_t max_bytes_;
   unsigned max_files_;
   std::uint64_t size_ = 0;
-  std::int64_t rotated_at_ = 0;  // the time in the newest rotated name, in nanoseconds
+  std::int64_t rotated_at_ = 0;       // the time in the newest rotated name, in nanoseconds
+  std::vector<std::string> rotated_;  // paths, oldest first
   UniqueFd fd_;
 };
 

@@ -66,6 +66,7 @@ class Bench {
   SnapshotSchedulerOptions options(Duration every, std::size_t keep) {
     SnapshotSchedulerOptions o;
     o.directory = directory.string() + "/kept";
+    o.created = directory.string() + "/created";
     o.every = every;
     o.keep = keep;
     return o;
@@ -183,6 +184,24 @@ TEST_CASE("foreign files are left alone") {
   for (const char* name : {"mine.snapshot", "skiff-notes.txt", "skiff-2026-r1.snapshot"}) {
     CHECK(fs::exists(dir + "/" + name));
   }
+}
+
+TEST_CASE("servers that share a snapshot directory retire only their own snapshots") {
+  Bench b;
+  b.open(store::make_memory_log());
+  b.put("/a");
+  SnapshotSchedulerOptions theirs = b.options(0s, 1);
+  theirs.created += "-other";
+  const auto take = [&](const SnapshotSchedulerOptions& options, bool temporary) {
+    b.advance(1min);
+    SnapshotScheduler restarted(b.env, options, b.saving(), [&] { return b.store->revision(); });
+    return b.run(restarted.take(temporary)).value().path;
+  };
+  const std::string others[] = {take(theirs, false), take(theirs, true)};
+  const std::string own[] = {take(b.options(0s, 1), true), take(b.options(0s, 1), false)};
+  CHECK(fs::exists(take(b.options(0s, 1), false)));
+  for (const std::string& path : others) CHECK(fs::exists(path));
+  for (const std::string& path : own) CHECK_FALSE(fs::exists(path));
 }
 
 TEST_CASE("a restored database continues above all known revisions") {
