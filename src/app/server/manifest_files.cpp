@@ -1,12 +1,18 @@
 #include "server/manifest_files.hpp"
 
+#include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/vfs.h>
+
 #include <algorithm>
+#include <csignal>
 #include <filesystem>
 #include <set>
 
 #include "skiff/api/object.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::app {
@@ -35,16 +41,33 @@ std::string addon_name(const fs::path& path) {
   return std::string(trim(name, "-"));
 }
 
+// Takes a read lease (fcntl(2)), which makes new writers wait until the descriptor is closed. Fails
+// if the file is open for writing. Succeeds without a lease where there are none.
+Result<UniqueFd> exclude_writers(const fs::path& path) {
+  UniqueFd file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+  struct statfs system {};
+  // A waiting writer sends a signal. SIGURG is ignored, whereas the default, SIGIO, is fatal.
+  if (!file || ::fstatfs(file.get(), &system) != 0 || ::fcntl(file.get(), F_SETSIG, SIGURG) != 0) {
+    return file;
+  }
+  // These also refuse a lease if their server has granted none.
+  const auto type = static_cast<std::uint32_t>(system.f_type);
+  if (type == NFS_SUPER_MAGIC || type == CIFS_SUPER_MAGIC || type == SMB2_SUPER_MAGIC) return file;
+  if (::fcntl(file.get(), F_SETLEASE, F_RDLCK) == 0 || errno != EAGAIN) return file;
+  return Error{Code::conflict, "a process has the file open for writing"};
+}
+
 ManifestFile read_one(const fs::path& path) {
   ManifestFile file;
-  file.name = addon_name(path);
   file.path = path.string();
   std::error_code ec;
   if (fs::file_size(path, ec) > kMaxFile && !ec) {
     file.problem = "larger than " + std::to_string(kMaxFile >> 20U) + " MB";
     return file;
   }
-  Result<std::string> text = files::read(path.string());
+  const Result<UniqueFd> lease = exclude_writers(path);
+  Result<std::string> text =
+      lease ? files::read(path.string()) : Result<std::string>(lease.error());
   if (!text) {
     file.problem = text.error().message;
     return file;
@@ -116,11 +139,15 @@ ManifestFiles read_manifests(const std::vector<std::string>& directories) {
     }
   }
   std::sort(found.begin(), found.end());
+  std::set<std::string> names;
   for (const fs::path& path : found) {
+    std::string name = addon_name(path);
+    // Files that shared an Addon would take each other's objects for removed ones.
+    if (!names.insert(name).second) name += "-" + pki::sha256_hex(path.string()).substr(0, 8);
     if (skipped.contains(path.string())) {
-      out.skipped.push_back(addon_name(path));
+      out.skipped.push_back(std::move(name));
     } else {
-      out.files.push_back(read_one(path));
+      out.files.emplace_back(read_one(path)).name = std::move(name);
     }
   }
   return out;
@@ -134,6 +161,7 @@ Result<std::vector<Value>> parse_manifest(std::string_view text) {
   for (std::size_t i = 0; i < documents.size(); ++i) {
     SKIFF_CHECK(add(std::move(documents[i]), i + 1, out));
   }
+  if (out.empty()) return Error{Code::bad_request, "the file defines no objects"};
   std::stable_sort(out.begin(), out.end(),
                    [](const Value& a, const Value& b) { return rank(a) < rank(b); });
   return out;

@@ -11,7 +11,8 @@
 namespace skiff::app {
 
 struct ManifestFile {
-  // The Addon's name: the sanitized file name up to the first dot.
+  // The Addon's name: the sanitized file name up to the first dot, with a hash of the path if an
+  // earlier file has the same name.
   std::string name;
   std::string path;
   std::string text;
@@ -30,7 +31,8 @@ struct ManifestFiles {
 ManifestFiles read_manifests(const std::vector<std::string>& directories);
 
 // Parses a file, flattening Lists, and orders namespaces and CRDs before their dependents. Removes
-// server-populated fields. Fails with bad_request, naming a document that is not an object.
+// server-populated fields. Fails with bad_request, naming a document that is not an object, and if
+// there is no document.
 Result<std::vector<api::Value>> parse_manifest(std::string_view text);
 
 // A reference to an object from a manifest, as recorded in its Addon.

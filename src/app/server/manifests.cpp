@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/helpers/condition_updates.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/linux/directory_watcher.hpp"
 #include "skiff/registry/scan.hpp"
 
@@ -13,13 +14,17 @@ using api::ObjectPtr;
 using api::Value;
 
 constexpr const char* kManager = "skiff-manifests";
+constexpr const char* kPrune = "skiff.io/prune";
+constexpr const char* kObjects = "objects";
+constexpr const char* kRemovedObjects = "removedObjects";
 constexpr const char* kNamespace = "kube-system";
 const client::Ref kAddons{"k3s.cattle.io", "v1", "addons", kNamespace};
 
 constexpr Duration kSettleDelay = 50ms;  // editors write in several steps
 constexpr Duration kInitialRetry = 200ms;
-constexpr Duration kLastRetry = 30s;
-constexpr Duration kPollPeriod = 60s;  // fallback without inotify
+constexpr Duration kResyncPeriod = 15s;  // as in k3s
+constexpr Duration kPruneDelay = 30s;    // for which no file may have changed
+constexpr Duration kPollPeriod = 60s;    // fallback without inotify
 
 constexpr const char* kDefinition = R"(
 apiVersion: apiextensions.k8s.io/v1
@@ -72,13 +77,23 @@ const Value& applied_condition(const Value& addon) {
   return addon["status"]["conditions"][std::size_t{0}];
 }
 
-Value status_of(const std::vector<ManifestObject>& objects, Value condition) {
+Value records_of(const std::vector<ManifestObject>& objects) {
   Value list = Value::array();
   for (const ManifestObject& object : objects) list.push_back(object.to_record());
-  Value status = Value::object();
-  status.set("conditions", Value::array({std::move(condition)}));
-  status.set("objects", std::move(list));
-  return status;
+  return list;
+}
+
+std::string names_of(const std::vector<ManifestObject>& objects) {
+  const std::size_t more = objects.size() - 1;
+  return objects.front().to_string() + (more == 0 ? "" : " and " + std::to_string(more) + " more");
+}
+
+// Whether deleting an object of this kind can delete data. What the controller of a custom resource
+// deletes is unknown: for a HelmChart, it is a release with its claims.
+bool may_hold_data(const api::Resource& resource) {
+  return resource.custom != nullptr || resource.is("", "namespaces") ||
+         resource.is("", "persistentvolumeclaims") || resource.is("", "persistentvolumes") ||
+         resource.is("apiextensions.k8s.io", "customresourcedefinitions");
 }
 
 }  // namespace
@@ -113,8 +128,9 @@ Task<void> ManifestController::run() {
     const bool settled = co_await sync_files(std::move(seen));
     std::optional<Duration> limit;
     if (blind) limit = kPollPeriod;
+    if (!addons_.empty()) limit = kResyncPeriod;
     if (!settled) limit = retry;
-    retry = settled ? kInitialRetry : std::min(retry * 2, kLastRetry);
+    retry = settled ? kInitialRetry : std::min(retry * 2, kResyncPeriod);
     const bool changed = co_await notices.changed(limit);
     if (changed) co_await env_.clock->sleep_for(kSettleDelay);
   }
@@ -131,7 +147,11 @@ Task<bool> ManifestController::sync_files(ManifestFiles seen) {
   auto read = [path = options_.record] { return ManifestRecord::read(path); };
   const ManifestRecord before = co_await env_.blocking->run(std::move(read));
   const std::vector<std::string> removed = removed_manifests(before, seen);
-  if (seen.files.empty() && removed.empty()) co_return true;
+  if (seen.files.empty() && removed.empty()) {
+    addons_.clear();
+    versions_.clear();
+    co_return true;
+  }
   Result<void> ready = co_await define_addons();
   if (ready) ready = co_await read_addons();
   if (!ready) {
@@ -143,30 +163,53 @@ Task<bool> ManifestController::sync_files(ManifestFiles seen) {
   for (const ManifestFile& file : seen.files) record.applied[file.name] = file.path;
   if (!(record == before)) co_await keep(&record);
 
-  now_.clear();
-  for (const ManifestFile& file : seen.files) {
-    const auto documents = parse_manifest(file.text);
-    if (!documents) continue;
-    for (const Value& d : *documents) {
-      now_[file.name].insert(placed(ManifestObject::of(d)).identity());
-    }
-  }
+  const ManifestRecord applying = record;
+
+  update_versions(seen);
   bool settled = true;
   for (const ManifestFile& file : seen.files) {
-    if (!co_await apply(&file)) settled = false;
+    const Result<void> synced = co_await sync_file(&file);
+    if (!synced) {
+      log::warn("app", "failed to sync a manifest",
+                {{"file", file.path}, {"error", synced.error()}});
+    }
+    settled = settled && synced && versions_.at(file.name).done;
   }
   for (const std::string& name : removed) {
-    const Result<void> done = co_await remove_file(name);
-    if (done) {
-      record.applied.erase(name);
-    } else {
-      log::warn("app", "failed to delete the objects of a removed manifest",
-                {{"addon", name}, {"error", done.error()}});
-      settled = false;
-    }
+    const Result<bool> gone = co_await sync_missing_file(name);
+    if (gone && *gone) record.applied.erase(name);
+    if (gone) continue;
+    log::warn("app", "failed to update the Addon of a missing manifest",
+              {{"addon", name}, {"error", gone.error()}});
+    settled = false;
   }
-  if (!removed.empty()) co_await keep(&record);
+  if (!(record == applying)) co_await keep(&record);
   co_return settled;
+}
+
+void ManifestController::update_versions(const ManifestFiles& seen) {
+  auto earlier = std::exchange(versions_, {});
+  wanted_.clear();
+  for (const ManifestFile& file : seen.files) {
+    Version& version = versions_[file.name];
+    auto known = earlier.extract(file.name);
+    if (known && known.mapped().checksum == file.checksum &&
+        known.mapped().problem == file.problem) {
+      version = std::move(known.mapped());
+    } else {
+      changed_at_ = env_.clock->now();
+      version.checksum = file.checksum;
+      version.problem = file.problem;
+      if (!file.problem.empty()) continue;
+      const auto documents = parse_manifest(file.text);
+      if (!documents) version.invalid = documents.error().message;
+      if (!documents) continue;
+      for (const Value& document : *documents)
+        version.objects.push_back(ManifestObject::of(document));
+    }
+    for (const ManifestObject& object : version.objects) wanted_.insert(placed(object).identity());
+  }
+  if (!earlier.empty()) changed_at_ = env_.clock->now();
 }
 
 // The Addon CRD is created on demand, because most clusters have no manifests.
@@ -194,88 +237,131 @@ Task<Result<void>> ManifestController::read_addons() {
   co_return Result<void>();
 }
 
-ManifestObject ManifestController::placed(ManifestObject object) const {
+api::ResourcePtr ManifestController::resource_of(const ManifestObject& object) const {
   const auto gv = api::GroupVersion::parse(object.api_version);
-  const auto resource =
-      gv ? registry_.catalog().find_kind(gv->group, gv->version, object.kind) : api::ResourcePtr();
+  if (!gv) return {};
+  return registry_.catalog().find_kind(gv->group, gv->version, object.kind);
+}
+
+ManifestObject ManifestController::placed(ManifestObject object) const {
+  const api::ResourcePtr resource = resource_of(object);
   if (!resource) return object;
   if (!resource->namespaced) object.ns.clear();
   if (resource->namespaced && object.ns.empty()) object.ns = "default";
   return object;
 }
 
-std::vector<ManifestObject> ManifestController::objects_of(const std::string& addon) const {
-  std::vector<ManifestObject> out;
+ManifestController::Objects ManifestController::recorded(const std::string& addon,
+                                                         std::string_view list) const {
+  Objects out;
   const auto known = addons_.find(addon);
   if (known == addons_.end()) return out;
-  for (const Value& record : (*known->second)["status"]["objects"].items()) {
-    out.push_back(ManifestObject::from_record(record));
+  for (const Value& record : (*known->second)["status"][list].items()) {
+    out.push_back(placed(ManifestObject::from_record(record)));
   }
   return out;
 }
 
-// An object that moves from one file to another stays.
-std::set<std::string> ManifestController::wanted_by_others(const std::string& addon) const {
-  std::set<std::string> out;
-  for (const auto& [name, identities] : now_) {
-    if (name != addon) out.insert(identities.begin(), identities.end());
-  }
-  for (const auto& [name, other] : addons_) {
-    if (name == addon || now_.contains(name)) continue;
-    for (const ManifestObject& object : objects_of(name)) out.insert(object.identity());
-  }
-  return out;
-}
-
-Task<bool> ManifestController::apply(const ManifestFile* file) {
-  // Apply every file once after startup, and then only when it changes.
-  const std::string state = file->name + " " + file->checksum + file->problem;
-  if (settled_.contains(state) && addons_.contains(file->name)) co_return true;
+// Applies a file once after startup and after each change, and in between only what is missing.
+Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
+  Version& version = versions_.at(file->name);
+  const auto addon = addons_.find(file->name);
+  const bool known = version.done && addon != addons_.end();
   Outcome outcome;
-  Result<std::vector<Value>> documents = Error{Code::not_found, file->problem};
-  if (file->problem.empty()) documents = parse_manifest(file->text);
-  if (documents) {
-    outcome = co_await apply_objects(std::move(*documents));
-    std::set<std::string> kept = wanted_by_others(file->name);
-    kept.merge(std::set<std::string>(now_[file->name]));
-    const Result<void> pruned = co_await prune(objects_of(file->name), &kept);
-    if (!pruned && outcome.reason.empty()) {
-      outcome.reason = "PruneFailed";
-      outcome.message = pruned.error().message;
-      outcome.may_recover = true;
-    }
-  } else {
-    // Keep all objects of an unreadable file, so that a partial write deletes nothing.
-    outcome.objects = objects_of(file->name);
-    outcome.reason = file->problem.empty() ? "ParseManifestFailed" : "ReadManifestFailed";
-    outcome.message = documents.error().message;
+  // The Addon may be that of a missing file with the same name, whose objects stay.
+  if (addon != addons_.end() && (*addon->second)["spec"]["source"].as_string() == file->path) {
+    outcome.objects = recorded(file->name, kObjects);
+    outcome.removed = recorded(file->name, kRemovedObjects);
   }
-  const bool settled = !outcome.may_recover;
-  const Result<void> recorded = co_await note(file, std::move(outcome));
-  if (!recorded) {
-    log::warn("app", "failed to update Addon status",
-              {{"file", file->path}, {"error", recorded.error()}});
-    co_return false;
+  if (!version.usable()) {
+    if (known) co_return Result<void>();
+    outcome.reason = version.problem.empty() ? "ParseManifestFailed" : "ReadManifestFailed";
+    outcome.message = version.problem + version.invalid;
+    SKIFF_CO_CHECK(co_await note(file, std::move(outcome)));
+    version.done = true;
+    co_return Result<void>();
   }
-  std::erase_if(settled_, [&](const std::string& s) { return s.starts_with(file->name + " "); });
-  if (settled) settled_.insert(state);
-  co_return settled;
+  std::set<std::string> missing;
+  if (known) {
+    auto find = find_missing(version.objects);
+    SKIFF_CO_TRY(missing, co_await std::move(find));
+    if (missing.empty() && outcome.removed.empty()) co_return Result<void>();
+  }
+  Objects earlier = std::move(outcome.removed);
+  earlier.insert(earlier.end(), outcome.objects.begin(), outcome.objects.end());
+  version.done = false;
+  outcome.message = version.warnings;
+  if (!known || !missing.empty()) {
+    SKIFF_CO_TRY(std::vector<Value> documents, parse_manifest(file->text));
+    auto apply = apply_objects(std::move(documents), std::move(missing));
+    outcome = co_await std::move(apply);
+    version.warnings = outcome.message;
+  }
+  // An object may be on its way to a file that is still being written.
+  const bool prunes =
+      outcome.reason.empty() && env_.clock->now() - changed_at_ >= kPruneDelay &&
+      std::ranges::all_of(versions_, [](const auto& v) { return v.second.usable(); });
+  auto find = find_leftovers(std::move(earlier));
+  SKIFF_CO_TRY(const Objects leftovers, co_await std::move(find));
+  outcome.removed.clear();
+  for (const ManifestObject& object : leftovers) {
+    Result<bool> deleted = false;
+    if (prunes) deleted = co_await prune(object);
+    if (!deleted || !*deleted) outcome.removed.push_back(object);
+    if (deleted) continue;
+    outcome.reason = "PruneFailed";
+    outcome.message = object.to_string() + ": " + deleted.error().message;
+  }
+  const bool applied = outcome.reason.empty();
+  if (applied && !outcome.removed.empty()) {
+    outcome.message += outcome.message.empty() ? "" : "; ";
+    outcome.message += "removed from the file but not deleted: " + names_of(outcome.removed);
+  }
+  SKIFF_CO_CHECK(co_await note(file, std::move(outcome)));
+  version.done = applied;  // another manifest or a user may fix a failure
+  co_return Result<void>();
 }
 
-Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<Value> documents) {
+Task<Result<registry::ItemPtr>> ManifestController::fetch(ManifestObject object) {
+  registry::Target target{resource_of(object), object.ns, object.name, ""};
+  if (!target.resource) co_return registry::ItemPtr();
+  auto request = registry_.fetch(std::move(target), registry::ListOptions());
+  Result<registry::ItemPtr> item = co_await std::move(request);
+  if (!item && item.error().code == Code::not_found) co_return registry::ItemPtr();
+  co_return item;
+}
+
+Task<Result<std::set<std::string>>> ManifestController::find_missing(Objects objects) {
+  std::set<std::string> out;
+  for (ManifestObject& object : objects) {
+    object = placed(object);
+    // These end, and are then deleted by their controllers. They must not run again.
+    const api::ResourcePtr resource = resource_of(object);
+    if (resource && (resource->is("batch", "jobs") || resource->is("", "pods"))) continue;
+    SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
+    if (item) continue;
+    log::info("app", "an object of a manifest is missing", {{"object", object.to_string()}});
+    out.insert(object.identity());
+  }
+  co_return out;
+}
+
+Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<Value> documents,
+                                                                    std::set<std::string> only) {
   Outcome out;
   std::vector<std::string> warnings;
   std::size_t failed = 0;
   for (Value& document : documents) {
     const ManifestObject object = placed(ManifestObject::of(document));
     out.objects.push_back(object);
+    wanted_.insert(object.identity());  // its kind may have been unknown a moment ago
+    if (!only.empty() && !only.contains(object.identity())) continue;
     const Result<void> applied = co_await apply_object(std::move(document), &warnings);
     if (applied) continue;
     if (failed++ == 0) out.message = object.to_string() + ": " + applied.error().message;
   }
   if (failed != 0) {
     out.reason = "ApplyManifestFailed";
-    out.may_recover = true;  // another manifest or a user may fix it
     if (failed > 1) out.message += " (and " + std::to_string(failed - 1) + " more)";
     co_return out;
   }
@@ -288,9 +374,8 @@ Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<
 Task<Result<void>> ManifestController::apply_object(Value document,
                                                     std::vector<std::string>* warnings) {
   const ManifestObject object = placed(ManifestObject::of(document));
-  SKIFF_CO_TRY(const auto gv, api::GroupVersion::parse(object.api_version));
   registry::Target target;
-  target.resource = registry_.catalog().find_kind(gv.group, gv.version, object.kind);
+  target.resource = resource_of(object);
   if (!target.resource) {
     co_return Error{Code::not_found, "no matches for kind \"" + object.kind + "\" in version \"" +
                                          object.api_version + "\""};
@@ -310,58 +395,105 @@ Task<Result<void>> ManifestController::apply_object(Value document,
   const auto written = co_await registry_.patch(std::move(target), api::PatchType::apply,
                                                 std::move(document), std::move(context));
   if (!written) co_return written.error();
+  if (registry::object_of(written->item)->deleting()) {
+    co_return Error{Code::conflict, "it is being deleted, and will be created again afterwards"};
+  }
   co_return Result<void>();
 }
 
-Task<Result<void>> ManifestController::prune(std::vector<ManifestObject> objects,
-                                             const std::set<std::string>* kept) {
-  Result<void> out;
-  // Delete in reverse order, so that namespaces and CRDs outlive their objects.
-  for (auto object = objects.rbegin(); object != objects.rend(); ++object) {
-    if (kept->contains(object->identity())) continue;
-    ManifestObject one = *object;
-    const Result<void> removed = co_await remove_object(std::move(one));
-    if (!removed) out = annotate(removed.error(), object->to_string());
+Task<Result<ManifestController::Objects>> ManifestController::find_leftovers(Objects objects) {
+  Objects out;
+  for (const ManifestObject& object : objects) {
+    if (wanted_.contains(object.identity())) continue;
+    SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
+    if (item && is_applied_by_us(item)) out.push_back(object);
   }
   co_return out;
 }
 
-Task<Result<void>> ManifestController::remove_object(ManifestObject object) {
-  SKIFF_CO_TRY(const auto gv, api::GroupVersion::parse(object.api_version));
-  const auto resource = registry_.catalog().find_kind(gv.group, gv.version, object.kind);
-  if (!resource) co_return Result<void>();  // went with its definition
-  registry::Target target{resource, object.ns, object.name, ""};
-  const auto present = co_await registry_.fetch(target, registry::ListOptions());
-  if (!present && present.error().code == Code::not_found) co_return Result<void>();
-  if (!present) co_return present.error();
-  const ObjectPtr known = registry::object_of(*present);
-  // Leave an object alone if another client has recreated it.
-  if (known->deleting() || !is_applied_by_us(*present)) co_return Result<void>();
+Task<Result<bool>> ManifestController::prune(ManifestObject object) {
+  const api::ResourcePtr resource = resource_of(object);
+  if (!resource || may_hold_data(*resource)) co_return false;
+  // It may be in a file that is skipped or missing, or on another server.
+  for (const auto& [name, addon] : addons_) {
+    if (versions_.contains(name)) continue;
+    for (const ManifestObject& other : recorded(name, kObjects)) {
+      if (other.identity() == object.identity()) co_return false;
+    }
+  }
+  SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
+  if (!item || !is_applied_by_us(item)) co_return false;
+  const ObjectPtr present = registry::object_of(item);
+  if (present->annotations()[kPrune].as_string() != "true") co_return false;
+  auto check = owns_storage(present->uid());
+  SKIFF_CO_TRY(const bool owner, co_await std::move(check));
+  if (owner) co_return false;
   client::DeleteOptions options;
   options.propagation_policy = "Background";
-  options.uid = known->uid();
-  const client::Ref at{gv.group,  gv.version,  std::string(resource->plural),
-                       object.ns, object.name, ""};
+  options.uid = present->uid();
+  const client::Ref at{std::string(resource->group),
+                       std::string(resource->version),
+                       std::string(resource->plural),
+                       object.ns,
+                       object.name,
+                       ""};
   const auto removed = co_await client_.remove(at, options);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   log::info("app", "deleted object that was removed from its manifest",
             {{"object", object.to_string()}});
-  co_return Result<void>();
+  co_return true;
 }
 
-Task<Result<void>> ManifestController::remove_file(std::string name) {
+// Whether the garbage collector would delete a claim, a volume or a namespace with the object
+// `uid`, as it does the claims of a StatefulSet with persistentVolumeClaimRetentionPolicy Delete.
+Task<Result<bool>> ManifestController::owns_storage(std::string uid) {
+  using namespace client::resources;
+  const client::Ref kinds[] = {kPersistentVolumeClaims, kPersistentVolumes, kNamespaces};
+  const client::ListOptions all;
+  std::vector<ObjectPtr> dependents;
+  for (const client::Ref& kind : kinds) {
+    SKIFF_CO_TRY(const client::List list, co_await client_.list(kind, all));
+    dependents.insert(dependents.end(), list.items.begin(), list.items.end());
+  }
+  std::set<std::string> visited;
+  while (!dependents.empty()) {
+    const ObjectPtr dependent = std::move(dependents.back());
+    dependents.pop_back();
+    const auto owners = api::metav1::ObjectMeta(dependent->metadata()).owner_references();
+    for (const auto owner : owners) {
+      if (owner.uid() == uid) co_return true;
+      if (!visited.insert(owner.uid()).second) continue;
+      const ManifestObject named{owner.api_version(), owner.kind(), dependent->ns(), owner.name()};
+      const ManifestObject object = placed(named);
+      SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
+      if (item) dependents.push_back(registry::object_of(item));
+    }
+  }
+  co_return false;
+}
+
+Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
   const auto known = addons_.find(name);
-  if (known == addons_.end()) co_return Result<void>();
-  const ObjectPtr addon = known->second;
-  const std::set<std::string> kept = wanted_by_others(name);
-  SKIFF_CO_CHECK(co_await prune(objects_of(name), &kept));
+  if (known == addons_.end()) co_return true;
+  ManifestFile file;
+  file.name = name;
+  file.path = (*known->second)["spec"]["source"].as_string();
+  Outcome outcome{recorded(name, kObjects), recorded(name, kRemovedObjects), "ManifestMissing", ""};
+  Objects objects = outcome.objects;
+  objects.insert(objects.end(), outcome.removed.begin(), outcome.removed.end());
+  auto find = find_leftovers(std::move(objects));
+  SKIFF_CO_TRY(const Objects leftovers, co_await std::move(find));
+  if (!leftovers.empty()) {
+    outcome.message = "the file is missing; not deleted: " + names_of(leftovers);
+    SKIFF_CO_CHECK(co_await note(&file, std::move(outcome)));
+    co_return false;
+  }
   const client::Ref at = kAddons.at(kNamespace, name);
   const auto removed = co_await client_.remove(at);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   addons_.erase(name);
-  std::erase_if(settled_, [&](const std::string& s) { return s.starts_with(name + " "); });
-  log::info("app", "manifest removed", {{"file", (*addon)["spec"]["source"].as_string()}});
-  co_return Result<void>();
+  log::info("app", "manifest removed", {{"file", file.path}});
+  co_return true;
 }
 
 // Writes the Addon, and an Event where something has changed.
@@ -384,7 +516,10 @@ Task<Result<void>> ManifestController::note(const ManifestFile* file, Outcome ou
   next.set("spec", Value::object({{"source", file->path}, {"checksum", file->checksum}}));
   const bool news = !(last["message"] == condition["message"]) || !same_status ||
                     !(before["spec"] == next["spec"]);
-  next.set("status", status_of(outcome.objects, std::move(condition)));
+  Value& status = next.member("status");
+  status.set("conditions", Value::array({std::move(condition)}));
+  status.set(kObjects, records_of(outcome.objects));
+  if (!outcome.removed.empty()) status.set(kRemovedObjects, records_of(outcome.removed));
   if (before["spec"] == next["spec"] && before["status"] == next["status"]) {
     co_return Result<void>();
   }

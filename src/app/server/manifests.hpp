@@ -1,10 +1,10 @@
 // Auto-deploying manifests: keeps the cluster in sync with the manifests directory.
 //
 // Files are applied at startup and on change, with forced server-side apply as the field manager
-// "skiff-manifests". Objects removed from a file, or whose file is removed, are deleted unless
-// another file contains them or they were recreated by another client. As in k3s, each file has an
-// Addon (k3s.cattle.io/v1) in kube-system, whose status and Events report results and errors. See
-// docs/guides/manifests-and-helm.md.
+// "skiff-manifests". Their objects are created again if they go missing. An object is deleted only
+// if it has the annotation skiff.io/prune, holds no data, and was removed from a file that is still
+// there and valid. As in k3s, each file has an Addon (k3s.cattle.io/v1) in kube-system, whose
+// status and Events report results and errors. See docs/guides/manifests-and-helm.md.
 //
 // Each server handles its own directories.
 #pragma once
@@ -34,27 +34,49 @@ class ManifestController {
   Task<bool> sync_files(ManifestFiles seen);
 
  private:
+  using Objects = std::vector<ManifestObject>;
   struct Outcome {
-    std::vector<ManifestObject> objects;  // the objects applied from the file
-    std::string reason;                   // "" when everything was applied
-    std::string message;                  // what went wrong, or what the API server warned of
-    bool may_recover = false;
+    Objects objects;      // the objects of the file's last valid version
+    Objects removed;      // no longer in any file, but still in the cluster
+    std::string reason;   // "" when everything was applied
+    std::string message;  // what went wrong, or what the API server warned of
+  };
+  // One version of a file.
+  struct Version {
+    std::string checksum;
+    std::string problem;  // why it cannot be read
+    std::string invalid;  // why it cannot be parsed
+    Objects objects;      // not yet placed()
+    bool done = false;    // applied, or found unusable, and its Addon says so
+    std::string warnings;
+    bool usable() const { return problem.empty() && invalid.empty(); }
   };
   Task<void> run();
   Task<void> keep(const ManifestRecord* record);
   Task<Result<void>> define_addons();
   Task<Result<void>> read_addons();
-  Task<bool> apply(const ManifestFile* file);
-  Task<Outcome> apply_objects(std::vector<api::Value> documents);
+  void update_versions(const ManifestFiles& seen);
+  Task<Result<void>> sync_file(const ManifestFile* file);
+  // Returns the identities of the objects that should be created again.
+  Task<Result<std::set<std::string>>> find_missing(Objects objects);
+  // Applies the documents with the identities in `only`, or all if it is empty.
+  Task<Outcome> apply_objects(std::vector<api::Value> documents, std::set<std::string> only);
   Task<Result<void>> apply_object(api::Value document, std::vector<std::string>* warnings);
-  Task<Result<void>> remove_file(std::string name);
-  Task<Result<void>> prune(std::vector<ManifestObject> objects, const std::set<std::string>* kept);
-  Task<Result<void>> remove_object(ManifestObject object);
+  // Returns null if the object or its kind does not exist.
+  Task<Result<registry::ItemPtr>> fetch(ManifestObject object);
+  // Returns those of `objects` that exist and are in none of this server's usable files.
+  Task<Result<Objects>> find_leftovers(Objects objects);
+  // Deletes the object if that is allowed. Returns whether it is deleted.
+  Task<Result<bool>> prune(ManifestObject object);
+  Task<Result<bool>> owns_storage(std::string uid);
+  // Returns true once the Addon is gone, which it is when none of its objects is left.
+  Task<Result<bool>> sync_missing_file(std::string name);
   Task<Result<void>> note(const ManifestFile* file, Outcome outcome);
+  api::ResourcePtr resource_of(const ManifestObject& object) const;
   // Sets the namespace to "default" or clears it, according to the kind's scope.
   ManifestObject placed(ManifestObject object) const;
-  std::vector<ManifestObject> objects_of(const std::string& addon) const;
-  std::set<std::string> wanted_by_others(const std::string& addon) const;
+  // Returns a list in an Addon's status.
+  Objects recorded(const std::string& addon, std::string_view list) const;
 
   Env env_;
   registry::Registry& registry_;
@@ -62,10 +84,11 @@ class ManifestController {
   registry::DirectClient direct_;
   client::Client& client_ = direct_;
   client::EventRecorder events_;
-  std::map<std::string, api::ObjectPtr> addons_;      // by name
-  std::map<std::string, std::set<std::string>> now_;  // object identities by file, in this pass
+  std::map<std::string, api::ObjectPtr> addons_;  // by name
+  std::map<std::string, Version> versions_;       // of the files that are there, by name
+  std::set<std::string> wanted_;                  // identities of their objects
+  TimePoint changed_at_;                          // when a file last changed, came or went
   bool defined_ = false;
-  std::set<std::string> settled_;  // names and checksums already processed
 };
 
 }  // namespace skiff::app

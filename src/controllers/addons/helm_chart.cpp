@@ -26,6 +26,10 @@ const Value& job_end_of(const Value& job, const char* type) {
   return api::find_condition(job["status"], type)["status"];
 }
 
+bool is_job_of(const api::Object& job, const api::Object& chart) {
+  return job.labels()[kHelmChartLabel].as_string() == chart.name();
+}
+
 class HelmController final : public LoopController {
  public:
   HelmController(Context context, HelmSettings settings)
@@ -168,6 +172,12 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   }
   HelmInstall plan = plan_install(**complete, more, secrets, settings_);
   const ObjectPtr job = jobs_.get(chart->ns(), install_job_name(chart->root()));
+  if (job && !is_job_of(*job, *chart)) {
+    event(*chart, "Warning", "JobConflict",
+          "the Job " + job->name() + " does not belong to this HelmChart; delete or rename it");
+    outcome.requeue_after = kMaxWait;
+    co_return outcome;
+  }
   if (job && !job->deleting() && job->annotations()[kHelmHash].as_string() != plan.hash) {
     client::DeleteOptions options;
     options.propagation_policy = "Foreground";  // wait for its pod to terminate
@@ -238,7 +248,7 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
     co_return outcome;
   }
   const ObjectPtr installing = jobs_.get(chart->ns(), install_job_name(chart->root()));
-  if (installing) {
+  if (installing && is_job_of(*installing, *chart)) {
     if (installing->deleting()) co_return outcome;
     client::DeleteOptions options;
     options.propagation_policy = "Foreground";

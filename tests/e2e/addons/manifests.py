@@ -21,6 +21,13 @@ spec:
     image: {tag: one}
 """
 
+CLAIM = """---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+"""
+
 # Prints the arguments, environment and values that a HelmChart job receives.
 TELL = 'echo "args $0 $@"; echo "chart $CHART in $TARGET_NAMESPACE"; cat /config/*.yaml'
 
@@ -37,23 +44,46 @@ class Test:
     def value(self, name):
         return self.cluster.kubectl("get", "configmap", name, "-o", "jsonpath={.data.a}", ok=False).stdout
 
-    def files_are_applied_changed_and_pruned(self):
+    def files_are_applied_and_changed(self):
         self.files.mkdir()
         (self.files / "app.yaml").write_text(config_map("one", "1") + config_map("two", "2"))
         self.cluster.start()
         wait_for("both", lambda: self.value("one") == "1" and self.value("two") == "2")
         (self.files / "app.yaml").write_text(config_map("one", "new"))
-        wait_for("the change", lambda: self.value("one") == "new" and self.value("two") == "")
+        wait_for("the change", lambda: "not deleted: ConfigMap default/two" in self.addons())
+        check(self.value("one") == "new" and self.value("two") == "2", "an object was pruned unasked")
 
-    def a_replaced_object_is_not_pruned(self):
-        (self.files / "other.yaml").write_text(config_map("replaced", "1"))
-        wait_for("the object", lambda: self.value("replaced") == "1")
-        self.cluster.kubectl("delete", "configmap", "replaced")
-        # The data looks like an entry of managedFields.
-        self.cluster.kubectl("create", "configmap", "replaced", "--from-literal=a=2", "--from-literal=manager=skiff-manifests")
-        (self.files / "other.yaml").unlink()
-        wait_for("pruning", lambda: "/other" not in self.cluster.kubectl("get", "addons", "-A", "-o", "name").stdout)
-        check(self.value("replaced") == "2", "the user's ConfigMap was deleted")
+    def addons(self):
+        return self.cluster.kubectl("get", "addons", "-A").stdout
+
+    def a_file_that_is_being_replaced_deletes_nothing(self):
+        file = self.files / "store.yaml"
+        text = config_map("first", "1") + CLAIM
+        file.write_text(text)
+        wait_for("the claim", lambda: "data" in self.cluster.kubectl("get", "pvc").stdout)
+        uid = self.cluster.json("get", "pvc", "data")["metadata"]["uid"]
+        file.unlink()
+        wait_for("the missing file", lambda: "the file is missing" in self.addons())
+        file.write_text("")
+        wait_for("the empty file", lambda: "defines no objects" in self.addons())
+        with open(file, "w") as writer:
+            print(config_map("first", "partial"), file=writer, flush=True)
+            (self.files / "unrelated.txt").touch()
+            wait_for("the open file", lambda: "open for writing" in self.addons())
+            check(self.value("first") == "1", "a file was applied while it was being written")
+            writer.seek(0)
+            writer.truncate()
+            writer.write(text)
+        wait_for("the whole file", lambda: "False" not in self.addons())
+        check(self.cluster.json("get", "pvc", "data")["metadata"]["uid"] == uid, "the claim was deleted")
+
+    def an_object_that_was_terminating_is_applied_again(self):
+        self.cluster.kubectl("patch", "configmap", "first", "-p", '{"metadata": {"finalizers": ["test.example/hold"]}}')
+        self.cluster.kubectl("delete", "configmap", "first", "--wait=false")
+        (self.files / "store.yaml").write_text(config_map("first", "2") + CLAIM)
+        wait_for("the report", lambda: "is being deleted" in self.addons())
+        self.cluster.kubectl("patch", "configmap", "first", "-p", '{"metadata": {"finalizers": null}}')
+        wait_for("the object", lambda: self.value("first") == "2")
 
     def what_goes_wrong_is_told(self):
         (self.files / "bad.yaml").write_text("apiVersion: v1\nkind: Service\nmetadata: {name: bad}\nspec: {ports: [{port: 99999}]}\n")
@@ -69,13 +99,18 @@ class Test:
         self.cluster.stop()
         (self.files / "app.yaml").unlink()
         self.cluster.start()
-        wait_for("the removal", lambda: self.value("one") == "")
+        wait_for("the report", lambda: "the file is missing" in self.addons())
+        check(self.value("one") == "new", "the objects of a missing file were deleted")
 
     def a_helm_chart_gets_its_job(self):
         archive = self.cluster.data / "helm.tar"
         harness.docker_archive(archive, "example/helm:1", None, ["/bin/sh", "-c", TELL])
         self.cluster.image("import", str(archive))
+        self.cluster.kubectl("-n", "kube-system", "create", "job", "helm-install-web", "--image=example/helm:1")
         (self.files / "chart.yaml").write_text(CHART)
+        wait_for("a conflict", lambda: "JobConflict" in self.cluster.kubectl("get", "events", "-n", "kube-system").stdout)
+        self.cluster.kubectl("-n", "kube-system", "delete", "job", "helm-install-web")
+        self.cluster.kubectl("-n", "kube-system", "label", "helmchart", "web", "retry=now")
         wait_for("the chart", lambda: self.cluster.kubectl("get", "helmchart", "-n", "kube-system", "web", ok=False).returncode == 0)
 
         def said():
@@ -93,6 +128,8 @@ class Test:
 
     def a_chart_without_a_release_goes_at_once(self):
         (self.files / "chart.yaml").unlink()
+        wait_for("the report", lambda: "not deleted: HelmChart kube-system/web" in self.addons())
+        self.cluster.kubectl("-n", "kube-system", "delete", "helmchart", "web")
         wait_for("no chart", lambda: "web" not in self.cluster.kubectl("get", "helmchart,job", "-A").stdout)
 
     def every_built_in_field_is_described(self):
@@ -127,7 +164,8 @@ def main():
     harness.enter_namespace()
     test = Test()
     return harness.run_steps("manifests", [
-        test.files_are_applied_changed_and_pruned, test.a_replaced_object_is_not_pruned, test.what_goes_wrong_is_told,
+        test.files_are_applied_and_changed, test.a_file_that_is_being_replaced_deletes_nothing,
+        test.an_object_that_was_terminating_is_applied_again, test.what_goes_wrong_is_told,
         test.files_removed_while_the_server_is_away_are_noticed, test.a_helm_chart_gets_its_job,
         test.values_that_change_run_helm_again, test.a_chart_without_a_release_goes_at_once,
         test.every_built_in_field_is_described], test.cluster)
