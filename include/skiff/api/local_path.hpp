@@ -10,5 +10,13 @@ inline constexpr const char* kProvisioner = "skiff.io/local-path";
 inline constexpr const char* kRestoreFrom = "skiff.io/restore-from-volume";
 // Annotation of a PersistentVolume whose data is not retained after deletion.
 inline constexpr const char* kEphemeral = "skiff.io/ephemeral";
+// Annotation of a PersistentVolume that has no directory. A node creates an empty one only for
+// kUnused, which the provisioner sets and the node removes before the first pod starts. The node
+// sets kMissing while the directory of a volume that was used is not there.
+inline constexpr const char* kDirectory = "skiff.io/directory";
+inline constexpr const char* kUnused = "unused";
+inline constexpr const char* kMissing = "missing";
+// Condition of a PVC whose volume is kMissing.
+inline constexpr const char* kDataMissing = "DataMissing";
 
 }  // namespace skiff::api::local_path

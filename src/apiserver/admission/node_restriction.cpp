@@ -5,6 +5,7 @@
 #include "authz/node_authorizer.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
+#include "skiff/api/local_path.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
@@ -137,10 +138,17 @@ Result<void> admit_pod(const std::string& node, const AdmissionRequest& r) {
   return {};
 }
 
-// A node may only remove its finalizer from a PV and report the resized capacity of a PVC.
+// A node may only remove its finalizer from a PV, report that its directory is used or missing, and
+// report the resized capacity of a PVC.
 Result<void> admit_storage(const AdmissionRequest& r) {
   if (!r.object || !r.old) return {};
+  using api::local_path::kDirectory;
+  const auto annotations = corev1::PersistentVolume(*r.object).metadata().annotations();
+  const bool reports_directory =
+      r.target->resource->is("", "persistentvolumes") &&
+      (!annotations.contains(kDirectory) || annotations[kDirectory] == api::local_path::kMissing);
   const auto rest = [&](Value doc) {
+    if (reports_directory) doc.member("metadata").member("annotations").erase(kDirectory);
     const auto claim = api::edit<corev1::PersistentVolumeClaim>(doc);
     if (r.target->subresource.empty()) claim.metadata().clear_finalizers();
     const auto status = claim.status();
@@ -152,7 +160,8 @@ Result<void> admit_storage(const AdmissionRequest& r) {
   };
   if (rest(*r.object) == rest(*r.old)) return {};
   return refused(r,
-                 "a node may only update the resize status of a PVC or the finalizers of a volume");
+                 "a node may only update the resize status of a PVC, or the finalizers of a volume "
+                 "and the state of its directory");
 }
 
 // The name of the CSI driver that mounts `volume`, or "".

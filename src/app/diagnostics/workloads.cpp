@@ -5,6 +5,7 @@
 #include <map>
 
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/local_path.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/core.hpp"
@@ -58,6 +59,13 @@ class Diagnosis {
     check_controllers();
     for (const Value& item : in_.claims["items"].items()) {
       const corev1::PersistentVolumeClaim claim(item);
+      const corev1::PersistentVolumeClaimCondition missing(
+          api::find_condition(claim.status().json(), api::local_path::kDataMissing));
+      if (missing.is_set()) {
+        add("", "persistentvolumeclaims", "pvc", claim.metadata(),
+            {api::local_path::kDataMissing, "has no data: " + missing.message(),
+             "put the directory back, or create it to start with an empty volume"});
+      }
       const std::string& phase = claim.status().phase();
       const corev1::Event event = warning_of(claim.metadata());
       if (phase != "Lost" && (phase != "Pending" || !event.is_set())) continue;

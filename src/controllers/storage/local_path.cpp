@@ -1,7 +1,10 @@
 // The local-path provisioner: creates, expands and deletes PersistentVolumes backed by directories
 // on nodes. It uses the standard provisioner protocol, so it also works with
 // kube-controller-manager's binder.
+#include "skiff/api/local_path.hpp"
 #include "controller.hpp"
+#include "skiff/api/helpers/condition_updates.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "storage/volume_plan.hpp"
 
@@ -10,6 +13,25 @@ namespace {
 
 bool is_ours(const api::Object& volume) {
   return volume.annotations()[kProvisionedBy].as_string() == kLocalPath;
+}
+
+// Gives the status of the volume's claim the condition DataMissing, or removes it.
+void report_missing_data(Value& status, const api::Object& object, std::string now) {
+  using namespace api::local_path;
+  const api::corev1::PersistentVolume volume(object.root());
+  if (volume.metadata().annotations()[kDirectory] == kMissing) {
+    const std::string message = "the directory " + volume.spec().local().path() +
+                                " is missing on node " + volume.metadata().labels()[kLocalNode];
+    api::set_condition(status, Value::object({{"type", kDataMissing},
+                                              {"status", "True"},
+                                              {"reason", "DirectoryNotFound"},
+                                              {"message", message},
+                                              {"lastTransitionTime", std::move(now)}}));
+  } else if (status.has("conditions")) {
+    std::erase_if(status.member("conditions").mutable_items(), [](const Value& condition) {
+      return api::corev1::PersistentVolumeClaimCondition(condition).type() == kDataMissing;
+    });
+  }
 }
 
 // Keys with a namespace are claims, the others volumes.
@@ -30,6 +52,11 @@ class LocalPathProvisioner final : public LoopController {
         if (current) queue.add(current->key());
       });
     }
+    volumes_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+      if (!current || !is_ours(*current)) return;
+      const auto claim = api::corev1::PersistentVolume(current->root()).spec().claim_ref();
+      if (!claim.namespace_().empty()) queue.add({claim.namespace_(), claim.name()});
+    });
     nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
       if (current) return;
       for (const auto& [key, volume] : volumes_.all()) {
@@ -95,6 +122,7 @@ class LocalPathProvisioner final : public LoopController {
       outcome.wrote(volumes_, *volume);
     }
     Value status = bound_status(*claim, *volume);
+    report_missing_data(status, *volume, format_time(context_.env.clock->wall()));
     SKIFF_CO_CHECK(co_await store_status(claims_, claim, std::move(status), &outcome));
     co_return outcome;
   }

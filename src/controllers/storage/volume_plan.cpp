@@ -103,7 +103,10 @@ Result<Value> local_volume(const api::Object& claim, const api::Object& storage_
   for (const auto owner : api::metav1::ObjectMeta(claim.metadata()).owner_references()) {
     if (owner.kind() == "Pod") metadata.member("annotations").set(api::local_path::kEphemeral, "");
   }
-  if (!simulated) metadata.set("finalizers", Value::array({kLocalFinalizer}));
+  if (!simulated) {
+    metadata.set("finalizers", Value::array({kLocalFinalizer}));
+    metadata.member("annotations").set(api::local_path::kDirectory, api::local_path::kUnused);
+  }
   Value spec = Value::object();
   spec.set("capacity",
            Value::object({{"storage", claim["spec"]["resources"]["requests"]["storage"]}}));

@@ -1,5 +1,6 @@
-// Releases this node's local-path directories when their PersistentVolume is deleted, and expires
-// the retained data. The directories are created on first use by a pod (persistent_volumes.cpp).
+// Releases this node's local-path directories when their PersistentVolume is deleted, expires the
+// retained data, and reports directories that are missing. The directories are created on first use
+// by a pod (persistent_volumes.cpp).
 #pragma once
 
 #include <string>

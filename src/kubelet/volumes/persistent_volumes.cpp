@@ -46,6 +46,22 @@ Result<void> prepare(const std::string& path, bool make) {
   return {};
 }
 
+// From now on, a missing directory means that data is lost.
+Task<Result<void>> mark_as_used(client::Client* client, ObjectPtr volume) {
+  const client::Ref ref = kPersistentVolumes.at(volume->key());
+  while (is_unused_volume(*volume)) {
+    Value next = volume->root();
+    next.member("metadata").member("annotations").erase(api::local_path::kDirectory);
+    const auto written = co_await client->update(ref, std::move(next));
+    if (written) break;
+    if (written.error().code != Code::conflict) co_return written.error();
+    SKIFF_CO_TRY(ObjectPtr latest, co_await client->get(ref));
+    if (latest->root() == volume->root()) co_return written.error();
+    volume = std::move(latest);
+  }
+  co_return Result<void>();
+}
+
 Result<void> run(const std::vector<std::string>& words) {
   SKIFF_TRY(const sys::ProgramResult end, sys::run_program({.words = words, .limit = 10min}));
   if (end.status == 0) return {};
@@ -163,14 +179,20 @@ Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume
   const bool block = spec["volumeMode"].as_string() == "Block";
   const bool provisioned =
       volume->annotations()[kProvisionedBy].as_string() == api::local_path::kProvisioner;
-  const bool make =
-      !block && (provisioned || kind == "DirectoryOrCreate" || (!local && kind.empty()));
+  const bool unused = provisioned && is_unused_volume(*volume);
+  const bool make = !block && (unused || kind == "DirectoryOrCreate" || (!local && kind.empty()));
   auto work = [&]() -> Result<void> {
     if (provisioned && path == storage_ + "/" + name)
       SKIFF_CHECK(restore_volume(storage_, *volume));
     return prepare(path, make);
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(work)));
+  if (unused) {
+    const Result<void> marked = co_await mark_as_used(&client_, volume);
+    // The volume of a running pod can appear unused in the cache of an agent that is offline.
+    const bool runs = api::corev1::Pod(pod->root()).status().phase() == "Running";
+    if (!marked && !runs) co_return marked;
+  }
   std::string where = path;
   if (local && !block) {  // a directory of the host's keeps its owner, as upstream has it
     const std::string spare = volume_directory(root_, pod->uid(), "local") + name;

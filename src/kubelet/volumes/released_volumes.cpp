@@ -2,6 +2,8 @@
 
 #include <sys/stat.h>
 
+#include <cerrno>
+#include <cstdio>
 #include <filesystem>
 
 #include "skiff/api/local_path.hpp"
@@ -41,6 +43,10 @@ bool purge(const std::string& storage, const std::string& name) {
 
 }  // namespace
 
+bool is_unused_volume(const api::Object& volume) {
+  return volume.annotations()[api::local_path::kDirectory].as_string() == api::local_path::kUnused;
+}
+
 Result<void> release_volume(const std::string& storage, const api::Object& volume, bool retain) {
   // Derive the path from the name, which has no slash. Never trust the path in the PV.
   const std::string path = storage + "/" + volume.name();
@@ -48,22 +54,46 @@ Result<void> release_volume(const std::string& storage, const api::Object& volum
   const std::string retained = released_dir(storage) + name;
   std::error_code ec;
   if (!retain || name.find('/') != std::string::npos) return sys::remove_tree(path);
-  if (fs::exists(retained, ec)) return sys::remove_tree(path);
-  // A volume that no pod has used has no directory, or its data is still that of its predecessor.
-  const bool complete = restore_volume(storage, volume).has_value();
-  if (!fs::exists(path, ec) && (!complete || !make_directory(path, 0777, -1))) return {};
-  if (make_directory(released_dir(storage), 0700, -1)) fs::rename(path, retained, ec);
-  return sys::remove_tree(path);  // if there was no space for the rename
+  if (!fs::exists(path, ec)) {
+    // It is released already, its data is lost, or no pod has used it.
+    if (fs::exists(retained, ec) || !restore_volume(storage, volume)) return {};
+    if (!fs::exists(path, ec) && !make_directory(path, 0777, -1)) return {};
+  }
+  // Data from an earlier deletion of this volume stays until it expires.
+  std::string earlier = retained;
+  while (fs::exists(earlier, ec)) earlier += "~";
+  if (earlier != retained) fs::rename(retained, earlier, ec);
+  const std::string directory = released_dir(storage);
+  if ((::mkdir(directory.c_str(), 0700) == 0 || errno == EEXIST) &&
+      ::rename(path.c_str(), retained.c_str()) == 0) {
+    return {};
+  }
+  // Deleting a claim must be able to free a full disk.
+  if (errno == ENOSPC || errno == EDQUOT) return sys::remove_tree(path);
+  return errno_error(errno, "failed to move " + path + " to " + retained);
 }
 
 Result<void> restore_volume(const std::string& storage, const api::Object& volume) {
-  const std::string& source = volume.annotations()[api::local_path::kRestoreFrom].as_string();
   const std::string path = storage + "/" + volume.name();
   std::error_code ec;
-  if (source.empty() || fs::exists(path, ec)) return {};
-  const std::string name = released_name(volume, source);
-  if (name.find('/') == std::string::npos) fs::rename(released_dir(storage) + name, path, ec);
   if (fs::exists(path, ec)) return {};
+  const auto take = [&](const std::string& source) {
+    const std::string name = released_name(volume, source);
+    if (name.find('/') == std::string::npos &&
+        ::rename((released_dir(storage) + name).c_str(), path.c_str()) == 0) {
+      log::info("kubelet", "restored the retained data of a volume",
+                {{"volume", volume.name()}, {"from", name}});
+    }
+    return fs::exists(path, ec);
+  };
+  if (take(volume.name())) return {};
+  if (!is_unused_volume(volume)) {
+    return Error{Code::not_found, "the data of volume " + volume.name() + " is missing: " + path +
+                                      " does not exist; put the directory back, or create it to "
+                                      "start with an empty volume"};
+  }
+  const std::string& source = volume.annotations()[api::local_path::kRestoreFrom].as_string();
+  if (source.empty() || take(source)) return {};
   return Error{Code::not_found,
                "failed to restore volume " + source +
                    ": this node does not retain its data for this namespace; to start with an "
@@ -77,7 +107,8 @@ std::vector<ReleasedVolume> list_released_volumes(const std::string& storage) {
   if (storage.empty()) return out;
   for (const auto& entry : fs::directory_iterator(released_dir(storage), ec)) {
     struct stat status {};
-    if (::lstat(entry.path().c_str(), &status) != 0) continue;
+    if (::lstat(entry.path().c_str(), &status) != 0 || !S_ISDIR(status.st_mode)) continue;
+    if (entry.path().filename().string().find("_pvc-") == std::string::npos) continue;
     out.push_back({entry.path().filename(), WallTime(std::chrono::seconds(status.st_ctime))});
   }
   std::ranges::sort(out, {}, &ReleasedVolume::released_at);

@@ -4,8 +4,9 @@
 //   STORAGE/.released/NAMESPACE_VOLUME    a deleted volume; its ctime is the time of deletion
 //   STORAGE/.purging/                     data that is being removed and cannot be restored
 //
-// Every change of state is one rename, so a volume is never restored partially. All functions
-// block. `storage` is Options::storage_dir.
+// Every change of state is one rename, so a volume is never restored partially. A directory in
+// STORAGE that no PersistentVolume names is never removed. All functions block.
+// `storage` is Options::storage_dir.
 #pragma once
 
 #include <string>
@@ -21,10 +22,13 @@ struct ReleasedVolume {
   WallTime released_at;
 };
 
+// Whether no pod has used the PersistentVolume yet, so that it may be given an empty directory.
+bool is_unused_volume(const api::Object& volume);
 // Moves the data of a deleted PersistentVolume aside, or with `retain` false, removes it.
 Result<void> release_volume(const std::string& storage, const api::Object& volume, bool retain);
-// Gives a PersistentVolume the data that its annotation names. Succeeds if it has no such
-// annotation or already has a directory. Fails with not_found if the data is not retained.
+// Gives a PersistentVolume without a directory its retained data: its own, if a restored snapshot
+// has brought it back, or that of the volume which its annotation names. Succeeds if it then has a
+// directory, or is unused and has no such annotation. Otherwise fails with not_found and a remedy.
 Result<void> restore_volume(const std::string& storage, const api::Object& volume);
 // Oldest first.
 std::vector<ReleasedVolume> list_released_volumes(const std::string& storage);

@@ -210,10 +210,22 @@ Task<VolumeManager::Lock> VolumeManager::lock(std::string uid) {
 Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr pod,
                                                  runtime::ContainerConfig* container) {
   std::set<std::string> volumes;
+  std::set<std::string> provisioned;
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
-    if (is_from_api(type_of(volume))) volumes.insert(path_of(pod->root(), volume));
+    const std::string path = path_of(pod->root(), volume);
+    if (is_from_api(type_of(volume))) volumes.insert(path);
+    if (!claim_name(*pod, volume).empty() && fs::path(path).parent_path() == storage_)
+      provisioned.insert(path);
   }
-  auto prepare = [&volumes, container] { return prepare_nested_mounts(volumes, *container); };
+  auto prepare = [&volumes, &provisioned, container]() -> Result<void> {
+    // The runtime would create a directory that was lost since set_up().
+    for (const runtime::Mount& mount : container->mounts) {
+      if (!provisioned.contains(mount.host_path) || ::access(mount.host_path.c_str(), F_OK) == 0)
+        continue;
+      return errno_error(errno, "failed to open the volume " + mount.host_path);
+    }
+    return prepare_nested_mounts(volumes, *container);
+  };
   co_return co_await env_.blocking->run(std::move(prepare));
 }
 
