@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <fstream>
 #include <sstream>
+#include <utility>
 
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
@@ -120,17 +121,26 @@ class Lock {
   Lock(const Lock&) = delete;
   Lock& operator=(const Lock&) = delete;
 
+  // Waits for any number of other programs, but only so long for each.
   Result<void> acquire() {
-    constexpr int kTries = 100;
+    constexpr int kTries = 500;
     constexpr useconds_t kPause = 20'000;
+    const fs::path directory = fs::path(path_).parent_path();
+    fs::file_time_type holder;
     for (int i = 0; i < kTries; ++i) {
+      std::error_code ec;  // `skiff down` may remove the directory meanwhile
+      if (fs::create_directories(directory, ec))
+        fs::permissions(directory, fs::perms::owner_all, ec);
       const int fd = ::open(path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
       if (fd >= 0) {
         ::close(fd);
         held_ = true;
         return {};
       }
+      if (errno == ENOENT && !ec) continue;
       if (errno != EEXIST) return errno_error(errno, "failed to create " + path_);
+      const fs::file_time_type taken = fs::last_write_time(path_, ec);
+      if (std::exchange(holder, taken) != taken) i = 0;
       ::usleep(kPause);
     }
     return Error{Code::conflict, "the kubeconfig is locked by another program; remove " + path_ +
@@ -158,8 +168,9 @@ Result<void> replace_file(const std::string& path, std::string_view text) {
 
 Result<Value> read_config(const std::string& path) {
   std::error_code ec;
-  if (!fs::exists(path, ec)) return Value::object();
   std::ifstream in(path, std::ios::binary);
+  if (!in && !fs::exists(path, ec)) return Value::object();
+  if (!in) in.open(path, std::ios::binary);  // it may have been created just now
   std::stringstream text;
   text << in.rdbuf();
   if (!in) return Error{Code::forbidden, "failed to read the file"};
@@ -274,11 +285,8 @@ Result<void> export_kubeconfig(const std::string& path, const std::string& text)
 Result<void> change_kubeconfig(const std::string& path,
                                const std::function<bool(Value& config)>& change) {
   std::error_code ec;
-  const fs::path real = fs::exists(path, ec) ? fs::canonical(path, ec) : fs::absolute(path, ec);
-  if (!fs::exists(real.parent_path(), ec)) {
-    fs::create_directories(real.parent_path(), ec);
-    fs::permissions(real.parent_path(), fs::perms::owner_all, ec);
-  }
+  fs::path real = fs::canonical(path, ec);
+  if (ec) real = fs::absolute(path, ec);
   Lock lock(real.string() + ".lock");
   Result<void> done = lock.acquire();
   if (done) done = change_locked(real.string(), change);

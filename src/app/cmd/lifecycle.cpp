@@ -4,12 +4,16 @@
 
 #include <csignal>
 #include <cstdio>
+#include <filesystem>
 #include <set>
 
 #include "cmd/cluster_selector.hpp"
 #include "cmd/commands.hpp"
+#include "cmd/confirm.hpp"
 #include "cmd/output_flag.hpp"
 #include "cmd/up_arguments.hpp"
+#include "localcluster/user.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::app {
 namespace {
@@ -76,16 +80,24 @@ Result<void> end_supervisor(const LocalCluster& cluster, int signal) {
   return {};
 }
 
+Result<void> stop(const LocalCluster& cluster) {
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  return end_supervisor(cluster, SIGTERM);
+}
+
 Result<void> down(const LocalCluster& cluster) {
-  SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  SKIFF_TRY(LocalClusterSettings settings, cluster.settings());
   SKIFF_CHECK(
       end_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
   const auto own = cluster.read_kubeconfig();
-  SKIFF_CHECK(remove_cluster(cluster));
-  Result<void> result;
-  for (const AddedContext& added : settings.contexts) {
+  const std::vector<AddedContext> contexts = std::exchange(settings.contexts, {});
+  Result<void> result = remove_cluster(cluster);
+  if (!result) (void)cluster.save(settings);  // the next attempt has no contexts to remove
+  for (const AddedContext& added : contexts) {
     const Result<void> removed = own ? unmerge_kubeconfig(added, *own) : own.error();
-    if (!removed) result = annotate(removed.error(), "failed to remove context " + added.name);
+    if (result && !removed)
+      result = annotate(removed.error(), "failed to remove context " + added.name);
   }
   return result;
 }
@@ -95,49 +107,131 @@ int fail_lifecycle(const char* command, const Error& error) {
   return 1;
 }
 
-// Parses the arguments and checks every name, so that a mistyped command changes nothing. Returns
-// no clusters after --help. Without `several`, the command takes one cluster.
-Result<std::vector<LocalCluster>> parse_clusters(const std::vector<std::string>& args,
-                                                 const char* usage, bool several) {
+bool has_context_in(const LocalCluster& cluster, const std::string& kubeconfig) {
+  const auto is_it = [&](const std::string& file) {
+    std::error_code ec;
+    return std::filesystem::equivalent(file, kubeconfig, ec);
+  };
+  const auto settings = cluster.settings();
+  return is_it(cluster.kubeconfig()) ||
+         (settings && std::ranges::any_of(settings->contexts, is_it, &AddedContext::kubeconfig));
+}
+
+// Under sudo, the invoking user's clusters are found too.
+bool is_of_invoking_user(const LocalCluster& cluster) {
+  return sudo_user() && !cluster.directory().starts_with(clusters_directory());
+}
+
+// The cluster that `skiff down` means without a name. The current context says nothing about that:
+// any other command may have changed it.
+Result<LocalCluster> only_candidate(const std::string& kubeconfig) {
+  std::vector<LocalCluster> found = LocalCluster::all();
+  std::erase_if(found, [&](const LocalCluster& c) {
+    return is_of_invoking_user(c) || (!kubeconfig.empty() && !has_context_in(c, kubeconfig));
+  });
+  const auto current = ClusterSelector{"", "", kubeconfig, ""}.select_local();
+  // Either there is none, or the user may mean a cluster of root.
+  if (!current && (found.empty() || current.error().code == Code::forbidden))
+    return current.error();
+  if (found.size() == 1 && (found[0].name() == "default" || !kubeconfig.empty())) return found[0];
+  if (found.empty()) found.push_back(*current);
+  std::string message = "failed to choose a cluster to delete; name one of:";
+  for (const LocalCluster& one : found) message += " " + one.name();
+  return bad_request(message);
+}
+
+enum class LifecycleAction : std::uint8_t { start, change, remove };
+
+struct Selection {
+  std::vector<LocalCluster> clusters;  // none after --help
+  bool yes = false;
+};
+
+// Parses the arguments and checks every name, so that a mistyped command changes nothing.
+Result<Selection> parse_clusters(const std::vector<std::string>& args, const char* usage,
+                                 LifecycleAction action) {
   ClusterSelector selector;
+  Selection out;
   bool all = false;
   bool help = false;
+  const bool removes = action == LifecycleAction::remove;
   kubectl::Flags flags;
-  if (several) flags.add("all", &all, "", "act on all local clusters", 'a');
+  if (action != LifecycleAction::start)
+    flags.add("all", &all, "", "act on all local clusters", 'a');
   flags.add("cluster", &selector.cluster, "NAME", "same as NAME");
   flags.add("context", &selector.context, "NAME", "kubeconfig context of the cluster");
   flags.add("kubeconfig", &selector.kubeconfig, "FILE",
             "kubeconfig file (default: $KUBECONFIG, then ~/.kube/config)");
+  if (removes) flags.add("yes", &out.yes, "", "do not ask for confirmation on a terminal", 'y');
   flags.add("help", &help, "", "show this help", 'h');
-  SKIFF_TRY(const auto names, flags.parse(args));
-  std::vector<LocalCluster> out;
+  SKIFF_TRY(auto names, flags.parse(args));
   if (help) {
-    std::printf("%s\n\nNAME defaults to the cluster of kubectl's current context.\n\nFlags:\n%s",
-                usage, flags.help().c_str());
+    std::printf("%s\n\n%s\n\nFlags:\n%s", usage,
+                removes ? "NAME can be omitted if the only cluster is \"default\"."
+                        : "NAME defaults to the cluster of kubectl's current context.",
+                flags.help().c_str());
     return out;
   }
-  if (all && (!names.empty() || flags.settings().size() > 1)) {
-    return bad_request("--all cannot be combined with cluster names or other flags");
+  for (const kubectl::Flags::Setting& flag : flags.settings()) {
+    if (flag.value_name.empty()) continue;
+    if (flag.value.empty()) return bad_request("--" + flag.name + ": expected " + flag.value_name);
+    if (all) return bad_request("--all cannot be combined with --" + flag.name);
   }
-  if (all) return LocalCluster::all();
-  if (!several && names.size() > 1) return bad_request("unexpected argument \"" + names[1] + "\"");
-  std::vector<ClusterSelector> selectors(names.empty() ? 1 : 0, selector);
+  if (all && !names.empty()) return bad_request("--all cannot be combined with cluster names");
+  if (all) {
+    out.clusters = LocalCluster::all();
+    if (removes) std::erase_if(out.clusters, is_of_invoking_user);
+    return out;
+  }
+  if (action == LifecycleAction::start && names.size() > 1) {
+    return bad_request("unexpected argument \"" + names[1] + "\"");
+  }
+  if (names.empty() && !selector.cluster.empty())
+    names.push_back(std::exchange(selector.cluster, ""));
+  if (names.empty()) {
+    const bool unnamed = removes && selector.context.empty();
+    SKIFF_TRY(LocalCluster cluster,
+              unnamed ? only_candidate(selector.kubeconfig) : selector.select_local());
+    out.clusters.push_back(std::move(cluster));
+  }
+  const std::string kubeconfig = std::exchange(selector.kubeconfig, "");
   for (const std::string& name : std::set(names.begin(), names.end())) {
-    SKIFF_CHECK(selectors.emplace_back(selector).set_name(name));
-  }
-  for (const ClusterSelector& one : selectors) {
+    ClusterSelector one = selector;
+    SKIFF_CHECK(one.set_name(name));
     SKIFF_TRY(LocalCluster cluster, one.select_local());
-    out.push_back(std::move(cluster));
+    if (!kubeconfig.empty() && !has_context_in(cluster, kubeconfig)) {
+      return bad_request("the cluster \"" + name + "\" has no context in " + kubeconfig);
+    }
+    out.clusters.push_back(std::move(cluster));
   }
   return out;
 }
 
+Result<void> confirm_down(const Selection& selection) {
+  std::vector<std::string> targets;
+  for (const LocalCluster& cluster : selection.clusters) {
+    const std::string target = "the cluster \"" + cluster.name() + "\" in " + cluster.directory();
+    if (is_of_invoking_user(cluster)) {
+      return Error{Code::forbidden,
+                   target + " does not belong to root; run this command without sudo"};
+    }
+    targets.push_back(target);
+  }
+  if (targets.empty() || selection.yes) return {};
+  return confirm_deletion(join(targets, " and ") + ", with all volumes");
+}
+
 int for_each(const char* command, const char* usage, const std::vector<std::string>& args,
-             const char* done, Result<void> (*change)(const LocalCluster& cluster)) {
-  const auto clusters = parse_clusters(args, usage, true);
-  if (!clusters) return fail_lifecycle(command, clusters.error());
+             const char* done, Result<void> (*change)(const LocalCluster& cluster),
+             LifecycleAction action = LifecycleAction::change) {
+  const auto selection = parse_clusters(args, usage, action);
+  if (!selection) return fail_lifecycle(command, selection.error());
+  if (action == LifecycleAction::remove) {
+    const Result<void> confirmed = confirm_down(*selection);
+    if (!confirmed) return fail_lifecycle(command, confirmed.error());
+  }
   int code = 0;
-  for (const LocalCluster& cluster : *clusters) {
+  for (const LocalCluster& cluster : selection->clusters) {
     const Result<void> changed = change(cluster);
     if (changed) std::printf("Cluster \"%s\" %s.\n", cluster.name().c_str(), done);
     if (!changed) code = fail_lifecycle(command, changed.error());
@@ -190,18 +284,19 @@ int stop_main(std::vector<std::string> args) {
   return for_each(
       "stop",
       "usage: skiff stop [NAME...]      shut a local cluster down gracefully and keep its data",
-      args, "is stopped", [](const LocalCluster& c) { return end_supervisor(c, SIGTERM); });
+      args, "is stopped", stop);
 }
 
 int start_main(std::vector<std::string> args) {
-  const auto clusters =
-      parse_clusters(args, "usage: skiff start [NAME]      start a stopped local cluster", false);
-  if (!clusters) return fail_lifecycle("start", clusters.error());
-  if (clusters->empty()) return 0;
-  const auto settings = clusters->front().settings();
+  const auto selection = parse_clusters(
+      args, "usage: skiff start [NAME]      start a stopped local cluster", LifecycleAction::start);
+  if (!selection) return fail_lifecycle("start", selection.error());
+  if (selection->clusters.empty()) return 0;
+  const auto settings = selection->clusters.front().settings();
   if (!settings) return fail_lifecycle("start", settings.error());
   UpArguments requested;
-  requested.name = clusters->front().name();
+  requested.name = selection->clusters.front().name();
+  requested.create = false;
   if (!settings->contexts.empty()) requested.kubeconfig = settings->contexts.back().kubeconfig;
   return bring_up("start", requested);
 }
@@ -214,7 +309,7 @@ int down_main(std::vector<std::string> args) {
   const std::string before = current_context();
   const int code =
       for_each("down", "usage: skiff down [NAME...]      delete a local cluster and all its data",
-               args, "deleted", down);
+               args, "deleted", down, LifecycleAction::remove);
   if (const std::string now = current_context(); !now.empty() && now != before) {
     std::printf("kubectl now uses the context %s.\n", now.c_str());
   }

@@ -223,7 +223,7 @@ int tour_main(std::vector<std::string> args) {
         cluster->kubeconfig().c_str());
     return code;
   }
-  if (cluster->exists()) (void)down_main({"tour"});
+  if (cluster->exists()) (void)down_main({"tour", "--yes"});
   if (code == 0) std::printf("Tour complete. Create your own cluster with: skiff up\n");
   return code;
 }

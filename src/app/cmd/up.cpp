@@ -7,11 +7,14 @@
 #include <cerrno>
 #include <csignal>
 #include <cstdio>
+#include <cstring>
 #include <filesystem>
 #include <fstream>
+#include <set>
 #include <sstream>
 
 #include "cmd/commands.hpp"
+#include "cmd/confirm.hpp"
 #include "cmd/connection.hpp"
 #include "cmd/up_arguments.hpp"
 #include "localcluster/delegation.hpp"
@@ -35,12 +38,13 @@ std::string self_executable() {
 }
 
 // Starts the supervisor as a daemon in its own session, detached from the terminal.
-Result<pid_t> start_supervisor(const LocalCluster& cluster) {
+Result<pid_t> start_supervisor(const LocalCluster& cluster, const PortChoice& ports) {
   const std::string program = self_executable();
   std::error_code ec;  // nodes cannot follow symbolic links on the host
   const DelegatedScope scope = find_delegated_scope();
   std::vector<std::string> words = scope.command;
   words.insert(words.end(), {program, "keep", fs::canonical(cluster.directory(), ec), program});
+  for (const std::string& flag : ports.to_flags()) words.push_back(flag);
   std::vector<char*> argv(words.size() + 1);
   for (std::size_t i = 0; i < words.size(); ++i) argv[i] = words[i].data();
   // The cluster inherits only the proxy settings from this shell.
@@ -121,7 +125,8 @@ Task<Result<AdminClient>> wait_until_ready(Env env, LocalCluster cluster, std::i
 }
 
 // Saves the settings and has the supervisor apply them, starting it if necessary.
-Task<Result<void>> apply_settings(Env env, LocalCluster cluster, LocalClusterSettings settings) {
+Task<Result<void>> apply_settings(Env env, LocalCluster cluster, LocalClusterSettings settings,
+                                  PortChoice ports) {
   SKIFF_CO_CHECK(cluster.save(settings));
   if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) {
     if (cluster.paused()) SKIFF_CO_CHECK(signal_inside(cluster, SIGCONT));
@@ -130,26 +135,46 @@ Task<Result<void>> apply_settings(Env env, LocalCluster cluster, LocalClusterSet
   }
   std::error_code ec;
   for (const char* name : {"log", "ports"}) fs::remove(cluster.file(name), ec);
-  SKIFF_CO_TRY(const pid_t pid, start_supervisor(cluster));
+  SKIFF_CO_TRY(const pid_t pid, start_supervisor(cluster, ports));
   while (cluster.supervisor() == 0 && ::waitpid(pid, nullptr, WNOHANG) == 0) {
     co_await env.clock->sleep_for(1ms);
   }
   co_return Result<void>();
 }
 
-// Fails if a node above `nodes` holds the data of a bound volume.
-Task<Result<void>> check_volumes(client::HttpClient* client, std::int64_t nodes) {
+// Fails if a node above `nodes` holds the data of a volume that was not given up for deletion.
+Task<Result<void>> check_volumes(client::HttpClient* client, LocalCluster cluster,
+                                 std::int64_t nodes) {
   const client::ListOptions all;
   SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kPersistentVolumes, all));
+  const auto refuse = [](const std::string& node, const std::string& reason) {
+    return Error{Code::conflict, "failed to remove " + node + ": it holds " + reason};
+  };
+  std::set<std::string> names;
   for (const client::ObjectPtr& object : list.items) {
+    names.insert(object->name());
     const api::corev1::PersistentVolume volume(object->root());
     const auto terms = volume.spec().node_affinity().required().node_selector_terms();
     const std::string& node = terms[0].match_expressions()[0].values()[0];
-    if (volume.status().phase() != "Bound" || node_number(node) <= nodes) continue;
+    if (node_number(node) <= nodes) continue;
     const auto claim = volume.spec().claim_ref();
-    co_return Error{Code::conflict, "failed to remove " + node +
-                                        ": it holds the data of the claim " + claim.namespace_() +
-                                        "/" + claim.name() + "; delete the claim first"};
+    if (volume.status().phase() == "Bound") {
+      co_return refuse(node, "the data of the claim " + claim.namespace_() + "/" + claim.name() +
+                                 "; delete the claim first");
+    }
+    if (claim.is_set() && volume.spec().persistent_volume_reclaim_policy().str() != "Delete") {
+      co_return refuse(node, "the retained volume " + object->name() + "; delete it first");
+    }
+  }
+  for (std::int64_t number = nodes + 1; number <= kMaxMachines; ++number) {
+    std::error_code ec;
+    const std::string storage = cluster.file(node_name(number) + "/storage");
+    for (const auto& entry : fs::directory_iterator(storage, ec)) {
+      const std::string name = entry.path().filename();
+      if (name.starts_with('.') || names.contains(name)) continue;
+      co_return refuse(node_name(number), "data without a PersistentVolume; move or delete " +
+                                              entry.path().string() + " first");
+    }
   }
   co_return Result<void>();
 }
@@ -215,17 +240,22 @@ Task<Result<void>> announce_registry(client::HttpClient* client, std::int64_t po
 
 // Takes the cluster from the settings `before` to `after`.
 Task<Result<void>> converge(Env env, LocalCluster cluster, LocalClusterSettings before,
-                            LocalClusterSettings after) {
+                            LocalClusterSettings after, PortChoice ports) {
   // Fewer nodes and new labels are recorded only after checks that need the API server.
   LocalClusterSettings first = after;
   first.nodes = std::max(before.nodes, after.nodes);
   first.labels = before.labels;
-  SKIFF_CO_CHECK(co_await apply_settings(env, cluster, first));
+  SKIFF_CO_CHECK(co_await apply_settings(env, cluster, first, ports));
   SKIFF_CO_TRY(const AdminClient client, co_await wait_until_ready(env, cluster, after.nodes));
-  if (after.nodes < first.nodes) SKIFF_CO_CHECK(co_await check_volumes(client.get(), after.nodes));
+  SKIFF_CO_TRY(const LocalClusterSettings running, cluster.settings());
+  after.port = running.port;
+  after.registry_port = running.registry_port;
+  if (after.nodes < first.nodes) {
+    SKIFF_CO_CHECK(co_await check_volumes(client.get(), cluster, after.nodes));
+  }
   SKIFF_CO_CHECK(co_await apply_labels(client.get(), before.labels, after));
   if (after.nodes < first.nodes || after.labels != first.labels) {
-    SKIFF_CO_CHECK(co_await apply_settings(env, cluster, after));
+    SKIFF_CO_CHECK(co_await apply_settings(env, cluster, after, ports));
   }
   for (std::int64_t number = kMaxMachines; number > after.nodes; --number) {
     const std::string name = node_name(number);
@@ -262,9 +292,16 @@ bool has_kubectl() {
   return false;
 }
 
+std::string shell_word(const std::string& text) {
+  const auto plain = [](unsigned char c) { return std::isalnum(c) != 0 || std::strchr("/._-", c); };
+  if (std::ranges::all_of(text, plain)) return text;
+  std::string out = "'";
+  for (const char c : text) out += c == '\'' ? std::string("'\\''") : std::string(1, c);
+  return out + "'";
+}
+
 // Prints how to access the cluster and suggests next steps.
 void print_next_steps(const LocalCluster& cluster, const LocalClusterSettings& settings) {
-  const std::string name = cluster.name() == "default" ? "" : " " + cluster.name();
   std::printf("%s now uses this cluster (context %s in %s).\n",
               has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
               settings.contexts.back().name.c_str(), settings.contexts.back().kubeconfig.c_str());
@@ -277,8 +314,14 @@ void print_next_steps(const LocalCluster& cluster, const LocalClusterSettings& s
                 number == ":80" ? "" : number.c_str());
   }
   std::printf("Registry: localhost:%lld\n", static_cast<long long>(settings.registry_port));
-  std::printf("Dashboard: skiff open%s    Demo: skiff tour    Delete: %sskiff down%s\n",
-              name.c_str(), sudo_user() ? "sudo " : "", name.c_str());
+  // The command must mean this cluster in any shell, and sudo drops the environment.
+  std::string prefix = sudo_user() ? "sudo " : "";
+  if (!variable("SKIFF_CLUSTERS").empty()) {
+    prefix += "SKIFF_CLUSTERS=" + shell_word(clusters_directory()) + " ";
+  }
+  const char* name = cluster.name().c_str();
+  std::printf("Dashboard: skiff open %s    Demo: skiff tour    Delete: %sskiff down %s\n", name,
+              prefix.c_str(), name);
 }
 
 Result<LocalCluster> find_or_name(const std::string& name) {
@@ -291,12 +334,21 @@ Result<LocalCluster> find_or_name(const std::string& name) {
 
 Task<Result<void>> up(Env env, UpArguments requested) {
   SKIFF_CO_TRY(const LocalCluster cluster, find_or_name(requested.name));
-  const TimePoint began = env.clock->now();
-  const bool fresh = !cluster.exists();
+  SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  const bool fresh = requested.create && !cluster.exists();
+  if (fresh) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
   SKIFF_CO_TRY(LocalClusterSettings settings, settings_for(cluster, requested));
   SKIFF_CO_TRY(const LocalClusterSettings before,
                fresh ? Result<LocalClusterSettings>(LocalClusterSettings()) : cluster.settings());
-  const Result<void> ready = co_await converge(env, cluster, before, settings);
+  if (settings.nodes < before.nodes && !requested.yes) {
+    const std::string last =
+        settings.nodes + 1 == before.nodes ? "" : " to " + node_name(before.nodes);
+    SKIFF_CO_CHECK(confirm_deletion(node_name(settings.nodes + 1) + last + " of the cluster \"" +
+                                    cluster.name() + "\""));
+  }
+  const TimePoint began = env.clock->now();
+  const PortChoice ports = port_choice(cluster, requested);
+  const Result<void> ready = co_await converge(env, cluster, before, settings, ports);
   if (!ready) {
     const bool ended = cluster.supervisor() == 0;
     if (ended) (void)(fresh ? remove_cluster(cluster) : cluster.save(before));
@@ -304,6 +356,7 @@ Task<Result<void>> up(Env env, UpArguments requested) {
     if (!reason.empty()) co_return Error{Code::forbidden, reason};
     co_return ready.error();
   }
+  SKIFF_CO_TRY(settings, cluster.settings());  // with the ports that the supervisor has chosen
   const Result<void> merged = merge_kubeconfig(cluster, settings, requested.kubeconfig);
   const double seconds = std::chrono::duration<double>(env.clock->now() - began).count();
   std::printf("Cluster \"%s\" is ready: %lld node%s, after %.2f s.\n", cluster.name().c_str(),

@@ -53,6 +53,7 @@ void add_up_flags(kubectl::Flags& f, UpArguments& a, ServerShortcuts& server) {
         "directories of manifests to deploy automatically");
   f.add("kubeconfig", &a.kubeconfig, "FILE",
         "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
+  f.add("yes", &a.yes, "", "do not ask before deleting nodes", 'y');
   f.add("help", &a.help, "", "show this help", 'h');
 }
 
@@ -149,33 +150,14 @@ Result<void> check_labels(const LocalClusterSettings& s) {
   return {};
 }
 
-// Moves `port` to the next available one, unless it is `fixed`. Avoids the ports of other clusters,
-// so that theirs stay the same when they are started again.
-Result<void> choose_port(const std::string& address, std::int64_t& port, bool fixed,
-                         const std::set<std::int64_t>& reserved) {
-  constexpr int kTries = 1000;
-  for (int i = 0;; ++i, ++port) {
-    Result<void> free = check_port(address, port);
-    if (free) free = check_port("127.0.0.1", port);
-    if (free && (fixed || !reserved.contains(port))) return {};
-    if (!free && (fixed || free.error().code != Code::conflict)) return free;
-    if (i == kTries || port == UINT16_MAX) return unavailable("failed to find a free port");
-  }
-}
-
-Result<void> choose_ports(const LocalCluster& cluster, LocalClusterSettings& s,
-                          const UpArguments& requested) {
-  std::set<std::int64_t> reserved;
-  for (const LocalCluster& other :
-       cluster.exists() ? std::vector<LocalCluster>() : LocalCluster::all()) {
-    if (const auto theirs = other.settings())
-      reserved.insert({theirs->port, theirs->registry_port});
-  }
-  const auto api = choose_port(s.address, s.port, requested.given.contains("port"), reserved);
+// Only gives early and clear errors: a port is taken when the supervisor listens on it.
+Result<void> check_ports(const LocalClusterSettings& s, const UpArguments& requested) {
+  const std::int64_t port = requested.given.contains("port") ? s.port : 0;
+  Result<void> api = check_port(s.address, port);
+  if (api) api = check_port("127.0.0.1", port);
   if (!api) return annotate(api.error(), "--address and --port");
-  reserved.insert(s.port);
-  const auto registry = choose_port("127.0.0.1", s.registry_port,
-                                    requested.given.contains("registry-port"), reserved);
+  if (!requested.given.contains("registry-port")) return {};
+  const Result<void> registry = check_port("127.0.0.1", s.registry_port);
   return registry ? registry : annotate(registry.error(), "--registry-port");
 }
 
@@ -218,6 +200,20 @@ Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
   return a;
 }
 
+PortChoice port_choice(const LocalCluster& cluster, const UpArguments& requested) {
+  PortChoice choice{
+      requested.given.contains("port"), requested.given.contains("registry-port"), {}};
+  if (cluster.exists()) return choice;
+  // So that the ports of other clusters stay the same when they are started again.
+  for (const LocalCluster& other : LocalCluster::all()) {
+    const auto theirs = other.settings();
+    if (!theirs) continue;
+    choice.avoided.push_back(std::to_string(theirs->port));
+    choice.avoided.push_back(std::to_string(theirs->registry_port));
+  }
+  return choice;
+}
+
 Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
                                           const UpArguments& requested) {
   LocalClusterSettings before;
@@ -246,7 +242,7 @@ Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
   SKIFF_TRY(s.server_flags, merge_server_flags(s.server_flags, v.server_flags));
   SKIFF_CHECK(check_server_flags(s.server_flags));
   if (cluster.supervisor() == 0) {
-    SKIFF_CHECK(choose_ports(cluster, s, requested));
+    SKIFF_CHECK(check_ports(s, requested));
   } else if (const std::string flag = needs_restart(before, s); !flag.empty()) {
     return bad_request("failed to change " + flag + ": the cluster \"" + cluster.name() +
                        "\" is running; run skiff stop " + cluster.name() + " first");

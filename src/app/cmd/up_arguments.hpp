@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "localcluster/local_cluster.hpp"
+#include "localcluster/supervisor.hpp"
 
 namespace skiff::app {
 
@@ -14,6 +15,8 @@ struct UpArguments {
   std::string kubeconfig;
   std::string file;  // a cluster file describes everything: what it omits is reset
   bool help = false;
+  bool yes = false;
+  bool create = true;           // false: fail if the cluster does not exist
   std::set<std::string> given;  // names of the flags that were set
   // The values of those flags, with absolute paths.
   LocalClusterSettings values;
@@ -23,10 +26,12 @@ struct UpArguments {
 // Reads the command line and then the cluster file. Prints the help if `help` is set.
 Result<UpArguments> parse_up_arguments(std::vector<std::string> args);
 
-// Returns the settings that the cluster should have, with available ports if it is not running.
-// Fails with bad_request if a running cluster would have to be restarted.
+// Returns the settings that the cluster should have. Fails with bad_request if a running cluster
+// would have to be restarted.
 Result<LocalClusterSettings> settings_for(const LocalCluster& cluster,
                                           const UpArguments& requested);
+
+PortChoice port_choice(const LocalCluster& cluster, const UpArguments& requested);
 
 // Creates, starts or updates the cluster. Returns the exit code of `command`. In up.cpp.
 int bring_up(const char* command, const UpArguments& requested);

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <netinet/in.h>
+#include <sys/file.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -58,8 +59,8 @@ std::vector<std::string> stat_fields(pid_t pid) {
   return out;
 }
 
-flock read_proc_file(short type) {
-  flock lock{};
+struct flock whole_file_lock(short type) {
+  struct flock lock {};
   lock.l_type = type;
   lock.l_whence = SEEK_SET;
   return lock;
@@ -179,6 +180,9 @@ Result<LocalClusterSettings> LocalCluster::settings() const {
   auto document = api::parse_yaml(*text);
   if (!document) return annotate(document.error(), file(kSettings));
   const Value& v = *document;
+  if (!v.has("registryPort") && !v.has("madeKubeconfig")) {
+    return Error{Code::invalid, file(kSettings) + " was not written by skiff up"};
+  }
   LocalClusterSettings s;
   s.nodes = v["nodes"].as_int(1);
   s.port = v["port"].as_int(6443);
@@ -222,7 +226,7 @@ Result<void> LocalCluster::save(const LocalClusterSettings& s) const {
 pid_t LocalCluster::supervisor() const {
   const int fd = ::open(file("lock").c_str(), O_RDWR | O_CLOEXEC);
   if (fd < 0) return 0;
-  flock lock = read_proc_file(F_WRLCK);
+  struct flock lock = whole_file_lock(F_WRLCK);
   const int r = ::fcntl(fd, F_GETLK, &lock);
   ::close(fd);
   return r == 0 && lock.l_type != F_UNLCK ? lock.l_pid : 0;
@@ -232,7 +236,7 @@ Result<void> LocalCluster::hold() const {
   const std::string path = file("lock");
   const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);  // never closed
   if (fd < 0) return errno_error(errno, "failed to open " + path);
-  flock lock = read_proc_file(F_WRLCK);
+  struct flock lock = whole_file_lock(F_WRLCK);
   if (::fcntl(fd, F_SETLK, &lock) == 0) return {};
   return Error{Code::conflict, "the cluster \"" + name_ + "\" is already running"};
 }
@@ -307,13 +311,62 @@ Result<void> signal_inside(const LocalCluster& cluster, int number) {
   return {};
 }
 
-Result<void> remove_cluster(const LocalCluster& cluster) {
-  SKIFF_CHECK(remove_cluster_files(cluster.directory()));
-  const fs::path parent = fs::path(cluster.directory()).parent_path();
-  for (const fs::path& directory : {parent, parent.parent_path()}) {
-    ::rmdir(directory.c_str());  // only if it is empty
+Result<ClusterLock> ClusterLock::acquire(const LocalCluster& cluster) {
+  const std::string& directory = cluster.directory();
+  constexpr int kTries = 1000;  // each time, another command has removed a directory
+  for (int i = 0; i < kTries; ++i) {
+    fs::path partial;
+    for (const fs::path& part : fs::path(directory)) {
+      partial /= part;
+      if (::mkdir(partial.c_str(), 0700) != 0 && errno != EEXIST && errno != ENOENT) {
+        return errno_error(errno, "failed to create " + partial.string());
+      }
+    }
+    UniqueFd fd(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    if (!fd && errno == ENOENT) continue;
+    if (!fd) return errno_error(errno, "failed to open " + directory);
+    while (::flock(fd.get(), LOCK_EX) != 0) {
+      if (errno != EINTR) return errno_error(errno, "failed to lock " + directory);
+    }
+    struct stat locked {};
+    struct stat named {};
+    if (::fstat(fd.get(), &locked) == 0 && ::stat(directory.c_str(), &named) == 0 &&
+        locked.st_ino == named.st_ino) {
+      return ClusterLock(directory, std::move(fd));
+    }
+  }
+  return errno_error(ENOENT, "failed to create " + directory);
+}
+
+ClusterLock::~ClusterLock() {
+  if (!fd_ || ::rmdir(directory_.c_str()) != 0) return;
+  // A directory with another name is one that the user has chosen.
+  const fs::path clusters = fs::path(directory_).parent_path();
+  if (!clusters.string().ends_with("/skiff/clusters")) return;
+  ::rmdir(clusters.c_str());
+  ::rmdir(clusters.parent_path().c_str());
+}
+
+Result<void> check_directory_is_unused(const LocalCluster& cluster) {
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(cluster.directory(), ec)) {
+    if (entry.path().filename() == kSettings + std::string(".new"))
+      continue;  // left by an interrupted save()
+    return Error{Code::conflict, "failed to create the cluster \"" + cluster.name() + "\": " +
+                                     cluster.directory() + " is not empty; choose another name"};
   }
   return {};
+}
+
+Result<void> remove_cluster(const LocalCluster& cluster) {
+  std::vector<std::string> paths;
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(cluster.directory(), ec)) {
+    if (entry.path().filename() != kSettings) paths.push_back(entry.path());
+  }
+  if (ec) return errno_error(ec.value(), "failed to read " + cluster.directory());
+  for (const std::string& path : paths) SKIFF_CHECK(remove_cluster_files(path));
+  return remove_cluster_files(cluster.file(kSettings));
 }
 
 // Finds the node's process by its --node-name argument. Its parent is the node's init process.

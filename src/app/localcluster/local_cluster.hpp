@@ -20,6 +20,7 @@
 
 #include "skiff/api/value.hpp"
 #include "skiff/base/result.hpp"
+#include "skiff/base/unique_fd.hpp"
 
 namespace skiff::app {
 
@@ -94,7 +95,7 @@ class LocalCluster {
   std::string context() const;
 
   bool exists() const;
-  // not_found when there is no such cluster.
+  // not_found when there is no such cluster; invalid if its cluster.yaml is another program's.
   Result<LocalClusterSettings> settings() const;
   Result<void> save(const LocalClusterSettings& settings) const;  // makes the directory
 
@@ -118,6 +119,22 @@ class LocalCluster {
   std::string directory_;
 };
 
+// Makes the commands that create, change or delete one cluster run one after another. It is a lock
+// on the cluster's directory, which it creates if necessary, and removes again if it is empty.
+class ClusterLock {
+ public:
+  // Blocks until no other process holds the lock.
+  static Result<ClusterLock> acquire(const LocalCluster& cluster);
+  ClusterLock(ClusterLock&&) = default;
+  ~ClusterLock();
+
+ private:
+  ClusterLock(std::string directory, UniqueFd fd)
+      : directory_(std::move(directory)), fd_(std::move(fd)) {}
+  std::string directory_;
+  UniqueFd fd_;
+};
+
 // Returns this user's clusters directory, which $SKIFF_CLUSTERS overrides.
 std::string clusters_directory();
 
@@ -127,7 +144,11 @@ std::vector<pid_t> process_tree(pid_t pid);
 // Sends a signal to every process of the cluster except its supervisor.
 Result<void> signal_inside(const LocalCluster& cluster, int number);
 
-// Removes the directory of a cluster that is not running.
+// Fails with conflict if the directory of a new cluster has files, which would be deleted with it.
+Result<void> check_directory_is_unused(const LocalCluster& cluster);
+
+// Removes the files of a cluster that is not running, and last its settings, so that a removal that
+// fails can be repeated. Requires the ClusterLock.
 Result<void> remove_cluster(const LocalCluster& cluster);
 
 // Kills a node and all its pods, simulating a power loss. Fails with not_found if it is not

@@ -460,6 +460,7 @@ Result<int> run_as_namespace_root(const IdMappings& users, std::uint64_t namespa
 }
 
 Result<void> remove_cluster_files(const std::string& directory) {
+  if (sys::remove_tree(directory)) return {};
   const auto remove = [&] { return sys::remove_tree(directory) ? 0 : 1; };
   if (const IdMappings users = find_id_mappings(); users.own) {
     (void)run_as_namespace_root(users, 0, remove);

@@ -1,7 +1,5 @@
 #include "localcluster/port_forwarding.hpp"
 
-#include <set>
-
 #include "options/options.hpp"
 #include "skiff/api/forwarded_ports.hpp"
 #include "skiff/base/atomic_file.hpp"
@@ -60,16 +58,25 @@ Task<void> PortForwarder::stop() {
   co_await tasks_.join();
 }
 
+Result<void> PortForwarder::open_api_port(const LocalClusterSettings& settings) {
+  const ClusterPort api{static_cast<std::uint16_t>(settings.port), false};
+  const PortTarget target{PortTarget::Kind::api, "", machine_address(1), api.number};
+  SKIFF_TRY(const ListenerPtr listener, open(address_, api, target));
+  if (address_ != "0.0.0.0" && address_ != "127.0.0.1") {
+    const Result<ListenerPtr> local = open("127.0.0.1", api, target);  // as in the kubeconfig
+    if (!local) {
+      listener->close();
+      return local.error();
+    }
+    listeners_.emplace(api, *local);
+  }
+  listeners_.emplace(api, listener);
+  plans_[""].plan[api] = target;
+  return {};
+}
+
 Result<void> PortForwarder::start(const LocalClusterSettings& settings) {
   PortPlan& fixed = plans_[""].plan;
-  const ClusterPort api{static_cast<std::uint16_t>(settings.port), false};
-  fixed[api] = {PortTarget::Kind::api, "", machine_address(1), api.number};
-  std::set<std::string> api_addresses = {address_};
-  if (address_ != "0.0.0.0") api_addresses.insert("127.0.0.1");  // as in the kubeconfig
-  for (const std::string& address : api_addresses) {
-    SKIFF_TRY(ListenerPtr listener, open(address, api, fixed[api]));
-    listeners_.emplace(api, std::move(listener));
-  }
   for (const std::string& text : settings.publish) {
     SKIFF_TRY(const PublishedPort published, PublishedPort::parse(text));
     const ClusterPort port{published.cluster, published.udp};

@@ -24,8 +24,10 @@ class PortForwarder {
   PortForwarder(Env env, InitClient& inside, std::string address, std::string file);
   ~PortForwarder();
 
-  // Opens the ports that are known from the settings. Fails if the API server's port or a published
-  // port is unavailable.
+  // Opens the API server's port. After a failure, nothing is open.
+  Result<void> open_api_port(const LocalClusterSettings& settings);
+  // Opens the other ports that are known from the settings. Fails if a published port is
+  // unavailable.
   Result<void> start(const LocalClusterSettings& settings);
   // Opens and closes ports as objects change. Call it again after adding nodes. `client` must
   // outlive this.

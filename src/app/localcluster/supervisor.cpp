@@ -20,6 +20,7 @@
 #include "localcluster/registry.hpp"
 #include "process/process.hpp"
 #include "skiff/base/program.hpp"
+#include "skiff/kubectl/flags.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/pki/certificate.hpp"
@@ -77,9 +78,10 @@ Result<std::string> install_program(const LocalCluster& cluster, const std::stri
 class Supervisor {
  public:
   Supervisor(asio::io_context& io, LocalCluster cluster, LocalClusterSettings settings,
-             std::string program, InitProcess init, sys::Cgroups* groups)
+             PortChoice choice, std::string program, InitProcess init, sys::Cgroups* groups)
       : cluster_(std::move(cluster)),
         settings_(std::move(settings)),
+        choice_(std::move(choice)),
         program_(std::move(program)),
         groups_(groups),
         blocking_(1),
@@ -110,13 +112,39 @@ class Supervisor {
     outbound_->start();
     ports_ = std::make_unique<PortForwarder>(env_, init_client_, settings_.address,
                                              cluster_.file("ports"));
-    SKIFF_CO_CHECK(start_registry());
+    SKIFF_CO_CHECK(open_ports());
     SKIFF_CO_CHECK(ports_->start(settings_));
     SKIFF_CO_CHECK(start_server());
     tasks_.spawn("nodes", add_nodes());
     tasks_.spawn("signals", wait_for_signals());
     tasks_.spawn("memory trimming", trim_memory(&clock_));
     co_return Result<void>();
+  }
+
+  Result<void> open_ports() {
+    const std::pair wanted(settings_.port, settings_.registry_port);
+    // The API server gives way to the registry, unless its own port is fixed.
+    if (choice_.fixed_port) choice_.avoided.push_back(std::to_string(settings_.port));
+    SKIFF_CHECK(listen_from(settings_.registry_port, choice_.fixed_registry_port,
+                            [this] { return start_registry(); }));
+    SKIFF_CHECK(listen_from(settings_.port, choice_.fixed_port,
+                            [this] { return ports_->open_api_port(settings_); }));
+    if (wanted == std::pair(settings_.port, settings_.registry_port)) return {};
+    return cluster_.save(settings_);
+  }
+
+  // Calls `listen` with each `port` from the current one until it succeeds.
+  Result<void> listen_from(std::int64_t& port, bool fixed,
+                           const std::function<Result<void>()>& listen) const {
+    if (fixed) return listen();
+    constexpr std::int64_t kTries = 1000;
+    Result<void> result = unavailable("failed to find a free port");
+    for (const auto last = std::min<std::int64_t>(port + kTries, UINT16_MAX); port <= last;
+         ++port) {
+      if (std::ranges::count(choice_.avoided, std::to_string(port)) == 0) result = listen();
+      if (result) break;
+    }
+    return result;
   }
 
   Result<void> start_registry() {
@@ -240,6 +268,7 @@ class Supervisor {
 
   LocalCluster cluster_;
   LocalClusterSettings settings_;
+  PortChoice choice_;
   std::string program_;
   sys::Cgroups* groups_;
   RealClock clock_;
@@ -260,7 +289,8 @@ class Supervisor {
   bool ending_ = false;
 };
 
-Result<int> keep(const LocalCluster& cluster, const std::string& executable) {
+Result<int> keep(const LocalCluster& cluster, const std::string& executable,
+                 const PortChoice& choice) {
   SKIFF_CHECK(cluster.hold());
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
   SKIFF_TRY(const LocalClusterSettings settings, cluster.settings());
@@ -270,7 +300,7 @@ Result<int> keep(const LocalCluster& cluster, const std::string& executable) {
   int exit_code = 0;
   {
     asio::io_context io(1);
-    Supervisor supervisor(io, cluster, settings, program, init, groups.get());
+    Supervisor supervisor(io, cluster, settings, choice, program, init, groups.get());
     run_to_completion(io, supervisor.run(&exit_code));
   }  // the inside has ended
   if (groups) {
@@ -283,11 +313,25 @@ Result<int> keep(const LocalCluster& cluster, const std::string& executable) {
 
 }  // namespace
 
+std::vector<std::string> PortChoice::to_flags() const {
+  std::vector<std::string> out;
+  if (fixed_port) out.emplace_back("--fixed-port");
+  if (fixed_registry_port) out.emplace_back("--fixed-registry-port");
+  for (const std::string& port : avoided) out.push_back("--avoid=" + port);
+  return out;
+}
+
 int supervisor_main(std::vector<std::string> args) {
-  if (args.size() != 2) return 1;
+  PortChoice choice;
+  kubectl::Flags flags;
+  flags.add("fixed-port", &choice.fixed_port, "", "");
+  flags.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
+  flags.add("avoid", &choice.avoided, "PORT,...", "");
+  const auto words = flags.parse(args);
+  if (!words || words->size() != 2) return 1;
   raise_file_limit();
   ::umask(022);
-  const auto code = keep(LocalCluster::at(args[0]), args[1]);
+  const auto code = keep(LocalCluster::at(words->front()), words->back(), choice);
   if (code) return *code;
   std::fprintf(stderr, "skiff: %s\n", code.error().message.c_str());
   return 1;

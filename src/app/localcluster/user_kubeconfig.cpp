@@ -103,16 +103,17 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
 Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& own) {
   if (::access(added.kubeconfig.c_str(), F_OK) != 0) return {};
   const auto others = user_kubeconfig();
-  bool empty = false;
+  bool removed = false;
   SKIFF_CHECK(kubectl::change_kubeconfig(added.kubeconfig, [&](Value& config) {
     const bool changed = kubectl::remove_context(config, own, added.name, next_context(added),
                                                  others ? *others : Value());
-    empty = config["contexts"].empty() && config["clusters"].empty() && config["users"].empty();
-    return changed;
+    const bool empty =
+        config["contexts"].empty() && config["clusters"].empty() && config["users"].empty();
+    // While the file is locked, or a context that was just added would go with it.
+    removed = empty && added.created_kubeconfig && ::unlink(added.kubeconfig.c_str()) == 0;
+    return changed && !removed;
   }));
-  if (!empty || !added.created_kubeconfig) return {};
-  std::error_code ec;
-  fs::remove(added.kubeconfig, ec);
+  if (!removed) return {};
   // Any other directory is the user's own, even when it is empty.
   const fs::path directory = fs::path(added.kubeconfig).parent_path();
   if (directory.filename() == ".kube") ::rmdir(directory.c_str());

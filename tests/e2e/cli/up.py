@@ -179,8 +179,8 @@ def commands_follow_the_current_context():
     own = local_cluster.data / "skiff/clusters/other/node-1/kubeconfig"
     check('"other"' in local_cluster.run("env", f"KUBECONFIG={own}", local_cluster.skiff, "resume").stdout, "the context was matched by name")
     local_cluster.kubectl("config", "use-context", "skiff-other")
-    for command in ("pause", "resume", "down"):
-        check('"other"' in local_cluster.up(command), f"{command} chose another cluster")
+    for command in ("pause", "resume", "down --context skiff-other"):
+        check('"other"' in local_cluster.up(*command.split()), f"{command} chose another cluster")
     check("default " in local_cluster.up("ls"), "the default cluster is gone")
     check(local_cluster.kubectl("config", "current-context").strip() == "skiff", "kubectl turned to a remote cluster")
 

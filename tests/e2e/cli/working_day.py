@@ -134,6 +134,7 @@ class Developer(LocalCluster):
 
     def remove(self):
         self.sudo("down", "--all", ok=False)
+        self.up("down", "--all", ok=False)
         for cleanup in self.cleanups:
             cleanup()
         for pause in self.home.glob("run/libpod/tmp/pause.pid"):  # Podman's user namespace
@@ -393,13 +394,16 @@ def stop_restore_and_start():
     check(supervisors, "sudo started a rootless cluster as root")
     orders_are_kept()
     check("tools:1" in dev.sudo("image", "import", "project/tools.tar") and "node-3" in dev.sudo("kubectl", "get", "nodes"), "sudo")
-    dev.up("down")
+    dev.sudo("down", "--all")
+    dev.sudo("down", "shop", ok=False)
+    check(dev.cluster.exists(), "sudo deleted a rootless cluster")
+    dev.up("down", "shop")
     check(not dev.cluster.exists(), "files are left")
 
 
 def a_cluster_of_root():
     said = dev.sudo("up", "--nodes", "2")
-    check("http://NAME.localhost " in said and "sudo skiff down" in said, said)
+    check("http://NAME.localhost " in said and "sudo skiff down default" in said, said)
     dev.up("image", "load", "shop:dev")
     dev.sudo("image", "import", "project/tools.tar")
     start_pod("tools", "node-2", imagePullPolicy="Never")

@@ -1,0 +1,125 @@
+#!/usr/bin/env python3
+"""Local clusters start and end in parallel, and `skiff down` deletes only what was meant."""
+import concurrent.futures
+import json
+import os
+import pty
+import subprocess
+
+import harness
+from harness import check
+from local_clusters import LocalCluster
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+user = LocalCluster()
+CLUSTERS = user.data / "skiff/clusters"
+
+
+def skiff(line):
+    return user.run(user.skiff, *line.split(), ok=False, seconds=240)
+
+
+def in_parallel(*lines):
+    with concurrent.futures.ThreadPoolExecutor(len(lines)) as pool:
+        results = list(pool.map(skiff, lines))
+    failures = [f"{line}: {done.stderr}" for line, done in zip(lines, results) if done.returncode != 0]
+    check(not failures, "".join(failures))
+
+
+def names():
+    return user.up("ls", "-o", "name").split()
+
+
+def contexts():
+    return user.kubectl("config", "get-contexts", "-o", "name").split()
+
+
+def on_terminal(line, answer):
+    """Returns the exit code and the output."""
+    ours, theirs = pty.openpty()
+    os.write(ours, answer.encode())
+    done = subprocess.run([user.skiff, *line.split()], env=user.env, stdin=theirs, stdout=theirs, stderr=theirs, timeout=120)
+    os.close(theirs)
+    output = b""
+    try:
+        while piece := os.read(ours, 4096):
+            output += piece
+    except OSError:  # the end of a terminal's output
+        pass
+    os.close(ours)
+    return done.returncode, output.decode()
+
+
+def clusters_start_in_parallel():
+    in_parallel("up a", "up b", "up c", "up c")
+    clusters = json.loads(user.up("ls", "-o", "json"))
+    check(len({cluster[key] for cluster in clusters for key in ("server", "registry")}) == 6, clusters)
+    check(contexts() == ["skiff-a", "skiff-b", "skiff-c", "work"], contexts())
+    for cluster in clusters:
+        check(cluster["server"] in user.kubectl("--context", cluster["context"], "cluster-info"), cluster)
+
+
+def up_and_down_in_parallel():
+    in_parallel("down a", "down b", "up precious", "up c", "down c")
+    # Either order of the last two is right, but not a mixture.
+    check(contexts() == [f"skiff-{name}" for name in names()] + ["work"], f"{contexts()} for {names()}")
+    check(sorted(path.name for path in CLUSTERS.iterdir()) == names(), "files are left")
+    if "c" in names():
+        user.kubectl("--context", "skiff-c", "get", "node", "node-1")
+        user.up("down", "c")
+
+
+def down_never_guesses():
+    check("name one of: precious" in skiff("down").stderr, "the only cluster was taken for the default one")
+    hint = user.up("up", "--kubeconfig", "other").split("Delete: ")[1]
+    for line in ("down", "down precious --kubeconfig other", "down --cluster="):
+        check(skiff(line).returncode == 1 and names() == ["default", "precious"], f"skiff {line} deleted a cluster")
+    user.run("env", "-u", "SKIFF_CLUSTERS", f"PATH={user.home}:{user.env['PATH']}", "sh", "-c", hint)
+    check(names() == ["precious"], f"{hint} left {names()}")
+
+
+def foreign_directories_are_kept():
+    files = [CLUSTERS / "project/cluster.yaml", CLUSTERS / "photos/one"]
+    for file in files:
+        file.parent.mkdir()
+        file.write_text("nodes: 1\n")
+    for line in ("down project", "up project", "up photos", "down photos"):
+        check(skiff(line).returncode == 1, f"skiff {line} was accepted")
+    for file in files:
+        check(list(file.parent.iterdir()) == [file] and file.read_text() == "nodes: 1\n", f"{file} was changed")
+        file.unlink()
+        file.parent.rmdir()
+
+
+def a_node_with_data_is_kept():
+    user.up("up", "precious", "--nodes", "2")
+    data = CLUSTERS / "precious/node-2/storage/pvc-unknown"
+    data.mkdir(parents=True)
+    check("data without a PersistentVolume" in skiff("up precious --nodes 1").stderr and data.exists(), "the node was removed")
+
+
+def a_terminal_is_asked():
+    for line, target in (("up precious --nodes 1", "node-2"), ("down precious", '"precious"'), ("down --all", '"precious"')):
+        code, output = on_terminal(line, "\n")
+        check(code == 1 and target in output and "[y/N]" in output and names() == ["precious"], output)
+
+
+def a_mount_is_not_entered():
+    (user.home / "disk").mkdir()
+    (user.home / "disk/row").write_text("foreign")
+    point = CLUSTERS / "precious/node-1/disk"
+    point.mkdir()
+    user.run("mount", "--bind", user.home / "disk", point)
+    try:
+        check(skiff(f"down precious --kubeconfig {user.config}").returncode == 1, "a part of the cluster is left without an error")
+        check((user.home / "disk/row").exists(), "mounted files were deleted")
+    finally:
+        user.run("umount", point)
+    code, output = on_terminal("down precious", "y\n")
+    check(code == 0 and not CLUSTERS.exists() and contexts() == ["work"], output)
+
+
+raise SystemExit(harness.run_steps("up_and_down", [
+    clusters_start_in_parallel, up_and_down_in_parallel, down_never_guesses, foreign_directories_are_kept,
+    a_node_with_data_is_kept, a_terminal_is_asked, a_mount_is_not_entered], user))
