@@ -7,6 +7,7 @@ import re
 import sys
 
 import definitions
+import deletions
 import fields
 import terms
 
@@ -115,7 +116,7 @@ def missing_descriptions():
 def main():
     reach = module_dependencies()
     schema = fields.Schema(ROOT / "src/api/schema")
-    breaches = definitions.twice_defined(ROOT) + list(missing_descriptions())
+    breaches = definitions.twice_defined(ROOT) + list(missing_descriptions()) + list(deletions.problems(ROOT))
     count = 0
     for path in sources():
         count += 1
