@@ -48,6 +48,22 @@ Result<void> prepare(const std::string& path, bool make) {
   return {};
 }
 
+// From now on, a missing directory means that data is lost.
+Task<Result<void>> mark_as_used(client::Client* client, ObjectPtr volume) {
+  const client::Ref ref = kPersistentVolumes.at(volume->key());
+  while (is_unused_volume(*volume)) {
+    Value next = volume->root();
+    next.member("metadata").member("annotations").erase(api::local_path::kDirectory);
+    const auto written = co_await client->update(ref, std::move(next));
+    if (written) break;
+    if (written.error().code != Code::conflict) co_return written.error();
+    SKIFF_CO_TRY(ObjectPtr latest, co_await client->get(ref));
+    if (latest->root() == volume->root()) co_return written.error();
+    volume = std::move(latest);
+  }
+  co_return Result<void>();
+}
+
 Result<void> run(const std::vector<std::string>& words) {
   SKIFF_TRY(const sys::ProgramResult end, sys::run_program({.words = words, .limit = 10min}));
   if (end.status == 0) return {};
@@ -220,8 +236,8 @@ Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume
   const bool block = spec["volumeMode"].as_string() == "Block";
   const bool provisioned =
       volume->annotations()[kProvisionedBy].as_string() == api::local_path::kProvisioner;
-  const bool make =
-      !block && (provisioned || kind == "DirectoryOrCreate" || (!local && kind.empty()));
+  const bool unused = provisioned && is_unused_volume(*volume);
+  const bool make = !block && (unused || kind == "DirectoryOrCreate" || (!local && kind.empty()));
   auto work = [=, storage = storage_]() -> Result<void> {
     if (provisioned && path == storage + "/" + volume->name())
       SKIFF_CHECK(restore_volume(storage, *volume));
@@ -229,6 +245,12 @@ Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume
   };
   auto preparing = isolated("prepare " + volume->uid(), std::move(work));
   SKIFF_CO_CHECK(co_await std::move(preparing));
+  if (unused) {
+    const Result<void> marked = co_await mark_as_used(&client_, volume);
+    // The volume of a running pod can appear unused in the cache of an agent that is offline.
+    const bool runs = api::corev1::Pod(pod->root()).status().phase() == "Running";
+    if (!marked && !runs) co_return marked;
+  }
   std::string where = path;
   if (local && !block) {  // a directory of the host's keeps its owner, as upstream has it
     SKIFF_CO_TRY(where, co_await open_local(pod, volume));

@@ -217,11 +217,21 @@ Task<VolumeManager::Lock> VolumeManager::lock(std::string uid) {
 Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr pod,
                                                  runtime::ContainerConfig* container) {
   std::set<std::string> volumes;
+  std::set<std::string> provisioned;
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
-    if (is_from_api(type_of(volume))) volumes.insert(path_of(pod->root(), volume));
+    const std::string path = path_of(pod->root(), volume);
+    if (is_from_api(type_of(volume))) volumes.insert(path);
+    if (!claim_name(*pod, volume).empty() && fs::path(path).parent_path() == storage_)
+      provisioned.insert(path);
   }
-  auto prepare = [volumes, mounts = container->mounts,
+  auto prepare = [volumes, provisioned, mounts = container->mounts,
                   rootfs = container->rootfs]() -> Result<std::vector<runtime::Mount>> {
+    // The runtime would create a directory that was lost since set_up().
+    for (const runtime::Mount& mount : mounts) {
+      if (!provisioned.contains(mount.host_path) || ::access(mount.host_path.c_str(), F_OK) == 0)
+        continue;
+      return errno_error(errno, "failed to open the volume " + mount.host_path);
+    }
     runtime::ContainerConfig config;
     config.mounts = mounts;
     config.rootfs = rootfs;
