@@ -156,10 +156,12 @@ Result<PrivateKey> PrivateKey::from_pem(std::string_view pem) {
   return PrivateKey(std::make_shared<const Impl>(Impl{std::move(key)}));
 }
 
+// SEC 1 for ECDSA and PKCS #1 for RSA, as kubeadm and k3s write them. The fabric8 Java client takes
+// every PKCS #8 key for an RSA key.
 std::string PrivateKey::to_pem() const {
   const BioPtr bio = memory_bio();
-  must(PEM_write_bio_PKCS8PrivateKey(bio.get(), impl_->key.get(), nullptr, nullptr, 0, nullptr,
-                                     nullptr) == 1,
+  must(PEM_write_bio_PrivateKey_traditional(bio.get(), impl_->key.get(), nullptr, nullptr, 0,
+                                            nullptr, nullptr) == 1,
        "encode a key");
   return text_of(bio.get());
 }

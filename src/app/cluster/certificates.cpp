@@ -214,13 +214,15 @@ Task<void> rotate_identity(Env env, ServerOptions options, std::string service_i
 std::string make_kubeconfig(const std::string& ca_pem, const std::string& user,
                             const pki::KeyPair& pair, const std::string& server) {
   const auto data = [](const std::string& pem) { return base64_encode(pem); };
+  // A key that was read from a file may be in a format that some clients cannot load.
+  const auto key = pki::PrivateKey::from_pem(pair.key_pem);
   // Every server's certificate includes the name "kubernetes", regardless of its address.
   return "apiVersion: v1\nkind: Config\nclusters:\n- name: skiff\n  cluster:\n    server: " +
          server +
          "\n    tls-server-name: kubernetes\n    certificate-authority-data: " + data(ca_pem) +
          "\nusers:\n- name: " + user +
          "\n  user:\n    client-certificate-data: " + data(pair.certificate_pem) +
-         "\n    client-key-data: " + data(pair.key_pem) +
+         "\n    client-key-data: " + data(key ? key->to_pem() : pair.key_pem) +
          "\ncontexts:\n- name: skiff\n  context:\n    cluster: skiff\n    user: " + user +
          "\ncurrent-context: skiff\n";
 }

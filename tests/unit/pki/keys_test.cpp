@@ -17,7 +17,7 @@ TEST_CASE("a seed always gives the same key, another seed another") {
   const std::string key = PrivateKey::generate(a).to_pem();
   CHECK(key == PrivateKey::generate(b).to_pem());
   CHECK(key != PrivateKey::generate(c).to_pem());
-  CHECK(key.starts_with("-----BEGIN PRIVATE KEY-----\n"));
+  CHECK(key.starts_with("-----BEGIN EC PRIVATE KEY-----\n"));
 }
 
 TEST_CASE("keys round-trip through PEM, and invalid keys are rejected") {
