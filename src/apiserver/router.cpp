@@ -128,7 +128,7 @@ Task<void> Router::serve_long_running(std::unique_ptr<Context> c, http::Exchange
     *seat = FlowControl::Seat();
     if (session) {
       c.reset();
-      if (*session) co_await WatchHandler::run(session->get());
+      co_await WatchHandler::run(session->get());
       co_return;
     }
     done = session.error();

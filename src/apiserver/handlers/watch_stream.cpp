@@ -1,9 +1,11 @@
 #include "handlers/watch_stream.hpp"
 
 #include "handlers/encoding.hpp"
+#include "handlers/watch_socket.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/base/pacer.hpp"
 #include "skiff/http/query_flag.hpp"
+#include "skiff/http/websocket.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -57,12 +59,16 @@ http::Buffers error_event(const Form& form, const Error& error) {
 // One client's watch: one task sends events, and another handles bookmarks and termination.
 class WatchSession {
  public:
-  WatchSession(const Env& env, http::Exchange& exchange, std::unique_ptr<registry::Watcher> watcher,
+  // `socket` is null if the events go to the response body.
+  WatchSession(const Env& env, http::Exchange& exchange, std::unique_ptr<WatchSocket> socket,
+               Result<std::unique_ptr<registry::Watcher>> watcher,
                const ResponseFormat& presentation, Duration bookmark_interval, TimePoint end,
                WatchThrottle& pace, EventCache& protobuf_events, Pacer& pacer)
       : clock_(*env.clock),
         exchange_(exchange),
-        watcher_(std::move(watcher)),
+        socket_(std::move(socket)),
+        watcher_(watcher ? std::move(*watcher) : nullptr),
+        expired_(watcher ? nullptr : std::make_unique<Error>(watcher.error())),
         response_format_(presentation),
         bookmark_interval_(bookmark_interval),
         end_(end),
@@ -72,17 +78,29 @@ class WatchSession {
         pacer_(pacer),
         spread_(static_cast<std::uint32_t>(env.random->below(512))) {}
 
-  Task<void> run() {
-    co_await race(pump(), keep());
-    if (writing_) exchange_.abort();  // cut off in the middle of an event
-  }
+  Task<void> run() { return socket_ ? race(socket_->wait_for_close(), send_all()) : send_all(); }
 
  private:
+  Task<void> send_all() {
+    if (expired_) {
+      co_await write(error_event(response_format_.form, *expired_));
+    } else {
+      co_await race(pump(), keep());
+    }
+    // If `writing_` is still set, the stream was cut off in the middle of an event.
+    if (writing_ && !socket_) exchange_.abort();
+    if (!writing_ && socket_) co_await socket_->close();
+  }
+
+  Task<Result<void>> send(http::Buffers&& part) {
+    return socket_ ? socket_->write(std::move(part)) : exchange_.write(std::move(part));
+  }
+
   Task<bool> write(http::Buffers part) {
     while (writing_) co_await idle_.wait();
     if (ending_) co_return false;
     writing_ = true;
-    const Result<void> sent = co_await exchange_.write(std::move(part));
+    const Result<void> sent = co_await send(std::move(part));
     writing_ = false;
     idle_.notify_all();
     co_return sent.has_value();
@@ -137,7 +155,7 @@ class WatchSession {
         append(part, e);
         bytes += std::exchange(e.item, nullptr)->value.size();
         const bool last = &e == &events->back();
-        if (!last && bytes < kMaxPartBytes) continue;
+        if (!last && !socket_ && bytes < kMaxPartBytes) continue;
         unsent_ = !last;
         Task<bool> sending = write(std::exchange(part, {}));
         const bool sent = co_await std::move(sending);
@@ -187,7 +205,9 @@ class WatchSession {
 
   Clock& clock_;
   http::Exchange& exchange_;
+  std::unique_ptr<WatchSocket> socket_;
   std::unique_ptr<registry::Watcher> watcher_;
+  std::unique_ptr<Error> expired_;  // instead of `watcher_`; clients expect it as an event
   ResponseFormat response_format_;
   Duration bookmark_interval_;
   TimePoint end_;
@@ -272,19 +292,19 @@ Task<Result<std::shared_ptr<WatchSession>>> WatchHandler::begin(Context* c,
   SKIFF_CO_CHECK(co_await registry_.catch_up(wanted.options.resource_version, &c->warnings));
   auto watcher = registry_.watch(target, wanted.options);
   if (!watcher && watcher.error().code != Code::expired) co_return watcher.error();
-  http::Response head = http::Response::make(
-      200, protobuf ? "application/vnd.kubernetes.protobuf;stream=watch" : "application/json", {});
-  head.compressible = false;
-  finish_response(*c, head);
-  if (!watcher) {
-    // Clients expect this error as a watch event.
-    head.body = error_event(p.form, watcher.error());
+  std::unique_ptr<WatchSocket> socket;
+  if (http::is_websocket_request(c->request)) {
+    SKIFF_CO_TRY(socket, co_await WatchSocket::accept(env_, c, exchange, p.form.encoding));
+  } else {
+    http::Response head = http::Response::make(
+        200, protobuf ? "application/vnd.kubernetes.protobuf;stream=watch" : "application/json",
+        {});
+    head.compressible = false;
+    finish_response(*c, head);
     SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
-    co_return std::shared_ptr<WatchSession>();
   }
-  SKIFF_CO_CHECK(co_await exchange->start(std::move(head)));
-  co_return std::make_shared<WatchSession>(env_, *exchange, std::move(*watcher), p,
-                                           bookmark_interval_, end, throttle_, protobuf_events_,
+  co_return std::make_shared<WatchSession>(env_, *exchange, std::move(socket), std::move(watcher),
+                                           p, bookmark_interval_, end, throttle_, protobuf_events_,
                                            registry_.pacer());
 }
 

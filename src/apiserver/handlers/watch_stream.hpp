@@ -19,7 +19,7 @@ class WatchHandler {
         default_timeout_(default_timeout),
         bookmark_interval_(bookmark_interval) {}
 
-  // Sends the response header. Call run() next, unless the result is null.
+  // Sends the response header. Call run() next.
   Task<Result<std::shared_ptr<WatchSession>>> begin(Context* c, http::Exchange* exchange);
   // Sends events until the watch ends. Does not need the Context.
   static Task<void> run(WatchSession* session);

@@ -77,3 +77,25 @@ def javascript(_):
     if not (home / "node_modules" / "@kubernetes").exists():
         raise Missing("see above")
     return command
+
+
+def java(_):
+    home = TOOLS / "java"
+    classes = f"{home}:{home}/lib/*"
+    if not inside():
+        if shutil.which("mvn") is None or shutil.which("javac") is None:
+            raise Missing("needs Maven and a JDK")
+        pom, installed = SOURCES / "java" / "pom.xml", home / "installed.xml"
+        if harness.text_of(installed) != pom.read_text():
+            shutil.rmtree(home, ignore_errors=True)
+            home.mkdir()
+            shutil.copy(pom, home)
+            code, said = run(["mvn", "--batch-mode", "--quiet", f"-Dmaven.repo.local={home}/repository", "-DoutputDirectory=lib",
+                              "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"], cwd=home)
+            harness.check(code == 0, "failed to download the client: " + said)
+            shutil.copy(pom, installed)
+        code, said = run(["javac", "-proc:none", "-cp", classes, "-d", str(home), str(SOURCES / "java" / "Main.java")])
+        harness.check(code == 0, "javac: " + said)
+    if not (home / "Main.class").exists():
+        raise Missing("see above")
+    return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes, "Main"]
