@@ -4,6 +4,7 @@
 #include <filesystem>
 
 #include "cluster/join.hpp"
+#include "cluster/shared_tokens.hpp"
 #include "options/yaml_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
@@ -157,15 +158,20 @@ Result<void> read_credentials(const std::string& directory, NodeIdentity& out) {
   return ca ? Result<void>() : annotate(ca.error(), directory + "/ca.crt");
 }
 
+Result<std::string> ca_in_kubeconfig(const ServerOptions& options) {
+  SKIFF_TRY(const Value config, read_yaml_file(options.kubeconfig()));
+  const Value& cluster = config["clusters"][std::size_t{0}]["cluster"];
+  return base64_decode(cluster["certificate-authority-data"].as_string());
+}
+
 // The kubeconfig is replaced atomically, so it is whole even after an interrupted renewal.
 Result<void> restore_credentials(const ServerOptions& options) {
   SKIFF_TRY(const Value config, read_yaml_file(options.kubeconfig()));
   const Value& user = config["users"][std::size_t{0}]["user"];
-  const Value& cluster = config["clusters"][std::size_t{0}]["cluster"];
   pki::KeyPair pair;
   SKIFF_TRY(pair.certificate_pem, base64_decode(user["client-certificate-data"].as_string()));
   SKIFF_TRY(pair.key_pem, base64_decode(user["client-key-data"].as_string()));
-  SKIFF_TRY(const std::string ca, base64_decode(cluster["certificate-authority-data"].as_string()));
+  SKIFF_TRY(const std::string ca, ca_in_kubeconfig(options));
   SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(pair.certificate_pem));
   SKIFF_CHECK(pki::PrivateKey::from_pem(pair.key_pem));
   if (certificate.subject().common_name != user_name(options)) return invalid("not this node's");
@@ -257,6 +263,24 @@ Result<NodeIdentity> load_node_identity(const ServerOptions& options) {
   // A missing certificate is requested again.
   if (auto serving = pki::load_key_pair(directory, "kubelet")) out.serving = std::move(*serving);
   return out;
+}
+
+Result<std::string> token_for_joining(const ServerOptions& options) {
+  const std::string directory = pki_dir(options);
+  std::error_code ec;
+  const bool joined = std::filesystem::exists(directory + "/ca.crt", ec) ||
+                      std::filesystem::exists(directory + "/node.crt", ec);
+  if (!joined || !is_shared_token(options.token)) return options.token;
+  for (const Result<std::string>& pem :
+       {files::read(directory + "/ca.crt"), ca_in_kubeconfig(options)}) {
+    const auto ca = pem ? pki::Certificate::from_pem(*pem) : pem.error();
+    if (ca) return pin_shared_token(options.token, ca->fingerprint());
+  }
+  return invalid(directory +
+                 "/ca.crt is unusable, and a pre-shared secret alone does not identify the "
+                 "cluster that this node has joined; use a token that starts with skiff10::, or "
+                 "remove " +
+                 directory);
 }
 
 void save_node_certificates(const ServerOptions& options, NodeIdentity& identity) {

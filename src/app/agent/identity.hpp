@@ -36,6 +36,9 @@ struct NodeIdentity {
 // restored from the kubeconfig; if that fails too, the code is invalid. `serving` and `settings`
 // are empty if they have to be requested again. Blocks.
 Result<NodeIdentity> load_node_identity(const ServerOptions& options);
+// Returns options.token. If it is a pre-shared secret and the node has joined before, the result
+// accepts only the CA of that cluster; fails with invalid if that CA is lost. Blocks.
+Result<std::string> token_for_joining(const ServerOptions& options);
 // Writes both certificates and sets `identity.saved`. Logs a failure. Blocks.
 void save_node_certificates(const ServerOptions& options, NodeIdentity& identity);
 Result<void> save_node_settings(const ServerOptions& options, const api::Value& settings);

@@ -78,6 +78,7 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
     SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(known->ca_pem));
     cluster_id = ca.fingerprint();
   } else {
+    SKIFF_CO_TRY(options_.token, token_for_joining(options_));
     auto resolving =
         resolve_join_token(env_, options_.servers, options_.token, JoinRole::agent, &wait);
     SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
@@ -88,8 +89,10 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
   auto handshake = with_timeout(clock_, limit, "waiting for a server",
                                 servers_.handshake(std::move(cluster_id), &wait));
   Result<api::Value> words = co_await std::move(handshake);
-  // rotate_certificates() renews the certificates once a server is reachable.
-  if (!words && words.error().code == Code::timeout && has_settings) {
+  // rotate_certificates() renews the certificates once a server is reachable. A refusal may
+  // come from anyone on the network, so it must not keep the node's pods from starting either.
+  if (!words && has_settings) {
+    log::warn("app", "starting without a server", {{"error", words.error()}});
     if (!whole) known->serving = known->client;  // lets the kubelet API listen until then
     co_return known;
   }

@@ -108,9 +108,8 @@ Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
   co_return Result<void>();
 }
 
-// A wrong clock makes every certificate invalid. In that case, fetch the time without verification
-// and accept it if the server's certificate is valid at that time. Only the holder of an old server
-// key could use this to set the clock back.
+// A wrong clock makes every certificate invalid. request_ca() then still gets an authenticated
+// time.
 Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::string cluster_id) {
   const Result<void> requested = co_await fetch_time(http, url);
   if (requested || requested.error().code != Code::unauthorized) co_return requested;

@@ -6,6 +6,7 @@
 #include "cluster/trust.hpp"
 #include "server/server.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/offset_clock.hpp"
 #include "skiff/base/seconds.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
@@ -20,6 +21,7 @@ constexpr std::size_t kIdLength = 6;
 constexpr std::size_t kSecretLength = 16;
 // This name is in every server's certificate, regardless of its address.
 constexpr const char* kCommonName = "kubernetes";
+constexpr const char* kCaPath = "/skiff/v1/ca";
 
 bool plain(std::string_view text, std::size_t length, std::string_view alphabet) {
   return text.size() == length && text.find_first_not_of(alphabet) == std::string_view::npos;
@@ -56,9 +58,6 @@ Task<Result<api::Value>> send_request(http::Client* client, http::ClientRequest 
   }
   if (response->status / 100 != 2) {
     Error refused = client::error_from_response(response->status, response->body);
-    const bool other =
-        response->status == 404 && refused.message.find("skiff") == std::string::npos;
-    if (other) refused.message = "the endpoint is not a skiff server that accepts joins";
     if (refused.message.starts_with("cannot join")) co_return refused;
     co_return annotate(std::move(refused), "cannot join");
   }
@@ -67,6 +66,17 @@ Task<Result<api::Value>> send_request(http::Client* client, http::ClientRequest 
     co_return Error{Code::unavailable, "cannot join: " + url + " is not a skiff server"};
   }
   co_return std::move(*document);
+}
+
+// Asks for a server's public information over a connection that is verified with `ca_pem`.
+Task<Result<api::Value>> request_verified(Env env, std::string server, std::string ca_pem) {
+  http::ClientOptions options;
+  options.tls.ca_pem = std::move(ca_pem);
+  options.tls.server_name = kCommonName;
+  http::Client client(env, std::move(options));
+  http::ClientRequest request;
+  request.url = server + kCaPath;
+  co_return co_await send_request(&client, std::move(request));
 }
 
 // Servers join one at a time, so concurrent joins wait and retry.
@@ -120,7 +130,8 @@ Result<JoinToken> JoinToken::parse(std::string_view text) {
   const Error malformed{
       Code::bad_request,
       "--token is not a valid join token: expected skiff10::HASH::ID.SECRET, as "
-      "printed by skiff token create, or a pre-shared token of at least 16 characters"};
+      "printed by skiff token create, or a pre-shared token of at least 16 characters, as SECRET "
+      "or skiff10::HASH::shared:SECRET"};
   if (!text.starts_with(kPrefix)) return malformed;
   text.remove_prefix(kPrefix.size());
   const std::size_t colons = text.find("::");
@@ -213,21 +224,48 @@ Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {
   return {};
 }
 
-Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id) {
-  http::ClientOptions blind;
-  blind.tls.insecure_skip_verify = true;
-  http::Client client(env, std::move(blind));
+Task<Result<api::Value>> request_unverified(Env env, std::string server, std::string path) {
+  http::ClientOptions options;
+  options.tls.insecure_skip_verify = true;
+  http::Client client(env, std::move(options));
   http::ClientRequest request;
-  request.url = server + "/skiff/v1/ca";
-  SKIFF_CO_TRY(api::Value response, co_await send_request(&client, std::move(request)));
-  const auto certificate = find_certificate(response["ca"].as_string(), cluster_id);
+  request.url = server + path;
+  request.timeout = 60s;
+  request.max_body = 1U << 20U;
+  http::allow_proxy(request);
+  const std::string context = "cannot join at " + server;
+  const auto response = co_await client.request(std::move(request));
+  if (!response) co_return annotate(response.error(), context);
+  const std::string other = "the endpoint is not a skiff server that accepts joins";
+  if (response->status != 200) {
+    // The body is left out, because anyone may have written it.
+    Error refused = client::error_from_response(response->status, "");
+    if (refused.code == Code::not_found) refused.message = other;
+    co_return annotate(std::move(refused), context);
+  }
+  auto document = api::parse_json(response->body);
+  if (!document) co_return annotate(unavailable(other), context);
+  co_return std::move(*document);
+}
+
+Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id) {
+  auto asking = request_unverified(env, server, kCaPath);
+  SKIFF_CO_TRY(const api::Value claimed, co_await std::move(asking));
+  const auto certificate = find_certificate(claimed["ca"].as_string(), cluster_id);
   if (!certificate) {
     co_return Error{Code::unauthorized, "cannot join: the server at " + server +
                                             " has a CA that does not match the token; check "
                                             "--server, or create a token on that server"};
   }
-  response.set("ca", certificate->to_pem());
-  co_return response;
+  const std::string ca_pem = certificate->to_pem();
+  Result<api::Value> verified = co_await request_verified(env, server, ca_pem);
+  const auto claimed_time = parse_clamped_time(claimed["time"].as_string());
+  if (verified || verified.error().code != Code::unauthorized || !claimed_time) co_return verified;
+  // This machine's clock may be wrong. The claimed time applies only to this one connection.
+  OffsetClock claimed_clock(*env.clock);
+  if (!claimed_clock.observe_time(*claimed_time, Duration::zero())) co_return verified;
+  env.clock = &claimed_clock;
+  co_return co_await request_verified(env, server, ca_pem);
 }
 
 Task<Result<void>> join_cluster(Env env, ServerOptions options, std::string id) {

@@ -2,8 +2,9 @@
 //
 // A token is "skiff10::HASH::ID.SECRET". HASH is the SHA-256 of the CA certificate, which lets the
 // joining server authenticate the cluster before sending secrets: it fetches the certificate
-// unverified and trusts it only if the hash matches. ID.SECRET is a kubeadm-style bootstrap token:
-// an expiring Secret in kube-system, managed with kubectl.
+// unverified, trusts it only if the hash matches, and fetches everything else over verified TLS.
+// ID.SECRET is a kubeadm-style bootstrap token: an expiring Secret in kube-system, managed with
+// kubectl.
 //
 //   GET  /skiff/v1/ca    -> {"ca": PEM, "time": ..., "settings": ...}  unauthenticated
 //   POST /skiff/v1/join  {"token","name","id","address","time",...} -> keys and settings
@@ -48,8 +49,14 @@ api::Value cluster_settings(const ServerOptions& options);
 // conflict, naming the flag: `mine` differs from `cluster`.
 Result<void> check_settings(const api::Value& mine, const api::Value& cluster);
 
-// Returns a server's public information, {"ca","time","settings"}, after verifying that one of its
-// CA certificates has the SHA-256 `cluster_id`; "ca" holds only that one. Sends no secrets.
+// Gets a JSON document from `path` without verifying the server. Anyone on the network may have
+// written it, so the caller must authenticate each value that it uses. Sends no secrets.
+Task<Result<api::Value>> request_unverified(Env env, std::string server, std::string path);
+
+// Returns a server's public information, {"ca","time","settings","cluster"}, as received over TLS
+// that was verified with the CA certificate whose SHA-256 is `cluster_id`. "ca" lists the signing
+// CA first. Works with a wrong local clock. Fails with unauthorized if the server belongs to
+// another cluster. Sends no secrets.
 Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id);
 
 // Joins through options.server and writes the received keys to DATA_DIR/pki. `id` is this server's

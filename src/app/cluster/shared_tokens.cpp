@@ -4,8 +4,6 @@
 #include "skiff/api/schema.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/client/http_client.hpp"
-#include "skiff/http/proxy.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/pki/kdf.hpp"
 #include "skiff/registry/direct_client.hpp"
@@ -14,6 +12,7 @@ namespace skiff::app {
 namespace {
 
 constexpr std::size_t kMinSharedTokenLength = 16;
+constexpr std::string_view kTokenPrefix = "skiff10::";
 constexpr const char* kProofField = "skiff-proof";
 // Join tokens need an expiration. This one fits in a Duration from any plausible time.
 constexpr WallTime kSharedTokenExpiry{std::chrono::sys_days{std::chrono::year(2200) / 1 / 1}};
@@ -59,30 +58,44 @@ std::string stored_proof(registry::Registry& registry, JoinRole role) {
   return proof ? *proof : "";
 }
 
-Task<Result<std::string>> verify_proofs(Env env, std::string server, std::string token,
-                                        JoinRole role) {
-  http::ClientOptions unverified;
-  unverified.tls.insecure_skip_verify = true;
-  http::Client client(env, std::move(unverified));
-  http::ClientRequest request;
-  request.url = server + SharedTokens::kPath;
-  request.timeout = 60s;
-  request.max_body = 1U << 20U;
-  http::allow_proxy(request);
-  const std::string context = "cannot join at " + server;
-  const auto response = co_await client.request(std::move(request));
-  if (!response) co_return annotate(response.error(), context);
-  if (response->status != 200) {
-    co_return annotate(client::error_from_response(response->status, response->body), context);
+struct SharedToken {
+  std::string secret;
+  std::string cluster_id;  // "": any CA for which the server proves that it knows the secret
+};
+
+std::optional<SharedToken> parse_shared_token(std::string_view text) {
+  constexpr std::string_view kMarker = "::shared:";
+  constexpr std::size_t kHashLength = 64;
+  if (is_shared_token(text)) return SharedToken{std::string(text), ""};
+  if (!text.starts_with(kTokenPrefix)) return std::nullopt;
+  text.remove_prefix(kTokenPrefix.size());
+  if (text.find_first_not_of("0123456789abcdef") != kHashLength ||
+      !text.substr(kHashLength).starts_with(kMarker)) {
+    return std::nullopt;
   }
-  const auto proofs = api::parse_json(response->body);
-  const auto ca = proofs ? pki::Certificate::from_pem((*proofs)["ca"].as_string()) : proofs.error();
+  const std::string_view secret = text.substr(kHashLength + kMarker.size());
+  if (!is_shared_token(secret)) return std::nullopt;
+  return SharedToken{std::string(secret), std::string(text.substr(0, kHashLength))};
+}
+
+Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken token,
+                                        JoinRole role) {
+  const std::string context = "cannot join at " + server;
+  auto asking = request_unverified(env, server, SharedTokens::kPath);
+  SKIFF_CO_TRY(const api::Value proofs, co_await std::move(asking));
+  std::string ca_pem = proofs["ca"].as_string();
+  if (!token.cluster_id.empty()) {
+    // After a CA rotation, the proofs are for a newer CA than the token's.
+    SKIFF_CO_TRY(const api::Value verified, co_await request_ca(env, server, token.cluster_id));
+    ca_pem = verified["ca"].as_string();
+  }
+  const auto ca = pki::Certificate::from_pem(ca_pem);
   if (!ca) co_return annotate(ca.error(), context);
-  Task<std::string> deriving = derive_cluster_key(env, token, ca->fingerprint());
+  Task<std::string> deriving = derive_cluster_key(env, token.secret, ca->fingerprint());
   const std::string key = co_await std::move(deriving);
   for (const JoinRole offered : {JoinRole::server, JoinRole::agent}) {
     const DerivedToken derived = derive_token(key, ca->fingerprint(), offered);
-    if (!pki::constant_time_equal(derived.proof, (*proofs)[derived.token.id].as_string())) continue;
+    if (!pki::constant_time_equal(derived.proof, proofs[derived.token.id].as_string())) continue;
     if (offered == JoinRole::server || role == JoinRole::agent) co_return derived.token.to_string();
     co_return Error{Code::unauthorized, context + ": this token admits only agents"};
   }
@@ -95,14 +108,19 @@ Task<Result<std::string>> verify_proofs(Env env, std::string server, std::string
 }  // namespace
 
 bool is_shared_token(std::string_view text) {
-  return text.size() >= kMinSharedTokenLength && !text.starts_with("skiff10::");
+  return text.size() >= kMinSharedTokenLength && !text.starts_with(kTokenPrefix);
+}
+
+std::string pin_shared_token(const std::string& secret, const std::string& cluster_id) {
+  return std::string(kTokenPrefix) + cluster_id + "::shared:" + secret;
 }
 
 Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> servers,
                                              std::string token, JoinRole role, JoinWait* wait) {
-  if (!is_shared_token(token)) co_return token;
+  const std::optional<SharedToken> shared = parse_shared_token(token);
+  if (!shared) co_return token;
   for (std::size_t attempt = 0;; ++attempt) {
-    auto verifying = verify_proofs(env, servers[attempt % servers.size()], token, role);
+    auto verifying = verify_proofs(env, servers[attempt % servers.size()], *shared, role);
     Result<std::string> resolved = co_await std::move(verifying);
     const Code code = resolved ? Code::internal : resolved.error().code;
     if (code != Code::unavailable && code != Code::timeout && code != Code::too_many_requests) {

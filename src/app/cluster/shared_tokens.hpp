@@ -13,6 +13,10 @@
 // matches, so an on-path attacker cannot substitute a CA. The proofs allow offline guessing, which
 // the minimum length and the slow derivation make expensive. Each derived token is stored as a
 // bootstrap token Secret, so every server accepts it.
+//
+// Everyone who knows the secret can compute a proof for a CA of their own. A joining machine is
+// safe from that with the form "skiff10::HASH::shared:SECRET", which accepts only the CA with that
+// hash.
 #pragma once
 
 #include <string>
@@ -32,10 +36,13 @@ class JoinWait;
 // Returns true if `text` has at least 16 characters and is not a generated join token.
 bool is_shared_token(std::string_view text);
 
-// Returns `token` unchanged unless it is pre-shared. Otherwise waits until one of `servers`
-// responds, because the machines of a fleet boot in any order, and returns the join token derived
-// for its cluster. Fails with unauthorized if the server does not prove that it knows the token.
-// Failed attempts are reported to `wait`.
+// Returns the form of `secret` that accepts only the CA with the SHA-256 `cluster_id`.
+std::string pin_shared_token(const std::string& secret, const std::string& cluster_id);
+
+// Returns `token` unchanged unless it is pre-shared, in either form. Otherwise waits until one of
+// `servers` responds, because the machines of a fleet boot in any order, and returns the join token
+// derived for its cluster. Fails with unauthorized if the server does not prove that it knows the
+// token. Failed attempts are reported to `wait`.
 Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> servers,
                                              std::string token, JoinRole role, JoinWait* wait);
 
