@@ -14,6 +14,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/linux/host_changes.hpp"
 
 namespace skiff::dns {
 namespace {
@@ -75,6 +76,7 @@ Result<bool> hold_address(const netlink::IpAddress& address) {
   const netlink::Prefix wanted{address, static_cast<std::uint8_t>(address.v6 ? 128 : 32)};
   SKIFF_TRY(const auto present, route.addresses(lo.index));
   if (std::ranges::find(present, wanted) != present.end()) return false;
+  sys::record_host_change({sys::HostChange::Kind::loopback_address, wanted.to_string()});
   SKIFF_CHECK(route.add_address(lo.index, wanted));
   return true;
 }

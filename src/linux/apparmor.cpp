@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <sstream>
 
+#include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/program.hpp"
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/system.hpp"
@@ -50,6 +51,7 @@ bool is_loaded(std::string_view profile) {
 
 Result<void> load_default() {
   if (is_loaded(kDefault)) return {};
+  record_host_change({HostChange::Kind::apparmor_profile, std::string(kDefault)});
   const auto end =
       run_program({.words = {"apparmor_parser", "-Kr"}, .input = std::string(kDefaultText)});
   if (!end && end.error().code == Code::not_found) {

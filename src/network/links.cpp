@@ -11,6 +11,7 @@
 
 #include "skiff/base/log.hpp"
 #include "skiff/linux/bridge_port.hpp"
+#include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/ip_header.hpp"
 #include "skiff/linux/sysctl.hpp"
 #include "skiff/linux/traffic.hpp"
@@ -124,11 +125,16 @@ Result<void> route_to_bridge(netlink::Route& route, int bridge, const Prefix& ra
   return route.add_route(wanted);
 }
 
+bool has_form_of_host_interface(const std::string& name) {
+  return name.starts_with(kHostPrefix) && name.size() == host_interface("").size() &&
+         name.find_first_not_of("0123456789abcdef", kHostPrefix.size()) == std::string::npos;
+}
+
 Result<std::vector<Owner>> list_attachments(netlink::Route& route) {
   SKIFF_TRY(const auto links, route.links());
   std::vector<Owner> pods;
   for (const auto& l : links) {
-    if (l.kind != "veth" || !l.name.starts_with(kHostPrefix)) continue;
+    if (l.kind != "veth" || !has_form_of_host_interface(l.name)) continue;
     auto owner = owner_of(l.alias);
     if (owner && host_interface(owner->pod_id) == l.name) {
       pods.push_back(std::move(*owner));
@@ -198,7 +204,8 @@ Result<void> keep_router_advertisements(netlink::Route& route) {
     const std::string base = "net/ipv6/conf/" + link.name;
     const sys::Sysctl accepts{base + "/accept_ra", "1"}, is_host{base + "/forwarding", "0"};
     if (accepts.differs() || is_host.differs()) continue;
-    SKIFF_CHECK(write_ipv6_sysctl(link.name, "accept_ra", "2"));
+    const Result<void> set = sys::set_host_sysctl({accepts.name, "2"});
+    if (!set && set.error().code != Code::not_found) return set;
   }
   return {};
 }
@@ -255,7 +262,7 @@ Result<Bridge> set_up(const Options& options, const Ranges& pod_cidrs, std::vect
     const bool v6 = range.address.v6;
     if (v6) SKIFF_CHECK(keep_router_advertisements(route));
     for (const sys::Sysctl& s : forwarding_sysctls(options.bridge, v6)) {
-      SKIFF_CHECK(netlink::write_sysctl(s.name, s.value));
+      SKIFF_CHECK(sys::set_host_sysctl(s));
     }
     const IpAddress gateway = netlink::nth_address(range, 1);
     SKIFF_CHECK(route_to_bridge(route, link.index, netlink::network_of(range), gateway));

@@ -11,6 +11,7 @@
 #include "programming_latency.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/nft_drift.hpp"
 #include "sysctls.hpp"
 #include "userspace/balancer.hpp"
@@ -458,6 +459,8 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool whole, bool v6) {
   auto work = [kernel = kernel, batch = std::move(batch), whole, localnet]() mutable {
     auto done = kernel->apply(std::move(batch));
     if (done && whole) apply_sysctls(localnet, true);
+    // The rule that guards 127.0.0.0/8 may be missing until a rebuild succeeds.
+    if (!done && localnet) (void)sys::restore_host_sysctl(sys::kRouteLocalnet);
     return done;
   };
   auto done = co_await env.blocking->run(std::move(work));

@@ -1,8 +1,7 @@
 #include "sysctls.hpp"
 
 #include "skiff/base/log.hpp"
-#include "skiff/linux/netlink.hpp"
-#include "skiff/linux/sysctl.hpp"
+#include "skiff/linux/host_changes.hpp"
 
 namespace skiff::proxy {
 
@@ -14,11 +13,11 @@ std::vector<std::string> apply_sysctls(bool localnet, bool log_errors) {
                                    {"net/netfilter/nf_conntrack_tcp_timeout_close_wait", "3600"}};
   std::vector<std::string> changed;
   for (const sys::Sysctl& s : conntrack) {
-    if (s.differs() && netlink::write_sysctl(s.name, s.value)) changed.push_back(s.name);
+    if (s.differs() && sys::set_host_sysctl(s)) changed.push_back(s.name);
   }
-  const sys::Sysctl loopback{"net/ipv4/conf/all/route_localnet", "1"};
+  const sys::Sysctl loopback{sys::kRouteLocalnet, "1"};
   if (!localnet || !loopback.differs()) return changed;
-  const Result<void> set = netlink::write_sysctl(loopback.name, loopback.value);
+  const Result<void> set = sys::set_host_sysctl(loopback);
   if (set) changed.push_back(loopback.name);
   if (!set && log_errors) {
     log::warn("proxy", "failed to enable NodePorts on 127.0.0.1", {{"error", set.error()}});

@@ -8,6 +8,7 @@
 #include "cluster/encryption.hpp"
 #include "node/worker.hpp"
 #include "process/data_dir.hpp"
+#include "process/data_ownership.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
 #include "process/proxy_environment.hpp"
@@ -83,7 +84,7 @@ class Agent {
   }
 
   Task<Result<void>> start() {
-    SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
+    SKIFF_CO_CHECK(claim_data_dir(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
     free_space_if_full(options_.data_dir);

@@ -16,6 +16,7 @@
 #include "localcluster/node_root.hpp"
 #include "node/images_lock.hpp"
 #include "options/options.hpp"
+#include "process/data_ownership.hpp"
 #include "process/process.hpp"
 #include "skiff/api/forwarded_ports.hpp"
 #include "skiff/api/value.hpp"
@@ -309,7 +310,7 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
   while (env.clock->now() < deadline) {
     SKIFF_CO_TRY(auto response, co_await query_server(env, args, method, path, query));
     if (response) co_return std::move(*response);
-    if (verb == "import" || verb == "pull") SKIFF_CO_CHECK(make_data_dir(args.data_dir));
+    if (verb == "import" || verb == "pull") SKIFF_CO_CHECK(claim_data_dir(args.data_dir));
     SKIFF_CO_TRY(const bool alone, try_lock_images(args.data_dir));
     if (alone) co_return co_await run_offline(env, args.data_dir, verb, words, args.name);
     co_await env.clock->sleep_for(kNodeWait);

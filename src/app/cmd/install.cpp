@@ -1,4 +1,4 @@
-// `skiff install` and `skiff uninstall`: manage skiff as a system service.
+// `skiff install`: installs and upgrades skiff as a system service.
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -10,11 +10,11 @@
 #include "cmd/connection.hpp"
 #include "diagnostics/check_firewall.hpp"
 #include "node/blocked_ports.hpp"
-#include "node/cleanup.hpp"
 #include "node/problems.hpp"
 #include "options/config_files.hpp"
 #include "options/options.hpp"
 #include "options/yaml_file.hpp"
+#include "process/install_record.hpp"
 #include "process/process.hpp"
 #include "process/proxy_environment.hpp"
 #include "process/service_manager.hpp"
@@ -23,7 +23,6 @@
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/kubectl/flags.hpp"
-#include "skiff/linux/file_tree.hpp"
 
 namespace skiff::app {
 namespace {
@@ -101,6 +100,17 @@ Result<void> write_config(const std::vector<std::string>& flags) {
   return files::write_private(ec ? kInstalledConfig : target.string(), text);
 }
 
+Result<void> record_binaries() {
+  const std::string program = kInstalledProgram;
+  for (const std::string& path : sys::missing_directories(fs::path(program).parent_path())) {
+    SKIFF_CHECK(install_record().add({sys::HostChange::Kind::directory, path}));
+  }
+  for (const std::string& path : {program, program + ".new", std::string(kPreviousProgram)}) {
+    SKIFF_CHECK(install_record().add({sys::HostChange::Kind::file, path}));
+  }
+  return {};
+}
+
 // Copies this binary next to the installed one. It replaces that with commit().
 Result<void> stage_binary(files::AtomicFile& program) {
   std::error_code ec;
@@ -162,8 +172,20 @@ Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
 }
 
 Result<void> write_settings(const Installation& requested) {
+  // Files that the administrator wrote are not recorded, and so outlive the installation.
+  std::vector<sys::HostChange> created;
+  for (const char* path : {kInstalledConfig, kEnvironmentFile}) {
+    std::error_code ec;
+    if (fs::exists(fs::symlink_status(path, ec))) continue;
+    created.push_back({sys::HostChange::Kind::file, path});
+    SKIFF_CHECK(install_record().add(created.back()));
+  }
   SKIFF_CHECK(write_config(requested.flags));
-  return save_proxy_environment(kEnvironmentFile);
+  SKIFF_CHECK(save_proxy_environment(kEnvironmentFile));
+  for (const sys::HostChange& file : created) {
+    if (::access(file.name.c_str(), F_OK) != 0) install_record().forget(file);
+  }
+  return {};
 }
 
 ServiceSpec service_spec(const ServerOptions& options) {
@@ -233,6 +255,7 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
   const ServerOptions& options = requested.options;
   std::error_code ec;
   const bool in_place = fs::equivalent(kOwnProgram, kInstalledProgram, ec);
+  SKIFF_CO_CHECK(record_binaries());
   files::AtomicFile program(kInstalledProgram, ".new");
   if (!in_place) SKIFF_CO_CHECK(stage_binary(program));
   if (!in_place && fs::exists(kInstalledProgram, ec)) {
@@ -275,36 +298,6 @@ Result<Installation> plan_installation(std::vector<std::string> flags, bool agen
   }
   if (!agent) SKIFF_CHECK(check_cidrs_of_new_cluster(out.options));
   return out;
-}
-
-// An empty directory is left where a disk is mounted there.
-Result<void> remove_data(const fs::path& data_dir) {
-  SKIFF_CHECK(unmount_below(data_dir));
-  std::error_code ec;
-  for (fs::directory_iterator it(data_dir, ec), end; !ec && it != end; it.increment(ec)) {
-    SKIFF_CHECK(sys::remove_tree(it->path()));
-  }
-  fs::remove(data_dir, ec);
-  return {};
-}
-
-Task<Result<void>> uninstall(Env env, bool keep_data) {
-  SKIFF_CO_TRY(const auto service, ServiceManager::find());
-  SKIFF_CO_CHECK(service->remove());
-  const std::string data_dir = installed_data_dir();
-  if (!co_await wait_for_predecessor(env.clock, data_dir)) {
-    co_return Error{Code::conflict, "a manually started skiff process is using " + data_dir +
-                                        "; stop it and try again"};
-  }
-  SKIFF_CO_CHECK(co_await clean_up_node(env, data_dir));
-  std::error_code ec;
-  for (const char* file : {kInstalledProgram, kPreviousProgram, kInstalledConfig, kEnvironmentFile})
-    fs::remove(file, ec);
-  if (!keep_data) SKIFF_CO_CHECK(remove_data(data_dir));
-  std::printf(keep_data ? "Uninstalled skiff; its data remains in %s.\n"
-                        : "Uninstalled skiff and removed its data in %s.\n",
-              data_dir.c_str());
-  co_return Result<void>();
 }
 
 int fail_command(const char* command, const std::string& reason) {
@@ -350,27 +343,6 @@ int install_main(std::vector<std::string> args) {
   const auto requested = plan_installation(*rest, agent || (*service)->runs_agent());
   if (!requested) return fail_command("install", requested.error().message);
   return run_command("install", [&](Env env) { return install(env, service->get(), *requested); });
-}
-
-int uninstall_main(std::vector<std::string> args) {
-  bool keep_data = false;
-  bool help = false;
-  kubectl::Flags flags;
-  flags.add("keep-data", &keep_data, "", "keep the cluster's state and volumes");
-  flags.add("help", &help, "", "show this help", 'h');
-  const auto rest = flags.parse(args);
-  if (!rest || !rest->empty()) {
-    return fail_command("uninstall", rest ? "takes no arguments" : rest.error().message);
-  }
-  if (help) {
-    std::printf(
-        "usage: skiff uninstall\n\n"
-        "Stops the service and all pods, and removes skiff and its data from this machine.\n\n%s",
-        flags.help().c_str());
-    return 0;
-  }
-  if (::geteuid() != 0) return fail_command("uninstall", "must be run as root");
-  return run_command("uninstall", [keep_data](Env env) { return uninstall(env, keep_data); });
 }
 
 }  // namespace skiff::app

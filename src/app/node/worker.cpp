@@ -21,6 +21,7 @@
 #include "skiff/api/network_policy_support.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
+#include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/users.hpp"
 #include "skiff/network/policy_metrics.hpp"
 #include "skiff/pki/keys.hpp"
@@ -74,8 +75,7 @@ std::string kubelet_alias(const std::string& root, bool only_one) {
 // Log collectors expect /var/log/pods, which is not writable on every host.
 std::string pod_log_dir(const std::string& data_dir) {
   constexpr const char* kStandard = "/var/log/pods";
-  std::error_code ec;
-  std::filesystem::create_directories(kStandard, ec);
+  (void)sys::create_host_directories(kStandard);
   if (::access(kStandard, W_OK) == 0) return kStandard;
   std::string fallback = data_dir + "/logs/pods";
   log::warn("app", "/var/log/pods is not writable; log collectors need a custom path",
@@ -100,6 +100,9 @@ Result<void> configure(const ServerOptions& options, kubelet::Options& o) {
   }
   if (!options.nameservers.empty()) o.cluster_dns = options.nameservers;
   if (o.log_dir.empty()) o.log_dir = pod_log_dir(options.data_dir);
+  // The kubelet would create them without a record. It reports a failure for each pod.
+  (void)sys::create_host_directories(o.log_dir);
+  (void)sys::create_host_directories(std::filesystem::path(o.log_dir).parent_path() / "containers");
   if (!options.credential_providers.empty()) {
     auto read = kubelet::read_credential_providers(options.credential_providers,
                                                    options.credential_provider_dir);
@@ -138,6 +141,10 @@ bool leaves_policies_to_plugin(const ServerOptions& options) {
          !options.disabled("network-policy");
 }
 
+bool changes_host(const ServerOptions& options) {
+  return ::geteuid() == 0 && !(options.disabled("kubelet") && options.disabled("proxy"));
+}
+
 Task<void> restart_kubelet(kubelet::Kubelet* kubelet, TaskGroup* group) {
   const Result<void> started = co_await kubelet->start(*group);
   if (!started) throw std::runtime_error(started.error().message);
@@ -160,6 +167,10 @@ Task<Result<void>> Worker::make(const Identity& identity) {
   if (options_.disabled("kubelet") && ::geteuid() != 0) {
     log::info("app", "running without root: the service proxy and the Ingress proxy are off");
     co_return Result<void>();
+  }
+  if (changes_host(options_)) {
+    begin_host_record(options_.data_dir);
+    disable_route_localnet();  // until the proxy has written its rules
   }
   const bool pods = !options_.disabled("kubelet") && !options_.disabled("network");
   if (pods || !options_.disabled("proxy")) SKIFF_CO_CHECK(detect_nftables());
@@ -322,6 +333,7 @@ Task<void> Worker::stop_kubelet() {
 Task<void> Worker::stop() {
   kubelet_.reset();
   proxy_.reset();
+  if (changes_host(options_)) disable_route_localnet();
   dns_.reset();
   ingress_.reset();
   routes_.reset();

@@ -14,6 +14,7 @@
 #include "options/simulated_options.hpp"
 #include "options/token_file.hpp"
 #include "process/data_dir.hpp"
+#include "process/data_ownership.hpp"
 #include "process/process.hpp"
 #include "process/process_metrics.hpp"
 #include "process/proxy_environment.hpp"
@@ -121,7 +122,7 @@ class Server {
     if (options_.datastore == "sqlite") {  // before anything is written to the data directory
       SKIFF_CO_CHECK(store::reject_obsolete_database(options_.data_dir + "/state.db"));
     }
-    SKIFF_CO_CHECK(make_data_dir(options_.data_dir));
+    SKIFF_CO_CHECK(claim_data_dir(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
     co_await wait_for_predecessor(env_.clock, options_.data_dir);
     free_space_if_full(options_.data_dir);

@@ -8,6 +8,7 @@
 
 #include "cgroup/impl.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/linux/host_changes.hpp"
 
 namespace skiff::sys {
 
@@ -34,6 +35,7 @@ CgroupsImpl::CgroupsImpl(System& system, CgroupLayout layout, std::string parent
   for (const auto& h : layout_.hierarchies) {
     roots_.push_back(parent.starts_with('/') ? h.mount_point + parent
                                              : h.mount_point + h.own_path + "/" + parent);
+    record_host_change({HostChange::Kind::cgroup, roots_.back()});
   }
 }
 

@@ -11,6 +11,7 @@
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
 #include "protocol.hpp"
+#include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/users.hpp"
 #include "steps.hpp"
 
@@ -192,13 +193,14 @@ Result<void> start_sandbox(const SandboxStart& s) {
 }
 
 Result<void> share_netns_directory(const std::string& path) {
-  SKIFF_CHECK(make_directories(path));
+  SKIFF_CHECK(sys::create_host_directories(path));
   sys::System& system = sys::real_system();
   const auto share = [&] {
     return system.mount("", path.c_str(), "", MS_SHARED | MS_REC, nullptr);
   };
   int r = share();
   if (r == -EINVAL) {  // not a mount point yet
+    sys::record_host_change({sys::HostChange::Kind::mount, path});
     r = system.mount(path.c_str(), path.c_str(), "", MS_BIND | MS_REC, nullptr);
     if (r >= 0) r = share();
   }

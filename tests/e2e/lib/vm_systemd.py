@@ -352,7 +352,7 @@ def pods_run_without_the_memory_controller_and_status_says_so():
 
 def power_cuts_during_skiff_install_and_the_first_start():
     machine.run("dpkg --admindir /tmp/dpkg -r skiff")
-    machine.run(f"{binary()} uninstall; test -z \"$(ls -A /var/lib/skiff)\"")
+    machine.run(f"{binary()} uninstall --yes; rm -rf /var/lib/skiff/test /etc/skiff.yaml; test -z \"$(ls -A /var/lib/skiff)\"")
     cut_power_when(f"-e {INSTALLED}", f"{binary()} install")
     machine.boot()
     machine.run(f"test ! -e {INSTALLED} || cmp {binary()} {INSTALLED}")

@@ -153,11 +153,12 @@ def nothing_is_left():
     for place in ("kubelet/plugins/driver/staged volume", "storage"):
         (data / place).mkdir(parents=True, exist_ok=True)
         subprocess.run(["mount", "--bind", volume, data / place], check=True)
-    skiff("/usr/local/bin/skiff", "uninstall")
+    skiff("/usr/local/bin/skiff", "uninstall", "--yes")
     check((volume / "precious").exists(), "the files of a mounted volume were deleted")
     check(os.path.ismount(disk) and not any(disk.iterdir()), "the disk was unmounted, or not emptied")
+    check(data.is_symlink(), "the administrator's symlink was removed")
     for path in ("/usr/local/bin/skiff", "/usr/local/bin/skiff.previous", "/etc/skiff.yaml", "/etc/skiff.env", "/etc/systemd/system/skiff.service",
-                 str(data), harness.state_dir(data)):
+                 "/etc/skiff.installed", harness.state_dir(data)):
         check(not os.path.exists(path), path)
     left = subprocess.run(["ip", "-o", "link"], capture_output=True, text=True).stdout
     check("skiff" not in left and "skf" not in left, left)

@@ -1,0 +1,26 @@
+#include "cmd/confirm.hpp"
+
+#include <unistd.h>
+
+#include <cstdio>
+
+#include "skiff/base/text.hpp"
+
+namespace skiff::app {
+
+Result<void> confirm_deletion(const std::string& target) {
+  if (::isatty(STDIN_FILENO) != 1) return {};
+  // If standard error is redirected, the question goes to standard output.
+  std::FILE* terminal = ::isatty(STDERR_FILENO) == 1 ? stderr : stdout;
+  if (::isatty(::fileno(terminal)) != 1) return {};
+  std::fprintf(terminal, "Delete %s? [y/N] ", target.c_str());
+  std::fflush(terminal);
+  std::string line;
+  for (int c = std::getchar(); c != EOF && c != '\n'; c = std::getchar()) {
+    line += static_cast<char>(c);
+  }
+  if (iequals(line, "y") || iequals(line, "yes")) return {};
+  return bad_request("nothing was deleted");
+}
+
+}  // namespace skiff::app
