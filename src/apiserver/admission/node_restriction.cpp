@@ -148,8 +148,8 @@ Result<void> admit_storage(const AdmissionRequest& r) {
       r.target->resource->is("", "persistentvolumes") &&
       (!annotations.contains(kDirectory) || annotations[kDirectory] == api::local_path::kMissing);
   const auto rest = [&](Value doc) {
-    if (reports_directory) doc.member("metadata").member("annotations").erase(kDirectory);
     const auto claim = api::edit<corev1::PersistentVolumeClaim>(doc);
+    if (reports_directory) claim.metadata().annotations().set(kDirectory, "");
     if (r.target->subresource.empty()) claim.metadata().clear_finalizers();
     const auto status = claim.status();
     status.clear_capacity();
