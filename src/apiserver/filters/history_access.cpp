@@ -49,8 +49,7 @@ Task<Result<store::Revision>> HistoryAccess::end_of_predecessors(std::string ns,
 Task<Result<bool>> HistoryAccess::allows(const Context* c, store::Revision revision) {
   if (revision > registry_.store().revision()) {
     // It may be in the past for the other servers.
-    auto catching_up = registry_.catch_up(std::to_string(revision), nullptr);
-    SKIFF_CO_CHECK(co_await std::move(catching_up));
+    SKIFF_CO_CHECK(co_await registry_.catch_up());
   }
   if (revision >= registry_.store().revision()) co_return true;
   Attributes a = attributes_of(*c);
