@@ -145,6 +145,14 @@ Error with_message(Error error, std::string_view method, std::string_view url) {
     reason = fmt::format("dial tcp: lookup {}: no such host", host);
   }
   error.message = fmt::format("failed to do request: {} \"{}\": {}", method, url, reason);
+  // The query of a redirect to a storage service holds a signature, and this error becomes an
+  // Event.
+  if (const std::size_t start = url.find('?'); start != std::string_view::npos) {
+    const std::string_view query = url.substr(start);
+    for (std::size_t at = 0; (at = error.message.find(query, at)) != std::string::npos;) {
+      error.message.erase(at, query.size());
+    }
+  }
   return error;
 }
 
