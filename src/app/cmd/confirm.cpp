@@ -11,8 +11,10 @@ namespace skiff::app {
 Result<void> confirm_deletion(const std::string& target) {
   if (::isatty(STDIN_FILENO) != 1) return {};
   // If standard error is redirected, the question goes to standard output.
-  std::FILE* terminal = ::isatty(STDERR_FILENO) == 1 ? stderr : stdout;
-  if (::isatty(::fileno(terminal)) != 1) return {};
+  // The streams that escape control characters have no fileno().
+  const bool on_stderr = ::isatty(STDERR_FILENO) == 1;
+  if (!on_stderr && ::isatty(STDOUT_FILENO) != 1) return {};
+  std::FILE* terminal = on_stderr ? stderr : stdout;
   std::fprintf(terminal, "Delete %s? [y/N] ", target.c_str());
   std::fflush(terminal);
   std::string line;
