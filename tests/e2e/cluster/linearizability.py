@@ -57,7 +57,9 @@ class RaftCluster(TestCluster):
         first = self.all[0]
         first.begin(*first_flags)
         wait_for("the kubeconfig", (first.data / "kubeconfig").exists)
-        shutil.copytree(first.data / "pki", self.pki)
+        self.pki.mkdir()
+        for name in ("ca.crt", "admin.crt", "admin.key"):
+            shutil.copy(first.data / "pki" / name, self.pki)
         wait_for("/readyz", lambda: first.get("/readyz")[0] == 200)
         for server in self.others(first):
             self.join(server, first)
