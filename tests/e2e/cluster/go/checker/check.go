@@ -69,6 +69,7 @@ func firstSeen(h History) map[string]int64 {
 			seen[o.Expect] = o.Return
 		}
 	}
+	delete(seen, "") // the value of kube-root-ca.crt, and of every deletion
 	return seen
 }
 
