@@ -90,7 +90,9 @@ def ar(members, when):
     """A Debian package is an ar archive (deb(5))."""
     out = b"!<arch>\n"
     for name, data in members:
-        out += f"{name:<16}{when:<12}{0:<6}{0:<6}{'100644':<8}{len(data):<10}`\n".encode() + data + b"\n" * (len(data) % 2)
+        out += (
+            f"{name:<16}{when:<12}{0:<6}{0:<6}{'100644':<8}{len(data):<10}`\n".encode() + data + b"\n" * (len(data) % 2)
+        )
     return out
 
 
@@ -98,7 +100,9 @@ def linked_packages(listed):
     """The Debian packages whose libraries are in the executable, with their versions: those `listed`, or the installed ones."""
     if listed is None:
         names = [name for name, _ in sysroot.libraries()]
-        listed = subprocess.run(["dpkg-query", "-W", "-f", "${Package} ${Version}\n"] + names, capture_output=True, text=True).stdout
+        listed = subprocess.run(
+            ["dpkg-query", "-W", "-f", "${Package} ${Version}\n"] + names, capture_output=True, text=True
+        ).stdout
     return [line.split() for line in listed.splitlines() if len(line.split()) == 2]
 
 
@@ -106,26 +110,55 @@ def dashboard_packages():
     """Returns the npm packages that are bundled in the dashboard, without development
     dependencies."""
     lock = json.loads((ROOT / "web" / "package-lock.json").read_text())
-    return [(path.rpartition("node_modules/")[2], p["version"]) for path, p in lock["packages"].items() if path and not p.get("dev")]
+    return [
+        (path.rpartition("node_modules/")[2], p["version"])
+        for path, p in lock["packages"].items()
+        if path and not p.get("dev")
+    ]
 
 
 def bill_of_materials(version, binary, when, listed):
     def package(name, number, supplier):
-        return {"SPDXID": "SPDXRef-" + re.sub(r"[^A-Za-z0-9.-]", "-", name), "name": name, "versionInfo": number,
-                "supplier": supplier, "downloadLocation": "NOASSERTION", "filesAnalyzed": False}
+        return {
+            "SPDXID": "SPDXRef-" + re.sub(r"[^A-Za-z0-9.-]", "-", name),
+            "name": name,
+            "versionInfo": number,
+            "supplier": supplier,
+            "downloadLocation": "NOASSERTION",
+            "filesAnalyzed": False,
+        }
+
     own = package("skiff", version, "Organization: The skiff authors")
     own["checksums"] = [{"algorithm": "SHA256", "checksumValue": hashlib.sha256(binary).hexdigest()}]
     own["licenseDeclared"] = "Apache-2.0"
     parts = [package(name, number, "Organization: Debian") for name, number in linked_packages(listed)]
     parts += [package(name, number, "NOASSERTION") for name, number in dashboard_packages()]
-    links = [{"spdxElementId": "SPDXRef-DOCUMENT", "relationshipType": "DESCRIBES", "relatedSpdxElement": own["SPDXID"]}]
-    links += [{"spdxElementId": own["SPDXID"], "relationshipType": "STATIC_LINK", "relatedSpdxElement": p["SPDXID"]}
-              for p in parts]
-    return json.dumps({
-        "spdxVersion": "SPDX-2.3", "dataLicense": "CC0-1.0", "SPDXID": "SPDXRef-DOCUMENT", "name": f"skiff-{version}",
-        "documentNamespace": f"urn:skiff:{version}:{own['checksums'][0]['checksumValue'][:16]}",
-        "creationInfo": {"created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(when)), "creators": ["Tool: packaging/make.py"]},
-        "packages": [own] + parts, "relationships": links}, indent=1).encode() + b"\n"
+    links = [
+        {"spdxElementId": "SPDXRef-DOCUMENT", "relationshipType": "DESCRIBES", "relatedSpdxElement": own["SPDXID"]}
+    ]
+    links += [
+        {"spdxElementId": own["SPDXID"], "relationshipType": "STATIC_LINK", "relatedSpdxElement": p["SPDXID"]}
+        for p in parts
+    ]
+    return (
+        json.dumps(
+            {
+                "spdxVersion": "SPDX-2.3",
+                "dataLicense": "CC0-1.0",
+                "SPDXID": "SPDXRef-DOCUMENT",
+                "name": f"skiff-{version}",
+                "documentNamespace": f"urn:skiff:{version}:{own['checksums'][0]['checksumValue'][:16]}",
+                "creationInfo": {
+                    "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(when)),
+                    "creators": ["Tool: packaging/make.py"],
+                },
+                "packages": [own] + parts,
+                "relationships": links,
+            },
+            indent=1,
+        ).encode()
+        + b"\n"
+    )
 
 
 def public_authorities():
@@ -138,31 +171,65 @@ def public_authorities():
 
 def container_image(version, architecture, binary, when):
     """Returns an OCI image layout that `docker load` and `podman load` both read."""
-    layer = archive({
-        "bin/skiff": (binary, 0o755), "bin/kubectl": ("skiff", 0o777),
-        "etc/passwd": (b"root:x:0:0:root:/root:/bin/skiff\n", 0o644), "etc/group": (b"root:x:0:\n", 0o644),
-        "etc/ssl/certs/ca-certificates.crt": (public_authorities(), 0o644),
-        **{directory: (None, 0o755) for directory in ("root", "run", "var/lib/skiff", "var/log")}, "tmp": (None, 0o1777)}, when)
+    layer = archive(
+        {
+            "bin/skiff": (binary, 0o755),
+            "bin/kubectl": ("skiff", 0o777),
+            "etc/passwd": (b"root:x:0:0:root:/root:/bin/skiff\n", 0o644),
+            "etc/group": (b"root:x:0:\n", 0o644),
+            "etc/ssl/certs/ca-certificates.crt": (public_authorities(), 0o644),
+            **{directory: (None, 0o755) for directory in ("root", "run", "var/lib/skiff", "var/log")},
+            "tmp": (None, 0o1777),
+        },
+        when,
+    )
     files = {"oci-layout": (b'{"imageLayoutVersion": "1.0.0"}', 0o644)}
 
     def blob(media_type, data):
         digest = hashlib.sha256(data).hexdigest()
         files[f"blobs/sha256/{digest}"] = (data, 0o644)
         return {"mediaType": "application/vnd.oci.image." + media_type, "digest": "sha256:" + digest, "size": len(data)}
+
     # The data directory is a volume, because overlayfs cannot keep its upper directories on another overlayfs.
-    config = blob("config.v1+json", json.dumps({
-        "architecture": architecture, "os": "linux", "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(when)),
-        "config": {"Entrypoint": ["/bin/skiff"], "Cmd": ["server"], "Env": ["PATH=/bin"], "ExposedPorts": {"6443/tcp": {}},
-                   "Volumes": {"/var/lib/skiff": {}, "/var/log": {}}, "Labels": {"org.opencontainers.image.version": version}},
-        "rootfs": {"type": "layers", "diff_ids": ["sha256:" + hashlib.sha256(layer).hexdigest()]}}).encode())
+    config = blob(
+        "config.v1+json",
+        json.dumps(
+            {
+                "architecture": architecture,
+                "os": "linux",
+                "created": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(when)),
+                "config": {
+                    "Entrypoint": ["/bin/skiff"],
+                    "Cmd": ["server"],
+                    "Env": ["PATH=/bin"],
+                    "ExposedPorts": {"6443/tcp": {}},
+                    "Volumes": {"/var/lib/skiff": {}, "/var/log": {}},
+                    "Labels": {"org.opencontainers.image.version": version},
+                },
+                "rootfs": {"type": "layers", "diff_ids": ["sha256:" + hashlib.sha256(layer).hexdigest()]},
+            }
+        ).encode(),
+    )
     layers = [blob("layer.v1.tar+gzip", compressed(layer))]
-    manifest = blob("manifest.v1+json", json.dumps({
-        "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "config": config, "layers": layers}).encode())
+    manifest = blob(
+        "manifest.v1+json",
+        json.dumps(
+            {
+                "schemaVersion": 2,
+                "mediaType": "application/vnd.oci.image.manifest.v1+json",
+                "config": config,
+                "layers": layers,
+            }
+        ).encode(),
+    )
     name = f"localhost/skiff:{version}"
     manifest["annotations"] = {"io.containerd.image.name": name, "org.opencontainers.image.ref.name": name}
     files["index.json"] = (json.dumps({"schemaVersion": 2, "manifests": [manifest]}).encode(), 0o644)
     config_path, layer_path = ("blobs/" + part["digest"].replace(":", "/") for part in (config, layers[0]))
-    files["manifest.json"] = (json.dumps([{"Config": config_path, "RepoTags": [name], "Layers": [layer_path]}]).encode(), 0o644)
+    files["manifest.json"] = (
+        json.dumps([{"Config": config_path, "RepoTags": [name], "Layers": [layer_path]}]).encode(),
+        0o644,
+    )
     return archive(files, when)
 
 
@@ -197,18 +264,33 @@ def main():
         "conffiles": (b"/etc/skiff.yaml\n", 0o644),  # upgrades keep local changes
         "postinst": (POSTINST.encode(), 0o755),
         "prerm": (PRERM.encode(), 0o755),
-        "md5sums": ("".join(f"{hashlib.md5(data).hexdigest()}  {path}\n" for path, (data, _) in sorted(installed.items()))
-                    .encode(), 0o644),
+        "md5sums": (
+            "".join(
+                f"{hashlib.md5(data).hexdigest()}  {path}\n" for path, (data, _) in sorted(installed.items())
+            ).encode(),
+            0o644,
+        ),
     }
     top = f"skiff-{version}"
-    loose = {f"{top}/{name}": content for name, content in {
-        "skiff": (binary, 0o755), "skiff.service": ((ROOT / "configs" / "skiff.service").read_bytes(), 0o644),
-        "skiff.yaml": installed["etc/skiff.yaml"], "LICENSE": (license_text, 0o644),
-        "skiff.spdx.json": (materials, 0o644)}.items()}
+    loose = {
+        f"{top}/{name}": content
+        for name, content in {
+            "skiff": (binary, 0o755),
+            "skiff.service": ((ROOT / "configs" / "skiff.service").read_bytes(), 0o644),
+            "skiff.yaml": installed["etc/skiff.yaml"],
+            "LICENSE": (license_text, 0o644),
+            "skiff.spdx.json": (materials, 0o644),
+        }.items()
+    }
     made = {
-        f"skiff_{version}_{architecture}.deb": ar([
-            ("debian-binary", b"2.0\n"), ("control.tar.gz", compressed(archive(control, when))),
-            ("data.tar.gz", compressed(archive(installed, when)))], when),
+        f"skiff_{version}_{architecture}.deb": ar(
+            [
+                ("debian-binary", b"2.0\n"),
+                ("control.tar.gz", compressed(archive(control, when))),
+                ("data.tar.gz", compressed(archive(installed, when))),
+            ],
+            when,
+        ),
         f"skiff-{version}-linux-{architecture}.tar.gz": compressed(archive(loose, when)),
         f"skiff-{version}-linux-{architecture}.spdx.json": materials,
         f"skiff-{version}-linux-{architecture}.oci.tar": container_image(version, architecture, binary, when),
@@ -220,8 +302,11 @@ def main():
     for name, data in made.items():
         (target / name).write_bytes(data)
     (target / f"skiff-linux-{architecture}").chmod(0o755)
-    sums = "".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
-                   for path in sorted(target.iterdir()) if path.name != "SHA256SUMS")
+    sums = "".join(
+        f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
+        for path in sorted(target.iterdir())
+        if path.name != "SHA256SUMS"
+    )
     (target / "SHA256SUMS").write_text(sums)
     print(sums, end="")
 

@@ -15,7 +15,11 @@ LIBRARIES = ("lib", "rapidjson", "zlib", "nettle")  # name prefixes of linked pa
 
 def release():
     """Returns the Debian release whose package names apply to this host."""
-    return "bookworm" if "VERSION_CODENAME=bookworm" in pathlib.Path("/etc/os-release").read_text().splitlines() else "trixie"
+    return (
+        "bookworm"
+        if "VERSION_CODENAME=bookworm" in pathlib.Path("/etc/os-release").read_text().splitlines()
+        else "trixie"
+    )
 
 
 def libraries():
@@ -27,14 +31,31 @@ def libraries():
 
 def apt_options(architecture, state):
     """Returns the apt options for a foreign architecture, with apt's state in `state`."""
-    return ["-q", "-o", f"APT::Architecture={architecture}", "-o", f"APT::Architectures={architecture}",
-            "-o", f"Dir::State={state}/state", "-o", f"Dir::State::status={state}/status", "-o", f"Dir::Cache={state}/cache",
-            "-o", "Acquire::Languages=none", "-o", "APT::Sandbox::User=root"]
+    return [
+        "-q",
+        "-o",
+        f"APT::Architecture={architecture}",
+        "-o",
+        f"APT::Architectures={architecture}",
+        "-o",
+        f"Dir::State={state}/state",
+        "-o",
+        f"Dir::State::status={state}/status",
+        "-o",
+        f"Dir::Cache={state}/cache",
+        "-o",
+        "Acquire::Languages=none",
+        "-o",
+        "APT::Sandbox::User=root",
+    ]
 
 
 def wanted():
     """Returns the arguments for `apt-get download`. Only Debian 12 needs backports."""
-    return [name + ("/bookworm-backports" if backports and release() == "bookworm" else "") for name, backports in libraries()]
+    return [
+        name + ("/bookworm-backports" if backports and release() == "bookworm" else "")
+        for name, backports in libraries()
+    ]
 
 
 def fill(architecture, target):
@@ -47,8 +68,9 @@ def fill(architecture, target):
     (state / "status").touch()
     options = apt_options(architecture, state)
     subprocess.run(["apt-get", *options, "update"], check=True, stdout=subprocess.DEVNULL)
-    subprocess.run(["apt-get", *options, "download", *wanted()], check=True, stdout=subprocess.DEVNULL,
-                   cwd=state / "packages")
+    subprocess.run(
+        ["apt-get", *options, "download", *wanted()], check=True, stdout=subprocess.DEVNULL, cwd=state / "packages"
+    )
     fresh.mkdir()
     # Merge /lib into /usr/lib. Files get the current time, so that dependent objects are rebuilt.
     (fresh / "usr" / "lib").mkdir(parents=True)
@@ -56,11 +78,21 @@ def fill(architecture, target):
     taken = []
     for package in sorted((state / "packages").glob("*.deb")):
         with subprocess.Popen(["dpkg-deb", "--fsys-tarfile", package], stdout=subprocess.PIPE) as unpacked:
-            subprocess.run(["tar", "-xm", "--keep-directory-symlink", "--no-same-owner", "-C", fresh], stdin=unpacked.stdout, check=True)
+            subprocess.run(
+                ["tar", "-xm", "--keep-directory-symlink", "--no-same-owner", "-C", fresh],
+                stdin=unpacked.stdout,
+                check=True,
+            )
         if unpacked.returncode != 0:
             sys.exit(f"{package.name} is damaged")
-        taken.append(subprocess.run(["dpkg-deb", "-W", "--showformat=${Package} ${Version}\n", package], check=True,
-                                    capture_output=True, text=True).stdout)
+        taken.append(
+            subprocess.run(
+                ["dpkg-deb", "-W", "--showformat=${Package} ${Version}\n", package],
+                check=True,
+                capture_output=True,
+                text=True,
+            ).stdout
+        )
     (fresh / "packages").write_text("".join(taken))
     shutil.rmtree(state)
     shutil.rmtree(target, ignore_errors=True)

@@ -12,7 +12,9 @@ why; history undo; snapshot; fork; image; token; user; encryption; support; sim;
 def help_of(skiff, command):
     # Show root's defaults, regardless of the current user.
     environment = {"XDG_DATA_HOME": "/var/lib", "HOME": "/root", "PATH": "/usr/bin"}
-    done = subprocess.run([skiff, *command.split(), "--help"], capture_output=True, text=True, env=environment, timeout=20)
+    done = subprocess.run(
+        [skiff, *command.split(), "--help"], capture_output=True, text=True, env=environment, timeout=20
+    )
     if done.returncode != 0 or not done.stdout:
         sys.exit(f"skiff {command} --help: {done.stderr or 'no output'}")
     return done.stdout.strip()
@@ -20,13 +22,19 @@ def help_of(skiff, command):
 
 def main():
     skiff = os.path.abspath(sys.argv[1])
-    left_out = set(re.findall(r"^  skiff (\S+)", help_of(skiff, ""), re.M)) - set(re.findall(r"\w+", COMMANDS)) - {"version"}
+    left_out = (
+        set(re.findall(r"^  skiff (\S+)", help_of(skiff, ""), re.M)) - set(re.findall(r"\w+", COMMANDS)) - {"version"}
+    )
     if left_out:
         sys.exit(f"commands that are not in {__file__}: {left_out}")
-    print("# Command-line reference\n\nGenerated from the `--help` output by `./dev docs`. Flags of `skiff server` and "
-          "`skiff agent`\ncan also be set in a configuration file (`--config`), without the leading dashes.")
+    print(
+        "# Command-line reference\n\nGenerated from the `--help` output by `./dev docs`. Flags of `skiff server` and "
+        "`skiff agent`\ncan also be set in a configuration file (`--config`), without the leading dashes."
+    )
     for group in COMMANDS.replace("\n", " ").split(";"):
-        names = [group.strip()] if group.strip() in ("server remove", "check network", "check security") else group.split()
+        names = (
+            [group.strip()] if group.strip() in ("server remove", "check network", "check security") else group.split()
+        )
         print("\n## " + ", ".join(f"skiff {name}" for name in names))
         for name in names:
             print(f"\n```\n{help_of(skiff, name)}\n```")

@@ -14,8 +14,12 @@ class Load:
 
     def __init__(self, mode, path, connections, *arguments, credential=TOKEN):
         self.name = f"{mode} {path}"
-        self.process = subprocess.Popen([PROGRAM, "6443", credential, mode, path, str(connections), *map(str, arguments)],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+        self.process = subprocess.Popen(
+            [PROGRAM, "6443", credential, mode, path, str(connections), *map(str, arguments)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            bufsize=0,
+        )
         try:
             self.expect("open")
         except BaseException:

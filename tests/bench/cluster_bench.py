@@ -37,7 +37,12 @@ def own_mb(pid):
 
 
 def cpu_seconds(pid, main_thread=False):
-    fields = pathlib.Path(f"/proc/{pid}/task/{pid}/stat" if main_thread else f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+    fields = (
+        pathlib.Path(f"/proc/{pid}/task/{pid}/stat" if main_thread else f"/proc/{pid}/stat")
+        .read_text()
+        .rsplit(")", 1)[1]
+        .split()
+    )
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
@@ -54,14 +59,20 @@ def ask(path):
 
 def node_is_ready():
     nodes = json.loads(ask("/api/v1/nodes")).get("items", [])
-    return any(c["type"] == "Ready" and c["status"] == "True" for node in nodes for c in node["status"].get("conditions", []))
+    return any(
+        c["type"] == "Ready" and c["status"] == "True" for node in nodes for c in node["status"].get("conditions", [])
+    )
 
 
 def start(cluster, *probes):
     """Seconds from exec until each probe in turn is true, asked every millisecond."""
     began, out = time.monotonic(), []
-    cluster.process = subprocess.Popen([cluster.skiff, "server", "--data-dir", str(cluster.data)] + cluster.flags,
-                                       stdout=cluster.log, stderr=cluster.log, start_new_session=True)
+    cluster.process = subprocess.Popen(
+        [cluster.skiff, "server", "--data-dir", str(cluster.data)] + cluster.flags,
+        stdout=cluster.log,
+        stderr=cluster.log,
+        start_new_session=True,
+    )
     while time.monotonic() - began < 20:
         try:
             if probes[len(out)]():
@@ -99,17 +110,21 @@ def fifty_pods(cluster):
 def creates(cluster, connections=64, seconds=10, prefix="b"):
     script = cluster.data / "create.lua"
     script.write_text(
-        'local n, id = 0, 0\nlocal threads = 0\n'
+        "local n, id = 0, 0\nlocal threads = 0\n"
         'function setup(thread) threads = threads + 1; thread:set("id", threads) end\n'
-        'request = function()\n  n = n + 1\n'
+        "request = function()\n  n = n + 1\n"
         '  local body = string.format(\'{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"%s-%d-%d"},'
         '"data":{"a":"%s"}}\', "' + prefix + '", id, n, string.rep("x", 380))\n'
         '  return wrk.format("POST", "/api/v1/namespaces/default/configmaps", '
         f'{{["Authorization"]="Bearer {TOKEN}", ["Content-Type"]="application/json"}}, body)\nend\n'
-        'response = function(status) if status ~= 201 then wrk.thread:stop() end end\n'
-        'done = function(summary, latency) print(string.format("P99 %f", latency:percentile(99) / 1000)) end\n')
-    out = subprocess.run(["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "-s", str(script),
-                          "https://127.0.0.1:6443"], capture_output=True, text=True).stdout
+        "response = function(status) if status ~= 201 then wrk.thread:stop() end end\n"
+        'done = function(summary, latency) print(string.format("P99 %f", latency:percentile(99) / 1000)) end\n'
+    )
+    out = subprocess.run(
+        ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "-s", str(script), "https://127.0.0.1:6443"],
+        capture_output=True,
+        text=True,
+    ).stdout
     rate = float(re.search(r"Requests/sec:\s+([\d.]+)", out).group(1))
     p99 = float(re.search(r"P99 ([\d.]+)", out).group(1))
     bad = re.search(r"Non-2xx or 3xx responses: (\d+)", out)
@@ -148,7 +163,9 @@ def durable_creates(cluster, bench, turns=3):
         before = keys(cluster)
         rate, p99, bad = creates(cluster, seconds=5, prefix=f"b{turn}")
         made = keys(cluster) - before
-        print(f"durable creates, 64 connections {rate:8.0f} /s    (goal 5000), p99 {p99:.1f} ms (goal 50), {bad} refused, {made} new keys")
+        print(
+            f"durable creates, 64 connections {rate:8.0f} /s    (goal 5000), p99 {p99:.1f} ms (goal 50), {bad} refused, {made} new keys"
+        )
         fsyncs = fsyncs_per_second(cluster.data)
         print(f"  beside them: one bare fdatasync after another {fsyncs:.0f}/s; ratio {rate / fsyncs:.2f}")
         etcd = etcd_puts(bench, cluster.data) if bench else None
@@ -156,7 +173,9 @@ def durable_creates(cluster, bench, turns=3):
             print(f"  beside them: etcd {etcd[0]:.0f} puts/s, p99 {etcd[1]:.1f} ms; ratio {rate / etcd[0]:.2f}")
             ratios.append(rate / etcd[0])
     if ratios:
-        print(f"creates to etcd's puts, median  {sorted(ratios)[len(ratios) // 2]:8.2f}       (goal 3; {min(ratios):.2f}..{max(ratios):.2f})")
+        print(
+            f"creates to etcd's puts, median  {sorted(ratios)[len(ratios) // 2]:8.2f}       (goal 3; {min(ratios):.2f}..{max(ratios):.2f})"
+        )
 
 
 def main():
@@ -172,13 +191,16 @@ def main():
         for _ in range(5):
             starts.append(ready_after_exec(cluster) * 1000)
             cluster.stop()
-        print(f"start to /readyz, median of 5   {sorted(starts)[2]:8.0f} ms    (goal 50; {min(starts):.0f}..{max(starts):.0f})")
+        print(
+            f"start to /readyz, median of 5   {sorted(starts)[2]:8.0f} ms    (goal 50; {min(starts):.0f}..{max(starts):.0f})"
+        )
         cluster.start()
         harness.wait_for("a node", lambda: "Ready" in cluster.kubectl("get", "nodes").stdout)
         began = time.monotonic()
         cluster.kubectl("apply", "-f", WEB)
-        harness.wait_for("3 Ready", lambda: cluster.json("get", "deployment", "web")["status"].get("readyReplicas") == 3,
-                         30, 0.01)
+        harness.wait_for(
+            "3 Ready", lambda: cluster.json("get", "deployment", "web")["status"].get("readyReplicas") == 3, 30, 0.01
+        )
         print(f"apply of 3 replicas to 3 Ready  {time.monotonic() - began:8.2f} s     (goal 1)")
         time.sleep(5)
         pid = cluster.process.pid

@@ -37,7 +37,9 @@ class Connection:
 
     def call(self, method, path, body=None):
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        self.http.request(method, path, body and json.dumps(body), {"Authorization": "Bearer admin", "Content-Type": kind})
+        self.http.request(
+            method, path, body and json.dumps(body), {"Authorization": "Bearer admin", "Content-Type": kind}
+        )
         response = self.http.getresponse()
         data = response.read()
         check(response.status < 300, f"{method} {path}: {response.status} {data[:400]}")
@@ -77,15 +79,30 @@ def percentile_ms(samples, fraction):
 def workload(name, replicas):
     """Yields the API prefix, the resource and the object."""
     labels, metadata = {"app": name}, {"name": name}
-    container = {"name": "c", "image": "example.test/app:1", "ports": [{"containerPort": 8080}],
-                 "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}}}
+    container = {
+        "name": "c",
+        "image": "example.test/app:1",
+        "ports": [{"containerPort": 8080}],
+        "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
+    }
     # The server's own node would try to pull the image.
     pod = {"containers": [container], "nodeSelector": {"topology.kubernetes.io/region": "sim"}}
-    yield "/api/v1", "services", {"metadata": metadata, "spec": {"selector": labels, "ports": [{"port": 80, "targetPort": 8080}]}}
+    yield "/api/v1", "services", {
+        "metadata": metadata,
+        "spec": {"selector": labels, "ports": [{"port": 80, "targetPort": 8080}]},
+    }
     yield "/apis/policy/v1", "poddisruptionbudgets", {
-        "metadata": metadata, "spec": {"selector": {"matchLabels": labels}, "maxUnavailable": "10%"}}
-    yield "/apis/apps/v1", "deployments", {"metadata": metadata, "spec": {
-        "replicas": replicas, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}}
+        "metadata": metadata,
+        "spec": {"selector": {"matchLabels": labels}, "maxUnavailable": "10%"},
+    }
+    yield "/apis/apps/v1", "deployments", {
+        "metadata": metadata,
+        "spec": {
+            "replicas": replicas,
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": pod},
+        },
+    }
 
 
 class Envelope:
@@ -94,7 +111,9 @@ class Envelope:
         self.large = ("default", "large", options.large)
         self.deployments = [self.large]  # namespace, name, replicas
         for i, first in enumerate(range(options.large, options.pods, SMALL_REPLICAS)):
-            self.deployments.append((f"load-{i // DEPLOYMENTS_PER_NAMESPACE}", f"small-{i}", min(SMALL_REPLICAS, options.pods - first)))
+            self.deployments.append(
+                (f"load-{i // DEPLOYMENTS_PER_NAMESPACE}", f"small-{i}", min(SMALL_REPLICAS, options.pods - first))
+            )
         self.cluster = RestCluster()
         self.cluster.flags[:2] = ["--sim-nodes", str(options.nodes)]  # instead of --disable
         self.cluster.before_exec = lambda: resource.setrlimit(resource.RLIMIT_DATA, (options.memory << 30,) * 2)
@@ -113,14 +132,22 @@ class Envelope:
     def wait_rolled_out(self, namespace, name, replicas, generation=1):
         def done():
             status = self.status("/apis/apps/v1", "deployments", namespace, name)
-            return status.get("observedGeneration") == generation and not status.get("terminatingReplicas") and all(
-                status.get(field) == replicas for field in ("replicas", "updatedReplicas", "availableReplicas"))
+            return (
+                status.get("observedGeneration") == generation
+                and not status.get("terminatingReplicas")
+                and all(status.get(field) == replicas for field in ("replicas", "updatedReplicas", "availableReplicas"))
+            )
+
         self.wait(f"{replicas} ready pods of {name}", done)
-        self.wait(f"the PodDisruptionBudget of {name}",
-                  lambda: self.status("/apis/policy/v1", "poddisruptionbudgets", namespace, name).get("currentHealthy") == replicas)
+        self.wait(
+            f"the PodDisruptionBudget of {name}",
+            lambda: self.status("/apis/policy/v1", "poddisruptionbudgets", namespace, name).get("currentHealthy")
+            == replicas,
+        )
 
     def check_endpoints(self):
         """Compares the EndpointSlices of the large Service with its pods. Too expensive for a measured phase."""
+
         def listed(path):
             token = ""
             while True:
@@ -128,24 +155,39 @@ class Envelope:
                 yield from page["items"]
                 if not (token := page["metadata"].get("continue")):
                     return
-        pods = sorted((pod["metadata"]["name"], pod["status"]["podIP"], True)
-                      for pod in listed("/api/v1/namespaces/default/pods?labelSelector=app%3Dlarge"))
+
+        pods = sorted(
+            (pod["metadata"]["name"], pod["status"]["podIP"], True)
+            for pod in listed("/api/v1/namespaces/default/pods?labelSelector=app%3Dlarge")
+        )
         check(len(pods) == self.options.large, f"the large Deployment has {len(pods)} pods")
         slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices?labelSelector=kubernetes.io/service-name%3Dlarge"
-        self.wait("an endpoint for each pod", lambda: pods == sorted(
-            (e["targetRef"]["name"], e["addresses"][0], e["conditions"]["ready"]) for s in listed(slices) for e in s["endpoints"] or []))
+        self.wait(
+            "an endpoint for each pod",
+            lambda: pods
+            == sorted(
+                (e["targetRef"]["name"], e["addresses"][0], e["conditions"]["ready"])
+                for s in listed(slices)
+                for e in s["endpoints"] or []
+            ),
+        )
 
     def wait_idle(self):
         """Waits for a second in which the server uses less than 5% of a CPU."""
+
         def idle():
             before = cpu_seconds(self.cluster.process.pid)
             time.sleep(1)
             return cpu_seconds(self.cluster.process.pid) - before < 0.05
+
         self.wait("an idle server", idle)
 
     def register_nodes(self):
-        self.wait("the nodes", lambda: self.api.call("GET", "/api/v1/nodes?limit=1")["metadata"].get("remainingItemCount", 0)
-                  >= self.options.nodes)
+        self.wait(
+            "the nodes",
+            lambda: self.api.call("GET", "/api/v1/nodes?limit=1")["metadata"].get("remainingItemCount", 0)
+            >= self.options.nodes,
+        )
 
     def create(self):
         for namespace in sorted({d[0] for d in self.deployments} - {"default"}):
@@ -157,8 +199,11 @@ class Envelope:
             self.wait_rolled_out(*deployment)
 
     def update(self):
-        self.api.call("PATCH", "/apis/apps/v1/namespaces/default/deployments/large",
-                      {"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}})
+        self.api.call(
+            "PATCH",
+            "/apis/apps/v1/namespaces/default/deployments/large",
+            {"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}},
+        )
         self.wait_rolled_out(*self.large, generation=2)
 
     def scale_new(self):
@@ -169,11 +214,13 @@ class Envelope:
 
     def replace_pods(self):
         """One at a time, so that no controller can combine the changes."""
+
         def exists(name):
             return name in [pod["metadata"]["name"] for pod in first_pods()]
 
         def first_pods():
             return self.api.call("GET", f"/api/v1/namespaces/default/pods?limit={REPLACED_PODS}")["items"]
+
         for name in [pod["metadata"]["name"] for pod in first_pods()]:
             self.api.call("DELETE", "/api/v1/namespaces/default/pods/" + name)
             self.wait("the deletion of " + name, lambda: not exists(name))
@@ -184,14 +231,25 @@ class Envelope:
         namespaces = {d[0] for d in self.deployments} - {"default"}
         for namespace in sorted(namespaces):
             self.api.call("DELETE", "/api/v1/namespaces/" + namespace)
-        self.wait("the deletion of the pods", lambda: not self.api.call("GET", "/api/v1/namespaces/default/pods?limit=1")["items"])
-        self.wait("the deletion of the namespaces",
-                  lambda: not namespaces & {n["metadata"]["name"] for n in self.api.call("GET", "/api/v1/namespaces")["items"]})
+        self.wait(
+            "the deletion of the pods",
+            lambda: not self.api.call("GET", "/api/v1/namespaces/default/pods?limit=1")["items"],
+        )
+        self.wait(
+            "the deletion of the namespaces",
+            lambda: not namespaces
+            & {n["metadata"]["name"] for n in self.api.call("GET", "/api/v1/namespaces")["items"]},
+        )
 
     def metrics(self):
         text = self.api.call("GET", "/metrics")
-        busy = {m[1]: float(m[2]) for m in re.finditer(r'^skiff_component_busy_seconds_total\{component="(.*)"\} (\S+)', text, re.M)}
-        turns = {m[1]: int(m[2]) for m in re.finditer(r'^skiff_loop_turn_seconds_bucket\{le="(.*)"\} (\S+)', text, re.M)}
+        busy = {
+            m[1]: float(m[2])
+            for m in re.finditer(r'^skiff_component_busy_seconds_total\{component="(.*)"\} (\S+)', text, re.M)
+        }
+        turns = {
+            m[1]: int(m[2]) for m in re.finditer(r'^skiff_loop_turn_seconds_bucket\{le="(.*)"\} (\S+)', text, re.M)
+        }
         return busy, {bound: turns["+Inf"] - turns[bound] for bound in ("0.1", "0.3", "1")}
 
     def measure(self, title, objects, step, restart=False):
@@ -203,7 +261,9 @@ class Envelope:
             self.start()
             print(f"  /readyz after {time.monotonic() - began:.1f} s")
         pid = self.cluster.process.pid
-        cpu, loop, (busy, turns) = (0, 0, ({}, {})) if restart else (cpu_seconds(pid), loop_seconds(pid), self.metrics())
+        cpu, loop, (busy, turns) = (
+            (0, 0, ({}, {})) if restart else (cpu_seconds(pid), loop_seconds(pid), self.metrics())
+        )
         prober = Prober(self.cluster)
         step()
         wall = time.monotonic() - began
@@ -211,13 +271,20 @@ class Envelope:
         self.wait_idle()
         cpu, loop, (busy_after, turns_after) = cpu_seconds(pid) - cpu, loop_seconds(pid) - loop, self.metrics()
         peak = int(re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text())[1]) / 1024
-        print(f"{title}: {wall:.1f} s, CPU {cpu:.1f} s ({cpu / objects * 1e6:.0f} us each), of which the event loop {loop:.1f} s; "
-              f"peak RSS {peak:.0f} MiB")
-        print(f"  GET p99 {percentile_ms(prober.latencies, 0.99):.0f} ms, max {percentile_ms(prober.latencies, 1):.0f} ms; "
-              f"stall p99 {percentile_ms(prober.stalls, 0.99):.0f} ms, max {percentile_ms(prober.stalls, 1):.0f} ms; loop iterations "
-              + ", ".join(f"over {bound} s: {count - turns.get(bound, 0)}" for bound, count in turns_after.items()))
+        print(
+            f"{title}: {wall:.1f} s, CPU {cpu:.1f} s ({cpu / objects * 1e6:.0f} us each), of which the event loop {loop:.1f} s; "
+            f"peak RSS {peak:.0f} MiB"
+        )
+        print(
+            f"  GET p99 {percentile_ms(prober.latencies, 0.99):.0f} ms, max {percentile_ms(prober.latencies, 1):.0f} ms; "
+            f"stall p99 {percentile_ms(prober.stalls, 0.99):.0f} ms, max {percentile_ms(prober.stalls, 1):.0f} ms; loop iterations "
+            + ", ".join(f"over {bound} s: {count - turns.get(bound, 0)}" for bound, count in turns_after.items())
+        )
         used = sorted(((seconds - busy.get(name, 0), name) for name, seconds in busy_after.items()), reverse=True)
-        print("  on the loop: " + ", ".join(f"{name} {seconds:.1f} s" for seconds, name in used[:8] if seconds >= 0.05), flush=True)
+        print(
+            "  on the loop: " + ", ".join(f"{name} {seconds:.1f} s" for seconds, name in used[:8] if seconds >= 0.05),
+            flush=True,
+        )
 
     def run(self):
         options = self.options
@@ -230,7 +297,10 @@ class Envelope:
         self.wait_rolled_out(*self.large, generation=2)
         self.check_endpoints()
         self.measure(f"delete {options.pods} pods", options.pods, self.delete)
-        check("unexpected exception" not in self.cluster.log_file.read_text(errors="replace"), "the server logged an exception")
+        check(
+            "unexpected exception" not in self.cluster.log_file.read_text(errors="replace"),
+            "the server logged an exception",
+        )
 
 
 def main():

@@ -44,7 +44,13 @@ def start_pod(name):
 
 def throughput(web, client, address):
     def rate(to):
-        return json.loads(said(f"nsenter -n -t {client} iperf3 -J -t {SECONDS} -c {to}"))["end"]["sum_received"]["bits_per_second"] / 8e6
+        return (
+            json.loads(said(f"nsenter -n -t {client} iperf3 -J -t {SECONDS} -c {to}"))["end"]["sum_received"][
+                "bits_per_second"
+            ]
+            / 8e6
+        )
+
     leave_running(f"nsenter -n -t {web} iperf3 -s")
     said(f"ip link add bare netns {web} type veth peer name bare netns {client}")
     for number, pid in enumerate((web, client), 1):
@@ -52,7 +58,13 @@ def throughput(web, client, address):
         said(f"nsenter -n -t {pid} ip link set bare up")
     bare = rate("10.77.0.1")
     tell("pod to pod", rate(address), "a bare veth", bare, "MB/s")
-    tell("through a Service", rate(cluster.json("get", "service", "web")["spec"]["clusterIP"]), "a bare veth", bare, "MB/s")
+    tell(
+        "through a Service",
+        rate(cluster.json("get", "service", "web")["spec"]["clusterIP"]),
+        "a bare veth",
+        bare,
+        "MB/s",
+    )
 
 
 def ingress(address):
@@ -60,20 +72,28 @@ def ingress(address):
         report = said(f"wrk -t1 -c64 -d{SECONDS} http://127.0.0.1:{port}/")
         harness.check("Non-2xx" not in report, report)
         return float(re.search(r"Requests/sec: +(\S+)", report)[1])
+
     cluster.kubectl("create", "ingress", "web", "--rule=/*=web:8080")
     config = cluster.data / "haproxy.cfg"
-    config.write_text("listen web\n mode http\n timeout connect 5s\n timeout client 5s\n timeout server 5s\n option forwardfor\n"
-                      f" bind 127.0.0.1:81\n server web {address}:8080\n")
+    config.write_text(
+        "listen web\n mode http\n timeout connect 5s\n timeout client 5s\n timeout server 5s\n option forwardfor\n"
+        f" bind 127.0.0.1:81\n server web {address}:8080\n"
+    )
     leave_running(f"haproxy -f {config}")
     tell("requests to an Ingress", rate(80), "haproxy", rate(81), "/s")
 
 
 def names():
     def rate(server):
-        return float(re.search(r"Queries per second: +(\S+)", said(f"dnsperf -s {server} -d {questions} -l {SECONDS}"))[1])
+        return float(
+            re.search(r"Queries per second: +(\S+)", said(f"dnsperf -s {server} -d {questions} -l {SECONDS}"))[1]
+        )
+
     questions = cluster.data / "questions"
     questions.write_text(f"{NAME} A\n" * 1000)
-    leave_running(f"dnsmasq -k -C /dev/null --pid-file --no-resolv --bind-interfaces --listen-address 127.0.0.1 --host-record {NAME},10.43.0.2")
+    leave_running(
+        f"dnsmasq -k -C /dev/null --pid-file --no-resolv --bind-interfaces --listen-address 127.0.0.1 --host-record {NAME},10.43.0.2"
+    )
     tell("answers of DNS", rate("10.43.0.10"), "dnsmasq", rate("127.0.0.1"), "/s")
 
 

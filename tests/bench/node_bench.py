@@ -30,9 +30,17 @@ def tell(what, value, unit, goal):
 
 
 def pod(name, script, **more):
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"bench": "yes"}}, "spec": {
-        "nodeName": "a", "terminationGracePeriodSeconds": 0,
-        "containers": [{"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", script]}], **more}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "labels": {"bench": "yes"}},
+        "spec": {
+            "nodeName": "a",
+            "terminationGracePeriodSeconds": 0,
+            "containers": [{"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", script]}],
+            **more,
+        },
+    }
 
 
 def create(document):
@@ -69,9 +77,13 @@ def exec_once():
     """From an open connection to the end of a command that does nothing."""
     wire = testbed.tls().wrap_socket(socket.create_connection((a.ip, 6443)), server_hostname=a.ip)
     began = time.monotonic()
-    wire.sendall((f"GET {PODS}/box/exec?stdout=1&stderr=1&command=true HTTP/1.1\r\nHost: {a.ip}\r\nConnection: Upgrade\r\n"
-                  f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: v5.channel.k8s.io\r\n"
-                  f"Sec-WebSocket-Key: {base64.b64encode(os.urandom(16)).decode()}\r\n\r\n").encode())
+    wire.sendall(
+        (
+            f"GET {PODS}/box/exec?stdout=1&stderr=1&command=true HTTP/1.1\r\nHost: {a.ip}\r\nConnection: Upgrade\r\n"
+            f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: v5.channel.k8s.io\r\n"
+            f"Sec-WebSocket-Key: {base64.b64encode(os.urandom(16)).decode()}\r\n\r\n"
+        ).encode()
+    )
     said = b""
     while b"Success" not in said:
         piece = wire.recv(4096)
@@ -109,8 +121,11 @@ def a_hundred_pods():
 
 def speed(*words):
     """MB/s that curl sees."""
-    done = subprocess.run(["curl", "-sS", "-o", "/dev/null", "-w", "%{speed_download} %{size_download}", *words],
-                          capture_output=True, text=True)
+    done = subprocess.run(
+        ["curl", "-sS", "-o", "/dev/null", "-w", "%{speed_download} %{size_download}", *words],
+        capture_output=True,
+        text=True,
+    )
     rate, size = map(float, done.stdout.split())
     harness.check(size >= SIZE * 1e6, f"only {size:.0f} bytes came: {done.stderr}")
     return rate / 1e6
@@ -118,8 +133,13 @@ def speed(*words):
 
 def logs():
     lines = "busybox yes 'a line of a log, as long as many are, with some words in it' | busybox head -c 3000000 > /tmp/lines"
-    create(pod("talks", f"{lines}; i=0; while [ $i -lt {SIZE // 3 + 1} ]; do cat /tmp/lines; i=$((i+1)); done; echo; echo over;"
-               " sleep 100000"))
+    create(
+        pod(
+            "talks",
+            f"{lines}; i=0; while [ $i -lt {SIZE // 3 + 1} ]; do cat /tmp/lines; i=$((i+1)); done; echo; echo over;"
+            " sleep 100000",
+        )
+    )
     pod_logs = f"{PODS}/talks/log"
     wait_for("its log", lambda: "over" in a.get(pod_logs + "?tailLines=1")[1], 60, 0.05)
     pki = a.data / "pki"
@@ -131,14 +151,28 @@ def forwarded():
     a.kubectl("exec", "box", "--", "sh", "-c", f"busybox head -c {SIZE}000000 /dev/zero > /tmp/big")
     address = json.loads(a.get(PODS + "/box")[1])["status"]["podIP"]
     inside = ["ip", "netns", "exec", a.space]
-    forward = subprocess.Popen([*inside, str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(a.data / "kubeconfig"),
-                                "port-forward", "box", ":8000"], stdout=subprocess.PIPE, text=True)
+    forward = subprocess.Popen(
+        [
+            *inside,
+            str(harness.tools_dir() / "kubectl"),
+            "--kubeconfig",
+            str(a.data / "kubeconfig"),
+            "port-forward",
+            "box",
+            ":8000",
+        ],
+        stdout=subprocess.PIPE,
+        text=True,
+    )
     try:
         port = re.search(r"127.0.0.1:(\d+)", forward.stdout.readline())[1]
         rates = []
         for url in (f"http://{address}:8000/big", f"http://127.0.0.1:{port}/big"):
-            done = subprocess.run([*inside, "curl", "-sS", "-o", "/dev/null", "-w", "%{speed_download}", url],
-                                  capture_output=True, text=True)
+            done = subprocess.run(
+                [*inside, "curl", "-sS", "-o", "/dev/null", "-w", "%{speed_download}", url],
+                capture_output=True,
+                text=True,
+            )
             rates.append(float(done.stdout) / 1e6)
         return rates
     finally:

@@ -51,7 +51,10 @@ def repeat_longest(cases):
     repeated = set()
     while (name := longest()) not in repeated and results[name][0] > AIM_SECONDS and len(repeated) < MAX_REPEATS:
         if not repeated:
-            print(f"longest turn of the first pass: {results[name][0] * 1000:.0f} ms ({name}); repeating the longest", flush=True)
+            print(
+                f"longest turn of the first pass: {results[name][0] * 1000:.0f} ms ({name}); repeating the longest",
+                flush=True,
+            )
             inflater.replace_cluster()
         repeated.add(name)
         inflater.run([cases[name]], report)
@@ -66,7 +69,9 @@ try:
     repeat_longest(chosen)
 finally:
     inflater.cluster.remove()
-print(f"{len(results)} fields: {sum(status in (200, 201) for _, status in results.values())} accepted, {len(failures)} failures, "
-      f"{sum(seconds > AIM_SECONDS for seconds, _ in results.values())} stalls over {AIM_SECONDS * 1000:.0f} ms")
+print(
+    f"{len(results)} fields: {sum(status in (200, 201) for _, status in results.values())} accepted, {len(failures)} failures, "
+    f"{sum(seconds > AIM_SECONDS for seconds, _ in results.values())} stalls over {AIM_SECONDS * 1000:.0f} ms"
+)
 print(f"longest turn: {results[longest()][0] * 1000:.0f} ms ({longest()})")
 sys.exit(1 if failures else 0)

@@ -23,7 +23,19 @@ from harness import check
 
 PROGRAMS = ("etcd", "kube-apiserver", "kube-scheduler")
 INSTALL = "micromamba create -y -p DIR -c conda-forge kubernetes-server etcd"
-ROWS = ("start", "configmaps", "pods", "memory", "get", "list", "events", "watches", "connections", "nodes", "scheduling")
+ROWS = (
+    "start",
+    "configmaps",
+    "pods",
+    "memory",
+    "get",
+    "list",
+    "events",
+    "watches",
+    "connections",
+    "nodes",
+    "scheduling",
+)
 PODS = "/api/v1/namespaces/default/pods"
 # No controller creates service accounts or removes the taints of new nodes.
 COMMON_FLAGS = ["--bind-address", "127.0.0.1", "--disable-admission-plugins", "ServiceAccount,TaintNodesByCondition"]
@@ -98,7 +110,9 @@ class ControlPlane:
                     return
             # Accurate to 2%, without slowing down a long start.
             time.sleep(max(0.001, (time.monotonic() - began) / 50))
-        raise harness.Failure("failed to start the servers; their log ends with:\n" + harness.text_of(self.data / "log")[-2000:])
+        raise harness.Failure(
+            "failed to start the servers; their log ends with:\n" + harness.text_of(self.data / "log")[-2000:]
+        )
 
     def resident_mb(self):
         return sum(rss_mb(process.pid) for process in self.processes)
@@ -111,8 +125,15 @@ class Skiff(ControlPlane):
     binary = os.environ.get("SKIFF", harness.ROOT / "build" / "skiff")
 
     def start(self):
-        self.spawn(self.binary, "server", "--data-dir", self.data / "data", "--disable", "kubelet,proxy,network,controllers",
-                   *self.flags)
+        self.spawn(
+            self.binary,
+            "server",
+            "--data-dir",
+            self.data / "data",
+            "--disable",
+            "kubelet,proxy,network,controllers",
+            *self.flags,
+        )
 
 
 class Upstream(ControlPlane):
@@ -124,23 +145,66 @@ class Upstream(ControlPlane):
 
     def start(self):
         etcd = "http://127.0.0.1:2379"
-        self.spawn(self.programs / "etcd", "--data-dir", self.data / "etcd", "--listen-client-urls", etcd,
-                   "--advertise-client-urls", etcd)
-        self.spawn(self.programs / "kube-apiserver", "--etcd-servers", etcd, "--cert-dir", self.data / "certificates",
-                   "--advertise-address", "127.0.0.1", "--endpoint-reconciler-type", "none", "--authorization-mode", "RBAC",
-                   "--service-account-key-file", self.key, "--service-account-signing-key-file", self.key,
-                   "--service-account-issuer", "bench", *self.flags)
+        self.spawn(
+            self.programs / "etcd",
+            "--data-dir",
+            self.data / "etcd",
+            "--listen-client-urls",
+            etcd,
+            "--advertise-client-urls",
+            etcd,
+        )
+        self.spawn(
+            self.programs / "kube-apiserver",
+            "--etcd-servers",
+            etcd,
+            "--cert-dir",
+            self.data / "certificates",
+            "--advertise-address",
+            "127.0.0.1",
+            "--endpoint-reconciler-type",
+            "none",
+            "--authorization-mode",
+            "RBAC",
+            "--service-account-key-file",
+            self.key,
+            "--service-account-signing-key-file",
+            self.key,
+            "--service-account-issuer",
+            "bench",
+            *self.flags,
+        )
 
     def start_scheduler(self):
         kubeconfig = self.data / "kubeconfig"
-        kubeconfig.write_text(json.dumps({
-            "apiVersion": "v1", "kind": "Config", "current-context": "bench",
-            "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "bench"}}],
-            "users": [{"name": "bench", "user": {"token": TOKEN}}],
-            "clusters": [{"name": "bench", "cluster": {"server": "https://127.0.0.1:6443", "insecure-skip-tls-verify": True}}]}))
+        kubeconfig.write_text(
+            json.dumps(
+                {
+                    "apiVersion": "v1",
+                    "kind": "Config",
+                    "current-context": "bench",
+                    "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "bench"}}],
+                    "users": [{"name": "bench", "user": {"token": TOKEN}}],
+                    "clusters": [
+                        {
+                            "name": "bench",
+                            "cluster": {"server": "https://127.0.0.1:6443", "insecure-skip-tls-verify": True},
+                        }
+                    ],
+                }
+            )
+        )
         # The default rate limit would allow only 50 bindings per second.
-        self.spawn(self.programs / "kube-scheduler", "--kubeconfig", kubeconfig, "--leader-elect=false",
-                   "--kube-api-qps", "10000", "--kube-api-burst", "10000")
+        self.spawn(
+            self.programs / "kube-scheduler",
+            "--kubeconfig",
+            kubeconfig,
+            "--leader-elect=false",
+            "--kube-api-qps",
+            "10000",
+            "--kube-api-burst",
+            "10000",
+        )
         self.wait_until_ready(10259)
 
 
@@ -212,12 +276,18 @@ class Benchmark:
     def requests(self):
         count = self.scaled(10000)
         if self.wants("configmaps", "memory"):
-            yield ("ConfigMap creates/s, 64 connections",
-                   self.measure("post", "/api/v1/namespaces/default/configmaps", 64, count, manifest("configmap")))
+            yield (
+                "ConfigMap creates/s, 64 connections",
+                self.measure("post", "/api/v1/namespaces/default/configmaps", 64, count, manifest("configmap")),
+            )
         if self.wants("pods", "memory", "get", "list"):
-            yield "Pod creates/s, 64 connections", self.measure("post", PODS, 64, count, manifest("pod", schedulerName="none"))
+            yield "Pod creates/s, 64 connections", self.measure(
+                "post", PODS, 64, count, manifest("pod", schedulerName="none")
+            )
         if self.wants("memory"):
-            yield f"Resident memory with {count:,} ConfigMaps and {count:,} pods", Figure(self.servers.resident_mb(), "MB")
+            yield f"Resident memory with {count:,} ConfigMaps and {count:,} pods", Figure(
+                self.servers.resident_mb(), "MB"
+            )
         if self.wants("get"):
             yield "Pod GETs/s, 64 connections", self.measure("get", PODS + "/pod-0", 64, self.scaled(3000))
         if self.wants("list"):
@@ -242,7 +312,9 @@ class Benchmark:
             meter = Meter(self.servers)
             with Load("watch", path, count, 10) as watches:
                 yield f"Watches opened/s, up to {count:,}, each on a new TLS connection", meter.rate(count)
-                yield f"Events/s delivered to these {count:,} watchers, 10 each", self.deliver(watches, "watched", 10, 2)
+                yield f"Events/s delivered to these {count:,} watchers, 10 each", self.deliver(
+                    watches, "watched", 10, 2
+                )
                 yield f"Resident memory with these {count:,} watchers", Figure(self.servers.resident_mb(), "MB")
 
     def connections(self):
@@ -251,11 +323,15 @@ class Benchmark:
         # Let the server finish closing the watches, which would count as CPU time of the handshakes.
         time.sleep(2 if self.wants("events", "watches") else 0)
         for mode, handshake in (("connect", "full handshake"), ("resume", "resumed session")):
-            yield f"New TLS connections/s with one request, {handshake}", self.measure(mode, "/livez/ping", 16, self.scaled(3000))
+            yield f"New TLS connections/s with one request, {handshake}", self.measure(
+                mode, "/livez/ping", 16, self.scaled(3000)
+            )
 
     def scheduling(self):
         count = self.scaled(5000)
-        yield f"Node creates/s, up to {count:,} nodes", self.measure("post", "/api/v1/nodes", 16, count, manifest("node"))
+        yield f"Node creates/s, up to {count:,} nodes", self.measure(
+            "post", "/api/v1/nodes", 16, count, manifest("node")
+        )
         if not self.wants("scheduling"):
             return
         bound = f"{PODS}?watch=1&fieldSelector=spec.nodeName!%3D&resourceVersion={revision()}"
@@ -294,15 +370,23 @@ def print_results(skiff, upstream):
             costs[-1].append(number(theirs.cpu * 1e6))
     print_table(["", "skiff"] + (["Upstream", "Ratio"] if upstream else []), figures)
     if costs:
-        print_table(["Server CPU time per operation", "skiff (µs)", "On the state thread (µs)", "Share"] +
-                    (["Upstream (µs)"] if upstream else []), costs)
+        print_table(
+            ["Server CPU time per operation", "skiff (µs)", "On the state thread (µs)", "Share"]
+            + (["Upstream (µs)"] if upstream else []),
+            costs,
+        )
 
 
 def parse_arguments():
     parser = argparse.ArgumentParser(prog="./dev bench upstream", description=__doc__)
     parser.add_argument("rows", nargs="*", metavar="ROW", help=f"what to measure (default: all): {', '.join(ROWS)}")
-    parser.add_argument("--upstream", metavar="DIR", type=pathlib.Path, default=os.environ.get("SKIFF_UPSTREAM"),
-                        help=f"the directory with {', '.join(PROGRAMS)} (default: $SKIFF_UPSTREAM)")
+    parser.add_argument(
+        "--upstream",
+        metavar="DIR",
+        type=pathlib.Path,
+        default=os.environ.get("SKIFF_UPSTREAM"),
+        help=f"the directory with {', '.join(PROGRAMS)} (default: $SKIFF_UPSTREAM)",
+    )
     parser.add_argument("--skiff-only", action="store_true", help="do not run upstream")
     parser.add_argument("--scale", type=float, default=1, help="the factor for all counts and durations (default: 1)")
     arguments = parser.parse_args()
@@ -315,8 +399,10 @@ def parse_arguments():
     missing = [name for name in PROGRAMS if not (arguments.upstream and shutil.which(arguments.upstream / name))]
     if missing and not arguments.skiff_only:
         where = f" in {arguments.upstream}" if arguments.upstream else ""
-        parser.error(f"failed to find {', '.join(missing)}{where}; install them with `{INSTALL}` and pass --upstream DIR/bin, "
-                     "or pass --skiff-only")
+        parser.error(
+            f"failed to find {', '.join(missing)}{where}; install them with `{INSTALL}` and pass --upstream DIR/bin, "
+            "or pass --skiff-only"
+        )
     return arguments
 
 
@@ -340,8 +426,10 @@ def main():
     skiff, upstream, versions = measure("skiff", Skiff), {}, []
     if not arguments.skiff_only:
         upstream = measure("upstream", lambda: Upstream(arguments.upstream))
-        versions = [subprocess.check_output([arguments.upstream / name, "--version"], text=True).splitlines()[0]
-                    for name in ("kube-apiserver", "etcd")]
+        versions = [
+            subprocess.check_output([arguments.upstream / name, "--version"], text=True).splitlines()[0]
+            for name in ("kube-apiserver", "etcd")
+        ]
     print("; ".join([time.strftime("%Y-%m-%d"), f"{len(os.sched_getaffinity(0))} CPUs", *versions]))
     print_results(skiff, upstream)
 

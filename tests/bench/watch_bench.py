@@ -18,8 +18,10 @@ WATCH = "/api/v1/namespaces/default/configmaps?watch=1&timeoutSeconds=3600"
 def certificate(cluster):
     """The administrator's certificate and key out of the kubeconfig, in one file."""
     text = cluster.kubeconfig.read_text()
-    pem = [base64.b64decode(re.search(name + r": (\S+)", text).group(1))
-           for name in ("client-certificate-data", "client-key-data")]
+    pem = [
+        base64.b64decode(re.search(name + r": (\S+)", text).group(1))
+        for name in ("client-certificate-data", "client-key-data")
+    ]
     path = cluster.data / "admin.pem"
     path.write_bytes(b"".join(pem))
     return str(path)
@@ -41,8 +43,10 @@ def fan_out(cluster, watchers, seconds):
     wait_for("the last event", lambda: load.figures()[1] >= made * (watchers - load.figures()[2]), 60, 0.5)
     elapsed, events, ended = load.figures()
     load.stop()
-    print(f"{watchers} watches: {events / elapsed:10.0f} events/s   (goal 200000), {ended} dropped, "
-          f"{made} creates at {rate:.0f}/s, p99 {p99:.1f} ms, {bad} refused")
+    print(
+        f"{watchers} watches: {events / elapsed:10.0f} events/s   (goal 200000), {ended} dropped, "
+        f"{made} creates at {rate:.0f}/s, p99 {p99:.1f} ms, {bad} refused"
+    )
 
 
 def paced_creates(cluster, prefix, rate=200, seconds=5):
@@ -53,8 +57,9 @@ def paced_creates(cluster, prefix, rate=200, seconds=5):
     began, times = time.monotonic(), []
     for n in range(rate * seconds):
         time.sleep(max(0.0, began + n / rate - time.monotonic()))
-        body = json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{prefix}-{n}"},
-                           "data": {"a": "x" * 380}})
+        body = json.dumps(
+            {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{prefix}-{n}"}, "data": {"a": "x" * 380}}
+        )
         start = time.monotonic()
         connection.request("POST", "/api/v1/namespaces/default/configmaps", body, headers)
         answer = connection.getresponse()
@@ -73,8 +78,10 @@ def unharmed(cluster, watchers):
     watched = paced_creates(cluster, "watched")
     ended = load.figures()[2]
     load.stop()
-    print(f"200 creates/s: p50 {alone[0]:.1f} ms, p99 {alone[1]:.1f} ms; before {watchers} watches: "
-          f"p50 {watched[0]:.1f} ms, p99 {watched[1]:.1f} ms, {ended} dropped")
+    print(
+        f"200 creates/s: p50 {alone[0]:.1f} ms, p99 {alone[1]:.1f} ms; before {watchers} watches: "
+        f"p50 {watched[0]:.1f} ms, p99 {watched[1]:.1f} ms, {ended} dropped"
+    )
 
 
 def idle_watchers(cluster, count, what, credential):

@@ -31,7 +31,12 @@ with tempfile.TemporaryDirectory() as directory:
     path.write_text("".join(f"{name} {allocations} {size}\n" for name, (allocations, size) in budgets.items()))
     failed = run("check", path)
     problems = dict(line.split(": ", 1) for line in failed.stdout.splitlines() if ": " in line)
-    wanted = {"get-pod": "allocations, +5%", "create-pod": "bytes, +5%", "update-pod": "lower the budget",
-              "apply-pod": "has no budget", "renamed": "is not measured"}
+    wanted = {
+        "get-pod": "allocations, +5%",
+        "create-pod": "bytes, +5%",
+        "update-pod": "lower the budget",
+        "apply-pod": "has no budget",
+        "renamed": "is not measured",
+    }
     expect(failed.returncode == 1 and problems.keys() == wanted.keys(), failed)
     expect(all(text in problems[name] for name, text in wanted.items()), failed)

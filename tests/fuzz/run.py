@@ -32,12 +32,21 @@ def fuzz(name, options):
     corpus = BUILD / "fuzz" / name
     corpus.mkdir(parents=True, exist_ok=True)
     log = corpus.with_suffix(".log")
-    flags = [f"-artifact_prefix={corpus}-", "-max_len=4096", "-len_control=100", "-timeout=120", "-detect_leaks=0",
-             "-reload=0", "-entropic_scale_per_exec_time=1"]
+    flags = [
+        f"-artifact_prefix={corpus}-",
+        "-max_len=4096",
+        "-len_control=100",
+        "-timeout=120",
+        "-detect_leaks=0",
+        "-reload=0",
+        "-entropic_scale_per_exec_time=1",
+    ]
     if name in KEYWORDS:
         flags.append(f"-dict={write_dictionary(KEYWORDS[name], corpus.with_suffix('.dict'))}")
     with open(log, "w") as errors:
-        done = subprocess.run([program, "run", corpus, str(options.seconds), *flags], stdout=subprocess.PIPE, stderr=errors, text=True)
+        done = subprocess.run(
+            [program, "run", corpus, str(options.seconds), *flags], stdout=subprocess.PIPE, stderr=errors, text=True
+        )
     print(f"{name}: {done.stdout.strip() if done.returncode == 0 else f'FAILED; see {log}'}", flush=True)
     if done.returncode == 0 and options.keep:
         subprocess.run([program, "keep", corpus], check=True)

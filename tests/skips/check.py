@@ -30,7 +30,9 @@ def main(report):
             unexpected += not allowed
             print(f"{'allowed' if allowed else 'UNEXPECTED'} skip in {name}: {reason or 'no reason given'}")
     if unexpected:
-        sys.exit(f"failed to run all tests: {unexpected} skips are not in tests/skips/allowed.txt; provide what they need")
+        sys.exit(
+            f"failed to run all tests: {unexpected} skips are not in tests/skips/allowed.txt; provide what they need"
+        )
 
 
 if __name__ == "__main__":

@@ -21,9 +21,12 @@ CASES = [
 for name, command, rejected in CASES:
     with tempfile.TemporaryDirectory() as directory:
         pathlib.Path(directory, "CTestTestfile.cmake").write_text(
-            f"add_test({name} sh -c [[{command}]])\nset_tests_properties({name} PROPERTIES SKIP_RETURN_CODE 77)\n")
+            f"add_test({name} sh -c [[{command}]])\nset_tests_properties({name} PROPERTIES SKIP_RETURN_CODE 77)\n"
+        )
         report = f"{directory}/results.xml"
         subprocess.run(["ctest", "--test-dir", directory, "--output-junit", report], check=True, capture_output=True)
-        done = subprocess.run([sys.executable, pathlib.Path(__file__).with_name("check.py"), report], capture_output=True, text=True)
+        done = subprocess.run(
+            [sys.executable, pathlib.Path(__file__).with_name("check.py"), report], capture_output=True, text=True
+        )
         assert done.returncode == (1 if rejected else 0), (command, done)
         assert not rejected or f"UNEXPECTED skip in {name}: {rejected}" in done.stdout, (command, done)

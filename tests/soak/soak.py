@@ -37,8 +37,12 @@ def seconds(text):
 
 parser = argparse.ArgumentParser(prog="./dev soak", description=__doc__)
 parser.add_argument("duration", type=seconds, help="how long to run workloads, such as 2h")
-parser.add_argument("--idle", type=seconds, default="0s",
-                    help="how long to watch the empty cluster afterwards; Events expire after 1h (default 0s)")
+parser.add_argument(
+    "--idle",
+    type=seconds,
+    default="0s",
+    help="how long to watch the empty cluster afterwards; Events expire after 1h (default 0s)",
+)
 parser.add_argument("--interval", type=seconds, default="5s", help="time between changes (default 5s)")
 parser.add_argument("--seed", type=int, default=1, help="selects the changes (default 1)")
 parser.add_argument("--output", type=pathlib.Path, default=harness.ROOT / "build" / "soak", help="default build/soak")
@@ -82,15 +86,22 @@ def usage(node):
     process = pathlib.Path(f"/proc/{node.process.pid}")
     status = dict(re.findall(r"(\w+):\s+(\d+) kB", (process / "status").read_text()))
     times = (process / "stat").read_text().rsplit(")", 1)[1].split()[11:13]
-    return {"rss": int(status["VmRSS"]) / 1024, "anon": int(status["RssAnon"]) / 1024,
-            "fds": len(os.listdir(process / "fd")), "cpu": sum(map(int, times)) / os.sysconf("SC_CLK_TCK")}
+    return {
+        "rss": int(status["VmRSS"]) / 1024,
+        "anon": int(status["RssAnon"]) / 1024,
+        "fds": len(os.listdir(process / "fd")),
+        "cpu": sum(map(int, times)) / os.sysconf("SC_CLK_TCK"),
+    }
 
 
 def sample(milestone=None):
     for role, node in NODES.items():
         node_is_alive(role, node)
-    row = {"minute": (time.monotonic() - started) / 60, "pods": len(items("/api/v1/pods")),
-           "database": sum(file.stat().st_size for file in server.data.glob("state.db*")) / 2**20}
+    row = {
+        "minute": (time.monotonic() - started) / 60,
+        "pods": len(items("/api/v1/pods")),
+        "database": sum(file.stat().st_size for file in server.data.glob("state.db*")) / 2**20,
+    }
     for role, node in NODES.items():
         row.update({f"{role} {column}": value for column, value in usage(node).items()})
     samples.append(row)
@@ -112,9 +123,13 @@ def write_results(result="still running"):
     def series(*columns):
         return {f"{role} {column}": [s[f"{role} {column}"] for s in samples] for column in columns for role in NODES}
 
-    charts = {"Resident memory, MB": series("rss", "anon"), "Open descriptors": series("fds"),
-              "CPU seconds": series("cpu"), "Database, MB": {"state.db": [s["database"] for s in samples]},
-              "Pods": {"pods": [s["pods"] for s in samples]}}
+    charts = {
+        "Resident memory, MB": series("rss", "anon"),
+        "Open descriptors": series("fds"),
+        "CPU seconds": series("cpu"),
+        "Database, MB": {"state.db": [s["database"] for s in samples]},
+        "Pods": {"pods": [s["pods"] for s in samples]},
+    }
     marks = {name: s["minute"] for name, s in milestones.items() if name == "emptied"}
     (args.output / "plot.svg").write_text(svg_plot.render([s["minute"] for s in samples], charts, marks))
     rows = ["\t".join(samples[0])] + ["\t".join(f"{value:.2f}" for value in s.values()) for s in samples]
@@ -136,15 +151,19 @@ def repeat(duration, action):
 
 def leftovers(node):
     """What pods leave on a node."""
+
     def count(path):
         return sum(not name.startswith(".") for name in os.listdir(path)) if os.path.isdir(path) else 0
 
     mounts = pathlib.Path(f"/proc/{node.process.pid}/mounts").read_text().splitlines()
-    return {"shims": len(harness.shims_of(node.state)), "cgroups": harness.pod_groups(node.state),
-            "links": multinode.run("ip", "-n", node.space, "-o", "link").stdout.count(": skf"),
-            "mounts": sum(f" {node.state}/" in line or f" {node.data}/" in line for line in mounts),
-            **{d: count(node.data / d) for d in ("kubelet/pods", "runtime/containers", "storage", "logs")},
-            **{d: count(f"{node.state}/{d}") for d in ("sandboxes", "netns")}}
+    return {
+        "shims": len(harness.shims_of(node.state)),
+        "cgroups": harness.pod_groups(node.state),
+        "links": multinode.run("ip", "-n", node.space, "-o", "link").stdout.count(": skf"),
+        "mounts": sum(f" {node.state}/" in line or f" {node.data}/" in line for line in mounts),
+        **{d: count(node.data / d) for d in ("kubelet/pods", "runtime/containers", "storage", "logs")},
+        **{d: count(f"{node.state}/{d}") for d in ("sandboxes", "netns")},
+    }
 
 
 class Churn:
@@ -193,16 +212,37 @@ class Churn:
             name = pod["metadata"]["name"]
             for suffix in ("/log?container=main", f":{chance.choice([8080, chance.randrange(1, 60000)])}/proxy/"):
                 server.ask("GET", f"{PATHS['Pod'].format(namespace)}/{name}{suffix}")
-            subprocess.run([multinode.SKIFF, "kubectl", "--kubeconfig", server.data / "kubeconfig", "--server",
-                            f"https://{server.ip}:6443", "exec", "-n", namespace, name, "--", "true"],
-                           capture_output=True, timeout=TIMEOUT)
+            subprocess.run(
+                [
+                    multinode.SKIFF,
+                    "kubectl",
+                    "--kubeconfig",
+                    server.data / "kubeconfig",
+                    "--server",
+                    f"https://{server.ip}:6443",
+                    "exec",
+                    "-n",
+                    namespace,
+                    name,
+                    "--",
+                    "true",
+                ],
+                capture_output=True,
+                timeout=TIMEOUT,
+            )
 
     def delete_pod(self, namespace):
         for pod in items(PATHS["Pod"].format(namespace))[:1]:
             self.delete(PATHS["Pod"].format(namespace) + "/" + pod["metadata"]["name"])
 
     def change(self):
-        actions = {self.add_workload: 4, self.delete_workload: 2, self.use_pod: 2, self.delete_pod: 1, self.replace_namespace: 1}
+        actions = {
+            self.add_workload: 4,
+            self.delete_workload: 2,
+            self.use_pod: 2,
+            self.delete_pod: 1,
+            self.replace_namespace: 1,
+        }
         chance.choices(list(actions), actions.values())[0](chance.choice(list(self.namespaces)))
 
 
@@ -217,7 +257,10 @@ def delete_everything():
     for name in remaining():
         api("DELETE", "/api/v1/namespaces/" + name, accept=[404, 409])
     churn.namespaces.clear()
-    until_empty("objects are stuck in deletion", lambda: remaining() + [v["metadata"]["name"] for v in items("/api/v1/persistentvolumes")])
+    until_empty(
+        "objects are stuck in deletion",
+        lambda: remaining() + [v["metadata"]["name"] for v in items("/api/v1/persistentvolumes")],
+    )
 
 
 def until_empty(problem, find):
@@ -229,8 +272,15 @@ def until_empty(problem, find):
 
 def start():
     server.start(seconds=TIMEOUT)
-    agent.begin("--server", f"https://{server.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip())
-    wait_for("two nodes", lambda: len(items("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases")) == 2, TIMEOUT, 0.5)
+    agent.begin(
+        "--server", f"https://{server.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip()
+    )
+    wait_for(
+        "two nodes",
+        lambda: len(items("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases")) == 2,
+        TIMEOUT,
+        0.5,
+    )
     archive = testbed.directory / "busybox.tar"
     harness.docker_archive(archive, workloads.IMAGE, ["sh"])
     for node in NODES.values():
@@ -248,8 +298,17 @@ def run_workloads():
     for _ in range(NAMESPACES):
         churn.add_namespace()
     repeat(args.duration, churn.change)
-    wait_for("running containers on both nodes", lambda: {"a", "b"} == {
-        p["spec"].get("nodeName") for p in items(PATHS["Pod"].format(namespace)) if p["status"].get("phase") == "Running"}, TIMEOUT, 1)
+    wait_for(
+        "running containers on both nodes",
+        lambda: {"a", "b"}
+        == {
+            p["spec"].get("nodeName")
+            for p in items(PATHS["Pod"].format(namespace))
+            if p["status"].get("phase") == "Running"
+        },
+        TIMEOUT,
+        1,
+    )
     sample("loaded")
 
 
@@ -263,18 +322,25 @@ def nothing_has_leaked():
     def leaks():
         found = []
         for role, node in NODES.items():
-            found += [f"{role}: {count} {what}, {baseline[role][what]} at first"
-                      for what, count in leftovers(node).items() if count > baseline[role][what]]
+            found += [
+                f"{role}: {count} {what}, {baseline[role][what]} at first"
+                for what, count in leftovers(node).items()
+                if count > baseline[role][what]
+            ]
             if usage(node)["fds"] > milestones["idle"][f"{role} fds"] + SPARE_DESCRIPTORS:
-                targets = subprocess.run(["ls", "-l", f"/proc/{node.process.pid}/fd"], capture_output=True, text=True).stdout
+                targets = subprocess.run(
+                    ["ls", "-l", f"/proc/{node.process.pid}/fd"], capture_output=True, text=True
+                ).stdout
                 found.append(f"{role}: descriptors: {re.findall(r'-> (.*)', targets)}")
         return found
+
     until_empty("leaked", leaks)
     sample()
 
 
 def recorded(step):
     """Keeps the result and the logs, which are removed with the cluster."""
+
     def run():
         try:
             step()
@@ -287,9 +353,12 @@ def recorded(step):
                 shutil.copy(testbed.directory / f"{node.name}.log", args.output / f"{role}.log")
             if samples:
                 write_results(result)
+
     return harness.named(step.__name__, run)
 
 
-status = harness.run_steps("soak", [recorded(s) for s in (start, run_workloads, empty_the_cluster, nothing_has_leaked)], testbed)
+status = harness.run_steps(
+    "soak", [recorded(s) for s in (start, run_workloads, empty_the_cluster, nothing_has_leaked)], testbed
+)
 print(f"{table() if samples else ''}The plot and the logs are in {args.output}")
 raise SystemExit(status)

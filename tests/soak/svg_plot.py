@@ -37,8 +37,10 @@ def chart(title, minutes, series, marks):
 def render(minutes, charts, marks):
     """`charts` maps a title to at most four named series, each with one value per entry of `minutes`.
     `marks` maps a label to the minute of a vertical line."""
-    lines = [f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{HEIGHT * len(charts)}" '
-             'font-family="sans-serif" font-size="12"><rect width="100%" height="100%" fill="white"/>']
+    lines = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{HEIGHT * len(charts)}" '
+        'font-family="sans-serif" font-size="12"><rect width="100%" height="100%" fill="white"/>'
+    ]
     for index, (title, series) in enumerate(charts.items()):
         lines += [f'<g transform="translate(0 {index * HEIGHT})">', *chart(title, minutes, series, marks), "</g>"]
     return "\n".join(lines + ["</svg>\n"])

@@ -28,18 +28,31 @@ def container(script=SERVE, name="main", **fields):
 
 def pod_spec(*containers, volume=None, **fields):
     """Every pod has a token with the shortest lifetime, so that its renewal is due within eight minutes."""
-    volumes = [{"name": "token", "projected": {"sources": [{"serviceAccountToken": {"path": "t", "expirationSeconds": 600}}]}}]
+    volumes = [
+        {"name": "token", "projected": {"sources": [{"serviceAccountToken": {"path": "t", "expirationSeconds": 600}}]}}
+    ]
     if volume:
         volumes.append({"name": "data", **volume})
     mounts = [{"name": v["name"], "mountPath": "/" + v["name"]} for v in volumes]
-    return {"terminationGracePeriodSeconds": 2, "volumes": volumes,
-            "containers": [{**c, "volumeMounts": mounts} for c in containers or [container()]], **fields}
+    return {
+        "terminationGracePeriodSeconds": 2,
+        "volumes": volumes,
+        "containers": [{**c, "volumeMounts": mounts} for c in containers or [container()]],
+        **fields,
+    }
 
 
 def controller(kind, name, spec, **fields):
     labels = {"app": name}
-    return resource(kind, name, spec={"selector": {"matchLabels": labels},
-                                      "template": {"metadata": {"labels": labels}, "spec": spec}, **fields})
+    return resource(
+        kind,
+        name,
+        spec={
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": spec},
+            **fields,
+        },
+    )
 
 
 def job_spec(script, **fields):
@@ -48,20 +61,33 @@ def job_spec(script, **fields):
 
 def web(name):
     probe = {"httpGet": {"port": 8080}, "periodSeconds": 10}
-    return [controller("Deployment", name, pod_spec(container(readinessProbe=probe)), replicas=2),
-            resource("Service", name, spec={"type": "NodePort", "selector": {"app": name}, "ports": [{"port": 8080}]}),
-            resource("NetworkPolicy", name, spec={"podSelector": {"matchLabels": {"app": name}}, "ingress": [{}]})]
+    return [
+        controller("Deployment", name, pod_spec(container(readinessProbe=probe)), replicas=2),
+        resource("Service", name, spec={"type": "NodePort", "selector": {"app": name}, "ports": [{"port": 8080}]}),
+        resource("NetworkPolicy", name, spec={"podSelector": {"matchLabels": {"app": name}}, "ingress": [{}]}),
+    ]
 
 
 def configured(name):
     spec = pod_spec(container(envFrom=[{"secretRef": {"name": name}}]), volume={"configMap": {"name": name}})
-    return [controller("DaemonSet", name, spec), resource("ConfigMap", name, data={"text": "x" * 50_000}),
-            resource("Secret", name, stringData={"KEY": name})]
+    return [
+        controller("DaemonSet", name, spec),
+        resource("ConfigMap", name, data={"text": "x" * 50_000}),
+        resource("Secret", name, stringData={"KEY": name}),
+    ]
 
 
 def database(name):
-    return [controller("StatefulSet", name, pod_spec(), replicas=2, serviceName=name,
-                       volumeClaimTemplates=[{"metadata": {"name": "disk"}, "spec": CLAIM}])]
+    return [
+        controller(
+            "StatefulSet",
+            name,
+            pod_spec(),
+            replicas=2,
+            serviceName=name,
+            volumeClaimTemplates=[{"metadata": {"name": "disk"}, "spec": CLAIM}],
+        )
+    ]
 
 
 def job(name):
@@ -95,7 +121,9 @@ BROKEN = {
     "missing-secret": broken(pod_spec(container(envFrom=[{"secretRef": {"name": "missing"}}]))),
     "never-ready": broken(pod_spec(container(readinessProbe={"tcpSocket": {"port": 1}, "periodSeconds": 20}))),
     "never-live": broken(pod_spec(container(livenessProbe={"exec": {"command": ["false"]}, "periodSeconds": 20}))),
-    "out-of-memory": broken(pod_spec(container("s=x; while true; do s=$s$s; done", resources={"limits": {"memory": "8Mi"}}))),
+    "out-of-memory": broken(
+        pod_spec(container("s=x; while true; do s=$s$s; done", resources={"limits": {"memory": "8Mi"}}))
+    ),
     "missing-claim": broken(pod_spec(volume={"persistentVolumeClaim": {"claimName": "missing"}})),
     "unschedulable": broken(pod_spec(container(resources={"requests": {"cpu": "1000"}}))),
     "failing-job": failing_job,

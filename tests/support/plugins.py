@@ -49,6 +49,7 @@ def pack(*fields):
 
 def unpack(data):
     """number -> [int | bytes]"""
+
     def number():
         nonlocal data
         shift = value = 0
@@ -58,6 +59,7 @@ def unpack(data):
             shift += 7
             if byte < 128:
                 return value
+
     out = {}
     while data:
         tag = number()
@@ -91,10 +93,12 @@ def handlers_of(service, methods, streams=None):
     handlers = {}
     for name, method in methods.items():
         handlers[name] = grpc.unary_unary_rpc_method_handler(
-            lambda request, context, method=method: method(unpack(request), context))
+            lambda request, context, method=method: method(unpack(request), context)
+        )
     for name, method in (streams or {}).items():
         handlers[name] = grpc.unary_stream_rpc_method_handler(
-            lambda request, context, method=method: method(unpack(request), context))
+            lambda request, context, method=method: method(unpack(request), context)
+        )
     return grpc.method_handlers_generic_handler(service, handlers)
 
 
@@ -114,15 +118,34 @@ class Storage:
         home.mkdir(parents=True, exist_ok=True)
         self.socket = str(home / "csi.sock")
         self.servers = [
-            serve(self.socket, "csi.v1.Node", {
-                "NodeGetInfo": lambda r, c: pack((1, "node-" + name), (2, 3 if self.has("small") else 7), (3, pack((1, {"topology.test/zone": "z1"})))),
-                "NodeGetCapabilities": lambda r, c: pack(*[(1, pack((1, pack((1, k))))) for k in (1, 2, 3)]),
-                "NodeGetVolumeStats": lambda r, c: pack((1, pack((1, 600), (2, 1000), (3, 400), (4, 1)))),
-                "NodeStageVolume": self.stage, "NodeUnstageVolume": self.unstage, "NodePublishVolume": self.publish,
-                "NodeUnpublishVolume": self.unpublish, "NodeExpandVolume": self.expand}),
-            serve(pathlib.Path(root) / "plugins_registry" / f"{name}-reg.sock", "pluginregistration.Registration", {
-                "GetInfo": lambda r, c: pack((1, "CSIPlugin"), (2, name), (3, self.socket), (4, ["1.0.0"])),
-                "NotifyRegistrationStatus": lambda r, c: say("registered", ok=bool(r.get(1)), error=text(r, 2)) or b""})]
+            serve(
+                self.socket,
+                "csi.v1.Node",
+                {
+                    "NodeGetInfo": lambda r, c: pack(
+                        (1, "node-" + name),
+                        (2, 3 if self.has("small") else 7),
+                        (3, pack((1, {"topology.test/zone": "z1"}))),
+                    ),
+                    "NodeGetCapabilities": lambda r, c: pack(*[(1, pack((1, pack((1, k))))) for k in (1, 2, 3)]),
+                    "NodeGetVolumeStats": lambda r, c: pack((1, pack((1, 600), (2, 1000), (3, 400), (4, 1)))),
+                    "NodeStageVolume": self.stage,
+                    "NodeUnstageVolume": self.unstage,
+                    "NodePublishVolume": self.publish,
+                    "NodeUnpublishVolume": self.unpublish,
+                    "NodeExpandVolume": self.expand,
+                },
+            ),
+            serve(
+                pathlib.Path(root) / "plugins_registry" / f"{name}-reg.sock",
+                "pluginregistration.Registration",
+                {
+                    "GetInfo": lambda r, c: pack((1, "CSIPlugin"), (2, name), (3, self.socket), (4, ["1.0.0"])),
+                    "NotifyRegistrationStatus": lambda r, c: say("registered", ok=bool(r.get(1)), error=text(r, 2))
+                    or b"",
+                },
+            ),
+        ]
 
     def has(self, fault):
         """The test switches a fault on by creating a file."""
@@ -137,8 +160,14 @@ class Storage:
 
     def stage(self, r, context):
         handle, staging = text(r, 1), text(r, 3)
-        say("stage", handle=handle, staging=staging, publish_context=strings(r, 2), secrets=strings(r, 5),
-            volume_context=strings(r, 6))
+        say(
+            "stage",
+            handle=handle,
+            staging=staging,
+            publish_context=strings(r, 2),
+            secrets=strings(r, 5),
+            volume_context=strings(r, 6),
+        )
         path = self.volume(handle, context)
         if 1 not in unpack(r[4][0]) and not is_mounted(staging):
             subprocess.run(["mount", "--bind", path, staging], check=True)
@@ -154,8 +183,14 @@ class Storage:
     def publish(self, r, context):
         handle, staging, target = text(r, 1), text(r, 3), text(r, 4)
         block = 1 in unpack(r[5][0])
-        say("publish", handle=handle, target=target, block=block, read_only=bool(r.get(6, [0])[-1]),
-            volume_context=strings(r, 8))
+        say(
+            "publish",
+            handle=handle,
+            target=target,
+            block=block,
+            read_only=bool(r.get(6, [0])[-1]),
+            volume_context=strings(r, 8),
+        )
         path = self.volume(handle, context)
         if block:
             if not os.path.exists(target):
@@ -185,8 +220,12 @@ class DevicePlugin:
         self.endpoint = resource.replace("/", "-") + ".sock"
         self.sick = threading.Event()
         signal.signal(signal.SIGUSR1, lambda *_: self.sick.set())
-        self.server = serve(self.directory / self.endpoint, "v1beta1.DevicePlugin", {
-            "GetDevicePluginOptions": lambda r, c: b"", "Allocate": self.allocate}, {"ListAndWatch": self.watch})
+        self.server = serve(
+            self.directory / self.endpoint,
+            "v1beta1.DevicePlugin",
+            {"GetDevicePluginOptions": lambda r, c: b"", "Allocate": self.allocate},
+            {"ListAndWatch": self.watch},
+        )
         channel = grpc.insecure_channel(f"unix://{self.directory}/kubelet.sock")
         register = channel.unary_unary("/v1beta1.Registration/Register")
         register(pack((1, "v1beta1"), (2, self.endpoint), (3, resource)), timeout=10)
@@ -194,7 +233,10 @@ class DevicePlugin:
 
     def watch(self, _, context):
         def devices(sick):
-            return pack(*[(1, pack((1, i), (2, "Unhealthy" if sick and i == self.ids[0] else "Healthy"))) for i in self.ids])
+            return pack(
+                *[(1, pack((1, i), (2, "Unhealthy" if sick and i == self.ids[0] else "Healthy"))) for i in self.ids]
+            )
+
         yield devices(False)
         while context.is_active():
             if self.sick.wait(0.2):
@@ -208,7 +250,12 @@ class DevicePlugin:
         for one in r[1]:
             ids = [i.decode() for i in unpack(one).get(1, [])]
             say("allocate", ids=ids)
-            answers.append(pack((1, {"TEST_DEVICES": ",".join(ids)}), (3, pack((1, "/dev/test-device"), (2, "/dev/null"), (3, "rw")))))
+            answers.append(
+                pack(
+                    (1, {"TEST_DEVICES": ",".join(ids)}),
+                    (3, pack((1, "/dev/test-device"), (2, "/dev/null"), (3, "rw"))),
+                )
+            )
         return pack((1, answers))
 
 
@@ -234,15 +281,29 @@ class ClaimDriver:
         signal.signal(signal.SIGUSR1, lambda *_: self.sick.set())
         health = handlers_of("v1alpha1.DRAResourceHealth", {}, {"NodeWatchResources": self.watch})
         self.servers = [
-            serve(socket, "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin", {
-                "NodePrepareResources": self.prepare, "NodeUnprepareResources": self.unprepare}, others=[health]),
-            serve(pathlib.Path(root) / "plugins_registry" / f"{name}-reg.sock", "pluginregistration.Registration", {
-                "GetInfo": lambda r, c: pack((1, "DRAPlugin"), (2, name), (3, socket), (4, ["v1beta1.DRAPlugin", "v1.DRAPlugin"])),
-                "NotifyRegistrationStatus": lambda r, c: say("registered", ok=bool(r.get(1)), error=text(r, 2)) or b""})]
+            serve(
+                socket,
+                "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin",
+                {"NodePrepareResources": self.prepare, "NodeUnprepareResources": self.unprepare},
+                others=[health],
+            ),
+            serve(
+                pathlib.Path(root) / "plugins_registry" / f"{name}-reg.sock",
+                "pluginregistration.Registration",
+                {
+                    "GetInfo": lambda r, c: pack(
+                        (1, "DRAPlugin"), (2, name), (3, socket), (4, ["v1beta1.DRAPlugin", "v1.DRAPlugin"])
+                    ),
+                    "NotifyRegistrationStatus": lambda r, c: say("registered", ok=bool(r.get(1)), error=text(r, 2))
+                    or b"",
+                },
+            ),
+        ]
 
     def watch(self, _, context):
         def report(health, message=""):
             return pack((1, pack((1, pack((1, "pool"), (2, "gpu-0"))), (2, health), (4, 600), (5, message))))
+
         yield report(1)
         while context.is_active() and not self.sick.wait(0.2):
             pass
@@ -253,8 +314,13 @@ class ClaimDriver:
     def write(self):
         self.cdi_file.parent.mkdir(parents=True, exist_ok=True)
         hooks = [{"hookName": "createContainer", "path": sys.executable, "args": ["python3", "-c", HOOK]}]
-        devices = [{"name": uid, "containerEdits": {"env": [f"CLAIM={claim}"], **({"hooks": hooks} if "hooked" in claim else {})}}
-                   for uid, claim in self.prepared.items()]
+        devices = [
+            {
+                "name": uid,
+                "containerEdits": {"env": [f"CLAIM={claim}"], **({"hooks": hooks} if "hooked" in claim else {})},
+            }
+            for uid, claim in self.prepared.items()
+        ]
         self.cdi_file.write_text(json.dumps({"cdiVersion": "0.6.0", "kind": f"{self.name}/claim", "devices": devices}))
 
     def each(self, request, what, answer):
@@ -271,6 +337,7 @@ class ClaimDriver:
         def answer(uid, name):
             self.prepared[uid] = name
             return pack((1, pack((1, ["gpu"]), (2, "pool"), (3, "gpu-0"), (4, [f"{self.name}/claim={uid}"]))))
+
         return self.each(r, "prepare", answer)
 
     def unprepare(self, r, _):

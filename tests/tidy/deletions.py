@@ -3,8 +3,10 @@ each source file, and the rows of docs/reference/deletion.md that describe them.
 deletions of API objects that upstream's controllers do not make."""
 import re
 
-FILES = re.compile(r"::(unlink|unlinkat|rmdir)\((?!const|\))|\b(fs|filesystem)::remove(_all)?\(|"
-                   r"(?<!void )(?<!> )(?<!Impl::)\b(remove_tree|remove_all|remove_cluster_files)\(|\bbucket\w*(\.|->)remove\(")
+FILES = re.compile(
+    r"::(unlink|unlinkat|rmdir)\((?!const|\))|\b(fs|filesystem)::remove(_all)?\(|"
+    r"(?<!void )(?<!> )(?<!Impl::)\b(remove_tree|remove_all|remove_cluster_files)\(|\bbucket\w*(\.|->)remove\("
+)
 OBJECTS = re.compile(r"\bclient\w*(\.|->)remove\(|co_await remove\(")
 BEYOND_UPSTREAM = ("src/app/", "src/controllers/addons/", "src/controllers/storage/local_path.cpp")
 LIST = "tests/tidy/deletions.txt"
@@ -31,5 +33,7 @@ def problems(root):
         found[name] = count_calls(name, path.read_text())
     for name in sorted(listed.keys() | found.keys()):
         if found.get(name, 0) != listed.get(name, 0):
-            yield (f"{name}: {found.get(name, 0)} calls that delete, but {LIST} has {listed.get(name, 0)}; "
-                   f"check them against the rules of {PAGE}, and update both")
+            yield (
+                f"{name}: {found.get(name, 0)} calls that delete, but {LIST} has {listed.get(name, 0)}; "
+                f"check them against the rules of {PAGE}, and update both"
+            )

@@ -77,7 +77,9 @@ def wrong_flags(flags, text):
 
 def untested_commands(text, tests):
     """Blocks of commands have a mark above them: <!-- run: PERSON --> for e2e.documents, <!-- run by: TEST --> for another."""
-    for mark, language, block in re.findall(r"^(?:<!-- ([^\n]*) -->\n)?```([^\n]*)\n(.*?)^```", text, flags=re.M | re.S):
+    for mark, language, block in re.findall(
+        r"^(?:<!-- ([^\n]*) -->\n)?```([^\n]*)\n(.*?)^```", text, flags=re.M | re.S
+    ):
         if language or not re.search(r"^(\S+=\S+ )*(time )?(skiff|kubectl) ", block, re.M):
             continue
         how, _, who = mark.partition(": ")
@@ -92,7 +94,11 @@ def known_tests():
 def missing_security_tests(tests):
     """The tests that docs/security.md names behind its claims exist."""
     text = (ROOT / "docs/security.md").read_text()
-    known = tests | {"unit." + path.name for path in ROOT.glob("tests/unit/*")} | {path.stem for path in ROOT.glob("tests/**/*_test.cpp")}
+    known = (
+        tests
+        | {"unit." + path.name for path in ROOT.glob("tests/unit/*")}
+        | {path.stem for path in ROOT.glob("tests/**/*_test.cpp")}
+    )
     known |= {"testdata/" + path.name for path in ROOT.glob("tests/unit/*/testdata/*")}
     known |= set(re.findall(r"^def (\w+)", (ROOT / "tests/e2e/node/runtime_advisories.py").read_text(), re.M))
     named = re.findall(r"\b(?:e2e|unit)\.\w+|\w+_test\b|testdata/\w+\.txt", text)
@@ -104,7 +110,7 @@ def missing_security_tests(tests):
 def wrong_translations(flags):
     """docs/migrating-from-k3s.md: what is called the same, and the right columns of its tables."""
     text = (ROOT / "docs/migrating-from-k3s.md").read_text()
-    same = text[text.index("These flags have the same name"):text.index("These flags differ:")]
+    same = text[text.index("These flags have the same name") : text.index("These flags differ:")]
     right = " ".join(line.split("|")[2] for line in text.splitlines() if line.startswith("|"))
     known = set().union(*flags.values())
     for flag in set(FLAG.findall(same + right)) - known:
@@ -130,7 +136,10 @@ def main():
     for path in documents():
         text = path.read_text()
         shown = path.relative_to(ROOT)
-        breaches += [f"{shown}: {what}" for what in [*dead_links(path, text), *wrong_flags(flags, text), *untested_commands(text, tests)]]
+        breaches += [
+            f"{shown}: {what}"
+            for what in [*dead_links(path, text), *wrong_flags(flags, text), *untested_commands(text, tests)]
+        ]
     for breach in breaches:
         print(breach)
     print(f"{len(documents())} documents, {len(breaches)} breaches")

@@ -3,8 +3,21 @@ in src/api/schema. Applies to code that handles API documents; exceptions are li
 import collections
 import re
 
-PLACES = ("api/defaults", "api/validation", "apiserver/authz/node_", "apiserver/admission/node_", "apiserver/printers", "controllers/", "dns/", "kubelet/",
-          "network/", "proxy/", "registry/", "scheduler/", "simulated/")
+PLACES = (
+    "api/defaults",
+    "api/validation",
+    "apiserver/authz/node_",
+    "apiserver/admission/node_",
+    "apiserver/printers",
+    "controllers/",
+    "dns/",
+    "kubelet/",
+    "network/",
+    "proxy/",
+    "registry/",
+    "scheduler/",
+    "simulated/",
+)
 
 # Documents of other shapes in those places.
 OTHERS = (
@@ -13,8 +26,11 @@ OTHERS = (
     "controllers/addons/helm_",  # k3s' HelmChart
     "kubelet/images/credential_",  # credential provider configuration, requests and responses
     "kubelet/devices/cdi.cpp",  # specifications of the Container Device Interface
-    "kubelet/volumes/csi_checkpoint.cpp", "kubelet/devices/device_plugins.cpp", "kubelet/devices/resource_claims_checkpoint.cpp",  # node checkpoints
-    "controllers/network/gateway.", "registry/write/ingress_warnings.",  # the Gateway API
+    "kubelet/volumes/csi_checkpoint.cpp",
+    "kubelet/devices/device_plugins.cpp",
+    "kubelet/devices/resource_claims_checkpoint.cpp",  # node checkpoints
+    "controllers/network/gateway.",
+    "registry/write/ingress_warnings.",  # the Gateway API
     "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
     "simulated/rules.cpp",  # rules for simulated pods
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
@@ -23,27 +39,53 @@ OTHERS = (
     "dns/settings.cpp",  # settings in a ConfigMap
 )
 NAMES = {
-    "$patch", "$retainKeys",  # directives of strategic merge patches
-    "cpu", "memory",  # resource names
-    "metricName", "targetAverageUtilization",  # metrics as autoscaling/v1 keeps them in annotations
+    "$patch",
+    "$retainKeys",  # directives of strategic merge patches
+    "cpu",
+    "memory",  # resource names
+    "metricName",
+    "targetAverageUtilization",  # metrics as autoscaling/v1 keeps them in annotations
     "windowSeconds",  # custom.metrics.k8s.io
     "password",  # a key that Secrets of one type must have
-    "listeners", "certificateRefs",  # of Gateways, which nodes serve
+    "listeners",
+    "certificateRefs",  # of Gateways, which nodes serve
     "none",  # a name for no value at all
     "Accept",  # an HTTP header
     # Arguments of the scheduler's plugins.
-    "NodeResourcesFit", "addedAffinity", "bindingTimeout", "defaultConstraints", "defaultingType", "hardPodAffinityWeight",
-    "ignorePreferredTermsOfExistingPods", "ignoredResourceGroups", "ignoredResources", "requestedToCapacityRatio",
-    "scoringStrategy", "shape", "utilization", "score",
+    "NodeResourcesFit",
+    "addedAffinity",
+    "bindingTimeout",
+    "defaultConstraints",
+    "defaultingType",
+    "hardPodAffinityWeight",
+    "ignorePreferredTermsOfExistingPods",
+    "ignoredResourceGroups",
+    "ignoredResources",
+    "requestedToCapacityRatio",
+    "scoringStrategy",
+    "shape",
+    "utilization",
+    "score",
 }
 
 # Code in which a misspelled field could allow a request (docs/decisions/0024-typed-views.md).
-TYPED_ONLY = ("api/helpers/", "api/reference_grant.", "apiserver/authz/", "apiserver/admission/", "apiserver/access/webhooks.",
-              "apiserver/handlers/reviews.", "registry/admission/", "kubelet/server/auth.", "kubelet/pod/admission.",
-              "kubelet/pod/container_config.")
+TYPED_ONLY = (
+    "api/helpers/",
+    "api/reference_grant.",
+    "apiserver/authz/",
+    "apiserver/admission/",
+    "apiserver/access/webhooks.",
+    "apiserver/handlers/reviews.",
+    "registry/admission/",
+    "kubelet/server/auth.",
+    "kubelet/pod/admission.",
+    "kubelet/pod/container_config.",
+)
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
 FIELD = r'"(?!(?:cpu|memory|storage)")[a-z][A-Za-z0-9]*"'
-STRING_KEY = re.compile(rf"\[{FIELD}\]|(?<!expressions)(?:\.|->)(?:set|member|has|erase|find)\({FIELD}|Value::object\(\{{\{{{FIELD}|scan::find\([^;]*\{{{FIELD}")
+STRING_KEY = re.compile(
+    rf"\[{FIELD}\]|(?<!expressions)(?:\.|->)(?:set|member|has|erase|find)\({FIELD}|Value::object\(\{{\{{{FIELD}|scan::find\([^;]*\{{{FIELD}"
+)
 
 ACCESS = r'(?:\[|\.(?:member|has|erase)\()"([A-Za-z$][A-Za-z0-9]*)"[\])]'
 LINK = re.compile(ACCESS)

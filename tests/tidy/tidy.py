@@ -94,8 +94,11 @@ def check_functions(path, lines, out):
     indent = ""
     for number, line in enumerate(lines, 1):
         if start is None:
-            opens = re.match(r"^( {0,2})(?!namespace|struct|class|enum|union|extern|constexpr|const |static const)"
-                             r"[^\s#/}].*\)[^;=]*\{$", line)
+            opens = re.match(
+                r"^( {0,2})(?!namespace|struct|class|enum|union|extern|constexpr|const |static const)"
+                r"[^\s#/}].*\)[^;=]*\{$",
+                line,
+            )
             if opens:
                 start, indent = number, opens.group(1)
         elif line.startswith(indent + "}"):
@@ -132,7 +135,9 @@ def main():
         check_functions(shown, lines, breaches)
         breaches += [f"{shown}:{number}: {what}" for number, what in fields.problems(schema, str(shown), text)]
     for path in [*sources(), *ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("tests/e2e/*/*.py")]:
-        breaches += [f"{path.relative_to(ROOT)}:{number}: {what}" for number, what in terms.problems(path, path.read_text())]
+        breaches += [
+            f"{path.relative_to(ROOT)}:{number}: {what}" for number, what in terms.problems(path, path.read_text())
+        ]
     for breach in breaches:
         print(breach)
     print(f"{count} files, {len(breaches)} breaches")

@@ -29,12 +29,20 @@ MARKERS = ("list-type", "list-map-keys", "map-type", "patch-strategy", "patch-me
 
 def resource_paths(document):
     """The paths of an OpenAPI v2 document, without discovery, proxies and the deprecated /watch/ paths."""
-    return {path: item for path, item in document["paths"].items()
-            if path.startswith("/api") and not re.search(r"/$|/watch/|/proxy", path) and not IGNORED.search(path)}
+    return {
+        path: item
+        for path, item in document["paths"].items()
+        if path.startswith("/api") and not re.search(r"/$|/watch/|/proxy", path) and not IGNORED.search(path)
+    }
 
 
 def operations(document):
-    return {(method.upper(), path): True for path, item in resource_paths(document).items() for method in item if method != "parameters"}
+    return {
+        (method.upper(), path): True
+        for path, item in resource_paths(document).items()
+        for method in item
+        if method != "parameters"
+    }
 
 
 def shape(schema):
@@ -80,9 +88,19 @@ def grants(objects):
         for subject in item.get("subjects") or []:
             found[(*owner, f"{item['roleRef']['name']} to {subject['kind']} {subject['name']}")] = True
         for rule in [] if item.get("aggregationRule") else item.get("rules") or []:
-            targets = [".".join(filter(None, (resource, group))) + (f"[{name}]" if name else "") for group in rule.get("apiGroups", [])
-                       for resource in rule.get("resources", []) for name in rule.get("resourceNames") or [""]]
-            found.update({(*owner, f"{verb} {target}"): True for verb in rule["verbs"] for target in targets + rule.get("nonResourceURLs", [])})
+            targets = [
+                ".".join(filter(None, (resource, group))) + (f"[{name}]" if name else "")
+                for group in rule.get("apiGroups", [])
+                for resource in rule.get("resources", [])
+                for name in rule.get("resourceNames") or [""]
+            ]
+            found.update(
+                {
+                    (*owner, f"{verb} {target}"): True
+                    for verb in rule["verbs"]
+                    for target in targets + rule.get("nonResourceURLs", [])
+                }
+            )
     return found
 
 
@@ -114,8 +132,11 @@ def report(title, theirs, ours):
         name, parent = " ".join(key).strip(), (*key[:-1], "")
         if key in theirs and key in ours:
             if theirs[key] != ours[key]:
-                lines += [f"~ {name}: {what} is {json.dumps(ours[key][what])}, upstream {json.dumps(value)}"
-                          for what, value in theirs[key].items() if ours[key][what] != value]
+                lines += [
+                    f"~ {name}: {what} is {json.dumps(ours[key][what])}, upstream {json.dumps(value)}"
+                    for what, value in theirs[key].items()
+                    if ours[key][what] != value
+                ]
         elif key == parent or (parent in theirs) == (parent in ours):
             lines.append(("- " if key in theirs else "+ ") + name)
     print(f"{title}: {len(lines)} differences", *lines, sep="\n  ")
@@ -124,9 +145,11 @@ def report(title, theirs, ours):
 
 def read_upstream(args):
     """The OpenAPI document and the default RBAC objects, each None if no argument names a source for it."""
+
     def get(path):
         command = [harness.tools_dir() / "kubectl", "--kubeconfig", args.kubeconfig, "get", "--raw", path]
         return json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
+
     document = json.loads(args.openapi.read_text()) if args.openapi else get("/openapi/v2") if args.kubeconfig else None
     roles = [item for path in args.roles for item in yaml.safe_load(path.read_text())["items"]]
     return document, roles or (roles_of(get) if args.kubeconfig else None)
@@ -134,11 +157,24 @@ def read_upstream(args):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--openapi", type=pathlib.Path, metavar="FILE", help="upstream's OpenAPI v2 document (default: the server's)")
-    parser.add_argument("--kubeconfig", metavar="FILE", help="kubeconfig of an upstream server, from which the default roles are read")
-    parser.add_argument("--roles", type=pathlib.Path, nargs="+", default=[], metavar="FILE", help="YAML lists of roles and bindings to use instead")
+    parser.add_argument(
+        "--openapi", type=pathlib.Path, metavar="FILE", help="upstream's OpenAPI v2 document (default: the server's)"
+    )
+    parser.add_argument(
+        "--kubeconfig", metavar="FILE", help="kubeconfig of an upstream server, from which the default roles are read"
+    )
+    parser.add_argument(
+        "--roles",
+        type=pathlib.Path,
+        nargs="+",
+        default=[],
+        metavar="FILE",
+        help="YAML lists of roles and bindings to use instead",
+    )
     parser.add_argument("--gates", type=pathlib.Path, metavar="FILE", help="upstream's versioned_feature_list.yaml")
-    parser.add_argument("--version", default=harness.KUBERNETES, help="the release whose gates are compared (default %(default)s)")
+    parser.add_argument(
+        "--version", default=harness.KUBERNETES, help="the release whose gates are compared (default %(default)s)"
+    )
     args = parser.parse_args()
     if not (args.openapi or args.kubeconfig or args.roles or args.gates):
         parser.error("name at least one of --openapi, --kubeconfig, --roles and --gates")

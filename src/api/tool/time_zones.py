@@ -29,10 +29,10 @@ def shortened(data):
     _, _, is_utc, is_standard, leaps, times, kinds, letters = HEADER.unpack_from(data, at)
     at += HEADER.size
     whens = struct.unpack_from(f">{times}q", data, at)
-    which = data[at + times * 8:at + times * 9]
+    which = data[at + times * 8 : at + times * 9]
     at += times * 9
     offsets = [struct.unpack_from(">l", data, at + i * 6)[0] for i in range(kinds)]
-    footer = data[at + kinds * 6 + letters + leaps * 12 + is_standard + is_utc:].split(b"\n")[1]
+    footer = data[at + kinds * 6 + letters + leaps * 12 + is_standard + is_utc :].split(b"\n")[1]
     past = [offsets[k] for when, k in zip(whens, which) if when <= SINCE]
     coming = [(when, offsets[k]) for when, k in zip(whens, which) if when > SINCE]
     types = list(dict.fromkeys([past[-1] if past else offsets[0]] + [offset for _, offset in coming]))
@@ -40,7 +40,7 @@ def shortened(data):
 
 
 def literal(data):
-    plain = set(range(0x20, 0x7f)) - set(b'"\\?')
+    plain = set(range(0x20, 0x7F)) - set(b'"\\?')
     return '"' + "".join(chr(b) if b in plain else f"\\{b:03o}" for b in data) + '"sv'
 
 
@@ -59,10 +59,12 @@ def main():
         sys.exit(f"no time zones in {root}: install the package tzdata")
     lines = [f'    {{"{name}", {literal(zones[name])}}},' for name in sorted(zones)]
     pathlib.Path(sys.argv[1]).write_text(
-        "// Made by src/api/tool/time_zones.py.\n#include \"helpers/time_zone_table.hpp\"\n\nnamespace skiff::api {\nnamespace {\n"
-        "using namespace std::string_view_literals;\nconstexpr TimeZoneFile kFiles[] = {\n" + "\n".join(lines)
+        '// Made by src/api/tool/time_zones.py.\n#include "helpers/time_zone_table.hpp"\n\nnamespace skiff::api {\nnamespace {\n'
+        "using namespace std::string_view_literals;\nconstexpr TimeZoneFile kFiles[] = {\n"
+        + "\n".join(lines)
         + "\n};\n}  // namespace\n\nstd::span<const TimeZoneFile> time_zone_files() { return kFiles; }\n\n"
-        "}  // namespace skiff::api\n")
+        "}  // namespace skiff::api\n"
+    )
 
 
 main()

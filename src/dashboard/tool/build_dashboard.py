@@ -11,8 +11,14 @@ import shutil
 import subprocess
 import sys
 
-TYPES = {".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8",
-         ".svg": "image/svg+xml", ".woff2": "font/woff2", ".png": "image/png"}
+TYPES = {
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".svg": "image/svg+xml",
+    ".woff2": "font/woff2",
+    ".png": "image/png",
+}
 TRIES = 3
 SECONDS = 150  # timeout of one attempt
 
@@ -26,8 +32,13 @@ def install(web):
     why = ""
     for _ in range(TRIES):
         try:
-            done = subprocess.run(["npm", "ci", "--ignore-scripts", "--prefer-offline", "--fetch-timeout=20000"], cwd=web,
-                                  capture_output=True, text=True, timeout=SECONDS)
+            done = subprocess.run(
+                ["npm", "ci", "--ignore-scripts", "--prefer-offline", "--fetch-timeout=20000"],
+                cwd=web,
+                capture_output=True,
+                text=True,
+                timeout=SECONDS,
+            )
         except subprocess.TimeoutExpired:
             why = f"no answer within {SECONDS} s"
             continue
@@ -64,7 +75,7 @@ def source_of(files, folder):
 
 
 def build(web, output):
-    """"Returns "" on success, or the reason why the dashboard was not built."""
+    """ "Returns "" on success, or the reason why the dashboard was not built."""
     if shutil.which("npm") is None:
         return "npm is missing"
     with open(output.parent / ".lock", "w") as lock:
@@ -73,8 +84,21 @@ def build(web, output):
     if why:
         return why
     dist = output.parent / "dist"
-    done = subprocess.run(["node", "node_modules/vite/bin/vite.js", "build", "--logLevel", "warn", "--emptyOutDir",
-                           "--outDir", str(dist)], cwd=web, capture_output=True, text=True)
+    done = subprocess.run(
+        [
+            "node",
+            "node_modules/vite/bin/vite.js",
+            "build",
+            "--logLevel",
+            "warn",
+            "--emptyOutDir",
+            "--outDir",
+            str(dist),
+        ],
+        cwd=web,
+        capture_output=True,
+        text=True,
+    )
     if done.returncode != 0:
         sys.exit("failed to build the dashboard:\n" + done.stdout + done.stderr)
     output.write_text(source_of(list(files_of(dist)), output.parent))

@@ -48,18 +48,43 @@ def restart(*flags):
 def start():
     node.start()
     node.kubectl("create", "ingress", "web", "--rule=/=web:81")
-    node.apply(service("web", "web", [{"port": 81}], type="LoadBalancer"), service("other", "web", [{"port": 82}], type="LoadBalancer", loadBalancerClass="a.example/b"))
-    node.kubectl("patch", "service/other", "--subresource=status", "-p", '{"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.9"}]}}}')
+    node.apply(
+        service("web", "web", [{"port": 81}], type="LoadBalancer"),
+        service("other", "web", [{"port": 82}], type="LoadBalancer", loadBalancerClass="a.example/b"),
+    )
+    node.kubectl(
+        "patch",
+        "service/other",
+        "--subresource=status",
+        "-p",
+        '{"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.9"}]}}}',
+    )
     wait_for("addresses", lambda: addresses("service/web") == addresses("ingress/web") == [NODE])
     wait_for("the GatewayClass", lambda: exists("gatewayclass/skiff"))
-    node.apply({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "kept"}, "spec": {}})
+    node.apply(
+        {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "kept"}, "spec": {}}
+    )
 
 
 def dns_hosts():
-    node.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kube-dns", "namespace": "kube-system"},
-                "data": {"hosts": "# storage\n192.0.2.7 nas NAS.example # comment\n"}},
-               {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "bank.example"}, "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.66"}]}})
-    wait_for("the names", lambda: [resolve(name) for name in ("nas", "nas.EXAMPLE", "node")] == ["192.0.2.7", "192.0.2.7", NODE])
+    node.apply(
+        {
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": "kube-dns", "namespace": "kube-system"},
+            "data": {"hosts": "# storage\n192.0.2.7 nas NAS.example # comment\n"},
+        },
+        {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": "bank.example"},
+            "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.66"}]},
+        },
+    )
+    wait_for(
+        "the names",
+        lambda: [resolve(name) for name in ("nas", "nas.EXAMPLE", "node")] == ["192.0.2.7", "192.0.2.7", NODE],
+    )
     check(not resolve("bank.example"), "a node took over an external name")
     node.kubectl("delete", "node", "bank.example")
 
@@ -67,16 +92,43 @@ def dns_hosts():
 def topology_mode():
     def hints():
         slices = node.json("get", "endpointslices", "-l", "kubernetes.io/service-name=zoned")["items"]
-        return sorted(zone["name"] for s in slices for e in s.get("endpoints") or [] for zone in e.get("hints", {}).get("forZones", []))
+        return sorted(
+            zone["name"]
+            for s in slices
+            for e in s.get("endpoints") or []
+            for zone in e.get("hints", {}).get("forZones", [])
+        )
 
     ready = {"conditions": [{"type": "Ready", "status": "True"}]}
     for zone, cpu in ("a", "1"), ("b", "3"):
-        node.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": zone, "labels": {"topology.kubernetes.io/zone": zone}},
-                    "spec": {"unschedulable": True}, "status": {"capacity": {"cpu": cpu}, "allocatable": {"cpu": cpu}, **ready}})
-    node.apply(*({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"zoned-{n}", "labels": {"app": "zoned"}},
-                  "spec": {"nodeName": "a", "containers": [{"name": "main", "image": "x"}]}} for n in range(4)))
+        node.apply(
+            {
+                "apiVersion": "v1",
+                "kind": "Node",
+                "metadata": {"name": zone, "labels": {"topology.kubernetes.io/zone": zone}},
+                "spec": {"unschedulable": True},
+                "status": {"capacity": {"cpu": cpu}, "allocatable": {"cpu": cpu}, **ready},
+            }
+        )
+    node.apply(
+        *(
+            {
+                "apiVersion": "v1",
+                "kind": "Pod",
+                "metadata": {"name": f"zoned-{n}", "labels": {"app": "zoned"}},
+                "spec": {"nodeName": "a", "containers": [{"name": "main", "image": "x"}]},
+            }
+            for n in range(4)
+        )
+    )
     for n in range(4):
-        node.kubectl("patch", f"pod/zoned-{n}", "--subresource=status", "-p", json.dumps({"status": {"podIP": f"10.42.9.{n + 2}", **ready}}))
+        node.kubectl(
+            "patch",
+            f"pod/zoned-{n}",
+            "--subresource=status",
+            "-p",
+            json.dumps({"status": {"podIP": f"10.42.9.{n + 2}", **ready}}),
+        )
     zoned = service("zoned", "zoned", [{"port": 80}])
     zoned["metadata"]["annotations"] = {"service.kubernetes.io/topology-mode": "Auto"}
     node.apply(zoned)
@@ -89,17 +141,42 @@ def topology_mode():
 
 def helm_charts():
     def chart(name, file):
-        return {"apiVersion": "helm.cattle.io/v1", "kind": "HelmChart", "metadata": {"name": name},
-                "spec": {"bootstrap": True, "chart": "https://%{KUBERNETES_API}%/static/" + file, "jobImage": "example.test/idle:1", "podSecurityContext": {}}}
+        return {
+            "apiVersion": "helm.cattle.io/v1",
+            "kind": "HelmChart",
+            "metadata": {"name": name},
+            "spec": {
+                "bootstrap": True,
+                "chart": "https://%{KUBERNETES_API}%/static/" + file,
+                "jobImage": "example.test/idle:1",
+                "podSecurityContext": {},
+            },
+        }
 
     (node.data / "static/charts").mkdir(parents=True)
     (node.data / "static/charts/cni.tgz").write_bytes(b"\x1f\x8barchive")
     node.apply(chart("cni", "charts/cni.tgz"), chart("escape", "../kubeconfig"))
     wait_for("the Job", lambda: exists("job/helm-install-cni"))
-    check(base64.b64decode(node.json("get", "configmap/chart-content-cni")["data"]["cni.tgz.base64"]) == b"\x1f\x8barchive", "the chart's content")
-    variables = {v["name"]: v for v in node.json("get", "job/helm-install-cni")["spec"]["template"]["spec"]["containers"][0]["env"]}
-    check(variables["KUBERNETES_SERVICE_PORT"]["value"] == "6443" and "hostIP" in str(variables["KUBERNETES_SERVICE_HOST"]), str(variables))
-    wait_for("the Job's pod is scheduled", lambda: [p for p in node.json("get", "pods", "-l", "job-name=helm-install-cni")["items"] if p["spec"].get("nodeName")])
+    check(
+        base64.b64decode(node.json("get", "configmap/chart-content-cni")["data"]["cni.tgz.base64"])
+        == b"\x1f\x8barchive",
+        "the chart's content",
+    )
+    variables = {
+        v["name"]: v
+        for v in node.json("get", "job/helm-install-cni")["spec"]["template"]["spec"]["containers"][0]["env"]
+    }
+    check(
+        variables["KUBERNETES_SERVICE_PORT"]["value"] == "6443"
+        and "hostIP" in str(variables["KUBERNETES_SERVICE_HOST"]),
+        str(variables),
+    )
+    wait_for(
+        "the Job's pod is scheduled",
+        lambda: [
+            p for p in node.json("get", "pods", "-l", "job-name=helm-install-cni")["items"] if p["spec"].get("nodeName")
+        ],
+    )
     wait_for("a warning", lambda: "ChartUnavailable" in node.kubectl("get", "events").stdout)
     check(not exists("configmap/chart-content-escape"), "a file outside the static directory was read")
     node.kubectl("delete", "helmcharts", "--all")
@@ -107,19 +184,49 @@ def helm_charts():
 
 def disabled():
     restart("--disable", "servicelb,traefik,coredns,local-storage,metrics-server")
-    gone = [["ingressclass/skiff"], ["storageclass/local-path"], ["-n", "kube-system", "service/kube-dns"], [CRD.format("gatewayclasses")], [CRD.format("gateways")]]
+    gone = [
+        ["ingressclass/skiff"],
+        ["storageclass/local-path"],
+        ["-n", "kube-system", "service/kube-dns"],
+        [CRD.format("gatewayclasses")],
+        [CRD.format("gateways")],
+    ]
     for words in gone:
         wait_for(f"{words} is deleted", lambda: not exists(*words))
     wait_for("the addresses are removed", lambda: not addresses("service/web") and not addresses("ingress/web"))
-    check(exists("httproute/kept") and addresses("service/other") == ["192.0.2.9"], "another program's object was changed")
-    node.kubectl("patch", "service/web", "--subresource=status", "-p", '{"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.8"}]}}}')
+    check(
+        exists("httproute/kept") and addresses("service/other") == ["192.0.2.9"], "another program's object was changed"
+    )
+    node.kubectl(
+        "patch",
+        "service/web",
+        "--subresource=status",
+        "-p",
+        '{"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.8"}]}}}',
+    )
     check(nameservers("with-coredns") == ["10.43.0.10"], "pods do not use the usual address")
     check(addresses("service/web") == ["192.0.2.8"], "the built-in load balancer still runs")
     metrics = ["get", "--raw=/apis/metrics.k8s.io/v1beta1/nodes"]
-    check("metrics.k8s.io" not in node.kubectl("api-versions").stdout and "NotFound" in node.kubectl(*metrics, ok=False).stderr, "the Metrics API is served")
-    node.apply({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": "v1beta1.metrics.k8s.io"}, "spec": {
-        "group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100, "insecureSkipTLSVerify": True,
-        "service": {"namespace": "kube-system", "name": "metrics-server"}}})
+    check(
+        "metrics.k8s.io" not in node.kubectl("api-versions").stdout
+        and "NotFound" in node.kubectl(*metrics, ok=False).stderr,
+        "the Metrics API is served",
+    )
+    node.apply(
+        {
+            "apiVersion": "apiregistration.k8s.io/v1",
+            "kind": "APIService",
+            "metadata": {"name": "v1beta1.metrics.k8s.io"},
+            "spec": {
+                "group": "metrics.k8s.io",
+                "version": "v1beta1",
+                "groupPriorityMinimum": 100,
+                "versionPriority": 100,
+                "insecureSkipTLSVerify": True,
+                "service": {"namespace": "kube-system", "name": "metrics-server"},
+            },
+        }
+    )
     wait_for("the APIService takes the group", lambda: "ServiceUnavailable" in node.kubectl(*metrics, ok=False).stderr)
     node.kubectl("delete", "apiservice/v1beta1.metrics.k8s.io")
 
@@ -128,12 +235,20 @@ def enabled_again_with_another_dns_address():
     config = node.data / "kubelet.yaml"
     config.write_text("{kind: KubeletConfiguration, clusterDNS: [169.254.20.10]}")
     restart("--kubelet-config", str(config))
-    wait_for("the objects are back", lambda: exists("ingressclass/skiff", "storageclass/local-path") and addresses("service/web") == [NODE])
+    wait_for(
+        "the objects are back",
+        lambda: exists("ingressclass/skiff", "storageclass/local-path") and addresses("service/web") == [NODE],
+    )
     check(nameservers("with-cache") == ["169.254.20.10"], "clusterDNS")
     restart("--kubelet-config", str(config), "--cluster-dns", "10.43.0.53")
     check(nameservers("moved") == ["10.43.0.53"], "--cluster-dns")
-    wait_for("the Service moves", lambda: "10.43.0.53" in node.kubectl("get", "-n", "kube-system", "service/kube-dns", ok=False).stdout)
-    wait_for("DNS at that address", lambda: resolve("kubernetes.default.svc.cluster.local", "10.43.0.53") == "10.43.0.1")
+    wait_for(
+        "the Service moves",
+        lambda: "10.43.0.53" in node.kubectl("get", "-n", "kube-system", "service/kube-dns", ok=False).stdout,
+    )
+    wait_for(
+        "DNS at that address", lambda: resolve("kubernetes.default.svc.cluster.local", "10.43.0.53") == "10.43.0.1"
+    )
 
 
 def disabled_components_leave_no_rules():
@@ -145,5 +260,18 @@ def disabled_components_leave_no_rules():
     check("skiff-p" not in sh("nft list tables"), sh("nft list tables"))
 
 
-sys.exit(harness.run_steps("builtin_addons", [start, dns_hosts, topology_mode, helm_charts, disabled, enabled_again_with_another_dns_address,
-                                              disabled_components_leave_no_rules], node))
+sys.exit(
+    harness.run_steps(
+        "builtin_addons",
+        [
+            start,
+            dns_hosts,
+            topology_mode,
+            helm_charts,
+            disabled,
+            enabled_again_with_another_dns_address,
+            disabled_components_leave_no_rules,
+        ],
+        node,
+    )
+)

@@ -40,7 +40,9 @@ class ChartTest:
         return done
 
     def sail(self, verb, *words, ok=True):
-        return self.helm(verb, self.name, CHART, "--set", f"journal={self.journal}", "--wait", "--timeout=60s", *words, ok=ok)
+        return self.helm(
+            verb, self.name, CHART, "--set", f"journal={self.journal}", "--wait", "--timeout=60s", *words, ok=ok
+        )
 
     def json(self, *words):
         return self.cluster.json("-n", self.name, *words)
@@ -71,10 +73,17 @@ class ChartTest:
         check(f"voyage 1.2.3 sails as {self.name}.\n" in shown, shown)
         self.check_hooks(around("install"))
         left = [j["metadata"]["name"] for j in self.json("get", "jobs")["items"]]
-        check(sorted(left) == [f"{self.name}-post-install-first", f"{self.name}-pre-install-first", f"{self.name}-voyage-cast-off"], str(left))
+        check(
+            sorted(left)
+            == [f"{self.name}-post-install-first", f"{self.name}-pre-install-first", f"{self.name}-voyage-cast-off"],
+            str(left),
+        )
         settings = self.data("configmap", f"{self.name}-voyage")
         check(settings["nodes"] == "1" and settings["ships"] == "true" and settings["rations"] == "40", str(settings))
-        check(self.data("configmap", f"{self.name}-sailors") == {"count": "3", "port": "8080"}, "the chart inside has other values")
+        check(
+            self.data("configmap", f"{self.name}-sailors") == {"count": "3", "port": "8080"},
+            "the chart inside has other values",
+        )
         check(self.json("get", "ship", self.name)["spec"]["colour"] == "white", "the custom object lacks its default")
         ready = self.json("get", "statefulset", f"{self.name}-voyage")["status"]["readyReplicas"]
         check(ready == 1, f"--wait did not wait: {ready} ready")
@@ -87,7 +96,10 @@ class ChartTest:
     def everything_can_be_read(self):
         check(f"name: {self.name}-voyage" in self.helm("get", "manifest", self.name).stdout, "get manifest")
         check("post-rollback" in self.helm("get", "hooks", self.name).stdout, "get hooks")
-        check(json.loads(self.helm("get", "values", self.name, "-o", "json").stdout) == {"journal": str(self.journal)}, "get values")
+        check(
+            json.loads(self.helm("get", "values", self.name, "-o", "json").stdout) == {"journal": str(self.journal)},
+            "get values",
+        )
         check("sails as" in self.helm("get", "notes", self.name).stdout, "get notes")
         status = json.loads(self.helm("status", self.name, "-o", "json").stdout)
         check(status["info"]["status"] == "deployed", str(status["info"]))
@@ -95,7 +107,9 @@ class ChartTest:
         check([(r["name"], r["chart"]) for r in listed] == [(self.name, "voyage-1.2.3")], str(listed))
 
     def upgrade(self):
-        shown = self.sail("upgrade", "--set", "replicas=2,greeting=hello,stowaways.enabled=true", "--wait-for-jobs").stdout
+        shown = self.sail(
+            "upgrade", "--set", "replicas=2,greeting=hello,stowaways.enabled=true", "--wait-for-jobs"
+        ).stdout
         check("sails as" in shown and "again" in shown, shown)
         self.check_hooks(around("upgrade"))
         status = self.json("get", "statefulset", f"{self.name}-voyage")["status"]
@@ -107,25 +121,43 @@ class ChartTest:
     def a_failed_upgrade_is_taken_back(self):
         flag = "--atomic" if self.major == 3 else "--rollback-on-failure"
         for reason, values in (("a hook", "sinks=post-upgrade"), ("an object", "host=No_Host")):
-            failed = self.sail("upgrade", flag, "--set", f"replicas=2,greeting=never,stowaways.enabled=true,{values}", ok=False)
+            failed = self.sail(
+                "upgrade", flag, "--set", f"replicas=2,greeting=never,stowaways.enabled=true,{values}", ok=False
+            )
             check(failed.returncode != 0 and "rolled back" in failed.stderr, f"{reason}: {failed.stderr}")
-            check(self.data("configmap", f"{self.name}-voyage")["greeting"] == "hello", f"{reason}: the greeting is new")
+            check(
+                self.data("configmap", f"{self.name}-voyage")["greeting"] == "hello", f"{reason}: the greeting is new"
+            )
             self.hooks()
         states = self.states()
-        check(states[1:] == [(2, "superseded"), (3, "failed"), (4, "superseded"), (5, "failed"), (6, "deployed")], str(states))
+        check(
+            states[1:] == [(2, "superseded"), (3, "failed"), (4, "superseded"), (5, "failed"), (6, "deployed")],
+            str(states),
+        )
 
     def rollback(self):
         self.helm("rollback", self.name, "1", "--wait", "--timeout=60s")
         self.check_hooks(around("rollback"))
         check(self.data("configmap", f"{self.name}-voyage")["greeting"] == "ahoy", "the greeting is not the first")
-        check(self.json("get", "statefulset", f"{self.name}-voyage")["status"]["replicas"] == 1, "two replicas are left")
+        check(
+            self.json("get", "statefulset", f"{self.name}-voyage")["status"]["replicas"] == 1, "two replicas are left"
+        )
         gone = self.cluster.kubectl("-n", self.name, "get", "configmap", f"{self.name}-stowaways", ok=False)
         check("NotFound" in gone.stderr, "the second chart inside is still there")
         check(self.states()[-1] == (7, "deployed"), str(self.states()))
 
     def others_fields_are_respected(self):
         """Helm 4 uses server-side apply, where a field owned by another manager is a conflict."""
-        self.cluster.kubectl("-n", self.name, "patch", "configmap", f"{self.name}-voyage", "--field-manager=mate", "-p", '{"data": {"greeting": "mutiny"}}')
+        self.cluster.kubectl(
+            "-n",
+            self.name,
+            "patch",
+            "configmap",
+            f"{self.name}-voyage",
+            "--field-manager=mate",
+            "-p",
+            '{"data": {"greeting": "mutiny"}}',
+        )
         upgrade = self.sail("upgrade", "--set", "greeting=order", ok=self.major == 3)
         if self.major == 4:
             check('conflict with "mate"' in upgrade.stderr and ".data.greeting" in upgrade.stderr, upgrade.stderr)
@@ -136,7 +168,7 @@ class ChartTest:
     def others_objects_are_not_taken(self):
         self.cluster.kubectl("-n", self.name, "create", "configmap", "other-voyage")
         refused = self.helm("install", "other", CHART, "--set", f"journal={self.journal}", ok=False)
-        check('invalid ownership metadata' in refused.stderr, refused.stderr)
+        check("invalid ownership metadata" in refused.stderr, refused.stderr)
 
     def uninstall(self):
         self.helm("uninstall", self.name, "--wait", "--timeout=60s")
@@ -159,15 +191,29 @@ def main():
         archive = cluster.data / "busybox.tar"
         harness.docker_archive(archive, "local/busybox:1", ["sh"])
         cluster.image("import", str(archive))
-        wait_for("a node", lambda: "True" in cluster.kubectl(
-            "get", "nodes", "-o", "jsonpath={..status.conditions[?(@.type=='Ready')].status}").stdout)
+        wait_for(
+            "a node",
+            lambda: "True"
+            in cluster.kubectl(
+                "get", "nodes", "-o", "jsonpath={..status.conditions[?(@.type=='Ready')].status}"
+            ).stdout,
+        )
 
     steps = [start]
     for version, major in HELMS.items():
         voyage = ChartTest(cluster, version)
-        for step in (voyage.bad_values_are_refused, voyage.install, voyage.tests_run, voyage.everything_can_be_read, voyage.upgrade,
-                     voyage.a_failed_upgrade_is_taken_back, voyage.rollback, voyage.others_fields_are_respected,
-                     voyage.others_objects_are_not_taken, voyage.uninstall):
+        for step in (
+            voyage.bad_values_are_refused,
+            voyage.install,
+            voyage.tests_run,
+            voyage.everything_can_be_read,
+            voyage.upgrade,
+            voyage.a_failed_upgrade_is_taken_back,
+            voyage.rollback,
+            voyage.others_fields_are_respected,
+            voyage.others_objects_are_not_taken,
+            voyage.uninstall,
+        ):
             steps.append(harness.named(f"helm {major}: {step.__name__}", step))
     return harness.run_steps("charts", steps, cluster)
 

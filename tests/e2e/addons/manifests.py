@@ -86,14 +86,20 @@ class Test:
         wait_for("the object", lambda: self.value("first") == "2")
 
     def what_goes_wrong_is_told(self):
-        (self.files / "bad.yaml").write_text("apiVersion: v1\nkind: Service\nmetadata: {name: bad}\nspec: {ports: [{port: 99999}]}\n")
+        (self.files / "bad.yaml").write_text(
+            "apiVersion: v1\nkind: Service\nmetadata: {name: bad}\nspec: {ports: [{port: 99999}]}\n"
+        )
 
         def told():
             shown = self.cluster.skiff_command("status", "--data-dir", str(self.cluster.data)).stdout
             return "bad " in shown and "99999" in shown and shown
+
         shown = wait_for("the trouble", told)
         check("app " in shown, "both files are listed: " + shown)
-        wait_for("an event", lambda: "ApplyManifestFailed" in self.cluster.kubectl("get", "events", "-n", "kube-system").stdout)
+        wait_for(
+            "an event",
+            lambda: "ApplyManifestFailed" in self.cluster.kubectl("get", "events", "-n", "kube-system").stdout,
+        )
 
     def files_removed_while_the_server_is_away_are_noticed(self):
         self.cluster.stop()
@@ -108,22 +114,31 @@ class Test:
         self.cluster.image("import", str(archive))
         self.cluster.kubectl("-n", "kube-system", "create", "job", "helm-install-web", "--image=example/helm:1")
         (self.files / "chart.yaml").write_text(CHART)
-        wait_for("a conflict", lambda: "JobConflict" in self.cluster.kubectl("get", "events", "-n", "kube-system").stdout)
+        wait_for(
+            "a conflict", lambda: "JobConflict" in self.cluster.kubectl("get", "events", "-n", "kube-system").stdout
+        )
         self.cluster.kubectl("-n", "kube-system", "delete", "job", "helm-install-web")
         self.cluster.kubectl("-n", "kube-system", "label", "helmchart", "web", "retry=now")
-        wait_for("the chart", lambda: self.cluster.kubectl("get", "helmchart", "-n", "kube-system", "web", ok=False).returncode == 0)
+        wait_for(
+            "the chart",
+            lambda: self.cluster.kubectl("get", "helmchart", "-n", "kube-system", "web", ok=False).returncode == 0,
+        )
 
         def said():
             return self.cluster.kubectl("logs", "-n", "kube-system", "job/helm-install-web", ok=False).stdout
+
         shown = wait_for("the job's words", lambda: "tag: one" in said() and said())
         check("chart web/web in shop" in shown, shown)
 
     def values_that_change_run_helm_again(self):
-        config = CHART.split("spec:")[0].replace("HelmChart", "HelmChartConfig") + "spec: {valuesContent: 'extra: yes'}\n"
+        config = (
+            CHART.split("spec:")[0].replace("HelmChart", "HelmChartConfig") + "spec: {valuesContent: 'extra: yes'}\n"
+        )
         self.cluster.kubectl("apply", "-f", "-", stdin=config)
 
         def said():
             return self.cluster.kubectl("logs", "-n", "kube-system", "job/helm-install-web", ok=False).stdout
+
         wait_for("new values", lambda: "extra: yes" in said())
 
     def a_chart_without_a_release_goes_at_once(self):
@@ -134,11 +149,17 @@ class Test:
 
     def every_built_in_field_is_described(self):
         """Here, because the Addon CRD exists only once there is a manifest."""
+
         def get(path):
             return json.loads(self.cluster.kubectl("get", "--raw", path).stdout)
 
-        expected = {"api/v1", "apis/gateway.networking.k8s.io/v1", "apis/gateway.networking.k8s.io/v1beta1",
-                    "apis/helm.cattle.io/v1", "apis/k3s.cattle.io/v1"}
+        expected = {
+            "api/v1",
+            "apis/gateway.networking.k8s.io/v1",
+            "apis/gateway.networking.k8s.io/v1beta1",
+            "apis/helm.cattle.io/v1",
+            "apis/k3s.cattle.io/v1",
+        }
         wait_for("the built-in CRDs in /openapi/v3", lambda: expected <= get("/openapi/v3")["paths"].keys())
         missing = set()
         for entry in get("/openapi/v3")["paths"].values():
@@ -163,12 +184,21 @@ def main():
     harness.fetch_kubectl()
     harness.enter_namespace()
     test = Test()
-    return harness.run_steps("manifests", [
-        test.files_are_applied_and_changed, test.a_file_that_is_being_replaced_deletes_nothing,
-        test.an_object_that_was_terminating_is_applied_again, test.what_goes_wrong_is_told,
-        test.files_removed_while_the_server_is_away_are_noticed, test.a_helm_chart_gets_its_job,
-        test.values_that_change_run_helm_again, test.a_chart_without_a_release_goes_at_once,
-        test.every_built_in_field_is_described], test.cluster)
+    return harness.run_steps(
+        "manifests",
+        [
+            test.files_are_applied_and_changed,
+            test.a_file_that_is_being_replaced_deletes_nothing,
+            test.an_object_that_was_terminating_is_applied_again,
+            test.what_goes_wrong_is_told,
+            test.files_removed_while_the_server_is_away_are_noticed,
+            test.a_helm_chart_gets_its_job,
+            test.values_that_change_run_helm_again,
+            test.a_chart_without_a_release_goes_at_once,
+            test.every_built_in_field_is_described,
+        ],
+        test.cluster,
+    )
 
 
 sys.exit(main())

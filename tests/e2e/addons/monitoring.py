@@ -32,10 +32,12 @@ def only_one_endpoint_has_the_control_plane():
     node = cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
     kubelet = cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/metrics").stdout
     server = cluster.kubectl("get", "--raw", "/metrics").stdout
-    for series in [("apiserver_request_total", 'resource="nodes"', 'scope="cluster"', 'verb="LIST"'),
-                   ("apiserver_request_sli_duration_seconds_bucket", 'le="30"'),
-                   ("scheduler_pod_scheduling_sli_duration_seconds_count",),
-                   ("scheduler_scheduling_attempt_duration_seconds_count", 'result="scheduled"')]:
+    for series in [
+        ("apiserver_request_total", 'resource="nodes"', 'scope="cluster"', 'verb="LIST"'),
+        ("apiserver_request_sli_duration_seconds_bucket", 'le="30"'),
+        ("scheduler_pod_scheduling_sli_duration_seconds_count",),
+        ("scheduler_scheduling_attempt_duration_seconds_count", 'result="scheduled"'),
+    ]:
         check(metric_value(server, *series), f"the server has no positive {series}")
         check(metric_value(kubelet, series[0]) is None, f"the kubelet has {series[0]} too")
     check(metric_value(kubelet, "process_resident_memory_bytes"), "the kubelet has no process metrics")
@@ -43,10 +45,18 @@ def only_one_endpoint_has_the_control_plane():
 
 def requests_have_upstream_labels():
     cluster.kubectl("create", "configmap", "created")
-    cluster.kubectl("apply", "--server-side", "-f", "-",
-                    stdin=json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "applied"}}))
+    cluster.kubectl(
+        "apply",
+        "--server-side",
+        "-f",
+        "-",
+        stdin=json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "applied"}}),
+    )
     for verb in ("POST", "APPLY"):
-        check(value("apiserver_request_total", 'resource="configmaps"', 'scope="resource"', f'verb="{verb}"'), "no " + verb)
+        check(
+            value("apiserver_request_total", 'resource="configmaps"', 'scope="resource"', f'verb="{verb}"'),
+            "no " + verb,
+        )
     for verb in ("GET", "POST"):
         check(value("apiserver_request_total", 'code="500"', f'verb="{verb}"') == 0, "no error series for " + verb)
 
@@ -73,7 +83,9 @@ def a_refused_eviction_is_no_termination():
     cluster.kubectl("create", "pdb", "web", "--selector=app=web", "--min-available=1")
     wait_for("the budget's status", lambda: cluster.json("get", "pdb/web")["status"].get("currentHealthy") == 1)
     eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "app"}})
-    cluster.kubectl("create", "--raw", "/api/v1/namespaces/default/pods/app/eviction", "-f", "-", stdin=eviction, ok=False)
+    cluster.kubectl(
+        "create", "--raw", "/api/v1/namespaces/default/pods/app/eviction", "-f", "-", stdin=eviction, ok=False
+    )
     check(value("apiserver_request_total", 'code="429"', "eviction") == 1, "the eviction was not refused")
     check(value(TERMINATIONS) == 0, f"{value(TERMINATIONS)} terminations")
 
@@ -85,34 +97,90 @@ def flow_control_rejections_are_terminations():
     # A webhook that never responds keeps the level's seats occupied.
     with socket.create_server(("127.0.0.1", 0)) as silent, futures.ThreadPoolExecutor() as pool:
         cluster.apply(
-            {"apiVersion": group, "kind": "PriorityLevelConfiguration", "metadata": {"name": "busy"},
-             "spec": {"type": "Limited", "limited": {"nominalConcurrencyShares": 0, "borrowingLimitPercent": 0,
-                                                     "limitResponse": {"type": "Reject"}}}},
-            {"apiVersion": group, "kind": "FlowSchema", "metadata": {"name": "busy"},
-             "spec": {"priorityLevelConfiguration": {"name": "busy"}, "matchingPrecedence": 100,
-                      "rules": [{"subjects": [{"kind": "User", "user": {"name": "busy"}}],
-                                 "resourceRules": [{**everything, "namespaces": ["*"]}]}]}},
-            {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": {"name": "silent"},
-             "webhooks": [{"name": "silent.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None", "timeoutSeconds": 30,
-                           "clientConfig": {"url": f"https://127.0.0.1:{silent.getsockname()[1]}/"},
-                           "rules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["secrets"]}]}]})
+            {
+                "apiVersion": group,
+                "kind": "PriorityLevelConfiguration",
+                "metadata": {"name": "busy"},
+                "spec": {
+                    "type": "Limited",
+                    "limited": {
+                        "nominalConcurrencyShares": 0,
+                        "borrowingLimitPercent": 0,
+                        "limitResponse": {"type": "Reject"},
+                    },
+                },
+            },
+            {
+                "apiVersion": group,
+                "kind": "FlowSchema",
+                "metadata": {"name": "busy"},
+                "spec": {
+                    "priorityLevelConfiguration": {"name": "busy"},
+                    "matchingPrecedence": 100,
+                    "rules": [
+                        {
+                            "subjects": [{"kind": "User", "user": {"name": "busy"}}],
+                            "resourceRules": [{**everything, "namespaces": ["*"]}],
+                        }
+                    ],
+                },
+            },
+            {
+                "apiVersion": "admissionregistration.k8s.io/v1",
+                "kind": "ValidatingWebhookConfiguration",
+                "metadata": {"name": "silent"},
+                "webhooks": [
+                    {
+                        "name": "silent.example.com",
+                        "admissionReviewVersions": ["v1"],
+                        "sideEffects": "None",
+                        "timeoutSeconds": 30,
+                        "clientConfig": {"url": f"https://127.0.0.1:{silent.getsockname()[1]}/"},
+                        "rules": [
+                            {
+                                "operations": ["CREATE"],
+                                "apiGroups": [""],
+                                "apiVersions": ["v1"],
+                                "resources": ["secrets"],
+                            }
+                        ],
+                    }
+                ],
+            },
+        )
 
         def rejected():
             pool.submit(cluster.kubectl, "--as=busy", "create", "secret", "generic", "s", "--dry-run=server", ok=False)
             return value("apiserver_flowcontrol_rejected_requests_total", 'priority_level="busy"')
+
         try:
             wait_for("a rejection", rejected, 30, 0.5)
         finally:
             cluster.kubectl("delete", "flowschema/busy", "validatingwebhookconfiguration/silent")
             silent.close()
-    check(value(TERMINATIONS, "429") == value("apiserver_flowcontrol_rejected_requests_total"), f"{value(TERMINATIONS)} terminations")
+    check(
+        value(TERMINATIONS, "429") == value("apiserver_flowcontrol_rejected_requests_total"),
+        f"{value(TERMINATIONS)} terminations",
+    )
 
 
 def an_unavailable_api_service_is_reported():
     name = "v1.missing.example"
-    cluster.apply({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": name},
-                   "spec": {"group": "missing.example", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
-                            "insecureSkipTLSVerify": True, "service": {"namespace": "default", "name": "missing"}}})
+    cluster.apply(
+        {
+            "apiVersion": "apiregistration.k8s.io/v1",
+            "kind": "APIService",
+            "metadata": {"name": name},
+            "spec": {
+                "group": "missing.example",
+                "version": "v1",
+                "groupPriorityMinimum": 1,
+                "versionPriority": 1,
+                "insecureSkipTLSVerify": True,
+                "service": {"namespace": "default", "name": "missing"},
+            },
+        }
+    )
     wait_for("the gauge", lambda: value("aggregator_unavailable_apiservice", name) == 1)
     check(value("aggregator_unavailable_apiservice_total", name) == 1, "the outage was not counted once")
     cluster.kubectl("get", "--raw", "/apis/missing.example/v1/things", ok=False)
@@ -121,6 +189,18 @@ def an_unavailable_api_service_is_reported():
     wait_for("the reset of the gauge", lambda: value("aggregator_unavailable_apiservice", name) == 0)
 
 
-raise SystemExit(harness.run_steps("monitoring", [
-    start, only_one_endpoint_has_the_control_plane, requests_have_upstream_labels, endpoint_changes_are_timed,
-    a_refused_eviction_is_no_termination, flow_control_rejections_are_terminations, an_unavailable_api_service_is_reported], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "monitoring",
+        [
+            start,
+            only_one_endpoint_has_the_control_plane,
+            requests_have_upstream_labels,
+            endpoint_changes_are_timed,
+            a_refused_eviction_is_no_termination,
+            flow_control_rejections_are_terminations,
+            an_unavailable_api_service_is_reported,
+        ],
+        cluster,
+    )
+)

@@ -18,8 +18,11 @@ PUBLISHED = {
     "CloudNativePG": ("github.com/cloudnative-pg/cloudnative-pg@v1.30.2", "releases/cnpg-1.30.2.yaml"),
     "Gatekeeper": ("github.com/open-policy-agent/gatekeeper/v3@v3.23.1", "deploy/gatekeeper.yaml"),
     "Contour": ("github.com/projectcontour/contour@v1.33.8", "examples/render/contour.yaml"),
-    "cert-manager": ("github.com/cert-manager/cert-manager@v1.21.3", "deploy/charts/cert-manager",
-                     "crds.enabled=true,crds.keep=false,startupapicheck.enabled=false"),
+    "cert-manager": (
+        "github.com/cert-manager/cert-manager@v1.21.3",
+        "deploy/charts/cert-manager",
+        "crds.enabled=true,crds.keep=false,startupapicheck.enabled=false",
+    ),
     "Cilium": ("github.com/cilium/cilium@v1.20.5", "install/kubernetes/cilium", "hubble.relay.enabled=true"),
     "MetalLB": ("go.universe.tf/metallb@v0.16.2", "charts/metallb", "speaker.frr.enabled=true,frrk8s.enabled=false"),
 }
@@ -33,8 +36,13 @@ REPLACEMENTS = {
 
 def fetch(module):
     """Where a module's files lie, or why they do not."""
-    done = subprocess.run(["go", "mod", "download", "-json", module], capture_output=True, text=True, cwd="/",
-                          env=dict(os.environ, GOTOOLCHAIN="local"))
+    done = subprocess.run(
+        ["go", "mod", "download", "-json", module],
+        capture_output=True,
+        text=True,
+        cwd="/",
+        env=dict(os.environ, GOTOOLCHAIN="local"),
+    )
     try:
         told = json.loads(done.stdout)
     except ValueError:
@@ -51,8 +59,13 @@ class Installation:
         self.env = dict(os.environ, KUBECONFIG=str(cluster.kubeconfig), HOME=str(cluster.data))
 
     def helm(self, *words):
-        done = subprocess.run([str(harness.tools_dir() / "helm"), *words, "-n", self.name], capture_output=True, text=True, env=self.env,
-                              timeout=300)
+        done = subprocess.run(
+            [str(harness.tools_dir() / "helm"), *words, "-n", self.name],
+            capture_output=True,
+            text=True,
+            env=self.env,
+            timeout=300,
+        )
         check(done.returncode == 0, f"helm {words[0]}: {done.stderr[-2000:]}")
 
     def run(self):
@@ -106,12 +119,21 @@ def main():
             cluster.kubectl("apply", "--server-side", "-f", f"{place}/{path}")
         cluster.stop()
         cluster.start()
-        check(cluster.json("get", "storageclass/local-path")["provisioner"] == "rancher.io/local-path", "the StorageClass")
+        check(
+            cluster.json("get", "storageclass/local-path")["provisioner"] == "rancher.io/local-path", "the StorageClass"
+        )
         for crd in cluster.json("get", "crds")["items"]:
             if crd["spec"]["group"] == "gateway.networking.k8s.io":
-                check(crd["metadata"]["annotations"]["gateway.networking.k8s.io/bundle-version"] == "v1.6.1", crd["metadata"]["name"])
+                check(
+                    crd["metadata"]["annotations"]["gateway.networking.k8s.io/bundle-version"] == "v1.6.1",
+                    crd["metadata"]["name"],
+                )
 
-    steps = [start] + [harness.named(name, Installation(cluster, name, *what).run) for name, what in found.items()] + [builtins_are_replaced]
+    steps = (
+        [start]
+        + [harness.named(name, Installation(cluster, name, *what).run) for name, what in found.items()]
+        + [builtins_are_replaced]
+    )
     return harness.run_steps("published software", steps, cluster)
 
 

@@ -17,14 +17,33 @@ NAME = f"{VERSION}.{GROUP}"
 
 
 def objects(ca):
-    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "harbor"},
-               "spec": {"ports": [{"name": "https", "port": 443, "targetPort": PORT}]}}
-    slice_ = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
-              "metadata": {"name": "harbor-1", "labels": {"kubernetes.io/service-name": "harbor"}},
-              "ports": [{"name": "https", "port": PORT}], "endpoints": [{"addresses": [ADDRESS]}]}
-    registration = {"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": NAME},
-                    "spec": {"group": GROUP, "version": VERSION, "groupPriorityMinimum": 2000, "versionPriority": 10,
-                             "caBundle": ca, "service": {"name": "harbor", "namespace": "default"}}}
+    service = {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": "harbor"},
+        "spec": {"ports": [{"name": "https", "port": 443, "targetPort": PORT}]},
+    }
+    slice_ = {
+        "apiVersion": "discovery.k8s.io/v1",
+        "kind": "EndpointSlice",
+        "addressType": "IPv4",
+        "metadata": {"name": "harbor-1", "labels": {"kubernetes.io/service-name": "harbor"}},
+        "ports": [{"name": "https", "port": PORT}],
+        "endpoints": [{"addresses": [ADDRESS]}],
+    }
+    registration = {
+        "apiVersion": "apiregistration.k8s.io/v1",
+        "kind": "APIService",
+        "metadata": {"name": NAME},
+        "spec": {
+            "group": GROUP,
+            "version": VERSION,
+            "groupPriorityMinimum": 2000,
+            "versionPriority": 10,
+            "caBundle": ca,
+            "service": {"name": "harbor", "namespace": "default"},
+        },
+    }
     return service, slice_, registration
 
 
@@ -40,18 +59,43 @@ def main():
         return cluster.kubectl("apply", "-f", "-", stdin="\n---\n".join(json.dumps(d) for d in documents))
 
     def ship(name):
-        return json.dumps({"apiVersion": f"{GROUP}/{VERSION}", "kind": "Ship", "metadata": {"name": name}, "spec": {"flag": "NL"}})
+        return json.dumps(
+            {"apiVersion": f"{GROUP}/{VERSION}", "kind": "Ship", "metadata": {"name": name}, "spec": {"flag": "NL"}}
+        )
 
     def row():
         return cluster.kubectl("get", "apiservice", NAME, "--no-headers").stdout.split()[1:-1]
 
     def built_in_groups_are_registered():
         cluster.start()
-        check(cluster.kubectl("get", "apiservice", "v1.apps", "--no-headers").stdout.split()[1:3] == ["Local", "True"], "v1.apps")
+        check(
+            cluster.kubectl("get", "apiservice", "v1.apps", "--no-headers").stdout.split()[1:3] == ["Local", "True"],
+            "v1.apps",
+        )
 
     def one_without_a_server_is_unavailable():
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", key, "-out", certificate, "-days", "1",
-                        "-subj", "/CN=harbor", "-addext", "subjectAltName=DNS:harbor.default.svc"], check=True, capture_output=True)
+        subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "rsa:2048",
+                "-nodes",
+                "-keyout",
+                key,
+                "-out",
+                certificate,
+                "-days",
+                "1",
+                "-subj",
+                "/CN=harbor",
+                "-addext",
+                "subjectAltName=DNS:harbor.default.svc",
+            ],
+            check=True,
+            capture_output=True,
+        )
         service, slice_, registration = objects(base64.b64encode(certificate.read_bytes()).decode())
         apply(registration)
         wait_for("a verdict", lambda: row() == ["default/harbor", "False", "(ServiceNotFound)"])
@@ -81,8 +125,20 @@ def main():
         cluster.kubectl("--token", token, "get", "--raw", f"/apis/{GROUP}/{VERSION}")  # fails if the token is forwarded
 
     def watches_are_passed_on():
-        watch = subprocess.Popen([str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(cluster.kubeconfig), "get", "ships", "-w", "-o", "name"],
-                                 stdout=subprocess.PIPE, text=True)
+        watch = subprocess.Popen(
+            [
+                str(harness.tools_dir() / "kubectl"),
+                "--kubeconfig",
+                str(cluster.kubeconfig),
+                "get",
+                "ships",
+                "-w",
+                "-o",
+                "name",
+            ],
+            stdout=subprocess.PIPE,
+            text=True,
+        )
         try:
             check(watch.stdout.readline().strip() == f"ship.{GROUP}/batavia", "the first line of the watch")
             wait_for("the watch", lambda: harbor.watchers)
@@ -99,8 +155,10 @@ def main():
         context = ssl._create_unverified_context()
         context.load_cert_chain(cluster.data / "admin.pem", cluster.data / "admin-key.pem")
         with context.wrap_socket(socket.create_connection(("127.0.0.1", 6443), 10)) as connection:
-            connection.sendall(f"GET /apis/{GROUP}/{VERSION}/namespaces/default/ships/vasa/bridge HTTP/1.1\r\nHost: kubernetes\r\n"
-                               "Connection: Upgrade\r\nUpgrade: echo\r\n\r\n".encode())
+            connection.sendall(
+                f"GET /apis/{GROUP}/{VERSION}/namespaces/default/ships/vasa/bridge HTTP/1.1\r\nHost: kubernetes\r\n"
+                "Connection: Upgrade\r\nUpgrade: echo\r\n\r\n".encode()
+            )
             with connection.makefile("rb") as answer:
                 check(b" 101 " in answer.readline(), "no upgrade")
                 while answer.readline() != b"\r\n":
@@ -122,7 +180,12 @@ def main():
 
         cluster.kubectl("create", "configmap", "captain")
         owned(json.loads(ship("prize")), "ConfigMap", "v1", "captain")
-        owned({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cargo"}}, "Ship", f"{GROUP}/{VERSION}", "prize")
+        owned(
+            {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cargo"}},
+            "Ship",
+            f"{GROUP}/{VERSION}",
+            "prize",
+        )
         cluster.kubectl("delete", "configmap", "captain")
         wait_for("the captain's ship to go", lambda: ("default", "prize") not in harbor.ships)
         wait_for("her cargo to go", lambda: cluster.kubectl("get", "configmap", "cargo", ok=False).returncode != 0)
@@ -135,10 +198,21 @@ def main():
         cluster.kubectl("delete", "apiservice", NAME)
         wait_for("discovery without the group", lambda: GROUP not in cluster.kubectl("api-versions").stdout, 5)
 
-    return harness.run_steps("aggregation", [
-        built_in_groups_are_registered, one_without_a_server_is_unavailable, it_is_available_once_it_answers,
-        its_kinds_are_like_all_others, watches_are_passed_on, upgrades_are_passed_on, a_namespace_that_goes_takes_its_ships_along,
-        owners_and_their_dependents_may_live_on_either_side, one_that_stops_is_unavailable_again], cluster)
+    return harness.run_steps(
+        "aggregation",
+        [
+            built_in_groups_are_registered,
+            one_without_a_server_is_unavailable,
+            it_is_available_once_it_answers,
+            its_kinds_are_like_all_others,
+            watches_are_passed_on,
+            upgrades_are_passed_on,
+            a_namespace_that_goes_takes_its_ships_along,
+            owners_and_their_dependents_may_live_on_either_side,
+            one_that_stops_is_unavailable_again,
+        ],
+        cluster,
+    )
 
 
 if __name__ == "__main__":

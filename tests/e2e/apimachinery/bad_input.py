@@ -18,8 +18,12 @@ cluster = Cluster(flags=["--token", TOKEN, "--disable", "kubelet,proxy"])
 
 def refused(*flags, data=None):
     """What `skiff server FLAGS` says on its way out."""
-    done = subprocess.run([cluster.skiff, "server", "--data-dir", str(data or cluster.data)] + list(flags),
-                          capture_output=True, text=True, timeout=30)
+    done = subprocess.run(
+        [cluster.skiff, "server", "--data-dir", str(data or cluster.data)] + list(flags),
+        capture_output=True,
+        text=True,
+        timeout=30,
+    )
     check(done.returncode == 1, f"{flags}: exit code {done.returncode}")
     lines = [line for line in done.stderr.splitlines() if line.startswith("skiff:")]
     check(len(lines) == 1, f"{flags}: not one line: {done.stderr}")
@@ -60,7 +64,11 @@ def busy_port_and_locked_data():
 def bad_bodies():
     maps = "/api/v1/namespaces/default/configmaps"
     rows = [
-        ("{", 400), ("[" * 200000, 400), ('{"kind":"ConfigMap"', 400), ("null", 400), ('"text"', 400),
+        ("{", 400),
+        ("[" * 200000, 400),
+        ('{"kind":"ConfigMap"', 400),
+        ("null", 400),
+        ('"text"', 400),
         ('{"apiVersion":"v1","kind":"Pod","metadata":{"name":"x"}}', 400),
         ('{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":7}}', 400),
         ('{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"Not A Name"}}', 422),
@@ -88,9 +96,23 @@ def both_versions_of_http():
     body = cluster.data / "body"
     body.write_bytes(b"x" * (4 << 20))
     for flag, version in (("--http2", "2"), ("--http1.1", "1.1")):
-        done = subprocess.run(["curl", "-sk", flag, "-H", f"Authorization: Bearer {TOKEN}", "--data-binary", f"@{body}",
-                               "-w", "\n%{http_version} %{http_code}", "https://127.0.0.1:6443/api/v1/namespaces"],
-                              capture_output=True, text=True, timeout=60)
+        done = subprocess.run(
+            [
+                "curl",
+                "-sk",
+                flag,
+                "-H",
+                f"Authorization: Bearer {TOKEN}",
+                "--data-binary",
+                f"@{body}",
+                "-w",
+                "\n%{http_version} %{http_code}",
+                "https://127.0.0.1:6443/api/v1/namespaces",
+            ],
+            capture_output=True,
+            text=True,
+            timeout=60,
+        )
         check(done.stdout.endswith(f"\n{version} 413"), f"{flag}: {done.stdout[-300:]} {done.stderr}")
         check("Request entity too large" in done.stdout, done.stdout[-300:])
 
@@ -127,7 +149,9 @@ def full_disk():
     kept = []
 
     def create(name, size=50000):
-        body = json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": "x" * size}})
+        body = json.dumps(
+            {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": "x" * size}}
+        )
         status, text = ask("POST", maps, body, port=7443)
         if status == 201:
             kept.append(name)
@@ -160,7 +184,19 @@ def full_disk():
         subprocess.run(["rm", "-rf", str(home)], check=True)
 
 
-sys.exit(harness.run_steps("bad input", [
-    start, wrong_flags, busy_port_and_locked_data, bad_bodies, both_versions_of_http, bad_archives, damaged_database,
-    full_disk,
-], cluster))
+sys.exit(
+    harness.run_steps(
+        "bad input",
+        [
+            start,
+            wrong_flags,
+            busy_port_and_locked_data,
+            bad_bodies,
+            both_versions_of_http,
+            bad_archives,
+            damaged_database,
+            full_disk,
+        ],
+        cluster,
+    )
+)

@@ -9,12 +9,12 @@ import languages
 from harness import Cluster
 
 
-
 def run(cluster, language, command):
     def step():
         done = subprocess.run([*command, str(cluster.kubeconfig)], capture_output=True, text=True, timeout=180)
         print("".join(f"     {language}: {line}\n" for line in done.stdout.splitlines()), end="")
         harness.check(done.returncode == 0, (done.stdout + done.stderr)[-3000:])
+
     step.__name__ = language
     return step
 
@@ -32,6 +32,7 @@ def main():
 
     def start():
         cluster.start()
+
     return harness.run_steps("client libraries", [start, *(run(cluster, *c) for c in commands.items())], cluster)
 
 

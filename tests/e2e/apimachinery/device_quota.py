@@ -12,8 +12,12 @@ EXPLICIT, IMPLICIT = "requests.example.com/gpu", "requests.deviceclass.resource.
 
 
 def claim(name, count, **metadata):
-    return {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": {"name": name, **metadata},
-            "spec": {"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "gpu", "count": count}}]}}}
+    return {
+        "apiVersion": "resource.k8s.io/v1",
+        "kind": "ResourceClaim",
+        "metadata": {"name": name, **metadata},
+        "spec": {"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "gpu", "count": count}}]}},
+    }
 
 
 def pod(name, count):
@@ -33,17 +37,35 @@ def expect_refused(document):
 def pods_and_claims_share_the_quota():
     cluster.start()
     wait_for("the default ServiceAccount", lambda: cluster.json("get", "serviceaccounts")["items"])
-    cluster.apply({"apiVersion": "resource.k8s.io/v1", "kind": "DeviceClass", "metadata": {"name": "gpu"},
-                   "spec": {"extendedResourceName": "example.com/gpu"}},
-                  {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q"}, "spec": {"hard": {EXPLICIT: 5, IMPLICIT: 9}}},
-                  pod("p", 2), claim("a", 3))
+    cluster.apply(
+        {
+            "apiVersion": "resource.k8s.io/v1",
+            "kind": "DeviceClass",
+            "metadata": {"name": "gpu"},
+            "spec": {"extendedResourceName": "example.com/gpu"},
+        },
+        {
+            "apiVersion": "v1",
+            "kind": "ResourceQuota",
+            "metadata": {"name": "q"},
+            "spec": {"hard": {EXPLICIT: 5, IMPLICIT: 9}},
+        },
+        pod("p", 2),
+        claim("a", 3),
+    )
     expect_used(5, 3)
     expect_refused(pod("more", 1))
     expect_refused(claim("more", 1))
 
 
 def the_claim_of_a_pod_counts_once():
-    owner = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": cluster.json("get", "pod", "p")["metadata"]["uid"], "controller": True}
+    owner = {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "name": "p",
+        "uid": cluster.json("get", "pod", "p")["metadata"]["uid"],
+        "controller": True,
+    }
     generated = {"annotations": {"resource.kubernetes.io/extended-resource-claim": "true"}, "ownerReferences": [owner]}
     expect_refused(claim("too-large", 3, **generated))
     cluster.apply(claim("generated", 2, **generated))
@@ -54,4 +76,6 @@ def the_claim_of_a_pod_counts_once():
     cluster.apply(pod("more", 3))
 
 
-raise SystemExit(harness.run_steps("device_quota", [pods_and_claims_share_the_quota, the_claim_of_a_pod_counts_once], cluster))
+raise SystemExit(
+    harness.run_steps("device_quota", [pods_and_claims_share_the_quota, the_claim_of_a_pod_counts_once], cluster)
+)

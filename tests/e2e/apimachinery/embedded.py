@@ -17,7 +17,16 @@ def run(*words):
 
 with tempfile.TemporaryDirectory(prefix="skiff-sdk-") as home:
     run("cmake", "--install", ROOT / "build", "--component", "sdk", "--prefix", f"{home}/sdk")
-    run("cmake", "-G", "Ninja", "-S", ROOT / "configs/examples/embedded", "-B", f"{home}/build", f"-DCMAKE_PREFIX_PATH={home}/sdk")
+    run(
+        "cmake",
+        "-G",
+        "Ninja",
+        "-S",
+        ROOT / "configs/examples/embedded",
+        "-B",
+        f"{home}/build",
+        f"-DCMAKE_PREFIX_PATH={home}/sdk",
+    )
     run("cmake", "--build", f"{home}/build")
     told = run(f"{home}/build/embedded").splitlines()
     assert len(told) == 6 and all(re.fullmatch(r"web-\S+ runs on sim-[02]", line) for line in told), told

@@ -20,10 +20,24 @@ if shutil.which("openssl") is None:
 
 ETCD, API = 2379, 6443
 home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-envtest-"))
-CRD = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "boats.x.io"},
-       "spec": {"group": "x.io", "scope": "Namespaced", "names": {"kind": "Boat", "plural": "boats", "singular": "boat"},
-                "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {
-                    "type": "object", "x-kubernetes-preserve-unknown-fields": True}}}]}}
+CRD = {
+    "apiVersion": "apiextensions.k8s.io/v1",
+    "kind": "CustomResourceDefinition",
+    "metadata": {"name": "boats.x.io"},
+    "spec": {
+        "group": "x.io",
+        "scope": "Namespaced",
+        "names": {"kind": "Boat", "plural": "boats", "singular": "boat"},
+        "versions": [
+            {
+                "name": "v1",
+                "served": True,
+                "storage": True,
+                "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}},
+            }
+        ],
+    },
+}
 
 
 def openssl(*words):
@@ -33,21 +47,48 @@ def openssl(*words):
 def make_certificates():
     curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     for name, subject in (("client-ca", "/CN=envtest"), ("apiserver", "/CN=localhost"), ("sa-signer", "/CN=sa")):
-        openssl("req", "-x509", *curve, "-keyout", f"{name}.key", "-out", f"{name}.crt", "-subj", subject,
-                "-addext", "subjectAltName=IP:127.0.0.1")
+        openssl(
+            "req",
+            "-x509",
+            *curve,
+            "-keyout",
+            f"{name}.key",
+            "-out",
+            f"{name}.crt",
+            "-subj",
+            subject,
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+        )
     for name, subject in (("admin", "/O=system:masters/CN=admin"), ("guest", "/CN=guest")):
         openssl("req", *curve, "-keyout", f"{name}.key", "-out", f"{name}.csr", "-subj", subject)
-        openssl("x509", "-req", "-in", f"{name}.csr", "-CA", "client-ca.crt", "-CAkey", "client-ca.key",
-                "-CAcreateserial", "-out", f"{name}.crt")
+        openssl(
+            "x509",
+            "-req",
+            "-in",
+            f"{name}.csr",
+            "-CA",
+            "client-ca.crt",
+            "-CAkey",
+            "client-ca.key",
+            "-CAcreateserial",
+            "-out",
+            f"{name}.crt",
+        )
 
 
 class TestCluster:
     """What run_steps() wants of a cluster."""
 
     def __init__(self):
-        self.assets = pathlib.Path(subprocess.run(
-            [os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"), "envtest", str(home / "assets")],
-            check=True, capture_output=True, text=True).stdout.strip())
+        self.assets = pathlib.Path(
+            subprocess.run(
+                [os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"), "envtest", str(home / "assets")],
+                check=True,
+                capture_output=True,
+                text=True,
+            ).stdout.strip()
+        )
         self.log = open(home / "log", "ab")
         self.running = {}
 
@@ -60,11 +101,21 @@ class TestCluster:
         check(process.wait(20) == 0, f"{name} was told to end: {process.returncode}")
 
     def start_api(self):
-        self.start("kube-apiserver", "--allow-privileged=true", "--authorization-mode=RBAC", "--bind-address=127.0.0.1",
-                   f"--cert-dir={home}", f"--client-ca-file={home}/client-ca.crt", "--disable-admission-plugins=ServiceAccount",
-                   f"--etcd-servers=http://127.0.0.1:{ETCD}", f"--secure-port={API}",
-                   f"--service-account-issuer=https://127.0.0.1:{API}/", f"--service-account-key-file={home}/sa-signer.crt",
-                   f"--service-account-signing-key-file={home}/sa-signer.key", "--service-cluster-ip-range=10.0.0.0/24")
+        self.start(
+            "kube-apiserver",
+            "--allow-privileged=true",
+            "--authorization-mode=RBAC",
+            "--bind-address=127.0.0.1",
+            f"--cert-dir={home}",
+            f"--client-ca-file={home}/client-ca.crt",
+            "--disable-admission-plugins=ServiceAccount",
+            f"--etcd-servers=http://127.0.0.1:{ETCD}",
+            f"--secure-port={API}",
+            f"--service-account-issuer=https://127.0.0.1:{API}/",
+            f"--service-account-key-file={home}/sa-signer.crt",
+            f"--service-account-signing-key-file={home}/sa-signer.key",
+            "--service-cluster-ip-range=10.0.0.0/24",
+        )
         began = time.monotonic()
         wait_for("/healthz", lambda: ask("admin", "GET", "/healthz")[0] == 200, 20, 0.02)
         return time.monotonic() - began
@@ -99,20 +150,27 @@ def flags_that_envtest_looks_for():
         done = subprocess.run([str(testbed.assets / program), "--help"], capture_output=True, text=True)
         check(done.returncode == 0, done.stderr)
         return any(line.strip().startswith("--" + flag) for line in done.stdout.splitlines())
+
     check(knows("etcd", "unsafe-no-fsync"), "etcd --unsafe-no-fsync")
     check(not knows("kube-apiserver", "insecure-port"), "kube-apiserver --insecure-port went with v1.24")
 
 
 def both_start():
-    testbed.start("etcd", f"--advertise-client-urls=http://127.0.0.1:{ETCD}", f"--data-dir={home}/etcd",
-              f"--listen-client-urls=http://127.0.0.1:{ETCD}", "--listen-peer-urls=http://127.0.0.1:2380",
-              "--unsafe-no-fsync=true")
+    testbed.start(
+        "etcd",
+        f"--advertise-client-urls=http://127.0.0.1:{ETCD}",
+        f"--data-dir={home}/etcd",
+        f"--listen-client-urls=http://127.0.0.1:{ETCD}",
+        "--listen-peer-urls=http://127.0.0.1:2380",
+        "--unsafe-no-fsync=true",
+    )
 
     def healthy():
         try:
             return http_get("127.0.0.1", ETCD, "/health")[0] == 200
         except OSError:
             return False
+
     wait_for("/health", healthy, 20, 0.02)
     print(f"     the API server is healthy after {testbed.start_api():.2f} s")
     check(ask("admin", "GET", "/api/v1/namespaces/default")[0] == 200, "no namespace default")
@@ -126,8 +184,12 @@ def an_api_server_and_nothing_else():
     check(ask("admin", "POST", "/apis/x.io/v1/namespaces/default/boats", boat)[0] == 201, "no boat")
     labels = {"a": "b"}
     pod = {"containers": [{"name": "c", "image": "i"}]}
-    deployment = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "d"}, "spec": {
-        "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}}
+    deployment = {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "d"},
+        "spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}},
+    }
     check(ask("admin", "POST", "/apis/apps/v1/namespaces/default/deployments", deployment)[0] == 201, "no Deployment")
     one = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": pod}
     status, text = ask("admin", "POST", "/api/v1/namespaces/default/pods", one)

@@ -16,9 +16,20 @@ from sample_operator import DEFINITION
 def webhook_configuration(kind, verb, operations):
     service = {"namespace": "default", "name": "gardener", "path": f"/{verb}-example-com-v1-garden"}
     rule = {"apiGroups": ["example.com"], "apiVersions": ["v1"], "resources": ["gardens"], "operations": operations}
-    return {"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind + "WebhookConfiguration", "metadata": {"name": "gardener"},
-            "webhooks": [{"name": "gardens.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
-                          "clientConfig": {"service": service}, "rules": [rule]}]}
+    return {
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": kind + "WebhookConfiguration",
+        "metadata": {"name": "gardener"},
+        "webhooks": [
+            {
+                "name": "gardens.example.com",
+                "admissionReviewVersions": ["v1"],
+                "sideEffects": "None",
+                "clientConfig": {"service": service},
+                "rules": [rule],
+            }
+        ],
+    }
 
 
 try:
@@ -27,11 +38,16 @@ except languages.Missing as why:
     harness.skip(str(why))
 harness.enter_namespace()
 with tempfile.TemporaryDirectory(prefix="skiff-envtest-") as home:
-    subprocess.run([os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"), "envtest", home], check=True, capture_output=True)
+    subprocess.run(
+        [os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"), "envtest", home], check=True, capture_output=True
+    )
     manifests = pathlib.Path(home, "manifests")
     manifests.mkdir()
-    for document in (DEFINITION, webhook_configuration("Mutating", "mutate", ["CREATE", "UPDATE"]),
-                     webhook_configuration("Validating", "validate", ["CREATE", "UPDATE", "DELETE"])):
+    for document in (
+        DEFINITION,
+        webhook_configuration("Mutating", "mutate", ["CREATE", "UPDATE"]),
+        webhook_configuration("Validating", "validate", ["CREATE", "UPDATE", "DELETE"]),
+    ):
         (manifests / f"{document['kind']}.json").write_text(json.dumps(document))
     env = dict(os.environ, KUBEBUILDER_ASSETS=home, TMPDIR=home, HOME=home)
     sys.exit(any([subprocess.run(command, env=env).returncode for command in (webhooks, [*operator, manifests])]))

@@ -19,15 +19,34 @@ DEFINITION = {
         "group": "example.com",
         "scope": "Namespaced",
         "names": {"plural": "boats", "singular": "boat", "kind": "Boat", "shortNames": ["bt"]},
-        "versions": [{
-            "name": "v1", "served": True, "storage": True,
-            "subresources": {"status": {}},
-            "additionalPrinterColumns": [{"name": "Sails", "type": "integer", "jsonPath": ".spec.sails"}],
-            "schema": {"openAPIV3Schema": {"type": "object", "properties": {
-                "spec": {"type": "object", "properties": {
-                    "sails": {"type": "integer", "minimum": 0, "default": 1, "description": "How many sails it carries."}}},
-                "status": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}}},
-        }],
+        "versions": [
+            {
+                "name": "v1",
+                "served": True,
+                "storage": True,
+                "subresources": {"status": {}},
+                "additionalPrinterColumns": [{"name": "Sails", "type": "integer", "jsonPath": ".spec.sails"}],
+                "schema": {
+                    "openAPIV3Schema": {
+                        "type": "object",
+                        "properties": {
+                            "spec": {
+                                "type": "object",
+                                "properties": {
+                                    "sails": {
+                                        "type": "integer",
+                                        "minimum": 0,
+                                        "default": 1,
+                                        "description": "How many sails it carries.",
+                                    }
+                                },
+                            },
+                            "status": {"type": "object", "x-kubernetes-preserve-unknown-fields": True},
+                        },
+                    }
+                },
+            }
+        ],
     },
 }
 
@@ -38,8 +57,28 @@ class Webhook:
     def __init__(self, directory):
         self.reviews = []
         key, certificate = directory / "hook-key.pem", directory / "hook.pem"
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", key, "-out", certificate, "-days", "1",
-                        "-subj", "/CN=127.0.0.1", "-addext", "subjectAltName=IP:127.0.0.1"], check=True, capture_output=True)
+        subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "rsa:2048",
+                "-nodes",
+                "-keyout",
+                key,
+                "-out",
+                certificate,
+                "-days",
+                "1",
+                "-subj",
+                "/CN=127.0.0.1",
+                "-addext",
+                "subjectAltName=IP:127.0.0.1",
+            ],
+            check=True,
+            capture_output=True,
+        )
         self.ca = base64.b64encode(certificate.read_bytes()).decode()
         outer = self
 
@@ -47,7 +86,9 @@ class Webhook:
             def do_POST(self):
                 review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 outer.reviews.append((self.path.split("?")[0], review["request"]))
-                answer = json.dumps({**review, "request": None, "response": outer.respond(self.path, review["request"])}).encode()
+                answer = json.dumps(
+                    {**review, "request": None, "response": outer.respond(self.path, review["request"])}
+                ).encode()
                 self.send_response(200)
                 self.send_header("Content-Length", str(len(answer)))
                 self.end_headers()
@@ -74,13 +115,26 @@ class Webhook:
 
     def configuration(self, kind, path):
         return {
-            "apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": {"name": "boats"},
-            "webhooks": [{
-                "name": "boats.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"], "timeoutSeconds": 5,
-                "clientConfig": {"url": f"https://127.0.0.1:{self.server.server_port}{path}", "caBundle": self.ca},
-                "rules": [{"operations": ["CREATE", "UPDATE", "DELETE"], "apiGroups": ["example.com"], "apiVersions": ["*"],
-                           "resources": ["boats"]}],
-            }],
+            "apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": kind,
+            "metadata": {"name": "boats"},
+            "webhooks": [
+                {
+                    "name": "boats.example.com",
+                    "sideEffects": "None",
+                    "admissionReviewVersions": ["v1"],
+                    "timeoutSeconds": 5,
+                    "clientConfig": {"url": f"https://127.0.0.1:{self.server.server_port}{path}", "caBundle": self.ca},
+                    "rules": [
+                        {
+                            "operations": ["CREATE", "UPDATE", "DELETE"],
+                            "apiGroups": ["example.com"],
+                            "apiVersions": ["*"],
+                            "resources": ["boats"],
+                        }
+                    ],
+                }
+            ],
         }
 
 
@@ -119,7 +173,9 @@ def main():
         apply(boat("ada"), boat("bob", sails=3))
         table = cluster.kubectl("get", "bt").stdout.split()
         check(table == ["NAME", "SAILS", "ada", "1", "bob", "3"], f"kubectl get bt: {table}")
-        check("How many sails" in cluster.kubectl("explain", "boat.spec.sails").stdout, "kubectl explain knows no sails")
+        check(
+            "How many sails" in cluster.kubectl("explain", "boat.spec.sails").stdout, "kubectl explain knows no sails"
+        )
 
     def its_rules_hold():
         refused = apply(boat("eve", sails=-1), ok=False).stderr
@@ -127,8 +183,10 @@ def main():
 
     def webhooks_are_asked():
         hook = Webhook(cluster.data)
-        apply(hook.configuration("MutatingWebhookConfiguration", "/label"),
-              hook.configuration("ValidatingWebhookConfiguration", "/judge"))
+        apply(
+            hook.configuration("MutatingWebhookConfiguration", "/label"),
+            hook.configuration("ValidatingWebhookConfiguration", "/judge"),
+        )
         apply(boat("cleo"))
         check(cluster.json("get", "boat", "cleo")["metadata"]["labels"] == {"seen": "yes"}, "the label is missing")
         refused = apply(boat("bad"), ok=False).stderr
@@ -157,7 +215,9 @@ def main():
         herd = {"apiVersion": "example.org/v1", "kind": "Herd"}
         cluster.kubectl("create", "-f", "-", stdin=json.dumps({**herd, "metadata": {"name": "h"}, "spec": {"size": 5}}))
         owner = {**herd, "name": "h", "uid": cluster.json("get", "herd", "h")["metadata"]["uid"], "controller": True}
-        cluster.kubectl("run", "cow", "--image=skiff/demo", "--overrides", json.dumps({"metadata": {"ownerReferences": [owner]}}))
+        cluster.kubectl(
+            "run", "cow", "--image=skiff/demo", "--overrides", json.dumps({"metadata": {"ownerReferences": [owner]}})
+        )
         cluster.kubectl("create", "pdb", "herd", "--selector=run=cow", "--max-unavailable=2")
         cluster.kubectl("wait", "--for=jsonpath={.status.desiredHealthy}=3", "pdb/herd")
 
@@ -166,18 +226,32 @@ def main():
             cluster.kubectl("apply", "-f", "-", stdin=json.dumps(document))
 
         def define(*names):
-            versions = [{**DEFINITION["spec"]["versions"][0], "name": name, "storage": name == names[-1]} for name in names]
-            apply({**DEFINITION, "metadata": {"name": "rafts.example.com"},
-                   "spec": {**DEFINITION["spec"], "names": {"plural": "rafts", "kind": "Raft"}, "versions": versions}})
+            versions = [
+                {**DEFINITION["spec"]["versions"][0], "name": name, "storage": name == names[-1]} for name in names
+            ]
+            apply(
+                {
+                    **DEFINITION,
+                    "metadata": {"name": "rafts.example.com"},
+                    "spec": {**DEFINITION["spec"], "names": {"plural": "rafts", "kind": "Raft"}, "versions": versions},
+                }
+            )
             cluster.kubectl("wait", "--for=condition=Established", "crd", "--all")
 
         def migrate(name, plural, end):
-            apply({"apiVersion": "storagemigration.k8s.io/v1beta1", "kind": "StorageVersionMigration", "metadata": {"name": name},
-                   "spec": {"resource": {"group": "example.com", "resource": plural}}})
+            apply(
+                {
+                    "apiVersion": "storagemigration.k8s.io/v1beta1",
+                    "kind": "StorageVersionMigration",
+                    "metadata": {"name": name},
+                    "spec": {"resource": {"group": "example.com", "resource": plural}},
+                }
+            )
             cluster.kubectl("wait", f"--for=condition={end}", f"storageversionmigration/{name}")
 
         def revision():
             return cluster.json("get", "rafts.example.com", "old")["metadata"]["resourceVersion"]
+
         cluster.kubectl("apply", "-f", str(harness.ROOT / "configs" / "storage-migration.yaml"))
         define("v1")
         apply({"apiVersion": "example.com/v1", "kind": "Raft", "metadata": {"name": "old"}, "spec": {}})
@@ -187,7 +261,9 @@ def main():
         after = revision()
         migrate("again", "rafts", "Succeeded")
         check(before != after == revision(), "it was not written exactly once")
-        check(cluster.json("get", "crd", "rafts.example.com")["status"]["storedVersions"] == ["v2"], "v1 is still stored")
+        check(
+            cluster.json("get", "crd", "rafts.example.com")["status"]["storedVersions"] == ["v2"], "v1 is still stored"
+        )
         define("v2")
         migrate("wrong", "submarines", "Failed")
 
@@ -198,15 +274,26 @@ def main():
         check("f:seen" in json.dumps(owners), str(owners))
 
     def kinds_may_be_called_like_built_in_ones():
-        kinds = {"Pod": "pods", "Service": "services", "Event": "events", "Namespace": "namespaces", "Node": "nodes",
-                 "ComponentStatus": "componentstatuses", "ResourceClaim": "resourceclaims", "Binding": "bindings",
-                 "CertificateSigningRequest": "certificatesigningrequests", "Secret": "secrets"}
+        kinds = {
+            "Pod": "pods",
+            "Service": "services",
+            "Event": "events",
+            "Namespace": "namespaces",
+            "Node": "nodes",
+            "ComponentStatus": "componentstatuses",
+            "ResourceClaim": "resourceclaims",
+            "Binding": "bindings",
+            "CertificateSigningRequest": "certificatesigningrequests",
+            "Secret": "secrets",
+        }
         cluster.kubectl("create", "namespace", "alike")
         cluster.kubectl("create", "quota", "none", "-n", "alike", "--hard=pods=0,services=0,requests.cpu=0")
         for kind, plural in kinds.items():
             name = f"{plural}.alike.example"
             spec = {**DEFINITION["spec"], "group": "alike.example", "names": {"plural": plural, "kind": kind}}
-            cluster.kubectl("create", "-f", "-", stdin=json.dumps({**DEFINITION, "metadata": {"name": name}, "spec": spec}))
+            cluster.kubectl(
+                "create", "-f", "-", stdin=json.dumps({**DEFINITION, "metadata": {"name": name}, "spec": spec})
+            )
             cluster.kubectl("wait", "--for=condition=Established", f"crd/{name}")
             cluster.kubectl("create", "role", plural, "-n", "alike", "--verb=*", f"--resource={name},{name}/status")
             cluster.kubectl("create", "rolebinding", plural, "-n", "alike", f"--role={plural}", "--user=operator")
@@ -221,10 +308,21 @@ def main():
             check(table.split() == ["NAME", "SAILS", "a.b", "7"], table)
         cluster.kubectl("delete", "namespace", "alike", "--timeout=60s")
 
-    return harness.run_steps("extension", [
-        a_definition_is_served_at_once, its_rules_hold, pdb_uses_crd_scale,
-        an_annotation_applied_with_a_status_has_an_owner, webhooks_are_asked, a_dead_webhook_fails_as_its_policy_says,
-        a_definition_takes_its_objects_along, objects_are_migrated_to_another_version, kinds_may_be_called_like_built_in_ones], cluster)
+    return harness.run_steps(
+        "extension",
+        [
+            a_definition_is_served_at_once,
+            its_rules_hold,
+            pdb_uses_crd_scale,
+            an_annotation_applied_with_a_status_has_an_owner,
+            webhooks_are_asked,
+            a_dead_webhook_fails_as_its_policy_says,
+            a_definition_takes_its_objects_along,
+            objects_are_migrated_to_another_version,
+            kinds_may_be_called_like_built_in_ones,
+        ],
+        cluster,
+    )
 
 
 if __name__ == "__main__":

@@ -43,7 +43,13 @@ def start():
 
 def nested_yaml():
     body = b"spec: " + b"[" * 990 + b"1," * 1_400_000 + b"]" * 990
-    status = expect(400, "POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", body, headers={"Content-Type": "application/yaml"})
+    status = expect(
+        400,
+        "POST",
+        "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
+        body,
+        headers={"Content-Type": "application/yaml"},
+    )
     check("deeply nested" in status["message"], status["message"])
 
 
@@ -63,14 +69,24 @@ def large_maps():
 def json_patch():
     create(CORE + "configmaps", "patched")
     moves = [{"op": "move", "from": "/a", "path": "/b"}, {"op": "move", "from": "/b", "path": "/a"}] * 4900
-    expect(413, "PATCH", CORE + "configmaps/patched", [{"op": "add", "path": "/a", "value": [[]] * 600_000}] + moves,
-           headers={"Content-Type": "application/json-patch+json"})
+    expect(
+        413,
+        "PATCH",
+        CORE + "configmaps/patched",
+        [{"op": "add", "path": "/a", "value": [[]] * 600_000}] + moves,
+        headers={"Content-Type": "application/json-patch+json"},
+    )
 
 
 def role_cross_product():
     cluster.kubectl("create", "rolebinding", "owner", "--clusterrole=admin", "--user=owner")
     wait_for_text("/apis/rbac.authorization.k8s.io/v1/clusterroles/admin", "'pods'")
-    rule = {"verbs": ["get"] * 300, "apiGroups": [""] * 300, "resources": ["pods"] * 300, "resourceNames": [f"n{i}" for i in range(300)]}
+    rule = {
+        "verbs": ["get"] * 300,
+        "apiGroups": [""] * 300,
+        "resources": ["pods"] * 300,
+        "resourceNames": [f"n{i}" for i in range(300)],
+    }
     create("/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles", "wide", user="owner", rules=[rule])
 
 
@@ -79,7 +95,10 @@ def pods():
     create(CORE + "pods", "env", spec={"containers": [{**CONTAINER, "env": env}]})
     wait_for_text(CORE + "pods/env", "CreateContainerConfigError")
     create(CORE + "configmaps", "large", data={"k": "x" * 1_000_000})
-    volume = {"name": "v", "configMap": {"name": "large", "items": [{"key": "k", "path": f"p{i}"} for i in range(3000)]}}
+    volume = {
+        "name": "v",
+        "configMap": {"name": "large", "items": [{"key": "k", "path": f"p{i}"} for i in range(3000)]},
+    }
     create(CORE + "pods", "items", spec={"containers": [CONTAINER], "volumes": [volume]})
     wait_for_text(CORE + "events", "exceed 64 MiB")
 
@@ -87,7 +106,9 @@ def pods():
 def large_environments():
     """Each container's environment is 4 MiB, and within its own limit."""
     env = [{"name": f"V{i + 1}", "value": "$(V0)"} for i in range(64)]
-    containers = [{**CONTAINER, "name": f"c{i}", "env": env, "envFrom": [{"configMapRef": {"name": "base"}}]} for i in range(6)]
+    containers = [
+        {**CONTAINER, "name": f"c{i}", "env": env, "envFrom": [{"configMapRef": {"name": "base"}}]} for i in range(6)
+    ]
     create(CORE + "configmaps", "base", data={"V0": "x" * 64_000})
     create(CORE + "pods", "environments", spec={"containers": containers, "terminationGracePeriodSeconds": 0})
     wait_for_text(CORE + "pods/environments", "CreateContainerConfigError")
@@ -99,7 +120,11 @@ def stateful_sets():
     wait_for_text(CORE + "resourcequotas/pods", "'used'")
     for policy in ("OrderedReady", "Parallel"):
         name = policy.lower()
-        create(APPS + "statefulsets", name, spec=workload({"app": name}, replicas=2_000_000_000, podManagementPolicy=policy))
+        create(
+            APPS + "statefulsets",
+            name,
+            spec=workload({"app": name}, replicas=2_000_000_000, podManagementPolicy=policy),
+        )
         wait_for_text(CORE + "pods", name + "-0")
 
 
@@ -111,5 +136,19 @@ def restart():
     check("unexpected exception" not in cluster.log_file.read_text(), "an input caused an exception")
 
 
-STEPS = [nested_yaml, empty_containers, large_maps, json_patch, role_cross_product, pods, large_environments, stateful_sets, restart]
-sys.exit(harness.run_steps("hostile_objects", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))
+STEPS = [
+    nested_yaml,
+    empty_containers,
+    large_maps,
+    json_patch,
+    role_cross_product,
+    pods,
+    large_environments,
+    stateful_sets,
+    restart,
+]
+sys.exit(
+    harness.run_steps(
+        "hostile_objects", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster
+    )
+)

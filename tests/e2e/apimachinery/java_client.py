@@ -16,10 +16,27 @@ harness.fetch_kubectl()
 harness.enter_namespace()
 
 cluster = Cluster()
-cluster.flags = ["--disable", "kubelet,network,proxy", "--https-port", "6444", "--write-kubeconfig", str(cluster.data / "copy")]
-CRD = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "boats.x.io"},
-       "spec": {"group": "x.io", "scope": "Namespaced", "names": {"kind": "Boat", "plural": "boats"},
-                "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}]}}
+cluster.flags = [
+    "--disable",
+    "kubelet,network,proxy",
+    "--https-port",
+    "6444",
+    "--write-kubeconfig",
+    str(cluster.data / "copy"),
+]
+CRD = {
+    "apiVersion": "apiextensions.k8s.io/v1",
+    "kind": "CustomResourceDefinition",
+    "metadata": {"name": "boats.x.io"},
+    "spec": {
+        "group": "x.io",
+        "scope": "Namespaced",
+        "names": {"kind": "Boat", "plural": "boats"},
+        "versions": [
+            {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+        ],
+    },
+}
 
 
 def start_with_a_pkcs8_key():
@@ -39,14 +56,23 @@ def fabric8():
     user, local = cluster.data / "user", cluster.data / "local"
     user.write_text(cluster.skiff_command("user", "add", "ali", "--role", "view", *data).stdout)
     env = dict(os.environ, HOME=str(cluster.data), KUBECONFIG=str(local), SKIFF_CLUSTERS=str(cluster.data / "clusters"))
-    with subprocess.Popen([cluster.skiff, "fork", *data], stdout=subprocess.PIPE, stderr=cluster.log, text=True) as fork:
+    with subprocess.Popen(
+        [cluster.skiff, "fork", *data], stdout=subprocess.PIPE, stderr=cluster.log, text=True
+    ) as fork:
         try:
             fork.stdout.readline()
             forked = fork.stdout.readline().split()[2]
             cluster.skiff_command("up", env=env)
-            wait_for("the fork", lambda: cluster.kubectl("--kubeconfig", forked, "get", "--raw=/readyz", ok=False).stdout == "ok")
-            done = subprocess.run([*JAVA, cluster.kubeconfig, cluster.data / "copy", user, forked, local],
-                                  capture_output=True, text=True, timeout=400)
+            wait_for(
+                "the fork",
+                lambda: cluster.kubectl("--kubeconfig", forked, "get", "--raw=/readyz", ok=False).stdout == "ok",
+            )
+            done = subprocess.run(
+                [*JAVA, cluster.kubeconfig, cluster.data / "copy", user, forked, local],
+                capture_output=True,
+                text=True,
+                timeout=400,
+            )
         finally:
             fork.terminate()
             cluster.skiff_command("down", "--all", env=env, stdin=subprocess.DEVNULL, ok=False)

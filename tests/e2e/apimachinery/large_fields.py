@@ -6,12 +6,23 @@ import harness
 from harness import check
 from inflate import Inflater
 
-MAX_STALL_SECONDS = harness.cpu_limit(1.0)  # of the loop's CPU time; work that is quadratic in the field takes several times as long
+MAX_STALL_SECONDS = harness.cpu_limit(
+    1.0
+)  # of the loop's CPU time; work that is quadratic in the field takes several times as long
 SAMPLE_STRIDE = 40
 # Fields that once held the loop. These must be accepted, so that they reach the controllers and the node.
-KNOWN = ["Pod.spec.tolerations", "Pod.spec.dnsConfig.options", "Pod.spec.containers.0.env", "ClusterRole.aggregationRule.clusterRoleSelectors",
-         "Ingress.spec.tls", "Service.spec.ports", "StatefulSet.spec.volumeClaimTemplates", "Deployment.spec.replicas",
-         "Secret.stringData", "Widget.spec.keyed"]
+KNOWN = [
+    "Pod.spec.tolerations",
+    "Pod.spec.dnsConfig.options",
+    "Pod.spec.containers.0.env",
+    "ClusterRole.aggregationRule.clusterRoleSelectors",
+    "Ingress.spec.tls",
+    "Service.spec.ports",
+    "StatefulSet.spec.volumeClaimTemplates",
+    "Deployment.spec.replicas",
+    "Secret.stringData",
+    "Widget.spec.keyed",
+]
 
 harness.fetch_kubectl()
 harness.enter_namespace()

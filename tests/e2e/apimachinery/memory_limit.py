@@ -41,7 +41,9 @@ def send(method, path, body=None, headers=None):
     """Returns the status, or None if the server closed the connection."""
     connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=cluster.tls)
     try:
-        connection.request(method, path, body, {"Authorization": "Bearer admin", "Content-Type": "application/json", **(headers or {})})
+        connection.request(
+            method, path, body, {"Authorization": "Bearer admin", "Content-Type": "application/json", **(headers or {})}
+        )
         response = connection.getresponse()
         response.read()
         return response.status
@@ -58,7 +60,12 @@ def create(name, **fields):
 def check_serving():
     check(cluster.process.poll() is None, f"the server exited with {cluster.process.poll()}")
     expect(200, "GET", "/api/v1/namespaces/default")
-    wait_for("a large write", lambda: send("POST", CORE + "configmaps?dryRun=All", json.dumps({"metadata": {"name": "a"}, "data": LARGE})) == 201, 90)
+    wait_for(
+        "a large write",
+        lambda: send("POST", CORE + "configmaps?dryRun=All", json.dumps({"metadata": {"name": "a"}, "data": LARGE}))
+        == 201,
+        90,
+    )
 
 
 @contextlib.contextmanager
@@ -81,7 +88,9 @@ def at_once(count, *request):
 
 
 def unfinished_bodies():
-    with stalled_clients(120, f"POST {CORE}configmaps{HEAD}Content-Length: 3000000\r\n\r\n".encode() + bytes(2_900_000)):
+    with stalled_clients(
+        120, f"POST {CORE}configmaps{HEAD}Content-Length: 3000000\r\n\r\n".encode() + bytes(2_900_000)
+    ):
         check_serving()
 
 
@@ -89,35 +98,61 @@ def other_users_keep_their_share():
     review = json.dumps({"spec": {"nonResourceAttributes": {"verb": "get", "path": "/"}}}).ljust(3_000_000)
 
     def ask(user):
-        return send("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review, {"Authorization": "Bearer " + user})
+        return send(
+            "POST",
+            "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
+            review,
+            {"Authorization": "Bearer " + user},
+        )
+
     # Requests that wait for a webhook cannot be evicted, unlike those of stalled clients.
     webhooks = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
     body = json.dumps({"metadata": {"name": "held"}}).encode().ljust(500_000)
     with socket.create_server(("127.0.0.1", 0)) as silent, contextlib.ExitStack() as held:
         rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]}
-        webhook = {"name": "silent.example.com", "clientConfig": {"url": f"https://127.0.0.1:{silent.getsockname()[1]}"}, "rules": [rule],
-                   "sideEffects": "None", "admissionReviewVersions": ["v1"], "timeoutSeconds": 30}
+        webhook = {
+            "name": "silent.example.com",
+            "clientConfig": {"url": f"https://127.0.0.1:{silent.getsockname()[1]}"},
+            "rules": [rule],
+            "sideEffects": "None",
+            "admissionReviewVersions": ["v1"],
+            "timeoutSeconds": 30,
+        }
         expect(201, "POST", webhooks, {"metadata": {"name": "silent"}, "webhooks": [webhook]})
 
         def fill_until_refused():
-            held.enter_context(stalled_clients(20, f"POST {CORE}secrets{HEAD}Content-Length: {len(body)}\r\n\r\n".encode() + body))
+            held.enter_context(
+                stalled_clients(20, f"POST {CORE}secrets{HEAD}Content-Length: {len(body)}\r\n\r\n".encode() + body)
+            )
             before, other, after = ask("admin"), ask("other"), ask("admin")
             check(other == 201, "another user is refused")
             return 201 not in (before, after)
+
         wait_for("the budget to be full", fill_until_refused, 90)
     expect(200, "DELETE", webhooks + "/silent")
     check_serving()
 
 
 def definition(item):
-    schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True,
-              "properties": {"list": {"type": "array", "items": {"type": "object", "properties": {"text": {"type": "string", **item}}}}}}
-    return {"group": "example.com", "scope": "Namespaced", "names": {"plural": "things", "kind": "Thing"},
-            "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}]}
+    schema = {
+        "type": "object",
+        "x-kubernetes-preserve-unknown-fields": True,
+        "properties": {
+            "list": {"type": "array", "items": {"type": "object", "properties": {"text": {"type": "string", **item}}}}
+        },
+    }
+    return {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"plural": "things", "kind": "Thing"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}],
+    }
 
 
 def thing(name, **fields):
-    return json.dumps({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": name}, **fields}, separators=",:").encode()
+    return json.dumps(
+        {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": name}, **fields}, separators=",:"
+    ).encode()
 
 
 def large_documents():
@@ -173,13 +208,23 @@ def large_lists():
     check(send("GET", CORE + "configmaps", None, {"Accept": protobuf}) == 200, "one list is not served")
     check(send("GET", "/openapi/v2") == 200, "the OpenAPI document is not served")
     with stalled_clients(40, f"GET {CORE}configmaps{HEAD}Accept: {protobuf}\r\n\r\n".encode()):
-        check(send("GET", CORE + "configmaps", None, {"Accept": protobuf}) in (200, 429, None), "a list among stalled ones")
+        check(
+            send("GET", CORE + "configmaps", None, {"Accept": protobuf}) in (200, 429, None),
+            "a list among stalled ones",
+        )
         check_serving()
 
 
 def fill(collection):
     """Returns how many objects fit."""
-    count = next((i for i in range(400) if send("POST", collection, json.dumps({"metadata": {"name": f"fill-{i}"}, "data": LARGE})) != 201), None)
+    count = next(
+        (
+            i
+            for i in range(400)
+            if send("POST", collection, json.dumps({"metadata": {"name": f"fill-{i}"}, "data": LARGE})) != 201
+        ),
+        None,
+    )
     check(count and count > 40, f"objects stored: {count}")
     return count
 
@@ -189,13 +234,35 @@ def check_policies_fail_closed(statuses):
     api = "/apis/admissionregistration.k8s.io/v1/"
     large = "lists.range(2500).map(i, object.data.k)"
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
-    mutation = {"patchType": "JSONPatch", "jsonPatch": {"expression": "[JSONPatch{op: 'test', path: '/data/k', value: %s}]" % large}}
-    for kind, policy, binding in (("validating", {"auditAnnotations": [{"key": "a", "valueExpression": f"dyn({large})"}]}, {"validationActions": ["Deny"]}),
-                                  ("mutating", {"reinvocationPolicy": "Never", "mutations": [mutation]}, {})):
+    mutation = {
+        "patchType": "JSONPatch",
+        "jsonPatch": {"expression": "[JSONPatch{op: 'test', path: '/data/k', value: %s}]" % large},
+    }
+    for kind, policy, binding in (
+        (
+            "validating",
+            {"auditAnnotations": [{"key": "a", "valueExpression": f"dyn({large})"}]},
+            {"validationActions": ["Deny"]},
+        ),
+        ("mutating", {"reinvocationPolicy": "Never", "mutations": [mutation]}, {}),
+    ):
         if send("GET", f"{api}{kind}admissionpolicies/large") == 404:
             match = {"resourceRules": [rule], "objectSelector": {"matchLabels": {"policy": kind}}}
-            expect(201, "POST", f"{api}{kind}admissionpolicies", {"metadata": {"name": "large"}, "spec": {"failurePolicy": "Ignore", "matchConstraints": match, **policy}})
-            expect(201, "POST", f"{api}{kind}admissionpolicybindings", {"metadata": {"name": "large"}, "spec": {"policyName": "large", **binding}})
+            expect(
+                201,
+                "POST",
+                f"{api}{kind}admissionpolicies",
+                {
+                    "metadata": {"name": "large"},
+                    "spec": {"failurePolicy": "Ignore", "matchConstraints": match, **policy},
+                },
+            )
+            expect(
+                201,
+                "POST",
+                f"{api}{kind}admissionpolicybindings",
+                {"metadata": {"name": "large"}, "spec": {"policyName": "large", **binding}},
+            )
         for size, wanted in ((10, {201}), (8000, statuses)):
             body = json.dumps({"metadata": {"name": "a", "labels": {"policy": kind}}, "data": {"k": "x" * size}})
             status = send("POST", "/api/v1/namespaces/kube-public/configmaps?dryRun=All", body)
@@ -205,7 +272,11 @@ def check_policies_fail_closed(statuses):
 def stored_objects():
     check_policies_fail_closed({413, 429})
     fill(CORE + "configmaps")
-    check("low on memory" in expect(429, "POST", CORE + "configmaps", {"metadata": {"name": "a"}, "data": LARGE})["message"], "the reason")
+    check(
+        "low on memory"
+        in expect(429, "POST", CORE + "configmaps", {"metadata": {"name": "a"}, "data": LARGE})["message"],
+        "the reason",
+    )
     check_policies_fail_closed({429})
     check(send("GET", CORE + "configmaps") == 200, "a JSON list is not served")
     expect(201, "POST", "/api/v1/namespaces/kube-public/configmaps", {"metadata": {"name": "small-namespace"}})
@@ -221,7 +292,10 @@ def full_namespace():
     count = fill(namespace + "/configmaps")
     metadata_only = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}
     page = expect(200, "GET", namespace + "/configmaps?limit=500", headers=metadata_only)
-    check(len(page["items"]) < 20 and len(page["items"]) + page["metadata"]["remainingItemCount"] == count + 1, page["metadata"])  # kube-root-ca.crt
+    check(
+        len(page["items"]) < 20 and len(page["items"]) + page["metadata"]["remainingItemCount"] == count + 1,
+        page["metadata"],
+    )  # kube-root-ca.crt
     expect(200, "DELETE", namespace)
     wait_for("the namespace is gone", lambda: send("GET", namespace) == 404, 180)
 
@@ -230,13 +304,27 @@ def replica_counts():
     """The pods are large, so that few of them reach the limit."""
     pod = {"containers": [{"name": "a", "image": "a", "args": ["x" * 20_000]}]}
     labels = {"app": "huge"}
-    spec = {"replicas": 2_000_000_000, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}
+    spec = {
+        "replicas": 2_000_000_000,
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": pod},
+    }
     job = {"parallelism": 2_000_000_000, "template": {"spec": {**pod, "restartPolicy": "Never"}}}
-    for group, plural, fields in (("apps", "deployments", spec), ("apps", "statefulsets", {**spec, "podManagementPolicy": "Parallel"}), ("batch", "jobs", job)):
+    for group, plural, fields in (
+        ("apps", "deployments", spec),
+        ("apps", "statefulsets", {**spec, "podManagementPolicy": "Parallel"}),
+        ("batch", "jobs", job),
+    ):
         collection = f"/apis/{group}/v1/namespaces/default/{plural}"
         expect(201, "POST", collection, {"metadata": {"name": plural}, "spec": fields})
-        wait_for(plural, lambda: any(event["involvedObject"]["name"].startswith(plural) for event in
-                                     expect(200, "GET", CORE + "events?fieldSelector=reason=TooManyUnscheduledPods")["items"]), 120)
+        wait_for(
+            plural,
+            lambda: any(
+                event["involvedObject"]["name"].startswith(plural)
+                for event in expect(200, "GET", CORE + "events?fieldSelector=reason=TooManyUnscheduledPods")["items"]
+            ),
+            120,
+        )
         expect(200, "DELETE", f"{collection}/{plural}?propagationPolicy=Background")
         wait_for("no pods", lambda: not expect(200, "GET", CORE + "pods?limit=1")["items"], 120)
 
@@ -268,8 +356,20 @@ def restart():
 
 def main():
     names = [argument for argument in sys.argv[1:] if argument != "--rlimit"]
-    steps = [unfinished_bodies, other_users_keep_their_share, large_documents, deep_indentation, large_default, slow_watchers, large_history,
-             large_lists, replica_counts, stored_objects, full_namespace, exhausting_object_is_quarantined]
+    steps = [
+        unfinished_bodies,
+        other_users_keep_their_share,
+        large_documents,
+        deep_indentation,
+        large_default,
+        slow_watchers,
+        large_history,
+        large_lists,
+        replica_counts,
+        stored_objects,
+        full_namespace,
+        exhausting_object_is_quarantined,
+    ]
     if "--rlimit" in sys.argv:
         cluster.before_exec = lambda: resource.setrlimit(resource.RLIMIT_DATA, (LIMIT, LIMIT))
     else:

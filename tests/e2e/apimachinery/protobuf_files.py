@@ -19,9 +19,19 @@ def main():
     if not TESTS.exists():
         harness.skip(f"needs {TESTS}")
     # Uses the version that the Go clients require. `go mod download` works with an older Go too.
-    required = (harness.ROOT / "tests" / "e2e" / "apimachinery" / "clients" / "go" / "go.mod").read_text().split("k8s.io/api ")[1].split()[0]
-    done = subprocess.run(["go", "mod", "download", "-json", f"k8s.io/api@{required}"], capture_output=True, text=True, cwd="/",
-                          env=dict(os.environ, GOTOOLCHAIN="local"))
+    required = (
+        (harness.ROOT / "tests" / "e2e" / "apimachinery" / "clients" / "go" / "go.mod")
+        .read_text()
+        .split("k8s.io/api ")[1]
+        .split()[0]
+    )
+    done = subprocess.run(
+        ["go", "mod", "download", "-json", f"k8s.io/api@{required}"],
+        capture_output=True,
+        text=True,
+        cwd="/",
+        env=dict(os.environ, GOTOOLCHAIN="local"),
+    )
     harness.check(done.returncode == 0, "failed to download k8s.io/api: " + (done.stdout + done.stderr)[-500:])
     files = pathlib.Path(json.loads(done.stdout)["Dir"]) / "testdata" / "HEAD"
     return subprocess.run([str(TESTS), "[files]"], env=dict(os.environ, SKIFF_PROTOBUF_FILES=str(files))).returncode

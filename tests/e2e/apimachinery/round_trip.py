@@ -21,10 +21,15 @@ class Test:
         self.expect(201, "POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
         request = signing_request(self.cluster.data)
         groups = self.expect(200, "GET", "/apis")["groups"]
-        custom = {crd["spec"]["group"] for crd in self.expect(200, "GET", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")["items"]}
+        custom = {
+            crd["spec"]["group"]
+            for crd in self.expect(200, "GET", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")["items"]
+        }
         groups = [group for group in groups if group["name"] not in custom]
         created = set()
-        for root in ["/api/v1"] + ["/apis/" + version["groupVersion"] for group in groups for version in group["versions"]]:
+        for root in ["/api/v1"] + [
+            "/apis/" + version["groupVersion"] for group in groups for version in group["versions"]
+        ]:
             for resource in self.expect(200, "GET", root)["resources"]:
                 if not {"get", "update"} <= set(resource["verbs"]) or resource["name"].endswith("/proxy"):
                     continue
@@ -35,17 +40,31 @@ class Test:
                 if plural not in created:
                     created.add(plural)
                     fields = FIELDS.get(plural, "").replace("$CSR", request)
-                    self.expect(201, "POST", collection + "?fieldManager=creator", f"---\n{{metadata: {{name: {name}}}, {fields}}}".encode(),
-                                headers={"Content-Type": "application/yaml"})
+                    self.expect(
+                        201,
+                        "POST",
+                        collection + "?fieldManager=creator",
+                        f"---\n{{metadata: {{name: {name}}}, {fields}}}".encode(),
+                        headers={"Content-Type": "application/yaml"},
+                    )
         check(created >= FIELDS.keys(), f"not served: {FIELDS.keys() - created}")
         # These controllers cannot be disabled, and must not write between a GET and a PUT.
-        for name, condition in (("crd/things.example.com", "Established"), ("apiservice/v1.sample.example.com", "Available"),
-                                ("flowschema/sample", "Dangling=False")):
+        for name, condition in (
+            ("crd/things.example.com", "Established"),
+            ("apiservice/v1.sample.example.com", "Available"),
+            ("flowschema/sample", "Dangling=False"),
+        ):
             self.cluster.kubectl("wait", name, "--for=condition=" + condition)
 
     def write_back(self, path, encoding):
         before = self.expect(200, "GET", path)
-        after = self.expect(200, "PUT", path, self.expect(200, "GET", path, headers={"Accept": encoding}), headers={"Content-Type": encoding})
+        after = self.expect(
+            200,
+            "PUT",
+            path,
+            self.expect(200, "GET", path, headers={"Accept": encoding}),
+            headers={"Content-Type": encoding},
+        )
         check(after == before, f"{path} changed in {encoding}:\n{before}\n{after}")
 
     def get_and_put_changes_nothing(self):
@@ -68,8 +87,12 @@ class Test:
 
     def custom_resource_keys_are_escaped(self):
         things = "/apis/example.com/v1/namespaces/default/things"
-        keys = dict.fromkeys(['a"b', "a\\", "a\n\0", "", "{", "\\u006detadata", 'x":1,"metadata":{"namespace":"kube-system"},"y'], 1)
-        self.expect(201, "POST", things, {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "a"}, **keys})
+        keys = dict.fromkeys(
+            ['a"b', "a\\", "a\n\0", "", "{", "\\u006detadata", 'x":1,"metadata":{"namespace":"kube-system"},"y'], 1
+        )
+        self.expect(
+            201, "POST", things, {"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "a"}, **keys}
+        )
         [thing] = self.expect(200, "GET", things)["items"]
         check(keys.items() <= thing.items() and thing["metadata"]["namespace"] == "default", thing)
         for encoding in ENCODINGS[:2]:
@@ -81,9 +104,16 @@ def main():
     harness.fetch_kubectl()
     harness.enter_namespace()
     test = Test()
-    return harness.run_steps("round_trip", [
-        test.create_one_object_per_resource, test.get_and_put_changes_nothing, test.immutable_fields_are_compared_by_value,
-        test.custom_resource_keys_are_escaped], test.cluster)
+    return harness.run_steps(
+        "round_trip",
+        [
+            test.create_one_object_per_resource,
+            test.get_and_put_changes_nothing,
+            test.immutable_fields_are_compared_by_value,
+            test.custom_resource_keys_are_escaped,
+        ],
+        test.cluster,
+    )
 
 
 sys.exit(main())

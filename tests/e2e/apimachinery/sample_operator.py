@@ -13,34 +13,91 @@ from harness import Cluster, check, http_get, wait_for
 
 PROBES = 8081
 DEFINITION = {
-    "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "gardens.example.com"},
+    "apiVersion": "apiextensions.k8s.io/v1",
+    "kind": "CustomResourceDefinition",
+    "metadata": {"name": "gardens.example.com"},
     "spec": {
-        "group": "example.com", "scope": "Namespaced", "names": {"kind": "Garden", "plural": "gardens", "singular": "garden"},
-        "versions": [{
-            "name": "v1", "served": True, "storage": True, "subresources": {"status": {}},
-            "additionalPrinterColumns": [{"name": "Planted", "type": "string", "jsonPath": ".status.conditions[?(@.type==\"Planted\")].status"}],
-            "schema": {"openAPIV3Schema": {"type": "object", "properties": {
-                "spec": {"type": "object", "properties": {
-                    "plants": {"type": "array", "maxItems": 10, "x-kubernetes-list-type": "set", "items": {"type": "string", "maxLength": 20}},
-                    "water": {"type": "string", "default": "daily", "enum": ["daily", "weekly"]}}},
-                "status": {"type": "object", "properties": {
-                    "plants": {"type": "integer"}, "observedGeneration": {"type": "integer", "format": "int64"},
-                    "conditions": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["type"], "items": {
-                        "type": "object", "required": ["type", "status"], "properties": {
-                            "type": {"type": "string"}, "status": {"type": "string"}, "reason": {"type": "string"}, "message": {"type": "string"},
-                            "lastTransitionTime": {"type": "string", "format": "date-time"},
-                            "observedGeneration": {"type": "integer", "format": "int64"}}}}}}}}},
-        }],
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"kind": "Garden", "plural": "gardens", "singular": "garden"},
+        "versions": [
+            {
+                "name": "v1",
+                "served": True,
+                "storage": True,
+                "subresources": {"status": {}},
+                "additionalPrinterColumns": [
+                    {"name": "Planted", "type": "string", "jsonPath": '.status.conditions[?(@.type=="Planted")].status'}
+                ],
+                "schema": {
+                    "openAPIV3Schema": {
+                        "type": "object",
+                        "properties": {
+                            "spec": {
+                                "type": "object",
+                                "properties": {
+                                    "plants": {
+                                        "type": "array",
+                                        "maxItems": 10,
+                                        "x-kubernetes-list-type": "set",
+                                        "items": {"type": "string", "maxLength": 20},
+                                    },
+                                    "water": {"type": "string", "default": "daily", "enum": ["daily", "weekly"]},
+                                },
+                            },
+                            "status": {
+                                "type": "object",
+                                "properties": {
+                                    "plants": {"type": "integer"},
+                                    "observedGeneration": {"type": "integer", "format": "int64"},
+                                    "conditions": {
+                                        "type": "array",
+                                        "x-kubernetes-list-type": "map",
+                                        "x-kubernetes-list-map-keys": ["type"],
+                                        "items": {
+                                            "type": "object",
+                                            "required": ["type", "status"],
+                                            "properties": {
+                                                "type": {"type": "string"},
+                                                "status": {"type": "string"},
+                                                "reason": {"type": "string"},
+                                                "message": {"type": "string"},
+                                                "lastTransitionTime": {"type": "string", "format": "date-time"},
+                                                "observedGeneration": {"type": "integer", "format": "int64"},
+                                            },
+                                        },
+                                    },
+                                },
+                            },
+                        },
+                    }
+                },
+            }
+        ],
     },
 }
-ROLE = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "gardener"}, "rules": [
-    {"apiGroups": ["example.com"], "resources": ["gardens", "gardens/status", "gardens/finalizers"], "verbs": ["*"]},
-    {"apiGroups": [""], "resources": ["configmaps", "secrets"], "verbs": ["*"]},
-    {"apiGroups": ["events.k8s.io", ""], "resources": ["events"], "verbs": ["create", "patch"]},
-    {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["create", "get", "update"]}]}
-BINDING = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": "gardener"},
-           "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "gardener"},
-           "subjects": [{"kind": "ServiceAccount", "name": "gardener", "namespace": "default"}]}
+ROLE = {
+    "apiVersion": "rbac.authorization.k8s.io/v1",
+    "kind": "ClusterRole",
+    "metadata": {"name": "gardener"},
+    "rules": [
+        {
+            "apiGroups": ["example.com"],
+            "resources": ["gardens", "gardens/status", "gardens/finalizers"],
+            "verbs": ["*"],
+        },
+        {"apiGroups": [""], "resources": ["configmaps", "secrets"], "verbs": ["*"]},
+        {"apiGroups": ["events.k8s.io", ""], "resources": ["events"], "verbs": ["create", "patch"]},
+        {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["create", "get", "update"]},
+    ],
+}
+BINDING = {
+    "apiVersion": "rbac.authorization.k8s.io/v1",
+    "kind": "ClusterRoleBinding",
+    "metadata": {"name": "gardener"},
+    "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "gardener"},
+    "subjects": [{"kind": "ServiceAccount", "name": "gardener", "namespace": "default"}],
+}
 
 
 class Operator:
@@ -67,6 +124,7 @@ class Operator:
                 return http_get("127.0.0.1", PROBES, "/readyz")[0] == 200
             except OSError:
                 return False
+
         wait_for("the operator", ready)
 
     def stop(self):
@@ -88,10 +146,18 @@ def main():
         cluster.kubectl("apply", "-f", "-", stdin="\n---\n".join(json.dumps(d) for d in documents))
 
     def garden(*plants, **spec):
-        return {"apiVersion": "example.com/v1", "kind": "Garden", "metadata": {"name": "back"}, "spec": {"plants": plants, **spec}}
+        return {
+            "apiVersion": "example.com/v1",
+            "kind": "Garden",
+            "metadata": {"name": "back"},
+            "spec": {"plants": plants, **spec},
+        }
 
     def beds():
-        return {o["metadata"]["name"]: o["data"]["water"] for o in cluster.json("get", "configmaps", "-l", "garden=back")["items"]}
+        return {
+            o["metadata"]["name"]: o["data"]["water"]
+            for o in cluster.json("get", "configmaps", "-l", "garden=back")["items"]
+        }
 
     def condition():
         status = cluster.json("get", "garden", "back").get("status", {})
@@ -110,7 +176,11 @@ def main():
         cluster.kubectl("wait", "--for=condition=Planted", "garden/back", "--timeout=30s")
         check(beds() == {"back-rose": "daily", "back-bean": "daily"}, str(beds()))
         made = cluster.json("get", "garden", "back")
-        check(made["status"]["plants"] == 2 and made["status"]["observedGeneration"] == made["metadata"]["generation"] == 1, str(made))
+        check(
+            made["status"]["plants"] == 2
+            and made["status"]["observedGeneration"] == made["metadata"]["generation"] == 1,
+            str(made),
+        )
         check("True" in cluster.kubectl("get", "garden", "back").stdout, "the column Planted is missing")
         wait_for("an event", lambda: "rose is planted" in cluster.kubectl("events", "--for=garden/back").stdout)
 
@@ -137,14 +207,19 @@ def main():
             cluster.kubectl("-n", "farm", "wait", "--for=condition=Planted", "garden/east", "--timeout=30s")
             secret = get("secret", "east-password")
             check(secret["data"] == password, "the password has changed: " + said)
-            check([o["uid"] for o in secret["metadata"]["ownerReferences"]] == [get("garden", "east")["metadata"]["uid"]], said)
+            check(
+                [o["uid"] for o in secret["metadata"]["ownerReferences"]] == [get("garden", "east")["metadata"]["uid"]],
+                said,
+            )
 
         cluster.kubectl("create", "namespace", "farm")
         apply({**garden("rye"), "metadata": {"name": "east", "namespace": "farm"}})
         cluster.kubectl("-n", "farm", "wait", "--for=condition=Planted", "garden/east", "--timeout=30s")
         password = get("secret", "east-password")["data"]
         cluster.kubectl("-n", "farm", "delete", "garden", "east", "--timeout=30s")
-        wait_for("the garbage collector", lambda: not get("secret", "east-password") and not get("configmap", "east-rye"))
+        wait_for(
+            "the garbage collector", lambda: not get("secret", "east-password") and not get("configmap", "east-rye")
+        )
         reconciled_with_the_password(undo("garden", "east"))
 
         before = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
@@ -156,7 +231,9 @@ def main():
         operator.stop()
         cluster.kubectl("delete", "namespace", "farm", "--wait=false")
         wait_for("the deletion", lambda: get("garden", "east")["metadata"]["deletionTimestamp"])
-        cluster.kubectl("-n", "farm", "patch", "garden", "east", "--type=merge", "-p", '{"metadata": {"finalizers": null}}')
+        cluster.kubectl(
+            "-n", "farm", "patch", "garden", "east", "--type=merge", "-p", '{"metadata": {"finalizers": null}}'
+        )
         cluster.kubectl("wait", "--for=delete", "namespace/farm", "--timeout=60s")
         operator.start()
         apply(garden("fern", "moss"))
@@ -170,9 +247,18 @@ def main():
         operator.stop()
 
     try:
-        return harness.run_steps("sample operator", [
-            it_starts_and_leads, what_is_asked_for_is_made, changes_are_followed, another_takes_over,
-            undo_keeps_the_generated_password, it_clears_up], cluster)
+        return harness.run_steps(
+            "sample operator",
+            [
+                it_starts_and_leads,
+                what_is_asked_for_is_made,
+                changes_are_followed,
+                another_takes_over,
+                undo_keeps_the_generated_password,
+                it_clears_up,
+            ],
+            cluster,
+        )
     finally:
         if operator.process and operator.process.poll() is None:
             operator.process.kill()

@@ -75,8 +75,12 @@ class Sink(http.server.BaseHTTPRequestHandler):
 
 http.server.ThreadingHTTPServer(("", 8000), Sink).serve_forever()
 """
-POD = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "sink", "labels": {"app": "sink"}}, "spec": {
-    "terminationGracePeriodSeconds": 0, "containers": [{"name": "sink", "image": "skiff/demo"}]}}
+POD = {
+    "apiVersion": "v1",
+    "kind": "Pod",
+    "metadata": {"name": "sink", "labels": {"app": "sink"}},
+    "spec": {"terminationGracePeriodSeconds": 0, "containers": [{"name": "sink", "image": "skiff/demo"}]},
+}
 PODS = "/api/v1/namespaces/default/pods/sink:8000/proxy"
 SIZE = 150_000_000
 PART = os.urandom(1_000_000)
@@ -162,6 +166,7 @@ def a_slow_pod_slows_its_client():
         def send(connection):
             connection.request("POST", PODS + "/slow", parts(), encode_chunked=True)
             told.append(connection.getresponse().read().decode())
+
         thread = threading.Thread(target=send, args=[open_one()])
         thread.start()
 
@@ -169,6 +174,7 @@ def a_slow_pod_slows_its_client():
             was = sent[0]
             time.sleep(1)
             return was > 0 and sent[0] == was
+
         wait_for("the client waits", stands_still)
         check(sent[0] < SIZE / 2, f"{sent[0]} bytes are on their way to a pod that reads nothing")
         cluster.kubectl("get", f"--raw={PODS}/")
@@ -213,7 +219,12 @@ def a_client_disconnect_is_cleaned_up():
     files = f"/proc/{cluster.process.pid}/fd"
 
     def open_sockets():
-        return sum(os.readlink(f"{files}/{f}").startswith("socket") for f in os.listdir(files) if os.path.lexists(f"{files}/{f}"))
+        return sum(
+            os.readlink(f"{files}/{f}").startswith("socket")
+            for f in os.listdir(files)
+            if os.path.lexists(f"{files}/{f}")
+        )
+
     before = open_sockets()
     for _ in range(5):
         connection = connect()
@@ -226,8 +237,15 @@ def a_client_disconnect_is_cleaned_up():
     wait_for("its connections are closed", lambda: open_sockets() <= before, 20)
 
 
-STEPS = [start, large_bodies_arrive, connections_are_reused, a_slow_pod_slows_its_client, an_early_response_is_delivered,
-         streams_are_bidirectional, a_client_disconnect_is_cleaned_up]
+STEPS = [
+    start,
+    large_bodies_arrive,
+    connections_are_reused,
+    a_slow_pod_slows_its_client,
+    an_early_response_is_delivered,
+    streams_are_bidirectional,
+    a_client_disconnect_is_cleaned_up,
+]
 try:
     code = harness.run_steps("uploads", STEPS, cluster)
 finally:

@@ -15,23 +15,33 @@ BUDGETS = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
 AUTOSCALERS = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers"
 AUTOSCALER = "metadata: {name: a}, spec: {maxReplicas: 2, scaleTargetRef: {%s, name: a}, metrics: [{type: Resource, resource: {name: cpu, target: {%s}}}]}"
 UTILIZATION = "type: Utilization, averageUtilization: 50"
-EVENT = ("metadata: {name: %s}, regarding: {namespace: default}, eventTime: '2026-01-01T00:00:00.000000Z', reportingController: a.io/a,"
-         " reportingInstance: a, action: a, reason: a, type: Normal")
-DEFINITION = ("metadata: {name: things.example.com}, spec: {group: example.com, scope: Namespaced, names: {plural: things, kind: Thing}, versions:"
-              " [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}},"
-              " additionalPrinterColumns: [{name: a, type: string, jsonPath: .a, format: %s}]}]}")
+EVENT = (
+    "metadata: {name: %s}, regarding: {namespace: default}, eventTime: '2026-01-01T00:00:00.000000Z', reportingController: a.io/a,"
+    " reportingInstance: a, action: a, reason: a, type: Normal"
+)
+DEFINITION = (
+    "metadata: {name: things.example.com}, spec: {group: example.com, scope: Namespaced, names: {plural: things, kind: Thing}, versions:"
+    " [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}},"
+    " additionalPrinterColumns: [{name: a, type: string, jsonPath: .a, format: %s}]}]}"
+)
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-SCHEMA = ("metadata: {name: things.example.com}, spec: {group: example.com, scope: Cluster, names: {plural: things, kind: Thing}, versions:"
-          " [{name: v1, served: true, storage: true, subresources: {status: {}}, schema: {openAPIV3Schema: {type: object, properties: {%s}}}}]}")
+SCHEMA = (
+    "metadata: {name: things.example.com}, spec: {group: example.com, scope: Cluster, names: {plural: things, kind: Thing}, versions:"
+    " [{name: v1, served: true, storage: true, subresources: {status: {}}, schema: {openAPIV3Schema: {type: object, properties: {%s}}}}]}"
+)
 RULE = "a: {type: integer, default: %d, x-kubernetes-validations: [{rule: self > 5}]}"
 APPS = "/apis/apps/v1/namespaces/default/"
 JOBS = "/apis/batch/v1/namespaces/default/jobs"
 POD = "metadata: {name: a}, spec: {containers: [{name: a, image: a, %s}], %s}"
 TEMPLATE = "template: {metadata: {labels: {a: a}}, spec: {restartPolicy: %s, containers: [{name: a, image: a}]}}"
 WORKLOAD = "metadata: {name: a}, spec: {selector: {matchLabels: {a: a}}, " + TEMPLATE % "Always" + ", %s}"
-VOLUME = "metadata: {name: a}, spec: {capacity: {storage: 1}, accessModes: [ReadWriteOnce], nfs: {server: a, path: %s}, %s}"
-POLICY = ("metadata: {name: a}, spec: {matchConstraints: {resourceRules: [{apiGroups: [a], apiVersions: [v1], resources: [a], operations: [CREATE]}]},"
-          " variables: [{name: a, expression: 'true'}], validations: [{expression: variables.%s == true}]}")
+VOLUME = (
+    "metadata: {name: a}, spec: {capacity: {storage: 1}, accessModes: [ReadWriteOnce], nfs: {server: a, path: %s}, %s}"
+)
+POLICY = (
+    "metadata: {name: a}, spec: {matchConstraints: {resourceRules: [{apiGroups: [a], apiVersions: [v1], resources: [a], operations: [CREATE]}]},"
+    " variables: [{name: a, expression: 'true'}], validations: [{expression: variables.%s == true}]}"
+)
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 CREATES = [
     (201, CORE + "events", "metadata: {name: 'system:Reader.17a'}, involvedObject: {namespace: default}"),
@@ -60,23 +70,48 @@ CREATES = [
     (422, POLICIES, POLICY % "b"),
     (422, CORE + "pods", POD % ("securityContext: {runAsUser: 1}", "os: {name: windows}")),
     (422, CORE + "pods", POD % ("", "volumes: [{name: a, iscsi: {targetPortal: a, iqn: a, lun: 0}}]")),
-    (422, CORE + "secrets", "metadata: {name: a}, type: kubernetes.io/dockerconfigjson, stringData: {.dockerconfigjson: a}"),
+    (
+        422,
+        CORE + "secrets",
+        "metadata: {name: a}, type: kubernetes.io/dockerconfigjson, stringData: {.dockerconfigjson: a}",
+    ),
     (422, "/api/v1/persistentvolumes", VOLUME % ("relative", "")),
     (422, "/apis/networking.k8s.io/v1/servicecidrs", "metadata: {name: a}, spec: {cidrs: [10.9.0.1/24]}"),
-    (201, APPS + "statefulsets", (WORKLOAD % "").replace("restartPolicy", "hostname: Not_used, subdomain: a/b, restartPolicy")),
+    (
+        201,
+        APPS + "statefulsets",
+        (WORKLOAD % "").replace("restartPolicy", "hostname: Not_used, subdomain: a/b, restartPolicy"),
+    ),
     (422, APPS + "deployments", (WORKLOAD % "").replace("restartPolicy", "subdomain: a/b, restartPolicy")),
     (422, CORE + "services", "metadata: {name: a}, spec: {ipFamilyPolicy: '', ports: [{port: 80}]}"),
-    (422, "/apis/networking.k8s.io/v1/ipaddresses", "metadata: {name: 10.0.0.1, generateName: a}, spec: {parentRef: {resource: pods, name: a}}"),
-    (422, "/apis/certificates.k8s.io/v1/certificatesigningrequests",  # only the PEM header
-     "metadata: {name: a}, spec: {signerName: a.b/c, usages: [any], request: LS0tLS1CRUdJTiBDRVJUSUZJQ0FURSBSRVFVRVNULS0tLS0=}"),
+    (
+        422,
+        "/apis/networking.k8s.io/v1/ipaddresses",
+        "metadata: {name: 10.0.0.1, generateName: a}, spec: {parentRef: {resource: pods, name: a}}",
+    ),
+    (
+        422,
+        "/apis/certificates.k8s.io/v1/certificatesigningrequests",  # only the PEM header
+        "metadata: {name: a}, spec: {signerName: a.b/c, usages: [any], request: LS0tLS1CRUdJTiBDRVJUSUZJQ0FURSBSRVFVRVNULS0tLS0=}",
+    ),
 ]
 # Whether the text is part of the created object, as JSON with sorted keys.
 STORED = [
     (CORE + "pods", POD % ("lifecycle: {stopSignal: SIGINT}", "os: {name: linux}"), "stopSignal", False),
     (APPS + "statefulsets", WORKLOAD % "updateStrategy: {rollingUpdate: {maxUnavailable: 2}}", "maxUnavailable", False),
     (CORE + "pods", "metadata: {name: a}, spec: {containers: [{name: a, image: UPPER}]}", "IfNotPresent", True),
-    (CORE + "pods", "metadata: {name: a}, spec: {containers: [{name: a, image: %s}]}" % ("a" * 248), "IfNotPresent", True),
-    (CORE + "serviceaccounts", "metadata: {name: a}, secrets: [{name: a, kind: Secret}]", '"secrets": [{"name": "a"}]', True),
+    (
+        CORE + "pods",
+        "metadata: {name: a}, spec: {containers: [{name: a, image: %s}]}" % ("a" * 248),
+        "IfNotPresent",
+        True,
+    ),
+    (
+        CORE + "serviceaccounts",
+        "metadata: {name: a}, secrets: [{name: a, kind: Secret}]",
+        '"secrets": [{"name": "a"}]',
+        True,
+    ),
     ("/api/v1/persistentvolumes", VOLUME % ("/a", ""), "lastPhaseTransitionTime", True),
 ]
 WARNINGS = [
@@ -93,34 +128,88 @@ def container_state(list_name, name, state):
 
 # An object, and merge patches that are sent in order.
 UPDATES = [
-    (CORE + "configmaps", "metadata: {name: a}", [
-        (422, "", {"metadata": {"deletionGracePeriodSeconds": 1}}),
-        (422, "", {"metadata": {"generateName": "not valid"}})]),
-    (CORE + "services", "metadata: {name: a}, spec: {ports: [{port: 80}]}", [
-        (422, "/status", {"status": {"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}}}),
-        (200, "", {"spec": {"type": "LoadBalancer"}}),
-        (200, "/status", {"status": {"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}}}),
-        (200, "", {"spec": {"type": "NodePort"}})]),
-    (JOBS, "metadata: {name: a}, spec: {%s}" % (TEMPLATE % "Never"), [
-        (200, "/status", {"status": {"succeeded": 1}}),
-        (422, "/status", {"status": {"succeeded": 0}}),
-        (422, "/status", {"status": {"completionTime": "2026-01-01T00:00:00Z"}})]),
-    (JOBS, "metadata: {name: manual}, spec: {manualSelector: true, selector: {matchLabels: {a: a}}, %s}" % (TEMPLATE % "Never"), [
-        (200, "", {"spec": {"parallelism": 2}}),
-        (422, "", {"spec": {"manualSelector": False}})]),
-    (CORE + "pods", (POD % ("", "")).replace("name: a", "name: debugged", 1), [
-        (422, "/status", {"status": {"ephemeralContainerStatuses": [{"name": "d", "allocatedResourcesStatus": [{"name": "a"}]}]}})]),
-    (JOBS.replace("jobs", "cronjobs"), "metadata: {name: a}, spec: {schedule: '@daily', jobTemplate: {spec: {%s}}}" % (TEMPLATE % "Never"), [
-        (200, "", {"spec": {"jobTemplate": {"spec": {"completionMode": "Indexed", "completions": 2}}}})]),
-    (APPS + "daemonsets", WORKLOAD % "", [
-        (200, "/status", {"status": {"collisionCount": 2}}),
-        (422, "/status", {"status": {"collisionCount": 1}})]),
+    (
+        CORE + "configmaps",
+        "metadata: {name: a}",
+        [
+            (422, "", {"metadata": {"deletionGracePeriodSeconds": 1}}),
+            (422, "", {"metadata": {"generateName": "not valid"}}),
+        ],
+    ),
+    (
+        CORE + "services",
+        "metadata: {name: a}, spec: {ports: [{port: 80}]}",
+        [
+            (422, "/status", {"status": {"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}}}),
+            (200, "", {"spec": {"type": "LoadBalancer"}}),
+            (200, "/status", {"status": {"loadBalancer": {"ingress": [{"ip": "10.0.0.1"}]}}}),
+            (200, "", {"spec": {"type": "NodePort"}}),
+        ],
+    ),
+    (
+        JOBS,
+        "metadata: {name: a}, spec: {%s}" % (TEMPLATE % "Never"),
+        [
+            (200, "/status", {"status": {"succeeded": 1}}),
+            (422, "/status", {"status": {"succeeded": 0}}),
+            (422, "/status", {"status": {"completionTime": "2026-01-01T00:00:00Z"}}),
+        ],
+    ),
+    (
+        JOBS,
+        "metadata: {name: manual}, spec: {manualSelector: true, selector: {matchLabels: {a: a}}, %s}"
+        % (TEMPLATE % "Never"),
+        [(200, "", {"spec": {"parallelism": 2}}), (422, "", {"spec": {"manualSelector": False}})],
+    ),
+    (
+        CORE + "pods",
+        (POD % ("", "")).replace("name: a", "name: debugged", 1),
+        [
+            (
+                422,
+                "/status",
+                {
+                    "status": {
+                        "ephemeralContainerStatuses": [{"name": "d", "allocatedResourcesStatus": [{"name": "a"}]}]
+                    }
+                },
+            )
+        ],
+    ),
+    (
+        JOBS.replace("jobs", "cronjobs"),
+        "metadata: {name: a}, spec: {schedule: '@daily', jobTemplate: {spec: {%s}}}" % (TEMPLATE % "Never"),
+        [(200, "", {"spec": {"jobTemplate": {"spec": {"completionMode": "Indexed", "completions": 2}}}})],
+    ),
+    (
+        APPS + "daemonsets",
+        WORKLOAD % "",
+        [(200, "/status", {"status": {"collisionCount": 2}}), (422, "/status", {"status": {"collisionCount": 1}})],
+    ),
     ("/api/v1/nodes", "metadata: {name: a}", [(422, "/status", {"status": {"capacity": {"cpu": "-1"}}})]),
-    (CORE + "pods", (POD % ("", "restartPolicy: Never, initContainers: [{name: b, image: a}, {name: c, image: a, restartPolicy: Always}]")).replace("name: a", "name: once", 1), [
-        step for statuses, name, status in [("initContainerStatuses", "c", 200), ("initContainerStatuses", "b", 422),
-                                            ("ephemeralContainerStatuses", "d", 422), ("containerStatuses", "a", 422)]
-        for step in [(200, "/status", container_state(statuses, name, {"terminated": {"exitCode": 1}})),
-                     (status, "/status", container_state(statuses, name, {"running": {}}))]]),
+    (
+        CORE + "pods",
+        (
+            POD
+            % (
+                "",
+                "restartPolicy: Never, initContainers: [{name: b, image: a}, {name: c, image: a, restartPolicy: Always}]",
+            )
+        ).replace("name: a", "name: once", 1),
+        [
+            step
+            for statuses, name, status in [
+                ("initContainerStatuses", "c", 200),
+                ("initContainerStatuses", "b", 422),
+                ("ephemeralContainerStatuses", "d", 422),
+                ("containerStatuses", "a", 422),
+            ]
+            for step in [
+                (200, "/status", container_state(statuses, name, {"terminated": {"exitCode": 1}})),
+                (status, "/status", container_state(statuses, name, {"running": {}})),
+            ]
+        ],
+    ),
 ]
 
 
@@ -140,7 +229,10 @@ def stored_objects():
     for path, fields, text, present in STORED:
         stored = send(201, "POST", path + "?dryRun=All", fields)
         del stored["metadata"]["managedFields"]
-        harness.check((text in json.dumps(stored, sort_keys=True)) == present, f"{text} should be {'in' if present else 'absent from'} {stored}")
+        harness.check(
+            (text in json.dumps(stored, sort_keys=True)) == present,
+            f"{text} should be {'in' if present else 'absent from'} {stored}",
+        )
 
 
 def warnings():
@@ -155,7 +247,12 @@ def updates():
         for status, subresource, patch in patches:
             cluster.expect(status, "PATCH", url + subresource, patch)
     cluster.expect(400, "PUT", CORE + "configmaps/a", {"metadata": {}})
-    send(422, "PATCH", CORE + "services/a?fieldManager=a", "apiVersion: v1, kind: Service, metadata: {name: a}, spec: {ports: [{name: b}]}")
+    send(
+        422,
+        "PATCH",
+        CORE + "services/a?fieldManager=a",
+        "apiVersion: v1, kind: Service, metadata: {name: a}, spec: {ports: [{name: b}]}",
+    )
 
 
 def status_writes_keep_annotations():
@@ -167,9 +264,11 @@ def status_writes_keep_annotations():
 
 def generations():
     annotate = {"metadata": {"annotations": {"a": "b"}}}
-    for path, fields, patch, want in [(APPS + "deployments", WORKLOAD % "", annotate, 2),
-                                      ("/apis/storage.k8s.io/v1/csidrivers", "metadata: {name: a}", {"spec": {"requiresRepublish": True}}, 1),
-                                      ("/apis/scheduling.k8s.io/v1/priorityclasses", "metadata: {name: a}, value: 1", {"description": "a"}, 1)]:
+    for path, fields, patch, want in [
+        (APPS + "deployments", WORKLOAD % "", annotate, 2),
+        ("/apis/storage.k8s.io/v1/csidrivers", "metadata: {name: a}", {"spec": {"requiresRepublish": True}}, 1),
+        ("/apis/scheduling.k8s.io/v1/priorityclasses", "metadata: {name: a}, value: 1", {"description": "a"}, 1),
+    ]:
         send(201, "POST", path, fields)
         metadata = cluster.expect(200, "PATCH", path + "/a", patch)["metadata"]
         harness.check(metadata.get("generation") == want, f"{path}: {metadata}")
@@ -190,23 +289,44 @@ def applying_without_the_last_label_keeps_other_metadata():
 
 
 def custom_status_default():
-    send(201, "POST", DEFINITIONS, SCHEMA % "status: {type: object, default: {phase: New}, properties: {phase: {type: string}}}")
+    send(
+        201,
+        "POST",
+        DEFINITIONS,
+        SCHEMA % "status: {type: object, default: {phase: New}, properties: {phase: {type: string}}}",
+    )
     harness.wait_for("the definition", lambda: "example.com" in str(cluster.expect(200, "GET", "/apis")))
-    thing = send(201, "POST", "/apis/example.com/v1/things", "apiVersion: example.com/v1, kind: Thing, metadata: {name: a}, status: {phase: Old}")
+    thing = send(
+        201,
+        "POST",
+        "/apis/example.com/v1/things",
+        "apiVersion: example.com/v1, kind: Thing, metadata: {name: a}, status: {phase: Old}",
+    )
     harness.check(thing.get("status") == {"phase": "New"}, thing)
 
 
 def current_metrics_survive_autoscaling_v1():
-    metrics = [{"type": "Resource", "resource": {"name": "cpu", "current": {"averageValue": "1", "averageUtilization": 10}}},
-               {"type": "Pods", "pods": {"metric": {"name": "a"}, "current": {"averageValue": "2"}}},
-               {"type": "Object", "object": {"metric": {"name": "b"}, "describedObject": {"kind": "Service", "name": "a"}, "current": {"value": "3"}}},
-               {"type": "External", "external": {"metric": {"name": "c"}, "current": {"value": "4", "averageValue": "5"}}}]
+    metrics = [
+        {"type": "Resource", "resource": {"name": "cpu", "current": {"averageValue": "1", "averageUtilization": 10}}},
+        {"type": "Pods", "pods": {"metric": {"name": "a"}, "current": {"averageValue": "2"}}},
+        {
+            "type": "Object",
+            "object": {
+                "metric": {"name": "b"},
+                "describedObject": {"kind": "Service", "name": "a"},
+                "current": {"value": "3"},
+            },
+        },
+        {"type": "External", "external": {"metric": {"name": "c"}, "current": {"value": "4", "averageValue": "5"}}},
+    ]
     send(201, "POST", AUTOSCALERS, AUTOSCALER % ("apiVersion: apps/v1, kind: Deployment", UTILIZATION))
     cluster.expect(200, "PATCH", AUTOSCALERS + "/a/status", {"status": {"currentMetrics": metrics}})
     url = AUTOSCALERS.replace("v2", "v1") + "/a/status"
     old = cluster.expect(200, "GET", url)
     annotated = json.loads(old["metadata"]["annotations"]["autoscaling.alpha.kubernetes.io/current-metrics"])
-    harness.check(annotated[3]["external"] == {"metricName": "c", "currentValue": "4", "currentAverageValue": "5"}, annotated)
+    harness.check(
+        annotated[3]["external"] == {"metricName": "c", "currentValue": "4", "currentAverageValue": "5"}, annotated
+    )
     cluster.expect(200, "PUT", url, old)
     stored = cluster.expect(200, "GET", AUTOSCALERS + "/a")
     harness.check(stored["status"]["currentMetrics"] == metrics and "annotations" not in stored["metadata"], stored)
@@ -223,11 +343,31 @@ def system_priority_classes():
 
 
 def initial_events_without_bookmarks():
-    event = cluster.expect(200, "GET", CORE + "services?watch=1&timeoutSeconds=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan")
+    event = cluster.expect(
+        200, "GET", CORE + "services?watch=1&timeoutSeconds=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
+    )
     harness.check(event["type"] == "ADDED", event)
 
 
-sys.exit(harness.run_steps("validation", [
-    cluster.start, creates, system_priority_classes, initial_events_without_bookmarks, stored_objects, warnings, updates, generations,
-    status_writes_keep_annotations, current_metrics_survive_autoscaling_v1,
-    string_data_is_owned_as_data, applying_without_the_last_label_keeps_other_metadata, custom_status_default, reads], cluster))
+sys.exit(
+    harness.run_steps(
+        "validation",
+        [
+            cluster.start,
+            creates,
+            system_priority_classes,
+            initial_events_without_bookmarks,
+            stored_objects,
+            warnings,
+            updates,
+            generations,
+            status_writes_keep_annotations,
+            current_metrics_survive_autoscaling_v1,
+            string_data_is_owned_as_data,
+            applying_without_the_last_label_keeps_other_metadata,
+            custom_status_default,
+            reads,
+        ],
+        cluster,
+    )
+)

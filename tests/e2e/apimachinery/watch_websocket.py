@@ -25,9 +25,16 @@ class Watch:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=30)
         if port == 6443:
             self.socket = cluster.tls.wrap_socket(self.socket)
-        fields = {"Host": f"127.0.0.1:{port}", "Origin": f"http://127.0.0.1:{port}", "Connection": "Upgrade", "Upgrade": "websocket",
-                  "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": base64.b64encode(bytes(16)).decode(),
-                  "Authorization": token and "Bearer " + token, **{name.replace("_", "-"): value for name, value in headers.items()}}
+        fields = {
+            "Host": f"127.0.0.1:{port}",
+            "Origin": f"http://127.0.0.1:{port}",
+            "Connection": "Upgrade",
+            "Upgrade": "websocket",
+            "Sec-WebSocket-Version": "13",
+            "Sec-WebSocket-Key": base64.b64encode(bytes(16)).decode(),
+            "Authorization": token and "Bearer " + token,
+            **{name.replace("_", "-"): value for name, value in headers.items()},
+        }
         lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items() if value)
         self.socket.sendall(f"GET {path}?watch=true&{query} HTTP/1.1\r\n{lines}\r\n".encode())
         self.input = self.socket.makefile("rb")
@@ -84,8 +91,13 @@ def tables():
 
 
 def bookmarks_and_timeout():
-    watch = Watch("labelSelector=none&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true")
-    check("k8s.io/initial-events-end" in watch.event("BOOKMARK")["metadata"]["annotations"], "the end of the initial events")
+    watch = Watch(
+        "labelSelector=none&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
+    )
+    check(
+        "k8s.io/initial-events-end" in watch.event("BOOKMARK")["metadata"]["annotations"],
+        "the end of the initial events",
+    )
     Watch("labelSelector=none&timeoutSeconds=1").closes()
 
 
@@ -101,7 +113,10 @@ def ping_and_close():
 
 def token_as_subprotocol():
     def offer(token, *others):
-        return ", ".join(["base64url.bearer.authorization.k8s.io." + base64.urlsafe_b64encode(token).decode().rstrip("="), *others])
+        return ", ".join(
+            ["base64url.bearer.authorization.k8s.io." + base64.urlsafe_b64encode(token).decode().rstrip("="), *others]
+        )
+
     watch = Watch(token=None, Sec_WebSocket_Protocol=offer(b"admin", "base64.binary.k8s.io"))
     check(watch.headers["Sec-WebSocket-Protocol"] == "base64.binary.k8s.io", watch.headers)
     watch.event("ADDED")
@@ -121,7 +136,10 @@ def no_origin_is_needed():
 
 
 def through_kubectl_proxy():
-    with subprocess.Popen([cluster.skiff, "kubectl", "--kubeconfig", cluster.kubeconfig, "proxy", "--port", "8001"], stdout=subprocess.PIPE) as proxy:
+    with subprocess.Popen(
+        [cluster.skiff, "kubectl", "--kubeconfig", cluster.kubeconfig, "proxy", "--port", "8001"],
+        stdout=subprocess.PIPE,
+    ) as proxy:
         try:
             proxy.stdout.readline()
             Watch(port=8001, token=None).event("ADDED")
@@ -147,7 +165,22 @@ def the_server_stops_with_an_open_watch():
     watch.socket.close()
 
 
-sys.exit(harness.run_steps("watch over WebSocket", [
-    one_text_message_for_each_event, protobuf_messages_have_no_length_prefix, tables, bookmarks_and_timeout, ping_and_close,
-    token_as_subprotocol, errors_before_the_upgrade, no_origin_is_needed, through_kubectl_proxy,
-    an_expired_revision_is_an_error_event, the_server_stops_with_an_open_watch], cluster))
+sys.exit(
+    harness.run_steps(
+        "watch over WebSocket",
+        [
+            one_text_message_for_each_event,
+            protobuf_messages_have_no_length_prefix,
+            tables,
+            bookmarks_and_timeout,
+            ping_and_close,
+            token_as_subprotocol,
+            errors_before_the_upgrade,
+            no_origin_is_needed,
+            through_kubectl_proxy,
+            an_expired_revision_is_an_error_event,
+            the_server_stops_with_an_open_watch,
+        ],
+        cluster,
+    )
+)

@@ -8,17 +8,34 @@ import sys
 from harness import KUBERNETES, check, enter_namespace, fetch_kubectl, metric_value, run_steps, wait_for
 from rest import RestCluster
 
-SECRETS = {"token": "admits-servers-0123456789", "agent token": "admits-agents-0123456789", "key": base64.b64encode(b"k" * 32).decode(),
-           "password": "hunter2"}
+SECRETS = {
+    "token": "admits-servers-0123456789",
+    "agent token": "admits-agents-0123456789",
+    "key": base64.b64encode(b"k" * 32).decode(),
+    "password": "hunter2",
+}
 KUBELET = "/api/v1/nodes/one/proxy"
 
 fetch_kubectl()
 enter_namespace()
 cluster = RestCluster()
 (cluster.data / "token").write_text(SECRETS["token"])
-cluster.flags = ["--disable", "network,proxy,dns,ingress", "--token-auth-file", str(cluster.data / "tokens.csv"), "--node-name", "one",
-                 "--token-file", str(cluster.data / "token"), "--agent-token", SECRETS["agent token"],
-                 "--encryption-keys-command", "echo " + SECRETS["key"], "--s3-endpoint", f"https://ali:{SECRETS['password']}@127.0.0.1:9"]
+cluster.flags = [
+    "--disable",
+    "network,proxy,dns,ingress",
+    "--token-auth-file",
+    str(cluster.data / "tokens.csv"),
+    "--node-name",
+    "one",
+    "--token-file",
+    str(cluster.data / "token"),
+    "--agent-token",
+    SECRETS["agent token"],
+    "--encryption-keys-command",
+    "echo " + SECRETS["key"],
+    "--s3-endpoint",
+    f"https://ali:{SECRETS['password']}@127.0.0.1:9",
+]
 
 
 def accept(kind, media="application/json", version="v1beta1"):
@@ -37,8 +54,17 @@ def start():
 
 def flags_have_their_values():
     page = cluster.expect(200, "GET", "/flagz", headers=accept("Flagz"))
-    check((page["kind"], page["apiVersion"], page["metadata"]["name"]) == ("Flagz", "config.k8s.io/v1beta1", "kube-apiserver"), str(page))
-    for name, value in {"node-name": "one", "https-port": "6443", "cluster-init": "false", "disable": "network,proxy,dns,ingress"}.items():
+    check(
+        (page["kind"], page["apiVersion"], page["metadata"]["name"])
+        == ("Flagz", "config.k8s.io/v1beta1", "kube-apiserver"),
+        str(page),
+    )
+    for name, value in {
+        "node-name": "one",
+        "https-port": "6443",
+        "cluster-init": "false",
+        "disable": "network,proxy,dns,ingress",
+    }.items():
         check(page["flags"][name] == value, f"{name}: {page['flags'][name]}")
         check(f"\n{name}: {value}\n" in text("/flagz"), f"the text lacks {name}")
     flags = cluster.expect(200, "GET", KUBELET + "/flagz", headers=accept("Flagz"))["flags"]
@@ -66,7 +92,11 @@ def status_describes_the_process():
 
 def formats_are_negotiated():
     check("kind: Statusz" in text("/statusz", accept("Statusz", "application/yaml")), "no YAML")
-    check(cluster.expect(200, "GET", "/statusz", headers=accept("Statusz", version="v1alpha1"))["apiVersion"] == "config.k8s.io/v1alpha1", "v1alpha1")
+    check(
+        cluster.expect(200, "GET", "/statusz", headers=accept("Statusz", version="v1alpha1"))["apiVersion"]
+        == "config.k8s.io/v1alpha1",
+        "v1alpha1",
+    )
     check(cluster.kubectl("get", "--raw", "/flagz").stdout == text("/flagz"), "kubectl gets no text")
     for headers in {"Accept": "application/json"}, accept("Statusz"), accept("Flagz", version="v2"):
         cluster.expect(406, "GET", "/flagz", headers=headers)
@@ -74,4 +104,16 @@ def formats_are_negotiated():
     cluster.expect(404, "GET", "/flagzx")
 
 
-sys.exit(run_steps("zpages", [start, flags_have_their_values, flags_show_no_credentials, status_describes_the_process, formats_are_negotiated], cluster))
+sys.exit(
+    run_steps(
+        "zpages",
+        [
+            start,
+            flags_have_their_values,
+            flags_show_no_credentials,
+            status_describes_the_process,
+            formats_are_negotiated,
+        ],
+        cluster,
+    )
+)

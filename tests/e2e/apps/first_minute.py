@@ -21,8 +21,12 @@ WEB = str(harness.ROOT / "configs" / "examples" / "web.yaml")
 
 def ready_pods(selector="app=web"):
     items = cluster.json("get", "pods", "-l", selector)["items"]
-    return [p for p in items if "deletionTimestamp" not in p["metadata"]
-            and any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))]
+    return [
+        p
+        for p in items
+        if "deletionTimestamp" not in p["metadata"]
+        and any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))
+    ]
 
 
 def service_ip():
@@ -77,8 +81,8 @@ def start_server():
 def node_is_ready():
     def ready():
         nodes = cluster.json("get", "nodes")["items"]
-        return nodes and any(c["type"] == "Ready" and c["status"] == "True"
-                             for c in nodes[0]["status"]["conditions"])
+        return nodes and any(c["type"] == "Ready" and c["status"] == "True" for c in nodes[0]["status"]["conditions"])
+
     wait_for("a Ready node", ready)
     print("     " + cluster.kubectl("get", "nodes").stdout.strip().replace("\n", "\n     "))
 
@@ -168,6 +172,7 @@ def run_pod(name, image, seconds=30):
             return http_get(address, 8000)[1] == "busybox says hello\n"
         except OSError:
             return False
+
     wait_for(f"{name} to answer", answers, 10)
 
 
@@ -198,14 +203,19 @@ def pulled_image():
 def failing_pods_report_a_reason():
     cluster.kubectl("run", "nowhere", "--image=127.0.0.1:5999/none:1")
     cluster.kubectl("run", "nocommand", "--image=local/busybox:1", "--command", "--", "/no/such/file")
-    cluster.kubectl("run", "huge", "--image=skiff/demo",
-                    '--overrides={"spec":{"containers":[{"name":"huge","image":"skiff/demo",'
-                    '"resources":{"requests":{"memory":"9Ti"}}}]}}')
+    cluster.kubectl(
+        "run",
+        "huge",
+        "--image=skiff/demo",
+        '--overrides={"spec":{"containers":[{"name":"huge","image":"skiff/demo",'
+        '"resources":{"requests":{"memory":"9Ti"}}}]}}',
+    )
 
     def reason(pod):
         statuses = cluster.json("get", "pod", pod)["status"].get("containerStatuses", [{}])
         state = statuses[0].get("state", {})
         return next(iter(state.values()), {}).get("reason", "")
+
     wait_for("ImagePullBackOff", lambda: reason("nowhere") in ("ErrImagePull", "ImagePullBackOff"))
     wait_for("a start error", lambda: reason("nocommand") in ("RunContainerError", "StartError", "CrashLoopBackOff"))
     wait_for("Insufficient memory", lambda: "Insufficient memory" in cluster.kubectl("describe", "pod", "huge").stdout)
@@ -235,6 +245,7 @@ def killed_under_load():
             if done.returncode == 0:
                 acknowledged.append(name)
             n += 1
+
     writers = [threading.Thread(daemon=True, target=write, args=(i,)) for i in range(4)]
     for thread in writers:
         thread.start()
@@ -284,8 +295,25 @@ def delete_everything():
     check(not left, f"mounts left: {left}")
 
 
-sys.exit(harness.run_steps("first minute", [
-    start_server, node_is_ready, apply_web, show_it, requests_spread, a_pod_reaches_its_service, scale,
-    rolling_update_loses_nothing, imported_image, pulled_image, failing_pods_report_a_reason, killed_under_load,
-    upgraded, delete_everything,
-], cluster))
+sys.exit(
+    harness.run_steps(
+        "first minute",
+        [
+            start_server,
+            node_is_ready,
+            apply_web,
+            show_it,
+            requests_spread,
+            a_pod_reaches_its_service,
+            scale,
+            rolling_update_loses_nothing,
+            imported_image,
+            pulled_image,
+            failing_pods_report_a_reason,
+            killed_under_load,
+            upgraded,
+            delete_everything,
+        ],
+        cluster,
+    )
+)

@@ -51,12 +51,19 @@ spec:
 
 def packages():
     """PostgreSQL and the libraries it may load, of what Debian would install on an empty machine."""
-    planned = subprocess.run(["apt-get", "-s", "-o", "Dir::State::status=/dev/null", "--no-install-recommends", "install",
-                              "postgresql"], capture_output=True, text=True)
+    planned = subprocess.run(
+        ["apt-get", "-s", "-o", "Dir::State::status=/dev/null", "--no-install-recommends", "install", "postgresql"],
+        capture_output=True,
+        text=True,
+    )
     names = re.findall(r"^Inst (\S+)", planned.stdout, re.MULTILINE)
     # Its compiler of queries is optional, and larger than the rest.
-    return [n for n in names if re.fullmatch(r"postgresql-(client-)?\d+|tzdata|zlib.*|lib.*", n)
-            and not re.match(r"lib(llvm|z3|perl|pam-mod|semanage|.*-perl$)", n)]
+    return [
+        n
+        for n in names
+        if re.fullmatch(r"postgresql-(client-)?\d+|tzdata|zlib.*|lib.*", n)
+        and not re.match(r"lib(llvm|z3|perl|pam-mod|semanage|.*-perl$)", n)
+    ]
 
 
 def fetch_postgres():
@@ -88,9 +95,11 @@ def files_of_ours():
     """A shell, an account to run as, and who may log in."""
     out = io.BytesIO(harness.busybox_rootfs())
     with tarfile.open(fileobj=out, mode="a") as tar:
-        for name, text in (("etc/passwd", f"root:x:0:0::/:/bin/sh\npostgres:x:{USER}:{USER}::/tmp:/bin/sh\n"),
-                           ("etc/group", f"root:x:0:\npostgres:x:{USER}:\n"),
-                           ("etc/hba.conf", "local all all trust\nhost all all all trust\n")):
+        for name, text in (
+            ("etc/passwd", f"root:x:0:0::/:/bin/sh\npostgres:x:{USER}:{USER}::/tmp:/bin/sh\n"),
+            ("etc/group", f"root:x:0:\npostgres:x:{USER}:\n"),
+            ("etc/hba.conf", "local all all trust\nhost all all all trust\n"),
+        ):
             info = tarfile.TarInfo(name)
             info.size = len(text)
             tar.addfile(info, io.BytesIO(text.encode()))
@@ -101,8 +110,13 @@ def make_image(path):
     packed = fetch_postgres().read_bytes()
     with tarfile.open(fileobj=io.BytesIO(packed)) as tar:
         tools = next(n for n in tar.getnames() if re.fullmatch(r"(\./)?usr/lib/postgresql/\d+/bin", n))
-    harness.docker_archive(path, "local/postgres:1", ["postgres"], layers=[packed, files_of_ours()],
-                           search=f"/{tools.removeprefix('./')}:/bin")
+    harness.docker_archive(
+        path,
+        "local/postgres:1",
+        ["postgres"],
+        layers=[packed, files_of_ours()],
+        search=f"/{tools.removeprefix('./')}:/bin",
+    )
 
 
 harness.fetch_kubectl()
@@ -148,9 +162,26 @@ def committed_rows_survive_that_everything_is_killed():
     inserts.write_text("insert into kept default values returning n;\n" * 20000)
     for _ in range(3):
         writer = subprocess.Popen(
-            [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(cluster.kubeconfig), "exec", "-i", "db-0", "--",
-             "psql", "-h", "/tmp", "-U", "postgres", "-Atq"], stdin=open(inserts), stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL, text=True)
+            [
+                str(harness.tools_dir() / "kubectl"),
+                "--kubeconfig",
+                str(cluster.kubeconfig),
+                "exec",
+                "-i",
+                "db-0",
+                "--",
+                "psql",
+                "-h",
+                "/tmp",
+                "-U",
+                "postgres",
+                "-Atq",
+            ],
+            stdin=open(inserts),
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            text=True,
+        )
         told = [int(writer.stdout.readline()) for _ in range(200)]
         for process in processes():
             try:
@@ -160,7 +191,7 @@ def committed_rows_survive_that_everything_is_killed():
         cluster.process.wait()
         writer.kill()
         rest = writer.communicate()[0]
-        told += map(int, rest[:rest.rfind("\n") + 1].split())  # the last line may be cut
+        told += map(int, rest[: rest.rfind("\n") + 1].split())  # the last line may be cut
         cluster.start()
         wait_for("the database", lambda: sql("select 1", ok=False).stdout == "1\n", 60)
         kept = set(map(int, sql("select n from kept").stdout.split()))
@@ -180,11 +211,23 @@ def another_pod_finds_the_data():
 def other_pods_reach_it_by_name():
     is_ready()
     # By its log: `run -i` loses what is said before it has attached. The name follows the readiness by a moment.
-    cluster.kubectl("run", "client", "--image=local/postgres:1", "--restart=Never", "--", "sh", "-c",
-                    """until psql -h db-0.db -U postgres -Atc "select 'reached'"; do sleep 0.2; done""")
+    cluster.kubectl(
+        "run",
+        "client",
+        "--image=local/postgres:1",
+        "--restart=Never",
+        "--",
+        "sh",
+        "-c",
+        """until psql -h db-0.db -U postgres -Atc "select 'reached'"; do sleep 0.2; done""",
+    )
     wait_for("its answer", lambda: "reached" in cluster.kubectl("logs", "client", ok=False).stdout, 60)
 
 
-STEPS = [a_database_runs_on_a_pvc, committed_rows_survive_that_everything_is_killed, another_pod_finds_the_data,
-         other_pods_reach_it_by_name]
+STEPS = [
+    a_database_runs_on_a_pvc,
+    committed_rows_survive_that_everything_is_killed,
+    another_pod_finds_the_data,
+    other_pods_reach_it_by_name,
+]
 raise SystemExit(harness.run_steps("postgres", STEPS, cluster))

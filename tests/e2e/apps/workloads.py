@@ -20,7 +20,8 @@ POD = f"""
       - {{name: c, image: "{IMAGE}", command: [sleep, "100000"]}}
 """
 
-LASTING = """
+LASTING = (
+    """
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: db}
@@ -28,14 +29,18 @@ spec:
   serviceName: db
   replicas: 3
   selector: {matchLabels: {app: db}}
-  template:""" + POD.replace("NAME", "db") + """
+  template:"""
+    + POD.replace("NAME", "db")
+    + """
 ---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {name: agent}
 spec:
   selector: {matchLabels: {app: agent}}
-  template:""" + POD.replace("NAME", "agent") + """
+  template:"""
+    + POD.replace("NAME", "agent")
+    + """
 ---
 apiVersion: v1
 kind: ReplicationController
@@ -43,7 +48,9 @@ metadata: {name: old}
 spec:
   replicas: 2
   selector: {app: old}
-  template:""" + POD.replace("NAME", "old")
+  template:"""
+    + POD.replace("NAME", "old")
+)
 
 JOB_POD = f"""
       spec:
@@ -52,14 +59,17 @@ JOB_POD = f"""
         containers: [{{name: c, image: "{IMAGE}", command: COMMAND}}]
 """
 
-JOBS = """
+JOBS = (
+    """
 apiVersion: batch/v1
 kind: Job
 metadata: {name: count}
 spec:
   completions: 8
   parallelism: 2
-  template:""" + JOB_POD.replace("COMMAND", "[sleep, '0.5']").replace("\n  ", "\n") + """
+  template:"""
+    + JOB_POD.replace("COMMAND", "[sleep, '0.5']").replace("\n  ", "\n")
+    + """
 ---
 apiVersion: batch/v1
 kind: Job
@@ -68,8 +78,9 @@ spec:
   completionMode: Indexed
   completions: 3
   parallelism: 3
-  template:""" + JOB_POD.replace(
-    "COMMAND", "[sh, -c, 'echo index $JOB_COMPLETION_INDEX on $(hostname)']").replace("\n  ", "\n") + """
+  template:"""
+    + JOB_POD.replace("COMMAND", "[sh, -c, 'echo index $JOB_COMPLETION_INDEX on $(hostname)']").replace("\n  ", "\n")
+    + """
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -78,7 +89,9 @@ spec:
   schedule: "* * * * *"
   jobTemplate:
     spec:
-      template:""" + JOB_POD.replace("COMMAND", "['true']").replace("\n  ", "\n    ")
+      template:"""
+    + JOB_POD.replace("COMMAND", "['true']").replace("\n  ", "\n    ")
+)
 
 
 def pods(selector):
@@ -98,7 +111,9 @@ def start_server():
     archive = cluster.data / "busybox.tar"
     harness.docker_archive(archive, IMAGE, ["sleep", "1"])
     cluster.image("import", str(archive))
-    wait_for("the service account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0)
+    wait_for(
+        "the service account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0
+    )
 
 
 def one_of_each():
@@ -115,8 +130,9 @@ def killed_in_the_middle():
     before = uids("app=agent")
     cluster.kubectl("apply", "-f", "-", stdin=JOBS)
     cluster.kubectl("set", "env", "statefulset/db", "GENERATION=2")
-    wait_for("some of the job's pods", lambda: any(
-        p["status"].get("phase") == "Succeeded" for p in pods("job-name=count")))
+    wait_for(
+        "some of the job's pods", lambda: any(p["status"].get("phase") == "Succeeded" for p in pods("job-name=count"))
+    )
     cluster.kill()
     cluster.start()
     cluster.kubectl("wait", "--for=condition=complete", "job/count", "job/map", "--timeout=60s")
@@ -141,6 +157,7 @@ def schedules_keep_running():
     def done():
         jobs = [j for j in cluster.json("get", "jobs")["items"] if j["metadata"]["name"].startswith("tick-")]
         return [j for j in jobs if j["status"].get("succeeded") == 1]
+
     wait_for("a run", done, 75, 0.5)
     cluster.kubectl("patch", "cronjob", "tick", "-p", '{"spec": {"suspend": true}}')
     cluster.kubectl("create", "job", "by-hand", "--from=cronjob/tick")
@@ -167,7 +184,18 @@ def nothing_is_left():
     wait_for("no revisions", lambda: not cluster.json("get", "controllerrevisions")["items"], 30)
 
 
-sys.exit(harness.run_steps("workloads", [
-    start_server, one_of_each, killed_in_the_middle, indexes_have_names, undone_and_scaled, schedules_keep_running,
-    nothing_is_left,
-], cluster))
+sys.exit(
+    harness.run_steps(
+        "workloads",
+        [
+            start_server,
+            one_of_each,
+            killed_in_the_middle,
+            indexes_have_names,
+            undone_and_scaled,
+            schedules_keep_running,
+            nothing_is_left,
+        ],
+        cluster,
+    )
+)

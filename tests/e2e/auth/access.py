@@ -27,10 +27,39 @@ class Provider:
     def __init__(self, directory):
         self.directory = directory
         self.key, self.certificate = directory / "idp.key", directory / "idp.pem"
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", self.key, "-out", self.certificate, "-days", "1",
-                        "-subj", "/CN=127.0.0.1", "-addext", "subjectAltName=IP:127.0.0.1"], check=True, capture_output=True)
-        modulus = subprocess.run(["openssl", "rsa", "-in", self.key, "-noout", "-modulus"], check=True, capture_output=True, text=True).stdout
-        self.jwk = {"kty": "RSA", "use": "sig", "kid": "one", "alg": "RS256", "e": "AQAB", "n": b64(bytes.fromhex(modulus.strip().split("=")[1]))}
+        subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "rsa:2048",
+                "-nodes",
+                "-keyout",
+                self.key,
+                "-out",
+                self.certificate,
+                "-days",
+                "1",
+                "-subj",
+                "/CN=127.0.0.1",
+                "-addext",
+                "subjectAltName=IP:127.0.0.1",
+            ],
+            check=True,
+            capture_output=True,
+        )
+        modulus = subprocess.run(
+            ["openssl", "rsa", "-in", self.key, "-noout", "-modulus"], check=True, capture_output=True, text=True
+        ).stdout
+        self.jwk = {
+            "kty": "RSA",
+            "use": "sig",
+            "kid": "one",
+            "alg": "RS256",
+            "e": "AQAB",
+            "n": b64(bytes.fromhex(modulus.strip().split("=")[1])),
+        }
         outer = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -66,23 +95,46 @@ class Provider:
         spec = review["spec"]
         if review["kind"] == "TokenReview":
             known = spec["token"] == "opaque"
-            return {"authenticated": known, "user": {"username": "olga", "groups": ["webhook"]}} if known else {"authenticated": False}
+            return (
+                {"authenticated": known, "user": {"username": "olga", "groups": ["webhook"]}}
+                if known
+                else {"authenticated": False}
+            )
         resource = spec.get("resourceAttributes", {}).get("resource")
-        return {"allowed": spec["user"] == "olga" and resource == "nodes", "denied": resource == "secrets", "reason": "says the webhook"}
+        return {
+            "allowed": spec["user"] == "olga" and resource == "nodes",
+            "denied": resource == "secrets",
+            "reason": "says the webhook",
+        }
 
     def kubeconfig(self):
         path = self.directory / "webhook.yaml"
-        path.write_text(json.dumps({
-            "apiVersion": "v1", "kind": "Config", "current-context": "a", "users": [{"name": "a", "user": {}}],
-            "clusters": [{"name": "a", "cluster": {"server": self.url + "/review", "certificate-authority": str(self.certificate)}}],
-            "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}]}))
+        path.write_text(
+            json.dumps(
+                {
+                    "apiVersion": "v1",
+                    "kind": "Config",
+                    "current-context": "a",
+                    "users": [{"name": "a", "user": {}}],
+                    "clusters": [
+                        {
+                            "name": "a",
+                            "cluster": {"server": self.url + "/review", "certificate-authority": str(self.certificate)},
+                        }
+                    ],
+                    "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
+                }
+            )
+        )
         return path
 
     def token(self, **claims):
         now = int(time.time())
         body = {"iss": self.url, "aud": "kubernetes", "exp": now + 600, "iat": now, **claims}
         message = b64(json.dumps({"alg": "RS256", "kid": "one"}).encode()) + "." + b64(json.dumps(body).encode())
-        signature = subprocess.run(["openssl", "dgst", "-sha256", "-sign", self.key], input=message.encode(), check=True, capture_output=True).stdout
+        signature = subprocess.run(
+            ["openssl", "dgst", "-sha256", "-sign", self.key], input=message.encode(), check=True, capture_output=True
+        ).stdout
         return message + "." + b64(signature)
 
 
@@ -90,12 +142,32 @@ class Test:
     def __init__(self):
         self.provider = Provider(pathlib.Path(tempfile.mkdtemp(prefix="skiff-idp-")))
         webhook = str(self.provider.kubeconfig())
-        self.cluster = Cluster(flags=[
-            "--disable", "kubelet,network,proxy,dns", "--oidc-issuer-url", self.provider.url, "--oidc-client-id", "kubernetes",
-            "--oidc-ca-file", str(self.provider.certificate), "--oidc-username-prefix", "oidc:", "--oidc-groups-claim", "groups",
-            "--authentication-token-webhook-config-file", webhook, "--authentication-token-webhook-version", "v1",
-            "--authorization-mode", "Node,RBAC,Webhook", "--authorization-webhook-config-file", webhook,
-            "--authorization-webhook-version", "v1"])
+        self.cluster = Cluster(
+            flags=[
+                "--disable",
+                "kubelet,network,proxy,dns",
+                "--oidc-issuer-url",
+                self.provider.url,
+                "--oidc-client-id",
+                "kubernetes",
+                "--oidc-ca-file",
+                str(self.provider.certificate),
+                "--oidc-username-prefix",
+                "oidc:",
+                "--oidc-groups-claim",
+                "groups",
+                "--authentication-token-webhook-config-file",
+                webhook,
+                "--authentication-token-webhook-version",
+                "v1",
+                "--authorization-mode",
+                "Node,RBAC,Webhook",
+                "--authorization-webhook-config-file",
+                webhook,
+                "--authorization-webhook-version",
+                "v1",
+            ]
+        )
         self.audit = self.cluster.data / "audit" / "audit.log"
 
     def as_token(self, token, *args):
@@ -104,16 +176,29 @@ class Test:
         config["users"][0]["user"] = {"token": token}
         path = self.cluster.data / "token.yaml"
         path.write_text(json.dumps(config))
-        return subprocess.run([str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(path), *args], capture_output=True, text=True, timeout=60)
+        return subprocess.run(
+            [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(path), *args],
+            capture_output=True,
+            text=True,
+            timeout=60,
+        )
 
     def somebody_gets_a_kubeconfig_with_a_role(self):
         self.cluster.start()
-        made = self.cluster.skiff_command("user", "add", "jane", "--role", "view", "--namespace", "default", "--data-dir", str(self.cluster.data))
+        made = self.cluster.skiff_command(
+            "user", "add", "jane", "--role", "view", "--namespace", "default", "--data-dir", str(self.cluster.data)
+        )
         path = self.cluster.data / "jane.yaml"
         path.write_text(made.stdout)
 
         def jane(*args):
-            return subprocess.run([str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(path), *args], capture_output=True, text=True, timeout=60)
+            return subprocess.run(
+                [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(path), *args],
+                capture_output=True,
+                text=True,
+                timeout=60,
+            )
+
         check(jane("get", "configmaps").returncode == 0, "jane reads her namespace")
         refused = jane("delete", "configmap", "kube-root-ca.crt").stderr
         check("cannot delete" in refused, refused)
@@ -124,7 +209,12 @@ class Test:
         shown = self.as_token(token, "auth", "whoami", "-o", "json")
         user = json.loads(shown.stdout)["status"]["userInfo"]
         check(user["username"] == "oidc:17" and "dev" in user["groups"], shown.stdout)
-        for bad in (self.provider.token(sub="17", aud="other"), self.provider.token(sub="17", exp=1), token[:-8] + "AAAAAAAA", "nonsense"):
+        for bad in (
+            self.provider.token(sub="17", aud="other"),
+            self.provider.token(sub="17", exp=1),
+            token[:-8] + "AAAAAAAA",
+            "nonsense",
+        ):
             check(self.as_token(bad, "auth", "whoami").returncode != 0, "a bad token is refused")
 
     def webhooks_are_asked(self):
@@ -144,12 +234,17 @@ class Test:
 
         def events():
             text = self.audit.read_text() if self.audit.exists() else ""
-            return [json.loads(line) for line in text[:text.rfind("\n") + 1].splitlines()]  # the last may be half written
+            return [
+                json.loads(line) for line in text[: text.rfind("\n") + 1].splitlines()
+            ]  # the last may be half written
 
         def noted():
-            made = [e for e in events() if e["verb"] == "create" and e.get("objectRef", {}).get("resource") == "configmaps"]
+            made = [
+                e for e in events() if e["verb"] == "create" and e.get("objectRef", {}).get("resource") == "configmaps"
+            ]
             read = [e for e in events() if e["verb"] == "list" and e.get("objectRef", {}).get("resource") == "secrets"]
             return made and read and made[0]
+
         event = wait_for("both events", noted)
         check(event["stage"] == "ResponseComplete" and event["responseStatus"]["code"] == 201, json.dumps(event))
         check(event["annotations"]["authorization.k8s.io/decision"] == "allow", json.dumps(event))
@@ -159,28 +254,61 @@ class Test:
 
     def the_benchmark_holds(self):
         shown = self.cluster.skiff_command("check", "security", "--data-dir", str(self.cluster.data), ok=False)
-        check(shown.returncode == 0 and "FAIL" not in shown.stdout and "Secrets are encrypted" in shown.stdout, shown.stdout + shown.stderr)
+        check(
+            shown.returncode == 0 and "FAIL" not in shown.stdout and "Secrets are encrypted" in shown.stdout,
+            shown.stdout + shown.stderr,
+        )
 
     def the_same_by_files(self):
         self.cluster.stop()
         rules = self.cluster.data / "authentication.yaml"
-        rules.write_text(json.dumps({
-            "apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration", "jwt": [{
-                "issuer": {"url": self.provider.url, "audiences": ["kubernetes"], "certificateAuthority": self.provider.certificate.read_text()},
-                "claimMappings": {"username": {"expression": "'cel:' + claims.sub"}},
-                "userValidationRules": [{"expression": "!user.username.endsWith('0')", "message": "no zeros"}]}]}))
+        rules.write_text(
+            json.dumps(
+                {
+                    "apiVersion": "apiserver.config.k8s.io/v1",
+                    "kind": "AuthenticationConfiguration",
+                    "jwt": [
+                        {
+                            "issuer": {
+                                "url": self.provider.url,
+                                "audiences": ["kubernetes"],
+                                "certificateAuthority": self.provider.certificate.read_text(),
+                            },
+                            "claimMappings": {"username": {"expression": "'cel:' + claims.sub"}},
+                            "userValidationRules": [
+                                {"expression": "!user.username.endsWith('0')", "message": "no zeros"}
+                            ],
+                        }
+                    ],
+                }
+            )
+        )
         policy = self.cluster.data / "policy.yaml"
-        policy.write_text("apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n- level: RequestResponse\n  resources: [{group: '', resources: [configmaps]}]\n")
-        self.cluster.flags = ["--disable", "kubelet,network,proxy,dns", "--authentication-config", str(rules), "--audit-policy-file", str(policy),
-                              "--audit-log-path", str(self.cluster.data / "second.log")]
+        policy.write_text(
+            "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n- level: RequestResponse\n  resources: [{group: '', resources: [configmaps]}]\n"
+        )
+        self.cluster.flags = [
+            "--disable",
+            "kubelet,network,proxy,dns",
+            "--authentication-config",
+            str(rules),
+            "--audit-policy-file",
+            str(policy),
+            "--audit-log-path",
+            str(self.cluster.data / "second.log"),
+        ]
         self.audit = self.cluster.data / "second.log"
         self.cluster.start()
         shown = self.as_token(self.provider.token(sub="17"), "auth", "whoami").stdout
         check("cel:17" in shown, shown)
         check(self.as_token(self.provider.token(sub="10"), "auth", "whoami").returncode != 0, "a rule refuses him")
         self.cluster.kubectl("create", "configmap", "whole", "--from-literal=a=b")
-        wait_for("the whole request", lambda: self.audit.exists() and '"requestObject":{' in self.audit.read_text()
-                 and '"responseObject":{' in self.audit.read_text())
+        wait_for(
+            "the whole request",
+            lambda: self.audit.exists()
+            and '"requestObject":{' in self.audit.read_text()
+            and '"responseObject":{' in self.audit.read_text(),
+        )
 
 
 def main():
@@ -188,9 +316,18 @@ def main():
     harness.enter_namespace()
     test = Test()
     atexit.register(shutil.rmtree, test.provider.directory, ignore_errors=True)
-    return harness.run_steps("access", [
-        test.somebody_gets_a_kubeconfig_with_a_role, test.tokens_of_a_provider_count, test.webhooks_are_asked,
-        test.what_happened_is_noted, test.the_benchmark_holds, test.the_same_by_files], test.cluster)
+    return harness.run_steps(
+        "access",
+        [
+            test.somebody_gets_a_kubeconfig_with_a_role,
+            test.tokens_of_a_provider_count,
+            test.webhooks_are_asked,
+            test.what_happened_is_noted,
+            test.the_benchmark_holds,
+            test.the_same_by_files,
+        ],
+        test.cluster,
+    )
 
 
 sys.exit(main())

@@ -45,12 +45,24 @@ def amplified(stream):
 FLOODS = {
     "hpack": ((API, KUBELET, INGRESS), 20, http2(amplified)),
     "tiny_fields": ((API, INGRESS), 12, http2(lambda s: frame(HEADERS, END_HEADERS, s, POST + LENGTH + b"\x90" * 900))),
-    "continuation": ((API,), 600, http2(lambda s: frame(HEADERS, 0, s, POST + LARGE_FIELD) + frame(CONTINUATION, 0, s, b"\xbe" * 60), 1)),
-    "http2_bodies": ((KUBELET,), 200, http2(lambda s: frame(HEADERS, END_HEADERS, s, POST) + frame(DATA, 0, s, bytes(16000)) * 3, 18)),
+    "continuation": (
+        (API,),
+        600,
+        http2(lambda s: frame(HEADERS, 0, s, POST + LARGE_FIELD) + frame(CONTINUATION, 0, s, b"\xbe" * 60), 1),
+    ),
+    "http2_bodies": (
+        (KUBELET,),
+        200,
+        http2(lambda s: frame(HEADERS, END_HEADERS, s, POST) + frame(DATA, 0, s, bytes(16000)) * 3, 18),
+    ),
     "zero_window": ((API, KUBELET), 30, http2(lambda s: frame(HEADERS, END_HEADERS | END_STREAM, s, POST))),
     "rapid_reset": ((API,), 20, http2(lambda s: amplified(s) + frame(RST_STREAM, 0, s, struct.pack(">I", 8)), 900)),
     "unfinished_heads": ((API,), 600, HEAD + b"X: " + b"v" * 250_000),
-    "query_parameters": ((API, INGRESS), 250, b"POST /?" + b"a&" * 30_000 + b" HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\n"),
+    "query_parameters": (
+        (API, INGRESS),
+        250,
+        b"POST /?" + b"a&" * 30_000 + b" HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\n",
+    ),
     "bodies": ((API,), 60, HEAD + b"Content-Length: 3000000\r\n\r\n" + bytes(2_900_000)),
     "chunked_bodies": ((KUBELET,), 60, HEAD + b"Transfer-Encoding: chunked\r\n\r\n2d0000\r\n" + bytes(2_900_000)),
     "tls_hellos": ((API,), 1500, b"\x16\x03\x01\x00\x04\x01\x02\x00\x00"),  # announces 128 KiB
@@ -82,8 +94,11 @@ def main():
         return http.client.HTTPSConnection("127.0.0.1", port, timeout=30, context=http1)
 
     def served(connection):
-        method, path, body, status = {API: ("POST", "/api/v1/namespaces/default/configmaps?dryRun=All", large, 201),
-                                      KUBELET: ("GET", "/healthz", None, 200), INGRESS: ("GET", "/", None, 404)}[connection.port]
+        method, path, body, status = {
+            API: ("POST", "/api/v1/namespaces/default/configmaps?dryRun=All", large, 201),
+            KUBELET: ("GET", "/healthz", None, 200),
+            INGRESS: ("GET", "/", None, 404),
+        }[connection.port]
         try:
             connection.request(method, path, body, headers)
             response = connection.getresponse()
@@ -95,7 +110,9 @@ def main():
     def start():
         cluster.start()
         cluster.kubectl("create", "serviceaccount", "client")
-        cluster.kubectl("create", "clusterrolebinding", "client", "--clusterrole=cluster-admin", "--serviceaccount=default:client")
+        cluster.kubectl(
+            "create", "clusterrolebinding", "client", "--clusterrole=cluster-admin", "--serviceaccount=default:client"
+        )
         cluster.kubectl("create", "ingress", "web", "--rule=web.example/*=web:80")
         headers["Authorization"] = "Bearer " + cluster.kubectl("create", "token", "client").stdout.strip()
         for port in (API, KUBELET, INGRESS):
@@ -116,7 +133,9 @@ def main():
                 client = sockets.enter_context(socket.create_connection(("127.0.0.1", port), 30))
                 with contextlib.suppress(ConnectionError, ssl.SSLError):  # the server may close it at any time
                     if port != INGRESS and not payload.startswith(b"\x16"):
-                        client = sockets.enter_context((h2 if payload.startswith(b"PRI") else http1).wrap_socket(client))
+                        client = sockets.enter_context(
+                            (h2 if payload.startswith(b"PRI") else http1).wrap_socket(client)
+                        )
                     client.sendall(payload)
                 check_memory()
             cluster.kubectl("get", "--raw=/api")
@@ -127,10 +146,21 @@ def main():
     def websockets_survive_a_flood():
         subprocess.run(["ip", "address", "add", BACKEND, "dev", "lo"], check=True)
         cluster.kubectl("create", "service", "clusterip", "web", "--tcp=80")
-        cluster.kubectl("create", "-f", "-", stdin=json.dumps({
-            "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
-            "metadata": {"name": "web", "labels": {"kubernetes.io/service-name": "web"}},
-            "ports": [{"name": "80", "port": 8080}], "endpoints": [{"addresses": [BACKEND]}]}))
+        cluster.kubectl(
+            "create",
+            "-f",
+            "-",
+            stdin=json.dumps(
+                {
+                    "apiVersion": "discovery.k8s.io/v1",
+                    "kind": "EndpointSlice",
+                    "addressType": "IPv4",
+                    "metadata": {"name": "web", "labels": {"kubernetes.io/service-name": "web"}},
+                    "ports": [{"name": "80", "port": 8080}],
+                    "endpoints": [{"addresses": [BACKEND]}],
+                }
+            ),
+        )
         upgrade = b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
         with contextlib.ExitStack() as sockets:
             listener = sockets.enter_context(socket.create_server((BACKEND, 8080)))
@@ -178,10 +208,16 @@ def main():
                 backend.sendall(b"1\r\nx\r\n")
                 check(b"x" in client.recv(4096), "an idle stream was closed")
 
-    steps = [named(f"{name}_{port}", lambda args=(port, count, payload): flood(*args))
-             for name, (ports, count, payload) in FLOODS.items() for port in ports]
-    return run_steps("anonymous_memory", [start, *steps, websockets_survive_a_flood, many_event_streams,
-                                          many_clients_authenticate_late], cluster)
+    steps = [
+        named(f"{name}_{port}", lambda args=(port, count, payload): flood(*args))
+        for name, (ports, count, payload) in FLOODS.items()
+        for port in ports
+    ]
+    return run_steps(
+        "anonymous_memory",
+        [start, *steps, websockets_survive_a_flood, many_event_streams, many_clients_authenticate_late],
+        cluster,
+    )
 
 
 if __name__ == "__main__":

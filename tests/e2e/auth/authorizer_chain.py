@@ -19,6 +19,7 @@ HISTORY = "/skiff/v1/history?namespace=default"
 
 class Webhook(http.server.BaseHTTPRequestHandler):
     """Allows alice, who has no role. Of the cluster admins, denies bob everything, dave some requests and carol nothing."""
+
     users = set()
     attributes = {}  # of alice's latest review for each resource
 
@@ -28,8 +29,11 @@ class Webhook(http.server.BaseHTTPRequestHandler):
         self.users.add(user)
         if user == "alice":
             self.attributes[attributes.get("resource")] = attributes
-        restricted = (attributes.get("resource") in ("secrets", "signers") or attributes.get("subresource") == "binding"
-                      or (attributes.get("verb"), attributes.get("resource")) == ("create", "serviceaccounts"))
+        restricted = (
+            attributes.get("resource") in ("secrets", "signers")
+            or attributes.get("subresource") == "binding"
+            or (attributes.get("verb"), attributes.get("resource")) == ("create", "serviceaccounts")
+        )
         denied = user in ("bob", "system:node:denied") or (user == "dave" and restricted)
         body = json.dumps({**review, "status": {"allowed": user == "alice", "denied": denied}}).encode()
         self.send_response(200)
@@ -46,7 +50,9 @@ def named(name, **fields):
 
 
 def binding(name, kind, role, *users):
-    return named(name, roleRef={"kind": kind, "name": role}, subjects=[{"kind": "User", "name": user} for user in users])
+    return named(
+        name, roleRef={"kind": kind, "name": role}, subjects=[{"kind": "User", "name": user} for user in users]
+    )
 
 
 def as_node(name):
@@ -62,54 +68,104 @@ class Test:
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Webhook)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.kubeconfig = self.cluster.data / "webhook.json"
-        self.kubeconfig.write_text(json.dumps({
-            "apiVersion": "v1", "kind": "Config", "current-context": "a", "users": [{"name": "a", "user": {}}],
-            "clusters": [{"name": "a", "cluster": {"server": f"http://127.0.0.1:{server.server_port}/review"}}],
-            "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}]}))
+        self.kubeconfig.write_text(
+            json.dumps(
+                {
+                    "apiVersion": "v1",
+                    "kind": "Config",
+                    "current-context": "a",
+                    "users": [{"name": "a", "user": {}}],
+                    "clusters": [{"name": "a", "cluster": {"server": f"http://127.0.0.1:{server.server_port}/review"}}],
+                    "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
+                }
+            )
+        )
 
     def restart(self, modes):
         self.cluster.stop()
         self.cluster.flags = self.flags + ["--authorization-mode", modes]
         if "Webhook" in modes:
-            self.cluster.flags += ["--authorization-webhook-config-file", str(self.kubeconfig),
-                                   "--authorization-webhook-cache-unauthorized-ttl", "0s"]
+            self.cluster.flags += [
+                "--authorization-webhook-config-file",
+                str(self.kubeconfig),
+                "--authorization-webhook-cache-unauthorized-ttl",
+                "0s",
+            ]
         self.cluster.start()
 
     def start(self):
         self.restart("Node,Webhook,RBAC")
-        self.expect(201, "POST", RBAC + "/clusterrolebindings", binding("admins", "ClusterRole", "cluster-admin", "bob", "carol", "dave"))
+        self.expect(
+            201,
+            "POST",
+            RBAC + "/clusterrolebindings",
+            binding("admins", "ClusterRole", "cluster-admin", "bob", "carol", "dave"),
+        )
         for name in "one", "two":
             self.expect(201, "POST", CORE + "/secrets", named(name))
-        for user, rule in (("reader", {"resources": ["*"], "verbs": ["get", "list"]}),
-                           ("narrow", {"resources": ["secrets/history", "pods/exec"], "verbs": ["*"], "resourceNames": ["one"]})):
-            self.expect(201, "POST", RBAC + "/namespaces/default/roles", named(user, rules=[{"apiGroups": ["*"], **rule}]))
+        for user, rule in (
+            ("reader", {"resources": ["*"], "verbs": ["get", "list"]}),
+            ("narrow", {"resources": ["secrets/history", "pods/exec"], "verbs": ["*"], "resourceNames": ["one"]}),
+        ):
+            self.expect(
+                201, "POST", RBAC + "/namespaces/default/roles", named(user, rules=[{"apiGroups": ["*"], **rule}])
+            )
             self.expect(201, "POST", RBAC + "/namespaces/default/rolebindings", binding(user, "Role", user, user))
 
     def webhook_precedes_rbac(self):
         for user, status in ("alice", 200), ("bob", 403), ("carol", 200):
             self.expect(status, "GET", CORE + "/secrets", user=user)
         self.expect(200, "GET", "/api/v1/nodes", headers=as_node("denied"))
-        self.expect(200, "GET", CORE + "/secrets", headers={"Impersonate-User": "bob", "Impersonate-Group": "system:masters"})
+        self.expect(
+            200, "GET", CORE + "/secrets", headers={"Impersonate-User": "bob", "Impersonate-Group": "system:masters"}
+        )
         wait_for("a review of an in-process controller", lambda: "system:kube-controller-manager" in Webhook.users)
 
     def webhook_receives_selectors(self):
-        labels = [{"key": "a", "operator": "In", "values": ["b"]}, {"key": "c", "operator": "NotIn", "values": ["d", "e"]},
-                  {"key": "f", "operator": "DoesNotExist"}]
+        labels = [
+            {"key": "a", "operator": "In", "values": ["b"]},
+            {"key": "c", "operator": "NotIn", "values": ["d", "e"]},
+            {"key": "f", "operator": "DoesNotExist"},
+        ]
         fields = [{"key": "metadata.name", "operator": "NotIn", "values": ["x"]}]
         query = "?labelSelector=a=b,c+notin+(d,e),!f&fieldSelector=metadata.name!=x"
         self.expect(200, "GET", CORE + "/pods" + query, user="alice")
         self.expect(200, "DELETE", CORE + "/limitranges" + query, user="alice")
-        self.expect(201, "POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", {"spec": {"user": "alice", "resourceAttributes": {
-            "verb": "watch", "resource": "services", "labelSelector": {"requirements": labels}, "fieldSelector": {"requirements": fields}}}})
+        self.expect(
+            201,
+            "POST",
+            "/apis/authorization.k8s.io/v1/subjectaccessreviews",
+            {
+                "spec": {
+                    "user": "alice",
+                    "resourceAttributes": {
+                        "verb": "watch",
+                        "resource": "services",
+                        "labelSelector": {"requirements": labels},
+                        "fieldSelector": {"requirements": fields},
+                    },
+                }
+            },
+        )
         for resource in "pods", "limitranges", "services":
             got = Webhook.attributes[resource]
-            check((got.get("labelSelector"), got.get("fieldSelector")) == ({"requirements": labels}, {"requirements": fields}), got)
+            check(
+                (got.get("labelSelector"), got.get("fieldSelector"))
+                == ({"requirements": labels}, {"requirements": fields}),
+                got,
+            )
         self.expect(404, "GET", CORE + "/pods/absent" + query, user="alice")  # a get ignores selectors
         check("labelSelector" not in Webhook.attributes["pods"], Webhook.attributes["pods"])
 
     def impersonation(self):
         for user, status in ("alice", 200), ("bob", 403):
-            self.expect(status, "GET", CORE + "/secrets", user=user, headers={"Impersonate-User": "carol", "Impersonate-Group": "g"})
+            self.expect(
+                status,
+                "GET",
+                CORE + "/secrets",
+                user=user,
+                headers={"Impersonate-User": "carol", "Impersonate-Group": "g"},
+            )
 
     def streams(self):
         for subresource in "exec", "attach", "portforward":
@@ -119,20 +175,50 @@ class Test:
     def escalate_and_bind(self):
         role = named("all", rules=[{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}])
         self.expect(201, "POST", RBAC + "/clusterroles", role, user="alice")
-        self.expect(201, "POST", RBAC + "/clusterrolebindings", binding("all", "ClusterRole", "all", "other"), user="alice")
+        self.expect(
+            201, "POST", RBAC + "/clusterrolebindings", binding("all", "ClusterRole", "all", "other"), user="alice"
+        )
 
     def create_by_apply(self):
         for user, status in ("dave", 403), ("alice", 201):
-            self.expect(status, "PATCH", CORE + "/serviceaccounts/new?fieldManager=test", named("new", apiVersion="v1", kind="ServiceAccount"),
-                        user=user, headers={"Content-Type": "application/apply-patch+yaml"})
+            self.expect(
+                status,
+                "PATCH",
+                CORE + "/serviceaccounts/new?fieldManager=test",
+                named("new", apiVersion="v1", kind="ServiceAccount"),
+                user=user,
+                headers={"Content-Type": "application/apply-patch+yaml"},
+            )
 
     def certificate_approval(self):
-        pem = subprocess.run(["openssl", "req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout",
-                              self.cluster.data / "csr.key", "-subj", "/CN=a/O=skiff:servers"], check=True, capture_output=True).stdout
+        pem = subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-new",
+                "-newkey",
+                "ec",
+                "-pkeyopt",
+                "ec_paramgen_curve:P-256",
+                "-nodes",
+                "-keyout",
+                self.cluster.data / "csr.key",
+                "-subj",
+                "/CN=a/O=skiff:servers",
+            ],
+            check=True,
+            capture_output=True,
+        ).stdout
         spec = {"request": base64.b64encode(pem).decode(), "signerName": "example.com/a", "usages": ["client auth"]}
         self.expect(201, "POST", CSRS, named("a", spec=spec))
         for user, status in ("dave", 403), ("alice", 200):
-            self.expect(status, "PATCH", CSRS + "/a/approval", {"status": {"conditions": [{"type": "Approved", "status": "True"}]}}, user=user)
+            self.expect(
+                status,
+                "PATCH",
+                CSRS + "/a/approval",
+                {"status": {"conditions": [{"type": "Approved", "status": "True"}]}},
+                user=user,
+            )
         self.expect(403, "POST", CSRS, named("b", spec={**spec, "signerName": "kubernetes.io/kube-apiserver-client"}))
 
     def resource_claim_status(self):
@@ -144,19 +230,46 @@ class Test:
     def cel_authorizer(self):
         group = "/apis/admissionregistration.k8s.io/v1"
         rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
-        self.expect(201, "POST", group + "/validatingadmissionpolicies", named("a", spec={
-            "matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "variables.watch && variables.get"}],
-            "variables": [{"name": verb, "expression": f"authorizer.group('').resource('secrets').check('{verb}').allowed()"}
-                          for verb in ("watch", "get")]}))
-        self.expect(201, "POST", group + "/validatingadmissionpolicybindings", named("a", spec={"policyName": "a", "validationActions": ["Deny"]}))
+        self.expect(
+            201,
+            "POST",
+            group + "/validatingadmissionpolicies",
+            named(
+                "a",
+                spec={
+                    "matchConstraints": {"resourceRules": [rule]},
+                    "validations": [{"expression": "variables.watch && variables.get"}],
+                    "variables": [
+                        {
+                            "name": verb,
+                            "expression": f"authorizer.group('').resource('secrets').check('{verb}').allowed()",
+                        }
+                        for verb in ("watch", "get")
+                    ],
+                },
+            ),
+        )
+        self.expect(
+            201,
+            "POST",
+            group + "/validatingadmissionpolicybindings",
+            named("a", spec={"policyName": "a", "validationActions": ["Deny"]}),
+        )
         for user, status in ("dave", 422), ("alice", 201), ("carol", 201):
             self.expect(status, "POST", CORE + "/configmaps", named(user), user=user)
 
     def reviews(self):
         group = "/apis/authorization.k8s.io/v1"
-        review = self.expect(201, "POST", group + "/subjectaccessreviews", {"spec": {"user": "bob", "resourceAttributes": {"verb": "get"}}})
+        review = self.expect(
+            201,
+            "POST",
+            group + "/subjectaccessreviews",
+            {"spec": {"user": "bob", "resourceAttributes": {"verb": "get"}}},
+        )
         check(review["status"] == {"allowed": False, "denied": True}, review)
-        review = self.expect(201, "POST", group + "/selfsubjectrulesreviews", {"spec": {"namespace": "default"}}, user="dave")
+        review = self.expect(
+            201, "POST", group + "/selfsubjectrulesreviews", {"spec": {"namespace": "default"}}, user="dave"
+        )
         check(review["status"]["incomplete"], review)
 
     def skiff_endpoints(self):
@@ -166,8 +279,12 @@ class Test:
         self.expect(403, "DELETE", "/skiff/v1/servers/a", user="bob")
 
     def exports_require_reading_everything(self):
-        self.expect(201, "POST", RBAC + "/clusterroles", named("urls", rules=[{"nonResourceURLs": ["*"], "verbs": ["get"]}]))
-        self.expect(201, "POST", RBAC + "/clusterrolebindings", binding("urls", "ClusterRole", "urls", "monitor", "reader"))
+        self.expect(
+            201, "POST", RBAC + "/clusterroles", named("urls", rules=[{"nonResourceURLs": ["*"], "verbs": ["get"]}])
+        )
+        self.expect(
+            201, "POST", RBAC + "/clusterrolebindings", binding("urls", "ClusterRole", "urls", "monitor", "reader")
+        )
         for user in "monitor", "reader", "dave":
             for path in "state", "state?revision=1", "snapshot", "tunnel":
                 self.expect(403, "GET", "/skiff/v1/" + path, user=user)
@@ -180,7 +297,11 @@ class Test:
             check("roles" in resources and ("secrets" in resources) == visible, f"{user}: {resources}")
 
     def history_of_cluster_scoped_resources(self):
-        for query in "resource=nodes", "resource=namespaces&name=kube-system", "group=rbac.authorization.k8s.io&resource=clusterrolebindings":
+        for query in (
+            "resource=nodes",
+            "resource=namespaces&name=kube-system",
+            "group=rbac.authorization.k8s.io&resource=clusterrolebindings",
+        ):
             self.expect(403, "GET", f"{HISTORY}&{query}", user="reader")
 
     def history_with_a_selector(self):
@@ -194,8 +315,12 @@ class Test:
         self.expect(400, "GET", HISTORY + "&name=x&after=999999", user="reader")
 
     def other_orders(self):
-        for modes, bob, carol, node in (("Node,Webhook", 403, 403, 200), ("RBAC,Webhook,Node", 200, 200, 403),
-                                        ("AlwaysDeny,RBAC", 200, 200, 403), ("Webhook,AlwaysAllow", 403, 200, 403)):
+        for modes, bob, carol, node in (
+            ("Node,Webhook", 403, 403, 200),
+            ("RBAC,Webhook,Node", 200, 200, 403),
+            ("AlwaysDeny,RBAC", 200, 200, 403),
+            ("Webhook,AlwaysAllow", 403, 200, 403),
+        ):
             self.restart(modes)
             self.expect(bob, "GET", "/api/v1/nodes", user="bob")
             self.expect(carol, "GET", "/api/v1/nodes", user="carol")
@@ -206,13 +331,31 @@ def main():
     harness.fetch_kubectl()
     harness.enter_namespace()
     test = Test()
-    return harness.run_steps("authorizer_chain", [
-        test.start, test.webhook_precedes_rbac, test.webhook_receives_selectors, test.impersonation, test.streams,
-        test.escalate_and_bind, test.create_by_apply,
-        test.certificate_approval, test.resource_claim_status, test.cel_authorizer, test.reviews, test.skiff_endpoints,
-        test.exports_require_reading_everything,
-        test.history_omits_denied_resources, test.history_of_cluster_scoped_resources, test.history_with_a_selector,
-        test.watch_of_a_subresource, test.history_of_a_name_without_a_resource, test.other_orders], test.cluster)
+    return harness.run_steps(
+        "authorizer_chain",
+        [
+            test.start,
+            test.webhook_precedes_rbac,
+            test.webhook_receives_selectors,
+            test.impersonation,
+            test.streams,
+            test.escalate_and_bind,
+            test.create_by_apply,
+            test.certificate_approval,
+            test.resource_claim_status,
+            test.cel_authorizer,
+            test.reviews,
+            test.skiff_endpoints,
+            test.exports_require_reading_everything,
+            test.history_omits_denied_resources,
+            test.history_of_cluster_scoped_resources,
+            test.history_with_a_selector,
+            test.watch_of_a_subresource,
+            test.history_of_a_name_without_a_resource,
+            test.other_orders,
+        ],
+        test.cluster,
+    )
 
 
 sys.exit(main())

@@ -33,9 +33,13 @@ def is_signed():
 
 
 def token(name, **usages):
-    return {"apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
-            "metadata": {"name": "bootstrap-token-" + name, "namespace": "kube-system"},
-            "stringData": {"token-id": name, "token-secret": SECRET, **usages}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "type": "bootstrap.kubernetes.io/token",
+        "metadata": {"name": "bootstrap-token-" + name, "namespace": "kube-system"},
+        "stringData": {"token-id": name, "token-secret": SECRET, **usages},
+    }
 
 
 def the_kubeconfig_reaches_the_server():
@@ -44,8 +48,12 @@ def the_kubeconfig_reaches_the_server():
     file.write_text(wait_for("cluster-info", info)["kubeconfig"])
     entry = cluster.json("config", "view", "--raw", "--kubeconfig", str(file))["clusters"][0]["cluster"]
     ca = base64.b64decode(entry["certificate-authority-data"])
-    subprocess.run(["curl", "-fsS", "--noproxy", "*", "--cacert", "/dev/stdin", entry["server"] + "/version"], input=ca, check=True,
-                   stdout=subprocess.DEVNULL)
+    subprocess.run(
+        ["curl", "-fsS", "--noproxy", "*", "--cacert", "/dev/stdin", entry["server"] + "/version"],
+        input=ca,
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
 
 
 def only_signing_tokens_sign():
@@ -65,18 +73,57 @@ def an_edited_kubeconfig_is_kept_and_signed():
 
 
 def a_user_certificate_is_backdated_by_five_minutes():
-    request = subprocess.run(["openssl", "req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout",
-                              "/dev/null", "-subj", "/CN=user"], capture_output=True, check=True).stdout
-    cluster.apply({"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": "user"},
-                   "spec": {"request": base64.b64encode(request).decode(), "signerName": "kubernetes.io/kube-apiserver-client",
-                            "expirationSeconds": 3600, "usages": ["client auth"]}})
+    request = subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-new",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-keyout",
+            "/dev/null",
+            "-subj",
+            "/CN=user",
+        ],
+        capture_output=True,
+        check=True,
+    ).stdout
+    cluster.apply(
+        {
+            "apiVersion": "certificates.k8s.io/v1",
+            "kind": "CertificateSigningRequest",
+            "metadata": {"name": "user"},
+            "spec": {
+                "request": base64.b64encode(request).decode(),
+                "signerName": "kubernetes.io/kube-apiserver-client",
+                "expirationSeconds": 3600,
+                "usages": ["client auth"],
+            },
+        }
+    )
     cluster.kubectl("certificate", "approve", "user")
-    pem = base64.b64decode(wait_for("the certificate", lambda: cluster.json("get", "csr", "user")["status"].get("certificate")))
-    dates = subprocess.run(["openssl", "x509", "-noout", "-dates"], input=pem, capture_output=True, check=True).stdout.decode()
+    pem = base64.b64decode(
+        wait_for("the certificate", lambda: cluster.json("get", "csr", "user")["status"].get("certificate"))
+    )
+    dates = subprocess.run(
+        ["openssl", "x509", "-noout", "-dates"], input=pem, capture_output=True, check=True
+    ).stdout.decode()
     start, end = (ssl.cert_time_to_seconds(line.partition("=")[2]) for line in dates.splitlines())
     check(end - start == 3900, dates)
 
 
-raise SystemExit(harness.run_steps("cluster_info", [
-    the_kubeconfig_reaches_the_server, only_signing_tokens_sign, an_edited_kubeconfig_is_kept_and_signed,
-    a_user_certificate_is_backdated_by_five_minutes], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "cluster_info",
+        [
+            the_kubeconfig_reaches_the_server,
+            only_signing_tokens_sign,
+            an_edited_kubeconfig_is_kept_and_signed,
+            a_user_certificate_is_backdated_by_five_minutes,
+        ],
+        cluster,
+    )
+)

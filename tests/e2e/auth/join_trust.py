@@ -29,8 +29,22 @@ class Relay:
 
     def __init__(self):
         pem = testbed.directory / "relay.pem"
-        run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=kubernetes",
-            "-keyout", pem, "-out", pem)
+        run(
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-subj",
+            "/CN=kubernetes",
+            "-keyout",
+            pem,
+            "-out",
+            pem,
+        )
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(pem)
         self.relaying, self.status, self.answer = True, 200, {}
@@ -51,7 +65,10 @@ class Relay:
             with self.tls.wrap_socket(client, server_side=True) as tls:
                 tls.recv(4096)
                 self.history.append("answer")
-                tls.sendall(b"HTTP/1.1 %d X\r\nConnection: close\r\nContent-Length: %d\r\n\r\n" % (self.status, len(body)) + body)
+                tls.sendall(
+                    b"HTTP/1.1 %d X\r\nConnection: close\r\nContent-Length: %d\r\n\r\n" % (self.status, len(body))
+                    + body
+                )
 
     def relay(self, client):
         with socket.create_connection((server.ip, 6443)) as upstream:
@@ -73,11 +90,17 @@ def forge_settings_and_time():
     later = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=40)
     real = public()
     relay.status = 200
-    relay.answer = {**real, "time": later.strftime("%Y-%m-%dT%H:%M:%SZ"), "settings": {**real["settings"], "cluster-dns": "10.77.0.254"}}
+    relay.answer = {
+        **real,
+        "time": later.strftime("%Y-%m-%dT%H:%M:%SZ"),
+        "settings": {**real["settings"], "cluster-dns": "10.77.0.254"},
+    }
 
 
 def token(*flags):
-    return next(word for word in testbed.command("token", "create", *flags).stdout.split() if word.startswith("skiff10::"))
+    return next(
+        word for word in testbed.command("token", "create", *flags).stdout.split() if word.startswith("skiff10::")
+    )
 
 
 def log():
@@ -91,6 +114,7 @@ def start_agent(url, *flags):
     def started():
         check(agent.process.poll() is None, "the agent ended: " + agent.tail())
         return log().count("node joined the cluster") > before
+
     wait_for("the agent", started)
 
 
@@ -126,7 +150,12 @@ def the_health_check_does_not_adopt_a_forged_time():
 
 def a_forged_refusal_does_not_stop_an_agent():
     (agent.data / "pki/kubelet.crt").write_text("")  # so that it asks for a server first
-    relay.status, relay.answer = 403, {"kind": "Status", "code": 403, "reason": "Forbidden", "message": "run the attacker's command"}
+    relay.status, relay.answer = 403, {
+        "kind": "Status",
+        "code": 403,
+        "reason": "Forbidden",
+        "message": "run the attacker's command",
+    }
     start_agent(RELAY)
     agent.stop()
     line = other.refused("--server", RELAY, "--token", token())
@@ -139,9 +168,15 @@ def a_joined_agent_does_not_accept_another_ca():
     wait_for("the second cluster", lambda: "skiff is ready" in other.tail(100))
     join = ["--server", f"https://{other.ip}:6443", "--token", SECRET]
     (agent.data / "servers").unlink(missing_ok=True)
-    ca, kubeconfig = text_of(agent.data / "pki/ca.crt"), text_of(agent.data / "kubeconfig").replace("client-key-data", "lost")
+    ca, kubeconfig = text_of(agent.data / "pki/ca.crt"), text_of(agent.data / "kubeconfig").replace(
+        "client-key-data", "lost"
+    )
     (agent.data / "pki/node.crt").write_text("")
-    for ca_text, kubeconfig_text, reason in ((ca, "", "does not match"), ("", kubeconfig, "does not match"), ("", "", "alone does not identify")):
+    for ca_text, kubeconfig_text, reason in (
+        (ca, "", "does not match"),
+        ("", kubeconfig, "does not match"),
+        ("", "", "alone does not identify"),
+    ):
         (agent.data / "pki/ca.crt").write_text(ca_text)
         (agent.data / "kubeconfig").write_text(kubeconfig_text)
         line = agent.refused(*join)
@@ -171,7 +206,18 @@ def a_joining_server_ignores_a_forged_time():
     other.start("--server", RELAY, "--token", token())
 
 
-sys.exit(harness.run_steps("join trust", [
-    an_agent_joins_with_the_real_settings, lost_settings_are_replaced_by_the_real_ones, the_health_check_does_not_adopt_a_forged_time,
-    a_forged_refusal_does_not_stop_an_agent, a_joined_agent_does_not_accept_another_ca, a_secret_with_a_hash_accepts_only_that_ca,
-    a_joining_server_ignores_a_forged_time], testbed))
+sys.exit(
+    harness.run_steps(
+        "join trust",
+        [
+            an_agent_joins_with_the_real_settings,
+            lost_settings_are_replaced_by_the_real_ones,
+            the_health_check_does_not_adopt_a_forged_time,
+            a_forged_refusal_does_not_stop_an_agent,
+            a_joined_agent_does_not_accept_another_ca,
+            a_secret_with_a_hash_accepts_only_that_ca,
+            a_joining_server_ignores_a_forged_time,
+        ],
+        testbed,
+    )
+)

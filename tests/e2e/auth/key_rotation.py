@@ -31,9 +31,12 @@ def run_block(*machines):
     before, restart, after = blocks.pop(0).partition("systemctl restart skiff\n")
 
     def shell(machine, text):
-        done = subprocess.run(["bash", "-ec", text.replace("/var/lib/skiff", str(machine.data))], cwd=work, capture_output=True, text=True)
+        done = subprocess.run(
+            ["bash", "-ec", text.replace("/var/lib/skiff", str(machine.data))], cwd=work, capture_output=True, text=True
+        )
         check(done.returncode == 0, f"{text}: {done.stderr}")
         return done.stdout
+
     for machine in machines:
         output = shell(machine, before)
         if restart:
@@ -73,15 +76,43 @@ def cluster_works():
     check(seen.setdefault("container", status["containerID"]) == status["containerID"], "the container was restarted")
     for server in a, b:
         Caller(server.ip, token=seen["token"], ca=work / "first-ca.crt").expect(200, "GET", "/api")
-    done = subprocess.run([harness.tools_dir() / "kubectl", "--server", f"https://{a.ip}:6443", "--certificate-authority", work / "first-ca.crt",
-                           "--token", seen["token"], "--kubeconfig", "/dev/null", "get", "--raw", "/api"], capture_output=True, text=True)
+    done = subprocess.run(
+        [
+            harness.tools_dir() / "kubectl",
+            "--server",
+            f"https://{a.ip}:6443",
+            "--certificate-authority",
+            work / "first-ca.crt",
+            "--token",
+            seen["token"],
+            "--kubeconfig",
+            "/dev/null",
+            "get",
+            "--raw",
+            "/api",
+        ],
+        capture_output=True,
+        text=True,
+    )
     check(done.returncode == 0, done.stderr)
 
 
 def unusable_keys_are_refused():
     pki = a.data / "pki"
     pki.mkdir(parents=True)
-    openssl("req", "-x509", "-newkey", "rsa:1024", "-nodes", "-subj", "/CN=weak", "-keyout", pki / "ca.key", "-out", pki / "ca.crt")
+    openssl(
+        "req",
+        "-x509",
+        "-newkey",
+        "rsa:1024",
+        "-nodes",
+        "-subj",
+        "/CN=weak",
+        "-keyout",
+        pki / "ca.key",
+        "-out",
+        pki / "ca.crt",
+    )
     line = a.refused()
     check("ca.key" in line and "RSA with 2048" in line, line)
     a.wipe()
@@ -89,8 +120,24 @@ def unusable_keys_are_refused():
 
 def start_with_supplied_keys():
     for name, more in ("root", []), ("intermediate", ["-CA", work / "root.crt", "-CAkey", work / "root.key"]):
-        openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=" + name, "-days", 1000, "-keyout", work / f"{name}.key",
-                "-out", work / f"{name}.crt", "-addext", "keyUsage=critical,keyCertSign", *more)
+        openssl(
+            "req",
+            "-x509",
+            "-newkey",
+            "rsa:2048",
+            "-nodes",
+            "-subj",
+            "/CN=" + name,
+            "-days",
+            1000,
+            "-keyout",
+            work / f"{name}.key",
+            "-out",
+            work / f"{name}.crt",
+            "-addext",
+            "keyUsage=critical,keyCertSign",
+            *more,
+        )
     openssl("genrsa", "-traditional", "-out", work / "tokens.key", 2048)
     run_block(a)
     a.start("--cluster-init", seconds=60)
@@ -117,11 +164,12 @@ def the_roots_other_certificates_cannot_log_in():
 def tokens_verify_with_the_supplied_key():
     def decoded(text):
         return base64.urlsafe_b64decode(text + "==")
+
     message, _, signature = seen["token"].rpartition(".")
     (work / "message").write_text(message)
     (work / "signature").write_bytes(decoded(signature))
     openssl("dgst", "-sha256", "-prverify", work / "tokens.key", "-signature", work / "signature", work / "message")
-    key, = json.loads(a.get("/openid/v1/jwks")[1])["keys"]
+    (key,) = json.loads(a.get("/openid/v1/jwks")[1])["keys"]
     header = json.loads(decoded(message.partition(".")[0]))
     check((header["alg"], header["kid"]) == ("RS256", key["kid"]) and key["alg"] == "RS256", header)
     check(decoded(key["n"]).hex().upper() in openssl("rsa", "-in", work / "tokens.key", "-noout", "-modulus"), key)
@@ -140,8 +188,11 @@ def sign_with_the_new_ca():
     offline.begin("--server", f"https://{a.ip}:6443", *LIGHT)  # it knows only the old CA
     for agent in c, offline:
         for name in "node", "kubelet":
-            wait_for(f"a new {name}.crt on {agent.name}",
-                     lambda: "skiff-ca-" in openssl("x509", "-in", agent.data / f"pki/{name}.crt", "-noout", "-issuer"), 150)
+            wait_for(
+                f"a new {name}.crt on {agent.name}",
+                lambda: "skiff-ca-" in openssl("x509", "-in", agent.data / f"pki/{name}.crt", "-noout", "-issuer"),
+                150,
+            )
     check("skiff-ca-" in run_block(c), "the guide's check fails")
     wait_for("the new CA in the pod", lambda: seen["new CA"] in pod_file("ca.crt").read_text(), 90)
     cluster_works()
@@ -155,8 +206,19 @@ def drop_the_old_ca():
     for server in a, b:
         old.expect(401, "GET", "/api", host=server.ip)
     wait_for("the agent to drop the old CA", lambda: old.send("GET", "/pods", port=10250, host=c.ip)[0] == 401, 60)
-    published = wait_for("the ConfigMap", lambda: a.kubectl("-n", "kube-system", "get", "configmap", "extension-apiserver-authentication", "-o",
-                                                            "jsonpath={.data.client-ca-file}", ok=False).stdout)
+    published = wait_for(
+        "the ConfigMap",
+        lambda: a.kubectl(
+            "-n",
+            "kube-system",
+            "get",
+            "configmap",
+            "extension-apiserver-authentication",
+            "-o",
+            "jsonpath={.data.client-ca-file}",
+            ok=False,
+        ).stdout,
+    )
     check(published == seen["new CA"], published)
     check(json.loads(a.get("/skiff/v1/ca")[1])["cluster"] == seen["cluster"], "the cluster's ID changed")
 
@@ -165,7 +227,9 @@ def an_agent_joins_again_with_its_key():
     offline.stop()
     for name in "kubeconfig", "pki/node.crt":
         (offline.data / name).unlink()
-    check("does not match the token" in offline.refused(*join_flags(seen["old join token"])), "the old join token works")
+    check(
+        "does not match the token" in offline.refused(*join_flags(seen["old join token"])), "the old join token works"
+    )
     offline.begin(*join_flags(new_token("--agent")), *LIGHT)
     wait_for_kubelet("d")
     offline.stop()
@@ -194,7 +258,16 @@ def a_joining_server_receives_the_files():
         check((b.data / "pki" / name).read_text() == (a.data / "pki" / name).read_text(), name + " differs")
 
 
-STEPS = [unusable_keys_are_refused, start_with_supplied_keys, the_roots_other_certificates_cannot_log_in, tokens_verify_with_the_supplied_key,
-         trust_the_new_ca, sign_with_the_new_ca, drop_the_old_ca, an_agent_joins_again_with_its_key, rotate_the_service_account_key,
-         a_joining_server_receives_the_files]
+STEPS = [
+    unusable_keys_are_refused,
+    start_with_supplied_keys,
+    the_roots_other_certificates_cannot_log_in,
+    tokens_verify_with_the_supplied_key,
+    trust_the_new_ca,
+    sign_with_the_new_ca,
+    drop_the_old_ca,
+    an_agent_joins_again_with_its_key,
+    rotate_the_service_account_key,
+    a_joining_server_receives_the_files,
+]
 raise SystemExit(harness.run_steps("key_rotation", STEPS, testbed))

@@ -9,7 +9,17 @@ from concurrent import futures
 import harness
 from harness import check, wait_for
 from multinode import Agent, Server, TestCluster
-from x509 import CSRS, NODE_CLIENT, NODE_SERVING, USER_CLIENT, Caller, csr_object, node_subject, openssl, signing_request
+from x509 import (
+    CSRS,
+    NODE_CLIENT,
+    NODE_SERVING,
+    USER_CLIENT,
+    Caller,
+    csr_object,
+    node_subject,
+    openssl,
+    signing_request,
+)
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -39,14 +49,18 @@ def wait_for_kubelet(name):
 
 
 def request(caller, stem, name, signer=NODE_CLIENT, names=""):
-    return caller.send("POST", CSRS, csr_object(signing_request(work / f"{stem}.key", node_subject(name), names), signer))
+    return caller.send(
+        "POST", CSRS, csr_object(signing_request(work / f"{stem}.key", node_subject(name), names), signer)
+    )
 
 
 def obtain(caller, stem, name, **more):
     status, text = request(caller, stem, name, **more)
     check(status == 201, text)
     path = CSRS + "/" + json.loads(text)["metadata"]["name"]
-    certificate = wait_for("the certificate", lambda: admin().expect(200, "GET", path).get("status", {}).get("certificate"))
+    certificate = wait_for(
+        "the certificate", lambda: admin().expect(200, "GET", path).get("status", {}).get("certificate")
+    )
     (work / f"{stem}.crt").write_bytes(base64.b64decode(certificate))
     return Caller(a.ip, work / stem)
 
@@ -68,7 +82,10 @@ def a_second_machine_is_refused():
     for name in "ab":  # b has no Node
         line = d.refused(*join_flags(), "--node-name", name)
         check("belongs to a server" in line, line)
-    check(admin().expect(200, "GET", "/api/v1/nodes/c")["status"]["addresses"][0]["address"] == c.ip, "the Node was taken over")
+    check(
+        admin().expect(200, "GET", "/api/v1/nodes/c")["status"]["addresses"][0]["address"] == c.ip,
+        "the Node was taken over",
+    )
 
 
 def a_server_cannot_take_an_agents_name():
@@ -82,9 +99,25 @@ def a_server_cannot_take_an_agents_name():
 
 
 def reserved_and_malformed_names_are_refused():
-    for name in ("kubernetes", "Kubernetes", "kubernetes.", "kubernetes.default", "kubernetes.default.svc", "localhost", "x.localhost",
-                 "kubernetes.default.svc.cluster.local", "hook.shop.svc", "api.example.com", "x.lb.example.com", "*.example.com", "C",
-                 "10.43.0.1", b.ip, "127.0.0.1", "c/x"):
+    for name in (
+        "kubernetes",
+        "Kubernetes",
+        "kubernetes.",
+        "kubernetes.default",
+        "kubernetes.default.svc",
+        "localhost",
+        "x.localhost",
+        "kubernetes.default.svc.cluster.local",
+        "hook.shop.svc",
+        "api.example.com",
+        "x.lb.example.com",
+        "*.example.com",
+        "C",
+        "10.43.0.1",
+        b.ip,
+        "127.0.0.1",
+        "c/x",
+    ):
         status, text = request(joiner(), "any", name)
         check(status == 403, f"{name}: {status} {text}")
 
@@ -92,6 +125,7 @@ def reserved_and_malformed_names_are_refused():
 def one_of_concurrent_joins_wins():
     def attempt(n):
         return request(joiner((a, b)[n % 2]), f"race{n}", "race")[0]
+
     with futures.ThreadPoolExecutor(8) as pool:
         statuses = list(pool.map(attempt, range(8)))
     check(sorted(statuses) == [201] + [403] * 7, statuses)
@@ -99,37 +133,72 @@ def one_of_concurrent_joins_wins():
 
 
 def a_dry_run_binds_nothing():
-    joiner().expect(201, "POST", CSRS + "?dryRun=All", csr_object(signing_request(work / "any.key", node_subject("e")), NODE_CLIENT))
+    joiner().expect(
+        201, "POST", CSRS + "?dryRun=All", csr_object(signing_request(work / "any.key", node_subject("e")), NODE_CLIENT)
+    )
     obtain(joiner(), "e", "e").expect(201, "POST", "/api/v1/nodes", {"metadata": {"name": "e"}})
 
 
 def approval_cannot_move_a_name():
     status, text = request(admin(), "any", "c", signer=USER_CLIENT)
     check(status == 201, text)
-    admin().expect(403, "PATCH", f"{CSRS}/{json.loads(text)['metadata']['name']}/approval",
-                   {"status": {"conditions": [{"type": "Approved", "status": "True"}]}})
+    admin().expect(
+        403,
+        "PATCH",
+        f"{CSRS}/{json.loads(text)['metadata']['name']}/approval",
+        {"status": {"conditions": [{"type": "Approved", "status": "True"}]}},
+    )
 
 
 def serving_certificates_name_only_their_node():
     e = Caller(a.ip, work / "e")
-    reported = [{"type": "InternalIP", "address": ip} for ip in (b.ip, c.ip, "10.77.0.100")] + [{"type": "Hostname", "address": "kubernetes"}]
+    reported = [{"type": "InternalIP", "address": ip} for ip in (b.ip, c.ip, "10.77.0.100")] + [
+        {"type": "Hostname", "address": "kubernetes"}
+    ]
     e.expect(200, "PATCH", "/api/v1/nodes/e/status", {"status": {"addresses": reported}})
-    for name in ("DNS:kubernetes", "DNS:KUBERNETES", "DNS:*.default.svc", "DNS:*.example.com", "DNS:api.example.com.", "DNS:b", "DNS:c",
-                 "DNS:localhost", "IP:127.0.0.1", "IP:127.9.9.9", "IP:::1", "IP:0.0.0.0", "IP:10.43.0.1", "IP:::ffff:10.43.0.1", f"IP:{a.ip}",
-                 f"IP:{b.ip}", f"IP:{c.ip}", f"IP:::ffff:{c.ip}", "IP:10.77.0.100"):
+    for name in (
+        "DNS:kubernetes",
+        "DNS:KUBERNETES",
+        "DNS:*.default.svc",
+        "DNS:*.example.com",
+        "DNS:api.example.com.",
+        "DNS:b",
+        "DNS:c",
+        "DNS:localhost",
+        "IP:127.0.0.1",
+        "IP:127.9.9.9",
+        "IP:::1",
+        "IP:0.0.0.0",
+        "IP:10.43.0.1",
+        "IP:::ffff:10.43.0.1",
+        f"IP:{a.ip}",
+        f"IP:{b.ip}",
+        f"IP:{c.ip}",
+        f"IP:::ffff:{c.ip}",
+        "IP:10.77.0.100",
+    ):
         status, text = request(e, "serving", "e", NODE_SERVING, "DNS:e," + name)
         check(status == 403, f"{name}: {status} {text}")
     for signer, names in (NODE_SERVING, "DNS:c"), (NODE_CLIENT, ""):
         check(request(e, "serving", "c", signer, names)[0] == 403, "a node requested another node's certificate")
     obtain(e, "serving", "e", signer=NODE_SERVING, names="DNS:e,IP:10.77.0.50")
-    check("127.0.0.1" not in openssl("x509", "-in", c.data / "pki/kubelet.crt", "-text"), "an agent's certificate names loopback")
+    check(
+        "127.0.0.1" not in openssl("x509", "-in", c.data / "pki/kubelet.crt", "-text"),
+        "an agent's certificate names loopback",
+    )
     testbed.command("image", "ls", at="c")
 
 
 def a_reported_address_does_not_lead_to_another_kubelet():
-    status = {"addresses": [{"type": "InternalIP", "address": c.ip}], "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}}}
+    status = {
+        "addresses": [{"type": "InternalIP", "address": c.ip}],
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
+    }
     Caller(a.ip, work / "e").expect(200, "PATCH", "/api/v1/nodes/e/status", {"status": status})
-    check("certificate" in admin().expect(503, "GET", "/api/v1/nodes/e/proxy/healthz")["message"], "not a verification error")
+    check(
+        "certificate" in admin().expect(503, "GET", "/api/v1/nodes/e/proxy/healthz")["message"],
+        "not a verification error",
+    )
 
 
 def a_node_can_renew_with_a_new_key():
@@ -146,17 +215,25 @@ def a_node_is_replaced_on_purpose():
     for suffix in "crt", "key":
         shutil.copy(c.data / f"pki/node.{suffix}", work / f"old.{suffix}")
     # Another node claims the new machine's address, which must not keep it out.
-    Caller(a.ip, work / "e3").expect(200, "PATCH", "/api/v1/nodes/e/status", {"status": {"addresses": [{"type": "InternalIP", "address": d.ip}]}})
+    Caller(a.ip, work / "e3").expect(
+        200, "PATCH", "/api/v1/nodes/e/status", {"status": {"addresses": [{"type": "InternalIP", "address": d.ip}]}}
+    )
     a.kubectl("delete", "node", "c")
     d.begin(*join_flags(b), "--node-name", "c")
     wait_for_kubelet("c")
     old = Caller(a.ip, work / "old")
     for server in a, b:
-        check("belongs to another machine" in old.expect(401, "GET", "/api/v1/nodes", host=server.ip)["message"], "no explanation")
+        check(
+            "belongs to another machine" in old.expect(401, "GET", "/api/v1/nodes", host=server.ip)["message"],
+            "no explanation",
+        )
     old.expect(401, "GET", "/skiff/v1/tunnel")
     for path in "/pods", "/images":
         old.expect(403, "GET", path, host=d.ip, port=10250)
-    renewal = {"certificate": (work / "old.crt").read_text(), "request": signing_request(work / "old.key", node_subject("c"))}
+    renewal = {
+        "certificate": (work / "old.crt").read_text(),
+        "request": signing_request(work / "old.key", node_subject("c")),
+    }
     Caller(a.ip).expect(401, "POST", "/skiff/v1/node-certificate", renewal)
     check(request(joiner(), "old", "c")[0] == 403, "the old machine joined again")
 
@@ -175,13 +252,27 @@ def bindings_survive_a_restart():
 
 def a_join_survives_a_deleted_request_and_a_server_restart():
     policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolic"
-    rule = {"apiGroups": ["certificates.k8s.io"], "apiVersions": ["v1"], "operations": ["UPDATE"],
-            "resources": ["certificatesigningrequests/approval"]}
-    admin().expect(201, "POST", policies + "ies", {
-        "metadata": {"name": "hold"},
-        "spec": {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "false"}]}})
-    admin().expect(201, "POST", policies + "ybindings", {
-        "metadata": {"name": "hold"}, "spec": {"policyName": "hold", "validationActions": ["Deny"]}})
+    rule = {
+        "apiGroups": ["certificates.k8s.io"],
+        "apiVersions": ["v1"],
+        "operations": ["UPDATE"],
+        "resources": ["certificatesigningrequests/approval"],
+    }
+    admin().expect(
+        201,
+        "POST",
+        policies + "ies",
+        {
+            "metadata": {"name": "hold"},
+            "spec": {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "false"}]},
+        },
+    )
+    admin().expect(
+        201,
+        "POST",
+        policies + "ybindings",
+        {"metadata": {"name": "hold"}, "spec": {"policyName": "hold", "validationActions": ["Deny"]}},
+    )
     a.stop()  # after a start, the policy is certain to be in effect
     a.start(seconds=60)
 
@@ -191,6 +282,7 @@ def a_join_survives_a_deleted_request_and_a_server_restart():
     def next_request(known):
         check(d.process.poll() is None, "the agent exited:\n" + d.tail())
         return requests() - known
+
     known = requests()
     d.stop()
     d.wipe()
@@ -205,8 +297,20 @@ def a_join_survives_a_deleted_request_and_a_server_restart():
     wait_for_kubelet("late")
 
 
-STEPS = [start, a_second_machine_is_refused, a_server_cannot_take_an_agents_name, reserved_and_malformed_names_are_refused,
-         one_of_concurrent_joins_wins, a_dry_run_binds_nothing, approval_cannot_move_a_name, serving_certificates_name_only_their_node,
-         a_reported_address_does_not_lead_to_another_kubelet, a_node_can_renew_with_a_new_key, a_node_is_replaced_on_purpose,
-         a_removed_servers_name_is_free, bindings_survive_a_restart, a_join_survives_a_deleted_request_and_a_server_restart]
+STEPS = [
+    start,
+    a_second_machine_is_refused,
+    a_server_cannot_take_an_agents_name,
+    reserved_and_malformed_names_are_refused,
+    one_of_concurrent_joins_wins,
+    a_dry_run_binds_nothing,
+    approval_cannot_move_a_name,
+    serving_certificates_name_only_their_node,
+    a_reported_address_does_not_lead_to_another_kubelet,
+    a_node_can_renew_with_a_new_key,
+    a_node_is_replaced_on_purpose,
+    a_removed_servers_name_is_free,
+    bindings_survive_a_restart,
+    a_join_survives_a_deleted_request_and_a_server_restart,
+]
 raise SystemExit(harness.run_steps("node_identity", STEPS, testbed))

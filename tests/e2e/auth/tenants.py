@@ -31,20 +31,36 @@ def has_canary(text):
 
 
 def claim(name, annotations=None, **spec):
-    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": {**CLAIM_SPEC, **spec},
-            "metadata": {"name": name, "namespace": "shop", "annotations": annotations or {}}}
+    return {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "spec": {**CLAIM_SPEC, **spec},
+        "metadata": {"name": name, "namespace": "shop", "annotations": annotations or {}},
+    }
 
 
 def pod_with(name, script, **source):
-    return busybox_pod(name, script, namespace="shop", restartPolicy="Never", volumes=[{"name": "data", **source}],
-                       container={"volumeMounts": [{"name": "data", "mountPath": "/data"}]})
+    return busybox_pod(
+        name,
+        script,
+        namespace="shop",
+        restartPolicy="Never",
+        volumes=[{"name": "data", **source}],
+        container={"volumeMounts": [{"name": "data", "mountPath": "/data"}]},
+    )
 
 
 def grant(namespace, user, *rules):
     meta = {"apiVersion": "rbac.authorization.k8s.io/v1", "metadata": {"name": user, "namespace": namespace}}
-    cluster.apply({**meta, "kind": "Role", "rules": [{"apiGroups": ["*"], "resources": list(rules), "verbs": ["*"]}]},
-                  {**meta, "kind": "RoleBinding", "subjects": [{"kind": "User", "name": user}],
-                   "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": user}})
+    cluster.apply(
+        {**meta, "kind": "Role", "rules": [{"apiGroups": ["*"], "resources": list(rules), "verbs": ["*"]}]},
+        {
+            **meta,
+            "kind": "RoleBinding",
+            "subjects": [{"kind": "User", "name": user}],
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": user},
+        },
+    )
 
 
 def the_namespace_changes_hands():
@@ -53,22 +69,46 @@ def the_namespace_changes_hands():
     seen["before"] = revision()
     cluster.kubectl("create", "namespace", "shop")
     cluster.kubectl("annotate", "namespace", "shop", "note=" + CANARY)
-    wait_for("the ServiceAccount", lambda: cluster.kubectl("-n", "shop", "get", "sa", "default", ok=False).returncode == 0)
-    cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db", "namespace": "shop"}, "stringData": {"word": CANARY}},
-                  {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "app", "namespace": "shop"},
-                   "imagePullSecrets": [{"name": CANARY}]},
-                  {"apiVersion": "v1", "kind": "Event", "metadata": {"name": "note", "namespace": "shop"}, "message": CANARY,
-                   "involvedObject": {"kind": "Pod", "name": "app", "namespace": "shop"}},
-                  claim("data"), pod_with("app", f"echo {CANARY} > /data/row; cat /data/row", persistentVolumeClaim={"claimName": "data"}),
-                  claim("kept"), pod_with("kept", f"echo {CANARY} > /data/row", persistentVolumeClaim={"claimName": "kept"}))
-    cluster.kubectl("-n", "shop", "wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/app", "pod/kept", "--timeout=90s")
+    wait_for(
+        "the ServiceAccount", lambda: cluster.kubectl("-n", "shop", "get", "sa", "default", ok=False).returncode == 0
+    )
+    cluster.apply(
+        {
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": "db", "namespace": "shop"},
+            "stringData": {"word": CANARY},
+        },
+        {
+            "apiVersion": "v1",
+            "kind": "ServiceAccount",
+            "metadata": {"name": "app", "namespace": "shop"},
+            "imagePullSecrets": [{"name": CANARY}],
+        },
+        {
+            "apiVersion": "v1",
+            "kind": "Event",
+            "metadata": {"name": "note", "namespace": "shop"},
+            "message": CANARY,
+            "involvedObject": {"kind": "Pod", "name": "app", "namespace": "shop"},
+        },
+        claim("data"),
+        pod_with("app", f"echo {CANARY} > /data/row; cat /data/row", persistentVolumeClaim={"claimName": "data"}),
+        claim("kept"),
+        pod_with("kept", f"echo {CANARY} > /data/row", persistentVolumeClaim={"claimName": "kept"}),
+    )
+    cluster.kubectl(
+        "-n", "shop", "wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/app", "pod/kept", "--timeout=90s"
+    )
     for name in "data", "kept":
         seen[name] = cluster.json("-n", "shop", "get", "pvc", name)["spec"]["volumeName"]
     cluster.kubectl("patch", "pv", seen["kept"], "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}')
     seen["old"] = revision()
     cluster.kubectl("delete", "namespace", "shop", "--timeout=90s")
     cluster.kubectl("create", "namespace", "shop")
-    wait_for("the ServiceAccount", lambda: cluster.kubectl("-n", "shop", "get", "sa", "default", ok=False).returncode == 0)
+    wait_for(
+        "the ServiceAccount", lambda: cluster.kubectl("-n", "shop", "get", "sa", "default", ok=False).returncode == 0
+    )
     grant("shop", "tenant", "*")
     seen["new"] = revision()
     cluster.kubectl("-n", "shop", "create", "secret", "generic", "own")
@@ -78,36 +118,59 @@ def earlier_objects_are_not_readable():
     exact = f"resourceVersion={seen['old']}&resourceVersionMatch=Exact"
     watch = f"watch=1&timeoutSeconds=1&resourceVersion={seen['before']}"
     pod = busybox_pod("probe", namespace="shop", serviceAccountName="app")
-    requests = [("get", "--raw", path) for path in (
-        f"{SECRETS}?{exact}", f"{SECRETS}/db?{exact}", f"{SECRETS}?resourceVersion={seen['old']}&limit=9", f"{SECRETS}?{watch}",
-        f"{SECRETS}?continue=s2.{seen['old']}.-1.99999999999.00", f"/api/v1/namespaces/shop?{exact}",
-        f"/api/v1/namespaces/shop/pods/app/status?{exact}", f"/apis/events.k8s.io/v1/namespaces/shop/events?{watch}",
-        "/skiff/v1/history?namespace=shop",
-        "/skiff/v1/history?namespace=shop&resource=secrets&name=db", "/skiff/v1/history?resource=namespaces&name=shop",
-        f"/skiff/v1/state?revision={seen['old']}")]
-    requests += [("delete", "--raw", f"{SECRETS}?{exact}&dryRun=All"),
-                 ("create", "-f", "-", "--dry-run=server", "-o", "json", f"--field-manager=skiff-undo@{seen['old']}")]
+    requests = [
+        ("get", "--raw", path)
+        for path in (
+            f"{SECRETS}?{exact}",
+            f"{SECRETS}/db?{exact}",
+            f"{SECRETS}?resourceVersion={seen['old']}&limit=9",
+            f"{SECRETS}?{watch}",
+            f"{SECRETS}?continue=s2.{seen['old']}.-1.99999999999.00",
+            f"/api/v1/namespaces/shop?{exact}",
+            f"/api/v1/namespaces/shop/pods/app/status?{exact}",
+            f"/apis/events.k8s.io/v1/namespaces/shop/events?{watch}",
+            "/skiff/v1/history?namespace=shop",
+            "/skiff/v1/history?namespace=shop&resource=secrets&name=db",
+            "/skiff/v1/history?resource=namespaces&name=shop",
+            f"/skiff/v1/state?revision={seen['old']}",
+        )
+    ]
+    requests += [
+        ("delete", "--raw", f"{SECRETS}?{exact}&dryRun=All"),
+        ("create", "-f", "-", "--dry-run=server", "-o", "json", f"--field-manager=skiff-undo@{seen['old']}"),
+    ]
     for request in requests:
-        check(has_canary(cluster.kubectl(*request, stdin=json.dumps(pod)).stdout), f"{request} shows nothing to an administrator")
+        check(
+            has_canary(cluster.kubectl(*request, stdin=json.dumps(pod)).stdout),
+            f"{request} shows nothing to an administrator",
+        )
     exposed = [request for request in requests if has_canary(run_as("tenant", *request, document=pod))]
     check(not exposed, f"the new tenant reads the canary with {exposed}")
     check("Expired" in run_as("tenant", *requests[0]), run_as("tenant", *requests[0]))
     for request in (("logs", "app"), ("logs", "app", "--previous"), ("get", "events", "-o", "json")):
-        check(not has_canary(run_as("tenant", "-n", "shop", *request)), f"the new tenant reads the canary with {request}")
+        check(
+            not has_canary(run_as("tenant", "-n", "shop", *request)), f"the new tenant reads the canary with {request}"
+        )
 
 
 def ordinary_reads_work():
     grant("shop", "reader", "secrets")
     said = run_as("reader", "get", "--raw", f"{SECRETS}?watch=1&timeoutSeconds=1&resourceVersion={seen['new']}")
     check('"type":"ADDED"' in said and '"name":"own"' in said, said)
-    check('"own"' in run_as("tenant", "get", "--raw", "/skiff/v1/history?namespace=shop&resource=secrets"), "no history of its own")
+    check(
+        '"own"' in run_as("tenant", "get", "--raw", "/skiff/v1/history?namespace=shop&resource=secrets"),
+        "no history of its own",
+    )
 
 
 def the_same_holds_after_a_restart():
     cluster.stop()
     cluster.start()
     ordinary_reads_work()
-    for query in f"resourceVersion={seen['old']}&resourceVersionMatch=Exact", f"watch=1&timeoutSeconds=1&resourceVersion={seen['before']}":
+    for query in (
+        f"resourceVersion={seen['old']}&resourceVersionMatch=Exact",
+        f"watch=1&timeoutSeconds=1&resourceVersion={seen['before']}",
+    ):
         said = run_as("tenant", "get", "--raw", f"{SECRETS}?{query}")
         check("Expired" in said and not has_canary(said), said)
 
@@ -118,44 +181,100 @@ def earlier_volumes_are_not_readable():
     check("Forbidden" in said and "persistentvolumes/history" in said, said)
     run_as("tenant", "create", "-f", "-", document=claim("later"))
     for flags in [], ["--subresource=status"]:
-        run_as("tenant", "-n", "shop", "patch", "pvc", "later", "-p", json.dumps({"metadata": {"annotations": restore}}), *flags)
+        run_as(
+            "tenant",
+            "-n",
+            "shop",
+            "patch",
+            "pvc",
+            "later",
+            "-p",
+            json.dumps({"metadata": {"annotations": restore}}),
+            *flags,
+        )
     template = {"metadata": {"name": "data", "annotations": restore}, "spec": CLAIM_SPEC}
     for document in (
-            pod_with("ephemeral", "cat /data/row", ephemeral={"volumeClaimTemplate": {**template, "metadata": {"annotations": restore}}}),
-            {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "set", "namespace": "shop"}, "spec": {
-                "selector": {"matchLabels": {"a": "b"}}, "volumeClaimTemplates": [template],
-                "template": {"metadata": {"labels": {"a": "b"}}, "spec": busybox_pod("set")["spec"]}}},
-            claim("kept", volumeName=seen["kept"])):
+        pod_with(
+            "ephemeral",
+            "cat /data/row",
+            ephemeral={"volumeClaimTemplate": {**template, "metadata": {"annotations": restore}}},
+        ),
+        {
+            "apiVersion": "apps/v1",
+            "kind": "StatefulSet",
+            "metadata": {"name": "set", "namespace": "shop"},
+            "spec": {
+                "selector": {"matchLabels": {"a": "b"}},
+                "volumeClaimTemplates": [template],
+                "template": {"metadata": {"labels": {"a": "b"}}, "spec": busybox_pod("set")["spec"]},
+            },
+        },
+        claim("kept", volumeName=seen["kept"]),
+    ):
         said = run_as("tenant", "create", "-f", "-", document=document)
         check(said.endswith("created\n"), said)
 
     def warned():
-        return {e["involvedObject"]["name"] for e in cluster.json("-n", "shop", "get", "events")["items"] if e["type"] == "Warning"}
+        return {
+            e["involvedObject"]["name"]
+            for e in cluster.json("-n", "shop", "get", "events")["items"]
+            if e["type"] == "Warning"
+        }
+
     wait_for("the refusals", lambda: warned() >= {"ephemeral", "set"})
     for one in cluster.json("-n", "shop", "get", "pvc")["items"]:
-        check("skiff.io/restore-from-volume" not in one["metadata"].get("annotations", {}) and one["status"]["phase"] != "Bound", str(one))
-    cluster.apply(claim("restored", restore), pod_with("restored", "cat /data/row", persistentVolumeClaim={"claimName": "restored"}))
-    wait_for("an administrator's restore", lambda: CANARY in cluster.kubectl("-n", "shop", "logs", "restored", ok=False).stdout)
-    check(cluster.json("-n", "shop", "get", "pvc", "kept")["status"]["phase"] == "Pending", "the tenant got the retained volume")
+        check(
+            "skiff.io/restore-from-volume" not in one["metadata"].get("annotations", {})
+            and one["status"]["phase"] != "Bound",
+            str(one),
+        )
+    cluster.apply(
+        claim("restored", restore),
+        pod_with("restored", "cat /data/row", persistentVolumeClaim={"claimName": "restored"}),
+    )
+    wait_for(
+        "an administrator's restore",
+        lambda: CANARY in cluster.kubectl("-n", "shop", "logs", "restored", ok=False).stdout,
+    )
+    check(
+        cluster.json("-n", "shop", "get", "pvc", "kept")["status"]["phase"] == "Pending",
+        "the tenant got the retained volume",
+    )
     said = run_as("tenant", "-n", "shop", "label", "pvc", "restored", "a=b")
     check("labeled" in said, said)
 
 
 def chart(namespace, name, kind="HelmChart"):
     spec = {"chart": "web", "jobImage": "local/busybox:1"} if kind == "HelmChart" else {"valuesContent": "a: b"}
-    return {"apiVersion": "helm.cattle.io/v1", "kind": kind, "metadata": {"name": name, "namespace": namespace}, "spec": spec}
+    return {
+        "apiVersion": "helm.cattle.io/v1",
+        "kind": kind,
+        "metadata": {"name": name, "namespace": namespace},
+        "spec": spec,
+    }
 
 
 def job_is_administrator(namespace, name):
-    wait_for("the Job", lambda: cluster.kubectl("-n", namespace, "get", "job", "helm-install-" + name, ok=False).returncode == 0)
-    return run_as(f"system:serviceaccount:{namespace}:helm-{name}", "auth", "can-i", "get", "secrets", "-n", "default").startswith("yes")
+    wait_for(
+        "the Job",
+        lambda: cluster.kubectl("-n", namespace, "get", "job", "helm-install-" + name, ok=False).returncode == 0,
+    )
+    return run_as(
+        f"system:serviceaccount:{namespace}:helm-{name}", "auth", "can-i", "get", "secrets", "-n", "default"
+    ).startswith("yes")
 
 
 def a_helm_chart_grants_nothing_to_a_tenant():
-    check("created" in run_as("tenant", "create", "-f", "-", document=chart("shop", "own")), "the tenant cannot create a HelmChart")
+    check(
+        "created" in run_as("tenant", "create", "-f", "-", document=chart("shop", "own")),
+        "the tenant cannot create a HelmChart",
+    )
     cluster.apply(chart("shop", "given"))
     for name in "own", "given":
-        check(not job_is_administrator("shop", name), f"the tenant can use the ServiceAccount of HelmChart {name}, which reads all Secrets")
+        check(
+            not job_is_administrator("shop", name),
+            f"the tenant can use the ServiceAccount of HelmChart {name}, which reads all Secrets",
+        )
     wait_for("an explanation", lambda: "NoDefaultPermissions" in cluster.kubectl("-n", "shop", "get", "events").stdout)
     cluster.kubectl("create", "clusterrolebinding", "helm-shop-own", "--clusterrole=view", "--user=someone")
     cluster.kubectl("-n", "shop", "delete", "helmchart", "own")
@@ -168,12 +287,36 @@ def writing_a_helm_chart_needs_the_permissions_of_its_job():
     grant("shop", "packager", "helmcharts", "helmchartconfigs")
     grant("kube-system", "packager", "helmcharts", "helmchartconfigs", "jobs")
     for namespace, existing in ("shop", "given"), ("kube-system", "system"):
-        for said in (run_as("packager", "create", "-f", "-", document=chart(namespace, "new")),
-                     run_as("packager", "create", "-f", "-", document=chart(namespace, existing, "HelmChartConfig")),
-                     run_as("packager", "-n", namespace, "patch", "helmchart", existing, "--type=merge", "-p", '{"spec": {"jobImage": "x"}}')):
+        for said in (
+            run_as("packager", "create", "-f", "-", document=chart(namespace, "new")),
+            run_as("packager", "create", "-f", "-", document=chart(namespace, existing, "HelmChartConfig")),
+            run_as(
+                "packager",
+                "-n",
+                namespace,
+                "patch",
+                "helmchart",
+                existing,
+                "--type=merge",
+                "-p",
+                '{"spec": {"jobImage": "x"}}',
+            ),
+        ):
             check("Forbidden" in said and "a HelmChart " in said, said)
 
 
-raise SystemExit(harness.run_steps("tenants", [
-    the_namespace_changes_hands, earlier_objects_are_not_readable, ordinary_reads_work, the_same_holds_after_a_restart,
-    earlier_volumes_are_not_readable, a_helm_chart_grants_nothing_to_a_tenant, writing_a_helm_chart_needs_the_permissions_of_its_job], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "tenants",
+        [
+            the_namespace_changes_hands,
+            earlier_objects_are_not_readable,
+            ordinary_reads_work,
+            the_same_holds_after_a_restart,
+            earlier_volumes_are_not_readable,
+            a_helm_chart_grants_nothing_to_a_tenant,
+            writing_a_helm_chart_needs_the_permissions_of_its_job,
+        ],
+        cluster,
+    )
+)

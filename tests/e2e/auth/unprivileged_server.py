@@ -23,8 +23,27 @@ def start():
     binary = shutil.copy(SKIFF, testbed.directory / "skiff")  # the user may not be able to read the build directory
     a.data.mkdir(0o700)
     os.chown(a.data, UID, UID)
-    a.command = lambda *flags: ["ip", "netns", "exec", a.space, "setpriv", f"--reuid={UID}", f"--regid={UID}", "--clear-groups", "--no-new-privs",
-                                "--bounding-set=-all", binary, "server", "--data-dir", str(a.data), "--disable", "kubelet", "--node-ip", a.ip, *flags]
+    a.command = lambda *flags: [
+        "ip",
+        "netns",
+        "exec",
+        a.space,
+        "setpriv",
+        f"--reuid={UID}",
+        f"--regid={UID}",
+        "--clear-groups",
+        "--no-new-privs",
+        "--bounding-set=-all",
+        binary,
+        "server",
+        "--data-dir",
+        str(a.data),
+        "--disable",
+        "kubelet",
+        "--node-ip",
+        a.ip,
+        *flags,
+    ]
     a.start("--cluster-init", seconds=60)
     status = pathlib.Path(f"/proc/{a.process.pid}/status").read_text()
     check(f"Uid:\t{UID}\t{UID}" in status and "CapEff:\t0000000000000000" in status, status)
@@ -34,10 +53,21 @@ def an_agent_runs_a_deployment():
     b.begin("--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip())
     a.kubectl("apply", "-f", str(harness.ROOT / "configs/examples/web.yaml"))
     a.kubectl("create", "ingress", "web", "--rule=web.example/*=web:80")
-    wait_for("the pods", lambda: json.loads(a.kubectl("get", "deployment", "web", "-o", "json").stdout)["status"].get("readyReplicas") == 3, 90)
+    wait_for(
+        "the pods",
+        lambda: json.loads(a.kubectl("get", "deployment", "web", "-o", "json").stdout)["status"].get("readyReplicas")
+        == 3,
+        90,
+    )
     check("listening" in a.kubectl("logs", "deployment/web").stdout, "no log")
-    wait_for("the Ingress on the agent", lambda: subprocess.run(["curl", "-sf", "-m", "3", "-H", "Host: web.example", f"http://{b.ip}/"],
-                                                                capture_output=True).returncode == 0, 60)
+    wait_for(
+        "the Ingress on the agent",
+        lambda: subprocess.run(
+            ["curl", "-sf", "-m", "3", "-H", "Host: web.example", f"http://{b.ip}/"], capture_output=True
+        ).returncode
+        == 0,
+        60,
+    )
 
 
 def snapshots_and_restarts_work():
@@ -45,8 +75,14 @@ def snapshots_and_restarts_work():
     a.stop()
     a.start(seconds=60)
     a.kubectl("get", "deployment", "web")
-    denied = [line for line in a.tail(1000).splitlines() if any(words in line for words in ("not permitted", "Permission denied", "as root"))]
+    denied = [
+        line
+        for line in a.tail(1000).splitlines()
+        if any(words in line for words in ("not permitted", "Permission denied", "as root"))
+    ]
     check(not denied, "\n".join(denied))
 
 
-raise SystemExit(harness.run_steps("unprivileged_server", [start, an_agent_runs_a_deployment, snapshots_and_restarts_work], testbed))
+raise SystemExit(
+    harness.run_steps("unprivileged_server", [start, an_agent_runs_a_deployment, snapshots_and_restarts_work], testbed)
+)

@@ -21,22 +21,47 @@ WORK = """while true; do
   sleep 1
 done"""
 DEPLOYMENT = {
-    "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
-    "spec": {"replicas": 1, "selector": {"matchLabels": {"app": "web"}}, "template": {
-        "metadata": {"labels": {"app": "web"}},
-        "spec": {
-            "terminationGracePeriodSeconds": 0,
-            "volumes": [{"name": "load", "hostPath": {"path": str(LOAD)}},
-                        {"name": "memory", "emptyDir": {"medium": "Memory"}}],
-            "containers": [{
-                "name": "c", "image": IMAGE, "command": ["sh", "-c", WORK],
-                "volumeMounts": [{"name": "load", "mountPath": "/load"},
-                                 {"name": "memory", "mountPath": "/memory"}]}]}}}}
+    "apiVersion": "apps/v1",
+    "kind": "Deployment",
+    "metadata": {"name": "web"},
+    "spec": {
+        "replicas": 1,
+        "selector": {"matchLabels": {"app": "web"}},
+        "template": {
+            "metadata": {"labels": {"app": "web"}},
+            "spec": {
+                "terminationGracePeriodSeconds": 0,
+                "volumes": [
+                    {"name": "load", "hostPath": {"path": str(LOAD)}},
+                    {"name": "memory", "emptyDir": {"medium": "Memory"}},
+                ],
+                "containers": [
+                    {
+                        "name": "c",
+                        "image": IMAGE,
+                        "command": ["sh", "-c", WORK],
+                        "volumeMounts": [
+                            {"name": "load", "mountPath": "/load"},
+                            {"name": "memory", "mountPath": "/memory"},
+                        ],
+                    }
+                ],
+            },
+        },
+    },
+}
 # For each pod 10 MiB, and down without waiting whether they are needed again.
-RULES = {"spec": {
-    "metrics": [{"type": "Resource", "resource": {
-        "name": "memory", "target": {"type": "AverageValue", "averageValue": "10Mi"}}}],
-    "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}}}
+RULES = {
+    "spec": {
+        "metrics": [
+            {
+                "type": "Resource",
+                "resource": {"name": "memory", "target": {"type": "AverageValue", "averageValue": "10Mi"}},
+            }
+        ],
+        "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}},
+    }
+}
 
 
 def start_server():
@@ -45,7 +70,9 @@ def start_server():
     archive = cluster.data / "busybox.tar"
     harness.docker_archive(archive, IMAGE, ["sleep", "1"])
     cluster.image("import", str(archive))
-    wait_for("the service account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0)
+    wait_for(
+        "the service account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0
+    )
     cluster.kubectl("apply", "-f", "-", stdin=json.dumps(DEPLOYMENT))
     cluster.kubectl("rollout", "status", "deployment/web", "--timeout=30s")
 
@@ -69,13 +96,18 @@ def down_without_it():
     def shown():
         line = cluster.kubectl("get", "hpa", "web", "--no-headers").stdout
         return "Deployment/web" in line and "/10Mi" in line
+
     wait_for("what it measures", shown)
     conditions = {c["type"]: c["status"] for c in cluster.json("get", "hpa", "web")["status"]["conditions"]}
     check(conditions.get("AbleToScale") == "True" and "ScalingLimited" in conditions, str(conditions))
 
 
 def reports_unavailable_metrics():
-    cluster.kubectl("apply", "-f", "-", stdin="""
+    cluster.kubectl(
+        "apply",
+        "-f",
+        "-",
+        stdin="""
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata: {name: queue}
@@ -83,11 +115,13 @@ spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}
   maxReplicas: 3
   metrics: [{type: External, external: {metric: {name: messages}, target: {type: Value, value: 5}}}]
-""")
+""",
+    )
 
     def conditions():
         status = cluster.json("get", "hpa", "queue").get("status", {})
         return {c["type"]: c["reason"] for c in status.get("conditions", [])}
+
     # Two autoscalers for the same pods: neither goes on.
     wait_for("the quarrel", lambda: conditions().get("ScalingActive") == "AmbiguousSelector")
     cluster.kubectl("delete", "hpa", "web")
@@ -100,5 +134,10 @@ def the_server_stops_cleanly():
     check(cluster.process.returncode == 0, cluster.tail(1))
 
 
-sys.exit(harness.run_steps("autoscale", [start_server, scales_up_under_load, down_without_it, reports_unavailable_metrics,
-                                         the_server_stops_cleanly], cluster))
+sys.exit(
+    harness.run_steps(
+        "autoscale",
+        [start_server, scales_up_under_load, down_without_it, reports_unavailable_metrics, the_server_stops_cleanly],
+        cluster,
+    )
+)

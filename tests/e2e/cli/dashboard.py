@@ -31,11 +31,26 @@ def unit_tests():
     """Pure TypeScript, with node's own runner; and the types of everything."""
     with tempfile.TemporaryDirectory() as out:
         tests = [str(p) for p in sorted((WEB / "test").glob("*.test.ts"))]
-        subprocess.run([str(WEB / "node_modules/.bin/esbuild"), *tests, "--bundle", "--platform=node", "--format=esm",
-                        f"--outdir={out}", "--out-extension:.js=.mjs", "--log-level=warning"], check=True)
-        done = subprocess.run(["node", "--test", *map(str, pathlib.Path(out).glob("*.mjs"))], capture_output=True, text=True)
+        subprocess.run(
+            [
+                str(WEB / "node_modules/.bin/esbuild"),
+                *tests,
+                "--bundle",
+                "--platform=node",
+                "--format=esm",
+                f"--outdir={out}",
+                "--out-extension:.js=.mjs",
+                "--log-level=warning",
+            ],
+            check=True,
+        )
+        done = subprocess.run(
+            ["node", "--test", *map(str, pathlib.Path(out).glob("*.mjs"))], capture_output=True, text=True
+        )
         check(done.returncode == 0, done.stdout[-3000:])
-    done = subprocess.run(["node", "node_modules/typescript/bin/tsc", "--noEmit"], cwd=WEB, capture_output=True, text=True)
+    done = subprocess.run(
+        ["node", "node_modules/typescript/bin/tsc", "--noEmit"], cwd=WEB, capture_output=True, text=True
+    )
     check(done.returncode == 0, done.stdout[-3000:])
 
 
@@ -112,8 +127,14 @@ class Open:
 
     def __init__(self, cluster, *flags, env=None):
         selection = [] if env else ["--kubeconfig", str(cluster.kubeconfig)]
-        self.process = subprocess.Popen([cluster.skiff, "open", "--no-browser", *selection, *flags], env=env,
-                                        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        self.process = subprocess.Popen(
+            [cluster.skiff, "open", "--no-browser", *selection, *flags],
+            env=env,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            text=True,
+        )
         text = ""
         while not (found := re.search(r"http://(\S+):(\d+)/#key=(\w+)", text)):
             line = self.process.stdout.readline()
@@ -156,16 +177,23 @@ def hostile(cluster, page):
     check(page.ask("/page/session", "POST", "{")[0] == 400, "no document")
 
     check(page.ask(nodes, Authorization=token)[0] == 200, "the token")
-    check(page.ask(nodes, Authorization=token, Origin="http://127.0.0.1:30080")[0] == 403, "another origin with the token")
+    check(
+        page.ask(nodes, Authorization=token, Origin="http://127.0.0.1:30080")[0] == 403, "another origin with the token"
+    )
     check(page.ask(nodes, Authorization=token, Sec_Fetch_Site="cross-site")[0] == 403, "another site")
-    for path in ("/api/v1/namespaces/shop/services/web:80/proxy/", "/api/v1/namespaces/shop/services/web:80/%70roxy/",
-                 "/api/v1/nodes/x/proxy/metrics"):
+    for path in (
+        "/api/v1/namespaces/shop/services/web:80/proxy/",
+        "/api/v1/namespaces/shop/services/web:80/%70roxy/",
+        "/api/v1/nodes/x/proxy/metrics",
+    ):
         check(page.ask(path, Authorization=token)[0] == 403, "a pod's page below the page's own address: " + path)
     for path in ("/nothing", "/page/nothing"):
         check(page.ask(path, Authorization=token)[0] in (400, 404), path)
     # The headers prevent a browser from rendering any response as a page.
     _, headers, _ = page.ask(nodes, Authorization=token)
-    check(headers["X-Content-Type-Options"] == "nosniff" and "sandbox" in headers["Content-Security-Policy"], str(headers))
+    check(
+        headers["X-Content-Type-Options"] == "nosniff" and "sandbox" in headers["Content-Security-Policy"], str(headers)
+    )
 
     def call(name, /, **params):
         status, _, text = page.ask("/page/" + name, "POST", json.dumps(params), Authorization=token)
@@ -189,7 +217,10 @@ def hostile(cluster, page):
         while idle.recv(1000):  # ends with the forward
             pass
     check(call("forward", **web)[0] == 200, "skiff open must also end well with an open forward")
-    check(call("clusters")[1] == [] and call("switch", context="skiff")[0] == 404, "a switch to a cluster that is not local")
+    check(
+        call("clusters")[1] == [] and call("switch", context="skiff")[0] == 404,
+        "a switch to a cluster that is not local",
+    )
 
     refused = cluster.skiff_command("open", "--address", "0.0.0.0", "--kubeconfig", str(cluster.kubeconfig), ok=False)
     check(refused.returncode == 1 and "must be a loopback address" in refused.stderr, refused.stderr)
@@ -198,8 +229,14 @@ def hostile(cluster, page):
 def browse(link, *only):
     with tempfile.TemporaryDirectory(prefix="skiff-e2e-browser-") as profile:
         environment = dict(os.environ, HOME=profile)
-        done = subprocess.run(["node", str(FLOWS), str(WEB), CHROMIUM, profile, link, *only], env=environment, text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=400)
+        done = subprocess.run(
+            ["node", str(FLOWS), str(WEB), CHROMIUM, profile, link, *only],
+            env=environment,
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=400,
+        )
     print(done.stdout, flush=True)
     check(done.returncode == 0, "a flow failed")
 
@@ -208,11 +245,16 @@ def flows(cluster, page):
     browse(page.link)
     replicas = cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"]
     check(replicas == 2, f"the undo brought back {replicas} replicas")
-    check(cluster.json("-n", "shop", "get", "configmap", "settings")["data"]["colour"] == "red", "the namespace was not brought back")
+    check(
+        cluster.json("-n", "shop", "get", "configmap", "settings")["data"]["colour"] == "red",
+        "the namespace was not brought back",
+    )
 
 
 def few_rights(cluster):
-    made = cluster.skiff_command("user", "add", "jane", "--role", "view", "--namespace", "shop", "--data-dir", str(cluster.data))
+    made = cluster.skiff_command(
+        "user", "add", "jane", "--role", "view", "--namespace", "shop", "--data-dir", str(cluster.data)
+    )
     kubeconfig = cluster.data / "jane"
     kubeconfig.write_text(made.stdout)
     page = Open(cluster, "--kubeconfig", str(kubeconfig))
@@ -229,12 +271,39 @@ def install_chart(cluster):
         (chart / "templates").mkdir(parents=True)
         (chart / "Chart.yaml").write_text("{apiVersion: v2, name: banner, version: 1.2.3, appVersion: v9}")
         (chart / "values.yaml").write_text("text: hello\nfont: {size: 12}\n")
-        (chart / "templates/map.yaml").write_text("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: banner-text\ndata:\n  text: {{ .Values.text }}\n")
+        (chart / "templates/map.yaml").write_text(
+            "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: banner-text\ndata:\n  text: {{ .Values.text }}\n"
+        )
         for text in ("first", "second"):
-            subprocess.run([harness.tools_dir() / "helm", "upgrade", "--install", "promo", chart, "-n", "shop", "--set", f"text={text}"], check=True,
-                           env={"HOME": home, "KUBECONFIG": str(cluster.kubeconfig)}, stdout=subprocess.DEVNULL)
-    cluster.apply({"apiVersion": "v1", "kind": "Secret", "type": "helm.sh/release.v1", "stringData": {"release": "nonsense"}, "metadata": {
-        "name": "damaged", "namespace": "shop", "labels": {"owner": "helm", "name": "damaged", "version": "1", "status": "failed"}}})
+            subprocess.run(
+                [
+                    harness.tools_dir() / "helm",
+                    "upgrade",
+                    "--install",
+                    "promo",
+                    chart,
+                    "-n",
+                    "shop",
+                    "--set",
+                    f"text={text}",
+                ],
+                check=True,
+                env={"HOME": home, "KUBECONFIG": str(cluster.kubeconfig)},
+                stdout=subprocess.DEVNULL,
+            )
+    cluster.apply(
+        {
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "type": "helm.sh/release.v1",
+            "stringData": {"release": "nonsense"},
+            "metadata": {
+                "name": "damaged",
+                "namespace": "shop",
+                "labels": {"owner": "helm", "name": "damaged", "version": "1", "status": "failed"},
+            },
+        }
+    )
 
 
 def local_clusters():
@@ -263,7 +332,9 @@ def main():
         os.environ["SKIFF_SERVER_PID"] = str(cluster.process.pid)
         cluster.import_busybox()
         cluster.kubectl("apply", "-f", "-", stdin=APPS)
-        wait_for("the custom resource", lambda: cluster.kubectl("apply", "-f", "-", stdin=BOAT, ok=False).returncode == 0)
+        wait_for(
+            "the custom resource", lambda: cluster.kubectl("apply", "-f", "-", stdin=BOAT, ok=False).returncode == 0
+        )
         cluster.kubectl("-n", "shop", "rollout", "status", "deployment/web", "--timeout=60s")
         for words in ("create namespace gone", "create configmap kept -n gone", "delete namespace gone"):
             cluster.kubectl(*words.split())

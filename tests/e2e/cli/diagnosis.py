@@ -12,22 +12,42 @@ cluster = Cluster()
 
 def workload(kind, name, replicas=2, **spec):
     template = {"metadata": {"labels": {"app": name}}, "spec": busybox_pod(name, **spec)["spec"]}
-    return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name},
-            "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template}}
+    return {
+        "apiVersion": "apps/v1",
+        "kind": kind,
+        "metadata": {"name": name},
+        "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template},
+    }
 
 
 FAILING_INIT = {"name": "setup", "image": "local/busybox:1", "command": ["sh", "-c", "echo no database; exit 3"]}
 BROKEN = [
     (workload("Deployment", "crash", script="echo bad flag; exit 7"), "container box exited with code 7 (and 1 more"),
     (busybox_pod("init", initContainers=[FAILING_INIT]), "init container setup exited with code 3"),
-    (busybox_pod("image", container={"image": "local/absent:1", "imagePullPolicy": "Never"}), "failed to pull its image"),
+    (
+        busybox_pod("image", container={"image": "local/absent:1", "imagePullPolicy": "Never"}),
+        "failed to pull its image",
+    ),
     (busybox_pod("giant", container={"resources": {"requests": {"cpu": "500"}}}), "Insufficient cpu"),
     (busybox_pod("env", container={"envFrom": [{"secretRef": {"name": "no-secret"}}]}), "no-secret"),
     (busybox_pod("volume", volumes=[{"name": "v", "configMap": {"name": "no-map"}}]), "no-map"),
-    (busybox_pod("unready", container={"readinessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1}}), "Readiness probe failed"),
-    (busybox_pod("killed", container={"livenessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1, "failureThreshold": 1}}), "Liveness probe failed"),
+    (
+        busybox_pod("unready", container={"readinessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1}}),
+        "Readiness probe failed",
+    ),
+    (
+        busybox_pod(
+            "killed", container={"livenessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1, "failureThreshold": 1}}
+        ),
+        "Liveness probe failed",
+    ),
     (busybox_pod("pull", container={"image": "127.0.0.1:1/absent:1"}), "image 127.0.0.1:1/absent:1: dial tcp"),
-    (busybox_pod("memory", "x=0123456789; while true; do x=$x$x; done", {"resources": {"limits": {"memory": "16Mi"}}}), "OOMKilled"),
+    (
+        busybox_pod(
+            "memory", "x=0123456789; while true; do x=$x$x; done", {"resources": {"limits": {"memory": "16Mi"}}}
+        ),
+        "OOMKilled",
+    ),
     (workload("Deployment", "no-account", serviceAccountName="absent"), "cannot create"),
     (workload("StatefulSet", "no-class", priorityClassName="absent"), "cannot create pods"),
 ]
@@ -61,9 +81,15 @@ def the_advised_log_commands_show_the_cause():
         advice = next((a for w, a in warnings().items() if name in w), "")
         words = advice.split()[1:] + ["--kubeconfig", str(cluster.kubeconfig)]
         return cluster.skiff_command(*words, ok=False).stdout if advice.startswith("skiff kubectl logs") else ""
+
     wait_for("the crashed container's log", lambda: "bad flag" in advised_output("default/crash"), pause=0.5)
     wait_for("the init container's log", lambda: "no database" in advised_output("default/init"), pause=0.5)
 
 
-raise SystemExit(harness.run_steps("diagnosis", [
-    a_healthy_pod_is_no_warning, every_broken_workload_is_named, the_advised_log_commands_show_the_cause], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "diagnosis",
+        [a_healthy_pod_is_no_warning, every_broken_workload_is_named, the_advised_log_commands_show_the_cause],
+        cluster,
+    )
+)

@@ -35,9 +35,14 @@ people = Users()
 
 
 def flags_are_current():
-    made = subprocess.run([sys.executable, str(harness.ROOT / "docs/reference/make.py"), SKIFF], capture_output=True, text=True)
+    made = subprocess.run(
+        [sys.executable, str(harness.ROOT / "docs/reference/make.py"), SKIFF], capture_output=True, text=True
+    )
     check(made.returncode == 0, made.stderr)
-    check(made.stdout == (harness.ROOT / "docs/reference/flags.md").read_text(), "docs/reference/flags.md is old: ./dev docs")
+    check(
+        made.stdout == (harness.ROOT / "docs/reference/flags.md").read_text(),
+        "docs/reference/flags.md is old: ./dev docs",
+    )
 
 
 def the_first_minute(uid=0):
@@ -60,7 +65,9 @@ def local_cluster_guide():
     person = people.all[0]
     for block in blocks("docs/quick-starts.md", "laptop"):
         person.types(block)
-    person.types("skiff up two; echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}' > what-you-want-to-try.yaml")
+    person.types(
+        "skiff up two; echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}' > what-you-want-to-try.yaml"
+    )
     for document in ("docs/guides/dashboard.md", "docs/guides/local-clusters.md", "docs/guides/simulated-nodes.md"):
         for block in blocks(document, "developer"):
             person.types(block.replace("--sim-nodes 1000", "--sim-nodes 20"))  # 1000 take a minute of a busy machine
@@ -94,13 +101,25 @@ def air_gap():
 def operators_day():
     """One server, its configuration changed as the documents on operating it say, and a node that joins."""
     machine = people.all[-1]
-    machine.types("""skiff server --node-name box
+    machine.types(
+        """skiff server --node-name box
         export KUBECONFIG=/var/lib/skiff/kubeconfig
-        kubectl create namespace shop""")
+        kubectl create namespace shop"""
+    )
     said = {}
-    for document in ("manifests-and-helm", "monitoring-and-logging", "authentication-and-authorization", "ingress", "networking",
-                     "storage-version-migration", "secrets-encryption", "agent-nodes", "backup-and-restore", "history-and-undo",
-                     "admission-control"):
+    for document in (
+        "manifests-and-helm",
+        "monitoring-and-logging",
+        "authentication-and-authorization",
+        "ingress",
+        "networking",
+        "storage-version-migration",
+        "secrets-encryption",
+        "agent-nodes",
+        "backup-and-restore",
+        "history-and-undo",
+        "admission-control",
+    ):
         for block in blocks(f"docs/guides/{document}.md", "operator"):
             said[document] = machine.types(block.replace("ADDRESS", machine.ip))
     check("web.yaml" in machine.types("skiff status"), "the manifest was not applied")
@@ -110,15 +129,20 @@ def operators_day():
         joining.types(block.replace("SERVER", machine.ip).replace("TOKEN", token_in(said["agent-nodes"])))
     wait_for("the node", lambda: " Ready" in machine.types("kubectl get node agent --no-headers || true"))
     keys_from_elsewhere(machine)
-    check("manually started" in machine.types("skiff uninstall 2>&1 || true"), "the data of a server that runs were removed")
+    check(
+        "manually started" in machine.types("skiff uninstall 2>&1 || true"),
+        "the data of a server that runs were removed",
+    )
     machine.types("systemctl stop skiff; skiff uninstall")
     wait_for("the end of the last shim", lambda: not machine.shims(), 10)
 
 
 def keys_from_elsewhere(machine):
-    machine.types("""mkdir /media/token; cp /var/lib/skiff/pki/encryption.keys /media/token/keys
+    machine.types(
+        """mkdir /media/token; cp /var/lib/skiff/pki/encryption.keys /media/token/keys
         printf '#!/bin/sh\\ncat /media/token/keys\\n' > bin/my-vault; chmod +x bin/my-vault
-        export PATH=$PATH:$HOME/bin""")
+        export PATH=$PATH:$HOME/bin"""
+    )
     for block in blocks("docs/guides/secrets-encryption.md", "vault"):
         machine.types(block)
 
@@ -127,7 +151,9 @@ def two_families():
     machine = people.add(Machine("dual", 7))
     for block in blocks("docs/guides/networking.md", "dual"):
         machine.types(block)
-    ranges = machine.types("skiff kubectl --kubeconfig /var/lib/skiff/kubeconfig get svc kubernetes -o yaml; skiff status")
+    ranges = machine.types(
+        "skiff kubectl --kubeconfig /var/lib/skiff/kubeconfig get svc kubernetes -o yaml; skiff status"
+    )
     check("10.43.0.1" in ranges, ranges)
 
 
@@ -137,9 +163,11 @@ STEP = re.compile(r"^( *)(?:- )?run: (?:\|\n((?:\1  .*\n)+)|(.*)\n)|^  - (.*)\n"
 
 def jobs_of_others():
     machine = people.add(Machine("runner", 6))
-    machine.types("""mkdir -p pack/skiff-1 deploy; mv bin/skiff pack/skiff-1; cp configs/examples/web.yaml deploy
+    machine.types(
+        """mkdir -p pack/skiff-1 deploy; mv bin/skiff pack/skiff-1; cp configs/examples/web.yaml deploy
         tar czf skiff.tar.gz -C pack ./skiff-1    # as packaging/make.py has it
-        export SKIFF_URL=file://$HOME/skiff.tar.gz GITHUB_ENV=$HOME/env; touch env""")
+        export SKIFF_URL=file://$HOME/skiff.tar.gz GITHUB_ENV=$HOME/env; touch env"""
+    )
     text = (harness.ROOT / "docs/guides/ci.md").read_text()
     jobs = re.findall(r"^```yaml\n(.*?)^```", text, re.M | re.S)
     check(len(jobs) == 2, "a job for GitHub and one for GitLab")
@@ -169,6 +197,17 @@ def everything_was_typed():
 
 
 make_bridge()
-STEPS = [flags_are_current, the_first_minute, the_first_minute_without_root, local_cluster_guide, box, air_gap, operators_day,
-         two_families, jobs_of_others, three_servers, everything_was_typed]
+STEPS = [
+    flags_are_current,
+    the_first_minute,
+    the_first_minute_without_root,
+    local_cluster_guide,
+    box,
+    air_gap,
+    operators_day,
+    two_families,
+    jobs_of_others,
+    three_servers,
+    everything_was_typed,
+]
 sys.exit(harness.run_steps("documents", STEPS, people))

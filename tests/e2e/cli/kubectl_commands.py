@@ -22,10 +22,10 @@ FILES = {
     "map.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: map}\ndata: {a: '1'}\n",
     "more.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: map}\ndata: {a: '2'}\n",
     "roles.yaml": "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: reader}\n"
-                  "rules: [{apiGroups: [''], resources: [pods, pods/log], verbs: [get]}]\n",
+    "rules: [{apiGroups: [''], resources: [pods, pods/log], verbs: [get]}]\n",
     "kustomization.yaml": "namePrefix: k-\nresources: [map.yaml]\n",
     "box.yaml": "apiVersion: v1\nkind: Pod\nmetadata: {name: box, labels: {app: box}}\nspec: {terminationGracePeriodSeconds: 0, containers: [{"
-                "name: box, image: 'local/busybox:1', stdin: true, command: [sh, -c, 'while sleep 1; do echo tick; done']}]}\n",
+    "name: box, image: 'local/busybox:1', stdin: true, command: [sh, -c, 'while sleep 1; do echo tick; done']}]}\n",
 }
 
 # COMMAND => what it prints, as a regular expression. $NODE is the node, $DIR holds the files.
@@ -132,7 +132,9 @@ class Kubectl:
         self.binary = str(harness.tools_dir(release) / "kubectl")
         self.namespace = "with-" + release.replace(".", "-")
         self.dir = cluster.data / self.namespace
-        self.env = dict(os.environ, KUBECONFIG=str(cluster.kubeconfig), KUBE_EDITOR=str(self.dir / "editor"), TERM="dumb")
+        self.env = dict(
+            os.environ, KUBECONFIG=str(cluster.kubeconfig), KUBE_EDITOR=str(self.dir / "editor"), TERM="dumb"
+        )
         self.used = set()
 
     def words(self, line):
@@ -146,8 +148,9 @@ class Kubectl:
         return [self.binary, *words[:at], "-n", self.namespace, *words[at:]]
 
     def run(self, words):
-        done = subprocess.run(self.command(words), capture_output=True, text=True, env=self.env, timeout=120,
-                              input="said by hand\n")
+        done = subprocess.run(
+            self.command(words), capture_output=True, text=True, env=self.env, timeout=120, input="said by hand\n"
+        )
         return done.returncode, done.stdout + done.stderr
 
     def prepare(self):
@@ -157,14 +160,39 @@ class Kubectl:
         for name, text in FILES.items():
             (self.dir / name).write_text(text)
         (self.dir / "editor").chmod(0o755)
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", self.dir / "tls.key", "-out", self.dir / "tls.crt",
-                        "-subj", "/CN=a.example.com"], check=True, capture_output=True)
-        request = subprocess.run(["openssl", "req", "-new", "-key", self.dir / "tls.key", "-subj", "/CN=eve"], check=True, capture_output=True).stdout
+        subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "rsa:2048",
+                "-nodes",
+                "-keyout",
+                self.dir / "tls.key",
+                "-out",
+                self.dir / "tls.crt",
+                "-subj",
+                "/CN=a.example.com",
+            ],
+            check=True,
+            capture_output=True,
+        )
+        request = subprocess.run(
+            ["openssl", "req", "-new", "-key", self.dir / "tls.key", "-subj", "/CN=eve"],
+            check=True,
+            capture_output=True,
+        ).stdout
         for name in ("csr-", "csr2-"):
-            self.cluster.kubectl("apply", "-f", "-", stdin=f"""apiVersion: certificates.k8s.io/v1
+            self.cluster.kubectl(
+                "apply",
+                "-f",
+                "-",
+                stdin=f"""apiVersion: certificates.k8s.io/v1
 kind: CertificateSigningRequest
 metadata: {{name: {name}{self.release}}}
-spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], request: {base64.b64encode(request).decode()}}}""")
+spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], request: {base64.b64encode(request).decode()}}}""",
+            )
 
     def commands(self):
         self.prepare()
@@ -188,7 +216,11 @@ spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], 
         self.first_line(attached, "tick")
         proxy = self.started("proxy", "--port=0")
         port = int(self.first_line(proxy, "Starting to serve").rsplit(":", 1)[1])
-        check('"kind": "NamespaceList"' in get(port, "/api/v1/namespaces") or '"kind":"NamespaceList"' in get(port, "/api/v1/namespaces"), "proxy")
+        check(
+            '"kind": "NamespaceList"' in get(port, "/api/v1/namespaces")
+            or '"kind":"NamespaceList"' in get(port, "/api/v1/namespaces"),
+            "proxy",
+        )
         code, said = self.run(["exec", "box", "--", "sh", "-c", "httpd -p 8000 -h /www"])
         check(code == 0, said)
         forward = self.started("port-forward", "pod/box", ":8000")
@@ -199,8 +231,14 @@ spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], 
             process.wait()
 
     def started(self, *words):
-        return subprocess.Popen(self.command(list(words)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL, text=True,
-                                env=self.env)
+        return subprocess.Popen(
+            self.command(list(words)),
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            stdin=subprocess.DEVNULL,
+            text=True,
+            env=self.env,
+        )
 
     @staticmethod
     def first_line(process, wanted):
@@ -217,6 +255,7 @@ spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], 
         def listed(*words):
             shown = subprocess.run([self.binary, *words, "--help"], capture_output=True, text=True).stdout
             return re.findall(r"^  ([a-z][a-z-]+)  ", shown, re.M)
+
         missing = [verb for verb in listed() if verb not in self.used | LOCAL]
         for verb in ("create", "set", "rollout", "apply", "auth", "certificate", "top", "cluster-info"):
             missing += [f"{verb} {below}" for below in listed(verb) if f"{verb} {below}" not in self.used]
@@ -243,8 +282,13 @@ def main():
         archive = cluster.data / "busybox.tar"
         harness.docker_archive(archive, "local/busybox:1", ["sh"])
         cluster.image("import", str(archive))
-        wait_for("a node", lambda: "True" in cluster.kubectl(
-            "get", "nodes", "-o", "jsonpath={..status.conditions[?(@.type=='Ready')].status}").stdout)
+        wait_for(
+            "a node",
+            lambda: "True"
+            in cluster.kubectl(
+                "get", "nodes", "-o", "jsonpath={..status.conditions[?(@.type=='Ready')].status}"
+            ).stdout,
+        )
 
     steps = [start]
     for release in RELEASES:

@@ -15,7 +15,9 @@ outside, target = work / "outside", work / "d"
 
 
 def cp(source, destination, ok=True):
-    return cluster.skiff_command("kubectl", "--kubeconfig", str(cluster.kubeconfig), "cp", str(source), str(destination), ok=ok, timeout=60)
+    return cluster.skiff_command(
+        "kubectl", "--kubeconfig", str(cluster.kubeconfig), "cp", str(source), str(destination), ok=ok, timeout=60
+    )
 
 
 def entry(name, kind=tarfile.REGTYPE, link=""):
@@ -33,7 +35,10 @@ def copy_archive(*entries, source="/d", into=work, length=None):
         os.truncate(cluster.data / "archive", length)
     cp(cluster.data / "archive", "box:/tmp/archive")
     done = cp(f"box:{source}", into, ok=False)
-    check({p.name: p.read_text() for p in outside.iterdir()} == {"canary": "intact"}, f"{entries} wrote outside the target")
+    check(
+        {p.name: p.read_text() for p in outside.iterdir()} == {"canary": "intact"},
+        f"{entries} wrote outside the target",
+    )
     check(done.returncode in (0, 1), done)
     return done.returncode == 0
 
@@ -56,10 +61,15 @@ def a_tree_makes_the_round_trip():
     (work / "tree/link").symlink_to("../outside/canary")
     cp(work / "tree", "box:/tmp")
     cluster.kubectl("exec", "box", "--", "test", "-L", "/tmp/tree/link")
-    for number, source in enumerate(("/tmp/tree", "./tmp//tree/", "/tmp/tree/.", "/www/../tmp/tree", "/tmp/tree/sub/..")):
+    for number, source in enumerate(
+        ("/tmp/tree", "./tmp//tree/", "/tmp/tree/.", "/www/../tmp/tree", "/tmp/tree/sub/..")
+    ):
         back = work / f"back{number}"
         cp(f"box:{source}", back)
-        check({str(p.relative_to(back)): p.read_bytes() for p in back.rglob("*") if not p.is_dir()} == files, f"{source} differs")
+        check(
+            {str(p.relative_to(back)): p.read_bytes() for p in back.rglob("*") if not p.is_dir()} == files,
+            f"{source} differs",
+        )
     check(cp("box:/missing", work / "missing", ok=False).returncode != 0, "copied a missing file")
 
 
@@ -70,10 +80,20 @@ def replace_tar():
 
 
 def only_plain_files_are_created():
-    check(copy_archive(entry(f"d/{outside}/absolute"), entry("d/ü"),
-                       entry("d/link", tarfile.SYMTYPE, outside), entry("d/link/canary"),
-                       entry("d/hard", tarfile.LNKTYPE, outside / "canary"), entry("d/hard"),
-                       entry("d/device", tarfile.CHRTYPE), entry("d/fifo", tarfile.FIFOTYPE), entry("d/dir", tarfile.DIRTYPE)), "failed")
+    check(
+        copy_archive(
+            entry(f"d/{outside}/absolute"),
+            entry("d/ü"),
+            entry("d/link", tarfile.SYMTYPE, outside),
+            entry("d/link/canary"),
+            entry("d/hard", tarfile.LNKTYPE, outside / "canary"),
+            entry("d/hard"),
+            entry("d/device", tarfile.CHRTYPE),
+            entry("d/fifo", tarfile.FIFOTYPE),
+            entry("d/dir", tarfile.DIRTYPE),
+        ),
+        "failed",
+    )
     check((target / "ü").read_text() == "evil", "a pax entry was not extracted")
     for path in target.rglob("*"):
         check(path.lstat().st_mode & ~0o777 in (0o100000, 0o040000), f"{path} has mode {path.lstat().st_mode:o}")
@@ -98,6 +118,12 @@ def existing_links_are_not_followed():
     check(not (target / "setuid").stat().st_mode & 0o4000, "the setuid bit was kept")
 
 
-STEPS = [start, a_tree_makes_the_round_trip, replace_tar, only_plain_files_are_created, bad_archives_are_refused,
-         existing_links_are_not_followed]
+STEPS = [
+    start,
+    a_tree_makes_the_round_trip,
+    replace_tar,
+    only_plain_files_are_created,
+    bad_archives_are_refused,
+    existing_links_are_not_followed,
+]
 raise SystemExit(harness.run_steps("kubectl cp", STEPS, cluster))

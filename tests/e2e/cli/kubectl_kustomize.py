@@ -75,7 +75,9 @@ items:
   kind: Boat
   metadata: {name: ark}
   spec: {on: off, crew: [{name: a}], deck: {containers: [{image: "nginx:1"}]}, ratio: 1.5, text: "%s", mode: 0644}
-""" % ("word " * 30)
+""" % (
+    "word " * 30
+)
 CLUSTER = """
 {apiVersion: v1, kind: Namespace, metadata: {name: old}}
 ---
@@ -96,8 +98,11 @@ webhooks: [{clientConfig: {service: {name: web, namespace: default}}}]
 """
 WEB = "apiVersion: apps/v1, kind: Deployment, metadata: {name: web}"
 FILES = {
-    "base/workloads.yaml": WORKLOADS, "base/others.yaml": OTHERS, "cluster/all.yaml": CLUSTER,
-    "base/app.env": "\ufeff# comment\n  X=1 \r\nY=\"q\"\nEMPTY\n", "base/conf/site.conf": "a <b> & \u2028 é\x1b\x08\n" * 9,
+    "base/workloads.yaml": WORKLOADS,
+    "base/others.yaml": OTHERS,
+    "cluster/all.yaml": CLUSTER,
+    "base/app.env": '\ufeff# comment\n  X=1 \r\nY="q"\nEMPTY\n',
+    "base/conf/site.conf": "a <b> & \u2028 é\x1b\x08\n" * 9,
     "base/kustomization.yaml": """
 resources: [workloads.yaml, others.yaml]
 configMapGenerator: [{name: settings, literals: [a=1, "b='x=y'"], envs: [app.env], files: [conf/site.conf]}]
@@ -112,7 +117,8 @@ kind: Component
 configMapGenerator: [{name: settings, behavior: merge, literals: [feature=on]}]
 replicas: [{name: db, count: 3}]""",
     "loop/kustomization.yaml": "resources: [../case]",
-    "case/patch.yaml": "{%s, spec: {replicas: 2}}\n---\n{apiVersion: v1, kind: Service, metadata: {name: web}, $patch: delete}" % WEB,
+    "case/patch.yaml": "{%s, spec: {replicas: 2}}\n---\n{apiVersion: v1, kind: Service, metadata: {name: web}, $patch: delete}"
+    % WEB,
     "case/ops.json": '[{"op": "add", "path": "/metadata/annotations/a~1b", "value": "c"}, {"op": "replace", "path": "/spec/paused", "value": true}]',
     "case/replacement.yaml": "{source: {kind: Secret}, targets: [{select: {kind: Boat}, fieldPaths: [spec.crew.0.name]}]}",
 }
@@ -132,9 +138,13 @@ def replace(source, target):
 
 # Kustomizations. Those without resources get ../base.
 BUILT = [
-    "", "bases: [../cluster]\nnamespace: new\nnamePrefix: p-\nnameSuffix: -s", "resources: [../cluster]\nnamePrefix: p-",
-    "resources: [../blue, ../green, ../red]\nnamePrefix: all-", "resources: [../green]\nnamespace: other\nsortOptions: {order: fifo}",
-    "components: [../component]\nnameSuffix: -x", "commonLabels: {tier: '1'}\ncommonAnnotations: {note: 'true'}",
+    "",
+    "bases: [../cluster]\nnamespace: new\nnamePrefix: p-\nnameSuffix: -s",
+    "resources: [../cluster]\nnamePrefix: p-",
+    "resources: [../blue, ../green, ../red]\nnamePrefix: all-",
+    "resources: [../green]\nnamespace: other\nsortOptions: {order: fifo}",
+    "components: [../component]\nnameSuffix: -x",
+    "commonLabels: {tier: '1'}\ncommonAnnotations: {note: 'true'}",
     "labels: [{pairs: {a: x}}, {pairs: {b: x}, includeTemplates: true}, {pairs: {c: x}, includeSelectors: true}]",
     "images: [{name: nginx, newTag: '2'}, {name: 'registry.example:5000/init', newName: mine}, {name: nginx-exporter, digest: 'sha256:1'}]",
     "images: [{name: nginx, newName: 'a:1/b', newTag: t, digest: 'sha256:1'}]",
@@ -147,47 +157,87 @@ BUILT = [
     merge("apiVersion: apps/v1, kind: Deployment, metadata: {name: web, labels: {app: null, new: label}}"),
     "patches: [{target: {kind: Service}, options: {allowNameChange: true}, patch: '{kind: Service, metadata: {name: front}}'}]",
     pod_spec("containers: [{name: sidecar, image: b}, {name: new, resources: {limits: null}}]"),
-    pod_spec("containers: [{name: web, args: [c], env: [{name: URL, value: no}, {name: NEW}, {name: A, $patch: delete}]}]"),
+    pod_spec(
+        "containers: [{name: web, args: [c], env: [{name: URL, value: no}, {name: NEW}, {name: A, $patch: delete}]}]"
+    ),
     pod_spec("containers: [{name: web, ports: [{containerPort: 81, name: changed}, {containerPort: 82}]}]"),
     pod_spec("containers: [{name: web, ports: [{containerPort: 53, protocol: UDP}]}]"),
     pod_spec("containers: [{name: only}, {$patch: replace}], affinity: {$patch: delete}, volumes: null"),
-    pod_spec("affinity: {$patch: replace, nodeAffinity: {}}, volumes: [{name: c, configMap: null, emptyDir: {}}], initContainers: []"),
+    pod_spec(
+        "affinity: {$patch: replace, nodeAffinity: {}}, volumes: [{name: c, configMap: null, emptyDir: {}}], initContainers: []"
+    ),
     pod_spec("containers: [{name: sidecar, $patch: replace, command: [x]}]"),
     merge("apiVersion: apps/v1, kind: Deployment, metadata: {name: web, finalizers: [a/c, a/b]}"),
-    merge("apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 81, protocol: TCP, nodePort: 30000}, {port: 82, protocol: TCP}]}"),
+    merge(
+        "apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 81, protocol: TCP, nodePort: 30000}, {port: 82, protocol: TCP}]}"
+    ),
     merge("apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 81, nodePort: 30000}]}"),
-    merge("apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 80, protocol: TCP, $patch: delete}]}"),
+    merge(
+        "apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 80, protocol: TCP, $patch: delete}]}"
+    ),
     pod_spec("containers: [{name: web, ports: [{containerPort: 81, protocol: TCP, name: changed}]}]"),
-    merge("apiVersion: example.com/v1, kind: Boat, metadata: {name: ark}, spec: {crew: [{name: b}], deck: {$patch: delete}}"),
+    merge(
+        "apiVersion: example.com/v1, kind: Boat, metadata: {name: ark}, spec: {crew: [{name: b}], deck: {$patch: delete}}"
+    ),
     merge("apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {a: '2'}"),
     "resources: [../green]\nconfigMapGenerator: [{name: settings, behavior: merge, literals: [a=2]}]\n"
     "secretGenerator: [{name: login, behavior: replace, type: x/y, options: {disableNameSuffixHash: true}}]",
     "generatorOptions: {labels: {a: global, b: global}, immutable: true}\nsecretGenerator: [{name: empty}]\n"
     "configMapGenerator: [{name: empty, namespace: x}, {name: bytes, files: [bytes], options: {labels: {a: local}, annotations: {c: d}}}]",
     "replacements: [{path: replacement.yaml}]\nnamePrefix: p-",
-    replace("name: local, fieldPath: data.host", "select: {kind: Deployment}, options: {delimiter: /, index: 2}, "
-            "fieldPaths: ['spec.template.spec.containers.[name=web].env.[name=URL].value']"),
-    replace("name: local, fieldPath: data.n", "select: {group: apps}, reject: [{name: db}], options: {create: true}, "
-            "fieldPaths: [spec.replicas, 'metadata.annotations.[a.b/c]', 'spec.template.spec.containers.*.env.[name=N].value']"),
-    replace("kind: Deployment, fieldPath: spec.selector.matchLabels", "select: {kind: Service}, fieldPaths: [spec.selector], options: {create: true}"),
+    replace(
+        "name: local, fieldPath: data.host",
+        "select: {kind: Deployment}, options: {delimiter: /, index: 2}, "
+        "fieldPaths: ['spec.template.spec.containers.[name=web].env.[name=URL].value']",
+    ),
+    replace(
+        "name: local, fieldPath: data.n",
+        "select: {group: apps}, reject: [{name: db}], options: {create: true}, "
+        "fieldPaths: [spec.replicas, 'metadata.annotations.[a.b/c]', 'spec.template.spec.containers.*.env.[name=N].value']",
+    ),
+    replace(
+        "kind: Deployment, fieldPath: spec.selector.matchLabels",
+        "select: {kind: Service}, fieldPaths: [spec.selector], options: {create: true}",
+    ),
     replace("name: local, fieldPath: data.host, options: {delimiter: ., index: 1}", "select: {kind: Service}"),
 ]
 # Both programs refuse these; skiff's message contains the text.
 INVALID = {
-    "resources: [../base/others.yaml]": "is not in or below", "resources: [link.yaml]": "is not in or below",
-    "secretGenerator: [{name: s, files: [/etc/hostname]}]": "is not in or below", "patches: [{path: ../base/others.yaml}]": "is not in or below",
-    "resources: [../loop]": "cycle", "resources: [.]": "cycle", "resources: [..]": "cycle", "resources: [absent]": "absent",
-    "resources: [../base, ../cluster]": "more than one", "resources: [../component]": "Component", "components: [../blue]": "Component",
-    "nonsense: 1": "unknown field", "images: [{name: a, newTag: 1.2}]": "must be a string", "replicas: [{name: x, count: 1}]": "named x",
-    "configMapGenerator: [{name: settings}]": "merge or replace", "configMapGenerator: [{name: x, behavior: merge}]": "cannot merge",
-    "configMapGenerator: [{name: x, literals: [a=1, a=2]}]": "repeated", "patches: [{path: ops.json}]": "target",
-    merge("apiVersion: v1, kind: Pod, metadata: {name: x}"): "unique target", merge(WEB + ", spec: [1]"): "wrong type",
-    "patches: [{target: {kind: Service}, patch: '[{\"op\": \"remove\", \"path\": \"/a/b\"}]'}]": "Service",
-    replace("name: web", "select: {kind: Boat}"): "objects match", replace("kind: Boat", "select: {kind: Boat}, fieldPaths: [a.b]"): "unable to find",
+    "resources: [../base/others.yaml]": "is not in or below",
+    "resources: [link.yaml]": "is not in or below",
+    "secretGenerator: [{name: s, files: [/etc/hostname]}]": "is not in or below",
+    "patches: [{path: ../base/others.yaml}]": "is not in or below",
+    "resources: [../loop]": "cycle",
+    "resources: [.]": "cycle",
+    "resources: [..]": "cycle",
+    "resources: [absent]": "absent",
+    "resources: [../base, ../cluster]": "more than one",
+    "resources: [../component]": "Component",
+    "components: [../blue]": "Component",
+    "nonsense: 1": "unknown field",
+    "images: [{name: a, newTag: 1.2}]": "must be a string",
+    "replicas: [{name: x, count: 1}]": "named x",
+    "configMapGenerator: [{name: settings}]": "merge or replace",
+    "configMapGenerator: [{name: x, behavior: merge}]": "cannot merge",
+    "configMapGenerator: [{name: x, literals: [a=1, a=2]}]": "repeated",
+    "patches: [{path: ops.json}]": "target",
+    merge("apiVersion: v1, kind: Pod, metadata: {name: x}"): "unique target",
+    merge(WEB + ", spec: [1]"): "wrong type",
+    'patches: [{target: {kind: Service}, patch: \'[{"op": "remove", "path": "/a/b"}]\'}]': "Service",
+    replace("name: web", "select: {kind: Boat}"): "objects match",
+    replace("kind: Boat", "select: {kind: Boat}, fieldPaths: [a.b]"): "unable to find",
 }
-UNSUPPORTED = ["resources: ['https://example.com/a.yaml']", "components: ['github.com/a/b?ref=1']", "helmCharts: [{name: a}]",
-               "vars: [{name: A}]", "transformers: [a.yaml]", "generators: [a.yaml]", "configurations: [a.yaml]",
-               "labels: [{fields: [{path: a}]}]", replace("kind: Boat", "select: {name: settings}, fieldPaths: [data.a.b]")]
+UNSUPPORTED = [
+    "resources: ['https://example.com/a.yaml']",
+    "components: ['github.com/a/b?ref=1']",
+    "helmCharts: [{name: a}]",
+    "vars: [{name: A}]",
+    "transformers: [a.yaml]",
+    "generators: [a.yaml]",
+    "configurations: [a.yaml]",
+    "labels: [{fields: [{path: a}]}]",
+    replace("kind: Boat", "select: {name: settings}, fieldPaths: [data.a.b]"),
+]
 
 
 def build(program, text, *flags):
@@ -217,7 +267,9 @@ def output_matches_kubectl():
     for case in [(text,) for text in BUILT] + [("resources: [link.yaml]", "--load-restrictor=LoadRestrictionsNone")]:
         a, b = theirs(*case), ours(*case)
         if a.returncode or b.returncode or a.stdout != b.stdout:
-            diff = difflib.unified_diff(a.stdout.splitlines(), b.stdout.splitlines(), "kubectl", "skiff", lineterm="", n=2)
+            diff = difflib.unified_diff(
+                a.stdout.splitlines(), b.stdout.splitlines(), "kubectl", "skiff", lineterm="", n=2
+            )
             wrong.append(f"{case}\n{a.stderr if a.returncode else ''}{b.stderr}" + "\n".join(list(diff)[:30]))
     check(not wrong, "\n\n".join(wrong))
 
@@ -232,8 +284,15 @@ def invalid_kustomizations_fail():
 def unsupported_features_are_refused():
     for text in UNSUPPORTED:
         done = ours(text)
-        check(done.returncode == 1 and not done.stdout and "use the full kubectl" in done.stderr, f"{text}: {done.stderr}")
+        check(
+            done.returncode == 1 and not done.stdout and "use the full kubectl" in done.stderr, f"{text}: {done.stderr}"
+        )
 
 
-raise SystemExit(harness.run_steps("kubectl kustomize", [write_files, output_matches_kubectl, invalid_kustomizations_fail,
-                                                         unsupported_features_are_refused], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "kubectl kustomize",
+        [write_files, output_matches_kubectl, invalid_kustomizations_fail, unsupported_features_are_refused],
+        cluster,
+    )
+)

@@ -41,14 +41,17 @@ spec:
   versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, description: It floats.,
     properties: {spec: {type: object, properties: {crew: {type: integer, description: How many.}}}}}}}]
 """
-SETS = "\n---\n".join(f"""
+SETS = "\n---\n".join(
+    f"""
 apiVersion: apps/v1
 kind: {kind}
 metadata: {{name: {name}}}
 spec:
   selector: {{matchLabels: {{app: {name}}}}}
   template: {{metadata: {{labels: {{app: {name}}}}}, spec: {{containers: [{{name: c, image: skiff/demo}}]}}}}
-""" for kind, name in (("DaemonSet", "each"), ("StatefulSet", "row")))
+"""
+    for kind, name in (("DaemonSet", "each"), ("StatefulSet", "row"))
+)
 BOAT = "apiVersion: example.com/v1\nkind: Boat\nmetadata: {name: ark}\nspec: {crew: 8}\n"
 
 # Described objects have one key, because older kubectl versions print keys in random order. Commands run in order,
@@ -230,8 +233,9 @@ def run(program, namespace, line, data):
     env = dict(os.environ, KUBECONFIG=str(cluster.kubeconfig), TERM="dumb")
     split = words.index("--") if "--" in words else len(words)
     words[split:split] = ["-n", namespace]
-    done = subprocess.run(program + words, capture_output=True, text=True, errors="replace", env=env,
-                          input=data, timeout=60)
+    done = subprocess.run(
+        program + words, capture_output=True, text=True, errors="replace", env=env, input=data, timeout=60
+    )
     return done.returncode, normal(done.stdout, namespace), normal(done.stderr, namespace)
 
 
@@ -265,15 +269,24 @@ def output_matches_kubectl():
             continue
         text = []
         for name, a, b in (("stdout", theirs[1], ours[1]), ("stderr", theirs[2], ours[2])):
-            text += difflib.unified_diff(a.splitlines(), b.splitlines(), f"kubectl {name}", f"skiff {name}", lineterm="", n=1)
+            text += difflib.unified_diff(
+                a.splitlines(), b.splitlines(), f"kubectl {name}", f"skiff {name}", lineterm="", n=1
+            )
         wrong.append(f"{line}: exit codes {theirs[0]}, {ours[0]}\n" + "\n".join(text[:40]))
     print(f"     {count} commands, {len(wrong)} not as expected")
     check(not wrong, "\n\n".join(wrong))
 
 
 def a_short_command_is_no_failure():
-    code, said, complaint = run([cluster.skiff, "kubectl"], "ours00", "run short --image=skiff/demo --restart=Never --rm -i --command -- /skiff version", "")
+    code, said, complaint = run(
+        [cluster.skiff, "kubectl"],
+        "ours00",
+        "run short --image=skiff/demo --restart=Never --rm -i --command -- /skiff version",
+        "",
+    )
     check(code == 0 and "deleted" in said, said + complaint)
 
 
-raise SystemExit(harness.run_steps("kubectl verbs", [start, output_matches_kubectl, a_short_command_is_no_failure], cluster))
+raise SystemExit(
+    harness.run_steps("kubectl verbs", [start, output_matches_kubectl, a_short_command_is_no_failure], cluster)
+)

@@ -21,7 +21,10 @@ UPLOADS = "/v2/shop/blobs/uploads/"
 
 harness.fetch_kubectl()
 harness.enter_namespace()
-if subprocess.run(["unshare", "-Ur", "true"], capture_output=True, user=UID, group=UID, extra_groups=[]).returncode != 0:
+if (
+    subprocess.run(["unshare", "-Ur", "true"], capture_output=True, user=UID, group=UID, extra_groups=[]).returncode
+    != 0
+):
     harness.skip("this machine gives users no namespaces")
 limits.setrlimit(limits.RLIMIT_NOFILE, (limits.getrlimit(limits.RLIMIT_NOFILE)[1],) * 2)
 user = LocalCluster(UID)
@@ -68,7 +71,10 @@ def start():
     for port in 5432, 6379:
         serve("127.0.0.1", port)
     said = user.up("up", "--allow-host-ports", "5432,5433,5005")
-    ports.update(ingress=int(re.search(r"NAME.localhost:(\d+)", said)[1]), registry=int(re.search(r"Registry: localhost:(\d+)", said)[1]))
+    ports.update(
+        ingress=int(re.search(r"NAME.localhost:(\d+)", said)[1]),
+        registry=int(re.search(r"Registry: localhost:(\d+)", said)[1]),
+    )
     archive = user.home / "busybox.tar"
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
     archive.chmod(0o644)
@@ -78,7 +84,9 @@ def start():
 
 
 def external(name, host, port, annotations=None):
-    return resource("v1", "Service", name, spec={"type": "ExternalName", "externalName": host}), ingress(name, annotations, backend=name, port=port)
+    return resource("v1", "Service", name, spec={"type": "ExternalName", "externalName": host}), ingress(
+        name, annotations, backend=name, port=port
+    )
 
 
 def ingress_works():
@@ -90,20 +98,42 @@ def ingress_stays_off_the_loopback_interface():
     address = re.search(r"(\S+) host.localhost", on_node("cat /etc/hosts"))[1]
     check('"address"' in on_node(f"wget -qO- http://{address}:6379/"), "the node cannot reach the host")
     for name, host in ("address", address), ("name", "host.localhost"):
-        create(*external(name, host, 6379), *external("auth-" + name, "host.skiff.internal", 5432, {"auth-url": f"http://{host}:6379/"}))
-        wait_for(f"the refusal of {host}", lambda: any(f"name={host} " in line and "not allowed" in line for line in user.tail(1000).splitlines()))
-        wait_for(f"ExternalName and auth-url to {host}", lambda: (status("ingress", Host=name), status("ingress", Host="auth-" + name)) == (503, 500))
+        create(
+            *external(name, host, 6379),
+            *external("auth-" + name, "host.skiff.internal", 5432, {"auth-url": f"http://{host}:6379/"}),
+        )
+        wait_for(
+            f"the refusal of {host}",
+            lambda: any(f"name={host} " in line and "not allowed" in line for line in user.tail(1000).splitlines()),
+        )
+        wait_for(
+            f"ExternalName and auth-url to {host}",
+            lambda: (status("ingress", Host=name), status("ingress", Host="auth-" + name)) == (503, 500),
+        )
 
 
 def registry_refuses_browsers_and_relays():
-    check(status("registry", UPLOADS, "POST") == 202 and status("registry", "/v2/", Sec_Fetch_Site="none") == 200, "root was refused")
-    for headers in {"Origin": "https://evil.example"}, {"Origin": "null"}, {"Sec_Fetch_Site": "cross-site"}, {"Via": "1.1 proxy"}:
-        check(status("registry", UPLOADS, "POST", **headers) == status("registry", "/v2/", **headers) == 403, f"{headers} was accepted")
+    check(
+        status("registry", UPLOADS, "POST") == 202 and status("registry", "/v2/", Sec_Fetch_Site="none") == 200,
+        "root was refused",
+    )
+    for headers in (
+        {"Origin": "https://evil.example"},
+        {"Origin": "null"},
+        {"Sec_Fetch_Site": "cross-site"},
+        {"Via": "1.1 proxy"},
+    ):
+        check(
+            status("registry", UPLOADS, "POST", **headers) == status("registry", "/v2/", **headers) == 403,
+            f"{headers} was accepted",
+        )
     url = f"http://host.localhost:{ports['registry']}"
     check(on_node(f"wget -qO- {url}/v2/") == "{}", "the node cannot pull")
     check("403" in on_node(f"wget -qO- --post-data= {url}{UPLOADS}"), "the node could push")
     create(*external("registry", "host.skiff.internal", ports["registry"], {"upstream-vhost": "localhost"}))
-    wait_for("the refusal of a push through an Ingress", lambda: status("ingress", UPLOADS, "POST", Host="registry") == 403)
+    wait_for(
+        "the refusal of a push through an Ingress", lambda: status("ingress", UPLOADS, "POST", Host="registry") == 403
+    )
 
 
 def open_connections_do_not_stop_dns():
@@ -120,5 +150,14 @@ def open_connections_do_not_stop_dns():
     check("NXDOMAIN" in answer, answer)
 
 
-STEPS = [ingress_works, ingress_stays_off_the_loopback_interface, registry_refuses_browsers_and_relays, open_connections_do_not_stop_dns]
-sys.exit(harness.run_steps("local_boundary", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], user))
+STEPS = [
+    ingress_works,
+    ingress_stays_off_the_loopback_interface,
+    registry_refuses_browsers_and_relays,
+    open_connections_do_not_stop_dns,
+]
+sys.exit(
+    harness.run_steps(
+        "local_boundary", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], user
+    )
+)

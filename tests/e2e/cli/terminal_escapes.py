@@ -42,33 +42,82 @@ def on_a_terminal(program, line):
 
 
 def event(name, message):
-    return {"apiVersion": "v1", "kind": "Event", "metadata": {"name": name}, "type": "Warning", "reason": "Test", "message": message,
-            "involvedObject": {"apiVersion": "v1", "kind": "Pod", "name": name, "namespace": "default"}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": {"name": name},
+        "type": "Warning",
+        "reason": "Test",
+        "message": message,
+        "involvedObject": {"apiVersion": "v1", "kind": "Pod", "name": name, "namespace": "default"},
+    }
 
 
 def objects_contain_control_characters():
     cluster.start()
     cluster.import_busybox()
     wait_for("the ServiceAccount", lambda: cluster.kubectl("get", "sa", "default", ok=False).returncode == 0)
-    running = busybox_pod("running", 'echo "$TEXT"; sleep 1000', container={"env": [{"name": "TEXT", "value": HOSTILE}]})
+    running = busybox_pod(
+        "running", 'echo "$TEXT"; sleep 1000', container={"env": [{"name": "TEXT", "value": HOSTILE}]}
+    )
     running["metadata"]["annotations"] = {"hostile": HOSTILE, "common": COMMON}
-    failing = busybox_pod("failing", 'echo "$TEXT" > /dev/termination-log; exit 1', container={"env": [{"name": "TEXT", "value": HOSTILE}]})
+    failing = busybox_pod(
+        "failing",
+        'echo "$TEXT" > /dev/termination-log; exit 1',
+        container={"env": [{"name": "TEXT", "value": HOSTILE}]},
+    )
     policy = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": "hostile"}}
-    cluster.apply(running, failing, busybox_pod("image", container={"image": HOSTILE}), event("hostile", HOSTILE), event("common", COMMON),
-                  {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": HOSTILE}},
-                  {**policy, "kind": "ValidatingAdmissionPolicy", "spec": {
-                      "matchConstraints": {"resourceRules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["pods"]}]},
-                      "validations": [{"expression": "!has(object.metadata.labels)", "messageExpression": "oldObject.metadata.annotations.hostile"}]}},
-                  {**policy, "kind": "ValidatingAdmissionPolicyBinding", "spec": {"policyName": "hostile", "validationActions": ["Deny"]}})
+    cluster.apply(
+        running,
+        failing,
+        busybox_pod("image", container={"image": HOSTILE}),
+        event("hostile", HOSTILE),
+        event("common", COMMON),
+        {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": HOSTILE}},
+        {
+            **policy,
+            "kind": "ValidatingAdmissionPolicy",
+            "spec": {
+                "matchConstraints": {
+                    "resourceRules": [
+                        {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["pods"]}
+                    ]
+                },
+                "validations": [
+                    {
+                        "expression": "!has(object.metadata.labels)",
+                        "messageExpression": "oldObject.metadata.annotations.hostile",
+                    }
+                ],
+            },
+        },
+        {
+            **policy,
+            "kind": "ValidatingAdmissionPolicyBinding",
+            "spec": {"policyName": "hostile", "validationActions": ["Deny"]},
+        },
+    )
     cluster.kubectl("wait", "--for=condition=Ready", "pod/running", "--timeout=60s")
     wait_for("the termination message", lambda: "canary" in str(cluster.json("get", "pod", "failing")["status"]))
     wait_for("the diagnosis", lambda: "canary" in piped(SKIFF, "status"))
 
 
 def text_is_escaped():
-    lines = ["status", "history roles", "history pod image"] + ["kubectl " + line for line in (
-        "get events", "events", "describe pod running", "describe pod failing", "describe pod image", "describe roles", "get roles",
-        "get pods -o custom-columns=IMAGE:.spec.containers[0].image", "label pod running a=b", "delete roles --all --dry-run=server")]
+    lines = ["status", "history roles", "history pod image"] + [
+        "kubectl " + line
+        for line in (
+            "get events",
+            "events",
+            "describe pod running",
+            "describe pod failing",
+            "describe pod image",
+            "describe roles",
+            "get roles",
+            "get pods -o custom-columns=IMAGE:.spec.containers[0].image",
+            "label pod running a=b",
+            "delete roles --all --dry-run=server",
+        )
+    ]
     for line in lines:
         for run in piped, on_a_terminal:
             text = run(SKIFF, line)
@@ -79,16 +128,28 @@ def text_is_escaped():
 
 def kubectl_escapes_alike():
     line = "get pod running -o custom-columns=A:.metadata.annotations.common,B:.metadata.name"
-    check(piped(BUILT_IN, line) == piped(KUBECTL, line), f"{line}: {piped(BUILT_IN, line)!r}, not {piped(KUBECTL, line)!r}")
+    check(
+        piped(BUILT_IN, line) == piped(KUBECTL, line),
+        f"{line}: {piped(BUILT_IN, line)!r}, not {piped(KUBECTL, line)!r}",
+    )
     for line in "get event common", "describe pod running", "events --for pod/common":
         ours, theirs = (re.findall(r"canary\^\[\[.*", piped(program, line)) for program in (BUILT_IN, KUBECTL))
         check(ours and set(ours) == set(theirs), f"{line}: {ours}, not {theirs}")
 
 
 def data_is_escaped_only_on_a_terminal():
-    for line in ("get pod running -o jsonpath={.metadata.annotations.hostile}", "get pod running -o go-template={{.metadata.annotations.hostile}}",
-                 "get event hostile -o json", "get event common -o yaml", "get roles -o name", "get --raw /api/v1/namespaces/default/events/hostile"):
-        check(piped(BUILT_IN, line) == piped(KUBECTL, line), f"{line}: {piped(BUILT_IN, line)!r}, not {piped(KUBECTL, line)!r}")
+    for line in (
+        "get pod running -o jsonpath={.metadata.annotations.hostile}",
+        "get pod running -o go-template={{.metadata.annotations.hostile}}",
+        "get event hostile -o json",
+        "get event common -o yaml",
+        "get roles -o name",
+        "get --raw /api/v1/namespaces/default/events/hostile",
+    ):
+        check(
+            piped(BUILT_IN, line) == piped(KUBECTL, line),
+            f"{line}: {piped(BUILT_IN, line)!r}, not {piped(KUBECTL, line)!r}",
+        )
         text = on_a_terminal(BUILT_IN, line)
         check("canary" in text and not CONTROLS.search(text), f"{line}: {text!r}")
 
@@ -99,6 +160,16 @@ def the_output_of_containers_is_unchanged():
             check(HOSTILE in run(BUILT_IN, line), f"{run.__name__}: {line}: {run(BUILT_IN, line)!r}")
 
 
-raise SystemExit(harness.run_steps("terminal_escapes", [
-    objects_contain_control_characters, text_is_escaped, kubectl_escapes_alike, data_is_escaped_only_on_a_terminal,
-    the_output_of_containers_is_unchanged], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "terminal_escapes",
+        [
+            objects_contain_control_characters,
+            text_is_escaped,
+            kubectl_escapes_alike,
+            data_is_escaped_only_on_a_terminal,
+            the_output_of_containers_is_unchanged,
+        ],
+        cluster,
+    )
+)

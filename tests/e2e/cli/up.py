@@ -33,6 +33,7 @@ def answers(who, name):
             return http_get("127.0.0.1", port, timeout=3)[1].strip()
         except OSError:
             return None
+
     return wait_for(f"an answer from {name}", probe)
 
 
@@ -45,7 +46,10 @@ def two_clusters_side_by_side():
         local_cluster.kubectl("--context", context, "apply", "-f", WEB)
     for context, name in (("skiff", "default"), ("skiff-other", "other")):
         wait_for(f"pods of {name}", lambda c=context: len(local_cluster.ready_pods(c)) == 3, 60)
-        check(answers(local_cluster, name) in local_cluster.ready_pods(context), f"{name} is answered for by another cluster")
+        check(
+            answers(local_cluster, name) in local_cluster.ready_pods(context),
+            f"{name} is answered for by another cluster",
+        )
 
 
 def nodes_report_their_own_usage(who=local_cluster):
@@ -64,10 +68,21 @@ def nodes_report_their_own_usage(who=local_cluster):
     who.up("image", "import", archive)
     before = usage("node-1"), usage("node-2")
     host_cpu = sum(map(int, harness.text_of("/proc/stat").split()[1:4])) / os.sysconf("SC_CLK_TCK")
-    who.kubectl("run", "load", "--image=load:1", "--overrides", json.dumps({"spec": {"nodeName": "node-2", "terminationGracePeriodSeconds": 0}}))
+    who.kubectl(
+        "run",
+        "load",
+        "--image=load:1",
+        "--overrides",
+        json.dumps({"spec": {"nodeName": "node-2", "terminationGracePeriodSeconds": 0}}),
+    )
     wait_for("the load", lambda: "loaded" in who.kubectl("logs", "load", ok=False), 60)
-    (idle_cpu, idle_memory), (cpu, memory) = [[b - a for a, b in zip(then, usage(node))] for then, node in zip(before, ("node-1", "node-2"))]
-    check(cpu > 0.9 and memory > 80 > idle_memory, f"node-1: {idle_cpu} s, {idle_memory} MiB; node-2: {cpu} s, {memory} MiB")
+    (idle_cpu, idle_memory), (cpu, memory) = [
+        [b - a for a, b in zip(then, usage(node))] for then, node in zip(before, ("node-1", "node-2"))
+    ]
+    check(
+        cpu > 0.9 and memory > 80 > idle_memory,
+        f"node-1: {idle_cpu} s, {idle_memory} MiB; node-2: {cpu} s, {memory} MiB",
+    )
     check(before[1][0] < host_cpu / 2, f"a new agent has used {before[1][0]} of the host's {host_cpu} CPU seconds")
     check("node-2" in who.kubectl("top", "nodes"), "the Metrics API has no data")
     who.kubectl("delete", "pod", "load")
@@ -75,19 +90,28 @@ def nodes_report_their_own_usage(who=local_cluster):
 
 
 def moved_ports_are_shown():
-    with socket.create_server(("127.0.0.1", 31000)), socket.create_server(("127.0.0.1", 7100)), socket.create_server(("127.0.0.1", 7200)):
+    with socket.create_server(("127.0.0.1", 31000)), socket.create_server(("127.0.0.1", 7100)), socket.create_server(
+        ("127.0.0.1", 7200)
+    ):
         local_cluster.kubectl("create", "service", "nodeport", "moved", "--tcp=80:8080", "--node-port=31000")
         local_cluster.kubectl("set", "selector", "service/moved", "run=moved")
         container = {"name": "c", "image": "skiff/demo", "ports": [{"containerPort": 8080, "hostPort": 7100}]}
-        local_cluster.kubectl("run", "moved", "--image=skiff/demo", "--overrides", json.dumps({"spec": {"containers": [container]}}))
+        local_cluster.kubectl(
+            "run", "moved", "--image=skiff/demo", "--overrides", json.dumps({"spec": {"containers": [container]}})
+        )
         manifest = local_cluster.home / "gateway.yaml"
-        manifest.write_text("{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: moved}, "
-                            "spec: {gatewayClassName: skiff, listeners: [{name: web, protocol: HTTP, port: 7200}]}}")
+        manifest.write_text(
+            "{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: moved}, "
+            "spec: {gatewayClassName: skiff, listeners: [{name: web, protocol: HTTP, port: 7200}]}}"
+        )
         local_cluster.kubectl("apply", "-f", manifest)
         for kind, port in (("service", 31000), ("pod", 7100), ("gateway", 7200)):
             event = f"Port {port}/TCP is forwarded from 127.0.0.1:{port + 1} "
             wait_for(f"an Event on the {kind}", lambda: event in local_cluster.kubectl("describe", kind, "moved"))
-            wait_for(f"the {kind} in skiff status", lambda: f"TCP/{port} 127.0.0.1:{port + 1}" in " ".join(local_cluster.up("status").split()))
+            wait_for(
+                f"the {kind} in skiff status",
+                lambda: f"TCP/{port} 127.0.0.1:{port + 1}" in " ".join(local_cluster.up("status").split()),
+            )
         moved = json.loads(local_cluster.up("status", "-o", "json"))["health"]["movedPorts"]
         check({"port": "TCP/31000", "address": "127.0.0.1:31001", "target": "default/moved:80"} in moved, moved)
         local_cluster.kubectl("wait", "--for=condition=Ready", "pod/moved")
@@ -99,12 +123,24 @@ def moved_ports_are_shown():
 def reports_can_be_json():
     local_cluster.up("user", "add", "jane", "--role", "view")
     pod = local_cluster.ready_pods("skiff-other")[0]
-    for line, key, count in ((f"why {pod}", "nodes", 2), ("check", "checks", 5), ("check network", "checks", 2), ("check security", "checks", 5),
-                             ("version", "version", 5), ("snapshot ls", "items", 0), ("snapshot ls .", "items", 0), ("user ls", "items", 1),
-                             ("encryption status", "items", 1), ("image ls", "items", 1), ("status", "servers", 1)):
+    for line, key, count in (
+        (f"why {pod}", "nodes", 2),
+        ("check", "checks", 5),
+        ("check network", "checks", 2),
+        ("check security", "checks", 5),
+        ("version", "version", 5),
+        ("snapshot ls", "items", 0),
+        ("snapshot ls .", "items", 0),
+        ("user ls", "items", 1),
+        ("encryption status", "items", 1),
+        ("image ls", "items", 1),
+        ("status", "servers", 1),
+    ):
         done = local_cluster.run(local_cluster.skiff, *line.split(), "-o", "json", ok=not line.startswith("check"))
         document = json.loads(done.stdout)
-        check(len(document[key]) >= count and document.get("ok", True) == (done.returncode == 0), f"{line}: {done.stdout}")
+        check(
+            len(document[key]) >= count and document.get("ok", True) == (done.returncode == 0), f"{line}: {done.stdout}"
+        )
         refused = local_cluster.run(local_cluster.skiff, *line.split(), "-o", "xml", ok=False)
         check(refused.returncode == 1 and "expected json" in refused.stderr, f"{line} -o xml: {refused.stderr}")
 
@@ -123,7 +159,10 @@ def paused_and_resumed():
     local_cluster.up("resume", "other")
     check(" paused " not in local_cluster.up("ls"), "not resumed")
     check(answers(local_cluster, "other") in local_cluster.ready_pods("skiff-other"), "it does not go on")
-    check("NodeNotReady" not in local_cluster.kubectl("--context", "skiff-other", "get", "events"), "the pause counted as a node failure")
+    check(
+        "NodeNotReady" not in local_cluster.kubectl("--context", "skiff-other", "get", "events"),
+        "the pause counted as a node failure",
+    )
 
 
 def the_builtin_kubectl_agrees_with_kubectl():
@@ -131,9 +170,13 @@ def the_builtin_kubectl_agrees_with_kubectl():
     manifest.write_text("{kind: ConfigMap, apiVersion: v1, metadata: {name: m}, data: {b: '<&>', a: é}}")
     local_cluster.kubectl("apply", "-f", manifest)
     check(local_cluster.up("kubectl", "diff", "-f", manifest) == "", "diff finds a change in what kubectl applied")
-    local_cluster.kubectl("create", "ingress", "web", "--rule=a.localhost/*=web:80,tls=secret", "--rule=/old=absent:http")
+    local_cluster.kubectl(
+        "create", "ingress", "web", "--rule=a.localhost/*=web:80,tls=secret", "--rule=/old=absent:http"
+    )
     wait_for("an address", lambda: "127.0.0.1" in local_cluster.kubectl("get", "ingress", "web"))
-    ours, theirs = local_cluster.up("kubectl", "describe", "ingress", "web"), local_cluster.kubectl("describe", "ingress", "web")
+    ours, theirs = local_cluster.up("kubectl", "describe", "ingress", "web"), local_cluster.kubectl(
+        "describe", "ingress", "web"
+    )
     check(ours.split() == theirs.split(), ours + theirs)
 
 
@@ -143,7 +186,7 @@ def crashed_server_is_restarted():
     before = local_cluster.kubectl(*containers)
     crashed = set()
     for _ in range(2):  # the second time just after its start
-        pid, = wait_for("a new server", lambda: set(processes(f"server --data-dir {data}")) - crashed, pause=0.02)
+        (pid,) = wait_for("a new server", lambda: set(processes(f"server --data-dir {data}")) - crashed, pause=0.02)
         os.kill(int(pid), signal.SIGSEGV)
         crashed.add(pid)
     wait_for("the API", lambda: local_cluster.kubectl(*containers, ok=False) == before, 60)
@@ -154,18 +197,51 @@ def crashed_server_is_restarted():
 
 def unusable_arguments_are_refused():
     before = local_cluster.up("ls"), local_cluster.config.read_text()
-    for line in ("down other missing", "down other --all", "ls other", "up other extra", "up other --nodes 0", "up other --port 7000",
-                 "up other --address 127.0.0.2", "up other --sim-nodes 1", "up other -- --disable dns", "version extra",
-                 "up other --publish 8000:80", "up other --mounts /srv", "up other --labels node-3:a=b", "up new -- --data-dir /x",
-                 "up new -- --nonsense", "up new --manifests missing", "up new --mounts missing", "up new --address nowhere",
-                 "up new --publish 80:x", "up new --allow-host-ports x", "up new -f missing",
-                 "up new --labels node-1:a?=b", "image rm x -o json", "user rm jane -o json", "snapshot save -o json",
-                 "history -n default --cluster missing", "ls -o xml", "start other default",
-                 "status missing", "status other --context skiff", "status --context missing", "stop --context work",
-                 "image ls --context work", "image ls --name x", "check --context work", "support --cluster missing",
-                 "kubectl version extra", "kubectl config view extra", "kubectl config get-contexts missing",
-                 "kubectl get nodes -- missing", f"kubectl apply -f {WEB} extra", f"kubectl delete -f {WEB} pod/extra",
-                 f"kubectl label -f {WEB} pod/extra a=b"):
+    for line in (
+        "down other missing",
+        "down other --all",
+        "ls other",
+        "up other extra",
+        "up other --nodes 0",
+        "up other --port 7000",
+        "up other --address 127.0.0.2",
+        "up other --sim-nodes 1",
+        "up other -- --disable dns",
+        "version extra",
+        "up other --publish 8000:80",
+        "up other --mounts /srv",
+        "up other --labels node-3:a=b",
+        "up new -- --data-dir /x",
+        "up new -- --nonsense",
+        "up new --manifests missing",
+        "up new --mounts missing",
+        "up new --address nowhere",
+        "up new --publish 80:x",
+        "up new --allow-host-ports x",
+        "up new -f missing",
+        "up new --labels node-1:a?=b",
+        "image rm x -o json",
+        "user rm jane -o json",
+        "snapshot save -o json",
+        "history -n default --cluster missing",
+        "ls -o xml",
+        "start other default",
+        "status missing",
+        "status other --context skiff",
+        "status --context missing",
+        "stop --context work",
+        "image ls --context work",
+        "image ls --name x",
+        "check --context work",
+        "support --cluster missing",
+        "kubectl version extra",
+        "kubectl config view extra",
+        "kubectl config get-contexts missing",
+        "kubectl get nodes -- missing",
+        f"kubectl apply -f {WEB} extra",
+        f"kubectl delete -f {WEB} pod/extra",
+        f"kubectl label -f {WEB} pod/extra a=b",
+    ):
         done = local_cluster.run(local_cluster.skiff, *line.split(), ok=False)
         check(done.returncode == 1 and done.stderr, f"skiff {line} was accepted")
     check((local_cluster.up("ls"), local_cluster.config.read_text()) == before, "a refused command changed something")
@@ -174,10 +250,16 @@ def unusable_arguments_are_refused():
 def commands_follow_the_current_context():
     local_cluster.kubectl("config", "use-context", "work")
     for command in ("pause", "resume", "down"):
-        check("name one of: default other" in local_cluster.run(local_cluster.skiff, command, ok=False).stderr, f"{command} guessed a cluster")
+        check(
+            "name one of: default other" in local_cluster.run(local_cluster.skiff, command, ok=False).stderr,
+            f"{command} guessed a cluster",
+        )
     # Here the context is called "skiff", like that of the cluster "default".
     own = local_cluster.data / "skiff/clusters/other/node-1/kubeconfig"
-    check('"other"' in local_cluster.run("env", f"KUBECONFIG={own}", local_cluster.skiff, "resume").stdout, "the context was matched by name")
+    check(
+        '"other"' in local_cluster.run("env", f"KUBECONFIG={own}", local_cluster.skiff, "resume").stdout,
+        "the context was matched by name",
+    )
     local_cluster.kubectl("config", "use-context", "skiff-other")
     for command in ("pause", "resume", "down --context skiff-other"):
         check('"other"' in local_cluster.up(*command.split()), f"{command} chose another cluster")
@@ -188,6 +270,7 @@ def commands_follow_the_current_context():
 def foreign_entries_are_kept():
     def view():
         return json.loads(local_cluster.kubectl("config", "view", "--raw", "-o", "json"))
+
     local_cluster.config.write_text(THEIRS.replace("work", "skiff").replace(": me", ": skiff-tour"))
     before = view()
     local_cluster.up("up")
@@ -195,11 +278,20 @@ def foreign_entries_are_kept():
     local_cluster.up("up", "--kubeconfig", "second")
     local_cluster.up("up")
     local_cluster.up("kubectl", "config", "set-context", "--current")
-    check("in mine namespace" in local_cluster.run(local_cluster.kubectl_file, "get", "pods").stderr, "the namespace was reset")
+    check(
+        "in mine namespace" in local_cluster.run(local_cluster.kubectl_file, "get", "pods").stderr,
+        "the namespace was reset",
+    )
     local_cluster.up("up", "tour")
-    check("already exists" in local_cluster.run(local_cluster.skiff, "tour", ok=False).stderr, "the tour took over a cluster")
+    check(
+        "already exists" in local_cluster.run(local_cluster.skiff, "tour", ok=False).stderr,
+        "the tour took over a cluster",
+    )
     local_cluster.up("down", "default", "tour")
-    check(view() == before and not (local_cluster.home / "second").exists(), f"the kubeconfigs were not restored: {view()}")
+    check(
+        view() == before and not (local_cluster.home / "second").exists(),
+        f"the kubeconfigs were not restored: {view()}",
+    )
 
     local_cluster.up("up")
     local_cluster.kubectl("config", "set-cluster", "skiff_2", "--server=https://edge:6443")
@@ -207,7 +299,9 @@ def foreign_entries_are_kept():
     local_cluster.up("down", "default")
     check(view() == before, "entries that now refer to another cluster were removed")
 
-    server = harness.Cluster(flags=["--disable", "kubelet,network,proxy", "--write-kubeconfig", str(local_cluster.config)])
+    server = harness.Cluster(
+        flags=["--disable", "kubelet,network,proxy", "--write-kubeconfig", str(local_cluster.config)]
+    )
     try:
         for _ in range(2):
             server.start()
@@ -217,7 +311,10 @@ def foreign_entries_are_kept():
     finally:
         server.remove()
     for kind in ("clusters", "users", "contexts"):
-        check([e for e in view()[kind] if e["name"] != "skiff_3"] == before[kind], f"--write-kubeconfig changed other {kind}")
+        check(
+            [e for e in view()[kind] if e["name"] != "skiff_3"] == before[kind],
+            f"--write-kubeconfig changed other {kind}",
+        )
 
 
 def the_tour():
@@ -238,8 +335,11 @@ def nothing_is_left(who=None):
     check(len(links) == 1, f"links are left: {links}")
     # A network namespace has a /sys of its own, without cgroups.
     marks = [harness.state_dir(clusters / name).rpartition("-")[2] for name in ("default", "other", "mine")]
-    found = subprocess.run(["nsenter", "--mount=/proc/1/ns/mnt", "find", "/sys/fs/cgroup", "-name", "skiff-up-*"],
-                           capture_output=True, text=True).stdout.split()
+    found = subprocess.run(
+        ["nsenter", "--mount=/proc/1/ns/mnt", "find", "/sys/fs/cgroup", "-name", "skiff-up-*"],
+        capture_output=True,
+        text=True,
+    ).stdout.split()
     groups = [path for path in found if path.endswith(tuple(marks))]
     check(not groups, f"cgroups are left: {groups}")
     check(who.kubectl("config", "get-contexts", "-o", "name").split() == ["work"], "contexts are left")
@@ -269,15 +369,26 @@ def without_root():
 def overlay_without_root(user):
     """Opaque directories, in the image and made by the container, depend on the mount option userxattr."""
     archive = user.home / "image.tar"
-    layers = [harness.layer_of(**dict.fromkeys(names, b"")) for names in (["app/old", "d/f"], ["app/.wh..wh..opq", "app/new"])]
-    harness.docker_archive(archive, "opaque:1", ["sh", "-c", "ls /app; ls /v/app; busybox rm -r /d && busybox mkdir /d && ls /d"],
-                           layers=[harness.busybox_rootfs(), *layers])
+    layers = [
+        harness.layer_of(**dict.fromkeys(names, b"")) for names in (["app/old", "d/f"], ["app/.wh..wh..opq", "app/new"])
+    ]
+    harness.docker_archive(
+        archive,
+        "opaque:1",
+        ["sh", "-c", "ls /app; ls /v/app; busybox rm -r /d && busybox mkdir /d && ls /d"],
+        layers=[harness.busybox_rootfs(), *layers],
+    )
     archive.chmod(0o644)
     user.up("image", "import", archive)
-    spec = {"volumes": [{"name": "v", "image": {"reference": "opaque:1"}}],
-            "containers": [{"name": "c", "image": "opaque:1", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}]}
+    spec = {
+        "volumes": [{"name": "v", "image": {"reference": "opaque:1"}}],
+        "containers": [{"name": "c", "image": "opaque:1", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}],
+    }
     user.kubectl("run", "opaque", "--image=opaque:1", "--restart=Never", "--overrides", json.dumps({"spec": spec}))
-    wait_for("the pod's end", lambda: user.kubectl("get", "pod/opaque", "-o=jsonpath={.status.phase}") in ("Succeeded", "Failed"))
+    wait_for(
+        "the pod's end",
+        lambda: user.kubectl("get", "pod/opaque", "-o=jsonpath={.status.phase}") in ("Succeeded", "Failed"),
+    )
     output = user.kubectl("logs", "opaque")
     check(output == "new\nnew\n", output)
 
@@ -289,7 +400,20 @@ def readable(user):
     return copy
 
 
-STEPS = [two_clusters_side_by_side, nodes_report_their_own_usage, moved_ports_are_shown, reports_can_be_json,
-         nodes_are_added, paused_and_resumed, the_builtin_kubectl_agrees_with_kubectl, crashed_server_is_restarted,
-         unusable_arguments_are_refused, commands_follow_the_current_context, nothing_is_left, foreign_entries_are_kept, the_tour, without_root]
+STEPS = [
+    two_clusters_side_by_side,
+    nodes_report_their_own_usage,
+    moved_ports_are_shown,
+    reports_can_be_json,
+    nodes_are_added,
+    paused_and_resumed,
+    the_builtin_kubectl_agrees_with_kubectl,
+    crashed_server_is_restarted,
+    unusable_arguments_are_refused,
+    commands_follow_the_current_context,
+    nothing_is_left,
+    foreign_entries_are_kept,
+    the_tour,
+    without_root,
+]
 raise SystemExit(harness.run_steps("up", STEPS, local_cluster))

@@ -39,7 +39,9 @@ def on_terminal(line, answer):
     """Returns the exit code and the output."""
     ours, theirs = pty.openpty()
     os.write(ours, answer.encode())
-    done = subprocess.run([user.skiff, *line.split()], env=user.env, stdin=theirs, stdout=theirs, stderr=theirs, timeout=120)
+    done = subprocess.run(
+        [user.skiff, *line.split()], env=user.env, stdin=theirs, stdout=theirs, stderr=theirs, timeout=120
+    )
     os.close(theirs)
     output = b""
     try:
@@ -96,11 +98,18 @@ def a_node_with_data_is_kept():
     user.up("up", "precious", "--nodes", "2")
     data = CLUSTERS / "precious/node-2/storage/pvc-unknown"
     data.mkdir(parents=True)
-    check("data without a PersistentVolume" in skiff("up precious --nodes 1").stderr and data.exists(), "the node was removed")
+    check(
+        "data without a PersistentVolume" in skiff("up precious --nodes 1").stderr and data.exists(),
+        "the node was removed",
+    )
 
 
 def a_terminal_is_asked():
-    for line, target in (("up precious --nodes 1", "node-2"), ("down precious", '"precious"'), ("down --all", '"precious"')):
+    for line, target in (
+        ("up precious --nodes 1", "node-2"),
+        ("down precious", '"precious"'),
+        ("down --all", '"precious"'),
+    ):
         code, output = on_terminal(line, "\n")
         check(code == 1 and target in output and "[y/N]" in output and names() == ["precious"], output)
 
@@ -112,7 +121,10 @@ def a_mount_is_not_entered():
     point.mkdir()
     user.run("mount", "--bind", user.home / "disk", point)
     try:
-        check(skiff(f"down precious --kubeconfig {user.config}").returncode == 1, "a part of the cluster is left without an error")
+        check(
+            skiff(f"down precious --kubeconfig {user.config}").returncode == 1,
+            "a part of the cluster is left without an error",
+        )
         check((user.home / "disk/row").exists(), "mounted files were deleted")
     finally:
         user.run("umount", point)
@@ -120,6 +132,18 @@ def a_mount_is_not_entered():
     check(code == 0 and not CLUSTERS.exists() and contexts() == ["work"], output)
 
 
-raise SystemExit(harness.run_steps("up_and_down", [
-    clusters_start_in_parallel, up_and_down_in_parallel, down_never_guesses, foreign_directories_are_kept,
-    a_node_with_data_is_kept, a_terminal_is_asked, a_mount_is_not_entered], user))
+raise SystemExit(
+    harness.run_steps(
+        "up_and_down",
+        [
+            clusters_start_in_parallel,
+            up_and_down_in_parallel,
+            down_never_guesses,
+            foreign_directories_are_kept,
+            a_node_with_data_is_kept,
+            a_terminal_is_asked,
+            a_mount_is_not_entered,
+        ],
+        user,
+    )
+)

@@ -21,7 +21,10 @@ harness.enter_namespace()
 debian.mount_over_host()  # the user may be unable to read the checkout
 
 UID = 12346
-if subprocess.run(["unshare", "-Ur", "true"], capture_output=True, user=UID, group=UID, extra_groups=[]).returncode != 0:
+if (
+    subprocess.run(["unshare", "-Ur", "true"], capture_output=True, user=UID, group=UID, extra_groups=[]).returncode
+    != 0
+):
     harness.skip("this machine gives users no namespaces")
 for program in ("podman", "newuidmap", "chromium", "docker-registry", "zsh"):
     if shutil.which(program) is None:
@@ -98,7 +101,11 @@ class Developer(LocalCluster):
         self.env.update(XDG_RUNTIME_DIR=str(self.home / "run"), STORAGE_DRIVER="vfs", BUILDAH_ISOLATION="chroot")
         del self.env["XDG_DATA_HOME"]
         self.cluster = self.home / ".local/share/skiff/clusters/shop"
-        for name, line in (("passwd", f"dev:x:{UID}:{UID}::{self.home}:/bin/sh"), ("subuid", "dev:3000000:65536"), ("subgid", "dev:4000000:65536")):
+        for name, line in (
+            ("passwd", f"dev:x:{UID}:{UID}::{self.home}:/bin/sh"),
+            ("subuid", "dev:3000000:65536"),
+            ("subgid", "dev:4000000:65536"),
+        ):
             self.write(f"etc/{name}", harness.text_of(f"/etc/{name}") + line + "\n")
             subprocess.run(["mount", "--bind", self.home / "etc" / name, f"/etc/{name}"], check=True)
         (self.home / "run").mkdir(0o700)
@@ -130,7 +137,10 @@ class Developer(LocalCluster):
         return self.kubectl("get", *what.split(), f"-o=jsonpath={{{path}}}")
 
     def address_of(self, name):
-        return wait_for(name, lambda: [p["address"] for p in json.loads(self.up("ls", "-o", "json"))[0]["ports"] if p["name"] == name])[0]
+        return wait_for(
+            name,
+            lambda: [p["address"] for p in json.loads(self.up("ls", "-o", "json"))[0]["ports"] if p["name"] == name],
+        )[0]
 
     def remove(self):
         self.sudo("down", "--all", ok=False)
@@ -152,8 +162,12 @@ def fetch(url):
 
 
 def start_pod(name, node, image="tools:1", command=("sleep", "1000"), spec=None, **container):
-    spec = {"nodeName": node, "terminationGracePeriodSeconds": 0, **(spec or {}),
-            "containers": [{"name": "c", "image": image, "command": command, **container}]}
+    spec = {
+        "nodeName": node,
+        "terminationGracePeriodSeconds": 0,
+        **(spec or {}),
+        "containers": [{"name": "c", "image": image, "command": command, **container}],
+    }
     dev.kubectl("run", name, f"--image={image}", "--overrides", json.dumps({"spec": spec}))
 
 
@@ -181,7 +195,9 @@ def shop_says(version):
 
 def cluster_from_a_file():
     facts["proxy"] = socket.create_server(("127.0.0.1", 3128))
-    said = dev.run("env", "HTTP_PROXY=127.0.0.1:3128", "HTTPS_PROXY=127.0.0.1:3128", dev.skiff, "up", "-f", "project/skiff.yaml").stdout
+    said = dev.run(
+        "env", "HTTP_PROXY=127.0.0.1:3128", "HTTPS_PROXY=127.0.0.1:3128", dev.skiff, "up", "-f", "project/skiff.yaml"
+    ).stdout
     check("http://NAME.localhost:9080 " in said and "Registry: localhost:5005" in said, said)
     facts["url"] = "http://shop.localhost:9080/"
     check(dev.get("nodes", ".items[*].status.capacity.pods") == "42 42 42", "a server flag did not reach all nodes")
@@ -196,17 +212,27 @@ def nodes_have_their_own_files():
     paths = {"private": "/mnt/private", "log": "/var/log", "home": str(dev.home), "shared": "/srv/shared"}
     volumes = [{"name": name, "hostPath": {"path": path, "type": "DirectoryOrCreate"}} for name, path in paths.items()]
     for node in NODES:
-        start_pod(node, node, spec={"volumes": volumes}, imagePullPolicy="Never",
-                  volumeMounts=[{"name": name, "mountPath": f"/{name}"} for name in paths])
+        start_pod(
+            node,
+            node,
+            spec={"volumes": volumes},
+            imagePullPolicy="Never",
+            volumeMounts=[{"name": name, "mountPath": f"/{name}"} for name in paths],
+        )
     await_pods(*NODES)
-    check(shell("node-1", "echo > /private/canary; echo > /log/canary; echo written > /home/canary") == "", "failed to write")
+    check(
+        shell("node-1", "echo > /private/canary; echo > /log/canary; echo written > /home/canary") == "",
+        "failed to write",
+    )
     said = shell("node-2", "ls /private /log; cat /home/canary /shared/note; echo > /shared/note")
     check("canary" not in said and "written\nshared" in said and "Read-only" in said, said)
     check(not os.path.exists("/mnt/private") and not os.path.exists("/var/log/canary"), "a node wrote to the host")
 
 
 def push_and_open_in_a_browser():
-    registry = json.loads(dev.kubectl("-n", "kube-public", "get", "configmap/local-registry-hosting", "-o=json"))["data"]
+    registry = json.loads(dev.kubectl("-n", "kube-public", "get", "configmap/local-registry-hosting", "-o=json"))[
+        "data"
+    ]
     check("localhost:5005" in registry["localRegistryHosting.v1"], registry)
     build("version-1")
     dev.run("podman", "push", "-q", "--tls-verify=false", "shop:dev", "localhost:5005/team/shop:1")
@@ -214,7 +240,10 @@ def push_and_open_in_a_browser():
     shop_says("version-1")
     page = dev.run("chromium", "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom", facts["url"]).stdout
     check("version-1" in page, page)
-    check(dev.get("ingress/shop", ".status.loadBalancer.ingress[*].ip") == "127.0.0.1", "the Ingress shows another address")
+    check(
+        dev.get("ingress/shop", ".status.loadBalancer.ingress[*].ip") == "127.0.0.1",
+        "the Ingress shows another address",
+    )
     wait_for("the Ingress to show its port", lambda: "9080" in dev.kubectl("get", "ingress/shop").split())
     dev.kubectl("apply", "-f", "project/gateway.yaml")
     wait_for("the Gateway on its published port", lambda: fetch("http://localhost:7000/") == "version-1")
@@ -222,13 +251,21 @@ def push_and_open_in_a_browser():
 
 def the_registry_checks_its_clients():
     def status(*words, user=UID):
-        return subprocess.run(["curl", "-so", "/dev/null", "-w", "%{http_code}", *words], capture_output=True, text=True, user=user).stdout
+        return subprocess.run(
+            ["curl", "-so", "/dev/null", "-w", "%{http_code}", *words], capture_output=True, text=True, user=user
+        ).stdout
+
     url = "http://localhost:5005/v2/team/shop"
     check(status(f"{url}/manifests/1") == "200" and status(f"{url}/manifests/2") == "404", "wrong status")
     check(status(f"{url}/manifests/1", user=UID + 1) == "403", "another user was let in")
     check(status(f"{url}/manifests/1", "-H", "Host: rebound.example") == "403", "a foreign host name was accepted")
-    check(status(f"{url}/blobs/uploads/?digest={harness.digest(b'a')}", "-d", "b") == "400", "a wrong digest was accepted")
-    check(status(f"{url}/manifests/2", "-XPUT", "-d", json.dumps({"config": {"digest": harness.digest(b"a")}})) == "400", "a blob may be missing")
+    check(
+        status(f"{url}/blobs/uploads/?digest={harness.digest(b'a')}", "-d", "b") == "400", "a wrong digest was accepted"
+    )
+    check(
+        status(f"{url}/manifests/2", "-XPUT", "-d", json.dumps({"config": {"digest": harness.digest(b"a")}})) == "400",
+        "a blob may be missing",
+    )
     check(status(f"{url}/blobs/sha256:..%2f..%2fcluster.yaml") == "404", "a path left the registry")
 
 
@@ -249,15 +286,37 @@ def rebuild_and_load():
 
 
 def ports_open_on_the_host():
-    start_pod("web", "node-3", command=["httpd", "-f", "-p", "80", "-h", "/www"], ports=[{"containerPort": 80, "hostPort": 7001}])
+    start_pod(
+        "web",
+        "node-3",
+        command=["httpd", "-f", "-p", "80", "-h", "/www"],
+        ports=[{"containerPort": 80, "hostPort": 7001}],
+    )
     echo = "import socket; s = socket.socket(2, 2); s.bind(('', 7))\nwhile True: s.sendto(*s.recvfrom(65535))"
-    start_pod("echo", "node-3", command=["/usr/bin/python3", "-c", echo], ports=[{"containerPort": 7, "hostPort": 7002, "protocol": "UDP"}],
-              volumeMounts=PYTHON_MOUNTS, spec={"volumes": PYTHON_VOLUMES})
+    start_pod(
+        "echo",
+        "node-3",
+        command=["/usr/bin/python3", "-c", echo],
+        ports=[{"containerPort": 7, "hostPort": 7002, "protocol": "UDP"}],
+        volumeMounts=PYTHON_MOUNTS,
+        spec={"volumes": PYTHON_VOLUMES},
+    )
     dev.kubectl("expose", "pod/web", "--type=LoadBalancer", "--port=7003", "--target-port=80")
     dev.kubectl("expose", "pod/echo", "--type=LoadBalancer", "--port=7004", "--target-port=7", "--protocol=UDP")
-    for name, port, spec in (("local", 7005, {"externalTrafficPolicy": "Local"}), ("direct", 81, {"allocateLoadBalancerNodePorts": False})):
-        dev.kubectl("expose", "pod/web", f"--name={name}", "--type=LoadBalancer", f"--port={port}", "--target-port=80",
-                    "--overrides", json.dumps({"spec": spec}))
+    for name, port, spec in (
+        ("local", 7005, {"externalTrafficPolicy": "Local"}),
+        ("direct", 81, {"allocateLoadBalancerNodePorts": False}),
+    ):
+        dev.kubectl(
+            "expose",
+            "pod/web",
+            f"--name={name}",
+            "--type=LoadBalancer",
+            f"--port={port}",
+            "--target-port=80",
+            "--overrides",
+            json.dumps({"spec": spec}),
+        )
     shown = wait_for("an address", lambda: dev.get("service/web", ".status.loadBalancer.ingress[*].ip"))
     moved = dev.address_of("store/direct:81")
     wait_for("the Service to show its port", lambda: moved in dev.kubectl("get", "service/direct").split())
@@ -272,6 +331,7 @@ def ports_open_on_the_host():
                 return s.recv(65535) == b"x" * 3000
             except TimeoutError:
                 return False
+
     for port in (7002, 7004, int(dev.get("service/echo", ".spec.ports[0].nodePort"))):
         wait_for(f"UDP port {port}", lambda: echoes(port))
     dev.kubectl("delete", "pod/web", "pod/echo", "service/web", "service/echo", "service/local", "service/direct")
@@ -282,12 +342,14 @@ def pods_reach_the_host():
     class Database(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\na row")
+
     subprocess.run(["ip", "address", "add", LAN, "dev", "lo"], check=True)
     for address in (("127.0.0.1", 5432), ("127.0.0.1", 6379), (LAN, 8000)):
         threading.Thread(target=http.server.ThreadingHTTPServer(address, Database).serve_forever, daemon=True).start()
 
     def ask(address):
         return shell("node-2", f"busybox timeout 3 wget -qO- http://{address}/")
+
     for address in ("host.skiff.internal:5432", f"{LAN}:8000"):
         wait_for(address, lambda: ask(address) == "a row")
     for address in ("host.skiff.internal:6379", f"{LAN}:8001"):
@@ -295,10 +357,18 @@ def pods_reach_the_host():
     same_port = f"""import socket
 for address in ("host.skiff.internal", 5432), ("{LAN}", 8000):
     s = socket.socket(); s.setsockopt(1, 2, 1); s.bind(("", 40000)); s.connect(address); s.send(b"GET / HTTP/1.0\\n\\n"); print(s.makefile().read()[-5:])"""
-    start_pod("client", "node-2", command=["/usr/bin/python3", "-c", same_port], volumeMounts=PYTHON_MOUNTS,
-              spec={"volumes": PYTHON_VOLUMES, "hostNetwork": True, "restartPolicy": "Never"})
+    start_pod(
+        "client",
+        "node-2",
+        command=["/usr/bin/python3", "-c", same_port],
+        volumeMounts=PYTHON_MOUNTS,
+        spec={"volumes": PYTHON_VOLUMES, "hostNetwork": True, "restartPolicy": "Never"},
+    )
     wait_for("the client", lambda: dev.get("pod/client", ".status.phase") in ("Succeeded", "Failed"))
-    check(dev.kubectl("logs", "client") == "a row\na row\n", "two connections from one source port: " + dev.kubectl("logs", "client"))
+    check(
+        dev.kubectl("logs", "client") == "a row\na row\n",
+        "two connections from one source port: " + dev.kubectl("logs", "client"),
+    )
     check("a row" not in ask("169.254.41.2:6379"), "a pod used the address that is reserved for image pulls")
     dev.up("up", "shop", "--allow-host-ports", "5432,6379")
     wait_for("the newly allowed port", lambda: ask("host.skiff.internal:6379") == "a row")
@@ -322,11 +392,25 @@ def break_and_diagnose():
     start_pod("broken", "node-1", "localhost:5005/missing:1")
     wait_for("a diagnosis", lambda: "broken" in dev.up("status", "shop"))
     said = dev.up("status", "shop")
-    check("skiff image load --context skiff-shop localhost:5005/missing:1" in said and "https://127.0.0.1:6443 " in said, said)
+    check(
+        "skiff image load --context skiff-shop localhost:5005/missing:1" in said and "https://127.0.0.1:6443 " in said,
+        said,
+    )
     dev.kubectl("delete", "pod", "broken")
-    check("node-1" in dev.run("env", "-u", "HOME", "-C", "/", dev.skiff, "kubectl", "get", "nodes").stdout, "kubectl needs $HOME")
-    check(any("docker.io/library/tools:1" in i["tags"] or "tools:1" in i["tags"] for i in json.loads(dev.up("image", "ls", "-o", "json"))["items"]), "no image")
-    if harness.SANITIZER == "thread":  # it starts a thread in a forked child, which then cannot unshare a user namespace
+    check(
+        "node-1" in dev.run("env", "-u", "HOME", "-C", "/", dev.skiff, "kubectl", "get", "nodes").stdout,
+        "kubectl needs $HOME",
+    )
+    check(
+        any(
+            "docker.io/library/tools:1" in i["tags"] or "tools:1" in i["tags"]
+            for i in json.loads(dev.up("image", "ls", "-o", "json"))["items"]
+        ),
+        "no image",
+    )
+    if (
+        harness.SANITIZER == "thread"
+    ):  # it starts a thread in a forked child, which then cannot unshare a user namespace
         said = dev.run(dev.skiff, "check", ok=False).stdout
         check(said.count("MISS") == 1 and "MISS  user namespaces" in said, said)
     else:
@@ -334,14 +418,29 @@ def break_and_diagnose():
     check("CIS" in dev.run(dev.skiff, "check", "security", ok=False).stdout, "check security found no cluster")
     dev.kubectl("config", "use-context", "work")
     for words in (["--context", "skiff-shop"], ["--cluster", "shop"]):
-        for command in ("status", "image ls", "user ls", "encryption status", "snapshot ls", "check network", "why node-2 -n store",
-                        "history -n store", "undo deployment/shop -n store --dry-run"):
+        for command in (
+            "status",
+            "image ls",
+            "user ls",
+            "encryption status",
+            "snapshot ls",
+            "check network",
+            "why node-2 -n store",
+            "history -n store",
+            "undo deployment/shop -n store --dry-run",
+        ):
             done = dev.run(dev.skiff, *command.split(), *words, ok=command != "check network")
             check(done.stdout and not done.stderr, f"{command}: {done.stderr}")
     dev.refused("", "image", "import", "project/tools.tar")
     dev.kubectl("config", "use-context", "skiff-shop")
-    for shell_name, words, wanted in (("bash", "st", "start"), ("bash", "up --allow", "--allow-host-ports"), ("bash", "down s", "shop"),
-                                      ("bash", "image lo", "load"), ("bash", "status --context sk", "skiff-shop"), ("zsh", "down s", "shop")):
+    for shell_name, words, wanted in (
+        ("bash", "st", "start"),
+        ("bash", "up --allow", "--allow-host-ports"),
+        ("bash", "down s", "shop"),
+        ("bash", "image lo", "load"),
+        ("bash", "status --context sk", "skiff-shop"),
+        ("zsh", "down s", "shop"),
+    ):
         script = f"source <(./skiff completion {shell_name}); COMP_WORDS=(./skiff {words}); COMP_CWORD={len(words.split())}; "
         script += "compgen -F _skiff" if shell_name == "zsh" else '_skiff; echo "${COMPREPLY[@]}"'
         if shell_name == "zsh":
@@ -352,7 +451,10 @@ def break_and_diagnose():
 def nodes_come_and_go():
     dev.refused("holds the data of the claim store/data", "up", "shop", "--nodes", "1")
     dev.up("up", "shop", "--nodes", "2", "--labels", "node-2:zone=b,node-1:disk=ssd")
-    check(dev.get("nodes", ".items[*].metadata.name") == "node-1 node-2" and not (dev.cluster / "node-3").exists(), "node-3 is left")
+    check(
+        dev.get("nodes", ".items[*].metadata.name") == "node-1 node-2" and not (dev.cluster / "node-3").exists(),
+        "node-3 is left",
+    )
     check("node-3" not in dev.get("pods", ".items[*].spec.nodeName"), "pods of node-3 are left")
     dev.up("up", "shop", "--nodes", "3", "--labels", "node-2:zone=b")
     check(dev.get("nodes -l disk", ".items") == "[]", "a label was not removed")
@@ -378,9 +480,13 @@ def stop_restore_and_start():
     dev.kubectl("delete", "ingress", "shop")
     restore = ["snapshot", "restore", "shop.age", "--passphrase-file", "passphrase"]
     dev.refused("skiff stop shop", *restore)
-    start_pod("graceful", "node-2", command=["sh", "-c", "trap 'touch /host/terminated; exit' TERM; touch /ready; sleep 1000 & wait"],
-              spec={"terminationGracePeriodSeconds": 30, "volumes": [{"name": "host", "hostPath": {"path": "/var/tmp"}}]},
-              volumeMounts=[{"name": "host", "mountPath": "/host"}])
+    start_pod(
+        "graceful",
+        "node-2",
+        command=["sh", "-c", "trap 'touch /host/terminated; exit' TERM; touch /ready; sleep 1000 & wait"],
+        spec={"terminationGracePeriodSeconds": 30, "volumes": [{"name": "host", "hostPath": {"path": "/var/tmp"}}]},
+        volumeMounts=[{"name": "host", "mountPath": "/host"}],
+    )
     wait_for("the pod's signal handler", lambda: shell("graceful", "ls /ready") == "/ready")
     dev.up("pause")
     dev.refused("skiff resume shop", "status")
@@ -393,7 +499,11 @@ def stop_restore_and_start():
     supervisors = subprocess.run(["pgrep", "-u", str(UID), "-f", f"keep {dev.cluster}"], capture_output=True).stdout
     check(supervisors, "sudo started a rootless cluster as root")
     orders_are_kept()
-    check("tools:1" in dev.sudo("image", "import", "project/tools.tar") and "node-3" in dev.sudo("kubectl", "get", "nodes"), "sudo")
+    check(
+        "tools:1" in dev.sudo("image", "import", "project/tools.tar")
+        and "node-3" in dev.sudo("kubectl", "get", "nodes"),
+        "sudo",
+    )
     dev.sudo("down", "--all")
     dev.sudo("down", "shop", ok=False)
     check(dev.cluster.exists(), "sudo deleted a rootless cluster")
@@ -413,14 +523,28 @@ def a_cluster_of_root():
     await_pods("tools")
     facts["url"] = "http://shop.localhost/"
     shop_says("version-3")
-    check("node-1" in dev.sudo("status") and "node-1" in dev.up("status", "default") and "default " in dev.up("ls"), "no status")
+    check(
+        "node-1" in dev.sudo("status") and "node-1" in dev.up("status", "default") and "default " in dev.up("ls"),
+        "no status",
+    )
     for command in ("up", "stop", "down", "down default", "check"):
         dev.refused("sudo", *command.split())
     dev.sudo("down")
     dev.refused("no cluster", "image", "import", "project/tools.tar", "--kubeconfig", "/dev/null")
 
 
-STEPS = [cluster_from_a_file, nodes_have_their_own_files, push_and_open_in_a_browser, the_registry_checks_its_clients,
-         rebuild_and_load, ports_open_on_the_host, pods_reach_the_host, break_and_diagnose, nodes_come_and_go,
-         delete_the_namespace_and_undo, stop_restore_and_start, a_cluster_of_root]
+STEPS = [
+    cluster_from_a_file,
+    nodes_have_their_own_files,
+    push_and_open_in_a_browser,
+    the_registry_checks_its_clients,
+    rebuild_and_load,
+    ports_open_on_the_host,
+    pods_reach_the_host,
+    break_and_diagnose,
+    nodes_come_and_go,
+    delete_the_namespace_and_undo,
+    stop_restore_and_start,
+    a_cluster_of_root,
+]
 raise SystemExit(harness.run_steps("working_day", STEPS, dev))

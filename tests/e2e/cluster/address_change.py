@@ -23,7 +23,11 @@ def addresses_are_known():
     testbed.whole(seconds=60)
     wanted = {s.ip for s in testbed.servers.values()}
     path = "jsonpath={.endpoints[*].addresses[*]}"
-    wait_for("the endpoints", lambda: set(a.kubectl("get", "endpointslice", "kubernetes", "-o", path).stdout.split()) == wanted, 60)
+    wait_for(
+        "the endpoints",
+        lambda: set(a.kubectl("get", "endpointslice", "kubernetes", "-o", path).stdout.split()) == wanted,
+        60,
+    )
 
 
 def three_servers_start():
@@ -56,5 +60,15 @@ def a_lost_log_does_not_split_the_cluster():
     check("raft is missing" in line and "skiff server remove a" in line, line)
 
 
-raise SystemExit(harness.run_steps("address change", [
-    three_servers_start, the_leader_moves, a_server_moves_while_another_is_down, a_lost_log_does_not_split_the_cluster], testbed))
+raise SystemExit(
+    harness.run_steps(
+        "address change",
+        [
+            three_servers_start,
+            the_leader_moves,
+            a_server_moves_while_another_is_down,
+            a_lost_log_does_not_split_the_cluster,
+        ],
+        testbed,
+    )
+)

@@ -52,13 +52,19 @@ def is_ready(o):
 
 def pods(label):
     """name -> (address, node) of those that are ready and stay."""
-    return {p["metadata"]["name"]: (p["status"]["podIP"], p["spec"]["nodeName"])
-            for p in objects("pods", "-l", label) if is_ready(p) and "deletionTimestamp" not in p["metadata"]}
+    return {
+        p["metadata"]["name"]: (p["status"]["podIP"], p["spec"]["nodeName"])
+        for p in objects("pods", "-l", label)
+        if is_ready(p) and "deletionTimestamp" not in p["metadata"]
+    }
 
 
 def fetch(server, address):
-    done = subprocess.run(["ip", "netns", "exec", server.space, "curl", "-sS", "-m", "3", f"http://{address}:{PORT}/"],
-                          capture_output=True, text=True)
+    done = subprocess.run(
+        ["ip", "netns", "exec", server.space, "curl", "-sS", "-m", "3", f"http://{address}:{PORT}/"],
+        capture_output=True,
+        text=True,
+    )
     return done.stdout.strip()
 
 
@@ -70,10 +76,23 @@ def two_agents_join():
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", str(b.data)], check=True)
     (testbed.directory / "registries.yaml").write_text(REGISTRIES)
     for agent in (b, c):
-        agent.begin("--server", f"https://{a.ip}:6443", "--token", token, "--registries", str(testbed.directory / "registries.yaml"))
+        agent.begin(
+            "--server",
+            f"https://{a.ip}:6443",
+            "--token",
+            token,
+            "--registries",
+            str(testbed.directory / "registries.yaml"),
+        )
     wait_for("three nodes", lambda: sum(map(is_ready, objects("nodes"))) == 3, 40)
-    words = b.refused("--server", f"https://{a.ip}:6443", "--token", token[:-1] + ("a" if token[-1] != "a" else "b"),
-                      "--data-dir", str(testbed.directory / "nobody"))
+    words = b.refused(
+        "--server",
+        f"https://{a.ip}:6443",
+        "--token",
+        token[:-1] + ("a" if token[-1] != "a" else "b"),
+        "--data-dir",
+        str(testbed.directory / "nobody"),
+    )
     check("the token is unknown" in words, words)
 
 
@@ -91,7 +110,10 @@ def pods_and_logs_work_on_every_node():
 def an_agent_counts_its_api_requests():
     node = next(n["metadata"]["name"] for n in objects("nodes") if n["status"]["addresses"][0]["address"] == b.ip)
     text = a.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/metrics").stdout
-    check(harness.metric_value(text, "rest_client_requests_total", 'code="200"', 'method="GET"'), "no requests are counted")
+    check(
+        harness.metric_value(text, "rest_client_requests_total", 'code="200"', 'method="GET"'),
+        "no requests are counted",
+    )
     check(harness.metric_value(text, "rest_client_request_duration_seconds_sum"), "no requests are timed")
 
 
@@ -114,25 +136,58 @@ def layers_come_from_peers():
 
 def ingress_works_on_every_node():
     """Names, policies and Ingresses of configs/examples/shop.yaml, whose parts lie on different machines."""
+
     def of(part):
-        return {p["metadata"]["name"]: p["spec"]["nodeName"] for p in objects("pods", "-n", "shop", "-l", f"app={part}")
-                if is_ready(p)}
+        return {
+            p["metadata"]["name"]: p["spec"]["nodeName"]
+            for p in objects("pods", "-n", "shop", "-l", f"app={part}")
+            if is_ready(p)
+        }
 
     def ask(pod, url):
         """What a pod hears from another part of the shop; "" when it is not let through."""
         return a.kubectl("exec", "-n", "shop", pod, "--", "/skiff", "demo", "get", url, ok=False).stdout
+
     key, certificate = str(testbed.directory / "shop.key"), str(testbed.directory / "shop.crt")
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=shop.example", "-keyout", key,
-                    "-out", certificate], check=True, capture_output=True)
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "rsa:2048",
+            "-nodes",
+            "-subj",
+            "/CN=shop.example",
+            "-keyout",
+            key,
+            "-out",
+            certificate,
+        ],
+        check=True,
+        capture_output=True,
+    )
     a.kubectl("apply", "-f", str(harness.ROOT / "configs" / "examples" / "shop.yaml"))
     a.kubectl("-n", "shop", "create", "secret", "tls", "shop-tls", f"--cert={certificate}", f"--key={key}")
     wait_for("its pods", lambda: [len(of(part)) for part in ("front", "queue", "database")] == [3, 2, 1], 60)
     check(set(of("front").values()) == set("abc"), f"{of('front')}")
     for server in testbed.servers.values():
-        page = ["curl", "-sS", "-m", "3", "--cacert", certificate, "--resolve", f"shop.example:443:{server.ip}",
-                "https://shop.example/"]
-        wait_for(f"the shop at {server.name}", lambda: "welcome to front-" in subprocess.run(
-            page, capture_output=True, text=True).stdout, 20)
+        page = [
+            "curl",
+            "-sS",
+            "-m",
+            "3",
+            "--cacert",
+            certificate,
+            "--resolve",
+            f"shop.example:443:{server.ip}",
+            "https://shop.example/",
+        ]
+        wait_for(
+            f"the shop at {server.name}",
+            lambda: "welcome to front-" in subprocess.run(page, capture_output=True, text=True).stdout,
+            20,
+        )
     for pod, node in of("front").items():
         wait_for(f"the queue from {node}", lambda: "queue" in ask(pod, "http://queue/"), 20)
     with futures.ThreadPoolExecutor() as pool:  # each waits until it gives up
@@ -145,10 +200,28 @@ def ingress_works_on_every_node():
 
 def a_node_reads_only_its_own_objects():
     def ask(*words):
-        return subprocess.run(["ip", "netns", "exec", b.space, str(harness.tools_dir() / "kubectl"), "--kubeconfig",
-                               str(b.data / "kubeconfig")] + list(words), capture_output=True, text=True)
+        return subprocess.run(
+            [
+                "ip",
+                "netns",
+                "exec",
+                b.space,
+                str(harness.tools_dir() / "kubectl"),
+                "--kubeconfig",
+                str(b.data / "kubeconfig"),
+            ]
+            + list(words),
+            capture_output=True,
+            text=True,
+        )
+
     check(ask("get", "nodes").returncode == 0, "a node cannot see nodes")
-    for words in (["get", "secrets", "-A"], ["get", "pods", "-A"], ["delete", "node", "c"], ["label", "node", "c", "x=y"]):
+    for words in (
+        ["get", "secrets", "-A"],
+        ["get", "pods", "-A"],
+        ["delete", "node", "c"],
+        ["label", "node", "c", "x=y"],
+    ):
         done = ask(*words)
         check("orbidden" in done.stderr, f"{words}: {done.stdout}{done.stderr}")
 
@@ -184,14 +257,25 @@ def nodes_recover_from_sigkill():
 
 def a_node_is_drained_and_removed():
     a.kubectl("drain", "c", "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=60s")
-    wait_for("6 pods elsewhere", lambda: [n for _, n in pods("app=web").values()].count("c") == 0 and
-             len(pods("app=web")) == 6, 60)
+    wait_for(
+        "6 pods elsewhere",
+        lambda: [n for _, n in pods("app=web").values()].count("c") == 0 and len(pods("app=web")) == 6,
+        60,
+    )
     c.stop()
     a.kubectl("delete", "node", "c")
     check({n["metadata"]["name"] for n in objects("nodes")} == {"a", "b"}, "node c is still there")
 
 
-STEPS = [two_agents_join, pods_and_logs_work_on_every_node, an_agent_counts_its_api_requests,
-         layers_come_from_peers, ingress_works_on_every_node,
-         a_node_reads_only_its_own_objects, pvcs_keep_their_data, nodes_recover_from_sigkill, a_node_is_drained_and_removed]
+STEPS = [
+    two_agents_join,
+    pods_and_logs_work_on_every_node,
+    an_agent_counts_its_api_requests,
+    layers_come_from_peers,
+    ingress_works_on_every_node,
+    a_node_reads_only_its_own_objects,
+    pvcs_keep_their_data,
+    nodes_recover_from_sigkill,
+    a_node_is_drained_and_removed,
+]
 raise SystemExit(harness.run_steps("agents", STEPS, testbed))

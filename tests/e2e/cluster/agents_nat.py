@@ -50,8 +50,11 @@ def all_ready():
 
 def pods(label):
     """node -> a pod that is ready there"""
-    return {p["spec"]["nodeName"]: p["metadata"]["name"] for p in objects("pods", "-l", label)
-            if is_ready(p) and "deletionTimestamp" not in p["metadata"]}
+    return {
+        p["spec"]["nodeName"]: p["metadata"]["name"]
+        for p in objects("pods", "-l", label)
+        if is_ready(p) and "deletionTimestamp" not in p["metadata"]
+    }
 
 
 def nodes_join():
@@ -66,7 +69,10 @@ def nodes_join():
     for name in "abc":
         testbed.command("image", "import", str(archive), at=name)
     refused = testbed.command("image", "import", str(archive), "--kubelet-port", "1", at="b", ok=False)
-    check("another skiff process has locked the image store" in refused.stderr, f"imported behind the node's back: {refused.stderr}")
+    check(
+        "another skiff process has locked the image store" in refused.stderr,
+        f"imported behind the node's back: {refused.stderr}",
+    )
     a.kubectl("apply", "-f", "-", stdin=WEB + "---" + BOX)
     for label in ("app=web", "app=box"):
         wait_for(f"{label} on three nodes", lambda: len(pods(label)) == 3, 60)
@@ -93,9 +99,20 @@ def files_are_copied_to_every_node():
 def ports_and_proxies_reach_every_node():
     kubeconfig = str(a.data / "kubeconfig")
     for node, name in pods("app=box").items():
-        forward = subprocess.Popen([str(harness.tools_dir() / "kubectl"), "--kubeconfig", kubeconfig, "--server",
-                                    f"https://{a.ip}:6443", "port-forward", name, ":8000"],
-                                   stdout=subprocess.PIPE, text=True)
+        forward = subprocess.Popen(
+            [
+                str(harness.tools_dir() / "kubectl"),
+                "--kubeconfig",
+                kubeconfig,
+                "--server",
+                f"https://{a.ip}:6443",
+                "port-forward",
+                name,
+                ":8000",
+            ],
+            stdout=subprocess.PIPE,
+            text=True,
+        )
         try:
             port = int(forward.stdout.readline().split("127.0.0.1:")[1].split()[0])
             check("busybox says hello" in http_get("127.0.0.1", port)[1], f"port-forward to {node}")
@@ -113,6 +130,7 @@ def tunnels_are_not_used_up():
 
     def get(port):
         return a.get(f"/api/v1/namespaces/default/pods/{name}:{port}/proxy/index.html", timeout=60)[0]
+
     name = pods("app=box")["c"]
     a.kubectl("exec", name, "--", "sh", "-c", "for p in $(seq 9000 9119); do httpd -p $p -h /www; done")
     before = listeners()
@@ -133,10 +151,13 @@ def a_tunnel_ends_when_the_node_is_reachable():
         a.kubectl("exec", name, "--", "true")
         rule = subprocess.check_output(["ip", "netns", "exec", b.space, "nft", "list table ip test"], text=True)
         return "packets 0 " not in rule
+
     name = pods("app=box")["b"]
     b.stop()
-    nft("add table ip test; add chain ip test in { type filter hook input priority 0; };"
-        f"add rule ip test in ip saddr {a.ip} tcp dport 10250 reject with tcp reset")
+    nft(
+        "add table ip test; add chain ip test in { type filter hook input priority 0; };"
+        f"add rule ip test in ip saddr {a.ip} tcp dport 10250 reject with tcp reset"
+    )
     b.begin("--server", f"https://{a.ip}:6443")
     wait_for("exec through the tunnel", lambda: a.kubectl("exec", name, "--", "true", ok=False).returncode == 0, 40)
     # The server's probes carry no data and are not counted.
@@ -151,6 +172,7 @@ def a_server_that_was_away_is_found_again():
 
     def reached():
         return all(a.kubectl("exec", name, "--", "true", ok=False).returncode == 0 for name in pods("app=box").values())
+
     wait_for("exec on every node", reached, 40)
 
 
@@ -160,8 +182,11 @@ def a_node_comes_back_after_a_year():
     c.begin("--server", f"https://{a.ip}:6443")
     name = pods("app=box")["c"]
     wait_for("exec on node c", lambda: a.kubectl("exec", name, "--", "true", ok=False).returncode == 0, 40)
-    end = subprocess.run(["openssl", "x509", "-in", str(c.data / "pki" / "node.crt"), "-noout", "-checkend", "86400"],
-                         capture_output=True, text=True)
+    end = subprocess.run(
+        ["openssl", "x509", "-in", str(c.data / "pki" / "node.crt"), "-noout", "-checkend", "86400"],
+        capture_output=True,
+        text=True,
+    )
     check(end.returncode == 0, "the certificate was not renewed: " + end.stdout)
 
 
@@ -173,7 +198,15 @@ def a_node_that_was_removed_stays_out():
     check("the cluster has no node c any more" in words, words)
 
 
-STEPS = [nodes_join, logs_and_exec_reach_every_node, files_are_copied_to_every_node, ports_and_proxies_reach_every_node,
-         tunnels_are_not_used_up, a_tunnel_ends_when_the_node_is_reachable,
-         a_server_that_was_away_is_found_again, a_node_comes_back_after_a_year, a_node_that_was_removed_stays_out]
+STEPS = [
+    nodes_join,
+    logs_and_exec_reach_every_node,
+    files_are_copied_to_every_node,
+    ports_and_proxies_reach_every_node,
+    tunnels_are_not_used_up,
+    a_tunnel_ends_when_the_node_is_reachable,
+    a_server_that_was_away_is_found_again,
+    a_node_comes_back_after_a_year,
+    a_node_that_was_removed_stays_out,
+]
 raise SystemExit(harness.run_steps("agents behind NAT", STEPS, testbed))

@@ -10,12 +10,30 @@ cluster = Cluster(flags=["--disable", "kubelet"])
 
 def controllers_write_through_a_webhook():
     cluster.start()
-    cluster.apply({
-        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": {"name": "absent"},
-        "webhooks": [{"name": "absent.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
-                      "failurePolicy": "Ignore", "clientConfig": {"url": "https://127.0.0.1:1/"},
-                      "rules": [{"operations": ["CREATE"], "apiGroups": ["", "apps"], "apiVersions": ["v1"],
-                                 "resources": ["pods", "replicasets"]}]}]})
+    cluster.apply(
+        {
+            "apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": "ValidatingWebhookConfiguration",
+            "metadata": {"name": "absent"},
+            "webhooks": [
+                {
+                    "name": "absent.example.com",
+                    "admissionReviewVersions": ["v1"],
+                    "sideEffects": "None",
+                    "failurePolicy": "Ignore",
+                    "clientConfig": {"url": "https://127.0.0.1:1/"},
+                    "rules": [
+                        {
+                            "operations": ["CREATE"],
+                            "apiGroups": ["", "apps"],
+                            "apiVersions": ["v1"],
+                            "resources": ["pods", "replicasets"],
+                        }
+                    ],
+                }
+            ],
+        }
+    )
     cluster.kubectl("create", "deployment", "web", "--image=absent", "--replicas=3")
     wait_for("the pods", lambda: len(cluster.json("get", "pods")["items"]) == 3)
     check("absent.example.com" in cluster.log_file.read_text(), "the webhook was not called")
@@ -26,4 +44,6 @@ def the_server_stops_cleanly():
     check(cluster.process.returncode == 0, cluster.tail(1))
 
 
-raise SystemExit(harness.run_steps("clean_stop", [controllers_write_through_a_webhook, the_server_stops_cleanly], cluster))
+raise SystemExit(
+    harness.run_steps("clean_stop", [controllers_write_through_a_webhook, the_server_stops_cleanly], cluster)
+)

@@ -52,7 +52,9 @@ class Load:
         self.over = False
         self.times = []
         self.failures = 0
-        self.threads = [threading.Thread(daemon=True, target=self.write, args=(f"{name}-{i}", servers)) for i in range(writers)]
+        self.threads = [
+            threading.Thread(daemon=True, target=self.write, args=(f"{name}-{i}", servers)) for i in range(writers)
+        ]
         for t in self.threads:
             t.start()
 
@@ -126,7 +128,8 @@ def refuse_joins_of(spare):
     at = f"https://{a.ip}:6443"
     prefix, cluster, secret = token.split("::")
     rows = [
-        ([], "--token"), (["--token", "hello"], "not a valid join token"),
+        ([], "--token"),
+        (["--token", "hello"], "not a valid join token"),
         (["--token", f"{prefix}::{'0' * 64}::{secret}"], "CA that does not match the token"),
         (["--token", f"{prefix}::{cluster}::aaaaaa.bbbbbbbbbbbbbbbb"], "unknown or was deleted"),
         (["--token", token, "--service-cidr", "10.96.0.0/16"], "--service-cidr"),
@@ -146,8 +149,14 @@ def refuse_joins_of(spare):
     line = spare.refused("--server", at, "--token", token)
     check("already contains a cluster" in line, line)
     spare.wipe()
-    body = {"token": secret, "name": "d", "id": "7", "address": "https://10.77.0.4:6443",
-            "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600)), "settings": {}}
+    body = {
+        "token": secret,
+        "name": "d",
+        "id": "7",
+        "address": "https://10.77.0.4:6443",
+        "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600)),
+        "settings": {},
+    }
     status, _, text = a.ask("POST", "/skiff/v1/join", body)
     check(status == 409 and "clock is 1 h 0 min ahead" in text, text)
     for path in ("/skiff/v1/status", "/skiff/v1/encryption"):
@@ -164,20 +173,33 @@ def every_server_serves():
             check(status == 200, f"written at {server.name}, not seen at {reader.name}")
     check(c.kubectl("get", "configmaps", "-o", "name").stdout.count("by-") == 3, "kubectl at c")
     ips = json.loads(b.kubectl("get", "endpoints", "kubernetes", "-o", "json").stdout)
-    wait_for("all endpoints", lambda: len(json.loads(
-        b.kubectl("get", "endpoints", "kubernetes", "-o", "json").stdout)["subsets"][0]["addresses"]) == 3, 30, 1)
+    wait_for(
+        "all endpoints",
+        lambda: len(
+            json.loads(b.kubectl("get", "endpoints", "kubernetes", "-o", "json").stdout)["subsets"][0]["addresses"]
+        )
+        == 3,
+        30,
+        1,
+    )
     check(ips["subsets"], "endpoints")
 
 
 def addresses_are_allocated_once():
     """All three servers hand out service addresses and node ports of a small range at once."""
+
     def make(server, number):
         for i in range(15):
-            body = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": f"svc-{number}-{i}"},
-                    "spec": {"type": "NodePort", "ports": [{"port": 80}]}}
+            body = {
+                "apiVersion": "v1",
+                "kind": "Service",
+                "metadata": {"name": f"svc-{number}-{i}"},
+                "spec": {"type": "NodePort", "ports": [{"port": 80}]},
+            }
             status, _, text = server.ask("POST", "/api/v1/namespaces/default/services", body)
             if status != 201:
                 problems.append(f"{server.name}: {status} {text}")
+
     problems = []
     threads = [threading.Thread(target=make, args=(s, n)) for n, s in enumerate((a, b, c, a, b, c))]
     for t in threads:
@@ -215,9 +237,23 @@ def the_leader_is_partitioned():
     time.sleep(1)
     leader.cut(True)
     time.sleep(4)
-    inside = subprocess.run(["ip", "netns", "exec", leader.space, str(harness.tools_dir() / "kubectl"), "--kubeconfig",
-                             str(leader.data / "kubeconfig"), "create", "configmap", "lonely"],
-                            capture_output=True, text=True, timeout=60)
+    inside = subprocess.run(
+        [
+            "ip",
+            "netns",
+            "exec",
+            leader.space,
+            str(harness.tools_dir() / "kubectl"),
+            "--kubeconfig",
+            str(leader.data / "kubeconfig"),
+            "create",
+            "configmap",
+            "lonely",
+        ],
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
     pause, count = load.stop()
     # kubectl asks again for some seconds, as it does of every server that says Retry-After.
     check(inside.returncode != 0 and "nothing was written" in inside.stderr, inside.stderr)
@@ -231,14 +267,22 @@ def the_leader_is_partitioned():
 
 def lose_packets(server, on):
     """One in ten, by netem, or by nftables where the kernel has no netem."""
-    netem = subprocess.run(["tc", "-n", server.space, "qdisc", "add" if on else "del", "dev", "eth0", "root", "netem"] +
-                           (["loss", "10%", "delay", "5ms"] if on else []), capture_output=True, text=True)
+    netem = subprocess.run(
+        ["tc", "-n", server.space, "qdisc", "add" if on else "del", "dev", "eth0", "root", "netem"]
+        + (["loss", "10%", "delay", "5ms"] if on else []),
+        capture_output=True,
+        text=True,
+    )
     if netem.returncode == 0:
         return True
-    rules = ("table ip loss {\n chain in {\n  type filter hook input priority 0;\n  numgen random mod 10 0 drop\n }\n}\n"
-             if on else "delete table ip loss\n")
-    done = subprocess.run(["ip", "netns", "exec", server.space, "nft", "-f", "-"], input=rules, capture_output=True,
-                          text=True)
+    rules = (
+        "table ip loss {\n chain in {\n  type filter hook input priority 0;\n  numgen random mod 10 0 drop\n }\n}\n"
+        if on
+        else "delete table ip loss\n"
+    )
+    done = subprocess.run(
+        ["ip", "netns", "exec", server.space, "nft", "-f", "-"], input=rules, capture_output=True, text=True
+    )
     return done.returncode == 0
 
 
@@ -289,15 +333,19 @@ def keys_are_rotated_everywhere():
     wait_for("everything rewritten", lambda: "re-encrypting" not in testbed.command("encryption", "status").stdout, 20)
     firsts = {json.loads(s.get("/skiff/v1/encryption")[1])["encrypting"] for s in (a, b, c)}
     check(len(firsts) == 1, f"different keys: {firsts}")
-    check("swordfish" in b.kubectl("get", "secret", "before", "-o", "go-template={{.data.password|base64decode}}")
-          .stdout, "the secret")
+    check(
+        "swordfish" in b.kubectl("get", "secret", "before", "-o", "go-template={{.data.password|base64decode}}").stdout,
+        "the secret",
+    )
     for s in (a, b, c):
         s.stop()
     for s in (a, b, c):
         s.begin()
     testbed.whole()
-    check("swordfish" in c.kubectl("get", "secret", "before", "-o", "go-template={{.data.password|base64decode}}")
-          .stdout, "the secret after a restart")
+    check(
+        "swordfish" in c.kubectl("get", "secret", "before", "-o", "go-template={{.data.password|base64decode}}").stdout,
+        "the secret after a restart",
+    )
 
 
 def without_a_quorum():
@@ -321,7 +369,9 @@ def cluster_reset_on_the_last_server():
     line = a.refused("--cluster-reset")
     check("in use" in line or "another" in line or "locked" in line, line)
     a.stop()
-    done = subprocess.run(a.command("--cluster-reset", "--server", f"https://{b.ip}:6443"), capture_output=True, text=True, timeout=60)
+    done = subprocess.run(
+        a.command("--cluster-reset", "--server", f"https://{b.ip}:6443"), capture_output=True, text=True, timeout=60
+    )
     check(done.returncode == 0 and "now the only member" in done.stdout, done.stdout + done.stderr)
     a.start()
     write(a, "after-reset")
@@ -376,8 +426,21 @@ def a_snapshot_becomes_three_new_servers():
     check(secret["data"]["password"] == "c3dvcmRmaXNo", "the secret cannot be read")
 
 
-STEPS = [a_single_server_converts_to_ha, others_join, wrong_joins, every_server_serves,
-         addresses_are_allocated_once, the_leader_is_killed_under_load, the_leader_is_partitioned, packets_are_lost,
-         the_leader_is_paused_and_resumed, a_leader_that_leaves_hands_over, keys_are_rotated_everywhere,
-         without_a_quorum, cluster_reset_on_the_last_server, three_again_and_back_to_one, a_snapshot_becomes_three_new_servers]
+STEPS = [
+    a_single_server_converts_to_ha,
+    others_join,
+    wrong_joins,
+    every_server_serves,
+    addresses_are_allocated_once,
+    the_leader_is_killed_under_load,
+    the_leader_is_partitioned,
+    packets_are_lost,
+    the_leader_is_paused_and_resumed,
+    a_leader_that_leaves_hands_over,
+    keys_are_rotated_everywhere,
+    without_a_quorum,
+    cluster_reset_on_the_last_server,
+    three_again_and_back_to_one,
+    a_snapshot_becomes_three_new_servers,
+]
 raise SystemExit(harness.run_steps("cluster_ha", STEPS, testbed))

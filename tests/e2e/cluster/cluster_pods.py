@@ -20,8 +20,9 @@ harness.enter_namespace()
 REPLICAS = 6
 PORT = 8080
 NODE_PORT = 30080
-MANIFEST = (harness.ROOT / "configs" / "examples" / "web.yaml").read_text().replace(
-    "replicas: 3", f"replicas: {REPLICAS}")
+MANIFEST = (
+    (harness.ROOT / "configs" / "examples" / "web.yaml").read_text().replace("replicas: 3", f"replicas: {REPLICAS}")
+)
 
 LISTENER = """
 import socket, sys
@@ -101,7 +102,9 @@ def three_servers_come_up():
         nodes = objects("nodes")
         return len(nodes) == 3 and all(
             any(k["type"] == "Ready" and k["status"] == "True" for k in n["status"].get("conditions", []))
-            for n in nodes)
+            for n in nodes
+        )
+
     wait_for("three nodes", ready, 20)
     given = ranges()
     check(len(set(given.values())) == 3 and all(given.values()), str(given))
@@ -136,8 +139,11 @@ def process_in(pod):
     """A process in the pod's network namespace."""
     for shim in harness.shims_of(testbed.servers[pod[2]].state):
         for pid in harness.children_of(shim):
-            shown = subprocess.run(["nsenter", "-t", str(pid), "-n", "ip", "-o", "-4", "addr", "show", "eth0"],
-                                   capture_output=True, text=True).stdout
+            shown = subprocess.run(
+                ["nsenter", "-t", str(pid), "-n", "ip", "-o", "-4", "addr", "show", "eth0"],
+                capture_output=True,
+                text=True,
+            ).stdout
             if f" {pod[1]}/" in shown:
                 return str(pid)
     raise harness.Failure(f"no process of {pod}")
@@ -180,9 +186,12 @@ def services_spread_over_all():
     names = {name for name, _, _ in there}
     service = json.loads(a.kubectl("get", "service", "web", "-o", "json").stdout)["spec"]["clusterIP"]
     for server in testbed.servers.values():
-        wait_for(f"the proxy of {server.name}",
-                 lambda s=server: fetch(s, f"http://{service}/") in names and
-                 fetch(s, f"http://127.0.0.1:{NODE_PORT}/") in names, 10)
+        wait_for(
+            f"the proxy of {server.name}",
+            lambda s=server: fetch(s, f"http://{service}/") in names
+            and fetch(s, f"http://127.0.0.1:{NODE_PORT}/") in names,
+            10,
+        )
         spread(lambda s=server: fetch(s, f"http://{service}/"), names)
         spread(lambda s=server: fetch(s, f"http://127.0.0.1:{NODE_PORT}/"), names)
         neighbour = testbed.others(server)[0]
@@ -197,8 +206,11 @@ def routes_are_kept():
     """A deleted route is restored, a stale one is removed, and foreign ones are kept."""
     wanted = routes(a)
     gone = wanted[0].split()[0]
-    for words in (["del", gone], ["add", "10.42.77.0/24", "via", c.ip, "proto", "83"],
-                  ["add", "10.42.78.0/24", "via", c.ip]):
+    for words in (
+        ["del", gone],
+        ["add", "10.42.77.0/24", "via", c.ip, "proto", "83"],
+        ["add", "10.42.78.0/24", "via", c.ip],
+    ):
         subprocess.run(["ip", "-n", a.space, "route"] + words, check=True)
     wait_for("routes put right", lambda: routes(a) == wanted, 10)
     left = subprocess.run(["ip", "-n", a.space, "route"], capture_output=True, text=True).stdout
@@ -250,9 +262,15 @@ def a_machine_is_lost():
 
     def noticed():
         slices = objects("endpointslices", b)
-        ready = [e for s in slices if s["metadata"]["name"].startswith("web")
-                 for e in s.get("endpoints") or [] if e["conditions"]["ready"]]
+        ready = [
+            e
+            for s in slices
+            if s["metadata"]["name"].startswith("web")
+            for e in s.get("endpoints") or []
+            if e["conditions"]["ready"]
+        ]
         return {e["nodeName"] for e in ready} == {"a", "b"}
+
     wait_for("endpoints without the lost machine's", noticed, 70, 0.5)
     print(f"     the machine's pods left the service after {time.monotonic() - began:.1f} s")
     names = {name for name, _, _ in left}
@@ -266,7 +284,16 @@ def a_machine_is_lost():
         wait_for(f"routes of {server.name}", lambda s=server: len(routes(s)) == 1, 10)
 
 
-STEPS = [three_servers_come_up, pods_land_on_all_three, all_pods_are_reachable, source_addresses_are_preserved,
-         logs_work_across_nodes, services_spread_over_all, routes_are_kept, a_killed_server_finds_its_pods, without_a_quorum,
-         a_machine_is_lost]
+STEPS = [
+    three_servers_come_up,
+    pods_land_on_all_three,
+    all_pods_are_reachable,
+    source_addresses_are_preserved,
+    logs_work_across_nodes,
+    services_spread_over_all,
+    routes_are_kept,
+    a_killed_server_finds_its_pods,
+    without_a_quorum,
+    a_machine_is_lost,
+]
 raise SystemExit(harness.run_steps("cluster_pods", STEPS, testbed))

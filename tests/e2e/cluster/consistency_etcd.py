@@ -33,6 +33,7 @@ def leader():
     def probe():
         servers = json.loads(a.get("/skiff/v1/status", timeout=15)[1])["servers"]
         return next((testbed.servers[s["name"]] for s in servers if s["role"] == "leader"), None)
+
     return wait_for("a leader", probe)
 
 
@@ -46,6 +47,7 @@ def three_servers():
 
 class Everything:
     """Stops etcd after the servers."""
+
     tail = testbed.tail
 
     def remove(self):
@@ -58,7 +60,18 @@ class Everything:
             testbed.remove()
 
 
-etcd = subprocess.Popen(["etcd", "--data-dir", str(testbed.directory / "etcd"), "--listen-client-urls", f"http://{ETCD}:2379",
-                         "--advertise-client-urls", f"http://{ETCD}:2379"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+etcd = subprocess.Popen(
+    [
+        "etcd",
+        "--data-dir",
+        str(testbed.directory / "etcd"),
+        "--listen-client-urls",
+        f"http://{ETCD}:2379",
+        "--advertise-client-urls",
+        f"http://{ETCD}:2379",
+    ],
+    stdout=subprocess.DEVNULL,
+    stderr=subprocess.DEVNULL,
+)
 checks = consistency.Checks(testbed, leader, [ETCD])
 raise SystemExit(harness.run_steps("consistency_etcd", [three_servers] + checks.steps(), Everything()))

@@ -48,14 +48,25 @@ def shell(pod, script):
 
 
 def pod_of(name, script="sleep 1000"):
-    return busybox_pod(name, script, {"volumeMounts": [{"name": "v", "mountPath": "/v"}]},
-                       volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": name}}])
+    return busybox_pod(
+        name,
+        script,
+        {"volumeMounts": [{"name": "v", "mountPath": "/v"}]},
+        volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": name}}],
+    )
 
 
 def create_volume(name, script="sleep 1000"):
     """A claim and a pod that has written to it. Returns the volume's directory."""
-    cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
-                   "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}, pod_of(name, script))
+    cluster.apply(
+        {
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "metadata": {"name": name},
+            "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+        },
+        pod_of(name, script),
+    )
     shell(name, f"echo {name} > /v/row")
     return STORAGE / cluster.json("get", "pvc", name)["spec"]["volumeName"]
 
@@ -67,20 +78,52 @@ def delete_volume(name, directory):
 
 def the_server_starts():
     (shared / "passphrase").write_text("correct horse battery staple\n")
-    (shared / "policy").write_text(json.dumps({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [
-        {"level": "RequestResponse", "resources": [{"resources": ["configmaps"]}]}]}))
+    (shared / "policy").write_text(
+        json.dumps(
+            {
+                "apiVersion": "audit.k8s.io/v1",
+                "kind": "Policy",
+                "rules": [{"level": "RequestResponse", "resources": [{"resources": ["configmaps"]}]}],
+            }
+        )
+    )
     (shared / "kubelet").write_text("kind: KubeletConfiguration\ncontainerLogMaxSize: 100Ki\ncontainerLogMaxFiles: 2\n")
-    plant(shared / "logs", "kube-proxy.log", "kube-vip.log", "kube-2001-01-01T00-00-00.000.log", "kube-2001-01-01T00-00-00.000000Z.log")
+    plant(
+        shared / "logs",
+        "kube-proxy.log",
+        "kube-vip.log",
+        "kube-2001-01-01T00-00-00.000.log",
+        "kube-2001-01-01T00-00-00.000000Z.log",
+    )
     plant(shared / "snapshots", "skiff-20010101T000000Z-r1.snapshot", ".aside-of-another-server")
     plant(cluster.data / "crashes", "crash-0-notes.txt")
     for day in range(10, 20):
         (cluster.data / f"crashes/crash-2001-01-{day}T000000.000000Z.txt").write_text("old")
     (cluster.data / "crashes/latest.txt").write_text("new")
     plant(STORAGE, "pvc-unknown/row", ".released/notes/row")
-    cluster.flags = ["--audit-policy-file", f"{shared}/policy", "--audit-log-path", f"{shared}/logs/kube.log",
-                     "--audit-log-maxsize", "1", "--audit-log-maxbackup", "1", "--kubelet-config", f"{shared}/kubelet",
-                     "--snapshot-dir", f"{shared}/snapshots", "--snapshot-schedule", "6h", "--snapshot-retention", "1",
-                     "--snapshot-passphrase-file", f"{shared}/passphrase", "--snapshot-s3", "s3://backups", *s3.flags]
+    cluster.flags = [
+        "--audit-policy-file",
+        f"{shared}/policy",
+        "--audit-log-path",
+        f"{shared}/logs/kube.log",
+        "--audit-log-maxsize",
+        "1",
+        "--audit-log-maxbackup",
+        "1",
+        "--kubelet-config",
+        f"{shared}/kubelet",
+        "--snapshot-dir",
+        f"{shared}/snapshots",
+        "--snapshot-schedule",
+        "6h",
+        "--snapshot-retention",
+        "1",
+        "--snapshot-passphrase-file",
+        f"{shared}/passphrase",
+        "--snapshot-s3",
+        "s3://backups",
+        *s3.flags,
+    ]
     cluster.start()
     cluster.import_busybox()
     wait_for("the ServiceAccount", lambda: cluster.kubectl("get", "sa", "default", ok=False).returncode == 0)
@@ -94,23 +137,37 @@ def crash_reports():
 def audit_logs():
     seen = set()
     for number in range(7):  # each is logged with about 500 kB
-        cluster.kubectl("create", "-f", "-", stdin=json.dumps(
-            {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"big-{number}"}, "data": {"a": "x" * 250_000}}))
+        cluster.kubectl(
+            "create",
+            "-f",
+            "-",
+            stdin=json.dumps(
+                {
+                    "apiVersion": "v1",
+                    "kind": "ConfigMap",
+                    "metadata": {"name": f"big-{number}"},
+                    "data": {"a": "x" * 250_000},
+                }
+            ),
+        )
         seen.update(own_files(shared / "logs", "kube-*"))
     check_planted()
     check(len(seen) >= 2, f"the log was not rotated twice: {seen}")
-    wait_for("only the newest backup", lambda: (left := own_files(shared / "logs", "kube-*")) and len(left) == 1 and left[0] >= max(seen))
+    wait_for(
+        "only the newest backup",
+        lambda: (left := own_files(shared / "logs", "kube-*")) and len(left) == 1 and left[0] >= max(seen),
+    )
 
 
 def snapshots():
-    first, = wait_for("the first upload", lambda: list(s3.objects), 60)
+    (first,) = wait_for("the first upload", lambda: list(s3.objects), 60)
     # Such as those of a server that was restored from this one, and has the same name.
     copies = [f"skiff-{year}{first[len('skiff-2026'):]}" for year in (2001, 2002)]
     plant(shared / "snapshots", copies[0])
     s3.objects[copies[1]] = b"foreign"
     cluster.kubectl("create", "--raw", "/skiff/v1/snapshots", "-f", "/dev/null")
     check_planted()
-    second, = own_files(shared / "snapshots", "*")
+    (second,) = own_files(shared / "snapshots", "*")
     wait_for("the retention in the bucket", lambda: first not in s3.objects, 60)
     check(s3.objects.keys() == {second.name, copies[1]}, f"the bucket has {list(s3.objects)}")
 
@@ -156,10 +213,16 @@ def a_lost_directory_is_not_replaced():
     directory = create_volume("lost", "until test -e /tmp/end; do sleep 0.1; done")
     directory.rename(shared / "lost")
     cluster.kubectl("exec", "lost", "--", "sh", "-c", "echo > /tmp/end", ok=False)
-    wait_for("a refused restart", lambda: "failed to open the volume" in cluster.kubectl("get", "pod", "lost", "-o", "json").stdout, 60)
+    wait_for(
+        "a refused restart",
+        lambda: "failed to open the volume" in cluster.kubectl("get", "pod", "lost", "-o", "json").stdout,
+        60,
+    )
     cluster.kubectl("delete", "pod", "lost")
     cluster.apply(pod_of("lost"))
-    wait_for("an Event", lambda: f"the data of volume {directory.name} is missing" in cluster.kubectl("get", "events").stdout)
+    wait_for(
+        "an Event", lambda: f"the data of volume {directory.name} is missing" in cluster.kubectl("get", "events").stdout
+    )
     cluster.kubectl("label", "pv", directory.name, "checked=now")  # instead of waiting for the periodic check
     wait_for("a warning", lambda: "pvc default/lost has no data" in skiff("status"))
     check(not directory.exists(), "an empty directory was created")
@@ -171,7 +234,9 @@ def a_lost_directory_is_not_replaced():
 
 def a_volume_is_deleted_only_when_it_is_given_up():
     bound, retained = create_volume("bound"), create_volume("retained")
-    cluster.kubectl("patch", "pv", retained.name, "-p", json.dumps({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}))
+    cluster.kubectl(
+        "patch", "pv", retained.name, "-p", json.dumps({"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+    )
     cluster.kubectl("delete", "pv", bound.name, retained.name, "--wait=false")
     delete_volume("retained", retained)
     check((retained / "row").exists(), "the data of a volume with the policy Retain was deleted")
@@ -184,7 +249,11 @@ def mounts_are_not_entered():
     directory = create_volume("mounted")
     pod = cluster.data / "kubelet/pods" / cluster.json("get", "pod", "mounted")["metadata"]["uid"]
     plant(shared / "disk", "row")
-    points = [directory / "disk", (cluster.data / "kubelet/pod-logs" / f"default_mounted_{pod.name}").readlink() / "disk", pod / "disk"]
+    points = [
+        directory / "disk",
+        (cluster.data / "kubelet/pod-logs" / f"default_mounted_{pod.name}").readlink() / "disk",
+        pod / "disk",
+    ]
     try:
         for point in points:
             point.mkdir()
@@ -202,9 +271,23 @@ def mounts_are_not_entered():
 
 
 try:
-    raise SystemExit(harness.run_steps("deletion", [
-        the_server_starts, crash_reports, audit_logs, snapshots, container_logs, a_restored_snapshot_gets_its_data_back,
-        a_lost_directory_is_not_replaced, a_volume_is_deleted_only_when_it_is_given_up, mounts_are_not_entered], cluster))
+    raise SystemExit(
+        harness.run_steps(
+            "deletion",
+            [
+                the_server_starts,
+                crash_reports,
+                audit_logs,
+                snapshots,
+                container_logs,
+                a_restored_snapshot_gets_its_data_back,
+                a_lost_directory_is_not_replaced,
+                a_volume_is_deleted_only_when_it_is_given_up,
+                mounts_are_not_entered,
+            ],
+            cluster,
+        )
+    )
 finally:
     s3.stop()
     shutil.rmtree(shared)

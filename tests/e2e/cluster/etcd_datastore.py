@@ -41,10 +41,28 @@ class Etcd:
 
     def start(self):
         self.process = subprocess.Popen(
-            ["etcd", "--name", self.name, "--data-dir", str(WORK / self.name), "--listen-client-urls", self.url,
-             "--advertise-client-urls", self.url, "--listen-peer-urls", self.peer, "--initial-advertise-peer-urls",
-             self.peer, "--initial-cluster", f"{self.name}={self.peer}"] + self.flags,
-            stdout=self.log, stderr=self.log, start_new_session=True)
+            [
+                "etcd",
+                "--name",
+                self.name,
+                "--data-dir",
+                str(WORK / self.name),
+                "--listen-client-urls",
+                self.url,
+                "--advertise-client-urls",
+                self.url,
+                "--listen-peer-urls",
+                self.peer,
+                "--initial-advertise-peer-urls",
+                self.peer,
+                "--initial-cluster",
+                f"{self.name}={self.peer}",
+            ]
+            + self.flags,
+            stdout=self.log,
+            stderr=self.log,
+            start_new_session=True,
+        )
 
     def kill(self):
         if self.process and self.process.poll() is None:
@@ -76,13 +94,19 @@ class Server(Cluster):
     def __init__(self, name, etcd, number, flags=()):
         self.name, self.ip = name, f"10.99.0.{number}"
         subprocess.run(["ip", "addr", "add", self.ip + "/32", "dev", "lo"], check=True)
-        super().__init__(flags=["--node-name", name, "--datastore", etcd.url, "--bind-address", self.ip, "--node-ip",
-                                self.ip] + list(flags))
+        super().__init__(
+            flags=["--node-name", name, "--datastore", etcd.url, "--bind-address", self.ip, "--node-ip", self.ip]
+            + list(flags)
+        )
 
     def refused(self, *flags):
         """The one line it ends with."""
-        done = subprocess.run([self.skiff, "server", "--data-dir", str(self.data)] + self.flags + list(flags),
-                              capture_output=True, text=True, timeout=60)
+        done = subprocess.run(
+            [self.skiff, "server", "--data-dir", str(self.data)] + self.flags + list(flags),
+            capture_output=True,
+            text=True,
+            timeout=60,
+        )
         lines = [line for line in done.stderr.splitlines() if line.startswith("skiff:")]
         check(done.returncode == 1 and len(lines) == 1, f"{flags}: {done.returncode}: {done.stderr}")
         return lines[0]
@@ -98,8 +122,9 @@ class Server(Cluster):
         own = link is None
         try:
             link = link or self.connect(timeout)
-            link.request(method, path, json.dumps(body) if body is not None else None,
-                         {"Content-Type": "application/json"})
+            link.request(
+                method, path, json.dumps(body) if body is not None else None, {"Content-Type": "application/json"}
+            )
             answer = link.getresponse()
             text = answer.read().decode(errors="replace")
             return answer.status, json.loads(text) if text.startswith("{") else text, answer.headers
@@ -181,7 +206,9 @@ class Load:
     def __init__(self, name, servers):
         self.over = False
         self.done, self.rejections = {}, []
-        self.threads = [threading.Thread(daemon=True, target=self.write, args=(f"{name}-{i}", s)) for i, s in enumerate(servers * 2)]
+        self.threads = [
+            threading.Thread(daemon=True, target=self.write, args=(f"{name}-{i}", s)) for i, s in enumerate(servers * 2)
+        ]
         for t in self.threads:
             t.start()
 
@@ -219,8 +246,11 @@ def listed(server):
 
 
 def ready_pods():
-    return [p for p in a.json("get", "pods", "-l", "app=web")["items"]
-            if any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))]
+    return [
+        p
+        for p in a.json("get", "pods", "-l", "app=web")["items"]
+        if any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))
+    ]
 
 
 def leader():
@@ -232,8 +262,11 @@ def leader():
 
 def endpoints():
     """Where default/kubernetes leads."""
-    slices = a.json("get", "endpointslice", "kubernetes") if a.process.poll() is None else \
-        b.json("get", "endpointslice", "kubernetes")
+    slices = (
+        a.json("get", "endpointslice", "kubernetes")
+        if a.process.poll() is None
+        else b.json("get", "endpointslice", "kubernetes")
+    )
     return sorted(ip for e in slices["endpoints"] for ip in e["addresses"])
 
 
@@ -252,7 +285,9 @@ def one_server_with_pods():
     wait_for("three ready pods", lambda: len(ready_pods()) == 3, 30)
     a.kubectl("create", "secret", "generic", "pass", "--from-literal=word=swordfish")
     dump = etcd.call("/v3/kv/range", {"key": "Lw==", "range_end": "MA=="})
-    check("swordfish" not in json.dumps(dump) and "c3dvcmRmaXNo" not in json.dumps(dump), "the Secret lies open in etcd")
+    check(
+        "swordfish" not in json.dumps(dump) and "c3dvcmRmaXNo" not in json.dumps(dump), "the Secret lies open in etcd"
+    )
 
 
 def another_joins():
@@ -266,8 +301,10 @@ def another_joins():
     check("contains no cluster" in line, line)
     b.flags += join + [token]
     b.start()
-    check(b.kubectl("get", "secret", "pass", "-o", "go-template={{.data.word|base64decode}}").stdout == "swordfish",
-          "the second server does not read the first one's Secret")
+    check(
+        b.kubectl("get", "secret", "pass", "-o", "go-template={{.data.word|base64decode}}").stdout == "swordfish",
+        "the second server does not read the first one's Secret",
+    )
     servers = wait_for("two servers", lambda: len(a.status()["servers"]) == 2 and a.status()["servers"])
     check([(s["name"], s["role"]) for s in servers] == [("a", "leader"), ("b", "follower")], servers)
     wait_for("default/kubernetes leads to both", lambda: endpoints() == [a.ip, b.ip], 10)
@@ -288,11 +325,42 @@ def another_cluster_is_kept_out():
 
 def a_new_ca_keeps_the_cluster():
     first = more[-1]
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-384", "-nodes", "-subj", "/CN=new",
-                    "-keyout", "ca.key", "-out", "ca.crt"], cwd=first.data / "pki", check=True, capture_output=True)
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-384",
+            "-nodes",
+            "-subj",
+            "/CN=new",
+            "-keyout",
+            "ca.key",
+            "-out",
+            "ca.crt",
+        ],
+        cwd=first.data / "pki",
+        check=True,
+        capture_output=True,
+    )
     first.start()
-    second = Server("e", etcd, 9, OTHERS + ["--datastore-prefix", "/other", "--server", f"https://{first.ip}:6443",
-                                            "--token", first.command("token", "create").strip()])
+    second = Server(
+        "e",
+        etcd,
+        9,
+        OTHERS
+        + [
+            "--datastore-prefix",
+            "/other",
+            "--server",
+            f"https://{first.ip}:6443",
+            "--token",
+            first.command("token", "create").strip(),
+        ],
+    )
     more.append(second)
     second.start()
     check(first.ask("DELETE", "/skiff/v1/servers/e")[0] == 409, "the name of a running server was released")
@@ -302,9 +370,20 @@ def a_new_ca_keeps_the_cluster():
 
 
 def one_writes_and_the_other_sees():
-    watch = subprocess.Popen([str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(b.kubeconfig), "get",
-                              "configmaps", "--watch-only", "--no-headers", "--output-watch-events"],
-                             stdout=subprocess.PIPE, text=True)
+    watch = subprocess.Popen(
+        [
+            str(harness.tools_dir() / "kubectl"),
+            "--kubeconfig",
+            str(b.kubeconfig),
+            "get",
+            "configmaps",
+            "--watch-only",
+            "--no-headers",
+            "--output-watch-events",
+        ],
+        stdout=subprocess.PIPE,
+        text=True,
+    )
     try:
         time.sleep(1)
         a.kubectl("create", "configmap", "seen", "--from-literal=k=v")
@@ -338,6 +417,7 @@ def no_increment_is_lost():
             else:
                 raise Failure(f"{status} {answer}")
         link.close()
+
     a.ask("POST", MAPS, config_map("counter", n="0"))
     threads = [threading.Thread(target=raise_it, args=(s, 50)) for s in (a, b, a, b)]
     for t in threads:
@@ -362,7 +442,9 @@ def etcd_is_killed_under_load():
         check(a.ask("GET", "/readyz")[0] != 200, "/readyz")
         check("NO ETCD" in a.command("status"), "status")
         etcd.start()
-        wait_for("writes again", lambda: a.ask("POST", MAPS, config_map(f"again-{time.monotonic()}"))[0] == 201, 20, 0.02)
+        wait_for(
+            "writes again", lambda: a.ask("POST", MAPS, config_map(f"again-{time.monotonic()}"))[0] == 201, 20, 0.02
+        )
     time.sleep(1)
     wait_for("more than 100 writes", lambda: len(load.done) > 100)
     load.stop()
@@ -371,8 +453,10 @@ def etcd_is_killed_under_load():
         wait_for("the last event", lambda w=watch: w.revision >= last or w.errors, 10)
         watch.stop()
     refused = {status for status, _ in load.rejections}
-    print(f"     {len(load.done)} writes acknowledged, {len(load.rejections)} refused; watches broke "
-          f"{sum(w.breaks for w in watches)} times")
+    print(
+        f"     {len(load.done)} writes acknowledged, {len(load.rejections)} refused; watches broke "
+        f"{sum(w.breaks for w in watches)} times"
+    )
     check(refused <= {0, 503}, f"refusals {refused}")
     for server, watch in zip((a, b), watches):
         names, _ = listed(server)
@@ -442,6 +526,7 @@ def the_leader_dies():
 
     def pods():
         return len(b.json("get", "pods", "-l", "app=late")["items"]) == 2
+
     wait_for("the other server's controllers", pods, TAKE_OVER)
     print(f"     kill -9 of the leader to the pods' objects: {time.monotonic() - began:.1f} s")
     # Its lease in etcd ran out, and so it is gone from the list.
@@ -450,8 +535,11 @@ def the_leader_dies():
     check("! server a has stopped" in shown and "skiff server remove a" in shown, shown)
     wait_for("default/kubernetes leads to the living", lambda: endpoints() == [b.ip], 10)
     a.start()
-    wait_for("the pods run", lambda: all(p["status"]["phase"] == "Running" for p in
-                                         b.json("get", "pods", "-l", "app=late")["items"]), 20)
+    wait_for(
+        "the pods run",
+        lambda: all(p["status"]["phase"] == "Running" for p in b.json("get", "pods", "-l", "app=late")["items"]),
+        20,
+    )
     check(len(ready_pods()) == 3, "pods that ran")
     check(leader() == "b", "the leader has changed")
 
@@ -470,16 +558,70 @@ def over_tls():
 
     def openssl(*words):
         subprocess.run(["openssl"] + list(words), check=True, capture_output=True, cwd=WORK)
+
     (WORK / "names").write_text("subjectAltName=IP:127.0.0.1\n")
-    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", "ca.key",
-            "-out", "ca.crt", "-subj", "/CN=etcd-ca", "-days", "2")
+    openssl(
+        "req",
+        "-x509",
+        "-newkey",
+        "ec",
+        "-pkeyopt",
+        "ec_paramgen_curve:prime256v1",
+        "-nodes",
+        "-keyout",
+        "ca.key",
+        "-out",
+        "ca.crt",
+        "-subj",
+        "/CN=etcd-ca",
+        "-days",
+        "2",
+    )
     for name in ("server", "client"):
-        openssl("req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", f"{name}.key",
-                "-out", f"{name}.csr", "-subj", f"/CN={name}")
-        openssl("x509", "-req", "-in", f"{name}.csr", "-CA", "ca.crt", "-CAkey", "ca.key", "-CAcreateserial", "-out",
-                f"{name}.crt", "-days", "2", "-extfile", "names")
-    tls = Etcd("tls", 2479, ["--cert-file", str(WORK / "server.crt"), "--key-file", str(WORK / "server.key"),
-                             "--trusted-ca-file", str(WORK / "ca.crt"), "--client-cert-auth"])
+        openssl(
+            "req",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:prime256v1",
+            "-nodes",
+            "-keyout",
+            f"{name}.key",
+            "-out",
+            f"{name}.csr",
+            "-subj",
+            f"/CN={name}",
+        )
+        openssl(
+            "x509",
+            "-req",
+            "-in",
+            f"{name}.csr",
+            "-CA",
+            "ca.crt",
+            "-CAkey",
+            "ca.key",
+            "-CAcreateserial",
+            "-out",
+            f"{name}.crt",
+            "-days",
+            "2",
+            "-extfile",
+            "names",
+        )
+    tls = Etcd(
+        "tls",
+        2479,
+        [
+            "--cert-file",
+            str(WORK / "server.crt"),
+            "--key-file",
+            str(WORK / "server.key"),
+            "--trusted-ca-file",
+            str(WORK / "ca.crt"),
+            "--client-cert-auth",
+        ],
+    )
     more.append(tls)
     tls.start()
     d = Server("d", tls, 4, OTHERS)
@@ -487,8 +629,14 @@ def over_tls():
     wait_for("etcd asks for a certificate", lambda: "not trusted" in d.refused(), 10)
     line = d.refused("--datastore-cafile", str(WORK / "ca.crt"))
     check("requires a trusted client certificate" in line, line)
-    d.flags += ["--datastore-cafile", str(WORK / "ca.crt"), "--datastore-certfile", str(WORK / "client.crt"),
-                "--datastore-keyfile", str(WORK / "client.key")]
+    d.flags += [
+        "--datastore-cafile",
+        str(WORK / "ca.crt"),
+        "--datastore-certfile",
+        str(WORK / "client.crt"),
+        "--datastore-keyfile",
+        str(WORK / "client.key"),
+    ]
     d.start()
     d.write("by-tls")
 
@@ -508,7 +656,19 @@ class Everything:
         shutil.rmtree(WORK, ignore_errors=True)
 
 
-STEPS = [no_etcd_no_start, one_server_with_pods, another_joins, another_cluster_is_kept_out, a_new_ca_keeps_the_cluster,
-         one_writes_and_the_other_sees, no_increment_is_lost, etcd_is_killed_under_load, etcd_hangs,
-         compaction_ends_watches_and_nothing_else, the_leader_dies, a_leader_that_stops_hands_over, over_tls]
+STEPS = [
+    no_etcd_no_start,
+    one_server_with_pods,
+    another_joins,
+    another_cluster_is_kept_out,
+    a_new_ca_keeps_the_cluster,
+    one_writes_and_the_other_sees,
+    no_increment_is_lost,
+    etcd_is_killed_under_load,
+    etcd_hangs,
+    compaction_ends_watches_and_nothing_else,
+    the_leader_dies,
+    a_leader_that_stops_hands_over,
+    over_tls,
+]
 raise SystemExit(harness.run_steps("etcd_datastore", STEPS, Everything()))

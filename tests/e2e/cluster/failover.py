@@ -50,8 +50,12 @@ class Watcher:
 
     def __init__(self, agent):
         pid = harness.children_of(harness.shims_of(agent.state)[0])[0]
-        self.process = subprocess.Popen(["nsenter", "-t", str(pid), "-n", sys.executable, "-c", WATCHER, str(a.data / "pki")],
-                                        stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        self.process = subprocess.Popen(
+            ["nsenter", "-t", str(pid), "-n", sys.executable, "-c", WATCHER, str(a.data / "pki")],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            text=True,
+        )
         watchers.append(self)
         self.lines = []
         threading.Thread(daemon=True, target=self.read).start()
@@ -77,12 +81,19 @@ def endpoints(at):
 
 def run_pods(name, at):
     """One on each agent."""
+
     def running(pod):
         status, body, _ = at.get(f"{PODS}/{pod}")
         return status == 200 and json.loads(body)["status"]["phase"] == "Running"
+
     for agent in agents:
-        pod = {"metadata": {"name": f"{name}-{agent.name}"}, "spec": {
-            "nodeName": agent.name, "containers": [{"name": "c", "image": "skiff/demo", "imagePullPolicy": "Never"}]}}
+        pod = {
+            "metadata": {"name": f"{name}-{agent.name}"},
+            "spec": {
+                "nodeName": agent.name,
+                "containers": [{"name": "c", "image": "skiff/demo", "imagePullPolicy": "Never"}],
+            },
+        }
         wait_for("a new pod", lambda: at.ask("POST", PODS, pod)[0] in (201, 409), 10)
     for agent in agents:
         wait_for(f"the pod on {agent.name}", lambda: running(f"{name}-{agent.name}"), 20)
@@ -91,8 +102,11 @@ def run_pods(name, at):
 def isolate(server, on):
     """Only from the other servers."""
     others = ", ".join(s.ip for s in servers if s is not server)
-    rules = (f"table ip isolated {{\n chain in {{ type filter hook input priority 0; ip saddr {{ {others} }} drop; }}\n}}\n"
-             if on else "delete table ip isolated\n")
+    rules = (
+        f"table ip isolated {{\n chain in {{ type filter hook input priority 0; ip saddr {{ {others} }} drop; }}\n}}\n"
+        if on
+        else "delete table ip isolated\n"
+    )
     run("ip", "netns", "exec", server.space, "nft", "-f", "-", input=rules)
 
 
@@ -159,6 +173,15 @@ class Machines:
         testbed.remove()
 
 
-raise SystemExit(harness.run_steps("failover", [
-    agents_learn_of_servers_that_join_later, a_server_is_cut_off_from_the_others, a_server_becomes_silent,
-    an_agent_prefers_a_server_that_responds_to_none], Machines()))
+raise SystemExit(
+    harness.run_steps(
+        "failover",
+        [
+            agents_learn_of_servers_that_join_later,
+            a_server_is_cut_off_from_the_others,
+            a_server_becomes_silent,
+            an_agent_prefers_a_server_that_responds_to_none,
+        ],
+        Machines(),
+    )
+)

@@ -37,9 +37,27 @@ def unmount():
 def cut_first_start(syncs):
     """Returns whether the server was ready before the cut."""
     tracer = subprocess.Popen(
-        ["strace", "-f", "--seccomp-bpf", "-qq", "-e", "signal=none", "-e", "trace=fsync,fdatasync,syncfs",
-         "-e", "inject=fsync,fdatasync,syncfs:delay_exit=2ms", cluster.skiff, "server", "--data-dir", cluster.data, *cluster.flags],
-        stderr=subprocess.PIPE, text=True, start_new_session=True)
+        [
+            "strace",
+            "-f",
+            "--seccomp-bpf",
+            "-qq",
+            "-e",
+            "signal=none",
+            "-e",
+            "trace=fsync,fdatasync,syncfs",
+            "-e",
+            "inject=fsync,fdatasync,syncfs:delay_exit=2ms",
+            cluster.skiff,
+            "server",
+            "--data-dir",
+            cluster.data,
+            *cluster.flags,
+        ],
+        stderr=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
+    )
     disk = os.open(DISK, os.O_RDONLY)
     try:
         for line in tracer.stderr:
@@ -75,11 +93,14 @@ def cuts(*flags):
             if was_ready:
                 check(syncs > 20, f"only {syncs} fsyncs were seen")
                 return print(f"     cut at up to {syncs} fsyncs")
+
     return step
 
 
 try:
-    code = harness.run_steps("first_start_power_cuts", [named("single_server", cuts()), named("raft", cuts("--cluster-init"))], cluster)
+    code = harness.run_steps(
+        "first_start_power_cuts", [named("single_server", cuts()), named("raft", cuts("--cluster-init"))], cluster
+    )
 finally:
     subprocess.run(["umount", "-Rl", DISK], capture_output=True)
     shutil.rmtree(HOME, ignore_errors=True)

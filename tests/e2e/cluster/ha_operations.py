@@ -67,7 +67,9 @@ def a_removal_cannot_destroy_the_quorum():
     b.kill()
     wait_for("a leader", lambda: a.get("/readyz")[0] == 200)
     refused = testbed.command("server", "remove", "c", ok=False)
-    check(refused.returncode != 0 and "would lose its quorum" in refused.stderr and b.ip in refused.stderr, refused.stderr)
+    check(
+        refused.returncode != 0 and "would lose its quorum" in refused.stderr and b.ip in refused.stderr, refused.stderr
+    )
     check(write(a, "still-writable"), "the quorum is lost")
     shown = status(c)
     check("! server b is unhealthy" in shown and "skiff server remove b" in shown, shown)
@@ -106,7 +108,12 @@ def a_snapshot_of_three_servers_is_restored():
         server.wipe()
     wait_for("the report of the lost quorum", lambda: "NO QUORUM" in status(a), 10)
     shown = status(a)
-    check("! server b is unhealthy" in shown and "! server c is unhealthy" in shown and "skiff server remove" not in shown, shown)
+    check(
+        "! server b is unhealthy" in shown
+        and "! server c is unhealthy" in shown
+        and "skiff server remove" not in shown,
+        shown,
+    )
     a.kill()
     (a.data / "state.db").unlink()
     advice = a.refused()
@@ -125,8 +132,19 @@ def slow_disks_elect_a_leader():
         server.kill()
     for server in (a, b, c):
         segments = [word for path in (server.data / "raft").glob("entries-*") for word in ("-P", str(path))]
-        strace = ["strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", *segments, "-e", "trace=fdatasync", "-e",
-                  "inject=fdatasync:delay_exit=1000000"]
+        strace = [
+            "strace",
+            "-D",
+            "-f",
+            "--seccomp-bpf",
+            "-o",
+            "/dev/null",
+            *segments,
+            "-e",
+            "trace=fdatasync",
+            "-e",
+            "inject=fdatasync:delay_exit=1000000",
+        ]
         server.process = subprocess.Popen(strace + server.command(), stdout=server.log, stderr=server.log)
     wait_for("a write", lambda: write(b, "slow") or b.get(f"{MAPS}/slow")[0] == 200, 40)
     for server in (a, b, c):
@@ -139,6 +157,7 @@ def the_election_timeout_can_be_set():
     def state(server):
         code, body, _ = server.get("/skiff/v1/status?local=true")
         return code == 200 and json.loads(body)["state"]
+
     a.begin("--raft-election-timeout", "60s")
     wait_for("the API of a", lambda: state(a))
     a.cut(True)
@@ -149,7 +168,19 @@ def the_election_timeout_can_be_set():
     check(wait_for("the API of a", lambda: state(a)) == "follower", "a has started an election")
 
 
-raise SystemExit(harness.run_steps("ha_operations", [
-    three_servers_start, a_full_disk_is_reported_by_every_server, a_removal_cannot_destroy_the_quorum,
-    a_server_that_removed_itself_joins_again, a_database_that_lacks_a_row_is_refused, a_snapshot_of_three_servers_is_restored,
-    slow_disks_elect_a_leader, the_election_timeout_can_be_set], testbed))
+raise SystemExit(
+    harness.run_steps(
+        "ha_operations",
+        [
+            three_servers_start,
+            a_full_disk_is_reported_by_every_server,
+            a_removal_cannot_destroy_the_quorum,
+            a_server_that_removed_itself_joins_again,
+            a_database_that_lacks_a_row_is_refused,
+            a_snapshot_of_three_servers_is_restored,
+            slow_disks_elect_a_leader,
+            the_election_timeout_can_be_set,
+        ],
+        testbed,
+    )
+)

@@ -16,8 +16,18 @@ from s3_server import S3
 harness.fetch_kubectl()
 harness.enter_namespace()
 PORT = 6543
-FLAGS = ["--https-port", str(PORT), "--bind-address", "127.0.0.1", "--disable", "kubelet,network,proxy",
-         "--snapshot-schedule", "6h", "--snapshot-retention", "2"]
+FLAGS = [
+    "--https-port",
+    str(PORT),
+    "--bind-address",
+    "127.0.0.1",
+    "--disable",
+    "kubelet,network,proxy",
+    "--snapshot-schedule",
+    "6h",
+    "--snapshot-retention",
+    "2",
+]
 cluster = Cluster(flags=FLAGS)
 work = tempfile.mkdtemp(prefix="skiff-e2e-backup-")
 SNAPSHOT = os.path.join(work, "before-upgrade.snapshot")
@@ -34,18 +44,30 @@ def apply(text):
 
 
 def deployment(replicas, image="web:1"):
-    return json.dumps({
-        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "shop"},
-        "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": "web"}},
-                 "template": {"metadata": {"labels": {"app": "web"}},
-                              "spec": {"containers": [{"name": "web", "image": image}]}}}})
+    return json.dumps(
+        {
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": {"name": "web", "namespace": "shop"},
+            "spec": {
+                "replicas": replicas,
+                "selector": {"matchLabels": {"app": "web"}},
+                "template": {
+                    "metadata": {"labels": {"app": "web"}},
+                    "spec": {"containers": [{"name": "web", "image": image}]},
+                },
+            },
+        }
+    )
 
 
 def start():
     cluster.start()
     cluster.kubectl("create", "namespace", "shop")
-    wait_for("the default account", lambda: cluster.kubectl(
-        "-n", "shop", "get", "serviceaccount", "default", ok=False).returncode == 0)
+    wait_for(
+        "the default account",
+        lambda: cluster.kubectl("-n", "shop", "get", "serviceaccount", "default", ok=False).returncode == 0,
+    )
     apply(deployment(1))
     cluster.kubectl("-n", "shop", "create", "configmap", "settings", "--from-literal=colour=red")
     cluster.kubectl("-n", "shop", "create", "secret", "generic", "password", "--from-literal=word=swordfish")
@@ -97,8 +119,9 @@ def history_outlives_the_process():
     exact_reads()
     at = f"limit=1&resourceVersion={seen['one replica']}&resourceVersionMatch=Exact"
     page = json.loads(cluster.kubectl("get", "--raw", "/api/v1/namespaces?" + at).stdout)
-    rest = json.loads(cluster.kubectl(
-        "get", "--raw", "/api/v1/namespaces?limit=100&continue=" + page["metadata"]["continue"]).stdout)
+    rest = json.loads(
+        cluster.kubectl("get", "--raw", "/api/v1/namespaces?limit=100&continue=" + page["metadata"]["continue"]).stdout
+    )
     names = [n["metadata"]["name"] for n in page["items"] + rest["items"]]
     check(len(page["items"]) == 1 and names == sorted(set(names)) and "shop" in names, str(names))
 
@@ -106,7 +129,9 @@ def history_outlives_the_process():
 def undo():
     text = skiff("undo", "deployment", "web", "-n", "shop", "--dry-run").stdout
     check("(dry run)" in text and "3 \u2192 1" in text, text)
-    check(cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 3, "a dry run changed something")
+    check(
+        cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 3, "a dry run changed something"
+    )
     skiff("undo", "deployment", "web", "-n", "shop")
     check(cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 1, "undo")
     check("skiff-undo" in skiff("history", "deployment", "web", "-n", "shop").stdout, "the undo's author")
@@ -146,8 +171,11 @@ def undo_of_a_namespace():
     cluster.kubectl("-n", "shop", "patch", "configmap", "settings", "-p", '{"data":{"colour":"blue"}}')
     to = str(seen["before"])
     plan = skiff("undo", "-n", "shop", "--to-revision", to, "--dry-run").stdout
-    for line in ("deployment.apps/web recreated (dry run)", "configmap/settings restored (dry run)",
-                 "configmap/extra deleted (dry run)"):
+    for line in (
+        "deployment.apps/web recreated (dry run)",
+        "configmap/settings restored (dry run)",
+        "configmap/extra deleted (dry run)",
+    ):
         check(line in plan, line + " is missing: " + plan)
     check(cluster.kubectl("-n", "shop", "get", "configmap", "extra", ok=False).returncode == 0, "a dry run deleted")
     skiff("undo", "-n", "shop", "--to-revision", to)
@@ -159,8 +187,10 @@ def undo_of_a_namespace():
 
 def undo_of_a_deleted_namespace():
     cluster.kubectl("create", "namespace", "gone")
-    wait_for("the default account", lambda: cluster.kubectl(
-        "-n", "gone", "get", "serviceaccount", "default", ok=False).returncode == 0)
+    wait_for(
+        "the default account",
+        lambda: cluster.kubectl("-n", "gone", "get", "serviceaccount", "default", ok=False).returncode == 0,
+    )
     cluster.kubectl("-n", "gone", "create", "configmap", "kept", "--from-literal=a=b")
     to = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
     cluster.kubectl("delete", "namespace", "gone")
@@ -178,8 +208,11 @@ def races_are_refused():
     told = [p.communicate(timeout=30) + (p.returncode,) for p in both]
     for out, err, code in told:
         check((code == 0) or ("modified concurrently" in err), err)
-    written = [c for c in json.loads(skiff("history", "configmap", "raced", "-n", "shop", "-o", "json",
-                                           "--limit", "0").stdout) if "skiff-undo" in c["author"]]
+    written = [
+        c
+        for c in json.loads(skiff("history", "configmap", "raced", "-n", "shop", "-o", "json", "--limit", "0").stdout)
+        if "skiff-undo" in c["author"]
+    ]
     restored = sum(1 for out, _, code in told if code == 0 and "restored" in out)
     check(len(written) == restored >= 1, f"{len(written)} undos written, {restored} told so")
 
@@ -188,11 +221,13 @@ def snapshots():
     text = skiff("snapshot", "save", SNAPSHOT).stdout
     check("revision" in text and os.path.exists(SNAPSHOT), text)
     check(os.stat(SNAPSHOT).st_mode & 0o077 == 0, "others can read it")
-    check(b"marlin" not in open(SNAPSHOT, "rb").read() and b"bWFybGlu" not in open(SNAPSHOT, "rb").read(),
-          "a Secret in clear")
+    check(
+        b"marlin" not in open(SNAPSHOT, "rb").read() and b"bWFybGlu" not in open(SNAPSHOT, "rb").read(),
+        "a Secret in clear",
+    )
     broken = os.path.join(work, "broken.snapshot")
     data = open(SNAPSHOT, "rb").read()
-    open(broken, "wb").write(data[:len(data) // 2])
+    open(broken, "wb").write(data[: len(data) // 2])
     lines = cluster.skiff_command("snapshot", "ls", work).stdout.splitlines()
     check(any("before-upgrade" in x and x.endswith("yes") for x in lines), str(lines))
     check(any("broken" in x and "no:" in x for x in lines), str(lines))
@@ -200,6 +235,7 @@ def snapshots():
     def scheduled():
         text = skiff("snapshot", "ls").stdout
         return "one every 21600 s" in text and text.count(" yes") == 1
+
     wait_for("the first scheduled snapshot", scheduled)
     check(skiff("snapshot", "restore", SNAPSHOT, ok=False).returncode == 1, "restored under a running server")
 
@@ -228,9 +264,21 @@ def restore():
 
 
 def fork():
-    process = subprocess.Popen([cluster.skiff, "fork", "--data-dir", str(cluster.data), "--https-port", "7543",
-                                "--revision", str(seen["later"])],
-                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    process = subprocess.Popen(
+        [
+            cluster.skiff,
+            "fork",
+            "--data-dir",
+            str(cluster.data),
+            "--https-port",
+            "7543",
+            "--revision",
+            str(seen["later"]),
+        ],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    )
     try:
         process.stdout.readline()
         line = process.stdout.readline()
@@ -241,18 +289,27 @@ def fork():
 
         def run(*args, stdin=None):
             return subprocess.run(kubectl + list(args), capture_output=True, text=True, input=stdin, timeout=60)
+
         wait_for("the fork", lambda: os.path.exists(kubeconfig) and run("get", "--raw=/readyz").stdout == "ok")
         names = run("-n", "shop", "get", "configmaps").stdout
         check("later" in names and "latest" not in names, "the copy's objects: " + names)
         node = json.dumps({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "pretended"}})
         run("apply", "-f", "-", stdin=node)
-        status = {"status": {"capacity": {"cpu": "8", "memory": "8Gi", "pods": "100"},
-                             "allocatable": {"cpu": "8", "memory": "8Gi", "pods": "100"},
-                             "conditions": [{"type": "Ready", "status": "True"}]}}
+        status = {
+            "status": {
+                "capacity": {"cpu": "8", "memory": "8Gi", "pods": "100"},
+                "allocatable": {"cpu": "8", "memory": "8Gi", "pods": "100"},
+                "conditions": [{"type": "Ready", "status": "True"}],
+            }
+        }
         run("patch", "node", "pretended", "--subresource=status", "--type=merge", "-p", json.dumps(status))
         run("apply", "-f", "-", stdin=deployment(4, "web:2"))
-        wait_for("the rollout in the copy", lambda: "successfully rolled out" in run(
-            "-n", "shop", "rollout", "status", "deployment/web", "--timeout=30s").stdout, 40)
+        wait_for(
+            "the rollout in the copy",
+            lambda: "successfully rolled out"
+            in run("-n", "shop", "rollout", "status", "deployment/web", "--timeout=30s").stdout,
+            40,
+        )
         here = cluster.json("-n", "shop", "get", "deployment", "web")
         check(here["spec"]["replicas"] == 1, "the fork reached the original")
     finally:
@@ -273,7 +330,7 @@ def sealed_snapshots():
     bytes_there = seen["s3"].objects[copied[0]]
     check(bytes_there.startswith(b"age-encryption.org/v1\n") and b"marlin" not in bytes_there, "sealed")
     text = cluster.skiff_command("snapshot", "ls", "s3://backups/home", *seen["s3"].flags).stdout
-    check(copied[0][len("home/"):] in text, text)
+    check(copied[0][len("home/") :] in text, text)
     seen["s3"].refuses = True
     cluster.kubectl("-n", "shop", "create", "configmap", "last", "--from-literal=a=b")
     cluster.kubectl("create", "--raw", "/skiff/v1/snapshots", "-f", "/dev/null")
@@ -331,16 +388,36 @@ def a_new_machine():
     sealed = os.path.join(work, "by-hand.snapshot.age")
     cut = os.path.join(work, "cut.snapshot.age")
     open(cut, "wb").write(open(sealed, "rb").read()[:-1000])
-    for path, passphrase, why in ((sealed, wrong, "passphrase"), (cut, PASSPHRASE, "truncated"),
-                                  ("s3://backups/nowhere", PASSPHRASE, "no snapshot")):
-        done = cluster.skiff_command("snapshot", "restore", path, "--passphrase-file", passphrase, "--data-dir", other,
-                                     *seen["s3"].flags, ok=False)
+    for path, passphrase, why in (
+        (sealed, wrong, "passphrase"),
+        (cut, PASSPHRASE, "truncated"),
+        ("s3://backups/nowhere", PASSPHRASE, "no snapshot"),
+    ):
+        done = cluster.skiff_command(
+            "snapshot",
+            "restore",
+            path,
+            "--passphrase-file",
+            passphrase,
+            "--data-dir",
+            other,
+            *seen["s3"].flags,
+            ok=False,
+        )
         check(done.returncode == 1 and why in done.stderr and done.stderr.count("\n") == 1, done.stderr)
         check(not os.path.exists(other), "something was left behind")
     new = Cluster(flags=FLAGS)
     try:
-        text = cluster.skiff_command("snapshot", "restore", "s3://backups/home", "--passphrase-file", PASSPHRASE,
-                                     "--data-dir", str(new.data), *seen["s3"].flags).stdout
+        text = cluster.skiff_command(
+            "snapshot",
+            "restore",
+            "s3://backups/home",
+            "--passphrase-file",
+            PASSPHRASE,
+            "--data-dir",
+            str(new.data),
+            *seen["s3"].flags,
+        ).stdout
         check("and the cluster's keys" in text, text)
         new.start()
         new.kubeconfig = kubeconfig
@@ -355,8 +432,25 @@ def clean_up():
     subprocess.run(["rm", "-rf", work], check=True)
 
 
-STEPS = [start, history_of_an_object, secrets_are_not_shown, history_of_a_kind_and_a_namespace, exact_reads,
-         history_outlives_the_process, undo, undo_of_a_deletion, what_cannot_be_undone, undo_of_a_namespace,
-         undo_of_a_deleted_namespace, races_are_refused, snapshots, restore, fork, sealed_snapshots,
-         a_backup_does_not_need_skiff, a_new_machine, clean_up]
+STEPS = [
+    start,
+    history_of_an_object,
+    secrets_are_not_shown,
+    history_of_a_kind_and_a_namespace,
+    exact_reads,
+    history_outlives_the_process,
+    undo,
+    undo_of_a_deletion,
+    what_cannot_be_undone,
+    undo_of_a_namespace,
+    undo_of_a_deleted_namespace,
+    races_are_refused,
+    snapshots,
+    restore,
+    fork,
+    sealed_snapshots,
+    a_backup_does_not_need_skiff,
+    a_new_machine,
+    clean_up,
+]
 raise SystemExit(harness.run_steps("history", STEPS, cluster))

@@ -32,7 +32,11 @@ def becomes_idle():
         before = revision()
         time.sleep(QUIET_SECONDS)
         writes = revision() - before
-        changed = [(o["kind"], o["metadata"]["name"]) for o in items(",".join(kinds)) if int(o["metadata"]["resourceVersion"]) > before]
+        changed = [
+            (o["kind"], o["metadata"]["name"])
+            for o in items(",".join(kinds))
+            if int(o["metadata"]["resourceVersion"]) > before
+        ]
         # The count also catches objects that are created and deleted, and Leases that are renewed in a loop.
         if not changed and writes <= len(items("leases")):
             break
@@ -61,10 +65,16 @@ def with_raft():
 def with_etcd():
     a.wipe()
     url = "http://10.77.0.254:2379"
-    etcd = subprocess.Popen(["etcd", "--data-dir", testbed.directory / "etcd", "--listen-client-urls", url, "--advertise-client-urls", url],
-                            stderr=subprocess.DEVNULL)
+    etcd = subprocess.Popen(
+        ["etcd", "--data-dir", testbed.directory / "etcd", "--listen-client-urls", url, "--advertise-client-urls", url],
+        stderr=subprocess.DEVNULL,
+    )
     try:
-        wait_for("etcd", lambda: subprocess.run(["curl", "-sf", "--noproxy", "*", url + "/health"], capture_output=True).returncode == 0)
+        wait_for(
+            "etcd",
+            lambda: subprocess.run(["curl", "-sf", "--noproxy", "*", url + "/health"], capture_output=True).returncode
+            == 0,
+        )
         a.start("--datastore", url, *NO_NODE)
         becomes_idle()
         a.stop()

@@ -19,7 +19,9 @@ from harness import check, named, wait_for
 from multinode import TestCluster, run
 
 parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("--raft", type=int, default=0, metavar="N", help="inject N random faults with the built-in datastore")
+parser.add_argument(
+    "--raft", type=int, default=0, metavar="N", help="inject N random faults with the built-in datastore"
+)
 parser.add_argument("--etcd", type=int, default=0, metavar="N", help="inject N random faults with an external etcd")
 options = parser.parse_args()
 
@@ -71,7 +73,12 @@ class RaftCluster(TestCluster):
     def await_recovery(self):
         def voters():
             status, body, _ = self.leader().get("/skiff/v1/status?local=true")
-            return status == 200 and [s["healthy"] and s["role"] in ("voter", "leader") for s in json.loads(body)["servers"]] == [True] * 3
+            return (
+                status == 200
+                and [s["healthy"] and s["role"] in ("voter", "leader") for s in json.loads(body)["servers"]]
+                == [True] * 3
+            )
+
         wait_for("three healthy voters", voters, 60)
         self.await_reads()
 
@@ -91,10 +98,19 @@ class RaftCluster(TestCluster):
                 run("ip", "link", "set", tap, "master", master, "up")
             run("ip", "link", "set", server.link, "master", bridge)
             # Both programs exit when their standard input ends.
-            self.children.append(subprocess.Popen(["vde_switch", "--hub", "--tap", inner, "--sock", switch], stdin=subprocess.PIPE, **quiet))
+            self.children.append(
+                subprocess.Popen(
+                    ["vde_switch", "--hub", "--tap", inner, "--sock", switch], stdin=subprocess.PIPE, **quiet
+                )
+            )
             wait_for("vde_switch", (switch / "ctl").exists)
-            self.children.append(subprocess.Popen(["wirefilter", "-v", f"{switch}:tap://{outer}", "-d", f"{milliseconds}+1"],
-                                                  stdin=subprocess.PIPE, **quiet))
+            self.children.append(
+                subprocess.Popen(
+                    ["wirefilter", "-v", f"{switch}:tap://{outer}", "-d", f"{milliseconds}+1"],
+                    stdin=subprocess.PIPE,
+                    **quiet,
+                )
+            )
 
     def remove(self):
         for child in self.children:
@@ -122,8 +138,17 @@ class RaftCluster(TestCluster):
     def partition(self, *directions):
         """Drops the packets of each (sender, receiver). Clients still reach all servers."""
         for sender, receiver in directions:
-            run("ip", "netns", "exec", receiver.space, "nft", "-f", "-", input=f"""table ip partition {{
-                chain input {{ type filter hook prerouting priority -400; ip saddr {sender.ip} drop; }}; }}""")
+            run(
+                "ip",
+                "netns",
+                "exec",
+                receiver.space,
+                "nft",
+                "-f",
+                "-",
+                input=f"""table ip partition {{
+                chain input {{ type filter hook prerouting priority -400; ip saddr {sender.ip} drop; }}; }}""",
+            )
         hold()
         for receiver in {receiver for _, receiver in directions}:
             run("ip", "netns", "exec", receiver.space, "nft", "delete table ip partition")
@@ -136,7 +161,11 @@ class RaftCluster(TestCluster):
 
     def replace(self, server):
         via = self.others(server)[0]
-        wait_for("the removal", lambda: self.command("server", "remove", server.name, at=via.name, ok=False).returncode == 0, pause=1)
+        wait_for(
+            "the removal",
+            lambda: self.command("server", "remove", server.name, at=via.name, ok=False).returncode == 0,
+            pause=1,
+        )
         server.kill()
         server.wipe()
         self.join(server, via)
@@ -162,15 +191,18 @@ class RaftCluster(TestCluster):
             "isolate follower": lambda: self.partition(*self.incoming(follower), *self.outgoing(follower)),
             "drop packets to leader": lambda: self.partition(*self.incoming(leader)),
             "drop packets from leader": lambda: self.partition(*self.outgoing(leader)),
-            "cut one link": lambda: self.partition((leader, follower), (follower, leader))}
+            "cut one link": lambda: self.partition((leader, follower), (follower, leader)),
+        }
 
     def faults(self):
         leader = self.leader()
         follower = random.choice(self.others(leader))
-        return {**self.common_faults(leader, follower),
-                "replace leader": lambda: self.replace(leader),
-                "replace follower": lambda: self.replace(follower),
-                "fall behind": lambda: self.fall_behind(leader, follower)}
+        return {
+            **self.common_faults(leader, follower),
+            "replace leader": lambda: self.replace(leader),
+            "replace follower": lambda: self.replace(follower),
+            "fall behind": lambda: self.fall_behind(leader, follower),
+        }
 
 
 class EtcdCluster(RaftCluster):
@@ -190,10 +222,30 @@ class EtcdCluster(RaftCluster):
     def start_member(self, server):
         peers = ",".join(f"{s.name}=http://{s.ip}:2380" for s in self.all)
         self.members[server] = subprocess.Popen(
-            ["ip", "netns", "exec", server.space, "etcd", "--name", server.name, "--data-dir", self.directory / f"etcd-{server.name}",
-             "--listen-client-urls", "http://0.0.0.0:2379", "--advertise-client-urls", f"http://{server.ip}:2379",
-             "--listen-peer-urls", f"http://{server.ip}:2380", "--initial-advertise-peer-urls", f"http://{server.ip}:2380",
-             "--initial-cluster", peers], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            [
+                "ip",
+                "netns",
+                "exec",
+                server.space,
+                "etcd",
+                "--name",
+                server.name,
+                "--data-dir",
+                self.directory / f"etcd-{server.name}",
+                "--listen-client-urls",
+                "http://0.0.0.0:2379",
+                "--advertise-client-urls",
+                f"http://{server.ip}:2379",
+                "--listen-peer-urls",
+                f"http://{server.ip}:2380",
+                "--initial-advertise-peer-urls",
+                f"http://{server.ip}:2380",
+                "--initial-cluster",
+                peers,
+            ],
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
         self.children.append(self.members[server])
 
     def etcd_leader(self):
@@ -202,6 +254,7 @@ class EtcdCluster(RaftCluster):
                 return "etcd_server_is_leader 1" in harness.http_get(server.ip, 2379, "/metrics")[1]
             except OSError:
                 return False
+
         return wait_for("etcd's leader", lambda: next(filter(leads, self.all), None), 60)
 
     def await_recovery(self):
@@ -216,10 +269,12 @@ class EtcdCluster(RaftCluster):
     def faults(self):
         leader = self.etcd_leader()
         follower = random.choice(self.others(leader))
-        return {**self.common_faults(leader, follower),
-                "kill etcd leader": lambda: self.restart_member(leader),
-                "pause etcd leader": lambda: self.pause(self.members[leader]),
-                "pause etcd follower": lambda: self.pause(self.members[follower])}
+        return {
+            **self.common_faults(leader, follower),
+            "kill etcd leader": lambda: self.restart_member(leader),
+            "pause etcd leader": lambda: self.pause(self.members[leader]),
+            "pause etcd follower": lambda: self.pause(self.members[follower]),
+        }
 
 
 class Histories:
@@ -235,11 +290,17 @@ class Histories:
             cluster.add_latency(latency)
         cluster.start()
         cluster.await_recovery()
-        wait_for("the namespace", lambda: cluster.all[0].ask("POST", "/api/v1/namespaces", {"metadata": {"name": "history"}})[0] in (201, 409))
+        wait_for(
+            "the namespace",
+            lambda: cluster.all[0].ask("POST", "/api/v1/namespaces", {"metadata": {"name": "history"}})[0]
+            in (201, 409),
+        )
         cluster.await_reads()
         file = cluster.directory / "history.json"
-        recorder = subprocess.Popen([*CHECKER, "record", file, cluster.pki, *(f"https://{s.ip}:6443" for s in cluster.all)],
-                                    stdin=subprocess.PIPE)
+        recorder = subprocess.Popen(
+            [*CHECKER, "record", file, cluster.pki, *(f"https://{s.ip}:6443" for s in cluster.all)],
+            stdin=subprocess.PIPE,
+        )
         cluster.children.append(recorder)
         hold()
         for name in names:
@@ -253,7 +314,9 @@ class Histories:
         check(recorder.wait(300) == 0, "the recorder failed")
         for command in ("check", "mutate") if mutate else ("check",):
             if subprocess.run([*CHECKER, command, file]).returncode != 0:
-                raise harness.Failure(f"checker {command} failed on {shutil.copy(file, languages.TOOLS / 'failed-history.json')}")
+                raise harness.Failure(
+                    f"checker {command} failed on {shutil.copy(file, languages.TOOLS / 'failed-history.json')}"
+                )
         self.remove()
 
     def tail(self, lines):
@@ -272,13 +335,26 @@ def random_steps(kind, count):
     """Every second history has latency."""
     for number, done in enumerate(range(0, count, FAULTS_PER_HISTORY)):
         faults, latency = min(FAULTS_PER_HISTORY, count - done), 5 * (number % 2)
-        yield named(f"{kind.__name__}: {faults} faults, {latency} ms on each link",
-                    lambda faults=faults, latency=latency: histories.check(kind, [None] * faults, latency))
+        yield named(
+            f"{kind.__name__}: {faults} faults, {latency} ms on each link",
+            lambda faults=faults, latency=latency: histories.check(kind, [None] * faults, latency),
+        )
 
 
 def raft():
-    histories.check(RaftCluster, ["isolate follower", "kill leader", "pause leader", "isolate leader", "drop packets to leader",
-                                  "pause follower", "kill all"], mutate=True)
+    histories.check(
+        RaftCluster,
+        [
+            "isolate follower",
+            "kill leader",
+            "pause leader",
+            "isolate leader",
+            "drop packets to leader",
+            "pause follower",
+            "kill all",
+        ],
+        mutate=True,
+    )
 
 
 def etcd():

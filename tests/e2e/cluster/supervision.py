@@ -40,12 +40,22 @@ def create(path, name, **fields):
 
 
 def pod_spec(node=None):
-    return {"containers": [{"name": "c", "image": "skiff/demo"}], "terminationGracePeriodSeconds": 1, **({"nodeName": node} if node else {})}
+    return {
+        "containers": [{"name": "c", "image": "skiff/demo"}],
+        "terminationGracePeriodSeconds": 1,
+        **({"nodeName": node} if node else {}),
+    }
 
 
 def deploy(name, node=None):
-    create(APPS + "deployments", name, spec={"selector": {"matchLabels": {"app": name}},
-                                             "template": {"metadata": {"labels": {"app": name}}, "spec": pod_spec(node)}})
+    create(
+        APPS + "deployments",
+        name,
+        spec={
+            "selector": {"matchLabels": {"app": name}},
+            "template": {"metadata": {"labels": {"app": name}}, "spec": pod_spec(node)},
+        },
+    )
 
 
 def wait_available(name):
@@ -79,7 +89,10 @@ def await_crash(node):
     check(code < 0 or (harness.SANITIZER == "thread" and code > 128), f"the process did not end with a signal: {code}")
     report = (node.data / "crashes" / "latest.txt").read_text()
     stack = re.search(r"^stack: (.*)$", report, re.M)[1].split()
-    return report, subprocess.run(["addr2line", "-Cfe", SYMBOLS, *stack], capture_output=True, text=True, check=True).stdout
+    return (
+        report,
+        subprocess.run(["addr2line", "-Cfe", SYMBOLS, *stack], capture_output=True, text=True, check=True).stdout,
+    )
 
 
 def running_containers():
@@ -92,7 +105,9 @@ def pods_kept_running():
 
 def start():
     a.start(seconds=SLOW)
-    agent_flags.extend(["--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip()])
+    agent_flags.extend(
+        ["--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip()]
+    )
     b.begin(*agent_flags)
     wait_for("the agent", lambda: get("/api/v1/nodes/b"), SLOW)
     for node in "ab":
@@ -123,7 +138,13 @@ def exception_in_each_server_component():
 
 def exception_outside_components():
     inject(a, *("throw:" + name for name in CONTAINED))
-    wait_for("the reports", lambda: all(f'skiff_contained_failures_total{{component="{name}"}}' in a.get("/metrics")[1] for name in CONTAINED), SLOW)
+    wait_for(
+        "the reports",
+        lambda: all(
+            f'skiff_contained_failures_total{{component="{name}"}}' in a.get("/metrics")[1] for name in CONTAINED
+        ),
+        SLOW,
+    )
     fail_and_recover(a, ["leader-election"])
 
 
@@ -162,7 +183,9 @@ def one_object_fails_alone_in_the_proxies():
     for request in working:
         wait_for(f"a response from {request}", lambda: reaches(on_a, *request), SLOW)
     check(not reaches(on_a, *broken[1]), "the failed Ingress is served")
-    wait_for("Events", lambda: {"Service", "Ingress"} <= {e["involvedObject"]["kind"] for e in events("InternalError")}, SLOW)
+    wait_for(
+        "Events", lambda: {"Service", "Ingress"} <= {e["involvedObject"]["kind"] for e in events("InternalError")}, SLOW
+    )
     a.kubectl("delete", "service,ingress", "throws", "works")
 
 
@@ -170,7 +193,10 @@ def quarantined_policy_allows_nothing():
     address = get(CORE + "pods?labelSelector=app=on-a")["items"][0]["status"]["podIP"] + ":8080"
     on_b = ["ip", "netns", "exec", b.space]
     wait_for("the pod", lambda: reaches(on_b, address), SLOW)
-    allow_all = {"metadata": {"name": "fatal"}, "spec": {"podSelector": {"matchLabels": {"app": "on-a"}}, "ingress": [{}]}}
+    allow_all = {
+        "metadata": {"name": "fatal"},
+        "spec": {"podSelector": {"matchLabels": {"app": "on-a"}}, "ingress": [{}]},
+    }
     crash_twice(a, "crash:network-policy:rules:fatal", lambda: a.ask("POST", NETWORKING + "networkpolicies", allow_all))
     a.start(seconds=SLOW)
     check("networkpolicies.networking.k8s.io default/fatal is quarantined" in status(), status())
@@ -181,8 +207,23 @@ def quarantined_policy_allows_nothing():
 
 
 def exception_in_each_agent_component():
-    fail_and_recover(b, ["runtime", "kubelet", "proxy", "dns", "ingress", "pod-network", "network-policy", "node-informers", "certificates",
-                         "server-list", f"tunnel https://{a.ip}:6443", "incident-reporter"])
+    fail_and_recover(
+        b,
+        [
+            "runtime",
+            "kubelet",
+            "proxy",
+            "dns",
+            "ingress",
+            "pod-network",
+            "network-policy",
+            "node-informers",
+            "certificates",
+            "server-list",
+            f"tunnel https://{a.ip}:6443",
+            "incident-reporter",
+        ],
+    )
 
 
 def restarted_components_work():
@@ -196,11 +237,21 @@ s.settimeout(2)
 s.sendto(b"\0\1\1\0\0\1\0\0\0\0\0\0\3web\7default\3svc\7cluster\5local\0\0\1\0\1", ("10.43.0.10", 53))
 assert socket.inet_aton(sys.argv[1]) in s.recv(512)"""
     for node in (a, b):
+
         def succeeds(*words):
             return subprocess.run(["ip", "netns", "exec", node.space, *words], capture_output=True).returncode == 0
-        wait_for(f"the Service from {node.name}", lambda: succeeds("curl", "-sfm2", "--noproxy", "*", f"http://{address}/"), SLOW)
+
+        wait_for(
+            f"the Service from {node.name}",
+            lambda: succeeds("curl", "-sfm2", "--noproxy", "*", f"http://{address}/"),
+            SLOW,
+        )
         wait_for(f"DNS on {node.name}", lambda: succeeds(sys.executable, "-c", query, address), SLOW)
-        wait_for(f"logs from {node.name}", lambda: a.kubectl("logs", "deploy/on-" + node.name, ok=False).returncode == 0, SLOW)
+        wait_for(
+            f"logs from {node.name}",
+            lambda: a.kubectl("logs", "deploy/on-" + node.name, ok=False).returncode == 0,
+            SLOW,
+        )
     a.kubectl("delete", "deploy", "web", "--wait=false")
     wait_for("garbage collection", lambda: not get(CORE + "pods?labelSelector=app=web")["items"], SLOW)
     pods_kept_running()
@@ -210,6 +261,7 @@ def readyz_names_the_failed_component():
     def named():
         inject(a, "throw:scheduler")
         return "[-]components failed: restarting scheduler" in a.get("/readyz")[1]
+
     wait_for("/readyz", named, SLOW)
     check(a.get("/livez")[0] == 200, "/livez fails")
     create(CORE + "configmaps", "served")
@@ -223,6 +275,7 @@ def conflict_with_a_controller_is_limited():
     def revert():
         a.ask("DELETE", path, connection=connection)
         return "the same change is written repeatedly" in log_of(a)
+
     wait_for("the rate limit", revert, SLOW, 0.01)
     wait_for("an Event", lambda: events("RateLimited"), SLOW)
     wait_for("the last reconcile", lambda: get(path), SLOW)
@@ -238,16 +291,37 @@ def crash_twice(node, fault, trigger, *flags):
 
 def crashing_objects_are_quarantined():
     def trigger():
-        a.ask("POST", APPS + "deployments", {"metadata": {"name": "bad"}, "spec": {
-            "selector": {"matchLabels": {"app": "bad"}}, "template": {"metadata": {"labels": {"app": "bad"}}, "spec": pod_spec()}}})
+        a.ask(
+            "POST",
+            APPS + "deployments",
+            {
+                "metadata": {"name": "bad"},
+                "spec": {
+                    "selector": {"matchLabels": {"app": "bad"}},
+                    "template": {"metadata": {"labels": {"app": "bad"}}, "spec": pod_spec()},
+                },
+            },
+        )
+
     report, stack = crash_twice(a, "crash:deployment-controller:reconcile:bad", trigger)
-    check("component: deployment-controller\n" in report and "resource: apps/v1/deployments\nnamespace: default\nname: bad\n" in report, report)
+    check(
+        "component: deployment-controller\n" in report
+        and "resource: apps/v1/deployments\nnamespace: default\nname: bad\n" in report,
+        report,
+    )
     check("inject_fault" in stack and "DeploymentController::reconcile" in stack, stack)
     build_id = re.search(r"^build-id: (\w+)$", report, re.M)[1]
-    check(build_id in subprocess.run(["readelf", "-n", SYMBOLS], capture_output=True, text=True).stdout, "wrong build ID")
+    check(
+        build_id in subprocess.run(["readelf", "-n", SYMBOLS], capture_output=True, text=True).stdout, "wrong build ID"
+    )
     a.start(seconds=SLOW)
-    check("skiff kubectl delete deployments.apps bad -n default" in status() and "restarted after a crash" in status(), status())
-    wait_for("an Event", lambda: [e for e in events("Quarantined") if e["involvedObject"]["kind"] == "Deployment"], SLOW)
+    check(
+        "skiff kubectl delete deployments.apps bad -n default" in status() and "restarted after a crash" in status(),
+        status(),
+    )
+    wait_for(
+        "an Event", lambda: [e for e in events("Quarantined") if e["involvedObject"]["kind"] == "Deployment"], SLOW
+    )
     deploy("good")
     wait_available("good")
     check(not get(APPS + "replicasets?labelSelector=app=bad")["items"], "the quarantined Deployment was reconciled")
@@ -260,13 +334,18 @@ def crashing_objects_are_quarantined():
 
 
 def quarantine_in_the_scheduler():
-    _, stack = crash_twice(a, "overflow:scheduler:scheduling:deep",
-                           lambda: a.ask("POST", CORE + "pods", {"metadata": {"name": "deep"}, "spec": pod_spec()}))
+    _, stack = crash_twice(
+        a,
+        "overflow:scheduler:scheduling:deep",
+        lambda: a.ask("POST", CORE + "pods", {"metadata": {"name": "deep"}, "spec": pod_spec()}),
+    )
     check("inject_stack_overflow" in stack, stack)
     a.start(seconds=SLOW)
     deploy("later")
     wait_available("later")
-    check("pods default/deep is quarantined" in status() and "nodeName" not in get(CORE + "pods/deep")["spec"], status())
+    check(
+        "pods default/deep is quarantined" in status() and "nodeName" not in get(CORE + "pods/deep")["spec"], status()
+    )
     a.kubectl("delete", "pod", "deep")
 
 
@@ -282,9 +361,15 @@ def many_crashing_objects_are_quarantined_together():
         check(crashes <= 5, "the quarantine does not converge")
         seen = log_of(a).count("skiff crashed\n")
         a.begin()
-        wait_for("a crash or the quarantine", lambda: a.process.poll() is not None or "every other object" in log_of(a), SLOW)
+        wait_for(
+            "a crash or the quarantine", lambda: a.process.poll() is not None or "every other object" in log_of(a), SLOW
+        )
         crashes += log_of(a).count("skiff crashed\n") - seen
-    wait_for("the warning", lambda: a.get("/readyz")[0] == 200 and "every other object of pods in the namespace copies" in status(), SLOW)
+    wait_for(
+        "the warning",
+        lambda: a.get("/readyz")[0] == 200 and "every other object of pods in the namespace copies" in status(),
+        SLOW,
+    )
     deploy("elsewhere")
     wait_available("elsewhere")
     a.ask("DELETE", pods)
@@ -324,7 +409,12 @@ def watchdog():
                 time.sleep(4)
                 a.pause(False)
             report, stack = await_crash(a)
-            check("cause: watchdog: the event loop stalled\n" in report and f"name: {fault}\n" in report and "inject_fault" in stack, report + stack)
+            check(
+                "cause: watchdog: the event loop stalled\n" in report
+                and f"name: {fault}\n" in report
+                and "inject_fault" in stack,
+                report + stack,
+            )
             check(log_of(a).count("skiff stack dump") > dumps, "the stall was not logged before the restart")
     faults.write_text("")
     a.start(seconds=SLOW)
@@ -342,9 +432,23 @@ def watchdog_of_workers():
     os.environ["SKIFF_WATCHDOG_SECONDS"] = "3"
     a.start(seconds=SLOW)
     items = {"type": "array", "items": {"type": "integer", "enum": list(range(100_000))}}
-    create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "slows.example.com", spec={
-        "group": "example.com", "scope": "Cluster", "names": {"plural": "slows", "kind": "Slow"},
-        "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object", "properties": {"a": items}}}}]})
+    create(
+        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
+        "slows.example.com",
+        spec={
+            "group": "example.com",
+            "scope": "Cluster",
+            "names": {"plural": "slows", "kind": "Slow"},
+            "versions": [
+                {
+                    "name": "v1",
+                    "served": True,
+                    "storage": True,
+                    "schema": {"openAPIV3Schema": {"type": "object", "properties": {"a": items}}},
+                }
+            ],
+        },
+    )
     wait_for("the CRD", lambda: get("/apis/example.com/v1/slows"), SLOW)
     slow = {"apiVersion": "example.com/v1", "kind": "Slow", "metadata": {"name": "a"}, "a": [99_999] * 100_000}
     answer = a.ask("POST", "/apis/example.com/v1/slows", slow, timeout=SLOW)
@@ -363,9 +467,25 @@ def watchdog_of_workers():
     del os.environ["SKIFF_WATCHDOG_SECONDS"]
 
 
-steps = [exception_in_each_server_component, exception_outside_components, exception_in_each_agent_component,
-         restarted_components_work, runtime_recovers_a_lost_exit, one_object_fails_alone_in_the_proxies,
-         readyz_names_the_failed_component, conflict_with_a_controller_is_limited, crashing_objects_are_quarantined,
-         quarantine_in_the_scheduler, many_crashing_objects_are_quarantined_together, quarantined_policy_allows_nothing,
-         quarantine_on_an_agent, watchdog, watchdog_of_workers]
-raise SystemExit(harness.run_steps("supervision", [start] + [s for s in steps if s.__name__ in sys.argv[1:] or len(sys.argv) == 1], testbed))
+steps = [
+    exception_in_each_server_component,
+    exception_outside_components,
+    exception_in_each_agent_component,
+    restarted_components_work,
+    runtime_recovers_a_lost_exit,
+    one_object_fails_alone_in_the_proxies,
+    readyz_names_the_failed_component,
+    conflict_with_a_controller_is_limited,
+    crashing_objects_are_quarantined,
+    quarantine_in_the_scheduler,
+    many_crashing_objects_are_quarantined_together,
+    quarantined_policy_allows_nothing,
+    quarantine_on_an_agent,
+    watchdog,
+    watchdog_of_workers,
+]
+raise SystemExit(
+    harness.run_steps(
+        "supervision", [start] + [s for s in steps if s.__name__ in sys.argv[1:] or len(sys.argv) == 1], testbed
+    )
+)

@@ -41,8 +41,12 @@ def undo(*words):
 
 
 def helm(*words):
-    done = subprocess.run([harness.tools_dir() / "helm", "--kubeconfig", cluster.kubeconfig, "-n", "app", *words],
-                          capture_output=True, text=True, timeout=120)
+    done = subprocess.run(
+        [harness.tools_dir() / "helm", "--kubeconfig", cluster.kubeconfig, "-n", "app", *words],
+        capture_output=True,
+        text=True,
+        timeout=120,
+    )
     check(done.returncode == 0, f"helm {words}: {done.stderr}")
 
 
@@ -58,8 +62,15 @@ def apply(kind, name, owner=None, **fields):
     metadata = {"name": name}
     if owner:
         found = get(owner)
-        metadata["ownerReferences"] = [{"apiVersion": found["apiVersion"], "kind": found["kind"], "name": found["metadata"]["name"],
-                                        "uid": found["metadata"]["uid"], "controller": True}]
+        metadata["ownerReferences"] = [
+            {
+                "apiVersion": found["apiVersion"],
+                "kind": found["kind"],
+                "name": found["metadata"]["name"],
+                "uid": found["metadata"]["uid"],
+                "controller": True,
+            }
+        ]
     document = {"apiVersion": "v1", "kind": kind, **fields, "metadata": {**metadata, **fields.get("metadata", {})}}
     kubectl("apply", "--server-side", "-f", "-", stdin=json.dumps(document))
 
@@ -83,9 +94,12 @@ def helm_and_apply_work_after_each_kind_of_undo():
         undo("deployment/web")
         undo("configmap/applied")
 
-    for mistake, remedy in ((edit, undo_each), (lambda: delete("deployment/web", "configmap/applied", "--cascade=foreground"), undo_each),
-                            (edit, lambda: undo("--to-revision", str(before))),
-                            (lambda: delete("namespace", "app"), lambda: undo("namespace", "app"))):
+    for mistake, remedy in (
+        (edit, undo_each),
+        (lambda: delete("deployment/web", "configmap/applied", "--cascade=foreground"), undo_each),
+        (edit, lambda: undo("--to-revision", str(before))),
+        (lambda: delete("namespace", "app"), lambda: undo("namespace", "app")),
+    ):
         apply("ConfigMap", "applied", data={"a": "1", "b": "2"})
         before = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
         mistake()
@@ -106,7 +120,10 @@ def dependents_come_back_with_their_owner():
         delete("configmap/top", "--cascade=" + cascade)
         wait_for("the garbage collector", lambda: cascade == "orphan" or not get("secret/leaf"))
         said = undo("configmap/top")
-        check(is_owner("configmap/top", "configmap/middle") and is_owner("configmap/middle", "secret/leaf"), f"{cascade}: {said}")
+        check(
+            is_owner("configmap/top", "configmap/middle") and is_owner("configmap/middle", "secret/leaf"),
+            f"{cascade}: {said}",
+        )
     apply("Secret", "leaf", data={"word": "YQ=="})
     check("ownerReferences" not in get("secret/leaf")["metadata"], "the applied owner reference has lost its manager")
 
@@ -116,7 +133,9 @@ def a_garbage_collected_object_is_restored():
     delete("configmap/top")
     wait_for("the garbage collector", lambda: not get("secret/collected") and not get("configmap/middle"))
     said = undo("secret/collected")
-    check("secret/collected recreated" in said and "no longer owned by configmap/top, which does not exist" in said, said)
+    check(
+        "secret/collected recreated" in said and "no longer owned by configmap/top, which does not exist" in said, said
+    )
     said = undo("configmap/top")
     check(is_owner("configmap/top", "secret/collected"), said)
 
@@ -130,7 +149,12 @@ def every_object_is_restored_or_named():
     apply("Service", "external", spec={"ports": [{"port": 80}]})
     apply("Endpoints", "external", subsets=[{"addresses": [{"ip": "192.0.2.1"}], "ports": [{"port": 80}]}])
     apply("ServiceAccount", "robot")
-    apply("Secret", "token", type="kubernetes.io/service-account-token", metadata={"annotations": {"kubernetes.io/service-account.name": "robot"}})
+    apply(
+        "Secret",
+        "token",
+        type="kubernetes.io/service-account-token",
+        metadata={"annotations": {"kubernetes.io/service-account.name": "robot"}},
+    )
     apply("ClusterRole", "of-app", "namespace/app", apiVersion="rbac.authorization.k8s.io/v1")
     token = wait_for("the token", lambda: get("secret/token")["data"]["token"])
     wait_for("the pod", lambda: any(name.startswith("pod/") for name in objects()))
@@ -144,6 +168,15 @@ def every_object_is_restored_or_named():
     check(get("endpoints/external")["subsets"] and is_owner("namespace/app", "clusterrole/of-app"), said)
 
 
-raise SystemExit(harness.run_steps("undo_metadata", [
-    helm_and_apply_work_after_each_kind_of_undo, dependents_come_back_with_their_owner, a_garbage_collected_object_is_restored,
-    every_object_is_restored_or_named], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "undo_metadata",
+        [
+            helm_and_apply_work_after_each_kind_of_undo,
+            dependents_come_back_with_their_owner,
+            a_garbage_collected_object_is_restored,
+            every_object_is_restored_or_named,
+        ],
+        cluster,
+    )
+)

@@ -18,17 +18,30 @@ def skiff(*words, ok=True):
 
 
 def claim(name, namespace, **metadata):
-    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": CLAIM_SPEC,
-            "metadata": {"name": name, "namespace": namespace, **metadata}}
+    return {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "spec": CLAIM_SPEC,
+        "metadata": {"name": name, "namespace": namespace, **metadata},
+    }
 
 
 def user_of(name, namespace):
-    return busybox_pod(name, container=MOUNT, namespace=namespace,
-                       volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": name}}])
+    return busybox_pod(
+        name,
+        container=MOUNT,
+        namespace=namespace,
+        volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": name}}],
+    )
 
 
 def shell(namespace, pod, script):
-    wait_for(f"pod {pod}", lambda: cluster.kubectl("-n", namespace, "exec", pod, "--", "true", ok=False).returncode == 0, 60, 0.3)
+    wait_for(
+        f"pod {pod}",
+        lambda: cluster.kubectl("-n", namespace, "exec", pod, "--", "true", ok=False).returncode == 0,
+        60,
+        0.3,
+    )
     return cluster.kubectl("-n", namespace, "exec", pod, "--", "sh", "-c", script).stdout.strip()
 
 
@@ -39,22 +52,48 @@ def volume_of(name):
 def an_application_has_data():
     cluster.start()
     cluster.import_busybox()
-    cluster.apply({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-                   "metadata": {"name": "widgets.test.example"}, "spec": {
-                       "group": "test.example", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
-                       "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}]}})
+    cluster.apply(
+        {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": "widgets.test.example"},
+            "spec": {
+                "group": "test.example",
+                "scope": "Namespaced",
+                "names": {"plural": "widgets", "kind": "Widget"},
+                "versions": [
+                    {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
+                ],
+            },
+        }
+    )
     cluster.kubectl("wait", "--for=condition=Established", "crd/widgets.test.example")
     cluster.kubectl("create", "namespace", "app")
-    wait_for("the ServiceAccount", lambda: cluster.kubectl("-n", "app", "get", "sa", "default", ok=False).returncode == 0)
-    cluster.apply(claim("files", "app"), user_of("files", "app"), claim("kept", "app"), user_of("kept", "app"),
-                  {"apiVersion": "test.example/v1", "kind": "Widget", "metadata": {"name": "w", "namespace": "app"}},
-                  {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db", "namespace": "app"}, "spec": {
-                      "selector": {"matchLabels": {"app": "db"}},
-                      "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": CLAIM_SPEC}],
-                      "template": {"metadata": {"labels": {"app": "db"}}, "spec": busybox_pod("db", container=MOUNT)["spec"]}}})
+    wait_for(
+        "the ServiceAccount", lambda: cluster.kubectl("-n", "app", "get", "sa", "default", ok=False).returncode == 0
+    )
+    cluster.apply(
+        claim("files", "app"),
+        user_of("files", "app"),
+        claim("kept", "app"),
+        user_of("kept", "app"),
+        {"apiVersion": "test.example/v1", "kind": "Widget", "metadata": {"name": "w", "namespace": "app"}},
+        {
+            "apiVersion": "apps/v1",
+            "kind": "StatefulSet",
+            "metadata": {"name": "db", "namespace": "app"},
+            "spec": {
+                "selector": {"matchLabels": {"app": "db"}},
+                "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": CLAIM_SPEC}],
+                "template": {"metadata": {"labels": {"app": "db"}}, "spec": busybox_pod("db", container=MOUNT)["spec"]},
+            },
+        },
+    )
     for pod in ("files", "kept", "db-0"):
         shell("app", pod, f"echo {pod} > /data/row")
-    cluster.kubectl("patch", "pv", volume_of("kept"), "-p", json.dumps({"spec": {"persistentVolumeReclaimPolicy": "Retain"}}))
+    cluster.kubectl(
+        "patch", "pv", volume_of("kept"), "-p", json.dumps({"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+    )
 
 
 def a_namespace_comes_back_with_its_data():
@@ -62,7 +101,10 @@ def a_namespace_comes_back_with_its_data():
         cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
         history = skiff("history", "-n", "app").stdout
         check("requested the deletion of namespace/app" in history and "system:serviceaccount" not in history, history)
-        check(skiff("undo", "namespace", "app", "--dry-run").stdout.count("with its data") == 3, "the dry run does not mention the data")
+        check(
+            skiff("undo", "namespace", "app", "--dry-run").stdout.count("with its data") == 3,
+            "the dry run does not mention the data",
+        )
         check(cluster.kubectl("get", "namespace", "app", ok=False).returncode != 0, "the dry run created the namespace")
         skiff("undo", "namespace", "app")
         for pod in ("files", "kept", "db-0"):
@@ -105,7 +147,10 @@ def an_incomplete_undo_is_refused():
     cluster.kubectl("-n", "app", "delete", "service", "web")
     refused = skiff("undo", "-n", "app", "--to-revision", before, ok=False).stderr
     check("configmap/sealed" in refused and "skiff undo crd widgets.test.example" in refused, refused)
-    check(cluster.kubectl("-n", "app", "get", "service", "web", ok=False).returncode != 0, "the refused undo changed something")
+    check(
+        cluster.kubectl("-n", "app", "get", "service", "web", ok=False).returncode != 0,
+        "the refused undo changed something",
+    )
     skiff("undo", "crd", "widgets.test.example")
     cluster.kubectl("wait", "--for=condition=Established", "crd/widgets.test.example")
     skiff("undo", "-n", "app", "--to-revision", before, "--partial", ok=False)
@@ -116,19 +161,42 @@ def admission_is_asked_before_anything_is_done():
     def policy(name, resource, expression, reason):
         meta = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": name}}
         rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": [resource]}
-        cluster.apply({**meta, "kind": "ValidatingAdmissionPolicy", "spec": {
-            "matchConstraints": {"resourceRules": [rule], "namespaceSelector": {"matchLabels": {"tier": "strict"}}},
-            "validations": [{"expression": expression, "reason": reason}]}},
-            {**meta, "kind": "ValidatingAdmissionPolicyBinding", "spec": {"policyName": name, "validationActions": ["Deny"]}})
+        cluster.apply(
+            {
+                **meta,
+                "kind": "ValidatingAdmissionPolicy",
+                "spec": {
+                    "matchConstraints": {
+                        "resourceRules": [rule],
+                        "namespaceSelector": {"matchLabels": {"tier": "strict"}},
+                    },
+                    "validations": [{"expression": expression, "reason": reason}],
+                },
+            },
+            {
+                **meta,
+                "kind": "ValidatingAdmissionPolicyBinding",
+                "spec": {"policyName": name, "validationActions": ["Deny"]},
+            },
+        )
 
-    for line in ("create namespace team", "label namespace team tier=strict", "-n team create serviceaccount worker",
-                 "-n team create configmap old", "-n team create configmap fine", "-n team create secret generic token",
-                 "-n team create quota lowered --hard=secrets=0", "-n team create role reader --verb=get --resource=pods",
-                 "-n team create rolebinding reader --role=reader --user=jane"):
+    for line in (
+        "create namespace team",
+        "label namespace team tier=strict",
+        "-n team create serviceaccount worker",
+        "-n team create configmap old",
+        "-n team create configmap fine",
+        "-n team create secret generic token",
+        "-n team create quota lowered --hard=secrets=0",
+        "-n team create role reader --verb=get --resource=pods",
+        "-n team create rolebinding reader --role=reader --user=jane",
+    ):
         cluster.kubectl(*line.split())
     cluster.apply(busybox_pod("bare", namespace="team", serviceAccountName="worker"))
     cluster.kubectl("label", "namespace", "team", "pod-security.kubernetes.io/enforce=restricted")
-    policy("no-old", "configmaps", "object.metadata.name != 'old' || namespaceObject.metadata.name != 'team'", "Forbidden")
+    policy(
+        "no-old", "configmaps", "object.metadata.name != 'old' || namespaceObject.metadata.name != 'team'", "Forbidden"
+    )
     before = revision()
     cluster.kubectl("-n", "team", "delete", "configmap", "old", "fine")
     refused = skiff("undo", "-n", "team", "--to-revision", before, ok=False).stderr
@@ -138,12 +206,22 @@ def admission_is_asked_before_anything_is_done():
     cluster.start()
     for flags in ([], ["--dry-run"]):
         done = skiff("undo", "namespace", "team", "--to-revision", before, *flags, ok=False)
-        named = sorted(line.removeprefix("error: ").split(":")[0] for line in done.stderr.splitlines() if "forbidden" in line)
-        check(done.returncode == 1 and named == ["configmap/old", "pod/bare"] and "PodSecurity" in done.stderr, done.stderr)
-        check(cluster.kubectl("get", "namespace", "team", ok=False).returncode != 0, "the refused undo changed something")
+        named = sorted(
+            line.removeprefix("error: ").split(":")[0] for line in done.stderr.splitlines() if "forbidden" in line
+        )
+        check(
+            done.returncode == 1 and named == ["configmap/old", "pod/bare"] and "PodSecurity" in done.stderr,
+            done.stderr,
+        )
+        check(
+            cluster.kubectl("get", "namespace", "team", ok=False).returncode != 0, "the refused undo changed something"
+        )
     real = cluster.kubectl("-n", "team", "create", "configmap", "x", f"--field-manager=skiff-undo@{before}", ok=False)
     check('namespaces "team" not found' in real.stderr, "an object was created without its namespace")
-    check("2 failed" in skiff("undo", "namespace", "team", "--to-revision", before, "--partial", ok=False).stdout, "others failed too")
+    check(
+        "2 failed" in skiff("undo", "namespace", "team", "--to-revision", before, "--partial", ok=False).stdout,
+        "others failed too",
+    )
     cluster.kubectl("-n", "team", "get", "configmap/fine", "secret/token", "quota/lowered", "rolebinding/reader")
 
 
@@ -151,7 +229,9 @@ def another_namespace_cannot_take_the_data():
     volume = volume_of("files")
     cluster.kubectl("-n", "app", "delete", "pod/files", "pvc/files")
     wait_for("the retained data", (RELEASED / f"app_{volume}").exists)
-    cluster.apply(claim("thief", "default", annotations={"skiff.io/restore-from-volume": volume}), user_of("thief", "default"))
+    cluster.apply(
+        claim("thief", "default", annotations={"skiff.io/restore-from-volume": volume}), user_of("thief", "default")
+    )
     wait_for("a refusal", lambda: "does not retain its data" in cluster.kubectl("get", "events").stdout)
     cluster.kubectl("delete", "pod/thief", "pvc/thief")
     skiff("undo", "pvc", "files", "-n", "app")
@@ -165,7 +245,10 @@ def lost_data_is_reported_before_anything_is_done():
     cluster.start()
     cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
     refused = skiff("undo", "namespace", "app", ok=False)
-    check(refused.returncode == 1 and "persistentvolumeclaim/data-db-0 cannot be restored" in refused.stderr, refused.stderr)
+    check(
+        refused.returncode == 1 and "persistentvolumeclaim/data-db-0 cannot be restored" in refused.stderr,
+        refused.stderr,
+    )
     check(cluster.kubectl("get", "namespace", "app", ok=False).returncode != 0, "the refused undo changed something")
     check("cannot be restored" in skiff("undo", "namespace", "app", "--dry-run").stdout, "the dry run does not warn")
     skiff("undo", "namespace", "app", "--allow-empty-volumes")
@@ -186,7 +269,19 @@ def disk_pressure_removes_retained_data():
     wait_for("its removal", lambda: not list(RELEASED.iterdir()))
 
 
-raise SystemExit(harness.run_steps("undo_volumes", [
-    an_application_has_data, a_namespace_comes_back_with_its_data, a_recreated_namespace_is_not_taken_for_the_old_one,
-    an_incomplete_undo_is_refused, admission_is_asked_before_anything_is_done, another_namespace_cannot_take_the_data,
-    lost_data_is_reported_before_anything_is_done, disk_pressure_removes_retained_data], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "undo_volumes",
+        [
+            an_application_has_data,
+            a_namespace_comes_back_with_its_data,
+            a_recreated_namespace_is_not_taken_for_the_old_one,
+            an_incomplete_undo_is_refused,
+            admission_is_asked_before_anything_is_done,
+            another_namespace_cannot_take_the_data,
+            lost_data_is_reported_before_anything_is_done,
+            disk_pressure_removes_retained_data,
+        ],
+        cluster,
+    )
+)

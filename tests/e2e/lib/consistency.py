@@ -28,7 +28,9 @@ class Api:
     the previous one on another server as closely as possible."""
 
     def __init__(self, server, token=None):
-        context = ssl.create_default_context(cafile=str(server.data / "pki" / "ca.crt")) if token else server.testbed.tls()
+        context = (
+            ssl.create_default_context(cafile=str(server.data / "pki" / "ca.crt")) if token else server.testbed.tls()
+        )
         self.link = http.client.HTTPSConnection(server.ip, 6443, timeout=60, context=context)
         self.link.connect()
         self.name = server.name
@@ -37,8 +39,12 @@ class Api:
 
     def ask(self, method, path, body=None, headers=()):
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        self.link.request(method, path, None if body is None else json.dumps(body),
-                          {"Content-Type": kind, **self.headers, **dict(headers)})
+        self.link.request(
+            method,
+            path,
+            None if body is None else json.dumps(body),
+            {"Content-Type": kind, **self.headers, **dict(headers)},
+        )
         self.response = self.link.getresponse()
         return self.response.status, json.loads(self.response.read())
 
@@ -56,9 +62,14 @@ class Checks:
         self.leader, self.peers = leader, peers
 
     def steps(self):
-        return [self.a_write_follows_one_on_another_server, self.a_refusal_follows_one_on_another_server,
-                self.new_limits_apply_at_once, self.quotas_and_budgets_hold, self.a_cut_off_server_refuses_reads,
-                self.a_paused_leader_creates_nothing_more]
+        return [
+            self.a_write_follows_one_on_another_server,
+            self.a_refusal_follows_one_on_another_server,
+            self.new_limits_apply_at_once,
+            self.quotas_and_budgets_hold,
+            self.a_cut_off_server_refuses_reads,
+            self.a_paused_leader_creates_nothing_more,
+        ]
 
     def leader_and_follower(self):
         leader = self.leader()
@@ -75,6 +86,7 @@ class Checks:
         def post(link, request):
             start.wait()
             return link.ask("POST", *request)[0]
+
         with concurrent.futures.ThreadPoolExecutor(len(links)) as pool:
             return sorted(pool.map(post, links, requests))
 
@@ -106,9 +118,16 @@ class Checks:
             first.expect(201, "POST", space + "/serviceaccounts", named("s"))
             token = second.expect(201, "POST", space + "/serviceaccounts/s/token", {"spec": {}})["status"]["token"]
             user = Api(follower, token)
-            first.expect(201, "POST", f"{RBAC}/namespaces/r{i}/rolebindings", named(
-                "s", roleRef={"kind": "ClusterRole", "name": "cluster-admin"},
-                subjects=[{"kind": "ServiceAccount", "name": "s", "namespace": f"r{i}"}]))
+            first.expect(
+                201,
+                "POST",
+                f"{RBAC}/namespaces/r{i}/rolebindings",
+                named(
+                    "s",
+                    roleRef={"kind": "ClusterRole", "name": "cluster-admin"},
+                    subjects=[{"kind": "ServiceAccount", "name": "s", "namespace": f"r{i}"}],
+                ),
+            )
             user.expect(201, "POST", space + "/configmaps", named("by-user"))
             first.expect(200, "DELETE", space + "/serviceaccounts/s")
             user.expect(401, "GET", space + "/configmaps/c")
@@ -138,11 +157,17 @@ class Checks:
             names = [p["metadata"]["name"] for p in first.expect(200, "GET", space + "/pods")["items"]]
             check(len(names) == 5, f"pods: {names}")
             for name in names:
-                first.expect(200, "PATCH", f"{space}/pods/{name}/status",
-                             {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}})
+                first.expect(
+                    200,
+                    "PATCH",
+                    f"{space}/pods/{name}/status",
+                    {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}},
+                )
             first.expect(201, "POST", budgets, named("b", spec={"minAvailable": 4, "selector": {}}))
-            wait_for("one disruption is allowed",
-                     lambda: first.expect(200, "GET", budgets + "/b")["status"]["disruptionsAllowed"] == 1)
+            wait_for(
+                "one disruption is allowed",
+                lambda: first.expect(200, "GET", budgets + "/b")["status"]["disruptionsAllowed"] == 1,
+            )
             statuses = self.at_once([(f"{space}/pods/{name}/eviction", named(name)) for name in names[:3]])
             check(statuses == [201, 429, 429], f"a disruption budget of 1: {statuses}")
             pods = first.expect(200, "GET", space + "/pods")["items"]
@@ -153,23 +178,41 @@ class Checks:
         first, second = Api(leader), Api(follower)
         accounts = "/api/v1/namespaces/default/serviceaccounts"
         first.expect(201, "POST", accounts, named("revoked"))
-        first.expect(201, "POST", f"{RBAC}/clusterrolebindings", named(
-            "revoked", roleRef={"kind": "ClusterRole", "name": "cluster-admin"},
-            subjects=[{"kind": "ServiceAccount", "name": "revoked", "namespace": "default"}]))
+        first.expect(
+            201,
+            "POST",
+            f"{RBAC}/clusterrolebindings",
+            named(
+                "revoked",
+                roleRef={"kind": "ClusterRole", "name": "cluster-admin"},
+                subjects=[{"kind": "ServiceAccount", "name": "revoked", "namespace": "default"}],
+            ),
+        )
         token = first.expect(201, "POST", accounts + "/revoked/token", {"spec": {}})["status"]["token"]
         Api(follower, token).expect(200, "GET", f"{MAPS}/c0")
         peers = ", ".join(ip for ip in self.peers if ip != follower.ip)
         within = ["ip", "netns", "exec", follower.space, "nft"]
-        run(*within, "-f", "-", input=f"""table ip cut {{
+        run(
+            *within,
+            "-f",
+            "-",
+            input=f"""table ip cut {{
             chain in {{ type filter hook input priority 0; ip saddr {{ {peers} }} drop; }}
             chain out {{ type filter hook output priority 0; ip daddr {{ {peers} }} drop; }}
-        }}""")
+        }}""",
+        )
         try:
             first.expect(201, "POST", MAPS, named("elsewhere"))
             first.expect(200, "DELETE", accounts + "/revoked")
             stale = {"Skiff-Allow-Stale": "true"}
-            refused = [(None, f"{MAPS}/elsewhere", {}), (None, MAPS, {}), (None, MAPS + "?watch=1", {}),
-                       (token, f"{MAPS}/c0", {}), (token, f"{MAPS}/c0?resourceVersion=0", {}), (token, f"{MAPS}/c0", stale)]
+            refused = [
+                (None, f"{MAPS}/elsewhere", {}),
+                (None, MAPS, {}),
+                (None, MAPS + "?watch=1", {}),
+                (token, f"{MAPS}/c0", {}),
+                (token, f"{MAPS}/c0?resourceVersion=0", {}),
+                (token, f"{MAPS}/c0", stale),
+            ]
             with concurrent.futures.ThreadPoolExecutor(len(refused) + 1) as pool:
                 local = pool.submit(second.expect, 200, "GET", f"{MAPS}/c0", None, stale)
                 list(pool.map(lambda r: Api(follower, r[0]).expect(503, "GET", r[1], None, r[2]), refused))
@@ -189,20 +232,35 @@ class Checks:
         watch.request("GET", f"{pods}?watch=1&resourceVersion={begin}")
         events = watch.getresponse()
         labels = {"app": "many"}
-        first.expect(201, "POST", "/apis/apps/v1/namespaces/default/replicasets", named("many", spec={
-            "replicas": count, "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "x"}]}}}))
+        first.expect(
+            201,
+            "POST",
+            "/apis/apps/v1/namespaces/default/replicasets",
+            named(
+                "many",
+                spec={
+                    "replicas": count,
+                    "selector": {"matchLabels": labels},
+                    "template": {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "x"}]}},
+                },
+            ),
+        )
         events.readline()  # the controller is at work
         leader.pause(True)
         try:
+
             def complete():
                 status, body, _ = follower.get(pods, timeout=15)
                 return status == 200 and len(json.loads(body)["items"]) == count
+
             wait_for("another leader creates the pods", complete, 60, 0.3)
         finally:
             leader.pause(False)
-        wait_for("the old leader writes again",
-                 lambda: leader.ask("POST", MAPS, named(f"back-{time.monotonic()}"))[0] == 201, 60)
+        wait_for(
+            "the old leader writes again",
+            lambda: leader.ask("POST", MAPS, named(f"back-{time.monotonic()}"))[0] == 201,
+            60,
+        )
         # A pod that was created and deleted again leaves its events. The marker ends them.
         second = Api(follower)
         second.expect(201, "POST", pods, pod("marker"))

@@ -19,18 +19,27 @@ class Containerd:
 
     def start(self):
         config = self.directory / "config.toml"
-        config.write_text(f'version = 2\nroot = "{self.directory}/root"\nstate = "{self.directory}/state"\n'
-                          'disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n'
-                          f'[grpc]\naddress = "{self.socket}"\n')
+        config.write_text(
+            f'version = 2\nroot = "{self.directory}/root"\nstate = "{self.directory}/state"\n'
+            'disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n'
+            f'[grpc]\naddress = "{self.socket}"\n'
+        )
         # A network namespace's /sys has no cgroups, which runc requires.
         script = 'mount -t tmpfs none /run && mount -t cgroup2 none /sys/fs/cgroup && exec containerd --config "$0"'
-        self.process = subprocess.Popen(["unshare", "--mount", "sh", "-c", script, config],
-                                        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.process = subprocess.Popen(
+            ["unshare", "--mount", "sh", "-c", script, config], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        )
         wait_for("containerd", lambda: self.socket.exists() and self.ctr("version", ok=False).returncode == 0)
 
     def ctr(self, *args, ok=True):
-        done = subprocess.run(["ctr", "--address", self.socket, "--namespace", self.namespace, *args],
-                              stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=120)
+        done = subprocess.run(
+            ["ctr", "--address", self.socket, "--namespace", self.namespace, *args],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=120,
+        )
         check(not ok or done.returncode == 0, f"ctr {args}: {done.stderr}")
         return done
 
@@ -41,8 +50,22 @@ class Containerd:
         done = self.ctr("images", "import", "--snapshotter", snapshotter, archive, ok=False)
         if done.returncode == 0:
             self.containers.append(name)
-            done = self.ctr("run", "--detach", "--null-io", "--cgroup", "", "--cpu-shares", "0", "--snapshotter", snapshotter,
-                            "--pid-file", pid_file, image, name, ok=False)
+            done = self.ctr(
+                "run",
+                "--detach",
+                "--null-io",
+                "--cgroup",
+                "",
+                "--cpu-shares",
+                "0",
+                "--snapshotter",
+                snapshotter,
+                "--pid-file",
+                pid_file,
+                image,
+                name,
+                ok=False,
+            )
         return int(pid_file.read_text()) if done.returncode == 0 else done.stderr.strip()
 
     def remove_containers(self):

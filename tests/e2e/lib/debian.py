@@ -23,7 +23,17 @@ def mount_over_host():
             upper, work = f"{scratch}/{name}", f"{scratch}/{name}.work"
             os.mkdir(upper, 0o755)
             os.mkdir(work)
-            subprocess.run(["mount", "-t", "overlay", "-o", f"lowerdir={ROOT / name}:/{name},upperdir={upper},workdir={work}",
-                            "overlay", f"/{name}"], check=True)
+            subprocess.run(
+                [
+                    "mount",
+                    "-t",
+                    "overlay",
+                    "-o",
+                    f"lowerdir={ROOT / name}:/{name},upperdir={upper},workdir={work}",
+                    "overlay",
+                    f"/{name}",
+                ],
+                check=True,
+            )
         subprocess.run(["umount", "-l", scratch], check=True)
     os.environ["PATH"] = os.environ["PATH"].replace(_PROGRAMS, "")

@@ -254,11 +254,16 @@ class Cluster:
         began = time.monotonic()
         self.process = subprocess.Popen(
             [self.skiff, "server", "--data-dir", str(self.data)] + self.flags,
-            stdout=self.log, stderr=self.log, start_new_session=True, preexec_fn=self.before_exec)
+            stdout=self.log,
+            stderr=self.log,
+            start_new_session=True,
+            preexec_fn=self.before_exec,
+        )
 
         def ready():
             check(self.process.poll() is None, "the server ended: " + self.tail())
             return self.kubeconfig.exists() and self.kubectl("get", "--raw=/readyz", ok=False).stdout == "ok"
+
         wait_for("/readyz", ready, seconds, 0.02)
         return time.monotonic() - began
 
@@ -284,8 +289,13 @@ class Cluster:
         check(not refused, "a part of the server lacks a right: " + "\n".join(refused[:3]))
 
     def kubectl(self, *args, ok=True, stdin=None, seconds=120):
-        done = subprocess.run([str(tools_dir() / "kubectl"), "--kubeconfig", str(self.kubeconfig)] + list(args),
-                              capture_output=True, text=True, input=stdin, timeout=seconds)
+        done = subprocess.run(
+            [str(tools_dir() / "kubectl"), "--kubeconfig", str(self.kubeconfig)] + list(args),
+            capture_output=True,
+            text=True,
+            input=stdin,
+            timeout=seconds,
+        )
         if ok and done.returncode != 0:
             raise Failure(f"kubectl {' '.join(args)}: {done.stderr.strip()}\n{done.stdout.strip()}")
         return done
@@ -324,7 +334,11 @@ class Cluster:
 
 def metric_value(text, name, *labels):
     """Returns the sum of the series with these labels, or None if there are none."""
-    values = [float(m[2]) for m in re.finditer(rf"^{name}(\{{.*\}})? (\S+)", text, re.M) if all(x in (m[1] or "") for x in labels)]
+    values = [
+        float(m[2])
+        for m in re.finditer(rf"^{name}(\{{.*\}})? (\S+)", text, re.M)
+        if all(x in (m[1] or "") for x in labels)
+    ]
     return sum(values) if values else None
 
 
@@ -351,8 +365,27 @@ def busybox_rootfs():
         info = tarfile.TarInfo("bin/busybox")
         info.size, info.mode = len(binary), 0o755
         tar.addfile(info, io.BytesIO(binary))
-        for tool in ("sh", "sleep", "echo", "cat", "httpd", "hostname", "wget", "true", "false", "env", "id", "ls",
-                     "tar", "stty", "seq", "wc", "test", "md5sum", "kill"):
+        for tool in (
+            "sh",
+            "sleep",
+            "echo",
+            "cat",
+            "httpd",
+            "hostname",
+            "wget",
+            "true",
+            "false",
+            "env",
+            "id",
+            "ls",
+            "tar",
+            "stty",
+            "seq",
+            "wc",
+            "test",
+            "md5sum",
+            "kill",
+        ):
             info = tarfile.TarInfo(f"bin/{tool}")
             info.type, info.linkname = tarfile.SYMTYPE, "busybox"
             tar.addfile(info)
@@ -365,9 +398,18 @@ def busybox_rootfs():
 
 def busybox_pod(name, script="sleep 1000", container=None, namespace="default", **spec):
     """A pod that runs `script`, with further fields of its container and its spec."""
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": {
-        "terminationGracePeriodSeconds": 0, **spec,
-        "containers": [{"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", script], **(container or {})}]}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "namespace": namespace},
+        "spec": {
+            "terminationGracePeriodSeconds": 0,
+            **spec,
+            "containers": [
+                {"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", script], **(container or {})}
+            ],
+        },
+    }
 
 
 def layer_of(**files):
@@ -386,11 +428,19 @@ def digest(data):
 
 
 def image_config(layers, command, entrypoint=None, search="/bin", **settings):
-    return json.dumps({
-        "architecture": "amd64", "os": "linux",
-        "config": {"Cmd": command, "Entrypoint": entrypoint, "Env": [f"PATH={search}", "GREETING=hello"], **settings},
-        "rootfs": {"type": "layers", "diff_ids": [digest(layer) for layer in layers]},
-    }).encode()
+    return json.dumps(
+        {
+            "architecture": "amd64",
+            "os": "linux",
+            "config": {
+                "Cmd": command,
+                "Entrypoint": entrypoint,
+                "Env": [f"PATH={search}", "GREETING=hello"],
+                **settings,
+            },
+            "rootfs": {"type": "layers", "diff_ids": [digest(layer) for layer in layers]},
+        }
+    ).encode()
 
 
 def docker_archive(path, name, command, entrypoint=None, layers=None, search="/bin", **settings):
@@ -414,22 +464,26 @@ class Registry:
         self.host, self.port = host, port
         self.headers = {}
         config = pathlib.Path(directory) / "registry.yml"
-        text = (f"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {directory}/registry\n"
-                f"http:\n  addr: {host}:{port}\nlog:\n  level: error\n")
+        text = (
+            f"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {directory}/registry\n"
+            f"http:\n  addr: {host}:{port}\nlog:\n  level: error\n"
+        )
         if closed:
             users = pathlib.Path(directory) / "registry.users"
             users.write_text("ali:$2y$05$abcdefghijklmnopqrstuupx2xBUC4954936wVIjyyPHmUBFu0wCW\n")
             text += f"auth:\n  htpasswd:\n    realm: cave\n    path: {users}\n"
             self.headers["Authorization"] = "Basic " + base64.b64encode(b"ali:open sesame").decode()
         config.write_text(text)
-        self.process = subprocess.Popen(["docker-registry", "serve", str(config)],
-                                        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.process = subprocess.Popen(
+            ["docker-registry", "serve", str(config)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        )
 
         def up():
             try:
                 return http_get(host, port, "/v2/")[0] == (401 if closed else 200)
             except OSError:
                 return False
+
         wait_for("docker-registry", up, 10)
 
     def call(self, method, path, body=None, kind=None):
@@ -442,7 +496,7 @@ class Registry:
 
     def push_blob(self, repository, data):
         place = self.call("POST", f"/v2/{repository}/blobs/uploads/")
-        place = place[place.index("/v2/"):]
+        place = place[place.index("/v2/") :]
         self.call("PUT", f"{place}&digest={digest(data)}", data, "application/octet-stream")
 
     def push(self, repository, tag, command, layers=None):
@@ -450,16 +504,28 @@ class Registry:
         config = image_config(layers, command)
         for blob in (*layers, config):
             self.push_blob(repository, blob)
-        manifest = json.dumps({
-            "schemaVersion": 2,
-            "mediaType": "application/vnd.docker.distribution.manifest.v2+json",
-            "config": {"mediaType": "application/vnd.docker.container.image.v1+json",
-                       "size": len(config), "digest": digest(config)},
-            "layers": [{"mediaType": "application/vnd.docker.image.rootfs.diff.tar",
-                        "size": len(layer), "digest": digest(layer)} for layer in layers],
-        })
-        self.call("PUT", f"/v2/{repository}/manifests/{tag}", manifest,
-                  "application/vnd.docker.distribution.manifest.v2+json")
+        manifest = json.dumps(
+            {
+                "schemaVersion": 2,
+                "mediaType": "application/vnd.docker.distribution.manifest.v2+json",
+                "config": {
+                    "mediaType": "application/vnd.docker.container.image.v1+json",
+                    "size": len(config),
+                    "digest": digest(config),
+                },
+                "layers": [
+                    {
+                        "mediaType": "application/vnd.docker.image.rootfs.diff.tar",
+                        "size": len(layer),
+                        "digest": digest(layer),
+                    }
+                    for layer in layers
+                ],
+            }
+        )
+        self.call(
+            "PUT", f"/v2/{repository}/manifests/{tag}", manifest, "application/vnd.docker.distribution.manifest.v2+json"
+        )
         return digest(manifest.encode())
 
     def stop(self):
@@ -469,8 +535,10 @@ class Registry:
 
 def named(name, step):
     """The same step, with a name of its own in what run_steps() prints."""
+
     def again():
         step()
+
     again.__name__ = name
     return again
 

@@ -61,9 +61,19 @@ class ImageLab(harness.Cluster):
         wait_for("the default ServiceAccount", lambda: self.kubectl("get", "sa", "default", ok=False).returncode == 0)
 
     def create_pod(self, name, **spec):
-        self.kubectl("create", "-f", "-", stdin=json.dumps({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name},
-            "spec": {"automountServiceAccountToken": False, "terminationGracePeriodSeconds": 0, **spec}}))
+        self.kubectl(
+            "create",
+            "-f",
+            "-",
+            stdin=json.dumps(
+                {
+                    "apiVersion": "v1",
+                    "kind": "Pod",
+                    "metadata": {"name": name},
+                    "spec": {"automountServiceAccountToken": False, "terminationGracePeriodSeconds": 0, **spec},
+                }
+            ),
+        )
 
     def wait_until_ready(self, name):
         def ready():
@@ -71,6 +81,7 @@ class ImageLab(harness.Cluster):
             failed = [s for s in statuses if "Error" in json.dumps(s["state"])]
             check(not failed, f"{name}: {failed}")
             return statuses and all(s["ready"] for s in statuses)
+
         wait_for(f"the pod {name}", ready, 120, 0.3)
 
     def host_id(self, number):
@@ -86,8 +97,14 @@ class ImageLab(harness.Cluster):
         return name
 
     def add_runtime_class(self, name):
-        self.kubectl("create", "-f", "-", stdin=json.dumps(
-            {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": name}, "handler": name}))
+        self.kubectl(
+            "create",
+            "-f",
+            "-",
+            stdin=json.dumps(
+                {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": name}, "handler": name}
+            ),
+        )
 
     def run(self, image, script="true", mounts=None, spec=None, **fields):
         """Returns the script's output, or "REASON: message" if the container does not start.
@@ -95,10 +112,23 @@ class ImageLab(harness.Cluster):
         `mounts` maps mount paths to volume sources. `spec` and `fields` extend the pod's spec and the container."""
         name = f"pod{next(self.numbers)}"
         mounts = mounts or {}
-        container = {"name": "main", "image": image, "imagePullPolicy": "Never", "command": ["sh", "-c", script],
-                     "volumeMounts": [{"name": f"v{i}", "mountPath": path} for i, path in enumerate(mounts)], **fields}
-        self.create_pod(name, **{"restartPolicy": "Never", "containers": [container],
-                                 "volumes": [{"name": f"v{i}", **source} for i, source in enumerate(mounts.values())], **(spec or {})})
+        container = {
+            "name": "main",
+            "image": image,
+            "imagePullPolicy": "Never",
+            "command": ["sh", "-c", script],
+            "volumeMounts": [{"name": f"v{i}", "mountPath": path} for i, path in enumerate(mounts)],
+            **fields,
+        }
+        self.create_pod(
+            name,
+            **{
+                "restartPolicy": "Never",
+                "containers": [container],
+                "volumes": [{"name": f"v{i}", **source} for i, source in enumerate(mounts.values())],
+                **(spec or {}),
+            },
+        )
 
         def outcome():
             for status in self.json("get", "pod", name)["status"].get("containerStatuses", []):
@@ -106,6 +136,7 @@ class ImageLab(harness.Cluster):
                 if state.get("reason") not in (None, "ContainerCreating", "PodInitializing"):
                     return state
             return None
+
         state = wait_for(f"the outcome of {name}", outcome, 120)
         if state["reason"] in ("Completed", "Error"):
             return " ".join(self.kubectl("logs", name, "-c", "main").stdout.split())
@@ -122,6 +153,7 @@ class ImageLab(harness.Cluster):
 
 class RootlessLab(ImageLab):
     """The same with `skiff up` as the user nobody, who gets subordinate IDs in the test's own mount namespace."""
+
     UID, FIRST_SUBORDINATE = 65534, 700000
 
     def __init__(self):
@@ -131,7 +163,9 @@ class RootlessLab(ImageLab):
 
     def as_user(self, *args, ok=True):
         env = {"HOME": str(self.data), "XDG_DATA_HOME": str(self.data / "share"), "PATH": os.environ["PATH"]}
-        return self.skiff_command(*args, ok=ok, env=env, cwd=self.data, user=self.UID, group=self.UID, extra_groups=[], timeout=180)
+        return self.skiff_command(
+            *args, ok=ok, env=env, cwd=self.data, user=self.UID, group=self.UID, extra_groups=[], timeout=180
+        )
 
     def start(self):
         ranges = self.data / "subordinate"
@@ -148,8 +182,11 @@ class RootlessLab(ImageLab):
         return self.FIRST_SUBORDINATE + number - 1 if number else self.UID
 
     def tail(self, lines=15):
-        return "\n".join("".join(p.read_text(errors="replace") for p in self.data.glob("share/skiff/clusters/*/**/log")
-                                 if p.is_file()).splitlines()[-lines:])
+        return "\n".join(
+            "".join(
+                p.read_text(errors="replace") for p in self.data.glob("share/skiff/clusters/*/**/log") if p.is_file()
+            ).splitlines()[-lines:]
+        )
 
     def remove(self):
         self.as_user("down", "--all", ok=False)

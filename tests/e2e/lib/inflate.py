@@ -28,9 +28,15 @@ NAMESPACE = "inflated"
 http.client._MAXHEADERS = 1000  # each warning is a header
 
 CONTAINER = "{name: c, image: skiff/demo}"
-RUNNING = "{terminationGracePeriodSeconds: 0, containers: [%s], volumes: [{name: v, emptyDir: {}}], restartPolicy: %%s}" % CONTAINER
+RUNNING = (
+    "{terminationGracePeriodSeconds: 0, containers: [%s], volumes: [{name: v, emptyDir: {}}], restartPolicy: %%s}"
+    % CONTAINER
+)
 # Only the kind Pod runs on the node, so that a replica count does not start a hundred containers.
-PENDING = "template: {metadata: {labels: {a: b}}, spec: {nodeSelector: {absent: x}, containers: [%s], restartPolicy: %%s}}" % CONTAINER
+PENDING = (
+    "template: {metadata: {labels: {a: b}}, spec: {nodeSelector: {absent: x}, containers: [%s], restartPolicy: %%s}}"
+    % CONTAINER
+)
 WORKLOAD = "spec: {selector: {matchLabels: {a: b}}, %s}" % (PENDING % "Always")
 WIDGET_SCHEMA = """{type: object, properties: {spec: {type: object, properties: {
     size: {type: integer}, text: {type: string, pattern: '^(a|b)*$'}, free: {type: object, x-kubernetes-preserve-unknown-fields: true},
@@ -39,13 +45,19 @@ WIDGET_SCHEMA = """{type: object, properties: {spec: {type: object, properties: 
     checked: {type: array, maxItems: 20000, items: {type: integer}, x-kubernetes-validations: [{rule: 'self.all(x, x >= 0)'}]},
     keyed: {type: array, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [name],
             items: {type: object, required: [name], properties: {name: {type: string}, color: {type: string, default: red}}}}}}}}"""
-WIDGETS = ("{metadata: {name: widgets.inflate.example.com}, spec: {group: inflate.example.com, scope: Namespaced, names: {plural: widgets,"
-           " kind: Widget}, versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: %s}}]}}" % WIDGET_SCHEMA)
+WIDGETS = (
+    "{metadata: {name: widgets.inflate.example.com}, spec: {group: inflate.example.com, scope: Namespaced, names: {plural: widgets,"
+    " kind: Widget}, versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: %s}}]}}"
+    % WIDGET_SCHEMA
+)
 SEEDS = {
     **FIELDS,
-    "configmaps": "", "secrets": "",
+    "configmaps": "",
+    "secrets": "",
     "pods": "spec: " + RUNNING % "Always",
-    "deployments": WORKLOAD, "replicasets": WORKLOAD, "daemonsets": WORKLOAD,
+    "deployments": WORKLOAD,
+    "replicasets": WORKLOAD,
+    "daemonsets": WORKLOAD,
     "statefulsets": WORKLOAD.replace("{selector", "{podManagementPolicy: Parallel, selector"),
     "replicationcontrollers": "spec: {%s}" % (PENDING % "Always"),
     "jobs": "spec: {%s}" % (PENDING % "Never"),
@@ -86,10 +98,18 @@ EXAMPLES = {
     "PreferredSchedulingTerm": {"weight": 1, "preference": {"matchExpressions": [{"key": "n#", "operator": "Exists"}]}},
     "PodAffinityTerm": {"topologyKey": "n#", "labelSelector": {}},
     "WeightedPodAffinityTerm": {"weight": 1, "podAffinityTerm": {"topologyKey": "n#", "labelSelector": {}}},
-    "TopologySpreadConstraint": {"maxSkew": 1, "topologyKey": "n#", "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {}},
+    "TopologySpreadConstraint": {
+        "maxSkew": 1,
+        "topologyKey": "n#",
+        "whenUnsatisfiable": "ScheduleAnyway",
+        "labelSelector": {},
+    },
     "PodResourceClaim": {"name": "n#", "resourceClaimName": "n#"},
     "OwnerReference": {"apiVersion": "v1", "kind": "ConfigMap", "name": "n#", "uid": "n#"},
-    "PersistentVolumeClaim": {"metadata": {"name": "n#"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}}},
+    "PersistentVolumeClaim": {
+        "metadata": {"name": "n#"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}},
+    },
     "ServicePort": {"name": "n#", "port": "#"},
     "EndpointPort": {"name": "n#", "port": "#"},
     "EndpointAddress": {"ip": "10.9.#"},
@@ -100,31 +120,77 @@ EXAMPLES = {
     "NetworkPolicyPort": {"port": "#"},
     "NetworkPolicyIngressRule": {"ports": [{"port": "#"}]},
     "NetworkPolicyEgressRule": {"ports": [{"port": "#"}]},
-    "IngressRule": {"host": "n#.example", "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "n#", "port": {"number": 80}}}}]}},
-    "HTTPIngressPath": {"path": "/n#", "pathType": "Prefix", "backend": {"service": {"name": "a", "port": {"number": 80}}}},
+    "IngressRule": {
+        "host": "n#.example",
+        "http": {
+            "paths": [
+                {"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "n#", "port": {"number": 80}}}}
+            ]
+        },
+    },
+    "HTTPIngressPath": {
+        "path": "/n#",
+        "pathType": "Prefix",
+        "backend": {"service": {"name": "a", "port": {"number": 80}}},
+    },
     "IngressTLS": {"hosts": ["n#.example"], "secretName": "n#"},
     "PolicyRule": {"verbs": ["get"], "apiGroups": [""], "resources": ["n#"]},
     "Subject": {"kind": "User", "name": "n#"},
     "LimitRangeItem": {"type": "example.com/n#"},
-    "MetricSpec": {"type": "Resource", "resource": {"name": "n#", "target": {"type": "Utilization", "averageUtilization": 50}}},
+    "MetricSpec": {
+        "type": "Resource",
+        "resource": {"name": "n#", "target": {"type": "Utilization", "averageUtilization": 50}},
+    },
     "Validation": {"expression": "# > 0"},
     "Variable": {"name": "n#", "expression": "#"},
     "ValidationRule": {"rule": "# > 0"},
     "RuleWithOperations": {"apiGroups": ["n#"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["a"]},
-    "NamedRuleWithOperations": {"apiGroups": ["n#"], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["a"]},
-    "ValidatingWebhook": {"name": "n#.example.com", "clientConfig": {"url": "https://a.invalid"}, "sideEffects": "None", "admissionReviewVersions": ["v1"]},
+    "NamedRuleWithOperations": {
+        "apiGroups": ["n#"],
+        "apiVersions": ["v1"],
+        "operations": ["CREATE"],
+        "resources": ["a"],
+    },
+    "ValidatingWebhook": {
+        "name": "n#.example.com",
+        "clientConfig": {"url": "https://a.invalid"},
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    },
     "JSONSchemaProps": {"type": "string"},
-    "CustomResourceDefinitionVersion": {"name": "v#", "served": True, "storage": False, "schema": {"openAPIV3Schema": {"type": "object"}}},
-    "Quantity": "1", "IntOrString": "#", "Time": "2026-01-01T00:00:00Z", "MicroTime": "2026-01-01T00:00:00.000000Z",
+    "CustomResourceDefinitionVersion": {
+        "name": "v#",
+        "served": True,
+        "storage": False,
+        "schema": {"openAPIV3Schema": {"type": "object"}},
+    },
+    "Quantity": "1",
+    "IntOrString": "#",
+    "Time": "2026-01-01T00:00:00Z",
+    "MicroTime": "2026-01-01T00:00:00.000000Z",
 }
 EXAMPLES["MutatingWebhook"] = EXAMPLES["ValidatingWebhook"]
 # The same for strings, and for the keys of maps, by field name.
-STRINGS = {"finalizers": "example.com/n#", "externalIPs": "10.9.#", "except": "10.9.#/32", "loadBalancerSourceRanges": "10.9.#/32",
-           "addresses": "10.9.#", "ip": "10.9.#", "status": "True", "limits": "example.com/n#", "requests": "example.com/n#",
-           "hard": "count/n#", "capacity": "example.com/n#", "allocatable": "example.com/n#", "nonResourceURLs": "/n#"}
+STRINGS = {
+    "finalizers": "example.com/n#",
+    "externalIPs": "10.9.#",
+    "except": "10.9.#/32",
+    "loadBalancerSourceRanges": "10.9.#/32",
+    "addresses": "10.9.#",
+    "ip": "10.9.#",
+    "status": "True",
+    "limits": "example.com/n#",
+    "requests": "example.com/n#",
+    "hard": "count/n#",
+    "capacity": "example.com/n#",
+    "allocatable": "example.com/n#",
+    "nonResourceURLs": "/n#",
+}
 
 Kind = collections.namedtuple("Kind", "name plural collection api_version has_status schema")
-Case = collections.namedtuple("Case", "name kind path schemas")  # in a path, 0 is a list's first item and "*" a map's value
+Case = collections.namedtuple(
+    "Case", "name kind path schemas"
+)  # in a path, 0 is a list's first item and "*" a map's value
 
 
 class Schemas:
@@ -145,7 +211,9 @@ class Schemas:
         kind = schema.get("type", "object")
         if kind == "object":
             wanted = schema.get("required", []) + ["name"]
-            return {key: self.example(value, key) for key, value in schema.get("properties", {}).items() if key in wanted}
+            return {
+                key: self.example(value, key) for key, value in schema.get("properties", {}).items() if key in wanted
+            }
         if kind == "array":
             return [self.example(schema["items"], field)]
         if kind == "string":
@@ -199,7 +267,7 @@ class Schemas:
                 value, old = self.inflated(schema, field, max_items), parent[key] if key == 0 else parent.get(key)
                 # Other fields of the seed may refer to what it already has.
                 if isinstance(value, list) and old and old[0] != value[0]:
-                    value = old + value[len(old):]
+                    value = old + value[len(old) :]
                 parent[key] = {**old, **value} if isinstance(value, dict) and old else value
             elif not (parent[key] if key == 0 else parent.get(key)):
                 parent[key] = json.loads(numbered(json.dumps(self.example(schema, field)), 1))
@@ -266,11 +334,15 @@ class Inflater:
             cluster.expected_refusal = r'secrets \\"n\d+\\" is forbidden: User \\"system:node:'
         self.connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=cluster.tls)
         pods = f"/api/v1/namespaces/{NAMESPACE}/pods"
-        for path, text in (("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGETS),
-                           ("/api/v1/namespaces", "{metadata: {name: %s}}" % NAMESPACE),
-                           (pods, "{metadata: {name: resident, labels: {app: resident}}, %s}" % SEEDS["pods"])):
+        for path, text in (
+            ("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGETS),
+            ("/api/v1/namespaces", "{metadata: {name: %s}}" % NAMESPACE),
+            (pods, "{metadata: {name: resident, labels: {app: resident}}, %s}" % SEEDS["pods"]),
+        ):
             cluster.expect(201, "POST", path, ("---\n" + text).encode(), headers={"Content-Type": "application/yaml"})
-        wait_for("a running pod", lambda: cluster.expect(200, "GET", pods + "/resident")["status"]["phase"] == "Running", 120)
+        wait_for(
+            "a running pod", lambda: cluster.expect(200, "GET", pods + "/resident")["status"]["phase"] == "Running", 120
+        )
         self.prober = Prober(cluster)
 
     def send(self, method, path, body=None, kind="application/json"):
@@ -287,13 +359,22 @@ class Inflater:
             for gvk in schema.get("x-kubernetes-group-version-kind", []):
                 by_kind[f"{gvk['group']}/{gvk['version']}".lstrip("/"), gvk["kind"]] = {"$ref": "#/definitions/" + name}
         groups = self.cluster.expect(200, "GET", "/apis")["groups"]
-        for version in ["v1"] + [group["preferredVersion"]["groupVersion"] for group in groups if group["name"] != "events.k8s.io"]:
+        for version in ["v1"] + [
+            group["preferredVersion"]["groupVersion"] for group in groups if group["name"] != "events.k8s.io"
+        ]:
             root = "/api/v1" if version == "v1" else "/apis/" + version
             resources = {r["name"]: r for r in self.cluster.expect(200, "GET", root)["resources"]}
             for plural, r in resources.items():
                 if {"create", "delete"} <= set(r["verbs"]) and "/" not in plural:
                     collection = root + (f"/namespaces/{NAMESPACE}/" if r["namespaced"] else "/") + plural
-                    yield Kind(r["kind"], plural, collection, version, plural + "/status" in resources, by_kind[version, r["kind"]])
+                    yield Kind(
+                        r["kind"],
+                        plural,
+                        collection,
+                        version,
+                        plural + "/status" in resources,
+                        by_kind[version, r["kind"]],
+                    )
 
     def cases(self, every_kind=False):
         """Types that several kinds share, such as PodSpec, are inflated in Pod or the first such kind, or else in `every_kind`."""
@@ -309,7 +390,13 @@ class Inflater:
             if "$CSR" in fields:
                 fields = fields.replace("$CSR", signing_request(self.cluster.data))
             text = f"---\n{{apiVersion: {kind.api_version}, kind: {kind.name}, metadata: {{name: {NAMES.get(kind.plural, 'sample')}}}, {fields}}}"
-            seed = self.cluster.expect(201, "POST", kind.collection + "?dryRun=All", text.encode(), headers={"Content-Type": "application/yaml"})
+            seed = self.cluster.expect(
+                201,
+                "POST",
+                kind.collection + "?dryRun=All",
+                text.encode(),
+                headers={"Content-Type": "application/yaml"},
+            )
             seed["metadata"] = {"name": seed["metadata"]["name"]}
             if kind.name == "Job":  # generated from the UID
                 del seed["spec"]["selector"], seed["spec"]["template"]["metadata"]
@@ -348,7 +435,9 @@ class Inflater:
         if status < 300:
             self.settle(1)
             self.send("PATCH", target + "?fieldManager=other&force=true", body, "application/apply-patch+yaml")
-            self.send("PATCH", path, b'{"metadata": {"annotations": {"changed": "yes"}}}', "application/merge-patch+json")
+            self.send(
+                "PATCH", path, b'{"metadata": {"annotations": {"changed": "yes"}}}', "application/merge-patch+json"
+            )
             self.settle(0.5)
         if self.send("DELETE", path + "?propagationPolicy=Background&gracePeriodSeconds=0")[0] != 404:
             if case.path[-1] == "finalizers" or case.path[-2:] == ("finalizers", 0):

@@ -57,7 +57,9 @@ def python(_):
         code, said = run([sys.executable, "-m", "venv", "--clear", str(home)])
         if code != 0:
             raise Missing("needs python3-venv: " + said)
-        code, said = run([str(home / "bin" / "pip"), "install", "--quiet", "-r", str(SOURCES / "python" / "requirements.txt")])
+        code, said = run(
+            [str(home / "bin" / "pip"), "install", "--quiet", "-r", str(SOURCES / "python" / "requirements.txt")]
+        )
         harness.check(code == 0, "failed to download the client: " + said)
         installed.touch()
     return command
@@ -91,8 +93,17 @@ def java(_):
             shutil.rmtree(home, ignore_errors=True)
             home.mkdir()
             shutil.copy(pom, home)
-            code, said = run(["mvn", "--batch-mode", "--quiet", f"-Dmaven.repo.local={home}/repository", "-DoutputDirectory=lib",
-                              "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"], cwd=home)
+            code, said = run(
+                [
+                    "mvn",
+                    "--batch-mode",
+                    "--quiet",
+                    f"-Dmaven.repo.local={home}/repository",
+                    "-DoutputDirectory=lib",
+                    "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies",
+                ],
+                cwd=home,
+            )
             harness.check(code == 0, "failed to download the client: " + said)
             shutil.copy(pom, installed)
         code, said = run(["javac", "-proc:none", "-cp", classes, "-d", str(home), str(SOURCES / "java" / "Main.java")])

@@ -41,8 +41,17 @@ class LocalCluster:
             path.chmod(0o700)
 
     def run(self, *words, ok=True, seconds=90):
-        done = subprocess.run([str(w) for w in words], capture_output=True, text=True, env=self.env, timeout=seconds,
-                              cwd=self.home, user=self.uid, group=self.uid, extra_groups=[])
+        done = subprocess.run(
+            [str(w) for w in words],
+            capture_output=True,
+            text=True,
+            env=self.env,
+            timeout=seconds,
+            cwd=self.home,
+            user=self.uid,
+            group=self.uid,
+            extra_groups=[],
+        )
         check(not ok or done.returncode == 0, f"{' '.join(map(str, words))}: {done.stdout}{done.stderr}")
         return done
 
@@ -54,8 +63,11 @@ class LocalCluster:
 
     def ready_pods(self, context):
         pods = json.loads(self.kubectl("--context", context, "get", "pods", "-o", "json"))["items"]
-        return [p["metadata"]["name"] for p in pods
-                if any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))]
+        return [
+            p["metadata"]["name"]
+            for p in pods
+            if any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))
+        ]
 
     def port_of(self, name):
         line = next(line for line in self.up("ls").splitlines() if line.startswith(name + " "))

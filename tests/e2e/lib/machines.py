@@ -102,11 +102,23 @@ class ShellUser:
         """Standard output; Failure when a line fails."""
         state = self.home / "exported"
         script = f"{HABITS}\n[ ! -f {state} ] || . {state}\nset -e\n{text}\nexport -p > {state}\n"
-        env = {"HOME": str(self.home), "USER": str(self.uid), "PATH": f"{self.home}/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-               "SKIFF_CLUSTERS": str(self.home / "clusters")}
+        env = {
+            "HOME": str(self.home),
+            "USER": str(self.uid),
+            "PATH": f"{self.home}/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+            "SKIFF_CLUSTERS": str(self.home / "clusters"),
+        }
         more = {} if self.prefix else {"user": self.uid, "group": self.uid, "extra_groups": []}
-        done = subprocess.run([*self.prefix, "bash", "-c", script], capture_output=True, text=True, env=env, timeout=seconds,
-                              cwd=self.home, stdin=subprocess.DEVNULL, **more)
+        done = subprocess.run(
+            [*self.prefix, "bash", "-c", script],
+            capture_output=True,
+            text=True,
+            env=env,
+            timeout=seconds,
+            cwd=self.home,
+            stdin=subprocess.DEVNULL,
+            **more,
+        )
         check(done.returncode == 0, f"{text}\n--- said\n{done.stdout}{done.stderr}")
         return done.stdout
 
@@ -148,22 +160,31 @@ class Machine(ShellUser):
         run("ip", "netns", "add", self.space)
         run("ip", "link", "add", f"to-{name}", "type", "veth", "peer", "name", "eth0", "netns", self.space)
         run("ip", "link", "set", f"to-{name}", "master", "machines", "up")
-        for words in (f"addr add {self.ip}/24 dev eth0", "link set eth0 up", "link set lo up",
-                      "route add default via 10.78.0.254"):
+        for words in (
+            f"addr add {self.ip}/24 dev eth0",
+            "link set eth0 up",
+            "link set lo up",
+            "route add default via 10.78.0.254",
+        ):
             run("ip", "-n", self.space, *words.split())
         script = PREPARE.format(name=name, home=self.home)
-        self.holder = subprocess.Popen(["ip", "netns", "exec", self.space, "unshare", "--mount", "--uts", "bash", "-c", script],
-                                       stdout=subprocess.PIPE, text=True)
+        self.holder = subprocess.Popen(
+            ["ip", "netns", "exec", self.space, "unshare", "--mount", "--uts", "bash", "-c", script],
+            stdout=subprocess.PIPE,
+            text=True,
+        )
         check(self.holder.stdout.readline() == "ready\n", f"{name} is no machine")
         self.prefix = ["nsenter", "-t", str(self.holder.pid), "-m", "-n", "-u", f"--wd={self.home}"]
 
     def shims(self):
         """Of the pods on this machine."""
+
         def run_of(pid):
             try:
                 return os.stat(f"/proc/{pid}/root/run").st_dev
             except OSError:
                 return None  # it has ended
+
         every = subprocess.run(["pgrep", "-x", "skiff-shim"], capture_output=True, text=True).stdout.split()
         return [int(pid) for pid in every if run_of(pid) == run_of(self.holder.pid)]
 
@@ -189,7 +210,9 @@ typed = set()  # documents and who typed what is in them
 
 def marked(document):
     """The code blocks that stand below a mark <!-- run: PERSON ... -->, with these people."""
-    found = re.findall(r"^<!-- run: ([\w ]+) -->\n```[^\n]*\n(.*?)^```", (harness.ROOT / document).read_text(), flags=re.M | re.S)
+    found = re.findall(
+        r"^<!-- run: ([\w ]+) -->\n```[^\n]*\n(.*?)^```", (harness.ROOT / document).read_text(), flags=re.M | re.S
+    )
     return [(people.split(), block) for people, block in found]
 
 

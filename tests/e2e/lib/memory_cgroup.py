@@ -33,12 +33,14 @@ def mount_hierarchies():
 def remove(group, own):
     """Processes that are still ending, such as the Ingress proxy, move to the test's own cgroup first."""
     for directory, _, _ in os.walk(group, topdown=False):
+
         def removed():
             with contextlib.suppress(OSError):
                 for pid in pathlib.Path(directory, "cgroup.procs").read_text().split():
                     (own / "cgroup.procs").write_text(pid)
                 os.rmdir(directory)
                 return True
+
         harness.wait_for(f"the removal of {directory}", removed)
 
 
@@ -47,7 +49,9 @@ def limit_memory(cluster, limit):
     if harness.SANITIZER:
         return harness.skip_case("not with a sanitizer: the memory limit")
     root, v1 = mount_hierarchies()
-    own = root / re.search(r"[:,]memory[^:]*:/(.*)" if v1 else r"(?m)^0::/(.*)", harness.text_of("/proc/self/cgroup"))[1]
+    own = (
+        root / re.search(r"[:,]memory[^:]*:/(.*)" if v1 else r"(?m)^0::/(.*)", harness.text_of("/proc/self/cgroup"))[1]
+    )
     # In v2, only the root can have both processes and children with controllers.
     group = (own if v1 else root) / f"skiff-e2e-memory-{os.getpid()}-{next(numbers)}"
     group.mkdir()

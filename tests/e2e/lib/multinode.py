@@ -39,17 +39,35 @@ class Server:
         run("ip", "netns", "add", space)
         run("ip", "link", "add", self.link, "type", "veth", "peer", "name", "eth0", "netns", space)
         run("ip", "link", "set", self.link, "master", "ha-bridge", "up")
-        for words in (["addr", "add", self.ip + "/24", "dev", "eth0"], ["link", "set", "eth0", "up"],
-                      ["link", "set", "lo", "up"]):
+        for words in (
+            ["addr", "add", self.ip + "/24", "dev", "eth0"],
+            ["link", "set", "eth0", "up"],
+            ["link", "set", "lo", "up"],
+        ):
             run("ip", "-n", space, *words)
 
     def command(self, *flags):
-        return ["ip", "netns", "exec", self.space, SKIFF, "server", "--data-dir", str(self.data),
-                "--node-name", self.name, "--node-ip", self.ip] + self.testbed.flags + list(flags)
+        return (
+            [
+                "ip",
+                "netns",
+                "exec",
+                self.space,
+                SKIFF,
+                "server",
+                "--data-dir",
+                str(self.data),
+                "--node-name",
+                self.name,
+                "--node-ip",
+                self.ip,
+            ]
+            + self.testbed.flags
+            + list(flags)
+        )
 
     def begin(self, *flags):
-        self.process = subprocess.Popen(self.command(*flags), stdout=self.log, stderr=self.log,
-                                        start_new_session=True)
+        self.process = subprocess.Popen(self.command(*flags), stdout=self.log, stderr=self.log, start_new_session=True)
 
     def start(self, *flags, seconds=20):
         self.begin(*flags)
@@ -57,6 +75,7 @@ class Server:
         def ready():
             check(self.process.poll() is None, f"{self.name} ended: {self.tail()}")
             return self.data.joinpath("kubeconfig").exists() and self.get("/readyz")[0] == 200
+
         wait_for(f"{self.name} ready", ready, seconds, 0.05)
 
     def refused(self, *flags):
@@ -93,8 +112,9 @@ class Server:
         """(status, headers, body); status 0: no answer."""
         try:
             link = connection or self.connect(timeout)
-            link.request(method, path, json.dumps(body) if body is not None else None,
-                         {"Content-Type": "application/json"})
+            link.request(
+                method, path, json.dumps(body) if body is not None else None, {"Content-Type": "application/json"}
+            )
             answer = link.getresponse()
             return answer.status, answer.headers, answer.read().decode(errors="replace")
         except (OSError, http.client.HTTPException) as problem:
@@ -105,10 +125,21 @@ class Server:
         return status, body, headers
 
     def kubectl(self, *args, ok=True, stdin=None):
-        done = subprocess.run([str(harness.tools_dir() / "kubectl"), "--kubeconfig",
-                               str(self.testbed.servers["a"].data / "kubeconfig"), "--server", f"https://{self.ip}:6443",
-                               "--request-timeout=15s"] + list(args), capture_output=True, text=True, input=stdin,
-                              timeout=60)
+        done = subprocess.run(
+            [
+                str(harness.tools_dir() / "kubectl"),
+                "--kubeconfig",
+                str(self.testbed.servers["a"].data / "kubeconfig"),
+                "--server",
+                f"https://{self.ip}:6443",
+                "--request-timeout=15s",
+            ]
+            + list(args),
+            capture_output=True,
+            text=True,
+            input=stdin,
+            timeout=60,
+        )
         check(not ok or done.returncode == 0, f"kubectl at {self.name}: {done.stderr}")
         return done
 
@@ -130,8 +161,20 @@ class Agent(Server):
     """A machine that runs pods for the servers of others."""
 
     def command(self, *flags):
-        return ["ip", "netns", "exec", self.space, SKIFF, "agent", "--data-dir", str(self.data),
-                "--node-name", self.name, "--node-ip", self.ip] + list(flags)
+        return [
+            "ip",
+            "netns",
+            "exec",
+            self.space,
+            SKIFF,
+            "agent",
+            "--data-dir",
+            str(self.data),
+            "--node-name",
+            self.name,
+            "--node-ip",
+            self.ip,
+        ] + list(flags)
 
 
 class AgentBehindNat(Agent):
@@ -143,18 +186,29 @@ class AgentBehindNat(Agent):
         outside, self.ip = self.ip, "192.168.77.2"
         run("ip", "netns", "add", space)
         run("ip", "-n", self.router, "link", "add", "inside", "type", "veth", "peer", "name", "eth0", "netns", space)
-        for where, words in ((self.router, "addr add 192.168.77.1/24 dev inside"), (self.router, "link set inside up"),
-                             (space, "link set lo up"), (space, f"addr add {self.ip}/24 dev eth0"),
-                             (space, "link set eth0 up"), (space, "route add default via 192.168.77.1")):
+        for where, words in (
+            (self.router, "addr add 192.168.77.1/24 dev inside"),
+            (self.router, "link set inside up"),
+            (space, "link set lo up"),
+            (space, f"addr add {self.ip}/24 dev eth0"),
+            (space, "link set eth0 up"),
+            (space, "route add default via 192.168.77.1"),
+        ):
             run("ip", "-n", where, *words.split())
         within = ["ip", "netns", "exec", self.router]
         run(*within, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
-        run(*within, "nft", "-f", "-", input=f"""
+        run(
+            *within,
+            "nft",
+            "-f",
+            "-",
+            input=f"""
 table ip nat {{
   chain out {{ type nat hook postrouting priority srcnat; oifname eth0 snat to {outside}; }}
   chain through {{ type filter hook forward priority filter; policy drop;
     iifname inside accept; ct state established,related accept; }}
-}}""")
+}}""",
+        )
 
     def remove(self):
         super().remove()
@@ -172,7 +226,8 @@ def expire(agent):
     work = pathlib.Path(tempfile.mkdtemp(dir=agent.testbed.directory))
     (work / "index").write_text("")
     (work / "serial").write_text("1000\n")
-    (work / "conf").write_text(f"""
+    (work / "conf").write_text(
+        f"""
 [ca]
 default_ca = one
 [one]
@@ -188,12 +243,31 @@ commonName = supplied
 organizationName = supplied
 [client]
 extendedKeyUsage = clientAuth
-""")
+"""
+    )
     subject = f"/O=system:nodes/CN=system:node:{agent.name}"
-    for words in (["req", "-new", "-key", str(pki / "node.key"), "-subj", subject, "-out", str(work / "csr")],
-                  ["ca", "-batch", "-config", str(work / "conf"), "-cert", str(ca / "ca.crt"), "-keyfile",
-                   str(ca / "ca.key"), "-in", str(work / "csr"), "-out", str(work / "crt"), "-notext",
-                   "-startdate", moment(50), "-enddate", moment(10)]):
+    for words in (
+        ["req", "-new", "-key", str(pki / "node.key"), "-subj", subject, "-out", str(work / "csr")],
+        [
+            "ca",
+            "-batch",
+            "-config",
+            str(work / "conf"),
+            "-cert",
+            str(ca / "ca.crt"),
+            "-keyfile",
+            str(ca / "ca.key"),
+            "-in",
+            str(work / "csr"),
+            "-out",
+            str(work / "crt"),
+            "-notext",
+            "-startdate",
+            moment(50),
+            "-enddate",
+            moment(10),
+        ],
+    ):
         done = subprocess.run(["openssl"] + words, capture_output=True, text=True)
         check(done.returncode == 0, done.stderr)
     (pki / "node.crt").write_bytes((work / "crt").read_bytes())
@@ -218,8 +292,14 @@ class TestCluster:
         return context
 
     def command(self, *words, at="a", ok=True):
-        done = subprocess.run(["ip", "netns", "exec", self.servers[at].space, SKIFF] + list(words) +
-                              ["--data-dir", str(self.servers[at].data)], capture_output=True, text=True, timeout=60)
+        done = subprocess.run(
+            ["ip", "netns", "exec", self.servers[at].space, SKIFF]
+            + list(words)
+            + ["--data-dir", str(self.servers[at].data)],
+            capture_output=True,
+            text=True,
+            timeout=60,
+        )
         check(not ok or done.returncode == 0, f"skiff {' '.join(words)}: {done.stderr}")
         return done
 
@@ -235,6 +315,7 @@ class TestCluster:
                 if status == 200 and json.loads(body)["state"] == "leader":
                     return s
             return None
+
         return wait_for("a leader", probe, 20)
 
     def others(self, one):
@@ -242,13 +323,16 @@ class TestCluster:
 
     def whole(self, count=3, seconds=30):
         """All servers vote, are healthy and have everything."""
+
         def probe():
             status, body, _ = self.leader().get("/skiff/v1/status?local=true")
             if status != 200:
                 return False
             servers = json.loads(body)["servers"]
             return len(servers) == count and all(
-                s["healthy"] and s["lag"] == 0 and s["role"] in ("voter", "leader") for s in servers)
+                s["healthy"] and s["lag"] == 0 and s["role"] in ("voter", "leader") for s in servers
+            )
+
         wait_for(f"{count} healthy voters", probe, seconds)
 
     def tail(self, lines=12):

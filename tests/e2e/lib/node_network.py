@@ -61,6 +61,7 @@ class Namespace:
             while True:
                 with contextlib.suppress(OSError):
                     datagrams.sendto(name.encode(), datagrams.recvfrom(100)[1])
+
         for loop in accept, receive:
             threading.Thread(target=loop, daemon=True).start()
 
@@ -98,8 +99,10 @@ class Node(Cluster):
         with self.host.entered():
             check(libc.unshare(CLONE_NEWNET) == 0, "unshare")
             self.external = Namespace()
-        sh(f"ip link add uplink type veth peer name eth0 netns /proc/{os.getpid()}/fd/{self.external.fd}"
-           f" && ip addr add {NODE}/24 dev uplink && ip link set uplink up && ip route add default via {EXTERNAL}")
+        sh(
+            f"ip link add uplink type veth peer name eth0 netns /proc/{os.getpid()}/fd/{self.external.fd}"
+            f" && ip addr add {NODE}/24 dev uplink && ip link set uplink up && ip route add default via {EXTERNAL}"
+        )
         # No route to the pods: replies reach them only if their traffic is masqueraded.
         self.external.sh(f"ip addr add {EXTERNAL}/24 dev eth0 && ip link set eth0 up && ip link set lo up")
         self.external.serve("external")
@@ -116,17 +119,33 @@ class Node(Cluster):
     def run_pods(self, **pods):
         """Takes each pod's label "app" by its name, or (label, container ports). The pods serve their names."""
         pods = {name: value if isinstance(value, tuple) else (value, []) for name, value in pods.items()}
-        self.apply(*({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": app}},
-                      "spec": {"terminationGracePeriodSeconds": 0, "containers": [{"name": "main", "image": IMAGE, "ports": ports}]}}
-                     for name, (app, ports) in pods.items()))
+        self.apply(
+            *(
+                {
+                    "apiVersion": "v1",
+                    "kind": "Pod",
+                    "metadata": {"name": name, "labels": {"app": app}},
+                    "spec": {
+                        "terminationGracePeriodSeconds": 0,
+                        "containers": [{"name": "main", "image": IMAGE, "ports": ports}],
+                    },
+                }
+                for name, (app, ports) in pods.items()
+            )
+        )
         self.kubectl("wait", "pods", *pods, "--for=condition=Ready", "--timeout=90s")
-        addresses = {pod["metadata"]["name"]: [a["ip"] for a in pod["status"].get("podIPs", [])] for pod in self.json("get", "pods")["items"]}
+        addresses = {
+            pod["metadata"]["name"]: [a["ip"] for a in pod["status"].get("podIPs", [])]
+            for pod in self.json("get", "pods")["items"]
+        }
         for pid in (pid for shim in self.shims() for pid in children_of(shim)):
             try:
                 pod = Namespace(f"/proc/{pid}/ns/net")
             except OSError:  # another pod has just ended
                 continue
-            link = next((link for link in json.loads(pod.sh("ip -j addr")) if link["ifname"] == "eth0"), {"addr_info": []})
+            link = next(
+                (link for link in json.loads(pod.sh("ip -j addr")) if link["ifname"] == "eth0"), {"addr_info": []}
+            )
             for name in pods.keys() - self.pods.keys():
                 if addresses[name][0] in (a["local"] for a in link["addr_info"]):
                     pod.ip, pod.ip6, pod.mac = addresses[name][0], addresses[name][-1], link["address"]
@@ -149,10 +168,18 @@ class Node(Cluster):
 
 
 def service(name, app, ports, **spec):
-    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name},
-            "spec": {"selector": {"app": app}, "ports": [{"targetPort": PORT, **port} for port in ports], **spec}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": name},
+        "spec": {"selector": {"app": app}, "ports": [{"targetPort": PORT, **port} for port in ports], **spec},
+    }
 
 
 def policy(name, app, **spec):
-    return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": name},
-            "spec": {"podSelector": {"matchLabels": {"app": app}}, **spec}}
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"name": name},
+        "spec": {"podSelector": {"matchLabels": {"app": app}}, **spec},
+    }

@@ -25,7 +25,13 @@ def mount_table():
 
 def describe(path):
     status = path.lstat()
-    content = os.readlink(path) if path.is_symlink() else hashlib.sha256(path.read_bytes()).hexdigest()[:8] if path.is_file() else ""
+    content = (
+        os.readlink(path)
+        if path.is_symlink()
+        else hashlib.sha256(path.read_bytes()).hexdigest()[:8]
+        if path.is_file()
+        else ""
+    )
     return f"{status.st_mode:o} {status.st_uid}:{status.st_gid} {content}"
 
 
@@ -37,16 +43,20 @@ class PrivateHost:
         self.parents = []  # descriptors: the cgroup that holds self.group, and the one that this process came from
         self.enter_cgroups()
         for place in filter(os.path.isdir, OVERLAID):
-            sh(f"mkdir -p {HOME}/lower{place} {HOME}/upper{place} {HOME}/work{place} && mount --bind {place} {HOME}/lower{place}"
-               f" && chmod --reference={place} {HOME}/upper{place}"
-               f" && mount -t overlay overlay -o lowerdir={place},upperdir={HOME}/upper{place},workdir={HOME}/work{place} {place}")
+            sh(
+                f"mkdir -p {HOME}/lower{place} {HOME}/upper{place} {HOME}/work{place} && mount --bind {place} {HOME}/lower{place}"
+                f" && chmod --reference={place} {HOME}/upper{place}"
+                f" && mount -t overlay overlay -o lowerdir={place},upperdir={HOME}/upper{place},workdir={HOME}/work{place} {place}"
+            )
         for place in EMPTIED:
             sh(f"mount -t tmpfs -o mode=755 tmpfs {place}")
 
     def enter_cgroups(self):
         """Makes a new cgroup the root of every hierarchy, with this process in a scope, as under systemd."""
         memberships = [line.split(":", 2)[1:] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines()]
-        memberships = [(controllers, path) for controllers, path in memberships if controllers != "cpuset"]  # it needs CPUs assigned
+        memberships = [
+            (controllers, path) for controllers, path in memberships if controllers != "cpuset"
+        ]  # it needs CPUs assigned
         for controllers, path in memberships:
             mount_hierarchy(controllers, f"{HOME}/cgroup")
             own = f"{HOME}/cgroup{path}"
@@ -85,7 +95,9 @@ class PrivateHost:
         for path in (HOME / "upper").rglob("*"):
             name = path.relative_to(HOME / "upper")
             original = HOME / "lower" / name
-            if not (os.path.lexists(original) and describe(original) == describe(path)):  # overlayfs copies parent directories
+            if not (
+                os.path.lexists(original) and describe(original) == describe(path)
+            ):  # overlayfs copies parent directories
                 yield f"/{name} {describe(path)}"
         for place in EMPTIED:
             yield from sh(f"find {place} -xdev -ignore_readdir_race -printf '%p %M %u:%g %l\\n'").splitlines()
@@ -102,15 +114,22 @@ class PrivateHost:
         """Returns a set of lines for each kind of state."""
         links = json.loads(sh("ip -j address"))
         profiles = pathlib.Path("/sys/kernel/security/apparmor/profiles")
-        return {kind: set(lines) for kind, lines in {
-            "files": self.files(),
-            "mounts": (line.split(" ", 3)[3] for line in set(mount_table()) - self.inherited_mounts),
-            "links": (f"{link['ifname']} {link['mtu']} {link.get('master')} {'UP' in link['flags']}" for link in links),
-            "addresses": (f"{link['ifname']} {a['local']}/{a['prefixlen']}" for link in links for a in link["addr_info"]),
-            "routes": sh("ip route show table all; ip -6 route show table all; ip rule; ip -6 rule").splitlines(),
-            "rules": sh("nft --stateless list ruleset; iptables -S; ip6tables -S").splitlines(),
-            "sysctls": self.sysctls(),
-            "cgroups": sh("find /sys/fs/cgroup -type d").splitlines(),
-            "profiles": profiles.read_text().splitlines() if profiles.exists() else (),
-            "processes": self.processes().values(),
-        }.items()}
+        return {
+            kind: set(lines)
+            for kind, lines in {
+                "files": self.files(),
+                "mounts": (line.split(" ", 3)[3] for line in set(mount_table()) - self.inherited_mounts),
+                "links": (
+                    f"{link['ifname']} {link['mtu']} {link.get('master')} {'UP' in link['flags']}" for link in links
+                ),
+                "addresses": (
+                    f"{link['ifname']} {a['local']}/{a['prefixlen']}" for link in links for a in link["addr_info"]
+                ),
+                "routes": sh("ip route show table all; ip -6 route show table all; ip rule; ip -6 rule").splitlines(),
+                "rules": sh("nft --stateless list ruleset; iptables -S; ip6tables -S").splitlines(),
+                "sysctls": self.sysctls(),
+                "cgroups": sh("find /sys/fs/cgroup -type d").splitlines(),
+                "profiles": profiles.read_text().splitlines() if profiles.exists() else (),
+                "processes": self.processes().values(),
+            }.items()
+        }

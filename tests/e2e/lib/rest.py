@@ -14,7 +14,12 @@ class RestCluster(Cluster):
         self.warnings = []  # of the last response
         tokens = self.data / "tokens.csv"
         tokens.write_text("admin,admin,admin,system:masters\n" + "".join(f"{user},{user},{user}\n" for user in users))
-        self.flags = ["--disable", "kubelet,network,proxy,dns,ingress,controllers,scheduler", "--token-auth-file", str(tokens)]
+        self.flags = [
+            "--disable",
+            "kubelet,network,proxy,dns,ingress,controllers,scheduler",
+            "--token-auth-file",
+            str(tokens),
+        ]
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
 
@@ -25,11 +30,16 @@ class RestCluster(Cluster):
             body = json.dumps(body).encode()
         connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=30, context=self.tls)
         try:
-            connection.request(method, path, body, {"Authorization": "Bearer " + user, "Content-Type": kind, **(headers or {})})
+            connection.request(
+                method, path, body, {"Authorization": "Bearer " + user, "Content-Type": kind, **(headers or {})}
+            )
             response = connection.getresponse()
             data = response.read()
             self.warnings = response.headers.get_all("Warning", [])
         finally:
             connection.close()
-        check(response.status == status, f"{user}: {method} {path} {headers or ''}: want {status}, got {response.status} {data[:400]}")
+        check(
+            response.status == status,
+            f"{user}: {method} {path} {headers or ''}: want {status}, got {response.status} {data[:400]}",
+        )
         return json.loads(data) if response.getheader("Content-Type") == "application/json" else data

@@ -13,8 +13,17 @@ KEY_ID, SECRET, REGION = "skiff-test", "a/secret+key", "us-east-1"
 
 
 def signature(method, path, query, headers, signed, payload_hash, date, region, secret):
-    canonical = "\n".join([method, path, "&".join(sorted(query.split("&"))) if query else "",
-                           *(f"{name}:{headers[name].strip()}" for name in signed), "", ";".join(signed), payload_hash])
+    canonical = "\n".join(
+        [
+            method,
+            path,
+            "&".join(sorted(query.split("&"))) if query else "",
+            *(f"{name}:{headers[name].strip()}" for name in signed),
+            "",
+            ";".join(signed),
+            payload_hash,
+        ]
+    )
     day = date[:8]
     scope = f"{day}/{region}/s3/aws4_request"
     text = "\n".join(["AWS4-HMAC-SHA256", date, scope, hashlib.sha256(canonical.encode()).hexdigest()])
@@ -43,15 +52,19 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.answer(status, f"<Error><Code>{code}</Code><Message>said the test's server</Message></Error>")
 
     def is_signed(self, body):
-        match = re.fullmatch(r"AWS4-HMAC-SHA256 Credential=([^/]+)/\d{8}/([^/]+)/s3/aws4_request, ?"
-                             r"SignedHeaders=([^,]+), ?Signature=([0-9a-f]{64})", self.headers.get("Authorization", ""))
+        match = re.fullmatch(
+            r"AWS4-HMAC-SHA256 Credential=([^/]+)/\d{8}/([^/]+)/s3/aws4_request, ?"
+            r"SignedHeaders=([^,]+), ?Signature=([0-9a-f]{64})",
+            self.headers.get("Authorization", ""),
+        )
         if not match or match[1] != KEY_ID or match[2] != REGION:
             return False
         signed = match[3].split(";")
         payload_hash = self.headers["x-amz-content-sha256"]
         path, _, query = self.path.partition("?")
-        wanted = signature(self.command, path, query, self.headers, signed, payload_hash, self.headers["x-amz-date"],
-                           REGION, SECRET)
+        wanted = signature(
+            self.command, path, query, self.headers, signed, payload_hash, self.headers["x-amz-date"], REGION, SECRET
+        )
         return "host" in signed and match[4] == wanted and hashlib.sha256(body).hexdigest() == payload_hash
 
     def serve(self):
@@ -76,7 +89,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
                 return self.refuse(404, "NoSuchKey")
             return self.answer(200, store.objects[key])
         names = sorted(k for k in store.objects if k.startswith(query.get("prefix", "")))
-        found = "".join(f"<Contents><Key>{escape(k)}</Key><Size>{len(store.objects[k])}</Size></Contents>" for k in names)
+        found = "".join(
+            f"<Contents><Key>{escape(k)}</Key><Size>{len(store.objects[k])}</Size></Contents>" for k in names
+        )
         return self.answer(200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{found}</ListBucketResult>")
 
     def on_put(self, store, key, query, body):
@@ -88,7 +103,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def on_post(self, store, key, query, body):
         if "uploads" in query:
-            return self.answer(200, "<InitiateMultipartUploadResult><UploadId>one</UploadId></InitiateMultipartUploadResult>")
+            return self.answer(
+                200, "<InitiateMultipartUploadResult><UploadId>one</UploadId></InitiateMultipartUploadResult>"
+            )
         parts = store.parts.pop(query["uploadId"])
         numbers = [int(n) for n in re.findall(r"<PartNumber>(\d+)<", body.decode())]
         store.objects[key] = b"".join(parts[n] for n in numbers)
@@ -106,13 +123,40 @@ class S3:
     def __init__(self, directory, port, bucket="backups"):
         self.bucket, self.objects, self.parts, self.refuses = bucket, {}, {}, False
         self.certificate, self.credentials = f"{directory}/s3.crt", f"{directory}/s3.keys"
-        self.flags = ["--s3-endpoint", f"https://127.0.0.1:{port}", "--s3-endpoint-ca", self.certificate,
-                      "--s3-credentials", self.credentials]
+        self.flags = [
+            "--s3-endpoint",
+            f"https://127.0.0.1:{port}",
+            "--s3-endpoint-ca",
+            self.certificate,
+            "--s3-credentials",
+            self.credentials,
+        ]
         with open(self.credentials, "w") as out:
             out.write(f"[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n")
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-                        "-days", "2", "-subj", "/CN=s3", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout",
-                        f"{directory}/s3.key", "-out", self.certificate], check=True, capture_output=True)
+        subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "ec",
+                "-pkeyopt",
+                "ec_paramgen_curve:P-256",
+                "-nodes",
+                "-days",
+                "2",
+                "-subj",
+                "/CN=s3",
+                "-addext",
+                "subjectAltName=IP:127.0.0.1",
+                "-keyout",
+                f"{directory}/s3.key",
+                "-out",
+                self.certificate,
+            ],
+            check=True,
+            capture_output=True,
+        )
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler)
         self.server.store = self
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

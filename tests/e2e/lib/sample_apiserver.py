@@ -11,13 +11,27 @@ import uuid
 
 GROUP, VERSION = "harbor.example.com", "v1"
 BASE = f"/apis/{GROUP}/{VERSION}"
-RESOURCE = {"name": "ships", "singularName": "ship", "namespaced": True, "kind": "Ship", "shortNames": ["sh"],
-            "verbs": ["create", "delete", "get", "list", "update", "watch"]}
+RESOURCE = {
+    "name": "ships",
+    "singularName": "ship",
+    "namespaced": True,
+    "kind": "Ship",
+    "shortNames": ["sh"],
+    "verbs": ["create", "delete", "get", "list", "update", "watch"],
+}
 SCHEMA = f"com.example.harbor.{VERSION}.Ship"
 
 
 def status(code, reason, message):
-    return {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "reason": reason, "message": message, "code": code}
+    return {
+        "kind": "Status",
+        "apiVersion": "v1",
+        "metadata": {},
+        "status": "Failure",
+        "reason": reason,
+        "message": message,
+        "code": code,
+    }
 
 
 class SampleApiServer:
@@ -48,7 +62,12 @@ class SampleApiServer:
                     return None
                 url = urllib.parse.urlsplit(self.path)
                 body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-                names = [value for part in (self.connection.getpeercert() or {}).get("subject", ()) for key, value in part if key == "commonName"]
+                names = [
+                    value
+                    for part in (self.connection.getpeercert() or {}).get("subject", ())
+                    for key, value in part
+                    if key == "commonName"
+                ]
                 if names != ["front-proxy-client"]:
                     return self.answer(401, status(401, "Unauthorized", f"not the front proxy: {names}"))
                 if "Authorization" in self.headers:
@@ -62,16 +81,46 @@ class SampleApiServer:
 
             def answer_path(self, path, query, body):
                 if path == BASE:
-                    return self.answer(200, {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": f"{GROUP}/{VERSION}", "resources": [RESOURCE]})
+                    return self.answer(
+                        200,
+                        {
+                            "kind": "APIResourceList",
+                            "apiVersion": "v1",
+                            "groupVersion": f"{GROUP}/{VERSION}",
+                            "resources": [RESOURCE],
+                        },
+                    )
                 if path == "/openapi/v3":
                     version = hashlib.sha256(json.dumps(self.schema()).encode()).hexdigest()
-                    return self.answer(200, {"paths": {BASE[1:]: {"serverRelativeURL": f"/openapi/v3{BASE}?hash={version}"}}})
-                operation = {"x-kubernetes-action": "list", "x-kubernetes-group-version-kind": {"group": GROUP, "version": VERSION, "kind": "Ship"}, "responses": {}}
+                    return self.answer(
+                        200, {"paths": {BASE[1:]: {"serverRelativeURL": f"/openapi/v3{BASE}?hash={version}"}}}
+                    )
+                operation = {
+                    "x-kubernetes-action": "list",
+                    "x-kubernetes-group-version-kind": {"group": GROUP, "version": VERSION, "kind": "Ship"},
+                    "responses": {},
+                }
                 if path == f"/openapi/v3{BASE}":
-                    return self.answer(200, {"openapi": "3.0.0", "info": {"title": "harbor", "version": "1"}, "paths": {f"{BASE}/namespaces/{{namespace}}/ships": {"get": operation}}, "components": {"schemas": {SCHEMA: self.schema()}}})
+                    return self.answer(
+                        200,
+                        {
+                            "openapi": "3.0.0",
+                            "info": {"title": "harbor", "version": "1"},
+                            "paths": {f"{BASE}/namespaces/{{namespace}}/ships": {"get": operation}},
+                            "components": {"schemas": {SCHEMA: self.schema()}},
+                        },
+                    )
                 if path == "/openapi/v2":
-                    return self.answer(200, {"swagger": "2.0", "info": {"title": "harbor", "version": "1"}, "paths": {BASE + "/": {}}, "definitions": {SCHEMA: self.schema()}})
-                parts = path[len(BASE):].strip("/").split("/") if path.startswith(BASE) else []
+                    return self.answer(
+                        200,
+                        {
+                            "swagger": "2.0",
+                            "info": {"title": "harbor", "version": "1"},
+                            "paths": {BASE + "/": {}},
+                            "definitions": {SCHEMA: self.schema()},
+                        },
+                    )
+                parts = path[len(BASE) :].strip("/").split("/") if path.startswith(BASE) else []
                 if parts == ["ships"]:
                     parts = ["namespaces", "", "ships"]
                 if len(parts) < 3 or parts[2] != "ships":
@@ -80,9 +129,20 @@ class SampleApiServer:
 
             @staticmethod
             def schema():
-                return {"type": "object", "description": "A ship in the harbor.",
-                        "properties": {"apiVersion": {"type": "string"}, "kind": {"type": "string"}, "metadata": {"type": "object"}, "spec": {"type": "object", "properties": {"flag": {"type": "string", "description": "Where she comes from."}}}},
-                        "x-kubernetes-group-version-kind": [{"group": GROUP, "version": VERSION, "kind": "Ship"}]}
+                return {
+                    "type": "object",
+                    "description": "A ship in the harbor.",
+                    "properties": {
+                        "apiVersion": {"type": "string"},
+                        "kind": {"type": "string"},
+                        "metadata": {"type": "object"},
+                        "spec": {
+                            "type": "object",
+                            "properties": {"flag": {"type": "string", "description": "Where she comes from."}},
+                        },
+                    },
+                    "x-kubernetes-group-version-kind": [{"group": GROUP, "version": VERSION, "kind": "Ship"}],
+                }
 
             def answer_ships(self, namespace, name, query, body):
                 if self.command in ("POST", "PUT"):
@@ -91,7 +151,15 @@ class SampleApiServer:
                     return self.watch(namespace, int(query.get("resourceVersion", ["0"])[0] or 0))
                 if not name:
                     found = [s for (ns, _), s in sorted(harbor.ships.items()) if namespace in ("", ns)]
-                    return self.answer(200, {"kind": "ShipList", "apiVersion": f"{GROUP}/{VERSION}", "metadata": {"resourceVersion": str(harbor.revision)}, "items": found})
+                    return self.answer(
+                        200,
+                        {
+                            "kind": "ShipList",
+                            "apiVersion": f"{GROUP}/{VERSION}",
+                            "metadata": {"resourceVersion": str(harbor.revision)},
+                            "items": found,
+                        },
+                    )
                 ship = harbor.ships.get((namespace, name))
                 if not ship:
                     return self.answer(404, status(404, "NotFound", f'ships.{GROUP} "{name}" not found'))
@@ -148,7 +216,12 @@ class SampleApiServer:
             ship.update(apiVersion=f"{GROUP}/{VERSION}", kind="Ship")
             before = self.ships.get((namespace, ship["metadata"]["name"]))
             uid = before["metadata"]["uid"] if before else str(uuid.uuid4())
-            ship["metadata"].update(namespace=namespace, uid=uid, resourceVersion=str(self.revision), creationTimestamp="2026-01-01T00:00:00Z")
+            ship["metadata"].update(
+                namespace=namespace,
+                uid=uid,
+                resourceVersion=str(self.revision),
+                creationTimestamp="2026-01-01T00:00:00Z",
+            )
             self.ships[namespace, ship["metadata"]["name"]] = ship
             self.tell("MODIFIED" if before else "ADDED", ship)
         return ship

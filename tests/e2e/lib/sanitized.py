@@ -31,12 +31,20 @@ def main(sanitizer, binary, name, *arguments):
         harness.skip(f"not with a sanitizer: it {NOT_APPLICABLE[name]}")
     shared = pathlib.Path(binary).with_name("sanitizer-reports.txt")
     shared.touch()
-    with tempfile.NamedTemporaryFile("r", errors="replace", prefix="skiff-reports-") as own, open(shared, errors="replace") as others:
+    with tempfile.NamedTemporaryFile("r", errors="replace", prefix="skiff-reports-") as own, open(
+        shared, errors="replace"
+    ) as others:
         for path in (own.name, shared):
             os.chmod(path, 0o666)  # some tests run skiff as another user
         others.seek(0, os.SEEK_END)
-        env = {"SKIFF_E2E_SLOWDOWN": "5", "SKIFF_WATCHDOG_SECONDS": "150", **os.environ,
-               "SKIFF": binary, "SKIFF_SANITIZER": sanitizer, "SKIFF_SANITIZER_REPORTS": own.name}
+        env = {
+            "SKIFF_E2E_SLOWDOWN": "5",
+            "SKIFF_WATCHDOG_SECONDS": "150",
+            **os.environ,
+            "SKIFF": binary,
+            "SKIFF_SANITIZER": sanitizer,
+            "SKIFF_SANITIZER_REPORTS": own.name,
+        }
         status = subprocess.run([harness.ROOT / "tests/e2e/run", name, *arguments], env=env).returncode
         reports = "".join(line for line in [*own, *others] if HARMLESS not in line)
     if reports.strip():

@@ -22,22 +22,25 @@ FIELDS = {
     "csinodes": "spec: {drivers: []}",
     "csistoragecapacities": "storageClassName: a, nodeTopology: {}",
     "customresourcedefinitions": "spec: {group: example.com, scope: Namespaced, names: {plural: things, kind: Thing}, versions: [{name: v1, served: true,"
-                                 " storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true, properties:"
-                                 " {a: {type: integer, minimum: 0, nullable: true, enum: [1, null]}, b: {type: object, additionalProperties: true}}}}}]}",
+    " storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true, properties:"
+    " {a: {type: integer, minimum: 0, nullable: true, enum: [1, null]}, b: {type: object, additionalProperties: true}}}}}]}",
     "daemonsets": "spec: {%s}" % WORKLOAD,
     "deployments": "spec: {%s}" % WORKLOAD,
     "endpointslices": "addressType: IPv4, endpoints: [], ports: []",
     "events": "involvedObject: {namespace: default}, reason: a, message: b",
     "flowschemas": "spec: {priorityLevelConfiguration: {name: sample}}",
     "horizontalpodautoscalers": "spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: a}, maxReplicas: 2, behavior: {}, metrics: [%s]}"
-                                % ", ".join("{type: Resource, resource: {name: %s, target: {type: Utilization, averageUtilization: 50}}}" % name
-                                            for name in ("memory", "cpu")),
+    % ", ".join(
+        "{type: Resource, resource: {name: %s, target: {type: Utilization, averageUtilization: 50}}}" % name
+        for name in ("memory", "cpu")
+    ),
     "ingressclasses": "spec: {controller: example.com/a}",
     "ingresses": "spec: {defaultBackend: {service: {name: a, port: {number: 80}}}}",
     "ipaddresses": "spec: {parentRef: {resource: things, name: a}}",
     "jobs": "spec: {podFailurePolicy: {rules: []}, %s}" % (TEMPLATE % "Never"),
     "limitranges": "spec: {limits: []}",
-    "mutatingadmissionpolicies": "spec: {%s, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: '[]'}}]}" % MATCH,
+    "mutatingadmissionpolicies": "spec: {%s, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: '[]'}}]}"
+    % MATCH,
     "mutatingadmissionpolicybindings": "spec: {policyName: sample}",
     "mutatingwebhookconfigurations": WEBHOOKS,
     "networkpolicies": "spec: {ingress: [{}, {from: [{podSelector: {}}]}]}",
@@ -57,7 +60,7 @@ FIELDS = {
     "servicecidrs": "spec: {cidrs: [192.0.2.0/24]}",
     "services": "spec: {type: NodePort, ports: [{port: 80}]}",
     "statefulsets": "spec: {%s, volumeClaimTemplates: [{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: a}, spec: %s},"
-                    " {metadata: {name: b}, spec: %s}]}" % (WORKLOAD, CLAIM, CLAIM),
+    " {metadata: {name: b}, spec: %s}]}" % (WORKLOAD, CLAIM, CLAIM),
     "storageclasses": "provisioner: a",
     "validatingadmissionpolicies": "spec: {%s, validations: [{expression: 'true'}]}" % MATCH,
     "validatingadmissionpolicybindings": "spec: {policyName: sample, validationActions: [Deny]}",
@@ -65,11 +68,31 @@ FIELDS = {
     "volumeattachments": "spec: {attacher: a, nodeName: a, source: {persistentVolumeName: a}}",
     "volumeattributesclasses": "driverName: a, parameters: {a: b}",
 }
-NAMES = {"apiservices": "v1.sample.example.com", "customresourcedefinitions": "things.example.com", "ipaddresses": "198.51.100.1"}
+NAMES = {
+    "apiservices": "v1.sample.example.com",
+    "customresourcedefinitions": "things.example.com",
+    "ipaddresses": "198.51.100.1",
+}
 
 
 def signing_request(directory):
     """The value for $CSR in FIELDS."""
-    pem = subprocess.run(["openssl", "req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout",
-                          directory / "csr.key", "-subj", "/CN=a"], check=True, capture_output=True).stdout
+    pem = subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-new",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-keyout",
+            directory / "csr.key",
+            "-subj",
+            "/CN=a",
+        ],
+        check=True,
+        capture_output=True,
+    ).stdout
     return base64.b64encode(pem).decode()

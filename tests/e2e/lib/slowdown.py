@@ -16,7 +16,10 @@ def scaled(seconds):
 class Popen(subprocess.Popen):
     def __init__(self, args, *rest, **options):
         if isinstance(args, list) and "kubectl" in str(args[:2]) and {"wait", "rollout", "delete", "drain"} & set(args):
-            args = [re.sub(r"^--timeout=(\d+)", lambda found: f"--timeout={round(scaled(int(found[1])))}", str(word)) for word in args]
+            args = [
+                re.sub(r"^--timeout=(\d+)", lambda found: f"--timeout={round(scaled(int(found[1])))}", str(word))
+                for word in args
+            ]
         super().__init__(args, *rest, **options)
 
     def _wait(self, timeout):
@@ -30,4 +33,5 @@ if FACTOR != 1:
     subprocess.Popen = Popen
     connect = socket.create_connection
     socket.create_connection = lambda address, timeout=None, *rest, **options: connect(
-        address, scaled(timeout), *rest, **options)
+        address, scaled(timeout), *rest, **options
+    )

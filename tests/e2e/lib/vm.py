@@ -55,7 +55,9 @@ def output(*words, **more):
 def fetch_kernel():
     """Its release, such as 6.1.0-40-amd64."""
     if not any(KERNEL.glob("lib/modules/*/modules.dep")):
-        package = re.search(r"Depends: (linux-image-\S+)", output("apt-cache", "depends", "linux-image-amd64", text=True))[1]
+        package = re.search(
+            r"Depends: (linux-image-\S+)", output("apt-cache", "depends", "linux-image-amd64", text=True)
+        )[1]
         with tempfile.TemporaryDirectory() as tmp:
             output("apt-get", "-qq", "download", package, cwd=tmp)
             output("dpkg-deb", "-x", next(pathlib.Path(tmp).glob("*.deb")), KERNEL)
@@ -80,24 +82,56 @@ def initramfs(root, release, modules, init, script):
 def main(names):
     if names == ["rootless"]:
         import vm_rootless
+
         return vm_rootless.main()
     if names[0] == "systemd":
         import vm_systemd
+
         return vm_systemd.main(names[1:])
     harness.fetch_kubectl()
     release = fetch_kernel()
     with tempfile.TemporaryDirectory() as tmp, tempfile.NamedTemporaryFile() as archive:
         commands = " && ".join(shlex.join([str(harness.ROOT / "tests" / "e2e" / "run"), name]) for name in names)
-        script = TESTS.format(modules=shlex.quote(str(KERNEL / "lib" / "modules")), commands=commands,
-                              busybox=shlex.quote(str(debian.BUSYBOX)))
+        script = TESTS.format(
+            modules=shlex.quote(str(KERNEL / "lib" / "modules")),
+            commands=commands,
+            busybox=shlex.quote(str(debian.BUSYBOX)),
+        )
         archive.write(initramfs(pathlib.Path(tmp), release, FIRST_MODULES, INIT, script))
         archive.flush()
         machine = subprocess.Popen(
-            ["timeout", "1800", "qemu-system-x86_64", "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "4G", "-nodefaults",
-             "-display", "none", "-serial", "stdio", "-no-reboot", "-kernel", KERNEL / "boot" / f"vmlinuz-{release}", "-initrd", archive.name,
-             "-append", "console=ttyS0 quiet panic=-1" + (" lsm=selinux" if "selinux" in names else ""),
-             "-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"],
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, errors="replace")
+            [
+                "timeout",
+                "1800",
+                "qemu-system-x86_64",
+                "-accel",
+                "tcg",
+                "-cpu",
+                "max",
+                "-smp",
+                "2",
+                "-m",
+                "4G",
+                "-nodefaults",
+                "-display",
+                "none",
+                "-serial",
+                "stdio",
+                "-no-reboot",
+                "-kernel",
+                KERNEL / "boot" / f"vmlinuz-{release}",
+                "-initrd",
+                archive.name,
+                "-append",
+                "console=ttyS0 quiet panic=-1" + (" lsm=selinux" if "selinux" in names else ""),
+                "-virtfs",
+                "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap",
+            ],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            text=True,
+            errors="replace",
+        )
         status = 1
         for line in machine.stdout:
             print(line, end="", flush=True)

@@ -15,16 +15,22 @@ def create(pod):
 
 
 def limited_pod(name, script):
-    return busybox_pod(name, script, restartPolicy="Never",
-                       container={"image": "local/box:1", "resources": {"limits": {"cpu": "200m", "memory": "32Mi"}}})
+    return busybox_pod(
+        name,
+        script,
+        restartPolicy="Never",
+        container={"image": "local/box:1", "resources": {"limits": {"cpu": "200m", "memory": "32Mi"}}},
+    )
 
 
 def a_cluster_starts_in_a_delegated_scope():
     machine.boot()
-    machine.run(f"""echo dev:x:60000:60000::/var/lib/skiff/dev:/bin/sh >> /etc/passwd; echo dev:x:60000: >> /etc/group
+    machine.run(
+        f"""echo dev:x:60000:60000::/var/lib/skiff/dev:/bin/sh >> /etc/passwd; echo dev:x:60000: >> /etc/group
         echo 'dev:*:1::::::' >> /etc/shadow; echo dev:200000:65536 | tee /etc/subuid > /etc/subgid; rm -f /run/nologin
         install -d -o dev /var/lib/skiff/dev; install {SKIFF} /usr/local/bin/skiff; install -m 644 {machine.home}/box.tar /var/lib/skiff/dev
-        systemctl unmask systemd-logind; systemctl start systemd-logind; loginctl enable-linger dev""")
+        systemctl unmask systemd-logind; systemctl start systemd-logind; loginctl enable-linger dev"""
+    )
     machine.until("test -S /run/user/60000/bus")
     said = machine.run(f"cd /; {AS_USER} up")
     check("Rootless mode" not in said, said)
@@ -47,5 +53,8 @@ def no_cgroup_is_left():
 def main():
     global machine
     machine = vm_systemd.Machine()
-    return harness.run_steps("rootless", [
-        a_cluster_starts_in_a_delegated_scope, limits_are_enforced_and_usage_is_reported, no_cgroup_is_left], machine)
+    return harness.run_steps(
+        "rootless",
+        [a_cluster_starts_in_a_delegated_scope, limits_are_enforced_and_usage_is_reported, no_cgroup_is_left],
+        machine,
+    )

@@ -25,7 +25,11 @@ from harness import busybox_pod, check, wait_for
 SKIFF = os.environ.get("SKIFF", str(harness.ROOT / "build" / "skiff"))
 # Under -icount, an instruction takes a nanosecond of the guest's time however slow the emulation is, so timeouts and CPU limits
 # in the guest behave as on real hardware. The string and vector instructions of newer CPU models are slow to emulate.
-ACCELERATION = ["-accel", "kvm", "-cpu", "host"] if os.environ.get("SKIFF_VM_ACCEL") == "kvm" else ["-icount", "shift=0", "-cpu", "Westmere"]
+ACCELERATION = (
+    ["-accel", "kvm", "-cpu", "host"]
+    if os.environ.get("SKIFF_VM_ACCEL") == "kvm"
+    else ["-icount", "shift=0", "-cpu", "Westmere"]
+)
 INIT = """#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done
 /busybox mkdir -p /host /disk /new /dev
@@ -121,23 +125,49 @@ class Machine:
         self.shell, guest = socket.socketpair()
         with guest:
             self.process = subprocess.Popen(
-                ["qemu-system-x86_64", *ACCELERATION, "-m", "1G", "-nodefaults",
-                 "-display", "none", "-no-reboot", "-rtc", f"base={clock}", "-serial", f"file:{self.home}/console",
-                 "-chardev", f"socket,id=shell,fd={guest.fileno()}", "-serial", "chardev:shell",
-                 "-kernel", vm.KERNEL / "boot" / f"vmlinuz-{self.release}", "-initrd", self.home / "initrd",
-                 "-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off systemd.show_status=0 systemd.unit=multi-user.target " + kernel_flags,
-                 "-drive", f"file={self.home}/disk,format=raw,if=virtio",
-                 "-virtfs", "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"],
-                stdin=subprocess.DEVNULL, pass_fds=[guest.fileno()])
+                [
+                    "qemu-system-x86_64",
+                    *ACCELERATION,
+                    "-m",
+                    "1G",
+                    "-nodefaults",
+                    "-display",
+                    "none",
+                    "-no-reboot",
+                    "-rtc",
+                    f"base={clock}",
+                    "-serial",
+                    f"file:{self.home}/console",
+                    "-chardev",
+                    f"socket,id=shell,fd={guest.fileno()}",
+                    "-serial",
+                    "chardev:shell",
+                    "-kernel",
+                    vm.KERNEL / "boot" / f"vmlinuz-{self.release}",
+                    "-initrd",
+                    self.home / "initrd",
+                    "-append",
+                    "console=ttyS0 loglevel=5 panic=-1 mitigations=off systemd.show_status=0 systemd.unit=multi-user.target "
+                    + kernel_flags,
+                    "-drive",
+                    f"file={self.home}/disk,format=raw,if=virtio",
+                    "-virtfs",
+                    "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap",
+                ],
+                stdin=subprocess.DEVNULL,
+                pass_fds=[guest.fileno()],
+            )
         self.read_result()
 
     def read_result(self, seconds=600):
         text, end = b"", time.monotonic() + seconds
         while not (done := re.search(rb"done (\d+)\r?\n$", text)):
-            check(select.select([self.shell], [], [], max(0, end - time.monotonic()))[0], f"the guest timed out: {text}")
+            check(
+                select.select([self.shell], [], [], max(0, end - time.monotonic()))[0], f"the guest timed out: {text}"
+            )
             text += (more := self.shell.recv(65536))
             check(more, f"the guest stopped: {text}")
-        return int(done[1]), text[:done.start()].decode(errors="replace").replace("\r", "")
+        return int(done[1]), text[: done.start()].decode(errors="replace").replace("\r", "")
 
     def run(self, script, ok=True):
         """Returns the output; with ok=False, None if the script fails."""
@@ -188,7 +218,9 @@ def the_package_is_installed_in_1970():
     machine.boot()
     machine.run("test -e /sys/fs/cgroup/cgroup.controllers")
     machine.until("systemctl is-active systemd-resolved")
-    machine.run(f"date -s @1000; mkdir -p /tmp/dpkg; dpkg --admindir /tmp/dpkg -i {machine.home}/package/skiff_*.deb; systemctl enable --now skiff")
+    machine.run(
+        f"date -s @1000; mkdir -p /tmp/dpkg; dpkg --admindir /tmp/dpkg -i {machine.home}/package/skiff_*.deb; systemctl enable --now skiff"
+    )
     machine.until(READY)
     machine.until(f"mkdir -p /var/lib/skiff/test; skiff image import {machine.home}/box.tar")
     create(POD)
@@ -243,7 +275,13 @@ def a_package_upgrade_keeps_pods():
 def limits_are_set_and_enforced():
     def limited(name, script):
         resources = {"limits": {"cpu": "500m", "memory": "32Mi"}}
-        create(json.dumps(busybox_pod(name, script, restartPolicy="Never", container={"image": "local/box:1", "resources": resources})))
+        create(
+            json.dumps(
+                busybox_pod(
+                    name, script, restartPolicy="Never", container={"image": "local/box:1", "resources": resources}
+                )
+            )
+        )
 
     # The shell survives unless the kernel kills the whole container.
     limited("large", "tail /dev/zero; sleep 9999")
@@ -251,7 +289,9 @@ def limits_are_set_and_enforced():
     machine.until("skiff kubectl get pod large | grep OOMKilled")
     machine.until("skiff kubectl exec idle -- true")
     machine.run("systemctl daemon-reexec")  # systemd must leave the pods' cgroups alone
-    seen = machine.run("skiff kubectl exec idle -- sh -c 'cd /sys/fs/cgroup; cat cpu.max cpu.weight memory.max /proc/1/oom_score_adj'")
+    seen = machine.run(
+        "skiff kubectl exec idle -- sh -c 'cd /sys/fs/cgroup; cat cpu.max cpu.weight memory.max /proc/1/oom_score_adj'"
+    )
     check(seen == "50000 100000\n20\n33554432\n-997\n", seen)
     machine.until("skiff kubectl top pod idle | grep Mi")
     machine.run("skiff kubectl delete pod large idle --now")
@@ -286,14 +326,18 @@ def a_power_cut_after_skiff_install():
     machine.cut_power()
     machine.boot()
     machine.until("skiff kubectl get configmap acknowledged")
-    machine.run("skiff kubectl get nodes -l from=environment -o name | grep box; systemctl cat skiff | grep /usr/local/bin/skiff")
+    machine.run(
+        "skiff kubectl get nodes -l from=environment -o name | grep box; systemctl cat skiff | grep /usr/local/bin/skiff"
+    )
     the_pod_runs()
 
 
 def prepare_upgrade():
     """Makes /tmp/old a copy of the installed binary, and /tmp/new one that differs from it."""
-    machine.run(f"""test -e {INSTALLED} || {binary()} install
-        cp {INSTALLED} /tmp/old; cp /tmp/old /tmp/new; echo >> /tmp/new; sync""")
+    machine.run(
+        f"""test -e {INSTALLED} || {binary()} install
+        cp {INSTALLED} /tmp/old; cp /tmp/old /tmp/new; echo >> /tmp/new; sync"""
+    )
 
 
 def an_upgrade_keeps_pods():
@@ -306,20 +350,24 @@ def a_failed_upgrade_is_rolled_back():
     prepare_upgrade()
     with pod_events(""):
         # The service fails for as long as the binary differs from the installed one.
-        machine.run(f"""mkdir /etc/systemd/system/skiff.service.d
+        machine.run(
+            f"""mkdir /etc/systemd/system/skiff.service.d
             printf '[Service]\\nExecStartPre=test {INSTALLED} -ef {INSTALLED}.previous\\n' > /etc/systemd/system/skiff.service.d/fail.conf
             /tmp/new install 2>&1 | tee /dev/stderr | grep 'rolled back to the previous version'
-            rm -r /etc/systemd/system/skiff.service.d; systemctl daemon-reload; cmp /tmp/old {INSTALLED}""")
+            rm -r /etc/systemd/system/skiff.service.d; systemctl daemon-reload; cmp /tmp/old {INSTALLED}"""
+        )
 
 
 def cut_power_when(condition, command):
     """Runs `command` and cuts the power as soon as the bash test `condition` holds.
 
     A real-time process polls, and then stops skiff, so the moment does not depend on how fast the host reacts."""
-    machine.run(f"""sync; {command} >/dev/null 2>&1 &
+    machine.run(
+        f"""sync; {command} >/dev/null 2>&1 &
         chrt -f 1 bash -c 'exec 3<> <(:)
             until [[ {condition} ]]; do kill -0 $0 || exit 1; read -t 0.001 -u 3; done
-            kill -STOP $0 $(< /sys/fs/cgroup/system.slice/skiff.service/cgroup.procs) || true' $!""")
+            kill -STOP $0 $(< /sys/fs/cgroup/system.slice/skiff.service/cgroup.procs) || true' $!"""
+    )
     machine.cut_power()
 
 
@@ -352,7 +400,9 @@ def pods_run_without_the_memory_controller_and_status_says_so():
 
 def power_cuts_during_skiff_install_and_the_first_start():
     machine.run("dpkg --admindir /tmp/dpkg -r skiff")
-    machine.run(f"{binary()} uninstall --yes; rm -rf /var/lib/skiff/test /etc/skiff.yaml; test -z \"$(ls -A /var/lib/skiff)\"")
+    machine.run(
+        f'{binary()} uninstall --yes; rm -rf /var/lib/skiff/test /etc/skiff.yaml; test -z "$(ls -A /var/lib/skiff)"'
+    )
     cut_power_when(f"-e {INSTALLED}", f"{binary()} install")
     machine.boot()
     machine.run(f"test ! -e {INSTALLED} || cmp {binary()} {INSTALLED}")
@@ -364,11 +414,22 @@ def power_cuts_during_skiff_install_and_the_first_start():
     the_pod_runs()
 
 
-STEPS = [the_package_is_installed_in_1970, certificates_and_cron_jobs_follow_clock_steps, systemd_keeps_restarting,
-         a_package_upgrade_keeps_pods, limits_are_set_and_enforced, a_reboot_is_graceful, a_shutdown_is_graceful_and_the_clock_may_be_lost,
-         a_power_cut_after_skiff_install, an_upgrade_keeps_pods, a_failed_upgrade_is_rolled_back,
-         a_power_cut_while_an_upgrade_saves_the_state, a_power_cut_before_the_new_version_has_started,
-         pods_run_without_the_memory_controller_and_status_says_so, power_cuts_during_skiff_install_and_the_first_start]
+STEPS = [
+    the_package_is_installed_in_1970,
+    certificates_and_cron_jobs_follow_clock_steps,
+    systemd_keeps_restarting,
+    a_package_upgrade_keeps_pods,
+    limits_are_set_and_enforced,
+    a_reboot_is_graceful,
+    a_shutdown_is_graceful_and_the_clock_may_be_lost,
+    a_power_cut_after_skiff_install,
+    an_upgrade_keeps_pods,
+    a_failed_upgrade_is_rolled_back,
+    a_power_cut_while_an_upgrade_saves_the_state,
+    a_power_cut_before_the_new_version_has_started,
+    pods_run_without_the_memory_controller_and_status_says_so,
+    power_cuts_during_skiff_install_and_the_first_start,
+]
 
 
 def main(names):
@@ -377,4 +438,6 @@ def main(names):
     if not set(names) <= set(known):
         return "the steps are:\n  " + "\n  ".join(known)
     machine = Machine()
-    return harness.run_steps("systemd", STEPS[:1] + [step for step in STEPS[1:] if not names or step.__name__ in names], machine)
+    return harness.run_steps(
+        "systemd", STEPS[:1] + [step for step in STEPS[1:] if not names or step.__name__ in names], machine
+    )

@@ -26,20 +26,45 @@ def node_subject(name):
 
 def signing_request(key, subject, names=""):
     """Returns the PEM request. Creates the file `key` if it is missing. `names` is like "DNS:a,IP:10.0.0.1"."""
-    return openssl("req", "-new", "-subj", subject, *(["-key", key] if key.exists() else [*NEW_KEY, "-keyout", key]),
-                   *(["-addext", "subjectAltName=" + names] if names else []))
+    return openssl(
+        "req",
+        "-new",
+        "-subj",
+        subject,
+        *(["-key", key] if key.exists() else [*NEW_KEY, "-keyout", key]),
+        *(["-addext", "subjectAltName=" + names] if names else []),
+    )
 
 
 def csr_object(pem, signer):
     usages = ["digital signature", "server auth" if signer == NODE_SERVING else "client auth"]
-    return {"metadata": {"generateName": "test-"},
-            "spec": {"request": base64.b64encode(pem.encode()).decode(), "signerName": signer, "usages": usages}}
+    return {
+        "metadata": {"generateName": "test-"},
+        "spec": {"request": base64.b64encode(pem.encode()).decode(), "signerName": signer, "usages": usages},
+    }
 
 
 def issue(ca, stem, subject):
     """Writes STEM.key and STEM.crt, a client certificate signed by CA.crt and CA.key."""
-    openssl("req", "-x509", *NEW_KEY, "-keyout", f"{stem}.key", "-out", f"{stem}.crt", "-subj", subject, "-CA", f"{ca}.crt",
-            "-CAkey", f"{ca}.key", "-addext", "basicConstraints=CA:FALSE", "-addext", "extendedKeyUsage=clientAuth")
+    openssl(
+        "req",
+        "-x509",
+        *NEW_KEY,
+        "-keyout",
+        f"{stem}.key",
+        "-out",
+        f"{stem}.crt",
+        "-subj",
+        subject,
+        "-CA",
+        f"{ca}.crt",
+        "-CAkey",
+        f"{ca}.key",
+        "-addext",
+        "basicConstraints=CA:FALSE",
+        "-addext",
+        "extendedKeyUsage=clientAuth",
+    )
     return stem
 
 

@@ -15,11 +15,25 @@ if not (PLUGINS / "ptp").exists():
 harness.fetch_kubectl()
 harness.enter_namespace()
 
-for words in ("link add uplink type bridge", "addr add 10.77.0.1/24 dev uplink", "link set uplink up", "route add default dev uplink"):
+for words in (
+    "link add uplink type bridge",
+    "addr add 10.77.0.1/24 dev uplink",
+    "link set uplink up",
+    "route add default dev uplink",
+):
     subprocess.run(["ip", *words.split()], check=True)
 cluster = harness.Cluster()
 home = cluster.data / "plugins"
-cluster.flags = ["--pod-network", "cni", "--node-ip", "10.77.0.1", "--cni-conf-dir", f"{home}/net.d", "--cni-bin-dir", f"{home},{PLUGINS}"]
+cluster.flags = [
+    "--pod-network",
+    "cni",
+    "--node-ip",
+    "10.77.0.1",
+    "--cni-conf-dir",
+    f"{home}/net.d",
+    "--cni-bin-dir",
+    f"{home},{PLUGINS}",
+]
 
 WITNESS = f"""#!/bin/sh
 told=$(cat)
@@ -27,9 +41,22 @@ echo "$CNI_COMMAND $CNI_ARGS $told" >>{home}/calls
 if [ -e {home}/refuse-$CNI_COMMAND ]; then echo '{{"code": 11, "msg": "the agent is away"}}'; exit 1; fi
 [ $CNI_COMMAND = DEL ] || echo "$told" | jq .prevResult
 """
-CHAIN = {"cniVersion": "1.0.0", "name": "theirs", "plugins": [
-    {"type": "ptp", "ipam": {"type": "host-local", "subnet": "10.42.200.0/24", "routes": [{"dst": "0.0.0.0/0"}], "dataDir": str(home)}},
-    {"type": "witness", "capabilities": {"bandwidth": True, "portMappings": True}}]}
+CHAIN = {
+    "cniVersion": "1.0.0",
+    "name": "theirs",
+    "plugins": [
+        {
+            "type": "ptp",
+            "ipam": {
+                "type": "host-local",
+                "subnet": "10.42.200.0/24",
+                "routes": [{"dst": "0.0.0.0/0"}],
+                "dataDir": str(home),
+            },
+        },
+        {"type": "witness", "capabilities": {"bandwidth": True, "portMappings": True}},
+    ],
+}
 
 
 def leases():
@@ -73,7 +100,11 @@ def pods_find_services_by_name():
     ready("web")
     ready("client")
     check(addresses() == leases() and len(leases()) == 2, f"{addresses()} {leases()}")
-    wait_for("an answer", lambda: "web" in cluster.kubectl("exec", "client", "--", "/skiff", "demo", "get", "http://web:8080/", ok=False).stdout)
+    wait_for(
+        "an answer",
+        lambda: "web"
+        in cluster.kubectl("exec", "client", "--", "/skiff", "demo", "get", "http://web:8080/", ok=False).stdout,
+    )
     told = next(line for line in calls("ADD") if "K8S_POD_NAME=client;" in line)
     check('"egressRate":10000000' in told, told)
     check(not pathlib.Path("/sys/class/net/skiff0").exists(), "skiff has made its own bridge")
@@ -81,10 +112,16 @@ def pods_find_services_by_name():
 
 def network_policies_get_a_warning():
     def warned():
-        policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "deny"}, "spec": {"podSelector": {}}}
+        policy = {
+            "apiVersion": "networking.k8s.io/v1",
+            "kind": "NetworkPolicy",
+            "metadata": {"name": "deny"},
+            "spec": {"podSelector": {}},
+        }
         said = cluster.kubectl("create", "-f", "-", stdin=json.dumps(policy)).stderr
         cluster.kubectl("delete", "networkpolicy", "deny")
         return "Warning: " + text in said
+
     text = "skiff does not enforce NetworkPolicies"
     check(warned(), "no API warning")
     check(harness.text_of(cluster.log_file).count(text) == 1, "no warning in the log")
@@ -107,7 +144,10 @@ def a_restart_calls_no_plugin():
 def a_failure_is_reported_and_leaks_no_address():
     (home / "refuse-ADD").touch()
     run("unlucky")
-    wait_for("an event", lambda: 'plugin type="witness" failed (add): the agent is away' in cluster.kubectl("get", "events").stdout)
+    wait_for(
+        "an event",
+        lambda: 'plugin type="witness" failed (add): the agent is away' in cluster.kubectl("get", "events").stdout,
+    )
     (home / "refuse-ADD").unlink()
     ready("unlucky")
     check(addresses() == leases(), f"{addresses()} {leases()}")
@@ -131,6 +171,13 @@ def teardown_uses_the_original_plugin_chain():
     wait_for("no leases", lambda: not leases() and not any((cluster.data / "cni").iterdir()))
 
 
-STEPS = [the_node_waits_for_a_plugin, pods_find_services_by_name, network_policies_get_a_warning, a_restart_calls_no_plugin,
-         a_failure_is_reported_and_leaks_no_address, a_reboot_leaks_no_address, teardown_uses_the_original_plugin_chain]
+STEPS = [
+    the_node_waits_for_a_plugin,
+    pods_find_services_by_name,
+    network_policies_get_a_warning,
+    a_restart_calls_no_plugin,
+    a_failure_is_reported_and_leaks_no_address,
+    a_reboot_leaks_no_address,
+    teardown_uses_the_original_plugin_chain,
+]
 raise SystemExit(harness.run_steps("cni", STEPS, cluster))

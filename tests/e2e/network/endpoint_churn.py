@@ -47,14 +47,29 @@ def connect_until(done, listener, frontends, results):
 
 
 def no_connection_fails():
-    sh(f"ip link add uplink type veth && ip addr add {NODE}/24 dev uplink && ip link set uplink up && ip route add default dev uplink")
+    sh(
+        f"ip link add uplink type veth && ip addr add {NODE}/24 dev uplink && ip link set uplink up && ip route add default dev uplink"
+    )
     for address in ADDRESSES:
         sh(f"ip addr add {address}/32 dev lo")
     cluster.start()
-    service = cluster.expect(201, "POST", "/api/v1/namespaces/default/services", {
-        "metadata": {"name": "web"}, "spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": NODE_PORT}]}})
-    cluster.expect(201, "POST", SLICE, {"metadata": {"name": "web", "labels": {"kubernetes.io/service-name": "web"}},
-                                        "addressType": "IPv4", "ports": [{"port": PORT}], "endpoints": endpoints(3)})
+    service = cluster.expect(
+        201,
+        "POST",
+        "/api/v1/namespaces/default/services",
+        {"metadata": {"name": "web"}, "spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": NODE_PORT}]}},
+    )
+    cluster.expect(
+        201,
+        "POST",
+        SLICE,
+        {
+            "metadata": {"name": "web", "labels": {"kubernetes.io/service-name": "web"}},
+            "addressType": "IPv4",
+            "ports": [{"port": PORT}],
+            "endpoints": endpoints(3),
+        },
+    )
     listener = socket.create_server(("", PORT))
     frontends = [(service["spec"]["clusterIP"], 80), (NODE, NODE_PORT)]
     wait_for("the Service", lambda: "198.51.100.13" in sh("nft list ruleset"))
@@ -63,8 +78,12 @@ def no_connection_fails():
     client.start()
     api = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=30, context=cluster.tls)
     for change in range(CHANGES):
-        api.request("PATCH", SLICE + "/web", json.dumps({"endpoints": endpoints(4 - change % 2)}),
-                    {"Authorization": "Bearer admin", "Content-Type": "application/merge-patch+json"})
+        api.request(
+            "PATCH",
+            SLICE + "/web",
+            json.dumps({"endpoints": endpoints(4 - change % 2)}),
+            {"Authorization": "Bearer admin", "Content-Type": "application/merge-patch+json"},
+        )
         response = api.getresponse()
         check(response.read() and response.status == 200, f"status {response.status}")
         time.sleep(0.01)  # or the proxy would merge the changes

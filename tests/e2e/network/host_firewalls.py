@@ -20,8 +20,13 @@ pods = node.pods
 
 def works():
     client = pods["client"]
-    return (client.resolves() and client.get("10.43.9.1", 80) and client.get(pods["web"].ip) and client.get(EXTERNAL)
-            and node.external.get(NODE, 30080))
+    return (
+        client.resolves()
+        and client.get("10.43.9.1", 80)
+        and client.get(pods["web"].ip)
+        and client.get(EXTERNAL)
+        and node.external.get(NODE, 30080)
+    )
 
 
 def reaches_an_external_endpoint():
@@ -51,12 +56,29 @@ def follow_advice(program):
 
 def start():
     node.start()
-    node.apply(service("web", "web", [{"port": 80, "nodePort": 30080}], type="NodePort", clusterIP="10.43.9.1", sessionAffinity="ClientIP"))
+    node.apply(
+        service(
+            "web",
+            "web",
+            [{"port": 80, "nodePort": 30080}],
+            type="NodePort",
+            clusterIP="10.43.9.1",
+            sessionAffinity="ClientIP",
+        )
+    )
     node.run_pods(client="client", web="web")
     wait_for("pod traffic", works)
-    node.apply(service("far", "", [{"port": 80, "nodePort": 30081}], type="NodePort", selector=None), {
-        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "far", "labels": {"kubernetes.io/service-name": "far"}},
-        "addressType": "IPv4", "endpoints": [{"addresses": [EXTERNAL]}], "ports": [{"name": "", "port": PORT}]})
+    node.apply(
+        service("far", "", [{"port": 80, "nodePort": 30081}], type="NodePort", selector=None),
+        {
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "metadata": {"name": "far", "labels": {"kubernetes.io/service-name": "far"}},
+            "addressType": "IPv4",
+            "endpoints": [{"addresses": [EXTERNAL]}],
+            "ports": [{"name": "", "port": PORT}],
+        },
+    )
     wait_for("an endpoint outside the pod CIDR", reaches_an_external_endpoint)
 
 
@@ -73,30 +95,50 @@ def forward_policy():
 
 
 def iptables_rules():
-    sh("iptables -A INPUT -i lo -j ACCEPT && iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT"
-       " && iptables -A INPUT -p tcp -m multiport --dports 22,6443 -j ACCEPT && iptables -A INPUT -j REJECT && iptables -A FORWARD -j REJECT")
+    sh(
+        "iptables -A INPUT -i lo -j ACCEPT && iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT"
+        " && iptables -A INPUT -p tcp -m multiport --dports 22,6443 -j ACCEPT && iptables -A INPUT -j REJECT && iptables -A FORWARD -j REJECT"
+    )
     follow_advice("iptables")
     sh("nft delete table ip filter")
 
 
 def nftables_rules():
-    sh("""nft 'table inet host { chain in { type filter hook input priority 0; policy drop; iif lo accept
-        ct state vmap { established : accept, invalid : drop }; ip saddr { 10.0.0.0/8, 192.168.0.0/16 } tcp dport { 22, 6443 } accept; }; }'""")
+    sh(
+        """nft 'table inet host { chain in { type filter hook input priority 0; policy drop; iif lo accept
+        ct state vmap { established : accept, invalid : drop }; ip saddr { 10.0.0.0/8, 192.168.0.0/16 } tcp dport { 22, 6443 } accept; }; }'"""
+    )
     wait_for("only DNS is reported", lambda: "to DNS (" in skiff("check"))
     follow_advice("nft")
     sh("nft delete table inet host")
 
 
 def ufw():
-    sh("cp /usr/share/ufw/ufw.conf /usr/share/ufw/iptables/*.rules /etc/ufw")  # as its package does when it is installed
-    sh("sed -i 's/^IPT_SYSCTL=.*/IPT_SYSCTL=/; s/^IPT_MODULES=.*/IPT_MODULES=/; s/^IPV6=.*/IPV6=no/' /etc/default/ufw && ufw --force enable")
+    sh(
+        "cp /usr/share/ufw/ufw.conf /usr/share/ufw/iptables/*.rules /etc/ufw"
+    )  # as its package does when it is installed
+    sh(
+        "sed -i 's/^IPT_SYSCTL=.*/IPT_SYSCTL=/; s/^IPT_MODULES=.*/IPT_MODULES=/; s/^IPV6=.*/IPV6=no/' /etc/default/ufw && ufw --force enable"
+    )
     follow_advice("ufw")
-    node.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "far"}, "spec": {"podCIDR": "10.52.7.0/24", "unschedulable": True},
-                "status": {"addresses": [{"type": "InternalIP", "address": "203.0.113.7"}]}})
+    node.apply(
+        {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": "far"},
+            "spec": {"podCIDR": "10.52.7.0/24", "unschedulable": True},
+            "status": {"addresses": [{"type": "InternalIP", "address": "203.0.113.7"}]},
+        }
+    )
     command = wait_for("advice for a node behind a router", lambda: advice("status"), 60, 0.5)
     check(command == "ufw prepend allow from 203.0.113.7/32", command)
     sh("ufw allow in on uplink to any port 8472 proto udp")
-    wait_for("advice for the other ports", lambda: "VXLAN" not in (text := skiff("status")) and "other nodes to TCP port 6443, TCP port 10250 (" in text, 60, 0.5)
+    wait_for(
+        "advice for the other ports",
+        lambda: "VXLAN" not in (text := skiff("status")) and "other nodes to TCP port 6443, TCP port 10250 (" in text,
+        60,
+        0.5,
+    )
     check(advice("status") == command, skiff("status"))
     sh("ufw prepend allow 6443/tcp && ufw prepend allow 10250/tcp")
     wait_for("the warning is gone", lambda: not advice("status"), 60, 0.5)
@@ -122,4 +164,6 @@ def firewalld():
             daemon.wait()
 
 
-sys.exit(harness.run_steps("host_firewalls", [start, forward_policy, iptables_rules, nftables_rules, ufw, firewalld], node))
+sys.exit(
+    harness.run_steps("host_firewalls", [start, forward_policy, iptables_rules, nftables_rules, ufw, firewalld], node)
+)

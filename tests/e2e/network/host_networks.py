@@ -25,8 +25,10 @@ class Dnsmasq:
 
     def start(self, space=node.host, address=NODE):
         with space.entered():
-            self.process = subprocess.Popen(["dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", f"--address=/#/{HOST_ANSWER}"],
-                                            stderr=subprocess.DEVNULL)
+            self.process = subprocess.Popen(
+                ["dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", f"--address=/#/{HOST_ANSWER}"],
+                stderr=subprocess.DEVNULL,
+            )
         wait_for("dnsmasq", lambda: answers(node.host, address) == {HOST_ANSWER})
 
     def remove(self):
@@ -85,20 +87,32 @@ def the_node_ip_is_not_that_of_dockers_bridge():
 
 def cluster_dns_works_beside_dnsmasq():
     node.run_pods(open="open", allowed="allowed", denied="denied")
-    node.apply(policy("allowed", "allowed", policyTypes=["Egress"], egress=[{"ports": [{"port": 53, "protocol": p} for p in ("UDP", "TCP")]}]),
-               policy("denied", "denied", policyTypes=["Egress"]))
+    node.apply(
+        policy(
+            "allowed",
+            "allowed",
+            policyTypes=["Egress"],
+            egress=[{"ports": [{"port": 53, "protocol": p} for p in ("UDP", "TCP")]}],
+        ),
+        policy("denied", "denied", policyTypes=["Egress"]),
+    )
     wait_for("the policy", lambda: answers(node.pods["denied"], "10.43.0.10") == {None})
     for space in (node.pods["open"], node.pods["allowed"], node.host):
         wait_for("cluster DNS", lambda: cluster_dns_works(space))
     check(answers(node.external, NODE) == {HOST_ANSWER}, "dnsmasq no longer answers")
-    check("udp dport set 753" in sh("nft list ruleset") and "externally" not in node.log_text(), "the rules are unreadable or unstable")
+    check(
+        "udp dport set 753" in sh("nft list ruleset") and "externally" not in node.log_text(),
+        "the rules are unreadable or unstable",
+    )
     sh("nft flush ruleset")
     wait_for("cluster DNS after a flush", lambda: cluster_dns_works(node.pods["open"]))
 
 
 def resolves_outside_names():
     with node.pods["open"].socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
-        reply = exchange(client, ("10.43.0.10", 53), QUESTION[:12] + b"\x08" + os.urandom(4).hex().encode() + b"\4test\0\0\1\0\1")
+        reply = exchange(
+            client, ("10.43.0.10", 53), QUESTION[:12] + b"\x08" + os.urandom(4).hex().encode() + b"\4test\0\0\1\0\1"
+        )
     return reply and reply.endswith(socket.inet_aton(HOST_ANSWER))
 
 
@@ -115,16 +129,30 @@ def a_link_local_nameserver():
 
 
 def pods_get_only_nameservers_that_they_can_reach():
-    for name, servers, host_network, expected in (("stub", "127.0.0.1 fe80::53%uplink", False, "10.43.0.10 fd00:43::a"),
-                                                  ("mixed", "::1 192.0.2.53", False, "192.0.2.53"), ("host", "127.0.0.1", True, "127.0.0.1")):
+    for name, servers, host_network, expected in (
+        ("stub", "127.0.0.1 fe80::53%uplink", False, "10.43.0.10 fd00:43::a"),
+        ("mixed", "::1 192.0.2.53", False, "192.0.2.53"),
+        ("host", "127.0.0.1", True, "127.0.0.1"),
+    ):
         RESOLV_CONF.write_text("".join(f"nameserver {server}\n" for server in servers.split()))
-        node.apply(harness.busybox_pod(name, "cat /etc/resolv.conf", {"image": IMAGE}, dnsPolicy="Default", hostNetwork=host_network, restartPolicy="Never"))
+        node.apply(
+            harness.busybox_pod(
+                name,
+                "cat /etc/resolv.conf",
+                {"image": IMAGE},
+                dnsPolicy="Default",
+                hostNetwork=host_network,
+                restartPolicy="Never",
+            )
+        )
         text = wait_for("the log", lambda: node.kubectl("logs", name, ok=False).stdout, 60)
         check(text.replace("nameserver", "").split() == expected.split(), text)
 
 
 def links_still_accept_router_advertisements():
-    values = sh("sysctl -n net.ipv6.conf.later.accept_ra net.ipv6.conf.managed.accept_ra net.ipv6.conf.skiff0.accept_ra").split()
+    values = sh(
+        "sysctl -n net.ipv6.conf.later.accept_ra net.ipv6.conf.managed.accept_ra net.ipv6.conf.skiff0.accept_ra"
+    ).split()
     check(values == ["2", "0", "0"], str(values))
 
 
@@ -150,8 +178,21 @@ def status_names_an_overlap():
     wait_for("the warning", lambda: "10.42.200.1/24 on docker0" in status(), 60, 0.5)
 
 
-sys.exit(harness.run_steps("host_networks", [
-    a_new_cluster_refuses_the_network_of_the_host, the_node_ip_is_not_that_of_dockers_bridge, cluster_dns_works_beside_dnsmasq,
-    an_empty_resolv_conf_means_the_host_itself, a_link_local_nameserver, pods_get_only_nameservers_that_they_can_reach,
-    links_still_accept_router_advertisements, dnsmasq_starts_after_skiff, status_names_a_vpn_that_takes_pod_traffic,
-    status_names_an_overlap], Testbeds([dnsmasq, node])))
+sys.exit(
+    harness.run_steps(
+        "host_networks",
+        [
+            a_new_cluster_refuses_the_network_of_the_host,
+            the_node_ip_is_not_that_of_dockers_bridge,
+            cluster_dns_works_beside_dnsmasq,
+            an_empty_resolv_conf_means_the_host_itself,
+            a_link_local_nameserver,
+            pods_get_only_nameservers_that_they_can_reach,
+            links_still_accept_router_advertisements,
+            dnsmasq_starts_after_skiff,
+            status_names_a_vpn_that_takes_pod_traffic,
+            status_names_an_overlap,
+        ],
+        Testbeds([dnsmasq, node]),
+    )
+)

@@ -117,10 +117,37 @@ def main():
     files = pathlib.Path(tempfile.mkdtemp(prefix="skiff-ingress-"))
 
     def certificate(name):
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", f"/CN={name}",
-                        "-keyout", str(files / "key"), "-out", str(files / "crt")], check=True, capture_output=True)
-        made = cluster.kubectl("create", "secret", "tls", "shop-tls", f"--cert={files}/crt", f"--key={files}/key",
-                               "--dry-run=client", "-o", "yaml").stdout
+        subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "rsa:2048",
+                "-nodes",
+                "-days",
+                "2",
+                "-subj",
+                f"/CN={name}",
+                "-keyout",
+                str(files / "key"),
+                "-out",
+                str(files / "crt"),
+            ],
+            check=True,
+            capture_output=True,
+        )
+        made = cluster.kubectl(
+            "create",
+            "secret",
+            "tls",
+            "shop-tls",
+            f"--cert={files}/crt",
+            f"--key={files}/key",
+            "--dry-run=client",
+            "-o",
+            "yaml",
+        ).stdout
         cluster.kubectl("apply", "-f", "-", stdin=made)
 
     def a_newcomer_makes_an_ingress():
@@ -135,6 +162,7 @@ def main():
         def shown():
             words = cluster.kubectl("get", "ingress", "web", "--no-headers").stdout.split()
             return len(words) == 6 and words[:3] == ["web", "skiff", "web.example"] and words[4] == "80"
+
         wait_for("kubectl shows class, host and address", shown)
 
     def certificates_come_and_change():
@@ -158,8 +186,9 @@ def main():
             traffic.leave()
 
     def the_proxy_has_few_rights():
-        pids = subprocess.run(["pgrep", "-P", str(cluster.process.pid), "-f", "ingress-proxy"],
-                              capture_output=True, text=True).stdout.split()
+        pids = subprocess.run(
+            ["pgrep", "-P", str(cluster.process.pid), "-f", "ingress-proxy"], capture_output=True, text=True
+        ).stdout.split()
         check(len(pids) == 1, f"one proxy, not {pids}")
         for thread in pathlib.Path(f"/proc/{pids[0]}/task").iterdir():
             fields = dict(line.split(":\t", 1) for line in open(thread / "status") if ":\t" in line)
@@ -182,6 +211,7 @@ def main():
                 return 0, None
             finally:
                 connection.close()
+
         wait_for("the route answers", lambda: code("a.gate.example")[0] == 200)
         check(code("b.gate.example")[0] == 404, "no route has the host")
         check(code("a.gate.example", "/old/x") == (301, "http://a.gate.example:8088/new/x"), "sent elsewhere")
@@ -191,15 +221,28 @@ def main():
         def reasons():
             parents = cluster.json("get", "httproute", "web").get("status", {}).get("parents", [])
             return {c["type"]: c["reason"] for p in parents for c in p["conditions"]}
+
         wait_for("its status says so", lambda: reasons() == {"Accepted": "Accepted", "ResolvedRefs": "BackendNotFound"})
 
     def its_log_tells_who_came():
         log = cluster.data / "logs" / "ingress.log"
-        wait_for("a line", lambda: '"GET / HTTP/1.1" 200' in log.read_text() and "ingress/default/shop" in log.read_text())
+        wait_for(
+            "a line", lambda: '"GET / HTTP/1.1" 200' in log.read_text() and "ingress/default/shop" in log.read_text()
+        )
 
     try:
-        return run_steps("ingress", [a_newcomer_makes_an_ingress, certificates_come_and_change, no_request_is_lost,
-                                     the_proxy_has_few_rights, a_gateway_has_routes, its_log_tells_who_came], cluster)
+        return run_steps(
+            "ingress",
+            [
+                a_newcomer_makes_an_ingress,
+                certificates_come_and_change,
+                no_request_is_lost,
+                the_proxy_has_few_rights,
+                a_gateway_has_routes,
+                its_log_tells_who_came,
+            ],
+            cluster,
+        )
     finally:
         shutil.rmtree(files, ignore_errors=True)
 

@@ -50,11 +50,17 @@ def pour(*_):
 
 def serve(address):
     unary = grpc.unary_unary_rpc_method_handler
-    methods = {"Echo": unary(echo), "Hang": unary(hang), "Who": unary(lambda *_: address.encode()),
-               "Fail": unary(lambda _, context: context.abort(grpc.StatusCode.NOT_FOUND, "no such boat")),
-               "Pour": grpc.unary_stream_rpc_method_handler(pour),
-               "Talk": grpc.stream_stream_rpc_method_handler(lambda words, _: (word.upper() for word in words))}
-    servers[address] = grpc.server(concurrent.futures.ThreadPoolExecutor(8), [grpc.method_handlers_generic_handler("test", methods)])
+    methods = {
+        "Echo": unary(echo),
+        "Hang": unary(hang),
+        "Who": unary(lambda *_: address.encode()),
+        "Fail": unary(lambda _, context: context.abort(grpc.StatusCode.NOT_FOUND, "no such boat")),
+        "Pour": grpc.unary_stream_rpc_method_handler(pour),
+        "Talk": grpc.stream_stream_rpc_method_handler(lambda words, _: (word.upper() for word in words)),
+    }
+    servers[address] = grpc.server(
+        concurrent.futures.ThreadPoolExecutor(8), [grpc.method_handlers_generic_handler("test", methods)]
+    )
     servers[address].add_insecure_port(f"{address}:9000")
     identity = [((cluster.data / "key").read_bytes(), (cluster.data / "crt").read_bytes())]
     servers[address].add_secure_port(f"{address}:9443", grpc.ssl_server_credentials(identity))
@@ -66,20 +72,49 @@ def start():
         subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
     cluster.start()
     key, certificate = cluster.data / "key", cluster.data / "crt"
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=rpc.example", "-keyout", key, "-out", certificate],
-                   check=True, capture_output=True)
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "rsa:2048",
+            "-nodes",
+            "-subj",
+            "/CN=rpc.example",
+            "-keyout",
+            key,
+            "-out",
+            certificate,
+        ],
+        check=True,
+        capture_output=True,
+    )
     cluster.kubectl("create", "secret", "tls", "rpc", f"--cert={certificate}", f"--key={key}")
-    for document in ({"apiVersion": "v1", "kind": "Service", "spec": {"ports": [{"port": 9000}]}},
-                     {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4", "ports": [{"port": 9000}],
-                      "endpoints": [{"addresses": [address]} for address in ADDRESSES]}):
+    for document in (
+        {"apiVersion": "v1", "kind": "Service", "spec": {"ports": [{"port": 9000}]}},
+        {
+            "apiVersion": "discovery.k8s.io/v1",
+            "kind": "EndpointSlice",
+            "addressType": "IPv4",
+            "ports": [{"port": 9000}],
+            "endpoints": [{"addresses": [address]} for address in ADDRESSES],
+        },
+    ):
         document["metadata"] = {"name": "rpc", "labels": {"kubernetes.io/service-name": "rpc"}}
         cluster.kubectl("create", "-f", "-", stdin=json.dumps(document))
     cluster.kubectl("create", "ingress", "rpc", "--rule=rpc.example/*=rpc:9000,tls=rpc")
     for address in ADDRESSES:
         serve(address)
-    options = [("grpc.default_authority", "rpc.example"), ("grpc.ssl_target_name_override", "rpc.example"), ("grpc.enable_http_proxy", 0)]
+    options = [
+        ("grpc.default_authority", "rpc.example"),
+        ("grpc.ssl_target_name_override", "rpc.example"),
+        ("grpc.enable_http_proxy", 0),
+    ]
     channels.append(grpc.insecure_channel("127.0.0.1:80", options))
-    channels.append(grpc.secure_channel("127.0.0.1:443", grpc.ssl_channel_credentials(certificate.read_bytes()), options))
+    channels.append(
+        grpc.secure_channel("127.0.0.1:443", grpc.ssl_channel_credentials(certificate.read_bytes()), options)
+    )
     for channel in channels:
         wait_for("an answer", lambda: not channel.unary_unary("/test/Who").future(b"", timeout=5).exception())
 
@@ -124,13 +159,17 @@ def a_call_is_cancelled():
 
 def call(authority, method, port=80, **metadata):
     """Returns the response, or the status code of a failure."""
-    with grpc.insecure_channel(f"127.0.0.1:{port}", [("grpc.default_authority", authority), ("grpc.enable_http_proxy", 0)]) as channel:
+    with grpc.insecure_channel(
+        f"127.0.0.1:{port}", [("grpc.default_authority", authority), ("grpc.enable_http_proxy", 0)]
+    ) as channel:
         result = channel.unary_unary(method).future(b"echo", metadata=list(metadata.items()), timeout=30)
         return result.code() if result.exception() else result.result().decode()
 
 
 def backends_with_tls():
-    cluster.apply(*service("secure", ADDRESSES[:1], 9443), ingress("grpcs", {"backend-protocol": "GRPCS"}, backend="secure"))
+    cluster.apply(
+        *service("secure", ADDRESSES[:1], 9443), ingress("grpcs", {"backend-protocol": "GRPCS"}, backend="secure")
+    )
     wait_for("a call over TLS", lambda: call("grpcs", "/test/Echo") == "echo")
     check(call("grpcs", "/test/Fail") == grpc.StatusCode.NOT_FOUND, "the status is lost")
 
@@ -145,25 +184,64 @@ def grpc_routes():
 
     version, who = "gateway.networking.k8s.io/v1", {"service": "test", "method": "Who"}
     wait_for("the GatewayClass", lambda: cluster.kubectl("get", "gatewayclass", "skiff", ok=False).returncode == 0)
-    routes = {"exact": [rule("first", method={"service": "test"}), rule("absent", method={"method": "Who"}),
-                        rule("second", method=who, headers=[{"name": "version", "value": "2"}]), rule("alias", method={**who, "method": "Fail"})],
-              "regex": [rule("second", method={"type": "RegularExpression", "service": "^te.t$", "method": "W.o|Other"}), rule("first", method={"method": "Echo"})]}
-    cluster.apply(*service("first", ADDRESSES[:1], 9000), *service("second", ADDRESSES[1:], 9000),
-                  resource("v1", "Service", "alias", spec={"type": "ExternalName", "externalName": "rpc.default.svc"}),
-                  resource(version, "Gateway", "rpc", spec={"gatewayClassName": "skiff", "listeners": [
-                      {"name": "any", "port": 8080, "protocol": "HTTP"},
-                      {"name": "http", "port": 8081, "protocol": "HTTP", "allowedRoutes": {"kinds": [{"kind": "HTTPRoute"}]}}]}),
-                  *(resource(version, "GRPCRoute", name, spec={"parentRefs": [{"name": "rpc"}], "hostnames": [name], "rules": rules})
-                    for name, rules in routes.items()))
+    routes = {
+        "exact": [
+            rule("first", method={"service": "test"}),
+            rule("absent", method={"method": "Who"}),
+            rule("second", method=who, headers=[{"name": "version", "value": "2"}]),
+            rule("alias", method={**who, "method": "Fail"}),
+        ],
+        "regex": [
+            rule("second", method={"type": "RegularExpression", "service": "^te.t$", "method": "W.o|Other"}),
+            rule("first", method={"method": "Echo"}),
+        ],
+    }
+    cluster.apply(
+        *service("first", ADDRESSES[:1], 9000),
+        *service("second", ADDRESSES[1:], 9000),
+        resource("v1", "Service", "alias", spec={"type": "ExternalName", "externalName": "rpc.default.svc"}),
+        resource(
+            version,
+            "Gateway",
+            "rpc",
+            spec={
+                "gatewayClassName": "skiff",
+                "listeners": [
+                    {"name": "any", "port": 8080, "protocol": "HTTP"},
+                    {
+                        "name": "http",
+                        "port": 8081,
+                        "protocol": "HTTP",
+                        "allowedRoutes": {"kinds": [{"kind": "HTTPRoute"}]},
+                    },
+                ],
+            },
+        ),
+        *(
+            resource(
+                version, "GRPCRoute", name, spec={"parentRefs": [{"name": "rpc"}], "hostnames": [name], "rules": rules}
+            )
+            for name, rules in routes.items()
+        ),
+    )
     wait_for("the routes", lambda: call("regex", "/test/Who", 8080) == ADDRESSES[1])
-    for host, method, metadata, wanted in (("exact", "/test/Who", {}, ADDRESSES[0]), ("exact", "/test/Who", {"version": "2"}, ADDRESSES[1]),
-                                           ("exact", "/other/Who", {}, grpc.StatusCode.UNAVAILABLE), ("exact", "/test/Fail", {}, grpc.StatusCode.UNAVAILABLE),
-                                           ("regex", "/test/Echo", {}, "echo"), ("regex", "/test/Fail", {}, grpc.StatusCode.UNIMPLEMENTED)):
+    for host, method, metadata, wanted in (
+        ("exact", "/test/Who", {}, ADDRESSES[0]),
+        ("exact", "/test/Who", {"version": "2"}, ADDRESSES[1]),
+        ("exact", "/other/Who", {}, grpc.StatusCode.UNAVAILABLE),
+        ("exact", "/test/Fail", {}, grpc.StatusCode.UNAVAILABLE),
+        ("regex", "/test/Echo", {}, "echo"),
+        ("regex", "/test/Fail", {}, grpc.StatusCode.UNIMPLEMENTED),
+    ):
         got = call(host, method, 8080, **metadata)
         check(got == wanted, f"{host}{method} with {metadata}: {got}")
     wait_for("the status", lambda: conditions("regex") == {"Accepted": "Accepted", "ResolvedRefs": "ResolvedRefs"})
     wait_for("the missing backend", lambda: conditions("exact").get("ResolvedRefs") == "BackendNotFound")
-    wait_for("attached routes", lambda: [one["attachedRoutes"] for one in cluster.json("get", "gateway", "rpc")["status"]["listeners"]] == [2, 0])
+    wait_for(
+        "attached routes",
+        lambda: [one["attachedRoutes"] for one in cluster.json("get", "gateway", "rpc")["status"]["listeners"]]
+        == [2, 0],
+    )
 
 
 def endpoints_leave():
@@ -176,6 +254,19 @@ def endpoints_leave():
         channel.close()
 
 
-sys.exit(harness.run_steps("ingress_grpc", [start, calls_have_trailers_and_errors, bidirectional_streaming,
-                                            a_slow_reader_blocks_only_its_stream, a_call_is_cancelled, backends_with_tls,
-                                            grpc_routes, endpoints_leave], cluster))
+sys.exit(
+    harness.run_steps(
+        "ingress_grpc",
+        [
+            start,
+            calls_have_trailers_and_errors,
+            bidirectional_streaming,
+            a_slow_reader_blocks_only_its_stream,
+            a_call_is_cancelled,
+            backends_with_tls,
+            grpc_routes,
+            endpoints_leave,
+        ],
+        cluster,
+    )
+)

@@ -28,12 +28,17 @@ def broken():
     """Returns the first feature that does not work."""
     client = pods["client"]
     features = {
-        "cluster IP": lambda: client.get(WEB, 80), "IPv6 cluster IP": lambda: client.get(WEB6, 80),
-        "affinity": lambda: client.get(STICKY, 81), "Service from the host": lambda: node.host.get(WEB, 80),
-        "NodePort": lambda: node.external.get(NODE, 30080), "NodePort on loopback": lambda: node.host.get("127.0.0.1", 30080),
-        "egress": lambda: client.get(EXTERNAL), "DNS": client.resolves,
+        "cluster IP": lambda: client.get(WEB, 80),
+        "IPv6 cluster IP": lambda: client.get(WEB6, 80),
+        "affinity": lambda: client.get(STICKY, 81),
+        "Service from the host": lambda: node.host.get(WEB, 80),
+        "NodePort": lambda: node.external.get(NODE, 30080),
+        "NodePort on loopback": lambda: node.host.get("127.0.0.1", 30080),
+        "egress": lambda: client.get(EXTERNAL),
+        "DNS": client.resolves,
         "allowed by policy": lambda: pods["a"].get(pods["closed"].ip),
-        "denied by policy": lambda: not client.get(pods["closed"].ip, timeout=0.1) and not client.get(pods["closed"].ip6, timeout=0.1),
+        "denied by policy": lambda: not client.get(pods["closed"].ip, timeout=0.1)
+        and not client.get(pods["closed"].ip6, timeout=0.1),
         "tunnel route": lambda: "skiff-vxlan" in sh("ip route show 10.42.7.0/24"),
         "anti-spoofing": lambda: client.mac in sh("nft list set bridge skiff-guard macs || true"),
     }
@@ -50,17 +55,60 @@ def wait_until_working():
 def start():
     node.start()
     both = {"ipFamilyPolicy": "RequireDualStack"}
-    blocks = [{"ipBlock": {"cidr": "192.0.2.0/24", "except": [f"192.0.2.{n}/32" for n in (3, 5, 7)]}}, {"ipBlock": {"cidr": "2001:db8::/32"}}]
+    blocks = [
+        {"ipBlock": {"cidr": "192.0.2.0/24", "except": [f"192.0.2.{n}/32" for n in (3, 5, 7)]}},
+        {"ipBlock": {"cidr": "2001:db8::/32"}},
+    ]
     node.apply(
-        service("web", "web", [{"port": 80, "nodePort": 30080}], type="NodePort", clusterIPs=[WEB, WEB6], clusterIP=WEB, **both),
-        service("sticky", "web", [{"port": 81}], type="LoadBalancer", clusterIPs=[STICKY, STICKY6], clusterIP=STICKY, sessionAffinity="ClientIP",
-                externalTrafficPolicy="Local", externalIPs=["203.0.113.9"], loadBalancerSourceRanges=["198.51.100.0/24", "2001:db8::/32"], **both),
+        service(
+            "web",
+            "web",
+            [{"port": 80, "nodePort": 30080}],
+            type="NodePort",
+            clusterIPs=[WEB, WEB6],
+            clusterIP=WEB,
+            **both,
+        ),
+        service(
+            "sticky",
+            "web",
+            [{"port": 81}],
+            type="LoadBalancer",
+            clusterIPs=[STICKY, STICKY6],
+            clusterIP=STICKY,
+            sessionAffinity="ClientIP",
+            externalTrafficPolicy="Local",
+            externalIPs=["203.0.113.9"],
+            loadBalancerSourceRanges=["198.51.100.0/24", "2001:db8::/32"],
+            **both,
+        ),
         service("empty", "none", [{"port": 82, "protocol": "SCTP"}], type="NodePort", **both),
-        policy("closed", "closed", policyTypes=["Ingress", "Egress"], egress=[{"to": blocks, "ports": [{"port": p} for p in (1, 3, 5)]}],
-               ingress=[{"from": [{"podSelector": {"matchLabels": {"app": "web"}}}, *blocks], "ports": [{"port": "http"}, {"port": 1, "endPort": 9}]}]),
-        {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "far"}, "spec": {"podCIDR": "10.42.7.0/24", "unschedulable": True},
-         "status": {"addresses": [{"type": "InternalIP", "address": "203.0.113.7"}]}})
-    node.run_pods(client="client", a="web", b="web", closed=("closed", [{"name": "http", "containerPort": PORT, "hostPort": 5000}]))
+        policy(
+            "closed",
+            "closed",
+            policyTypes=["Ingress", "Egress"],
+            egress=[{"to": blocks, "ports": [{"port": p} for p in (1, 3, 5)]}],
+            ingress=[
+                {
+                    "from": [{"podSelector": {"matchLabels": {"app": "web"}}}, *blocks],
+                    "ports": [{"port": "http"}, {"port": 1, "endPort": 9}],
+                }
+            ],
+        ),
+        {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": "far"},
+            "spec": {"podCIDR": "10.42.7.0/24", "unschedulable": True},
+            "status": {"addresses": [{"type": "InternalIP", "address": "203.0.113.7"}]},
+        },
+    )
+    node.run_pods(
+        client="client",
+        a="web",
+        b="web",
+        closed=("closed", [{"name": "http", "containerPort": PORT, "hostPort": 5000}]),
+    )
     wait_until_working()
     wait_for("both endpoints", lambda: {pods["client"].get(WEB, 80) for _ in range(30)} == {"a", "b"})
     wait_for("an allowed source range", lambda: node.external.get(NODE, 81))
@@ -80,7 +128,9 @@ def nft_lists_every_feature():
 
 
 def health_port():
-    check([http_get(NODE, 10256, path)[0] for path in ("/healthz", "/livez", "/")] == [200, 200, 404], "the health port")
+    check(
+        [http_get(NODE, 10256, path)[0] for path in ("/healthz", "/livez", "/")] == [200, 200, 404], "the health port"
+    )
     check(http_get("127.0.0.1", 10249, "/proxyMode")[:2] == (200, "nftables"), "the status port")
     node.kubectl("taint", "node", "node", "ToBeDeletedByClusterAutoscaler=:PreferNoSchedule")
     wait_for("/healthz fails", lambda: http_get(NODE, 10256, "/healthz")[0] == 503)
@@ -91,9 +141,15 @@ def steady_udp_senders():
     """Each sender keeps its source port, and starts before its destination exists."""
     sender = node.external.socket(socket.AF_INET, socket.SOCK_DGRAM)
     node.apply(service("udp", "web", [{"port": 90, "protocol": "UDP"}], clusterIP="10.43.9.3"))
-    wait_for("the cluster IP", lambda: exchange(pods["client"].socket(socket.AF_INET, socket.SOCK_DGRAM), ("10.43.9.3", 90)))
+    wait_for(
+        "the cluster IP", lambda: exchange(pods["client"].socket(socket.AF_INET, socket.SOCK_DGRAM), ("10.43.9.3", 90))
+    )
     check(not exchange(sender, (NODE, 30090)) and not exchange(sender, (NODE, 5001)), "a closed port answered")
-    node.apply(service("udp", "web", [{"port": 90, "protocol": "UDP", "nodePort": 30090}], clusterIP="10.43.9.3", type="NodePort"))
+    node.apply(
+        service(
+            "udp", "web", [{"port": 90, "protocol": "UDP", "nodePort": 30090}], clusterIP="10.43.9.3", type="NodePort"
+        )
+    )
     wait_for("a new NodePort", lambda: exchange(sender, (NODE, 30090)))
     check(not exchange(sender, (NODE, 5001)), "a closed port answered")
     node.run_pods(late=("late", [{"containerPort": PORT, "hostPort": 5001, "protocol": "UDP"}]))
@@ -111,11 +167,17 @@ def own_and_unrelated_changes_cause_no_repair():
 
 def flush():
     inside, outside = (space.socket(socket.AF_INET, socket.SOCK_DGRAM) for space in (pods["client"], node.external))
-    node.apply(service("udp", "web", [{"port": 90, "protocol": "UDP", "nodePort": 30090}], clusterIP="10.43.9.3", type="NodePort"))
+    node.apply(
+        service(
+            "udp", "web", [{"port": 90, "protocol": "UDP", "nodePort": 30090}], clusterIP="10.43.9.3", type="NodePort"
+        )
+    )
     wait_for("the NodePort", lambda: exchange(node.external.socket(socket.AF_INET, socket.SOCK_DGRAM), (NODE, 30090)))
     with node.paused():
         sh(f"nft 'flush ruleset; {TRACKING}'")
-        check(not exchange(inside, (EXTERNAL, PORT)) and not exchange(outside, (NODE, 30090)), "UDP works without rules")
+        check(
+            not exchange(inside, (EXTERNAL, PORT)) and not exchange(outside, (NODE, 30090)), "UDP works without rules"
+        )
     wait_until_working()
     wait_for("UDP egress that began without rules", lambda: exchange(inside, (EXTERNAL, PORT)))
     wait_for("a UDP NodePort flow that began without rules", lambda: exchange(outside, (NODE, 30090)))
@@ -129,6 +191,7 @@ def restores(command, count=1, verify="true"):
         wait_for("the repairs are logged", lambda: repairs() >= before + count, 60)
         wait_until_working()
         wait_for(verify, lambda: sh(f"{verify} && echo yes || true").endswith("yes\n"))
+
     return step
 
 
@@ -146,6 +209,7 @@ def a_saved_ruleset_loads():
 def status_names_unwritable_policy_rules():
     def named_by_status():
         return "rules for NetworkPolicies" in node.skiff_command("status", "--data-dir", str(node.data)).stdout
+
     check(not named_by_status(), "a warning without a cause")
     with subprocess.Popen(["nft", "-i"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True) as owner:
         # Only its owner can change such a table, which ends with that process.
@@ -159,19 +223,61 @@ def ports():
     return [link["ifname"] for link in json.loads(sh("ip -j link show master skiff0"))]
 
 
-sys.exit(harness.run_steps("kernel_state", [
-    start, nft_lists_every_feature, health_port, steady_udp_senders, own_and_unrelated_changes_cause_no_repair, flush, a_saved_ruleset_loads,
-    named("elements", restores("nft 'flush map ip skiff-proxy endpoints; flush map ip6 skiff-policy ingress; flush set bridge skiff-guard senders'", 3)),
-    named("rules", restores("nft 'flush chain ip6 skiff-proxy services; insert rule ip skiff-policy forward-ingress accept;"
-                            " flush chain ip skiff-network postrouting'", 3)),
-    named("flags", restores("nft 'add table ip skiff-proxy { flags dormant; }; add chain ip skiff-policy forward-egress { policy drop; }'", 2)),
-    named("bridge", restores("ip link del skiff0")),
-    named("bridge_down", restores("ip link set skiff0 down")),
-    named("port", restores(lambda: f"ip link set {ports()[0]} nomaster")),
-    named("veths", restores(lambda: " && ".join(f"ip link del {port}" for port in ports()), 6)),
-    named("addresses", restores("ip addr del 10.42.0.1/24 dev skiff0 && ip addr del 10.43.0.10/32 dev lo", 2)),
-    named("routes", restores("ip route del 10.42.0.0/24 && ip route del fd00:43::/112", verify="ip -6 route | grep -q fd00:43::/112")),
-    named("tunnel", restores("ip link del skiff-vxlan", 0)),
-    named("sysctls", restores("sysctl -w net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0 net.ipv4.conf.all.route_localnet=0", 2)),
-    status_names_unwritable_policy_rules,
-], node))
+sys.exit(
+    harness.run_steps(
+        "kernel_state",
+        [
+            start,
+            nft_lists_every_feature,
+            health_port,
+            steady_udp_senders,
+            own_and_unrelated_changes_cause_no_repair,
+            flush,
+            a_saved_ruleset_loads,
+            named(
+                "elements",
+                restores(
+                    "nft 'flush map ip skiff-proxy endpoints; flush map ip6 skiff-policy ingress; flush set bridge skiff-guard senders'",
+                    3,
+                ),
+            ),
+            named(
+                "rules",
+                restores(
+                    "nft 'flush chain ip6 skiff-proxy services; insert rule ip skiff-policy forward-ingress accept;"
+                    " flush chain ip skiff-network postrouting'",
+                    3,
+                ),
+            ),
+            named(
+                "flags",
+                restores(
+                    "nft 'add table ip skiff-proxy { flags dormant; }; add chain ip skiff-policy forward-egress { policy drop; }'",
+                    2,
+                ),
+            ),
+            named("bridge", restores("ip link del skiff0")),
+            named("bridge_down", restores("ip link set skiff0 down")),
+            named("port", restores(lambda: f"ip link set {ports()[0]} nomaster")),
+            named("veths", restores(lambda: " && ".join(f"ip link del {port}" for port in ports()), 6)),
+            named("addresses", restores("ip addr del 10.42.0.1/24 dev skiff0 && ip addr del 10.43.0.10/32 dev lo", 2)),
+            named(
+                "routes",
+                restores(
+                    "ip route del 10.42.0.0/24 && ip route del fd00:43::/112",
+                    verify="ip -6 route | grep -q fd00:43::/112",
+                ),
+            ),
+            named("tunnel", restores("ip link del skiff-vxlan", 0)),
+            named(
+                "sysctls",
+                restores(
+                    "sysctl -w net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0 net.ipv4.conf.all.route_localnet=0",
+                    2,
+                ),
+            ),
+            status_names_unwritable_policy_rules,
+        ],
+        node,
+    )
+)

@@ -16,7 +16,9 @@ SERVICES = 2 * int(pathlib.Path("/proc/sys/net/core/wmem_max").read_text()) // (
 
 
 def inside(*words, **more):
-    return subprocess.run(["nsenter", "-t", str(cluster.process.pid), "-n", *words], capture_output=True, text=True, **more)
+    return subprocess.run(
+        ["nsenter", "-t", str(cluster.process.pid), "-n", *words], capture_output=True, text=True, **more
+    )
 
 
 def kubectl(*words, **more):
@@ -29,22 +31,57 @@ def all_are_programmed():
 
 def service(n):
     ranges = [f"{11 + n % 100}.{n // 100}.{i // 128}.{i % 128 * 2}/32" for i in range(RANGES)]
-    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": f"s{n}"},
-            "spec": {"type": "LoadBalancer", "ports": [{"port": 80}], "loadBalancerSourceRanges": ranges}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": f"s{n}"},
+        "spec": {"type": "LoadBalancer", "ports": [{"port": 80}], "loadBalancerSourceRanges": ranges},
+    }
 
 
 def rebuild():
     script = 'ip link set lo up && exec "$@"'
-    cluster.process = subprocess.Popen(["unshare", "-Urn", "sh", "-c", script, "sh", cluster.skiff, "server", "--data-dir", cluster.data, *cluster.flags],
-                                       stdout=cluster.log, stderr=cluster.log)
+    cluster.process = subprocess.Popen(
+        [
+            "unshare",
+            "-Urn",
+            "sh",
+            "-c",
+            script,
+            "sh",
+            cluster.skiff,
+            "server",
+            "--data-dir",
+            cluster.data,
+            *cluster.flags,
+        ],
+        stdout=cluster.log,
+        stderr=cluster.log,
+    )
     wait_for("the server", lambda: kubectl("get", "--raw=/readyz").stdout == "ok")
     items = [service(n) for n in range(SERVICES)]
-    created = kubectl("create", "--validate=false", "-f", "-", input=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+    created = kubectl(
+        "create", "--validate=false", "-f", "-", input=json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+    )
     check(created.returncode == 0, created.stderr)
-    items = [{"apiVersion": "v1", "kind": "Service", "metadata": {"name": f"s{n}"},
-              "status": {"loadBalancer": {"ingress": [{"ip": f"198.18.{n // 256}.{n % 256}"}]}}} for n in range(SERVICES)]
-    applied = kubectl("apply", "--validate=false", "--server-side", "--subresource=status", "-f", "-",
-                      input=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+    items = [
+        {
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": {"name": f"s{n}"},
+            "status": {"loadBalancer": {"ingress": [{"ip": f"198.18.{n // 256}.{n % 256}"}]}},
+        }
+        for n in range(SERVICES)
+    ]
+    applied = kubectl(
+        "apply",
+        "--validate=false",
+        "--server-side",
+        "--subresource=status",
+        "-f",
+        "-",
+        input=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}),
+    )
     check(applied.returncode == 0, applied.stderr)
     wait_for("the Services", all_are_programmed, 120, 1)
     inside("nft", "flush", "ruleset", check=True)

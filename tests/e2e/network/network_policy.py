@@ -28,8 +28,16 @@ def main():
         return "status=0" in cluster.kubectl("exec", "-n", PODS[source], source, "--", "sh", "-c", script).stdout
 
     def set_policy(pod, direction, rules):
-        policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "policy", "namespace": PODS[pod]},
-                  "spec": {"podSelector": {"matchLabels": {"run": pod}}, "policyTypes": [direction], direction.lower(): rules}}
+        policy = {
+            "apiVersion": "networking.k8s.io/v1",
+            "kind": "NetworkPolicy",
+            "metadata": {"name": "policy", "namespace": PODS[pod]},
+            "spec": {
+                "podSelector": {"matchLabels": {"run": pod}},
+                "policyTypes": [direction],
+                direction.lower(): rules,
+            },
+        }
         cluster.kubectl("apply", "--server-side", "-f", "-", stdin=json.dumps(policy))
 
     def all_except(pod, count):
@@ -41,9 +49,13 @@ def main():
         cluster.image("import", str(cluster.data / "web.tar"))
         cluster.kubectl("create", "namespace", "other")
         for pod, namespace in PODS.items():
-            wait_for(pod, lambda: cluster.kubectl("run", "-n", namespace, pod, "--image", IMAGE, ok=False).returncode == 0)
+            wait_for(
+                pod, lambda: cluster.kubectl("run", "-n", namespace, pod, "--image", IMAGE, ok=False).returncode == 0
+            )
         cluster.kubectl("wait", "pods", "--all", "-A", "--for=condition=Ready", "--timeout=60s")
-        address.update({pod["metadata"]["name"]: pod["status"]["podIP"] for pod in cluster.json("get", "pods", "-A")["items"]})
+        address.update(
+            {pod["metadata"]["name"]: pod["status"]["podIP"] for pod in cluster.json("get", "pods", "-A")["items"]}
+        )
         for pod in PODS:
             wait_for(pod, lambda: connects("client", pod))
 
@@ -77,10 +89,18 @@ def main():
         for interval in "8000-65535", "10.1.0.1-10.1.0.3":
             check(interval in listed.stdout, f"{interval} is missing from {listed.stdout}")
 
-    return run_steps("network_policy", [
-        start, named("70_exceptions", lambda: ingress_exceptions(70, "client", "neighbor")),
-        named("1000_exceptions", lambda: ingress_exceptions(1000, "neighbor", "client")),
-        egress_exceptions, port_sets, nft_lists_the_sets], cluster)
+    return run_steps(
+        "network_policy",
+        [
+            start,
+            named("70_exceptions", lambda: ingress_exceptions(70, "client", "neighbor")),
+            named("1000_exceptions", lambda: ingress_exceptions(1000, "neighbor", "client")),
+            egress_exceptions,
+            port_sets,
+            nft_lists_the_sets,
+        ],
+        cluster,
+    )
 
 
 if __name__ == "__main__":

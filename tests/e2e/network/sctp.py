@@ -40,7 +40,9 @@ def answers(address, port):
 def a_service_routes_to_its_pod():
     cluster.start(90)
     cluster.kubectl("create", "deployment", "far", "--image=skiff/demo")
-    service = cluster.json("expose", "deployment", "far", "--protocol=SCTP", "--port=80", "--target-port=9000", "--type=NodePort")
+    service = cluster.json(
+        "expose", "deployment", "far", "--protocol=SCTP", "--port=80", "--target-port=9000", "--type=NodePort"
+    )
     cluster.kubectl("rollout", "status", "deployment/far")
     node = cluster.json("get", "pods")["items"][0]["status"]["hostIP"]
     inside = harness.children_of(cluster.shims()[0])[0]

@@ -28,16 +28,22 @@ def main():
 
     def answers(address):
         """To pods: this machine has no way out, and so none to a range it has just heard of."""
-        return cluster.kubectl("exec", "deploy/web", "--", "/skiff", "demo", "get", f"http://{address}/",
-                               ok=False, seconds=20).returncode == 0
+        return (
+            cluster.kubectl(
+                "exec", "deploy/web", "--", "/skiff", "demo", "get", f"http://{address}/", ok=False, seconds=20
+            ).returncode
+            == 0
+        )
 
     def every_address_has_its_object():
         cluster.start()
         cluster.kubectl("apply", "-f", str(ROOT / "configs/examples/web.yaml"))
         address = shown("service", "web", ".spec.clusterIP")
         wait_for("an IPAddress", lambda: shown("ipaddress", address, ".spec.parentRef.name") == "web")
-        wait_for("the first range is ready",
-                 lambda: shown("servicecidr", "kubernetes", ".status.conditions[*].status") == "True")
+        wait_for(
+            "the first range is ready",
+            lambda: shown("servicecidr", "kubernetes", ".status.conditions[*].status") == "True",
+        )
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
 
     def a_new_range_counts_at_once():
@@ -54,8 +60,11 @@ def main():
         cluster.kubectl("delete", "service", "late")
         wait_for("then it goes", lambda: cluster.kubectl("get", "servicecidr", "more", ok=False).returncode != 0, 25)
 
-    return run_steps("service ranges", [every_address_has_its_object, a_new_range_counts_at_once,
-                                        it_stays_as_long_as_it_is_used], cluster)
+    return run_steps(
+        "service ranges",
+        [every_address_has_its_object, a_new_range_counts_at_once, it_stays_as_long_as_it_is_used],
+        cluster,
+    )
 
 
 if __name__ == "__main__":

@@ -54,6 +54,7 @@ def in_background(loop, server):
     def forever():
         while True:
             loop(server)
+
     threading.Thread(target=forever, daemon=True).start()
 
 
@@ -76,7 +77,9 @@ def silent_server(server):
     link = server.accept()[0]
     with contextlib.suppress(OSError):
         held.append((link, link.recv(4096)))
-        link.sendall(b"HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n" if b"Upgrade" in held[-1][1] else b"H")
+        link.sendall(
+            b"HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n" if b"Upgrade" in held[-1][1] else b"H"
+        )
 
 
 def create(namespace, *objects):
@@ -108,6 +111,7 @@ def dns_connections():
         with contextlib.suppress(ConnectionError):
             link.sendall(struct.pack(">H", len(packet)) + packet)
             return link.recv(1500).endswith(socket.inet_aton("10.43.0.1"))
+
     wait_for("cluster DNS", lambda: ask(connect(QUIET, DNS)))
     for _ in range(600):
         ask(connect(HOSTILE, DNS))
@@ -132,6 +136,7 @@ def service_connections():
             link = connect(source, TCP)
             link.sendall(b"?")
             return link.recv(1) == b"H"
+
     wait_for("the Service", lambda: is_relayed(QUIET))
     check(not all(is_relayed(HOSTILE) for _ in range(1000)), "connections are not limited")
     check(is_relayed(QUIET), "another client's connection")
@@ -143,6 +148,7 @@ def service_datagrams():
         with contextlib.suppress(OSError):
             link.send(b"?")
             return link.recv(1) == b"?"
+
     wait_for("the Service", lambda: is_echoed(connect(QUIET, UDP, socket.SOCK_DGRAM)))
     for port in range(10_000, 15_000):
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
@@ -158,22 +164,49 @@ def external_names():
         objects = [ingress(f"{name}{i}", {"auth-url": url}) for i, url in enumerate(urls)]
         with concurrent.futures.ThreadPoolExecutor(40) as pool:
             list(pool.map(lambda one: cluster.expect(201, "POST", INGRESSES.format("hostile"), one), objects))
+
     many("port", (f"http://echo.quiet.svc:{port}/" for port in range(1000, 1300)))
     many("name", (f"http://a{i}.slow/" for i in range(1010)))
-    create("quiet", ingress("outside", {"auth-url": f"http://{BACKEND}:8080/"}), ingress("inside", {"auth-url": "http://echo.quiet.svc/"}))
+    create(
+        "quiet",
+        ingress("outside", {"auth-url": f"http://{BACKEND}:8080/"}),
+        ingress("inside", {"auth-url": "http://echo.quiet.svc/"}),
+    )
     for host in "outside", "inside":
         wait_for(f"another namespace's auth-url {host} the cluster", lambda: request(host).status == 200)
     cluster.expect(200, "DELETE", INGRESSES.format("hostile"))
 
 
 def mirrored_requests():
-    create("default", resource("gateway.networking.k8s.io/v1", "Gateway", "web", spec={"gatewayClassName": "skiff", "listeners": [
-        {"name": "web", "port": 80, "protocol": "HTTP", "allowedRoutes": {"namespaces": {"from": "All"}}}]}))
+    create(
+        "default",
+        resource(
+            "gateway.networking.k8s.io/v1",
+            "Gateway",
+            "web",
+            spec={
+                "gatewayClassName": "skiff",
+                "listeners": [
+                    {"name": "web", "port": 80, "protocol": "HTTP", "allowedRoutes": {"namespaces": {"from": "All"}}}
+                ],
+            },
+        ),
+    )
     for namespace in "hostile", "quiet":
         mirror = {"type": "RequestMirror", "requestMirror": {"backendRef": {"name": "silent", "port": 80}}}
-        create(namespace, resource("gateway.networking.k8s.io/v1", "HTTPRoute", "web", spec={
-            "parentRefs": [{"name": "web", "namespace": "default"}], "hostnames": [namespace],
-            "rules": [{"filters": [mirror], "backendRefs": [{"name": "echo", "port": 80}]}]}))
+        create(
+            namespace,
+            resource(
+                "gateway.networking.k8s.io/v1",
+                "HTTPRoute",
+                "web",
+                spec={
+                    "parentRefs": [{"name": "web", "namespace": "default"}],
+                    "hostnames": [namespace],
+                    "rules": [{"filters": [mirror], "backendRefs": [{"name": "echo", "port": 80}]}],
+                },
+            ),
+        )
         wait_for("the route", lambda: request(namespace).status == 200)
     for _ in range(210):
         request("hostile")
@@ -186,6 +219,7 @@ def upgraded_connections():
         link = connect("127.0.0.1", ("127.0.0.1", 80))
         link.sendall(f"GET / HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n".encode())
         return link if b" 101 " in link.recv(4096) else None
+
     for namespace in "hostile", "quiet":
         create(namespace, ingress(f"{namespace}-tunnel", backend="silent"))
     oldest = wait_for("the Ingress", lambda: tunnel("hostile-tunnel"))
@@ -196,5 +230,17 @@ def upgraded_connections():
     close_all()
 
 
-STEPS = [dns_connections, dns_forwarding, service_connections, service_datagrams, external_names, mirrored_requests, upgraded_connections]
-sys.exit(harness.run_steps("shared_tables", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))
+STEPS = [
+    dns_connections,
+    dns_forwarding,
+    service_connections,
+    service_datagrams,
+    external_names,
+    mirrored_requests,
+    upgraded_connections,
+]
+sys.exit(
+    harness.run_steps(
+        "shared_tables", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster
+    )
+)

@@ -34,8 +34,11 @@ def is_ready(o):
 
 
 def nodes_of(app):
-    return [p["spec"]["nodeName"] for p in objects("pods", "-n", "shop", "-l", f"app={app}")
-            if is_ready(p) and "deletionTimestamp" not in p["metadata"]]
+    return [
+        p["spec"]["nodeName"]
+        for p in objects("pods", "-n", "shop", "-l", f"app={app}")
+        if is_ready(p) and "deletionTimestamp" not in p["metadata"]
+    ]
 
 
 def visit(server, timeout=20):
@@ -84,8 +87,26 @@ def the_shop_opens():
     wait_for("three nodes", lambda: sum(map(is_ready, objects("nodes"))) == 3, 40)
     a.kubectl("apply", "-f", "-", stdin=SHOP.read_text())
     files = testbed.directory
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", f"/CN={HOST}",
-                    "-keyout", str(files / "key"), "-out", str(files / "crt")], check=True, capture_output=True)
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "rsa:2048",
+            "-nodes",
+            "-days",
+            "2",
+            "-subj",
+            f"/CN={HOST}",
+            "-keyout",
+            str(files / "key"),
+            "-out",
+            str(files / "crt"),
+        ],
+        check=True,
+        capture_output=True,
+    )
     a.kubectl("-n", "shop", "create", "secret", "tls", "shop-tls", f"--cert={files}/crt", f"--key={files}/key")
     wait_for("a front end on every node", lambda: set(nodes_of("front")) == set("abc"), 60)
     wait_for("queue and database", lambda: len(nodes_of("queue")) == 2 and nodes_of("database"), 60)
@@ -95,6 +116,7 @@ def the_shop_opens():
             return all(visit(s) == 200 for s in testbed.servers.values())
         except OSError:
             return False
+
     wait_for("every node serves it", open_everywhere, 30)
 
 
@@ -102,6 +124,7 @@ def only_neighbours_talk():
     def reaches(one, other):
         done = a.kubectl("-n", "shop", "exec", one, "--", "/skiff", "demo", "get", f"http://{other}/", ok=False)
         return done.returncode == 0 and other in done.stdout
+
     wait_for("the front end asks the queue", lambda: reaches("deploy/front", "queue"), 20)
     wait_for("the queue asks the database", lambda: reaches("deploy/queue", "database"), 20)
     check(not reaches("deploy/front", "database"), "the front end reaches the database")

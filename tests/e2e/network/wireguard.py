@@ -22,8 +22,13 @@ pods = {}  # each node's pod addresses, in URL form
 
 
 def reaches(node, other):
-    return all(f"on-{other}" in a.kubectl("exec", f"on-{node}", "--", "/skiff", "demo", "get", f"http://{address}:8080/?{SECRET}", ok=False).stdout
-               for address in pods[other])
+    return all(
+        f"on-{other}"
+        in a.kubectl(
+            "exec", f"on-{node}", "--", "/skiff", "demo", "get", f"http://{address}:8080/?{SECRET}", ok=False
+        ).stdout
+        for address in pods[other]
+    )
 
 
 def overheard(talk):
@@ -42,7 +47,9 @@ def overheard(talk):
 
 
 def key_of(node):
-    return json.loads(a.kubectl("get", "node", node, "-o", "json").stdout)["metadata"]["annotations"].get("skiff.io/wireguard-key")
+    return json.loads(a.kubectl("get", "node", node, "-o", "json").stdout)["metadata"]["annotations"].get(
+        "skiff.io/wireguard-key"
+    )
 
 
 def a_plain_network_can_be_read():
@@ -64,14 +71,22 @@ def start_pod(node):
 
 
 def a_node_without_a_key_is_sent_nothing():
-    run("ip", "-n", a.space, "route", "add", "default", "via", b.ip)  # where packets without a better route would leak to
+    run(
+        "ip", "-n", a.space, "route", "add", "default", "via", b.ip
+    )  # where packets without a better route would leak to
     a.stop()
     a.start("--pod-network", "wireguard")
     wait_for("a's key", lambda: key_of("a"))
     heard = overheard(lambda: check(not reaches("a", "b"), "b is reached in the clear"))
-    check(socket.inet_aton(pods["a"][0]) + socket.inet_aton(pods["b"][0]) not in heard, "a packet between pods was on the wire")
-    told = subprocess.run(["ip", "netns", "exec", a.space, SKIFF, "check", "network", "--kubeconfig", str(a.data / "kubeconfig")],
-                          capture_output=True, text=True).stdout
+    check(
+        socket.inet_aton(pods["a"][0]) + socket.inet_aton(pods["b"][0]) not in heard,
+        "a packet between pods was on the wire",
+    )
+    told = subprocess.run(
+        ["ip", "netns", "exec", a.space, SKIFF, "check", "network", "--kubeconfig", str(a.data / "kubeconfig")],
+        capture_output=True,
+        text=True,
+    ).stdout
     check("node b cannot reach nodes that use WireGuard" in told, told)
 
 
@@ -85,7 +100,11 @@ def wireguard_traffic_is_encrypted():
 def node_ports_work_over_wireguard():
     a.kubectl("expose", "pod", "on-b", "--type=NodePort", "--port=8080")
     port = a.kubectl("get", "service", "on-b", "-o", "jsonpath={.spec.ports[0].nodePort}").stdout
-    wait_for("an answer", lambda: "on-b" in subprocess.run(["curl", "-sm3", f"http://{a.ip}:{port}/"], capture_output=True, text=True).stdout)
+    wait_for(
+        "an answer",
+        lambda: "on-b"
+        in subprocess.run(["curl", "-sm3", f"http://{a.ip}:{port}/"], capture_output=True, text=True).stdout,
+    )
 
 
 def a_new_agent_follows_the_cluster_from_behind_nat():
@@ -111,6 +130,13 @@ def a_removed_node_is_no_peer():
     wait_for("no way", lambda: not reaches("a", "b"))
 
 
-STEPS = [a_plain_network_can_be_read, a_node_without_a_key_is_sent_nothing, wireguard_traffic_is_encrypted, node_ports_work_over_wireguard,
-         a_new_agent_follows_the_cluster_from_behind_nat, a_restart_keeps_the_key_and_a_lost_link_comes_back, a_removed_node_is_no_peer]
+STEPS = [
+    a_plain_network_can_be_read,
+    a_node_without_a_key_is_sent_nothing,
+    wireguard_traffic_is_encrypted,
+    node_ports_work_over_wireguard,
+    a_new_agent_follows_the_cluster_from_behind_nat,
+    a_restart_keeps_the_key_and_a_lost_link_comes_back,
+    a_removed_node_is_no_peer,
+]
 raise SystemExit(harness.run_steps("wireguard", STEPS, testbed))

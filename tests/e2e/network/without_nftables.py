@@ -38,15 +38,23 @@ def serve_udp(port):
 
 
 def service(name, address, protocol="TCP", **more):
-    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name},
-            "spec": {"clusterIP": address, "ports": [{"port": 80, "protocol": protocol}], **more}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": name},
+        "spec": {"clusterIP": address, "ports": [{"port": 80, "protocol": protocol}], **more},
+    }
 
 
 def endpoint(of, port, ready=True, protocol="TCP"):
-    return {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
-            "metadata": {"name": f"{of}-{port}", "labels": {"kubernetes.io/service-name": of}},
-            "ports": [{"name": "", "port": port, "protocol": protocol}],
-            "endpoints": [{"addresses": [HERE], "conditions": {"ready": ready}}]}
+    return {
+        "apiVersion": "discovery.k8s.io/v1",
+        "kind": "EndpointSlice",
+        "addressType": "IPv4",
+        "metadata": {"name": f"{of}-{port}", "labels": {"kubernetes.io/service-name": of}},
+        "ports": [{"name": "", "port": port, "protocol": protocol}],
+        "endpoints": [{"addresses": [HERE], "conditions": {"ready": ready}}],
+    }
 
 
 def apply(*objects):
@@ -77,9 +85,14 @@ def services_route_to_all_endpoints():
     for port in PORTS:
         for serve in (serve_tcp, serve_udp):
             threading.Thread(target=serve, args=(port,), daemon=True).start()
-    apply(service("tcp", TCP), service("sticky", STICKY, sessionAffinity="ClientIP"), service("udp", UDP, "UDP"),
-          service("empty", EMPTY), *(endpoint(name, port) for name in ("tcp", "sticky") for port in PORTS),
-          *(endpoint("udp", port, protocol="UDP") for port in PORTS))
+    apply(
+        service("tcp", TCP),
+        service("sticky", STICKY, sessionAffinity="ClientIP"),
+        service("udp", UDP, "UDP"),
+        service("empty", EMPTY),
+        *(endpoint(name, port) for name in ("tcp", "sticky") for port in PORTS),
+        *(endpoint("udp", port, protocol="UDP") for port in PORTS),
+    )
     wait_for("both answer", lambda: {ask(TCP) for _ in range(30)} == set(PORTS), 10)
     wait_for("with affinity one does", lambda: ask(STICKY), 10)
     check(len({ask(STICKY) for _ in range(30)}) == 1, "a client is led elsewhere in spite of affinity")
@@ -99,10 +112,17 @@ def udp_flows_leave_removed_endpoints():
 
 
 def the_link_to_service_ips_is_restored():
-    for command in ("link del skiff-services", "link set skiff-services down", "addr flush dev skiff-services", f"route del {TCP}"):
+    for command in (
+        "link del skiff-services",
+        "link set skiff-services down",
+        "addr flush dev skiff-services",
+        f"route del {TCP}",
+    ):
         before = cluster.log_file.read_text().count("restored the link")
         subprocess.run(["ip", *command.split()], check=True)
-        wait_for(f"the repair after ip {command}", lambda: cluster.log_file.read_text().count("restored the link") > before)
+        wait_for(
+            f"the repair after ip {command}", lambda: cluster.log_file.read_text().count("restored the link") > before
+        )
         wait_for("TCP and UDP", lambda: ask(TCP) and ask_udp(socket.socket(socket.AF_INET, socket.SOCK_DGRAM)))
 
 
@@ -112,6 +132,7 @@ def no_request_is_lost_or_misrouted():
     def visit():
         while not over.is_set():
             answers.append(ask(TCP))
+
     traffic = [threading.Thread(target=visit) for _ in range(4)]
     for visitor in traffic:
         visitor.start()
@@ -131,6 +152,15 @@ def no_request_is_lost_or_misrouted():
     check(len(answers) > 100 and all(answers), f"{answers.count(0)} of {len(answers)} requests had no answer")
 
 
-raise SystemExit(harness.run_steps("without_nftables", [services_route_to_all_endpoints, the_link_to_service_ips_is_restored,
-    udp_flows_leave_removed_endpoints,
-                                                        no_request_is_lost_or_misrouted], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "without_nftables",
+        [
+            services_route_to_all_endpoints,
+            the_link_to_service_ips_is_restored,
+            udp_flows_leave_removed_endpoints,
+            no_request_is_lost_or_misrouted,
+        ],
+        cluster,
+    )
+)

@@ -48,7 +48,9 @@ def hierarchies():
     names = sorted(name for name in names if "=" not in name or name == "name=systemd")
     if not names:
         return node.expect("cpuset", IMAGE, "busybox grep -o cpuset /sys/fs/cgroup/cgroup.controllers")
-    script = "; ".join(f"cat /sys/fs/cgroup/{name.removeprefix('name=')}/cgroup.procs | busybox grep -x 1" for name in names)
+    script = "; ".join(
+        f"cat /sys/fs/cgroup/{name.removeprefix('name=')}/cgroup.procs | busybox grep -x 1" for name in names
+    )
     node.expect(" ".join("1" for _ in names), IMAGE, script)
 
 
@@ -69,4 +71,6 @@ def exec_after_an_upgrade():
     node.kubectl("delete", "pod", "old")
 
 
-raise SystemExit(harness.run_steps("container_cgroups", [start, jvm, privileged_jvm, hierarchies, exec_after_an_upgrade], node))
+raise SystemExit(
+    harness.run_steps("container_cgroups", [start, jvm, privileged_jvm, hierarchies, exec_after_an_upgrade], node)
+)

@@ -17,8 +17,12 @@ VOLUMES = [{"name": "v", "hostPath": {"path": str(SHARED)}}]
 
 def counting(name, then):
     """A container that prints the number of its run."""
-    return {"name": name, "image": "busybox:1", "volumeMounts": [{"name": "v", "mountPath": "/v"}],
-            "command": ["sh", "-c", f"echo >> /v/{name}; wc -l < /v/{name}; {then}"]}
+    return {
+        "name": name,
+        "image": "busybox:1",
+        "volumeMounts": [{"name": "v", "mountPath": "/v"}],
+        "command": ["sh", "-c", f"echo >> /v/{name}; wc -l < /v/{name}; {then}"],
+    }
 
 
 def runs(name):
@@ -34,7 +38,9 @@ def logs(pod, container, *flags):
 
 
 def static_pod():
-    return next((name for name in testbed.kubectl("get", "pods", "-o", "name").stdout.split() if "static" in name), "")[4:]
+    return next((name for name in testbed.kubectl("get", "pods", "-o", "name").stdout.split() if "static" in name), "")[
+        4:
+    ]
 
 
 def reboot():
@@ -52,29 +58,59 @@ def start():
     SHARED.mkdir()
     STATIC.mkdir()
     config = testbed.data / "kubelet.yaml"
-    config.write_text(json.dumps({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "staticPodPath": str(STATIC),
-                                  "containerLogMaxSize": "100Ki", "containerLogMaxFiles": 3}))
+    config.write_text(
+        json.dumps(
+            {
+                "apiVersion": "kubelet.config.k8s.io/v1beta1",
+                "kind": "KubeletConfiguration",
+                "staticPodPath": str(STATIC),
+                "containerLogMaxSize": "100Ki",
+                "containerLogMaxFiles": 3,
+            }
+        )
+    )
     (testbed.data / "preload").mkdir()
     harness.docker_archive(testbed.data / "preload/busybox.tar", "busybox:1", ["true"])
     testbed.flags += ["--kubelet-config", str(config)]
     testbed.start()
     testbed.wait_for_service_account()
     wait_for("the image", lambda: "busybox" in testbed.image("ls", ok=False).stdout)
-    (STATIC / "pod.json").write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "static"},
-                                                 "spec": {"volumes": VOLUMES, "containers": [counting("static", "sleep 1000")]}}))
-    testbed.create_pod("job", restartPolicy="OnFailure", volumes=VOLUMES, initContainers=[counting("init", "")],
-                       containers=[counting("done", ""), counting("busy", "until test -e /v/end; do sleep 0.2; done")])
+    (STATIC / "pod.json").write_text(
+        json.dumps(
+            {
+                "apiVersion": "v1",
+                "kind": "Pod",
+                "metadata": {"name": "static"},
+                "spec": {"volumes": VOLUMES, "containers": [counting("static", "sleep 1000")]},
+            }
+        )
+    )
+    testbed.create_pod(
+        "job",
+        restartPolicy="OnFailure",
+        volumes=VOLUMES,
+        initContainers=[counting("init", "")],
+        containers=[counting("done", ""), counting("busy", "until test -e /v/end; do sleep 0.2; done")],
+    )
     testbed.create_pod("finished", restartPolicy="Never", volumes=VOLUMES, containers=[counting("once", "")])
     wait_for("the completed container", lambda: "terminated" in statuses("job").get("done", {}).get("state", {}))
     wait_for("the finished pod", lambda: testbed.json("get", "pod", "finished")["status"]["phase"] == "Succeeded")
-    wait_for("the static pod", lambda: static_pod() and "running" in statuses(static_pod()).get("static", {}).get("state", {}), 60)
+    wait_for(
+        "the static pod",
+        lambda: static_pod() and "running" in statuses(static_pod()).get("static", {}).get("state", {}),
+        60,
+    )
 
 
 def reboots():
     for count in (1, 2):
         reboot()
         for pod, name in (("job", "busy"), (static_pod(), "static")):
-            wait_for(f"restart {count} of {name}", lambda: (s := statuses(pod)[name])["restartCount"] == count and "running" in s["state"], 60)
+            wait_for(
+                f"restart {count} of {name}",
+                lambda: (s := statuses(pod)[name])["restartCount"] == count and "running" in s["state"],
+                60,
+            )
             wait_for("the current log", lambda: logs(pod, name) == str(count + 1))
             check(logs(pod, name, "-p") == str(count), f"{name}: the previous log is {logs(pod, name, '-p')!r}")
             check(statuses(pod)[name]["lastState"]["terminated"]["exitCode"] == 137, f"{name}: {statuses(pod)[name]}")
@@ -95,10 +131,14 @@ def previous_log_during_back_off():
 
 
 def flood():
-    testbed.create_pod("flood", restartPolicy="Never", containers=[{"name": "c", "image": "busybox:1", "command": ["seq", "200000"]}])
+    testbed.create_pod(
+        "flood", restartPolicy="Never", containers=[{"name": "c", "image": "busybox:1", "command": ["seq", "200000"]}]
+    )
     wait_for("the flood's end", lambda: testbed.json("get", "pod", "flood")["status"]["phase"] == "Succeeded", 60)
     name = "default_flood_" + testbed.json("get", "pod", "flood")["metadata"]["uid"]
-    directory = next(path / name for path in (testbed.data / "logs", pathlib.Path("/var/log/pods")) if (path / name).exists())
+    directory = next(
+        path / name for path in (testbed.data / "logs", pathlib.Path("/var/log/pods")) if (path / name).exists()
+    )
     sizes = [path.stat().st_size for path in directory.glob("c/*")]
     check(len(sizes) == 3 and max(sizes) <= 100 * 1024, f"log files of {sizes} bytes")
     numbers = list(map(int, logs("flood", "c").split()))

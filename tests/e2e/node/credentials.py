@@ -50,8 +50,16 @@ def asked(plugin):
 
 
 def pod(name, image, **spec):
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
-        "terminationGracePeriodSeconds": 0, "containers": [{"name": "box", "image": f"{HOST}/{image}"}], **spec}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name},
+        "spec": {
+            "terminationGracePeriodSeconds": 0,
+            "containers": [{"name": "box", "image": f"{HOST}/{image}"}],
+            **spec,
+        },
+    }
 
 
 def apply(*documents):
@@ -69,8 +77,12 @@ def start():
         (plugins / name).write_text(PLUGIN)
         (plugins / name).chmod(0o755)
     (cluster.data / "providers.yaml").write_text(CONFIG)
-    cluster.flags += ["--image-credential-provider-config", str(cluster.data / "providers.yaml"),
-                      "--image-credential-provider-bin-dir", str(plugins)]
+    cluster.flags += [
+        "--image-credential-provider-config",
+        str(cluster.data / "providers.yaml"),
+        "--image-credential-provider-bin-dir",
+        str(plugins),
+    ]
     for repository in ("team/one", "team/two", "accounts/one", "private/one"):
         registry.push(repository, "1", ["sleep", "1000"])
     cluster.start()
@@ -82,13 +94,22 @@ def an_anonymous_pull_is_rejected():
     def waits():
         states = cluster.json("get", "pod", "stranger")["status"].get("containerStatuses", [])
         return states and states[0]["state"].get("waiting", {}).get("reason") in ("ErrImagePull", "ImagePullBackOff")
+
     wait_for("no image", waits)
 
 
 def a_pull_secret_authenticates():
     login = json.dumps({"auths": {"127.0.0.*:5000": {"auth": base64.b64encode(b"ali:open sesame").decode()}}})
-    apply({"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/dockerconfigjson", "metadata": {"name": "key"},
-           "stringData": {".dockerconfigjson": login}}, pod("guest", "private/one:1", imagePullSecrets=[{"name": "key"}]))
+    apply(
+        {
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "type": "kubernetes.io/dockerconfigjson",
+            "metadata": {"name": "key"},
+            "stringData": {".dockerconfigjson": login},
+        },
+        pod("guest", "private/one:1", imagePullSecrets=[{"name": "key"}]),
+    )
     is_ready("guest")
 
 
@@ -97,8 +118,15 @@ def a_credential_provider_serves_many_pulls():
     is_ready("one", "two")
     check(1 <= len(asked("cave")) <= 2, f"{asked('cave')}")  # two at the same moment may both ask
     check(asked("cave")[0]["image"].startswith(f"{HOST}/team/"), f"{asked('cave')}")
-    apply({**pod("three", "team/two:1"), "spec": {**pod("", "team/two:1")["spec"], "containers": [
-        {"name": "box", "image": f"{HOST}/team/two:1", "imagePullPolicy": "Always"}]}})
+    apply(
+        {
+            **pod("three", "team/two:1"),
+            "spec": {
+                **pod("", "team/two:1")["spec"],
+                "containers": [{"name": "box", "image": f"{HOST}/team/two:1", "imagePullPolicy": "Always"}],
+            },
+        }
+    )
     before = len(asked("cave"))
     is_ready("three")
     check(len(asked("cave")) == before, "what it said is not kept")
@@ -106,9 +134,20 @@ def a_credential_provider_serves_many_pulls():
 
 def a_credential_provider_uses_a_service_account():
     guide = (harness.ROOT / "docs/guides/images-and-private-registries.md").read_text()
-    apply(*map(json.loads, re.search(r"^```json\n(.*?)^```", guide, re.M | re.S)[1].replace("AUDIENCE", "cave").split("\n\n")))
-    apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "ali", "annotations": {"cave.test/entry": "4"}}},
-          pod("four", "accounts/one:1", serviceAccountName="ali"))
+    apply(
+        *map(
+            json.loads,
+            re.search(r"^```json\n(.*?)^```", guide, re.M | re.S)[1].replace("AUDIENCE", "cave").split("\n\n"),
+        )
+    )
+    apply(
+        {
+            "apiVersion": "v1",
+            "kind": "ServiceAccount",
+            "metadata": {"name": "ali", "annotations": {"cave.test/entry": "4"}},
+        },
+        pod("four", "accounts/one:1", serviceAccountName="ali"),
+    )
     is_ready("four")
     request = asked("account")[0]
     check(request["serviceAccountAnnotations"] == {"cave.test/entry": "4"}, f"{request}")
@@ -117,10 +156,17 @@ def a_credential_provider_uses_a_service_account():
 
 
 def image_volumes_follow_their_registry():
-    mount = {"volumes": [{"name": "v", "image": {"reference": f"{HOST}/team/files:1", "pullPolicy": "Always"}}], "containers": [
-        {"name": "box", "image": f"{HOST}/team/one:1",
-         "command": ["sh", "-c", "cat /v/word; echo; while ! test -e /tmp/go; do sleep 0.1; done"],
-         "volumeMounts": [{"name": "v", "mountPath": "/v"}]}]}
+    mount = {
+        "volumes": [{"name": "v", "image": {"reference": f"{HOST}/team/files:1", "pullPolicy": "Always"}}],
+        "containers": [
+            {
+                "name": "box",
+                "image": f"{HOST}/team/one:1",
+                "command": ["sh", "-c", "cat /v/word; echo; while ! test -e /tmp/go; do sleep 0.1; done"],
+                "volumeMounts": [{"name": "v", "mountPath": "/v"}],
+            }
+        ],
+    }
     registry.push("team/files", "1", None, [harness.layer_of(word=b"old"), harness.layer_of(more=b"1")])
     apply(pod("reader", "", **mount))
     wait_for("its first log line", lambda: cluster.kubectl("logs", "reader", ok=False).stdout == "old\n")
@@ -129,8 +175,14 @@ def image_volumes_follow_their_registry():
     wait_for("the new one", lambda: cluster.kubectl("logs", "reader", ok=False).stdout == "new\n", 60)
 
 
-STEPS = [start, an_anonymous_pull_is_rejected, a_pull_secret_authenticates, a_credential_provider_serves_many_pulls, a_credential_provider_uses_a_service_account,
-         image_volumes_follow_their_registry]
+STEPS = [
+    start,
+    an_anonymous_pull_is_rejected,
+    a_pull_secret_authenticates,
+    a_credential_provider_serves_many_pulls,
+    a_credential_provider_uses_a_service_account,
+    image_volumes_follow_their_registry,
+]
 registry = Registry(str(cluster.data), closed=True)
 try:
     code = harness.run_steps("credentials", STEPS, cluster)

@@ -12,8 +12,14 @@ import harness
 from harness import Cluster, check, wait_for
 
 harness.fetch_kubectl()
-PYTHON = next((p for p in ("/usr/bin/python3", sys.executable)
-               if subprocess.run([p, "-c", "import grpc"], capture_output=True).returncode == 0), None)
+PYTHON = next(
+    (
+        p
+        for p in ("/usr/bin/python3", sys.executable)
+        if subprocess.run([p, "-c", "import grpc"], capture_output=True).returncode == 0
+    ),
+    None,
+)
 if PYTHON is None:
     harness.skip("needs python3-grpcio, for the driver")
 harness.enter_namespace()
@@ -40,19 +46,40 @@ def resource(kind, name, spec):
 def publish(devices=("gpu-0",)):
     """What a driver's own controller does, again and again."""
     node = cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
-    apply(resource("ResourceSlice", "gpus", {
-        "driver": DRIVER, "nodeName": node, "pool": {"name": node, "generation": 1, "resourceSliceCount": 1},
-        "devices": [{"name": d, "attributes": {"cores": {"int": 8}}} for d in devices]}))
+    apply(
+        resource(
+            "ResourceSlice",
+            "gpus",
+            {
+                "driver": DRIVER,
+                "nodeName": node,
+                "pool": {"name": node, "generation": 1, "resourceSliceCount": 1},
+                "devices": [{"name": d, "attributes": {"cores": {"int": 8}}} for d in devices],
+            },
+        )
+    )
 
 
 def pod(name, command="trap 'exit 1' TERM; sleep 1000 & wait"):
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
-        "terminationGracePeriodSeconds": 1, "restartPolicy": "OnFailure",
-        "resourceClaims": [{"name": "device", "resourceClaimTemplateName": "one-gpu"}],
-        "containers": [
-            {"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", command],
-             "resources": {"claims": [{"name": "device", "request": "gpu"}]}},
-            {"name": "other", "image": "local/busybox:1", "command": ["sh", "-c", command]}]}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name},
+        "spec": {
+            "terminationGracePeriodSeconds": 1,
+            "restartPolicy": "OnFailure",
+            "resourceClaims": [{"name": "device", "resourceClaimTemplateName": "one-gpu"}],
+            "containers": [
+                {
+                    "name": "box",
+                    "image": "local/busybox:1",
+                    "command": ["sh", "-c", command],
+                    "resources": {"claims": [{"name": "device", "request": "gpu"}]},
+                },
+                {"name": "other", "image": "local/busybox:1", "command": ["sh", "-c", command]},
+            ],
+        },
+    }
 
 
 def claim_of(name):
@@ -76,15 +103,36 @@ def a_driver_registers():
     cluster.image("import", str(archive))
     root = cluster.data / "kubelet"
     wait_for("the registry of plugins", (root / "plugins_registry").exists)
-    driver = subprocess.Popen([PYTHON, str(harness.ROOT / "tests" / "support" / "plugins.py"), "claims", str(root), DRIVER,
-                               str(CDI_FILE)], stdout=open(log_file, "ab"), stderr=subprocess.STDOUT)
+    driver = subprocess.Popen(
+        [PYTHON, str(harness.ROOT / "tests" / "support" / "plugins.py"), "claims", str(root), DRIVER, str(CDI_FILE)],
+        stdout=open(log_file, "ab"),
+        stderr=subprocess.STDOUT,
+    )
     wait_for("registered", lambda: calls("registered"), 20)
     check(calls("registered")[0]["ok"], str(calls("registered")))
     publish()
-    apply(resource("DeviceClass", "gpu", {"selectors": [{"cel": {"expression": f"device.driver == '{DRIVER}'"}}]}),
-          resource("ResourceClaimTemplate", "one-gpu", {"spec": {"devices": {"requests": [{"name": "gpu", "exactly": {
-              "deviceClassName": "gpu",
-              "selectors": [{"cel": {"expression": f"device.attributes['{DRIVER}'].cores >= 8"}}]}}]}}}))
+    apply(
+        resource("DeviceClass", "gpu", {"selectors": [{"cel": {"expression": f"device.driver == '{DRIVER}'"}}]}),
+        resource(
+            "ResourceClaimTemplate",
+            "one-gpu",
+            {
+                "spec": {
+                    "devices": {
+                        "requests": [
+                            {
+                                "name": "gpu",
+                                "exactly": {
+                                    "deviceClassName": "gpu",
+                                    "selectors": [{"cel": {"expression": f"device.attributes['{DRIVER}'].cores >= 8"}}],
+                                },
+                            }
+                        ]
+                    }
+                }
+            },
+        ),
+    )
 
 
 def a_pod_gets_its_device():
@@ -104,6 +152,7 @@ def an_unhealthy_device_is_reported():
         check("allocatedResourcesStatus" not in statuses["other"], str(statuses["other"]))
         found = statuses["box"].get("allocatedResourcesStatus", [])
         return [(s["name"], r["health"], r.get("message")) for s in found for r in s["resources"]]
+
     wait_for("a healthy device", lambda: health() == [("claim:device/gpu", "Healthy", None)], 20)
     driver.send_signal(signal.SIGUSR1)
     wait_for("a sick device", lambda: health() == [("claim:device/gpu", "Unhealthy", "too hot")], 20)
@@ -111,7 +160,9 @@ def an_unhealthy_device_is_reported():
 
 def the_next_waits():
     apply(pod("second"))
-    wait_for("a reason", lambda: "cannot allocate all claims" in cluster.kubectl("describe", "pod", "second").stdout, 20)
+    wait_for(
+        "a reason", lambda: "cannot allocate all claims" in cluster.kubectl("describe", "pod", "second").stdout, 20
+    )
     why = cluster.skiff_command("why", "second", "--kubeconfig", str(cluster.kubeconfig)).stdout
     check("1 of 1 devices match, 0 of them free" in why, why)
 
@@ -122,7 +173,9 @@ def device_allocations_survive_sigkill():
     wait_for("the driver again", lambda: len(calls("registered")) == 2, 20)
     publish()
     cluster.kubectl("exec", "first", "-c", "box", "--", "kill", "1", ok=False)
-    wait_for("a restart", lambda: cluster.json("get", "pod", "first")["status"]["containerStatuses"][0]["restartCount"] == 1)
+    wait_for(
+        "a restart", lambda: cluster.json("get", "pod", "first")["status"]["containerStatuses"][0]["restartCount"] == 1
+    )
     ready("first")
     check(environment("first") == claim_of("first"), "the container lost its device")
     check(len(calls("prepare")) == 1, "prepared twice: " + str(calls("prepare")))
@@ -144,7 +197,11 @@ def a_hook_finishes_the_container():
         wait_for("what is missing", lambda: "crun or runc" in cluster.kubectl("describe", "pod", "hooked").stdout, 20)
     else:
         ready("hooked")
-        wait_for("a trace of the hook", lambda: cluster.kubectl("logs", "hooked", "-c", "box").stdout == "made by a hook\n", 10)
+        wait_for(
+            "a trace of the hook",
+            lambda: cluster.kubectl("logs", "hooked", "-c", "box").stdout == "made by a hook\n",
+            10,
+        )
         check(environment("hooked") == claim_of("hooked"), "exec in a container with a hook")
     cluster.kubectl("delete", "pod", "hooked", "--timeout=60s")
 
@@ -157,8 +214,16 @@ def a_terminated_pod_releases_its_device():
     check(len(calls("unprepare")) == 5, str(calls("unprepare")))
 
 
-STEPS = [a_driver_registers, a_pod_gets_its_device, an_unhealthy_device_is_reported, the_next_waits, device_allocations_survive_sigkill,
-         a_released_device_is_reallocated, a_hook_finishes_the_container, a_terminated_pod_releases_its_device]
+STEPS = [
+    a_driver_registers,
+    a_pod_gets_its_device,
+    an_unhealthy_device_is_reported,
+    the_next_waits,
+    device_allocations_survive_sigkill,
+    a_released_device_is_reallocated,
+    a_hook_finishes_the_container,
+    a_terminated_pod_releases_its_device,
+]
 try:
     code = harness.run_steps("devices", STEPS, cluster)
 finally:

@@ -26,7 +26,10 @@ def becomes_ready(name):
 
 def bystander_is_well():
     check(cluster.kubectl("exec", "bystander", "--", "echo", "well").stdout == "well\n", "no answer")
-    check(cluster.json("get", "pod", "bystander")["status"]["containerStatuses"][0]["restartCount"] == 0, "it was restarted")
+    check(
+        cluster.json("get", "pod", "bystander")["status"]["containerStatuses"][0]["restartCount"] == 0,
+        "it was restarted",
+    )
 
 
 def start():
@@ -34,7 +37,8 @@ def start():
         disk.mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=128m,nr_inodes=5000", "tmpfs", disk], check=True)
     (cluster.data / "kubelet.yaml").write_text(
-        "{kind: KubeletConfiguration, podPidsLimit: 20, imageGCHighThresholdPercent: 100, evictionHard: {memory.available: 1Mi}}")
+        "{kind: KubeletConfiguration, podPidsLimit: 20, imageGCHighThresholdPercent: 100, evictionHard: {memory.available: 1Mi}}"
+    )
     cluster.flags += ["--kubelet-config", str(cluster.data / "kubelet.yaml")]
     cluster.start()
     harness.docker_archive(cluster.data / "box.tar", "local/box:1", ["sh"])
@@ -77,4 +81,10 @@ def a_pod_has_all_its_processes():
     cluster.kubectl("delete", "pod", "greedy", "--grace-period=1", "--timeout=60s")
 
 
-sys.exit(harness.run_steps("exhaustion", [start, no_disk_space_for_an_image, no_inode_for_a_container, a_pod_has_all_its_processes], cluster))
+sys.exit(
+    harness.run_steps(
+        "exhaustion",
+        [start, no_disk_space_for_an_image, no_inode_for_a_container, a_pod_has_all_its_processes],
+        cluster,
+    )
+)

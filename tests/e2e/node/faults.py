@@ -22,11 +22,25 @@ before = {}
 
 
 def pod(name, command, policy="Always", **more):
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"test": "faults"}}, "spec": {
-        "terminationGracePeriodSeconds": 1, "restartPolicy": policy,
-        "volumes": [{"name": "m", "emptyDir": {"medium": "Memory"}}, {"name": "d", "emptyDir": {}}],
-        "containers": [{"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", command],
-                        "volumeMounts": [{"name": "m", "mountPath": "/m"}, {"name": "d", "mountPath": "/d"}]}], **more}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "labels": {"test": "faults"}},
+        "spec": {
+            "terminationGracePeriodSeconds": 1,
+            "restartPolicy": policy,
+            "volumes": [{"name": "m", "emptyDir": {"medium": "Memory"}}, {"name": "d", "emptyDir": {}}],
+            "containers": [
+                {
+                    "name": "box",
+                    "image": "local/busybox:1",
+                    "command": ["sh", "-c", command],
+                    "volumeMounts": [{"name": "m", "mountPath": "/m"}, {"name": "d", "mountPath": "/d"}],
+                }
+            ],
+            **more,
+        },
+    }
 
 
 def apply(*documents):
@@ -59,16 +73,31 @@ def traces():
     mounts = [line.split()[1] for line in open("/proc/mounts")]
     ours = [m for m in mounts if m.startswith((str(cluster.state), str(cluster.data)))]
     links = subprocess.run(["ip", "-o", "link"], capture_output=True, text=True).stdout.count(": skf")
-    pods = [p for d in ("kubelet/pods", "runtime/containers") if (cluster.data / d).exists() for p in (cluster.data / d).iterdir()]
+    pods = [
+        p
+        for d in ("kubelet/pods", "runtime/containers")
+        if (cluster.data / d).exists()
+        for p in (cluster.data / d).iterdir()
+    ]
     state_dir = pathlib.Path(cluster.state)
     sandboxes = [p for d in ("sandboxes", "netns") if (state_dir / d).exists() for p in (state_dir / d).iterdir()]
-    return {"mounts": len(ours), "groups": harness.pod_groups(cluster.state), "links": links, "directories": len(pods),
-            "sandboxes": len(sandboxes), "shims": len(cluster.shims())}
+    return {
+        "mounts": len(ours),
+        "groups": harness.pod_groups(cluster.state),
+        "links": links,
+        "directories": len(pods),
+        "sandboxes": len(sandboxes),
+        "shims": len(cluster.shims()),
+    }
 
 
 def start():
     cluster.start()
-    wait_for("the node", lambda: "True" in cluster.kubectl("get", "nodes", "-o", "jsonpath={..status.conditions[?(@.type=='Ready')].status}").stdout)
+    wait_for(
+        "the node",
+        lambda: "True"
+        in cluster.kubectl("get", "nodes", "-o", "jsonpath={..status.conditions[?(@.type=='Ready')].status}").stdout,
+    )
     archive = cluster.data / "busybox.tar"
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
     cluster.image("import", str(archive))
@@ -102,14 +131,23 @@ def a_killed_shim_terminates_its_pod():
                 return state(name)[0] and shim_of(name)[0] != shim
             except harness.Failure:
                 return False  # the status is of before
+
         wait_for(f"{name} runs in a new sandbox", moved, 60)
         gone = pathlib.Path(f"/proc/{child}/cgroup")
         check(not gone.exists() or "skiff" not in gone.read_text(), f"{name}: a process outlived its shim")
 
 
 def a_server_is_killed_while_pods_come_and_go():
-    apply(*[pod(f"p{i}", "sleep 1000", initContainers=[{"name": "i", "image": "local/busybox:1", "command": ["sleep", "0.3"]}])
-            for i in range(4)])
+    apply(
+        *[
+            pod(
+                f"p{i}",
+                "sleep 1000",
+                initContainers=[{"name": "i", "image": "local/busybox:1", "command": ["sleep", "0.3"]}],
+            )
+            for i in range(4)
+        ]
+    )
     wait_for("one has begun", lambda: len(cluster.shims()) > 2, 30)
     cluster.kill()  # some are being made
     cluster.start()
@@ -126,7 +164,10 @@ def a_server_is_killed_while_pods_come_and_go():
 def a_killed_servers_child_still_has_its_sockets():
     """As between fork and exec, only for longer: its descriptors are copied, and let go while its successor starts."""
     pidfd_getfd, libc, server = 438, ctypes.CDLL(None), os.pidfd_open(cluster.process.pid)
-    copies = [libc.syscall(pidfd_getfd, server, fd, 0) for fd in sorted(map(int, os.listdir(f"/proc/{cluster.process.pid}/fd")))]
+    copies = [
+        libc.syscall(pidfd_getfd, server, fd, 0)
+        for fd in sorted(map(int, os.listdir(f"/proc/{cluster.process.pid}/fd")))
+    ]
     check(max(copies) > 0, "no descriptor could be copied")
     cluster.kill()
     threading.Timer(0.5, lambda: [os.close(fd) for fd in reversed(copies) if fd >= 0]).start()
@@ -146,6 +187,7 @@ def many_pods_come_and_go():
         text = answer.read()
         check(answer.status < 300, f"{method} {path}: {text[:300]}")
         return json.loads(text)
+
     for batch in range(int(os.environ.get("SKIFF_PODS", "100")) // 25):
         for i in range(25):
             one = pod(f"many-{batch}-{i}", "", "Never")
@@ -153,7 +195,12 @@ def many_pods_come_and_go():
             one["spec"]["containers"][0].update(image="skiff/demo", command=["/skiff", "version"])
             ask("POST", path, one)
         many = path + "?labelSelector=test%3Dmany"
-        wait_for("they have run", lambda: all(p["status"]["phase"] == "Succeeded" for p in ask("GET", many)["items"]), 60, 0.05)
+        wait_for(
+            "they have run",
+            lambda: all(p["status"]["phase"] == "Succeeded" for p in ask("GET", many)["items"]),
+            60,
+            0.05,
+        )
         ask("DELETE", many)
         wait_for("they are gone", lambda: not ask("GET", many)["items"], 60, 0.05)
 
@@ -176,6 +223,7 @@ def the_machine_gets_another_address():
             nodes = cluster.kubectl("get", "nodes", "-o", "jsonpath={..status.addresses[0].address}", ok=False).stdout
             api = cluster.kubectl("get", "endpoints", "kubernetes", "-o", "jsonpath={..ip}", ok=False).stdout
             return (nodes, api) == (address, address)
+
         wait_for(f"the node at {address}", known, 40)
     check(shim_of("stays")[0] == shim and state("stays") == (True, 0), "its pod did not stay")
     check(cluster.process.poll() is None, "the server is another process")
@@ -186,9 +234,16 @@ def nothing_is_left():
     wait_for("no trace", lambda: traces() == before, 20)
 
 
-STEPS = [start, killed_containers_follow_the_restart_policy, a_killed_shim_terminates_its_pod,
-         a_server_is_killed_while_pods_come_and_go, a_killed_servers_child_still_has_its_sockets, the_machine_gets_another_address,
-         many_pods_come_and_go, nothing_is_left]
+STEPS = [
+    start,
+    killed_containers_follow_the_restart_policy,
+    a_killed_shim_terminates_its_pod,
+    a_server_is_killed_while_pods_come_and_go,
+    a_killed_servers_child_still_has_its_sockets,
+    the_machine_gets_another_address,
+    many_pods_come_and_go,
+    nothing_is_left,
+]
 
 
 def run():

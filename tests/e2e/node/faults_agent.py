@@ -26,12 +26,27 @@ evictionHard: {nodefs.available: 10%, nodefs.inodesFree: 5%}
 
 def pod(name, command, **more):
     """With an init container, a hook and volumes, so that there are many moments."""
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
-        "nodeName": "b", "terminationGracePeriodSeconds": 1, "volumes": [{"name": "d", "emptyDir": {}}],
-        "initContainers": [{"name": "init", "image": "local/busybox:1", "command": ["sleep", "0.3"]}],
-        "containers": [{"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", command],
-                        "lifecycle": {"preStop": {"exec": {"command": ["sleep", "0.2"]}}},
-                        "volumeMounts": [{"name": "d", "mountPath": "/d"}]}], **more}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name},
+        "spec": {
+            "nodeName": "b",
+            "terminationGracePeriodSeconds": 1,
+            "volumes": [{"name": "d", "emptyDir": {}}],
+            "initContainers": [{"name": "init", "image": "local/busybox:1", "command": ["sleep", "0.3"]}],
+            "containers": [
+                {
+                    "name": "box",
+                    "image": "local/busybox:1",
+                    "command": ["sh", "-c", command],
+                    "lifecycle": {"preStop": {"exec": {"command": ["sleep", "0.2"]}}},
+                    "volumeMounts": [{"name": "d", "mountPath": "/d"}],
+                }
+            ],
+            **more,
+        },
+    }
 
 
 def apply(*documents):
@@ -49,21 +64,27 @@ def is_ready(name):
 
 
 def events_of(name):
-    return a.kubectl("get", "events", "--field-selector", f"involvedObject.name={name}", "-o",
-                     "jsonpath={.items[*].message}").stdout
+    return a.kubectl(
+        "get", "events", "--field-selector", f"involvedObject.name={name}", "-o", "jsonpath={.items[*].message}"
+    ).stdout
 
 
 def traces():
     """What pods leave on node b."""
+
     def count(path):
         return len(list(path.iterdir())) if path.exists() else 0
+
     state = b.data.__class__(b.state)
     links = subprocess.run(["ip", "-n", b.space, "-o", "link"], capture_output=True, text=True).stdout
-    return {"shims": len(harness.shims_of(b.state)), "links": links.count(": skf"),
-            "groups": harness.pod_groups(b.state),
-            "mounts": sum(b.state in line or f"{b.data}/kubelet" in line for line in open("/proc/mounts")),
-            **{d: count(b.data / d) for d in ("kubelet/pods", "runtime/containers")},
-            **{d: count(state / d) for d in ("sandboxes", "netns")}}
+    return {
+        "shims": len(harness.shims_of(b.state)),
+        "links": links.count(": skf"),
+        "groups": harness.pod_groups(b.state),
+        "mounts": sum(b.state in line or f"{b.data}/kubelet" in line for line in open("/proc/mounts")),
+        **{d: count(b.data / d) for d in ("kubelet/pods", "runtime/containers")},
+        **{d: count(state / d) for d in ("sandboxes", "netns")},
+    }
 
 
 def join():
@@ -102,7 +123,14 @@ def kill_shim():
 
 
 def a_node_marked_unreachable_recovers():
-    a.kubectl("patch", "node", "b", "--subresource=status", "-p", '{"status":{"conditions":[{"type":"Ready","status":"Unknown"}]}}')
+    a.kubectl(
+        "patch",
+        "node",
+        "b",
+        "--subresource=status",
+        "-p",
+        '{"status":{"conditions":[{"type":"Ready","status":"Unknown"}]}}',
+    )
     a.kubectl("wait", "--for=condition=Ready", "node/b", "--timeout=40s")
 
 
@@ -126,17 +154,32 @@ def killed_at_every_moment():
 def trouble(what, hog, told):
     """A pod uses up something of the node's, and has to go; the others stay, and new ones hear why they must wait."""
     apply(pod("hog", hog + "; sleep 1000"))
-    wait_for(f"the end of a pod that leaves no {what}", lambda: told in events_of("hog") and
-             get("hog")["status"]["phase"] == "Failed", 90)
-    check(is_ready("other") and get("other")["status"]["containerStatuses"][0]["restartCount"] == 0, "the other pod came to harm")
+    wait_for(
+        f"the end of a pod that leaves no {what}",
+        lambda: told in events_of("hog") and get("hog")["status"]["phase"] == "Failed",
+        90,
+    )
+    check(
+        is_ready("other") and get("other")["status"]["containerStatuses"][0]["restartCount"] == 0,
+        "the other pod came to harm",
+    )
     wait_for("its log", lambda: a.kubectl("logs", "--tail=1", "--since=3s", "other").stdout == "here\n")
     apply(pod("next", "sleep 1000"))
-    wait_for("why another one is refused", lambda: "The node had condition: [DiskPressure]" in
-             get("next")["status"].get("message", ""), 60)
+    wait_for(
+        "why another one is refused",
+        lambda: "The node had condition: [DiskPressure]" in get("next")["status"].get("message", ""),
+        60,
+    )
     a.kubectl("delete", "pod", "hog", "next", "--timeout=60s")
     kill_agent()  # the condition would stay for five minutes
-    wait_for("no pressure", lambda: "False" == a.kubectl(
-        "get", "node", "b", "-o", "jsonpath={.status.conditions[?(@.type=='DiskPressure')].status}").stdout, 30)
+    wait_for(
+        "no pressure",
+        lambda: "False"
+        == a.kubectl(
+            "get", "node", "b", "-o", "jsonpath={.status.conditions[?(@.type=='DiskPressure')].status}"
+        ).stdout,
+        30,
+    )
 
 
 def a_full_disk():
@@ -144,13 +187,18 @@ def a_full_disk():
 
 
 def no_inodes():
-    trouble("inodes", "i=0; while echo > /d/$i; do i=$((i+1)); done 2> /dev/null", "The node was low on resource: inodes")
+    trouble(
+        "inodes", "i=0; while echo > /d/$i; do i=$((i+1)); done 2> /dev/null", "The node was low on resource: inodes"
+    )
 
 
 def no_processes():
     apply(pod("bomb", "while true; do sleep 1000 & done"))
     wait_for("a pod that may start no more", lambda: "can't fork" in a.kubectl("logs", "bomb", ok=False).stdout, 60)
-    check(a.kubectl("exec", "other", "--", "sh", "-c", "true; echo fine").stdout == "fine\n", "the other pod may not either")
+    check(
+        a.kubectl("exec", "other", "--", "sh", "-c", "true; echo fine").stdout == "fine\n",
+        "the other pod may not either",
+    )
     a.kubectl("delete", "pod", "bomb", "--timeout=60s")
 
 
@@ -159,5 +207,13 @@ def nothing_is_left():
     wait_for("no trace", lambda: not any(traces().values()), 30)
 
 
-STEPS = [join, a_node_marked_unreachable_recovers, killed_at_every_moment, a_full_disk, no_inodes, no_processes, nothing_is_left]
+STEPS = [
+    join,
+    a_node_marked_unreachable_recovers,
+    killed_at_every_moment,
+    a_full_disk,
+    no_inodes,
+    no_processes,
+    nothing_is_left,
+]
 raise SystemExit(harness.run_steps("faults of an agent", STEPS, testbed))

@@ -30,8 +30,17 @@ CLONE_NEWUTS = 0x04000000
 def exhaust_inotify():
     """Makes inotify_init1 fail with EMFILE, as when other programs use all instances, without affecting the host."""
     load, jump_if_equal, give, inotify_init1 = 0x20, 0x15, 0x06, 294
-    program = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *instruction) for instruction in (
-        (load, 0, 0, 0), (jump_if_equal, 0, 1, inotify_init1), (give, 0, 0, 0x50000 | errno.EMFILE), (give, 0, 0, 0x7fff0000))))
+    program = ctypes.create_string_buffer(
+        b"".join(
+            struct.pack("HBBI", *instruction)
+            for instruction in (
+                (load, 0, 0, 0),
+                (jump_if_equal, 0, 1, inotify_init1),
+                (give, 0, 0, 0x50000 | errno.EMFILE),
+                (give, 0, 0, 0x7FFF0000),
+            )
+        )
+    )
     check(ctypes.CDLL(None).prctl(22, 2, struct.pack("HP", 4, ctypes.addressof(program))) == 0, "PR_SET_SECCOMP")
 
 
@@ -77,15 +86,32 @@ def an_unprivileged_pod_reads_its_files():
     node.load(layer(entry("implicit/parent/file", b"image"), directory("work")), name=IMAGE)
     node.kubectl("create", "configmap", "settings", "--from-literal=key=map")
     node.kubectl("create", "secret", "generic", "login", "--from-literal=key=secret")
-    mounts = {"/new/map": {"configMap": {"name": "settings", "items": [{"key": "key", "path": "a/b"}]}}, "/secret": {"secret": {"secretName": "login"}},
-              "/scratch": {"emptyDir": {}}, "/host": {"hostPath": {"path": str(HOME / "made/here"), "type": "DirectoryOrCreate"}}}
-    script = ("cat /implicit/parent/file /new/map/a/b /secret/key && cat /etc/hosts /etc/resolv.conf /etc/hostname > /scratch/copy"
-              " && ls / /host /dev/shm > /dev/termination-log && umask > /dev/stdout")
-    node.expect("imagemapsecret0022", IMAGE, script, mounts=mounts, securityContext={"runAsUser": 1000}, workingDir="/not/in/the/image")
+    mounts = {
+        "/new/map": {"configMap": {"name": "settings", "items": [{"key": "key", "path": "a/b"}]}},
+        "/secret": {"secret": {"secretName": "login"}},
+        "/scratch": {"emptyDir": {}},
+        "/host": {"hostPath": {"path": str(HOME / "made/here"), "type": "DirectoryOrCreate"}},
+    }
+    script = (
+        "cat /implicit/parent/file /new/map/a/b /secret/key && cat /etc/hosts /etc/resolv.conf /etc/hostname > /scratch/copy"
+        " && ls / /host /dev/shm > /dev/termination-log && umask > /dev/stdout"
+    )
+    node.expect(
+        "imagemapsecret0022",
+        IMAGE,
+        script,
+        mounts=mounts,
+        securityContext={"runAsUser": 1000},
+        workingDir="/not/in/the/image",
+    )
 
 
 def logs_are_followed_without_inotify():
-    node.create_pod("slow", restartPolicy="Never", containers=[{"name": "main", "image": IMAGE, "command": ["sh", "-c", "echo 1; sleep 1; echo 2"]}])
+    node.create_pod(
+        "slow",
+        restartPolicy="Never",
+        containers=[{"name": "main", "image": IMAGE, "command": ["sh", "-c", "echo 1; sleep 1; echo 2"]}],
+    )
     wait_for("both lines", lambda: node.kubectl("logs", "-f", "slow", ok=False).stdout == "1\n2\n")
 
 
@@ -99,7 +125,9 @@ def localhost_needs_no_hosts_entry():
 
 
 def other_spellings_of_the_data_directory_keep_the_pods():
-    node.create_pod("web", containers=[{"name": "main", "image": IMAGE, "command": ["sh", "-c", "echo up; exec sleep 1000"]}])
+    node.create_pod(
+        "web", containers=[{"name": "main", "image": IMAGE, "command": ["sh", "-c", "echo up; exec sleep 1000"]}]
+    )
     node.wait_until_ready("web")
     before = container()["containerID"]
     for spelling in (f"{node.data}/", "./link"):
@@ -159,9 +187,16 @@ def status_names_a_failed_start():
 
 
 def status_names_a_mistake_in_the_installed_configuration():
-    script = ("mount -t tmpfs none /run && mount -t tmpfs none /etc && echo 'data-dir: /nowhere' > /etc/skiff.yaml && mkdir /etc/skiff.yaml.d"
-              " && echo 'node-lable: a=b' > /etc/skiff.yaml.d/site.yaml && ! $0 server --config /etc/skiff.yaml 2> /dev/null && $0 status")
-    done = subprocess.run(["unshare", "--mount", "sh", "-c", script, node.skiff], capture_output=True, text=True, env={"PATH": os.defpath, "HOME": str(HOME)})
+    script = (
+        "mount -t tmpfs none /run && mount -t tmpfs none /etc && echo 'data-dir: /nowhere' > /etc/skiff.yaml && mkdir /etc/skiff.yaml.d"
+        " && echo 'node-lable: a=b' > /etc/skiff.yaml.d/site.yaml && ! $0 server --config /etc/skiff.yaml 2> /dev/null && $0 status"
+    )
+    done = subprocess.run(
+        ["unshare", "--mount", "sh", "-c", script, node.skiff],
+        capture_output=True,
+        text=True,
+        env={"PATH": os.defpath, "HOME": str(HOME)},
+    )
     check("failed to start on this machine" in done.stderr and "node-lable" in done.stderr, done.stderr)
 
 
@@ -173,7 +208,9 @@ def status_names_a_deleted_node():
 
 def a_stop_during_the_restart_for_a_new_address_is_obeyed():
     with socket.create_server(("127.0.0.1", 5001)) as silent:  # a pull from there delays the restart
-        pull = subprocess.Popen([node.skiff, "image", "pull", "127.0.0.1:5001/app:1", "--data-dir", node.data], stderr=subprocess.DEVNULL)
+        pull = subprocess.Popen(
+            [node.skiff, "image", "pull", "127.0.0.1:5001/app:1", "--data-dir", node.data], stderr=subprocess.DEVNULL
+        )
         silent.settimeout(60)
         with silent.accept()[0]:
             subprocess.run(["ip", "addr", "add", "192.0.2.1/32", "dev", "lo"], check=True)
@@ -185,21 +222,38 @@ def a_stop_during_the_restart_for_a_new_address_is_obeyed():
 
 def invalid_names_and_labels_are_refused():
     for flag, value in (("--node-name", "Box_1"), ("--node-label", "site=Main Street"), ("--node-label", "a/b/c=d")):
-        done = node.skiff_command("server", "--data-dir", str(HOME / "unused"), "--https-port", "7443", flag, value, ok=False, timeout=20)
+        done = node.skiff_command(
+            "server", "--data-dir", str(HOME / "unused"), "--https-port", "7443", flag, value, ok=False, timeout=20
+        )
         check(done.returncode == 1 and flag in done.stderr, done.stderr)
     (HOME / "numeric.yaml").write_text("token: 12345678901234567890123456789012")
-    done = node.skiff_command("server", "--data-dir", str(HOME / "unused"), "--config", str(HOME / "numeric.yaml"), ok=False, timeout=20)
+    done = node.skiff_command(
+        "server", "--data-dir", str(HOME / "unused"), "--config", str(HOME / "numeric.yaml"), ok=False, timeout=20
+    )
     check("put it in quotes" in done.stderr, done.stderr)
 
 
 try:
-    code = harness.run_steps("host_conditions", [
-        start, a_long_host_name_becomes_a_node_name, an_unprivileged_pod_reads_its_files,
-        logs_are_followed_without_inotify, localhost_needs_no_hosts_entry, other_spellings_of_the_data_directory_keep_the_pods,
-        a_container_restarts_after_its_logs_were_removed, pods_start_after_a_power_cut_has_zeroed_their_files,
-        removed_images_are_preloaded_again, status_names_a_failed_start, status_names_a_mistake_in_the_installed_configuration,
-        status_names_a_deleted_node,
-        a_stop_during_the_restart_for_a_new_address_is_obeyed, invalid_names_and_labels_are_refused], node)
+    code = harness.run_steps(
+        "host_conditions",
+        [
+            start,
+            a_long_host_name_becomes_a_node_name,
+            an_unprivileged_pod_reads_its_files,
+            logs_are_followed_without_inotify,
+            localhost_needs_no_hosts_entry,
+            other_spellings_of_the_data_directory_keep_the_pods,
+            a_container_restarts_after_its_logs_were_removed,
+            pods_start_after_a_power_cut_has_zeroed_their_files,
+            removed_images_are_preloaded_again,
+            status_names_a_failed_start,
+            status_names_a_mistake_in_the_installed_configuration,
+            status_names_a_deleted_node,
+            a_stop_during_the_restart_for_a_new_address_is_obeyed,
+            invalid_names_and_labels_are_refused,
+        ],
+        node,
+    )
 finally:
     shutil.rmtree(HOME, ignore_errors=True)
 raise SystemExit(code)

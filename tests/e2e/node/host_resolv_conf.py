@@ -14,7 +14,9 @@ def start():
     RESOLV_CONF.write_text("nameserver 192.0.2.53\n")
     subprocess.run(["mount", "--bind", RESOLV_CONF, "/etc/resolv.conf"], check=True)  # in the test's mount namespace
     testbed.start()
-    harness.wait_for("the default ServiceAccount", lambda: testbed.kubectl("get", "sa", "default", ok=False).returncode == 0)
+    harness.wait_for(
+        "the default ServiceAccount", lambda: testbed.kubectl("get", "sa", "default", ok=False).returncode == 0
+    )
 
 
 def root_domain_is_dropped():

@@ -36,8 +36,10 @@ def upgrade(user, subresource, headers):
     """Asks for a stream to the pod in the namespace that is named like the user. Returns the status and the connection."""
     link = cluster.tls.wrap_socket(socket.create_connection(("127.0.0.1", 6443), 60))
     links.append(link)
-    link.sendall(f"GET /api/v1/namespaces/{user}/pods/{subresource} HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {user}\r\n"
-                 f"Connection: Upgrade\r\n{headers}\r\n\r\n".encode())
+    link.sendall(
+        f"GET /api/v1/namespaces/{user}/pods/{subresource} HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {user}\r\n"
+        f"Connection: Upgrade\r\n{headers}\r\n\r\n".encode()
+    )
     head = b""
     while not head.endswith(b"\r\n\r\n") and (byte := link.recv(1)):
         head += byte
@@ -46,14 +48,23 @@ def upgrade(user, subresource, headers):
 
 def message(payload, first=0x82):
     """A WebSocket frame, masked with zeros."""
-    size = bytes([0x80 | len(payload)]) if len(payload) < 126 else \
-        struct.pack(">BH", 0xfe, len(payload)) if len(payload) < 65536 else struct.pack(">BQ", 0xff, len(payload))
+    size = (
+        bytes([0x80 | len(payload)])
+        if len(payload) < 126
+        else struct.pack(">BH", 0xFE, len(payload))
+        if len(payload) < 65536
+        else struct.pack(">BQ", 0xFF, len(payload))
+    )
     return bytes([first]) + size + bytes(4) + payload
 
 
 class Spdy:
     def __init__(self, user, subresource="box/portforward", protocol="portforward.k8s.io", tunneled=False):
-        headers = WEBSOCKET + "SPDY/3.1+" + protocol if tunneled else "Upgrade: SPDY/3.1\r\nX-Stream-Protocol-Version: " + protocol
+        headers = (
+            WEBSOCKET + "SPDY/3.1+" + protocol
+            if tunneled
+            else "Upgrade: SPDY/3.1\r\nX-Stream-Protocol-Version: " + protocol
+        )
         self.status, self.link = upgrade(user, subresource, headers)
         self.tunneled, self.compressor, self.stream = tunneled, zlib.compressobj(), -1
 
@@ -63,8 +74,14 @@ class Spdy:
 
     def syn_stream(self, *fields):
         self.stream += 2
-        plain = struct.pack(">I", len(fields)) + b"".join(struct.pack(">I", len(text)) + text for field in fields for text in field)
-        body = struct.pack(">IIH", self.stream, 0, 0) + self.compressor.compress(plain) + self.compressor.flush(zlib.Z_SYNC_FLUSH)
+        plain = struct.pack(">I", len(fields)) + b"".join(
+            struct.pack(">I", len(text)) + text for field in fields for text in field
+        )
+        body = (
+            struct.pack(">IIH", self.stream, 0, 0)
+            + self.compressor.compress(plain)
+            + self.compressor.flush(zlib.Z_SYNC_FLUSH)
+        )
         return struct.pack(">HHI", 0x8003, 1, len(body)) + body
 
     def half(self, kind, port, request):
@@ -116,14 +133,21 @@ def start():
     for user in "hostile", "quiet":
         cluster.kubectl("create", "namespace", user)
         cluster.kubectl("create", "rolebinding", user, "-n", user, "--clusterrole=edit", f"--user={user}")
-        wait_for("a ServiceAccount", lambda: cluster.kubectl("get", "serviceaccount/default", "-n", user, ok=False).returncode == 0)
+        wait_for(
+            "a ServiceAccount",
+            lambda: cluster.kubectl("get", "serviceaccount/default", "-n", user, ok=False).returncode == 0,
+        )
         cluster.apply(busybox_pod("box", LISTENERS, {"stdin": True}, user))
     cluster.kubectl("wait", "pods", "--all", "-A", "--for=condition=Ready", "--timeout=120s")
 
 
 def repeated_header_names():
-    for options in ({}, {"tunneled": True}, {"subresource": "box/attach?stdout=1", "protocol": "v4.channel.k8s.io"},
-                    {"subresource": "box/exec?command=true&stdout=1", "protocol": "v4.channel.k8s.io"}):
+    for options in (
+        {},
+        {"tunneled": True},
+        {"subresource": "box/attach?stdout=1", "protocol": "v4.channel.k8s.io"},
+        {"subresource": "box/exec?command=true&stdout=1", "protocol": "v4.channel.k8s.io"},
+    ):
         for size in 32000, 4000:
             spdy = Spdy("hostile", **options)
             check(spdy.status == 101, f"{options}: status {spdy.status}")
@@ -145,14 +169,18 @@ def stalled_connections():
     spdy.send(b"".join(spdy.pair(81) + spdy.data(bytes(1000)) for _ in range(400)))
     check(read_until(spdy.link, b"too many exec, attach and port-forward streams"), "no connection was refused")
     others_are_served()
-    status, _ = upgrade("hostile", "box/portforward?ports=" + ",".join(["80"] * 20_000), WEBSOCKET + "v4.channel.k8s.io")
+    status, _ = upgrade(
+        "hostile", "box/portforward?ports=" + ",".join(["80"] * 20_000), WEBSOCKET + "v4.channel.k8s.io"
+    )
     check(status == 400, f"20,000 ports: status {status}")
 
 
 def unfinished_messages():
     """The process never reads, so these sessions do not notice that their clients leave. Only another tenant's need ends them."""
     for _ in range(2 * SESSIONS):
-        status, link = upgrade("hostile", "box/exec?command=sleep&command=1000&stdin=1", WEBSOCKET + "v4.base64.channel.k8s.io")
+        status, link = upgrade(
+            "hostile", "box/exec?command=sleep&command=1000&stdin=1", WEBSOCKET + "v4.base64.channel.k8s.io"
+        )
         if status != 101:
             break
         link.sendall(message(b"0", first=0x01))
@@ -174,14 +202,21 @@ def open_pipes():
 def proxied_upgrades():
     def evictions():
         return harness.metric_value(cluster.expect(200, "GET", "/metrics").decode(), "skiff_http_evictions_total")
+
     before = evictions()
     for _ in range(LIMIT // 4 // (96 << 10)):
         with contextlib.suppress(OSError):
             upgrade("hostile", "box:82/proxy/", "Upgrade: x")
-    wait_for("relays to count against the budget for connections",
-             lambda: upgrade("hostile", "box:82/proxy/", "Upgrade: x") and evictions() > before)
+    wait_for(
+        "relays to count against the budget for connections",
+        lambda: upgrade("hostile", "box:82/proxy/", "Upgrade: x") and evictions() > before,
+    )
     others_are_served()
 
 
 STEPS = [repeated_header_names, unpaired_streams, stalled_connections, unfinished_messages, proxied_upgrades]
-sys.exit(harness.run_steps("hostile_streams", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster))
+sys.exit(
+    harness.run_steps(
+        "hostile_streams", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster
+    )
+)

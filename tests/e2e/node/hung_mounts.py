@@ -42,7 +42,9 @@ node = Node()
 
 def mount(source, point):
     point.mkdir()
-    daemons.append(subprocess.Popen(["bindfs", "-f", "--multithreaded", "-o", "attr_timeout=0,entry_timeout=0", source, point]))
+    daemons.append(
+        subprocess.Popen(["bindfs", "-f", "--multithreaded", "-o", "attr_timeout=0,entry_timeout=0", source, point])
+    )
     wait_for(f"the mount {point}", lambda: os.path.ismount(point))
 
 
@@ -53,12 +55,24 @@ def pod_with(name, source, script="sleep 1000", mount=None, container=None, **sp
 
 def pod_with_local_volume(name, path, **spec):
     common = {"storageClassName": "", "accessModes": ["ReadWriteOnce"]}
-    anywhere = {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]}}
-    return [{"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
-             "spec": {**common, "capacity": {"storage": "1Mi"}, "local": {"path": str(path)}, "nodeAffinity": anywhere}},
-            {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
-             "spec": {**common, "volumeName": name, "resources": {"requests": {"storage": "1Mi"}}}},
-            pod_with(name, {"persistentVolumeClaim": {"claimName": name}}, **spec)]
+    anywhere = {
+        "required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]}
+    }
+    return [
+        {
+            "apiVersion": "v1",
+            "kind": "PersistentVolume",
+            "metadata": {"name": name},
+            "spec": {**common, "capacity": {"storage": "1Mi"}, "local": {"path": str(path)}, "nodeAffinity": anywhere},
+        },
+        {
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "metadata": {"name": name},
+            "spec": {**common, "volumeName": name, "resources": {"requests": {"storage": "1Mi"}}},
+        },
+        pod_with(name, {"persistentVolumeClaim": {"claimName": name}}, **spec),
+    ]
 
 
 def is_ready(*names):
@@ -95,10 +109,12 @@ def start():
     wait_for("the ServiceAccount", lambda: node.kubectl("get", "sa", "default", ok=False).returncode == 0)
     (HOME / "healthy").mkdir()
     reader = "until test -e /tmp/go; do sleep 0.2; done; echo reading; cat /v/absent"
-    node.apply(*pod_with_local_volume("healthy", HOME / "healthy"),
-               *(item for i in MANY for item in pod_with_local_volume(f"measured{i}", HUNG / f"d{i}")),
-               *(pod_with(f"stuck{i}", {"hostPath": {"path": str(STUCK / f"d{i}")}}, reader) for i in MANY),
-               pod_with("limited", {"emptyDir": {"sizeLimit": "1Mi"}}))
+    node.apply(
+        *pod_with_local_volume("healthy", HOME / "healthy"),
+        *(item for i in MANY for item in pod_with_local_volume(f"measured{i}", HUNG / f"d{i}")),
+        *(pod_with(f"stuck{i}", {"hostPath": {"path": str(STUCK / f"d{i}")}}, reader) for i in MANY),
+        pod_with("limited", {"emptyDir": {"sizeLimit": "1Mi"}}),
+    )
     is_ready("healthy", "limited", *(f"{kind}{i}" for kind in ("measured", "stuck") for i in MANY))
     # As a FUSE sidecar with Bidirectional propagation does.
     inner = next(node.data.glob("kubelet/pods/*/volumes/kubernetes.io~empty-dir/v")) / "inner"
@@ -116,18 +132,27 @@ def the_mount_hangs():
     node.kubectl("exec", "limited", "--", "busybox", "dd", "if=/dev/zero", "of=/v/file", "bs=1M", "count=2")
     for i in MANY:
         wait_for("the blocked read", lambda: "reading" in node.kubectl("logs", f"stuck{i}").stdout)
-    node.apply(*(item for i in MANY for item in (
-        pod_with(f"checked{i}", {"hostPath": {"path": str(HUNG / f"new{i}"), "type": "DirectoryOrCreate"}}),
-        pod_with(f"plain{i}", {"hostPath": {"path": str(HUNG / f"d{i}")}}),
-        pod_with(f"part{i}", {"hostPath": {"path": str(HUNG)}}, mount={"subPath": f"d{i}"}),
-        *pod_with_local_volume(f"local{i}", HUNG / f"d{i}", securityContext={"fsGroup": 7}),
-        busybox_pod(f"pulling{i}", container={"image": f"registry{i}.test/app:1"}))))
+    node.apply(
+        *(
+            item
+            for i in MANY
+            for item in (
+                pod_with(f"checked{i}", {"hostPath": {"path": str(HUNG / f"new{i}"), "type": "DirectoryOrCreate"}}),
+                pod_with(f"plain{i}", {"hostPath": {"path": str(HUNG / f"d{i}")}}),
+                pod_with(f"part{i}", {"hostPath": {"path": str(HUNG)}}, mount={"subPath": f"d{i}"}),
+                *pod_with_local_volume(f"local{i}", HUNG / f"d{i}", securityContext={"fsGroup": 7}),
+                busybox_pod(f"pulling{i}", container={"image": f"registry{i}.test/app:1"}),
+            )
+        )
+    )
     node.kubectl("delete", "pod", "--wait=false", *(f"stuck{i}" for i in MANY))
 
 
 def statistics_have_the_other_volumes():
     name = node.json("get", "nodes")["items"][0]["metadata"]["name"]
-    summary = json.loads(node.kubectl("get", f"--raw=/api/v1/nodes/{name}/proxy/stats/summary", "--request-timeout=60s").stdout)
+    summary = json.loads(
+        node.kubectl("get", f"--raw=/api/v1/nodes/{name}/proxy/stats/summary", "--request-timeout=60s").stdout
+    )
     measured = {pod["podRef"]["name"] for pod in summary["pods"] if pod.get("volume")}
     check(measured == {"healthy"}, f"{measured}")
 
@@ -165,6 +190,15 @@ def all_recover_with_the_mount():
     wait_for("the removal of the stuck pods", lambda: "stuck" not in node.kubectl("get", "pods").stdout, 60, 0.5)
 
 
-STEPS = [start, the_mount_hangs, statistics_have_the_other_volumes, other_pods_go_on, stalled_pods_get_events,
-         limits_are_enforced_beside_a_hung_mount, stalled_pods_can_be_deleted, the_node_restarts, all_recover_with_the_mount]
+STEPS = [
+    start,
+    the_mount_hangs,
+    statistics_have_the_other_volumes,
+    other_pods_go_on,
+    stalled_pods_get_events,
+    limits_are_enforced_beside_a_hung_mount,
+    stalled_pods_can_be_deleted,
+    the_node_restarts,
+    all_recover_with_the_mount,
+]
 raise SystemExit(harness.run_steps("hung_mounts", STEPS, node))

@@ -19,7 +19,9 @@ testbed = ImageLab()
 def start():
     testbed.start()
     testbed.add_runtime_class("crun")
-    harness.wait_for("the default ServiceAccount", lambda: testbed.kubectl("get", "sa", "default", ok=False).returncode == 0)
+    harness.wait_for(
+        "the default ServiceAccount", lambda: testbed.kubectl("get", "sa", "default", ok=False).returncode == 0
+    )
 
 
 def repeated_layers():
@@ -33,8 +35,12 @@ def implicit_directories():
     top = layer(entry("tmp/x"), entry("home/app/y"), entry("late/z"), directory("late", 0o751))
     for uid in (1000, 2000):  # the top layer is shared, the result is not
         image = testbed.load(layer(directory("home/app", 0o750, uid), directory("late", 0o700)), top)
-        testbed.expect(f"1777:0 750:{uid} 751:0 1777:0", image, "busybox stat -c %a:%u /tmp /home/app /late /v/tmp",
-                   {"/v": {"image": {"reference": image}}})
+        testbed.expect(
+            f"1777:0 750:{uid} 751:0 1777:0",
+            image,
+            "busybox stat -c %a:%u /tmp /home/app /late /v/tmp",
+            {"/v": {"image": {"reference": image}}},
+        )
 
 
 def passwd_across_layers():
@@ -48,7 +54,11 @@ def passwd_across_layers():
 
 def unusual_configurations():
     testbed.expect("cleared", testbed.load(Entrypoint=[""], Cmd=["echo", "cleared"]), command=None)
-    testbed.expect("/tmp 7 /", testbed.load(cmd=["sh", "-c", "echo $PWD $(id -u) $HOME"], workingdir="/tmp", user="7", env=["HOME="]), command=None)
+    testbed.expect(
+        "/tmp 7 /",
+        testbed.load(cmd=["sh", "-c", "echo $PWD $(id -u) $HOME"], workingdir="/tmp", user="7", env=["HOME="]),
+        command=None,
+    )
 
 
 def spellings_of_a_name():
@@ -64,9 +74,24 @@ def buildah_image():
     (context / "root.tar").write_bytes(BUSYBOX)
     (context / "data.tar").write_bytes(layer(directory("var/data", 0o700, 1000), entry("var/data/seed")))
     (context / "Containerfile").write_text("FROM scratch\nADD root.tar data.tar /\nVOLUME /var/data /new\nUSER 1000\n")
-    subprocess.run(["buildah", "--root", testbed.data / "buildah", "--runroot", testbed.data / "buildah-run", "--storage-driver=vfs",
-                    "bud", "-q", "--isolation=chroot", "-t", f"oci-archive:{testbed.data}/built.tar:example.test/built:1", context],
-                   check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(
+        [
+            "buildah",
+            "--root",
+            testbed.data / "buildah",
+            "--runroot",
+            testbed.data / "buildah-run",
+            "--storage-driver=vfs",
+            "bud",
+            "-q",
+            "--isolation=chroot",
+            "-t",
+            f"oci-archive:{testbed.data}/built.tar:example.test/built:1",
+            context,
+        ],
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
     testbed.image("import", str(testbed.data / "built.tar"))
 
 
@@ -80,8 +105,12 @@ def imported_digest():
 def volume_instruction():
     image = "example.test/built:1"
     for name in ("first", "second"):  # each container gets its own copy
-        testbed.expect(f"{name} seed", image, f"echo > /var/data/{name}; ls /var/data",
-                   securityContext={"readOnlyRootFilesystem": True})
+        testbed.expect(
+            f"{name} seed",
+            image,
+            f"echo > /var/data/{name}; ls /var/data",
+            securityContext={"readOnlyRootFilesystem": True},
+        )
     testbed.expect("", image, "ls /var", {"/var": {"emptyDir": {}}})
 
 
@@ -128,9 +157,18 @@ def pull_through(name, token):
         registry.push(name, "1", ["true"], [BUSYBOX, top, top])
         second = Gateway(f"127.0.0.1:{registry.port}", token)
         first = Gateway(second.host, "private")
-        testbed.kubectl("create", "secret", "docker-registry", name, f"--docker-server={first.host}",
-                    "--docker-username=user", "--docker-password=password")
-        output = testbed.run(f"{first.host}/{name}:1", "cat /f", spec={"imagePullSecrets": [{"name": name}]}, imagePullPolicy="Always")
+        testbed.kubectl(
+            "create",
+            "secret",
+            "docker-registry",
+            name,
+            f"--docker-server={first.host}",
+            "--docker-username=user",
+            "--docker-password=password",
+        )
+        output = testbed.run(
+            f"{first.host}/{name}:1", "cat /f", spec={"imagePullSecrets": [{"name": name}]}, imagePullPolicy="Always"
+        )
         check(any(str(a).startswith("Basic") for a in first.authorizations), "the password was not used")
         check(second.authorizations <= {None, f"Bearer {token}"}, f"credentials leaked: {second.authorizations}")
         check(output == name, output)
@@ -178,8 +216,20 @@ def import_after_the_pod_was_created():
     testbed.kubectl("wait", "pod/early", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=30s")
 
 
-STEPS = [start, repeated_layers, implicit_directories, passwd_across_layers, unusual_configurations,
-    spellings_of_a_name, buildah_image,
-         imported_digest, volume_instruction, redirect_to_storage, redirect_to_another_registry,
-         digest_does_not_move_the_tag, concurrent_pulls_of_one_layer, import_after_the_pod_was_created]
+STEPS = [
+    start,
+    repeated_layers,
+    implicit_directories,
+    passwd_across_layers,
+    unusual_configurations,
+    spellings_of_a_name,
+    buildah_image,
+    imported_digest,
+    volume_instruction,
+    redirect_to_storage,
+    redirect_to_another_registry,
+    digest_does_not_move_the_tag,
+    concurrent_pulls_of_one_layer,
+    import_after_the_pod_was_created,
+]
 raise SystemExit(harness.run_steps("image_formats", STEPS, testbed))

@@ -18,7 +18,7 @@ import tarfile
 import harness
 from containerd import Containerd
 from harness import check, wait_for
-from image_lab import (BUSYBOX, ImageLab, RootlessLab, Testbeds, directory, entry, hard_link, layer, link, process_with)
+from image_lab import BUSYBOX, ImageLab, RootlessLab, Testbeds, directory, entry, hard_link, layer, link, process_with
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -54,27 +54,39 @@ def random_layer(rng, non_directories):
         # containerd sets the times of directories last, even if they have been replaced.
         if kind not in ("directory", "opaque") and any((other + "/").startswith(name + "/") for other in declared):
             continue
-        meta = {"uid": rng.choice([0, 0, 1000, 65000]), "gid": rng.choice([0, 7]), "mtime": rng.randrange(2**31),
-                "mode": rng.choice([0o644, 0o755, 0o4711, 0o2750, 0o000, 0o1777])}
+        meta = {
+            "uid": rng.choice([0, 0, 1000, 65000]),
+            "gid": rng.choice([0, 7]),
+            "mtime": rng.randrange(2**31),
+            "mode": rng.choice([0o644, 0o755, 0o4711, 0o2750, 0o000, 0o1777]),
+        }
         spelled = rng.choice(["t/", "t/", "./t/", "/t//", "t/x/../"]) + name
         files = [other for other, what in kinds.items() if what == "file" and not (other + "/").startswith(name + "/")]
         # containerd fails to create an implicit directory whose parent is no directory in a lower layer.
         implicit = [*parents, name] if kind == "opaque" else parents
         for parent in sorted(implicit, key=len):
             if parent not in kinds and any(parent.startswith(other + "/") for other in non_directories):
-                entries.append(entry("t/" + parent, type=tarfile.DIRTYPE, mode=0o751, pax_headers=xattrs({"user.d": b"parent"})))
+                entries.append(
+                    entry("t/" + parent, type=tarfile.DIRTYPE, mode=0o751, pax_headers=xattrs({"user.d": b"parent"}))
+                )
                 kinds.update(dict.fromkeys([parent, parent.split("/")[0]], "directory"))
                 declared.add(parent)
         if kind == "file":
             attributes = rng.choice([{}, {}, {"user.k": rng.randbytes(4)}, {"security.capability": NET_RAW}])
-            entries.append(entry(spelled, rng.randbytes(rng.choice([0, 3, 512, 5000])), pax_headers=xattrs(attributes), **meta))
+            entries.append(
+                entry(spelled, rng.randbytes(rng.choice([0, 3, 512, 5000])), pax_headers=xattrs(attributes), **meta)
+            )
         elif kind == "directory":
             declared_late = declared_late or (name in kinds and name not in declared)
             declared.add(name)
             meta["mode"] &= ~stat.S_ISGID
-            entries.append(entry(spelled, type=tarfile.DIRTYPE, pax_headers=xattrs({"user.d": b"%d" % meta["mtime"]}), **meta))
+            entries.append(
+                entry(spelled, type=tarfile.DIRTYPE, pax_headers=xattrs({"user.d": b"%d" % meta["mtime"]}), **meta)
+            )
         elif kind == "symlink":
-            entries.append(entry(spelled, type=tarfile.SYMTYPE, linkname=rng.choice(["/t/", "", "/nowhere/"]) + path(), **meta))
+            entries.append(
+                entry(spelled, type=tarfile.SYMTYPE, linkname=rng.choice(["/t/", "", "/nowhere/"]) + path(), **meta)
+            )
         elif kind == "hard link" and files:
             entries.append(hard_link(spelled, "t/" + rng.choice(files), **meta))
             kind = "file"
@@ -110,7 +122,9 @@ def random_image(seed):
 def special_images():
     """Cases that the generator does not reach."""
     library = layer(directory("usr/lib", 0o750, 5), entry("usr/lib/old", b"old"), link("lib", "usr/lib"))
-    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *e) for e in ((1, 6, -1), (2, 4, 0), (4, 0, -1), (16, 4, -1), (32, 0, -1)))
+    acl = struct.pack("<I", 2) + b"".join(
+        struct.pack("<HHi", *e) for e in ((1, 6, -1), (2, 4, 0), (4, 0, -1), (16, 4, -1), (32, 0, -1))
+    )
     sparse = pathlib.Path(as_root.data / "sparse")
     with open(sparse, "wb") as file:
         file.seek(100_000)
@@ -118,28 +132,43 @@ def special_images():
         file.truncate(300_000)
     cases = {
         "below-lower-symlink": [library, layer(entry("lib/x"))],
-        "below-own-symlink": [library, layer(link("lib", "/usr/lib"), entry("lib/x"), link("l", "../../t/new"), entry("l/y"))],
+        "below-own-symlink": [
+            library,
+            layer(link("lib", "/usr/lib"), entry("lib/x"), link("l", "../../t/new"), entry("l/y")),
+        ],
         "root-entry": [layer(entry("./", type=tarfile.DIRTYPE, mode=0o700, uid=9), entry("./f"))],
         "replaced-directory": [layer(directory("d", 0o700, 9), directory("e", 0o711), link("d", "e"))],
         "setgid-parent": [layer(entry("d", type=tarfile.DIRTYPE, mode=0o2775, gid=7), entry("d/implicit/f"))],
         "acl": [layer(entry("f", mode=0o640, pax_headers=xattrs({"system.posix_acl_access": acl, "trusted.x": b"1"})))],
         "unpadded": [layer(entry("f", b"end"), format=tarfile.USTAR_FORMAT)[:515], b""],
         "global-header": [layer(entry("f"), pax_headers={"comment": "commit"})],
-        "sparse": [subprocess.check_output(["tar", "--sparse", "--format=pax", "-C", sparse.parent, "-c", sparse.name])],
+        "sparse": [
+            subprocess.check_output(["tar", "--sparse", "--format=pax", "-C", sparse.parent, "-c", sparse.name])
+        ],
         "device": [layer(entry("chroot/null", type=tarfile.CHRTYPE, devmajor=1, devminor=3, mode=0o666))],
     }
     native = {
-        "link-to-lower": [library, layer(hard_link("x/new", "lib/old"), hard_link("x/twin", "x/new"), hard_link("gone", "usr/lib/old")),
-                          layer(hard_link("third", "x/new"), entry(".wh.gone"))],
-        "removed-and-added": [layer(entry("d/old"), entry("e/old")), layer(entry(".wh.d"), directory("d"), entry(".wh.e"), entry("e/new"))],
+        "link-to-lower": [
+            library,
+            layer(hard_link("x/new", "lib/old"), hard_link("x/twin", "x/new"), hard_link("gone", "usr/lib/old")),
+            layer(hard_link("third", "x/new"), entry(".wh.gone")),
+        ],
+        "removed-and-added": [
+            layer(entry("d/old"), entry("e/old")),
+            layer(entry(".wh.d"), directory("d"), entry(".wh.e"), entry("e/new")),
+        ],
     }
-    return {**{name: {"layers": BASE + layers} for name, layers in cases.items()},
-            **{name: {"layers": BASE + layers, "snapshotter": "native"} for name, layers in native.items()},
-            "lowest-whiteout": {"layers": [layer(entry("d/.wh.x"), entry("d/f")), *BASE]},
-            "own-group": {"layers": BASE, "User": "0:50"},
-            "second-name": {"layers": BASE, "User": "again"},
-            "many-groups": {"layers": BASE + [layer(entry("etc/group", b"".join(b"g%d:x:%d:app\n" % (n, n) for n in range(1, 300))))],
-                            "User": "app"}}
+    return {
+        **{name: {"layers": BASE + layers} for name, layers in cases.items()},
+        **{name: {"layers": BASE + layers, "snapshotter": "native"} for name, layers in native.items()},
+        "lowest-whiteout": {"layers": [layer(entry("d/.wh.x"), entry("d/f")), *BASE]},
+        "own-group": {"layers": BASE, "User": "0:50"},
+        "second-name": {"layers": BASE, "User": "again"},
+        "many-groups": {
+            "layers": BASE + [layer(entry("etc/group", b"".join(b"g%d:x:%d:app\n" % (n, n) for n in range(1, 300))))],
+            "User": "app",
+        },
+    }
 
 
 def view(pid, from_host=lambda number: number, listed_whiteouts=False):
@@ -164,7 +193,9 @@ def view(pid, from_host=lambda number: number, listed_whiteouts=False):
         for name in os.listxattr(root + path, follow_symlinks=False):
             value = os.getxattr(root + path, name, follow_symlinks=False)
             # In a user namespace, the kernel adds the root's UID to capabilities, and maps the IDs in ACLs.
-            item[name] = value[4:20] if name == "security.capability" else len(value) if name.startswith("system.") else value
+            item[name] = (
+                value[4:20] if name == "security.capability" else len(value) if name.startswith("system.") else value
+            )
         if stat.S_ISDIR(st.st_mode):
             pending += sorted(os.path.join(path, name) for name in os.listdir(root + path))
             continue
@@ -182,7 +213,9 @@ def compare(archives):
     for name, (archive, snapshotter) in archives.items():
         pid = reference.run(archive, f"example.test/{name}:1", snapshotter)
         if isinstance(pid, int):
-            wait_for("containerd's process", lambda: pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"sleep"))
+            wait_for(
+                "containerd's process", lambda: pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"sleep")
+            )
             expected[name] = view(pid, listed_whiteouts=True)
         else:
             print(f"     containerd rejects {name}: {pid[-100:]}")
@@ -194,15 +227,25 @@ def compare(archives):
         for name in expected:
             testbed.image("import", str(archives[name][0]))
         pod = f"pod{next(testbed.numbers)}"
-        testbed.create_pod(pod, containers=[{"name": name, "image": f"example.test/{name}:1", "command": commands[name]} for name in expected])
+        testbed.create_pod(
+            pod,
+            containers=[
+                {"name": name, "image": f"example.test/{name}:1", "command": commands[name]} for name in expected
+            ],
+        )
         testbed.wait_until_ready(pod)
         from_host = {testbed.host_id(n): n for n in range(65536)}.get
         for name, wanted in expected.items():
             actual = view(wait_for(name, lambda: process_with(*commands[name])), from_host)
             if testbed is rootless:  # cannot create devices
-                wanted = {path: item for path, item in wanted.items() if not (isinstance(item, dict) and item.get("device"))}
-            differences += [f"{name} as {label}: {key!a}\n  containerd: {wanted.get(key)!a}\n  skiff:      {actual.get(key)!a}"
-                            for key in sorted({*wanted, *actual}) if wanted.get(key) != actual.get(key)]
+                wanted = {
+                    path: item for path, item in wanted.items() if not (isinstance(item, dict) and item.get("device"))
+                }
+            differences += [
+                f"{name} as {label}: {key!a}\n  containerd: {wanted.get(key)!a}\n  skiff:      {actual.get(key)!a}"
+                for key in sorted({*wanted, *actual})
+                if wanted.get(key) != actual.get(key)
+            ]
         testbed.kubectl("delete", "pod", pod, "--wait=false")
     check(not differences, f"{len(differences)} differences:\n" + "\n".join(differences[:30]))
     return len(expected)
@@ -237,7 +280,8 @@ def built_by_buildah():
     context.mkdir()
     for number, data in enumerate(BASE):
         (context / f"{number}.tar.gz").write_bytes(gzip.compress(data, 1))
-    (context / "Containerfile").write_text("""FROM scratch
+    (context / "Containerfile").write_text(
+        """FROM scratch
 ADD 0.tar.gz 1.tar.gz /
 RUN busybox mkdir -p /usr/lib/x /old/sub && echo a > /usr/lib/x/f && busybox ln /usr/lib/x/f /twin && busybox ln -s usr/lib /lib
 COPY --chown=1000:7 --chmod=4750 Containerfile /lib/copied
@@ -245,12 +289,31 @@ RUN busybox rm -r /old /twin && busybox mkdir /old && busybox mv /usr/lib/x /usr
 WORKDIR /home/app
 USER app
 CMD ["sleep", "9999"]
-""")
+"""
+    )
     archive = rootless.data / "built.tar"
     # RUN mounts /sys, so it needs a mount namespace of its own.
-    done = subprocess.run(["unshare", "--mount", "buildah", "--root", context / "../buildah", "--runroot", context / "../buildah-run",
-                           "--storage-driver=vfs", "bud", "-q", "--layers", "--isolation=chroot",
-                           "-t", f"oci-archive:{archive}:example.test/built:1", context], capture_output=True, text=True)
+    done = subprocess.run(
+        [
+            "unshare",
+            "--mount",
+            "buildah",
+            "--root",
+            context / "../buildah",
+            "--runroot",
+            context / "../buildah-run",
+            "--storage-driver=vfs",
+            "bud",
+            "-q",
+            "--layers",
+            "--isolation=chroot",
+            "-t",
+            f"oci-archive:{archive}:example.test/built:1",
+            context,
+        ],
+        capture_output=True,
+        text=True,
+    )
     check(done.returncode == 0, done.stderr)
     check(compare({"built": (archive, "overlayfs")}) == 1, "containerd rejected the image")
 
@@ -258,7 +321,10 @@ CMD ["sleep", "9999"]
 def generated_images():
     first, count = map(int, sys.argv[1:] or (1, 8))
     seeds = range(first, first + count)
-    compared = sum(compare_images({f"seed-{seed}": random_image(seed) for seed in seeds[at:at + 20]}) for at in range(0, count, 20))
+    compared = sum(
+        compare_images({f"seed-{seed}": random_image(seed) for seed in seeds[at : at + 20]})
+        for at in range(0, count, 20)
+    )
     print(f"     compared {compared} of {count} images")
     check(compared * 3 >= count, "containerd rejected too many of the images")
 

@@ -23,11 +23,20 @@ def flip_bytes():
     os.utime(FILE, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
-DAMAGE = [lambda: FILE.write_bytes(b""), FILE.unlink, lambda: FILE.chmod(0), lambda: shutil.rmtree(TOP_PATH), flip_bytes]
+DAMAGE = [
+    lambda: FILE.write_bytes(b""),
+    FILE.unlink,
+    lambda: FILE.chmod(0),
+    lambda: shutil.rmtree(TOP_PATH),
+    flip_bytes,
+]
 
 
 def check_repaired():
-    check(FILE.exists() and FILE.read_bytes() == b"good" and FILE.stat().st_mode & 0o777 == 0o644, "the layer is still damaged")
+    check(
+        FILE.exists() and FILE.read_bytes() == b"good" and FILE.stat().st_mode & 0o777 == 0o644,
+        "the layer is still damaged",
+    )
 
 
 def start():
@@ -49,7 +58,10 @@ def import_repairs():
     check(not (TOP_PATH / "extra").exists(), "the layer is still damaged")
     testbed.stop()
     testbed.start()
-    wait_for("the running container's files", lambda: testbed.kubectl("exec", "running", "--", "cat", "/d/f", ok=False).stdout == "good")
+    wait_for(
+        "the running container's files",
+        lambda: testbed.kubectl("exec", "running", "--", "cat", "/d/f", ok=False).stdout == "good",
+    )
     for damage in DAMAGE:
         damage()
         testbed.load(*LAYERS, name="app:1")
@@ -104,4 +116,8 @@ def damaged_index_and_copy():
     testbed.expect("", "preloaded:1")
 
 
-raise SystemExit(harness.run_steps("image_repair", [start, import_repairs, pull_repairs, damaged_index, damaged_index_and_copy], testbed))
+raise SystemExit(
+    harness.run_steps(
+        "image_repair", [start, import_repairs, pull_repairs, damaged_index, damaged_index_and_copy], testbed
+    )
+)

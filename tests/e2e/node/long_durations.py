@@ -20,15 +20,29 @@ def start():
 
 def run_pod(name, **spec):
     script = "trap 'sleep 0.5; echo draining' TERM; echo started; while true; do sleep 0.1; done"
-    testbed.kubectl("run", name, f"--image={IMAGE}", "--overrides", json.dumps({"spec": spec}), "--", "sh", "-c", script)
+    testbed.kubectl(
+        "run", name, f"--image={IMAGE}", "--overrides", json.dumps({"spec": spec}), "--", "sh", "-c", script
+    )
     wait_for(f"the start of {name}", lambda: "started" in testbed.kubectl("logs", name, ok=False).stdout)
 
 
 def job_deadline():
-    testbed.kubectl("create", "-f", "-", stdin=json.dumps({
-        "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "job"}, "spec": {
-            "activeDeadlineSeconds": MAX,
-            "template": {"spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": IMAGE}]}}}}))
+    testbed.kubectl(
+        "create",
+        "-f",
+        "-",
+        stdin=json.dumps(
+            {
+                "apiVersion": "batch/v1",
+                "kind": "Job",
+                "metadata": {"name": "job"},
+                "spec": {
+                    "activeDeadlineSeconds": MAX,
+                    "template": {"spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": IMAGE}]}},
+                },
+            }
+        ),
+    )
     conditions = wait_for("the Job's end", lambda: testbed.json("get", "job", "job")["status"].get("conditions"))
     check(conditions[0]["reason"] == "CompletionsReached", conditions)
 
@@ -46,21 +60,40 @@ def grace_period():
 def second_deletion_shortens_the_grace_period():
     ignores_sigterm = {"name": "slow", "image": IMAGE, "command": ["sleep", "9999"]}
     stops = {"name": "main", "image": IMAGE, "command": ["sh", "-c", "trap exit TERM; while true; do sleep 0.1; done"]}
-    pods = {"sidecar": {"initContainers": [{**ignores_sigterm, "restartPolicy": "Always"}], "containers": [stops]},
-            "hook": {"containers": [{**stops, "lifecycle": {"preStop": {"sleep": {"seconds": 9999}}}}]}}
+    pods = {
+        "sidecar": {"initContainers": [{**ignores_sigterm, "restartPolicy": "Always"}], "containers": [stops]},
+        "hook": {"containers": [{**stops, "lifecycle": {"preStop": {"sleep": {"seconds": 9999}}}}]},
+    }
     for name, spec in pods.items():
-        testbed.kubectl("create", "-f", "-", stdin=json.dumps({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {"terminationGracePeriodSeconds": 9999, **spec}}))
+        testbed.kubectl(
+            "create",
+            "-f",
+            "-",
+            stdin=json.dumps(
+                {
+                    "apiVersion": "v1",
+                    "kind": "Pod",
+                    "metadata": {"name": name},
+                    "spec": {"terminationGracePeriodSeconds": 9999, **spec},
+                }
+            ),
+        )
     testbed.kubectl("wait", "--for=condition=Ready", "pod", *pods, "--timeout=30s")
     testbed.kubectl("delete", "pod", *pods, "--wait=false")
-    wait_for("the main container's exit", lambda: testbed.kubectl("exec", "sidecar", "-c", "main", "--", "true", ok=False).returncode)
+    wait_for(
+        "the main container's exit",
+        lambda: testbed.kubectl("exec", "sidecar", "-c", "main", "--", "true", ok=False).returncode,
+    )
     testbed.kubectl("delete", "pod", *pods, "--grace-period=1", "--timeout=30s")
 
 
 def toleration():
     for name, seconds in (("stays", MAX), ("leaves", 1)):
-        run_pod(name, terminationGracePeriodSeconds=0,
-                tolerations=[{"key": "test", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}])
+        run_pod(
+            name,
+            terminationGracePeriodSeconds=0,
+            tolerations=[{"key": "test", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}],
+        )
     testbed.kubectl("taint", "nodes", "--all", "test:NoExecute")
     wait_for("the eviction", lambda: "leaves" not in testbed.kubectl("get", "pods").stdout)
     check("deletionTimestamp" not in testbed.json("get", "pod", "stays")["metadata"], "the tolerating pod was evicted")

@@ -22,17 +22,23 @@ def start_server():
 
 PATHS = ("key", "hidden", "dir/key")
 ITEMS = [{"key": "k", "path": path} for path in PATHS]
-OUTER = {"configMap": {"name": "outer", "items": ITEMS},
-         "secret": {"secretName": "outer", "items": ITEMS},
-         "projected": {"sources": [{"configMap": {"name": "outer", "items": ITEMS}}]},
-         "downwardAPI": {"items": [{"path": path, "fieldRef": {"fieldPath": "metadata.labels['k']"}} for path in PATHS]}}
+OUTER = {
+    "configMap": {"name": "outer", "items": ITEMS},
+    "secret": {"secretName": "outer", "items": ITEMS},
+    "projected": {"sources": [{"configMap": {"name": "outer", "items": ITEMS}}]},
+    "downwardAPI": {"items": [{"path": path, "fieldRef": {"fieldPath": "metadata.labels['k']"}} for path in PATHS]},
+}
 PODS = [kind.lower() for kind in OUTER]
 
 
 def container(name, *mounts, **fields):
     """Each mount is (volume, path) or (volume, path, subPath). The outer volume is listed last."""
-    return {"name": name, "image": IMAGE, **fields,
-            "volumeMounts": [dict(zip(("name", "mountPath", "subPath"), m)) for m in (*mounts, ("outer", "/c/"))]}
+    return {
+        "name": name,
+        "image": IMAGE,
+        **fields,
+        "volumeMounts": [dict(zip(("name", "mountPath", "subPath"), m)) for m in (*mounts, ("outer", "/c/"))],
+    }
 
 
 def read(pod, name, *paths):
@@ -42,7 +48,18 @@ def read(pod, name, *paths):
 def check_files(value):
     for pod in PODS:
         wait_for(f"{value} in {pod}", lambda: read(pod, "plain", "/c/key", "/c/hidden", "/c/dir/key") == value * 3)
-        seen = read(pod, "main", "/c/key", "/c/dir/key", "/c/d/k", "/c/a/b/c/k", "/c/a/b/c/e/k", "/c/dir/d/k", "/c/file", "/c/hidden")
+        seen = read(
+            pod,
+            "main",
+            "/c/key",
+            "/c/dir/key",
+            "/c/d/k",
+            "/c/a/b/c/k",
+            "/c/a/b/c/e/k",
+            "/c/dir/d/k",
+            "/c/file",
+            "/c/hidden",
+        )
         check(seen == value * 2 + "i" * 6, f"{pod}: {seen}")
 
 
@@ -51,16 +68,42 @@ def containers_start():
     cluster.kubectl("create", "configmap", "outer", "--from-literal=k=old")
     cluster.kubectl("create", "secret", "generic", "outer", "--from-literal=k=old")
     for kind, source in OUTER.items():
-        cluster.kubectl("create", "-f", "-", stdin=json.dumps({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": kind.lower(), "labels": {"k": "old"}}, "spec": {
-                "securityContext": {"runAsUser": 1000},
-                "volumes": [{"name": "outer", kind: source}, {"name": "inner", "configMap": {"name": "inner"}},
-                            {"name": "empty", "emptyDir": {}}],
-                "initContainers": [container("init", ("empty", "/c/init"), command=["sh", "-c", "echo -n i > /c/init/k"])],
-                "containers": [
-                    container("main", ("empty", "/c/d"), ("inner", "/c/a/b/c"), ("empty", "/c/a/b/c/e"), ("empty", "/c/dir/d"),
-                              ("inner", "/c/file", "k"), ("empty", "/c/hidden", "k"), terminationMessagePath="/c/message"),
-                    container("plain", ("outer", "/sub", "dir"), ("inner", "/sub/file", "k"))]}}))
+        cluster.kubectl(
+            "create",
+            "-f",
+            "-",
+            stdin=json.dumps(
+                {
+                    "apiVersion": "v1",
+                    "kind": "Pod",
+                    "metadata": {"name": kind.lower(), "labels": {"k": "old"}},
+                    "spec": {
+                        "securityContext": {"runAsUser": 1000},
+                        "volumes": [
+                            {"name": "outer", kind: source},
+                            {"name": "inner", "configMap": {"name": "inner"}},
+                            {"name": "empty", "emptyDir": {}},
+                        ],
+                        "initContainers": [
+                            container("init", ("empty", "/c/init"), command=["sh", "-c", "echo -n i > /c/init/k"])
+                        ],
+                        "containers": [
+                            container(
+                                "main",
+                                ("empty", "/c/d"),
+                                ("inner", "/c/a/b/c"),
+                                ("empty", "/c/a/b/c/e"),
+                                ("empty", "/c/dir/d"),
+                                ("inner", "/c/file", "k"),
+                                ("empty", "/c/hidden", "k"),
+                                terminationMessagePath="/c/message",
+                            ),
+                            container("plain", ("outer", "/sub", "dir"), ("inner", "/sub/file", "k")),
+                        ],
+                    },
+                }
+            ),
+        )
     cluster.kubectl("wait", "--for=condition=Ready", "pod", *PODS, "--timeout=30s")
     check_files("old")
     for pod in PODS:
@@ -75,17 +118,36 @@ def mounts_survive_updates():
 
 
 def ephemeral_container_starts():
-    cluster.kubectl("patch", "pod", "secret", "--subresource=ephemeralcontainers", "-p",
-                    json.dumps({"spec": {"ephemeralContainers": [container("debug", ("empty", "/c/debug"))]}}))
+    cluster.kubectl(
+        "patch",
+        "pod",
+        "secret",
+        "--subresource=ephemeralcontainers",
+        "-p",
+        json.dumps({"spec": {"ephemeralContainers": [container("debug", ("empty", "/c/debug"))]}}),
+    )
     wait_for("its nested mount", lambda: read("secret", "debug", "/c/debug/k") == "i")
 
 
 def volume_at_etc():
     for name, host_network in (("etc", False), ("etc-host", True)):
-        cluster.kubectl("create", "-f", "-", stdin=json.dumps({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
-                "hostNetwork": host_network, "volumes": [{"name": "outer", "configMap": {"name": "inner"}}],
-                "containers": [container("main", ("outer", "/etc"))]}}))
+        cluster.kubectl(
+            "create",
+            "-f",
+            "-",
+            stdin=json.dumps(
+                {
+                    "apiVersion": "v1",
+                    "kind": "Pod",
+                    "metadata": {"name": name},
+                    "spec": {
+                        "hostNetwork": host_network,
+                        "volumes": [{"name": "outer", "configMap": {"name": "inner"}}],
+                        "containers": [container("main", ("outer", "/etc"))],
+                    },
+                }
+            ),
+        )
         wait_for(f"the ConfigMap in {name}", lambda: read(name, "main", "/etc/k") == "i")
     check(read("etc", "main", "/etc/hostname").strip() == "etc", "/etc/hostname is not the pod's")
 
@@ -96,14 +158,41 @@ def nested_through_symlinks():
     harness.docker_archive(archive, "links:1", ["sleep", "1000"], layers=[BUSYBOX, links])
     cluster.image("import", str(archive))
     mounts = {"/run/secrets": "secret", "/a/b/c/deep": "secret", "/short": "inner"}
-    cluster.kubectl("create", "-f", "-", stdin=json.dumps({
-        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "links"}, "spec": {
-            "volumes": [{"name": "secret", "secret": {"secretName": "outer"}}, {"name": "inner", "configMap": {"name": "inner"}}],
-            "containers": [{"name": "main", "image": "links:1",
-                            "volumeMounts": [{"name": name, "mountPath": path} for path, name in mounts.items()]}]}}))
+    cluster.kubectl(
+        "create",
+        "-f",
+        "-",
+        stdin=json.dumps(
+            {
+                "apiVersion": "v1",
+                "kind": "Pod",
+                "metadata": {"name": "links"},
+                "spec": {
+                    "volumes": [
+                        {"name": "secret", "secret": {"secretName": "outer"}},
+                        {"name": "inner", "configMap": {"name": "inner"}},
+                    ],
+                    "containers": [
+                        {
+                            "name": "main",
+                            "image": "links:1",
+                            "volumeMounts": [{"name": name, "mountPath": path} for path, name in mounts.items()],
+                        }
+                    ],
+                },
+            }
+        ),
+    )
     paths = ("/run/secrets/k", "/var/run/secrets/kubernetes.io/serviceaccount/namespace", "/c/k", "/short/k")
     wait_for("all mounts", lambda: read("links", "main", *paths) == "newdefaultnewi")
 
 
-STEPS = [start_server, containers_start, mounts_survive_updates, ephemeral_container_starts, volume_at_etc, nested_through_symlinks]
+STEPS = [
+    start_server,
+    containers_start,
+    mounts_survive_updates,
+    ephemeral_container_starts,
+    volume_at_etc,
+    nested_through_symlinks,
+]
 sys.exit(harness.run_steps("nested_volumes", STEPS, cluster))

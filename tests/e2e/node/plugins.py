@@ -12,8 +12,14 @@ from harness import Cluster, check, wait_for
 
 harness.fetch_kubectl()
 # Debian's gRPC belongs to Debian's Python, whichever comes first on the path.
-PYTHON = next((p for p in ("/usr/bin/python3", sys.executable)
-               if subprocess.run([p, "-c", "import grpc"], capture_output=True).returncode == 0), None)
+PYTHON = next(
+    (
+        p
+        for p in ("/usr/bin/python3", sys.executable)
+        if subprocess.run([p, "-c", "import grpc"], capture_output=True).returncode == 0
+    ),
+    None,
+)
 if PYTHON is None:
     harness.skip("needs python3-grpcio, for the driver and the plugin")
 harness.enter_namespace()
@@ -26,8 +32,11 @@ plugins = {}
 class Plugin:
     def __init__(self, name, *words):
         self.log = cluster.data / f"{name}.log"
-        self.process = subprocess.Popen([PYTHON, str(harness.ROOT / "tests" / "support" / "plugins.py"), *words],
-                                        stdout=open(self.log, "ab"), stderr=subprocess.STDOUT)
+        self.process = subprocess.Popen(
+            [PYTHON, str(harness.ROOT / "tests" / "support" / "plugins.py"), *words],
+            stdout=open(self.log, "ab"),
+            stderr=subprocess.STDOUT,
+        )
         plugins[name] = self
 
     def calls(self, what, **wanted):
@@ -44,22 +53,48 @@ def apply(*documents):
 
 
 def pod(name, volumes=(), container=None, **spec):
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
-        "terminationGracePeriodSeconds": 1, "volumes": list(volumes), **spec, "containers": [
-            {"name": "box", "image": "local/busybox:1", "command": ["sleep", "1000"], **(container or {})}]}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name},
+        "spec": {
+            "terminationGracePeriodSeconds": 1,
+            "volumes": list(volumes),
+            **spec,
+            "containers": [
+                {"name": "box", "image": "local/busybox:1", "command": ["sleep", "1000"], **(container or {})}
+            ],
+        },
+    }
 
 
 def volume(name, handle, **spec):
-    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": {
-        "accessModes": ["ReadWriteOnce"], "volumeName": name,
-        "resources": {"requests": {"storage": "1Gi"}}}}
+    claim = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": name},
+        "spec": {"accessModes": ["ReadWriteOnce"], "volumeName": name, "resources": {"requests": {"storage": "1Gi"}}},
+    }
     if "volumeMode" in spec:
         claim["spec"]["volumeMode"] = spec["volumeMode"]
     claim["spec"]["storageClassName"] = spec.get("storageClassName", "")
-    return {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": {
-        "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "persistentVolumeReclaimPolicy": "Retain",
-        "csi": {"driver": DRIVER, "volumeHandle": handle, "volumeAttributes": {"colour": "blue"},
-                "nodeStageSecretRef": {"name": "key", "namespace": "default"}}, **spec}}, claim
+    return {
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": {"name": name},
+        "spec": {
+            "accessModes": ["ReadWriteOnce"],
+            "capacity": {"storage": "1Gi"},
+            "persistentVolumeReclaimPolicy": "Retain",
+            "csi": {
+                "driver": DRIVER,
+                "volumeHandle": handle,
+                "volumeAttributes": {"colour": "blue"},
+                "nodeStageSecretRef": {"name": "key", "namespace": "default"},
+            },
+            **spec,
+        },
+    }, claim
 
 
 def ready(name):
@@ -70,8 +105,15 @@ def attach_all():
     """What a driver's external-attacher does."""
     for a in cluster.json("get", "volumeattachments")["items"]:
         if not a.get("status", {}).get("attached"):
-            cluster.kubectl("patch", "volumeattachment", a["metadata"]["name"], "--subresource=status", "--type=merge", "-p",
-                            '{"status": {"attached": true, "attachmentMetadata": {"device": "7"}}}')
+            cluster.kubectl(
+                "patch",
+                "volumeattachment",
+                a["metadata"]["name"],
+                "--subresource=status",
+                "--type=merge",
+                "-p",
+                '{"status": {"attached": true, "attachmentMetadata": {"device": "7"}}}',
+            )
             return a["spec"]
     return None
 
@@ -82,7 +124,11 @@ def mounts():
 
 def a_driver_registers():
     cluster.start()
-    wait_for("the node", lambda: "True" in cluster.kubectl("get", "nodes", "-o", "jsonpath={..status.conditions[?(@.type=='Ready')].status}").stdout)
+    wait_for(
+        "the node",
+        lambda: "True"
+        in cluster.kubectl("get", "nodes", "-o", "jsonpath={..status.conditions[?(@.type=='Ready')].status}").stdout,
+    )
     archive = cluster.data / "busybox.tar"
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
     cluster.image("import", str(archive))
@@ -90,8 +136,18 @@ def a_driver_registers():
     Plugin("driver", "csi", str(ROOT), DRIVER, str(cluster.data / "disks"))
     wait_for("registered", lambda: plugins["driver"].calls("registered", ok=True), 20)
     node = cluster.json("get", "csinodes")["items"][0]
-    check(node["spec"]["drivers"] == [{"name": DRIVER, "nodeID": "node-" + DRIVER, "topologyKeys": ["topology.test/zone"],
-                                       "allocatable": {"count": 7}}], str(node["spec"]))
+    check(
+        node["spec"]["drivers"]
+        == [
+            {
+                "name": DRIVER,
+                "nodeID": "node-" + DRIVER,
+                "topologyKeys": ["topology.test/zone"],
+                "allocatable": {"count": 7},
+            }
+        ],
+        str(node["spec"]),
+    )
     labels = cluster.json("get", "nodes")["items"][0]["metadata"]["labels"]
     check(labels.get("topology.test/zone") == "z1", str(labels))
     apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "key"}, "stringData": {"word": "open"}})
@@ -103,8 +159,12 @@ def unfinished_attachments_are_removed():
 
     def attachments():
         return cluster.json("get", "volumeattachments")["items"]
-    waiting = pod("waiting", [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}],
-                  {"volumeMounts": [{"name": "d", "mountPath": "/d"}]})
+
+    waiting = pod(
+        "waiting",
+        [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}],
+        {"volumeMounts": [{"name": "d", "mountPath": "/d"}]},
+    )
     cluster.kubectl("delete", "csidriver", DRIVER)
     apply(waiting)
     wait_for("a pending attachment", lambda: in_use() and attachments())
@@ -112,21 +172,38 @@ def unfinished_attachments_are_removed():
     wait_for("its removal with the pod", lambda: not in_use() and not attachments())
     apply(waiting)
     wait_for("a pending attachment", lambda: in_use() and attachments())
-    apply({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER}, "spec": {"attachRequired": False}})
+    apply(
+        {
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "CSIDriver",
+            "metadata": {"name": DRIVER},
+            "spec": {"attachRequired": False},
+        }
+    )
     ready("waiting")
     wait_for("its removal once the driver needs none", lambda: not in_use() and not attachments())
     cluster.kubectl("delete", "pod", "waiting")
 
 
 def a_claim_is_attached_staged_and_mounted():
-    apply(*volume("data", "vol-1", storageClassName="growing"), pod("one", [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}],
-                                        {"volumeMounts": [{"name": "d", "mountPath": "/d"}]}))
+    apply(
+        *volume("data", "vol-1", storageClassName="growing"),
+        pod(
+            "one",
+            [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}],
+            {"volumeMounts": [{"name": "d", "mountPath": "/d"}]},
+        ),
+    )
     asked = wait_for("a VolumeAttachment", attach_all, 20)
     check(asked["attacher"] == DRIVER and asked["source"] == {"persistentVolumeName": "data"}, str(asked))
     ready("one")
     staged = plugins["driver"].calls("stage")[0]
-    check(staged["publish_context"] == {"device": "7"} and staged["secrets"] == {"word": "open"} and
-          staged["volume_context"] == {"colour": "blue"}, str(staged))
+    check(
+        staged["publish_context"] == {"device": "7"}
+        and staged["secrets"] == {"word": "open"}
+        and staged["volume_context"] == {"colour": "blue"},
+        str(staged),
+    )
     cluster.kubectl("exec", "one", "--", "sh", "-c", "echo kept > /d/file")
     check((cluster.data / "disks" / "vol-1" / "file").read_text() == "kept\n", "the file is not on the volume")
     in_use = cluster.json("get", "nodes")["items"][0]["status"].get("volumesInUse")
@@ -145,8 +222,12 @@ def fault(name):
 
 
 def user_of(name, claim, **spec):
-    return pod(name, [{"name": "d", "persistentVolumeClaim": {"claimName": claim}}],
-               {"volumeMounts": [{"name": "d", "mountPath": "/d"}]}, **spec)
+    return pod(
+        name,
+        [{"name": "d", "persistentVolumeClaim": {"claimName": claim}}],
+        {"volumeMounts": [{"name": "d", "mountPath": "/d"}]},
+        **spec,
+    )
 
 
 def node_name():
@@ -158,27 +239,52 @@ def a_failed_expansion_is_reported_on_the_claim():
         return cluster.json("get", "pvc", "data")["status"]
 
     def request(size):
-        cluster.kubectl("patch", "pvc", "data", "-p", json.dumps({"spec": {"resources": {"requests": {"storage": size}}}}))
+        cluster.kubectl(
+            "patch", "pvc", "data", "-p", json.dumps({"spec": {"resources": {"requests": {"storage": size}}}})
+        )
 
     def wait_for_state(state):
         wait_for(state, lambda: status()["allocatedResourceStatuses"] == {"storage": state})
-    cluster.apply({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "growing"}, "provisioner": DRIVER,
-                   "allowVolumeExpansion": True})
+
+    cluster.apply(
+        {
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "StorageClass",
+            "metadata": {"name": "growing"},
+            "provisioner": DRIVER,
+            "allowVolumeExpansion": True,
+        }
+    )
     request("3Gi")
     fault("expand").touch()
     cluster.kubectl("patch", "pv", "data", "-p", '{"spec": {"capacity": {"storage": "3Gi"}}}')
     cluster.kubectl("annotate", "pvc", "data", "seen=2", "--overwrite")
-    wait_for("the condition", lambda: any(c["type"] == "NodeResizeError" and "damaged" in c["message"] for c in status().get("conditions", [])))
+    wait_for(
+        "the condition",
+        lambda: any(
+            c["type"] == "NodeResizeError" and "damaged" in c["message"] for c in status().get("conditions", [])
+        ),
+    )
     check(status()["allocatedResourceStatuses"] == {"storage": "NodeResizeInProgress"}, str(status()))
     request("2500Mi")  # the resizer accepts a smaller request only after this state
     wait_for_state("NodeResizeInfeasible")
-    cluster.kubectl("patch", "pvc", "data", "--subresource=status", "-p", '{"status": {"allocatedResourceStatuses": {"storage": "NodeResizePending"}}}')
+    cluster.kubectl(
+        "patch",
+        "pvc",
+        "data",
+        "--subresource=status",
+        "-p",
+        '{"status": {"allocatedResourceStatuses": {"storage": "NodeResizePending"}}}',
+    )
     wait_for_state("NodeResizeInfeasible")
     fault("expand").unlink()
     wait_for("the retry", lambda: status()["capacity"]["storage"] == "3Gi", 60)
     check(not status().get("conditions") and not status().get("allocatedResourceStatuses"), str(status()))
     metrics = cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node_name()}/proxy/metrics").stdout
-    check('kubelet_volume_stats_used_bytes{namespace="default",persistentvolumeclaim="data"} 400' in metrics, "no volume statistics")
+    check(
+        'kubelet_volume_stats_used_bytes{namespace="default",persistentvolumeclaim="data"} 400' in metrics,
+        "no volume statistics",
+    )
 
 
 def a_failed_unstage_does_not_hold_the_pod():
@@ -197,8 +303,13 @@ def a_failed_unstage_does_not_hold_the_pod():
 def unused_and_exclusive_claims():
     exclusive, claim = volume("exclusive", "vol-4", accessModes=["ReadWriteOncePod"])
     claim["spec"]["accessModes"] = ["ReadWriteOncePod"]
-    apply(exclusive, claim, *volume("unused", "vol-5"), user_of("first", "exclusive"),
-          pod("idle", [{"name": "d", "persistentVolumeClaim": {"claimName": "unused"}}]))
+    apply(
+        exclusive,
+        claim,
+        *volume("unused", "vol-5"),
+        user_of("first", "exclusive"),
+        pod("idle", [{"name": "d", "persistentVolumeClaim": {"claimName": "unused"}}]),
+    )
     ready("first")
     ready("idle")
     check(not plugins["driver"].calls("stage", handle="vol-5"), "a claim that no container uses was mounted")
@@ -211,38 +322,86 @@ def unused_and_exclusive_claims():
 
 def a_pod_over_the_attach_limit_fails():
     cluster.kubectl("delete", "csidriver", DRIVER)
-    apply({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
-           "spec": {"nodeAllocatableUpdatePeriodSeconds": 10}}, user_of("five", "data"))
+    apply(
+        {
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "CSIDriver",
+            "metadata": {"name": DRIVER},
+            "spec": {"nodeAllocatableUpdatePeriodSeconds": 10},
+        },
+        user_of("five", "data"),
+    )
     fault("small").touch()
-    attachment = wait_for("an attachment", lambda: cluster.json("get", "volumeattachments")["items"])[0]["metadata"]["name"]
-    cluster.kubectl("patch", "volumeattachment", attachment, "--subresource=status", "--type=merge", "-p",
-                    '{"status": {"attached": false, "attachError": {"message": "no slot", "errorCode": 8}}}')
-    wait_for("the failure", lambda: cluster.json("get", "pod", "five")["status"].get("reason") == "VolumeAttachmentLimitExceeded")
+    attachment = wait_for("an attachment", lambda: cluster.json("get", "volumeattachments")["items"])[0]["metadata"][
+        "name"
+    ]
+    cluster.kubectl(
+        "patch",
+        "volumeattachment",
+        attachment,
+        "--subresource=status",
+        "--type=merge",
+        "-p",
+        '{"status": {"attached": false, "attachError": {"message": "no slot", "errorCode": 8}}}',
+    )
+    wait_for(
+        "the failure",
+        lambda: cluster.json("get", "pod", "five")["status"].get("reason") == "VolumeAttachmentLimitExceeded",
+    )
 
     def limit():
         return cluster.json("get", "csinodes")["items"][0]["spec"]["drivers"][0]["allocatable"]["count"]
+
     check(limit() == 3, "the limit was not read again")
     fault("small").unlink()
     wait_for("the periodic update", lambda: limit() == 7, pause=0.5)
 
 
 def blocks_and_inline_volumes():
-    apply({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
-           "spec": {"attachRequired": False, "podInfoOnMount": True, "volumeLifecycleModes": ["Persistent", "Ephemeral"]}},
-          *volume("raw", "vol-2", volumeMode="Block"),
-          pod("two", [{"name": "r", "persistentVolumeClaim": {"claimName": "raw"}},
-                      {"name": "i", "csi": {"driver": DRIVER, "volumeAttributes": {"size": "1"}}}],
-              {"volumeDevices": [{"name": "r", "devicePath": "/dev/raw"}], "volumeMounts": [{"name": "i", "mountPath": "/i"}]}))
+    apply(
+        {
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "CSIDriver",
+            "metadata": {"name": DRIVER},
+            "spec": {
+                "attachRequired": False,
+                "podInfoOnMount": True,
+                "volumeLifecycleModes": ["Persistent", "Ephemeral"],
+            },
+        },
+        *volume("raw", "vol-2", volumeMode="Block"),
+        pod(
+            "two",
+            [
+                {"name": "r", "persistentVolumeClaim": {"claimName": "raw"}},
+                {"name": "i", "csi": {"driver": DRIVER, "volumeAttributes": {"size": "1"}}},
+            ],
+            {
+                "volumeDevices": [{"name": "r", "devicePath": "/dev/raw"}],
+                "volumeMounts": [{"name": "i", "mountPath": "/i"}],
+            },
+        ),
+    )
     ready("two")
-    zeros = cluster.kubectl("exec", "two", "--", "sh", "-c", "head -c 4 /dev/raw | wc -c; echo x > /i/file").stdout.strip()
+    zeros = cluster.kubectl(
+        "exec", "two", "--", "sh", "-c", "head -c 4 /dev/raw | wc -c; echo x > /i/file"
+    ).stdout.strip()
     check(zeros == "4", f"the device: {zeros}")
     context = plugins["driver"].calls("publish", block=False)[-1]["volume_context"]
-    check(context["csi.storage.k8s.io/ephemeral"] == "true" and context["csi.storage.k8s.io/pod.name"] == "two", str(context))
+    check(
+        context["csi.storage.k8s.io/ephemeral"] == "true" and context["csi.storage.k8s.io/pod.name"] == "two",
+        str(context),
+    )
 
 
 def a_privileged_container_gets_its_block_volume():
-    apply(pod("privileged", [{"name": "r", "persistentVolumeClaim": {"claimName": "raw"}}],
-              {"volumeDevices": [{"name": "r", "devicePath": "/dev/claimed"}], "securityContext": {"privileged": True}}))
+    apply(
+        pod(
+            "privileged",
+            [{"name": "r", "persistentVolumeClaim": {"claimName": "raw"}}],
+            {"volumeDevices": [{"name": "r", "devicePath": "/dev/claimed"}], "securityContext": {"privileged": True}},
+        )
+    )
     ready("privileged")
     cluster.kubectl("exec", "privileged", "--", "ls", "/dev/claimed", "/dev/kmsg")
     cluster.kubectl("delete", "pod", "privileged")
@@ -261,10 +420,20 @@ def volumes_survive_and_are_released():
 
 
 def a_driver_returns_an_error():
-    apply(*volume("bad", "missing"), pod("three", [{"name": "d", "persistentVolumeClaim": {"claimName": "bad"}}],
-                                         {"volumeMounts": [{"name": "d", "mountPath": "/d"}]}))
+    apply(
+        *volume("bad", "missing"),
+        pod(
+            "three",
+            [{"name": "d", "persistentVolumeClaim": {"claimName": "bad"}}],
+            {"volumeMounts": [{"name": "d", "mountPath": "/d"}]},
+        ),
+    )
     why = "rpc error: code = NotFound desc = volume missing: 100% gone"
-    wait_for("its words as an event", lambda: why in cluster.kubectl("get", "events", "-o", "jsonpath={.items[*].message}").stdout, 30)
+    wait_for(
+        "its words as an event",
+        lambda: why in cluster.kubectl("get", "events", "-o", "jsonpath={.items[*].message}").stdout,
+        30,
+    )
     cluster.kubectl("delete", "pod", "three", "--timeout=60s")
     check(not plugins["driver"].calls("unstage", handle="missing"), "a volume that was never staged was unstaged")
 
@@ -275,14 +444,22 @@ def devices_are_given_to_containers():
     def amounts():
         status = cluster.json("get", "nodes")["items"][0]["status"]
         return status["capacity"].get("example.test/gpu"), status["allocatable"].get("example.test/gpu")
+
     wait_for("two devices", lambda: amounts() == ("2", "2"), 20)
     asks = {"resources": {"limits": {"example.test/gpu": "2"}}}
     apply(pod("worker", container=asks), pod("later", container=asks))
     ready("worker")
-    seen = cluster.kubectl("exec", "worker", "--", "sh", "-c", "echo $TEST_DEVICES; test -c /dev/test-device && echo there").stdout
+    seen = cluster.kubectl(
+        "exec", "worker", "--", "sh", "-c", "echo $TEST_DEVICES; test -c /dev/test-device && echo there"
+    ).stdout
     check(seen.split() == ["g0,g1", "there"], seen)
-    listed = subprocess.run([PYTHON, str(harness.ROOT / "tests/support/plugins.py"), "resources", ROOT], capture_output=True, text=True)
-    check(listed.stdout == "worker box example.test/gpu g0\nworker box example.test/gpu g1\n", listed.stdout + listed.stderr)
+    listed = subprocess.run(
+        [PYTHON, str(harness.ROOT / "tests/support/plugins.py"), "resources", ROOT], capture_output=True, text=True
+    )
+    check(
+        listed.stdout == "worker box example.test/gpu g0\nworker box example.test/gpu g1\n",
+        listed.stdout + listed.stderr,
+    )
     check(cluster.json("get", "pod", "later")["status"]["phase"] == "Pending", "there was no device left")
     cluster.kubectl("delete", "pod", "worker")
     ready("later")
@@ -290,12 +467,21 @@ def devices_are_given_to_containers():
     wait_for("one that is ill", lambda: amounts() == ("2", "1"), 20)
 
 
-STEPS = [a_driver_registers, a_claim_is_attached_staged_and_mounted, a_volume_grows,
-         a_failed_expansion_is_reported_on_the_claim, blocks_and_inline_volumes,
-         a_privileged_container_gets_its_block_volume,
-         volumes_survive_and_are_released, unfinished_attachments_are_removed, a_driver_returns_an_error,
-         a_failed_unstage_does_not_hold_the_pod, unused_and_exclusive_claims, a_pod_over_the_attach_limit_fails,
-         devices_are_given_to_containers]
+STEPS = [
+    a_driver_registers,
+    a_claim_is_attached_staged_and_mounted,
+    a_volume_grows,
+    a_failed_expansion_is_reported_on_the_claim,
+    blocks_and_inline_volumes,
+    a_privileged_container_gets_its_block_volume,
+    volumes_survive_and_are_released,
+    unfinished_attachments_are_removed,
+    a_driver_returns_an_error,
+    a_failed_unstage_does_not_hold_the_pod,
+    unused_and_exclusive_claims,
+    a_pod_over_the_attach_limit_fails,
+    devices_are_given_to_containers,
+]
 try:
     code = harness.run_steps("plugins", STEPS, cluster)
 finally:

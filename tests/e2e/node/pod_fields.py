@@ -39,104 +39,330 @@ def status_of(word):
 
 # Test name, pod spec, and patterns for the main container's log, per line or for the whole text.
 SEEN_INSIDE = [
-    ("command, args and expansion", pod({"name": "main", "image": IMAGE, "command": ["echo", "$(A)"],
-                                         "args": ["$(B)", "$$(A)", "$(NONE)"],
-                                         "env": [{"name": "A", "value": "1"}, {"name": "B", "value": "$(A)2"}]}),
-     r"1 12 \$\(A\) \$\(NONE\)"),
-    ("emptyDir in memory is as large as the pod may be", volume_pod(
-        "grep ' /v ' /proc/mounts", {"emptyDir": {"medium": "Memory"}}, {"mountPath": "/v"}, resources={"limits": {"memory": "64Mi"}}),
-     r".*size=65536k.*"),
+    (
+        "command, args and expansion",
+        pod(
+            {
+                "name": "main",
+                "image": IMAGE,
+                "command": ["echo", "$(A)"],
+                "args": ["$(B)", "$$(A)", "$(NONE)"],
+                "env": [{"name": "A", "value": "1"}, {"name": "B", "value": "$(A)2"}],
+            }
+        ),
+        r"1 12 \$\(A\) \$\(NONE\)",
+    ),
+    (
+        "emptyDir in memory is as large as the pod may be",
+        volume_pod(
+            "grep ' /v ' /proc/mounts",
+            {"emptyDir": {"medium": "Memory"}},
+            {"mountPath": "/v"},
+            resources={"limits": {"memory": "64Mi"}},
+        ),
+        r".*size=65536k.*",
+    ),
     ("workingDir", pod(sh("pwd", workingDir="/tmp")), "/tmp"),
-    ("envFrom with any key", pod({"name": "main", "image": IMAGE, "command": ["env"], "envFrom": [
-        {"configMapRef": {"name": "settings"}}, {"prefix": "#@!", "secretRef": {"name": "hidden"}}]}),
-     r"(?s)(?=.*data-1=one\n)(?=.*#@!key=secret\n).*"),
-    ("env from fields and resources", pod(sh("echo $NAME $IP $CPU", env=[
-        {"name": "NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
-        {"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
-        {"name": "CPU", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu", "divisor": "1m"}}}],
-        resources={"limits": {"cpu": "250m"}})), r"row-\d+ 10\.42\.\S+ 250"),
-    ("env from a file", pod(sh("echo $TOLD", env=[{"name": "TOLD", "valueFrom": {"fileKeyRef": {
-        "volumeName": "v", "path": "a/env", "key": "KEY"}}}]), volumes=[{"name": "v", "emptyDir": {}}],
-        initContainers=[sh("mkdir /v/a; echo \"KEY='from a file'\" > /v/a/env", "write",
-                           volumeMounts=[{"name": "v", "mountPath": "/v"}])]), "from a file"),
-    ("hostname, subdomain, hostAliases", pod(sh("hostname; cat /etc/hosts"), hostname="db", subdomain="set",
-                                             hostAliases=[{"ip": "192.0.2.3", "hostnames": ["far", "away"]}]),
-     r"(?s)db\n# Kubernetes-managed hosts file\..*\tdb\.set\.default\.svc\.cluster\.local\tdb\n192\.0\.2\.3\tfar\taway"),
-    ("setHostnameAsFQDN", pod(sh("hostname"), hostname="db", subdomain="set", setHostnameAsFQDN=True),
-     r"db\.set\.default\.svc\.cluster\.local"),
+    (
+        "envFrom with any key",
+        pod(
+            {
+                "name": "main",
+                "image": IMAGE,
+                "command": ["env"],
+                "envFrom": [{"configMapRef": {"name": "settings"}}, {"prefix": "#@!", "secretRef": {"name": "hidden"}}],
+            }
+        ),
+        r"(?s)(?=.*data-1=one\n)(?=.*#@!key=secret\n).*",
+    ),
+    (
+        "env from fields and resources",
+        pod(
+            sh(
+                "echo $NAME $IP $CPU",
+                env=[
+                    {"name": "NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+                    {"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
+                    {"name": "CPU", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu", "divisor": "1m"}}},
+                ],
+                resources={"limits": {"cpu": "250m"}},
+            )
+        ),
+        r"row-\d+ 10\.42\.\S+ 250",
+    ),
+    (
+        "env from a file",
+        pod(
+            sh(
+                "echo $TOLD",
+                env=[{"name": "TOLD", "valueFrom": {"fileKeyRef": {"volumeName": "v", "path": "a/env", "key": "KEY"}}}],
+            ),
+            volumes=[{"name": "v", "emptyDir": {}}],
+            initContainers=[
+                sh(
+                    "mkdir /v/a; echo \"KEY='from a file'\" > /v/a/env",
+                    "write",
+                    volumeMounts=[{"name": "v", "mountPath": "/v"}],
+                )
+            ],
+        ),
+        "from a file",
+    ),
+    (
+        "hostname, subdomain, hostAliases",
+        pod(
+            sh("hostname; cat /etc/hosts"),
+            hostname="db",
+            subdomain="set",
+            hostAliases=[{"ip": "192.0.2.3", "hostnames": ["far", "away"]}],
+        ),
+        r"(?s)db\n# Kubernetes-managed hosts file\..*\tdb\.set\.default\.svc\.cluster\.local\tdb\n192\.0\.2\.3\tfar\taway",
+    ),
+    (
+        "setHostnameAsFQDN",
+        pod(sh("hostname"), hostname="db", subdomain="set", setHostnameAsFQDN=True),
+        r"db\.set\.default\.svc\.cluster\.local",
+    ),
     ("hostnameOverride", pod(sh("hostname"), hostnameOverride="own.name"), r"own\.name"),
-    ("dnsConfig", pod(sh("cat /etc/resolv.conf"), dnsPolicy="None", dnsConfig={
-        "nameservers": ["192.0.2.7"], "searches": ["corp.test"], "options": [{"name": "ndots", "value": "2"}]}),
-     r"search corp\.test\nnameserver 192\.0\.2\.7\noptions ndots:2"),
-    ("devices and mount points are for everybody", volume_pod(
-        "echo gone > /dev/null && ls /no/such/place && echo all", {"emptyDir": {}}, {"mountPath": "/no/such/place"},
-        securityContext={"runAsUser": 1000}), "all"),
-    ("runAsUser, groups, fsGroup", pod(sh("id -u; id -g; id -G"), securityContext={
-        "runAsUser": 1001, "runAsGroup": 2000, "supplementalGroups": [3000], "fsGroup": 4000, "fsGroupChangePolicy": "OnRootMismatch"}),
-     r"1001\n2000\n2000 3000 4000"),
-    ("supplementalGroupsPolicy Merge", pod(sh("id -G"), securityContext={"runAsUser": 1000, "runAsGroup": 2000}), "2000 5000"),
-    ("supplementalGroupsPolicy Strict", pod(sh("id -G"), securityContext={
-        "runAsUser": 1000, "runAsGroup": 2000, "supplementalGroupsPolicy": "Strict"}), "2000"),
-    ("capabilities", pod(sh(status_of("CapEff"), securityContext={"capabilities": {"drop": ["ALL"], "add": ["KILL"]}})),
-     r"CapEff:\s0000000000000020"),
-    ("allowPrivilegeEscalation", pod(sh(status_of("NoNewPrivs"), securityContext={"allowPrivilegeEscalation": False})),
-     r"NoNewPrivs:\s1"),
-    ("seccompProfile", pod(sh(status_of("Seccomp:"), securityContext={"seccompProfile": {"type": "Unconfined"}})),
-     r"Seccomp:\s0"),
+    (
+        "dnsConfig",
+        pod(
+            sh("cat /etc/resolv.conf"),
+            dnsPolicy="None",
+            dnsConfig={
+                "nameservers": ["192.0.2.7"],
+                "searches": ["corp.test"],
+                "options": [{"name": "ndots", "value": "2"}],
+            },
+        ),
+        r"search corp\.test\nnameserver 192\.0\.2\.7\noptions ndots:2",
+    ),
+    (
+        "devices and mount points are for everybody",
+        volume_pod(
+            "echo gone > /dev/null && ls /no/such/place && echo all",
+            {"emptyDir": {}},
+            {"mountPath": "/no/such/place"},
+            securityContext={"runAsUser": 1000},
+        ),
+        "all",
+    ),
+    (
+        "runAsUser, groups, fsGroup",
+        pod(
+            sh("id -u; id -g; id -G"),
+            securityContext={
+                "runAsUser": 1001,
+                "runAsGroup": 2000,
+                "supplementalGroups": [3000],
+                "fsGroup": 4000,
+                "fsGroupChangePolicy": "OnRootMismatch",
+            },
+        ),
+        r"1001\n2000\n2000 3000 4000",
+    ),
+    (
+        "supplementalGroupsPolicy Merge",
+        pod(sh("id -G"), securityContext={"runAsUser": 1000, "runAsGroup": 2000}),
+        "2000 5000",
+    ),
+    (
+        "supplementalGroupsPolicy Strict",
+        pod(sh("id -G"), securityContext={"runAsUser": 1000, "runAsGroup": 2000, "supplementalGroupsPolicy": "Strict"}),
+        "2000",
+    ),
+    (
+        "capabilities",
+        pod(sh(status_of("CapEff"), securityContext={"capabilities": {"drop": ["ALL"], "add": ["KILL"]}})),
+        r"CapEff:\s0000000000000020",
+    ),
+    (
+        "allowPrivilegeEscalation",
+        pod(sh(status_of("NoNewPrivs"), securityContext={"allowPrivilegeEscalation": False})),
+        r"NoNewPrivs:\s1",
+    ),
+    (
+        "seccompProfile",
+        pod(sh(status_of("Seccomp:"), securityContext={"seccompProfile": {"type": "Unconfined"}})),
+        r"Seccomp:\s0",
+    ),
     ("the default seccomp filter", pod(sh(status_of("Seccomp:"))), r"Seccomp:\s2"),
-    ("readOnlyRootFilesystem", pod(sh("touch /x 2>&1; true", securityContext={"readOnlyRootFilesystem": True})),
-     r".*Read-only file system"),
-    ("sysctls, with a slash", pod(sh("cat /proc/sys/kernel/shm_rmid_forced"), securityContext={
-        "sysctls": [{"name": "kernel/shm_rmid_forced", "value": "1"}]}), "1"),
-    ("hostUsers", pod(sh("cat /proc/self/uid_map; touch /x; busybox stat -c %u /x /v", volumeMounts=[
-        {"name": "v", "mountPath": "/v"}]), hostUsers=False, volumes=[{"name": "v", "emptyDir": {}}]),
-     r"0 +\d+ +65536\n0\n0"),
-    ("runtimeClassName", pod(sh("echo from $(cat /proc/1/comm); id -u"), runtimeClassName="crun",
-                             securityContext={"runAsUser": 7}), r"from sh\n7"),
+    (
+        "readOnlyRootFilesystem",
+        pod(sh("touch /x 2>&1; true", securityContext={"readOnlyRootFilesystem": True})),
+        r".*Read-only file system",
+    ),
+    (
+        "sysctls, with a slash",
+        pod(
+            sh("cat /proc/sys/kernel/shm_rmid_forced"),
+            securityContext={"sysctls": [{"name": "kernel/shm_rmid_forced", "value": "1"}]},
+        ),
+        "1",
+    ),
+    (
+        "hostUsers",
+        pod(
+            sh(
+                "cat /proc/self/uid_map; touch /x; busybox stat -c %u /x /v",
+                volumeMounts=[{"name": "v", "mountPath": "/v"}],
+            ),
+            hostUsers=False,
+            volumes=[{"name": "v", "emptyDir": {}}],
+        ),
+        r"0 +\d+ +65536\n0\n0",
+    ),
+    (
+        "runtimeClassName",
+        pod(sh("echo from $(cat /proc/1/comm); id -u"), runtimeClassName="crun", securityContext={"runAsUser": 7}),
+        r"from sh\n7",
+    ),
     ("shareProcessNamespace", pod(sh("cat /proc/1/comm"), shareProcessNamespace=True), "pause"),
-    ("hostNetwork", pod(sh("cat /etc/hosts"), hostNetwork=True, hostAliases=[{"ip": "192.0.2.3", "hostnames": ["far"]}]),
-     r"(?s)# Kubernetes-managed hosts file \(host network\)\.\n.*192\.0\.2\.3\tfar"),
-    ("status.hostIPs", pod(sh("echo $IPS", env=[{"name": "IPS", "valueFrom": {"fieldRef": {"fieldPath": "status.hostIPs"}}}])),
-     r"[0-9a-f.:]+"),
+    (
+        "hostNetwork",
+        pod(sh("cat /etc/hosts"), hostNetwork=True, hostAliases=[{"ip": "192.0.2.3", "hostnames": ["far"]}]),
+        r"(?s)# Kubernetes-managed hosts file \(host network\)\.\n.*192\.0\.2\.3\tfar",
+    ),
+    (
+        "status.hostIPs",
+        pod(sh("echo $IPS", env=[{"name": "IPS", "valueFrom": {"fieldRef": {"fieldPath": "status.hostIPs"}}}])),
+        r"[0-9a-f.:]+",
+    ),
     ("memory limit", pod(sh(CGROUP, resources={"limits": {"memory": "64Mi"}})), "67108864"),
     ("cpu limit", pod(sh(QUOTA, resources={"limits": {"cpu": "500m"}})), r"50000( 100000)?"),
-    ("emptyDir in memory", volume_pod("grep ' /v ' /proc/mounts", {"emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}},
-                                      {"mountPath": "/v"}), r"tmpfs /v tmpfs .*size=1024k.*"),
-    ("a new subPath is as open as its volume", volume_pod(
-        "touch /v/x && echo written", {"emptyDir": {}}, {"mountPath": "/v", "subPath": "a/b"},
-        securityContext={"runAsUser": 7}), "written"),
-    ("the pod's limit is its container's", pod(sh("echo $M", env=[{"name": "M", "valueFrom": {"resourceFieldRef": {
-        "resource": "limits.memory", "divisor": "1Mi"}}}]), resources={"limits": {"memory": "64Mi"}}), "64"),
-    ("subPathExpr", pod(sh("ls /all", env=[{"name": "DAY", "value": "monday"}], volumeMounts=[
-        {"name": "v", "mountPath": "/one", "subPathExpr": "$(DAY)"}, {"name": "v", "mountPath": "/all"}]),
-        volumes=[{"name": "v", "emptyDir": {}}]), "monday"),
-    ("configMap volume with items", volume_pod("cat /v/dir/name; busybox stat -L -c %a /v/dir/name", {"configMap": {
-        "name": "settings", "items": [{"key": "data-1", "path": "dir/name", "mode": 0o400}]}}, {"mountPath": "/v"}),
-     "one400"),
-    ("downwardAPI volume", volume_pod("cat /v/labels", {"downwardAPI": {"items": [
-        {"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]}}, {"mountPath": "/v"}), 'suite="fields"'),
-    ("image volume", volume_pod("cat /v/www/index.html; touch /v/x 2>&1; true", {"image": {"reference": IMAGE}},
-                                {"mountPath": "/v"}), r"busybox says hello\n.*Read-only file system"),
-    ("recursiveReadOnly", volume_pod("touch /v/x 2>&1; true", {"emptyDir": {}}, {
-        "mountPath": "/v", "readOnly": True, "recursiveReadOnly": "Enabled"}), r".*Read-only file system"),
-    ("a token for somebody", volume_pod(
-        "busybox cut -d. -f2 /v/t | busybox base64 -d 2> /dev/null | busybox grep -o '\"aud\":[^]]*'",
-        {"projected": {"sources": [{"serviceAccountToken": {"path": "t", "audience": "vault"}}]}}, {"mountPath": "/v"}),
-     r'"aud":\["vault"'),
-    *[(f"a token is its user's{where}", volume_pod(
-        "busybox stat -Lc '%a %u %g' /v/t", {"projected": {"sources": [{"serviceAccountToken": {"path": "t"}}]}},
-        {"mountPath": "/v"}, securityContext={"runAsUser": 7, "fsGroup": 8}, hostUsers=not where), "640 7 8")
-      for where in ("", " in a user namespace")],
-    ("the service account's token", pod(sh("cd /var/run/secrets/kubernetes.io/serviceaccount; ls; cat namespace")),
-     r"ca\.crt\nnamespace\ntoken\ndefault"),
-    ("init containers, then a sidecar", pod(
-        sh("cat /v/log"), volumes=[{"name": "v", "emptyDir": {}}],
-        initContainers=[sh("echo first >> /v/log", "one", volumeMounts=[{"name": "v", "mountPath": "/v"}]),
-                        sh("echo second >> /v/log; sleep 1000", "two", restartPolicy="Always",
-                           startupProbe={"exec": {"command": ["cat", "/v/log"]}},
-                           volumeMounts=[{"name": "v", "mountPath": "/v"}])]), None),
-    ("postStart", pod(sh("while [ ! -e /tmp/x ]; do sleep 0.1; done; cat /tmp/x",
-                         lifecycle={"postStart": {"exec": {"command": ["sh", "-c", "echo hook > /tmp/x"]}}})), "hook"),
+    (
+        "emptyDir in memory",
+        volume_pod(
+            "grep ' /v ' /proc/mounts", {"emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}, {"mountPath": "/v"}
+        ),
+        r"tmpfs /v tmpfs .*size=1024k.*",
+    ),
+    (
+        "a new subPath is as open as its volume",
+        volume_pod(
+            "touch /v/x && echo written",
+            {"emptyDir": {}},
+            {"mountPath": "/v", "subPath": "a/b"},
+            securityContext={"runAsUser": 7},
+        ),
+        "written",
+    ),
+    (
+        "the pod's limit is its container's",
+        pod(
+            sh(
+                "echo $M",
+                env=[{"name": "M", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory", "divisor": "1Mi"}}}],
+            ),
+            resources={"limits": {"memory": "64Mi"}},
+        ),
+        "64",
+    ),
+    (
+        "subPathExpr",
+        pod(
+            sh(
+                "ls /all",
+                env=[{"name": "DAY", "value": "monday"}],
+                volumeMounts=[
+                    {"name": "v", "mountPath": "/one", "subPathExpr": "$(DAY)"},
+                    {"name": "v", "mountPath": "/all"},
+                ],
+            ),
+            volumes=[{"name": "v", "emptyDir": {}}],
+        ),
+        "monday",
+    ),
+    (
+        "configMap volume with items",
+        volume_pod(
+            "cat /v/dir/name; busybox stat -L -c %a /v/dir/name",
+            {"configMap": {"name": "settings", "items": [{"key": "data-1", "path": "dir/name", "mode": 0o400}]}},
+            {"mountPath": "/v"},
+        ),
+        "one400",
+    ),
+    (
+        "downwardAPI volume",
+        volume_pod(
+            "cat /v/labels",
+            {"downwardAPI": {"items": [{"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]}},
+            {"mountPath": "/v"},
+        ),
+        'suite="fields"',
+    ),
+    (
+        "image volume",
+        volume_pod(
+            "cat /v/www/index.html; touch /v/x 2>&1; true", {"image": {"reference": IMAGE}}, {"mountPath": "/v"}
+        ),
+        r"busybox says hello\n.*Read-only file system",
+    ),
+    (
+        "recursiveReadOnly",
+        volume_pod(
+            "touch /v/x 2>&1; true",
+            {"emptyDir": {}},
+            {"mountPath": "/v", "readOnly": True, "recursiveReadOnly": "Enabled"},
+        ),
+        r".*Read-only file system",
+    ),
+    (
+        "a token for somebody",
+        volume_pod(
+            "busybox cut -d. -f2 /v/t | busybox base64 -d 2> /dev/null | busybox grep -o '\"aud\":[^]]*'",
+            {"projected": {"sources": [{"serviceAccountToken": {"path": "t", "audience": "vault"}}]}},
+            {"mountPath": "/v"},
+        ),
+        r'"aud":\["vault"',
+    ),
+    *[
+        (
+            f"a token is its user's{where}",
+            volume_pod(
+                "busybox stat -Lc '%a %u %g' /v/t",
+                {"projected": {"sources": [{"serviceAccountToken": {"path": "t"}}]}},
+                {"mountPath": "/v"},
+                securityContext={"runAsUser": 7, "fsGroup": 8},
+                hostUsers=not where,
+            ),
+            "640 7 8",
+        )
+        for where in ("", " in a user namespace")
+    ],
+    (
+        "the service account's token",
+        pod(sh("cd /var/run/secrets/kubernetes.io/serviceaccount; ls; cat namespace")),
+        r"ca\.crt\nnamespace\ntoken\ndefault",
+    ),
+    (
+        "init containers, then a sidecar",
+        pod(
+            sh("cat /v/log"),
+            volumes=[{"name": "v", "emptyDir": {}}],
+            initContainers=[
+                sh("echo first >> /v/log", "one", volumeMounts=[{"name": "v", "mountPath": "/v"}]),
+                sh(
+                    "echo second >> /v/log; sleep 1000",
+                    "two",
+                    restartPolicy="Always",
+                    startupProbe={"exec": {"command": ["cat", "/v/log"]}},
+                    volumeMounts=[{"name": "v", "mountPath": "/v"}],
+                ),
+            ],
+        ),
+        None,
+    ),
+    (
+        "postStart",
+        pod(
+            sh(
+                "while [ ! -e /tmp/x ]; do sleep 0.1; done; cat /tmp/x",
+                lifecycle={"postStart": {"exec": {"command": ["sh", "-c", "echo hook > /tmp/x"]}}},
+            )
+        ),
+        "hook",
+    ),
 ]
 # The sidecar row mounts its volume in the main container too.
 SEEN_INSIDE[-2][1]["containers"][0]["volumeMounts"] = [{"name": "v", "mountPath": "/v"}]
@@ -155,36 +381,87 @@ ON_42 = [{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}]
 MESSAGE = {"terminationMessagePath": "/tmp/said"}
 # Test name, pod spec and expected status.
 SEEN_IN_STATUS = [
-    ("probes by tcp and http", pod(sh("httpd -f -p 8000 -h /www", startupProbe={
-        "tcpSocket": {"port": 8000}, "periodSeconds": 1, "initialDelaySeconds": 1}, readinessProbe={
-            "httpGet": {"port": 8000, "path": "/index.html", "httpHeaders": [{"name": "X-From", "value": "probe"}]},
-            "periodSeconds": 1, "successThreshold": 2})),
-     lambda p: any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))),
-    ("terminationMessagePath", pod(sh("echo bye > /tmp/said", **MESSAGE)),
-     lambda p: state(p).get("terminated", {}).get("message") == "bye\n"),
-    ("FallbackToLogsOnError", pod(sh("echo why; exit 3", terminationMessagePolicy="FallbackToLogsOnError")),
-     lambda p: state(p).get("terminated", {}).get("message", "").strip() == "why"),
-    ("activeDeadlineSeconds", pod(sh("sleep 1000"), activeDeadlineSeconds=1),
-     lambda p: reason(p) == "DeadlineExceeded" and p["status"]["phase"] == "Failed"),
-    ("restartPolicyRules", pod(sh("exit 42", restartPolicy="Never", restartPolicyRules=ON_42)),
-     lambda p: p["status"].get("containerStatuses", [{}])[0].get("restartCount", 0) > 0),
-    ("a container's own restartPolicy", pod(sh("exit 1", restartPolicy="Never"), restartPolicy="Always"),
-     lambda p: p["status"]["phase"] == "Failed"),
-    ("a subPathExpr that leads out", pod(sh("true", env=[{"name": "P", "value": "/tmp"}], volumeMounts=[
-        {"name": "v", "mountPath": "/v", "subPathExpr": "$(P)"}]), volumes=[{"name": "v", "emptyDir": {}}]),
-     lambda p: state(p).get("waiting", {}).get("reason") == "CreateContainerConfigError"),
-    ("a subPath through a link that leads out", pod(sh("true", volumeMounts=[
-        {"name": "v", "mountPath": "/v", "subPath": "out/etc"}]), volumes=[{"name": "v", "emptyDir": {}}],
-        initContainers=[sh("ln -s / /v/out", "link", volumeMounts=[{"name": "v", "mountPath": "/v"}])]),
-     lambda p: "escapes the volume" in state(p).get("waiting", {}).get("message", "")),
-    ("runAsNonRoot with a root image", pod(sh("true"), securityContext={"runAsNonRoot": True}),
-     lambda p: state(p).get("waiting", {}).get("reason") == "CreateContainerConfigError"),
-    ("an unsafe sysctl", pod(sh("true"), securityContext={"sysctls": [{"name": "kernel.msgmax", "value": "1"}]}),
-     lambda p: reason(p) == "SysctlForbidden"),
+    (
+        "probes by tcp and http",
+        pod(
+            sh(
+                "httpd -f -p 8000 -h /www",
+                startupProbe={"tcpSocket": {"port": 8000}, "periodSeconds": 1, "initialDelaySeconds": 1},
+                readinessProbe={
+                    "httpGet": {
+                        "port": 8000,
+                        "path": "/index.html",
+                        "httpHeaders": [{"name": "X-From", "value": "probe"}],
+                    },
+                    "periodSeconds": 1,
+                    "successThreshold": 2,
+                },
+            )
+        ),
+        lambda p: any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", [])),
+    ),
+    (
+        "terminationMessagePath",
+        pod(sh("echo bye > /tmp/said", **MESSAGE)),
+        lambda p: state(p).get("terminated", {}).get("message") == "bye\n",
+    ),
+    (
+        "FallbackToLogsOnError",
+        pod(sh("echo why; exit 3", terminationMessagePolicy="FallbackToLogsOnError")),
+        lambda p: state(p).get("terminated", {}).get("message", "").strip() == "why",
+    ),
+    (
+        "activeDeadlineSeconds",
+        pod(sh("sleep 1000"), activeDeadlineSeconds=1),
+        lambda p: reason(p) == "DeadlineExceeded" and p["status"]["phase"] == "Failed",
+    ),
+    (
+        "restartPolicyRules",
+        pod(sh("exit 42", restartPolicy="Never", restartPolicyRules=ON_42)),
+        lambda p: p["status"].get("containerStatuses", [{}])[0].get("restartCount", 0) > 0,
+    ),
+    (
+        "a container's own restartPolicy",
+        pod(sh("exit 1", restartPolicy="Never"), restartPolicy="Always"),
+        lambda p: p["status"]["phase"] == "Failed",
+    ),
+    (
+        "a subPathExpr that leads out",
+        pod(
+            sh(
+                "true",
+                env=[{"name": "P", "value": "/tmp"}],
+                volumeMounts=[{"name": "v", "mountPath": "/v", "subPathExpr": "$(P)"}],
+            ),
+            volumes=[{"name": "v", "emptyDir": {}}],
+        ),
+        lambda p: state(p).get("waiting", {}).get("reason") == "CreateContainerConfigError",
+    ),
+    (
+        "a subPath through a link that leads out",
+        pod(
+            sh("true", volumeMounts=[{"name": "v", "mountPath": "/v", "subPath": "out/etc"}]),
+            volumes=[{"name": "v", "emptyDir": {}}],
+            initContainers=[sh("ln -s / /v/out", "link", volumeMounts=[{"name": "v", "mountPath": "/v"}])],
+        ),
+        lambda p: "escapes the volume" in state(p).get("waiting", {}).get("message", ""),
+    ),
+    (
+        "runAsNonRoot with a root image",
+        pod(sh("true"), securityContext={"runAsNonRoot": True}),
+        lambda p: state(p).get("waiting", {}).get("reason") == "CreateContainerConfigError",
+    ),
+    (
+        "an unsafe sysctl",
+        pod(sh("true"), securityContext={"sysctls": [{"name": "kernel.msgmax", "value": "1"}]}),
+        lambda p: reason(p) == "SysctlForbidden",
+    ),
     ("another system's pod", pod(sh("true"), os={"name": "windows"}), lambda p: reason(p) == "PodOSNotSupported"),
-    ("an image volume without its image", volume_pod(
-        "true", {"image": {"reference": "nobody.invalid/x:1", "pullPolicy": "Never"}}, {"mountPath": "/v"}),
-     lambda p: state(p).get("waiting", {}).get("reason") == "ErrImageNeverPull"),
+    (
+        "an image volume without its image",
+        volume_pod("true", {"image": {"reference": "nobody.invalid/x:1", "pullPolicy": "Never"}}, {"mountPath": "/v"}),
+        lambda p: state(p).get("waiting", {}).get("reason") == "ErrImageNeverPull",
+    ),
 ]
 
 # Used if the kernel has AppArmor.
@@ -194,11 +471,17 @@ if APPARMOR:
     SHOW = "cat /proc/self/attr/current; cat /www/index.html 2>&1; true"
     SEEN_INSIDE += [
         ("appArmorProfile, when nobody says which", pod(sh(SHOW)), r"skiff-default \(enforce\)\nbusybox says hello"),
-        ("appArmorProfile Unconfined", pod(sh(SHOW, securityContext={"appArmorProfile": {"type": "Unconfined"}})),
-         r"unconfined\nbusybox says hello"),
-        ("appArmorProfile Localhost", pod(sh(SHOW), securityContext={
-            "appArmorProfile": {"type": "Localhost", "localhostProfile": "skiff-test"}}),
-         r"skiff-test \(enforce\)\n.*Permission denied")]
+        (
+            "appArmorProfile Unconfined",
+            pod(sh(SHOW, securityContext={"appArmorProfile": {"type": "Unconfined"}})),
+            r"unconfined\nbusybox says hello",
+        ),
+        (
+            "appArmorProfile Localhost",
+            pod(sh(SHOW), securityContext={"appArmorProfile": {"type": "Localhost", "localhostProfile": "skiff-test"}}),
+            r"skiff-test \(enforce\)\n.*Permission denied",
+        ),
+    ]
 else:
     harness.skip_case("needs AppArmor")
 
@@ -243,17 +526,34 @@ def start_server():
     people = {"etc/passwd": b"ann:x:1000:1000::/:/bin/sh\n", "etc/group": b"extra:x:5000:ann\n"}
     harness.docker_archive(archive, IMAGE, ["sh"], layers=[harness.busybox_rootfs(), harness.layer_of(**people)])
     cluster.start(90)  # an emulated machine takes its time
-    wait_for("a ready node", lambda: " Ready " in cluster.kubectl("get", "nodes", "-l", "disk=fast", "--no-headers").stdout)
+    wait_for(
+        "a ready node", lambda: " Ready " in cluster.kubectl("get", "nodes", "-l", "disk=fast", "--no-headers").stdout
+    )
     cluster.kubectl("create", "configmap", "settings", "--from-literal=data-1=one")
     cluster.kubectl("create", "secret", "generic", "hidden", "--from-literal=key=secret")
-    cluster.kubectl("create", "-f", "-", stdin=json.dumps({
-        "apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "crun"}, "handler": "crun"}))
-    wait_for("the service account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0)
+    cluster.kubectl(
+        "create",
+        "-f",
+        "-",
+        stdin=json.dumps(
+            {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "crun"}, "handler": "crun"}
+        ),
+    )
+    wait_for(
+        "the service account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0
+    )
 
 
 def apply(rows, prefix):
-    items = [{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"{prefix}-{i}", "labels": {"suite": "fields"}},
-              "spec": row[1]} for i, row in enumerate(rows)]
+    items = [
+        {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": f"{prefix}-{i}", "labels": {"suite": "fields"}},
+            "spec": row[1],
+        }
+        for i, row in enumerate(rows)
+    ]
     if items:
         cluster.kubectl("create", "-f", "-", stdin="\n---\n".join(json.dumps(i) for i in items))
 
@@ -263,9 +563,11 @@ def everything_shows():
     apply(SEEN_IN_STATUS, "status")
     bad = []
     for i, (what, _, pattern) in enumerate(SEEN_INSIDE):
+
         def over(name=f"row-{i}"):
             p = cluster.json("get", "pod", name)
             return "terminated" in state(p) and p
+
         try:
             wait_for(what, over, 30, 0.2)
             log = cluster.kubectl("logs", f"row-{i}", "-c", "main").stdout.strip()
@@ -290,16 +592,25 @@ def run_pod(name, spec):
 
 
 def patch(name, subresource, spec):
-    cluster.kubectl("patch", "pod", name, "--subresource", subresource, "--type=strategic", "-p", json.dumps({"spec": spec}))
+    cluster.kubectl(
+        "patch", "pod", name, "--subresource", subresource, "--type=strategic", "-p", json.dumps({"spec": spec})
+    )
 
 
 def an_ephemeral_container_joins():
     """It sees the processes of the container that it looks into."""
     run_pod("target", pod(sh("exec sleep 1000")))
-    patch("target", "ephemeralcontainers", {"ephemeralContainers": [
-        sh("cat /proc/1/cmdline; echo; sleep 1000", "look", targetContainerName="main")]})
-    wait_for("the ephemeral container", lambda: "sleep" in cluster.kubectl("logs", "target", "-c", "look", ok=False).stdout,
-             20, 0.2)
+    patch(
+        "target",
+        "ephemeralcontainers",
+        {"ephemeralContainers": [sh("cat /proc/1/cmdline; echo; sleep 1000", "look", targetContainerName="main")]},
+    )
+    wait_for(
+        "the ephemeral container",
+        lambda: "sleep" in cluster.kubectl("logs", "target", "-c", "look", ok=False).stdout,
+        20,
+        0.2,
+    )
     found = cluster.json("get", "pod", "target")
     check(found["metadata"]["generation"] == 2, "generation")
     check("running" in found["status"]["ephemeralContainerStatuses"][0]["state"], str(found["status"]))
@@ -317,21 +628,47 @@ def a_running_pod_is_resized():
         types = [c["type"] for c in status["conditions"]]
         one = status["containerStatuses"][0]
         return one["resources"] == more and one["restartCount"] == 0 and "PodResizeInProgress" not in types
+
     wait_for("the new limit in the status", shown, 10, 0.2)
-    refused = cluster.kubectl("patch", "pod", "grows", "--subresource", "resize", "-p", json.dumps(
-        {"spec": {"containers": [{"name": "main", "resources": {"limits": None, "requests": None}}]}}), ok=False)
+    refused = cluster.kubectl(
+        "patch",
+        "pod",
+        "grows",
+        "--subresource",
+        "resize",
+        "-p",
+        json.dumps({"spec": {"containers": [{"name": "main", "resources": {"limits": None, "requests": None}}]}}),
+        ok=False,
+    )
     check("cannot be removed" in refused.stderr, refused.stderr)
-    limits = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small"},
-              "spec": {"limits": [{"type": "Container", "max": {"memory": "64Mi"}}]}}
+    limits = {
+        "apiVersion": "v1",
+        "kind": "LimitRange",
+        "metadata": {"name": "small"},
+        "spec": {"limits": [{"type": "Container", "max": {"memory": "64Mi"}}]},
+    }
     cluster.kubectl("create", "-f", "-", stdin=json.dumps(limits))
-    refused = cluster.kubectl("patch", "pod", "grows", "--subresource", "resize", "-p", json.dumps(
-        {"spec": {"containers": [{"name": "main", "resources": {"limits": {"memory": "1Gi"}}}]}}), ok=False)
+    refused = cluster.kubectl(
+        "patch",
+        "pod",
+        "grows",
+        "--subresource",
+        "resize",
+        "-p",
+        json.dumps({"spec": {"containers": [{"name": "main", "resources": {"limits": {"memory": "1Gi"}}}]}}),
+        ok=False,
+    )
     cluster.kubectl("delete", "limitrange", "small")
     check("maximum memory usage per Container" in refused.stderr, refused.stderr)
 
     restart = [{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]
-    run_pod("shrinks", pod(sh("sleep 1000", resources={"requests": {"cpu": "10m"}, "limits": {"cpu": "500m"}},
-                              resizePolicy=restart), restartPolicy="Always"))
+    run_pod(
+        "shrinks",
+        pod(
+            sh("sleep 1000", resources={"requests": {"cpu": "10m"}, "limits": {"cpu": "500m"}}, resizePolicy=restart),
+            restartPolicy="Always",
+        ),
+    )
     patch("shrinks", "resize", {"containers": [{"name": "main", "resources": {"limits": {"cpu": "200m"}}}]})
     wait_for("less CPU time", lambda: "ResizeCompleted" in cluster.kubectl("events", "--for=pod/shrinks").stdout)
 
@@ -346,9 +683,13 @@ def a_running_pod_is_resized():
 
 def pod_level_resources_are_resized():
     """The containers' 40 MiB do not fit in 32 MiB, although each container's 20 MiB would."""
+
     def fill(name):
-        return sh(f"dd if=/dev/zero of=/dev/shm/{name} bs=1M count=20; {SHARES}; echo full; exec sleep 1000", name,
-                  resources={"requests": {"memory": "1Mi"}, "limits": {"memory": "30Mi"}})
+        return sh(
+            f"dd if=/dev/zero of=/dev/shm/{name} bs=1M count=20; {SHARES}; echo full; exec sleep 1000",
+            name,
+            resources={"requests": {"memory": "1Mi"}, "limits": {"memory": "30Mi"}},
+        )
 
     def resize(memory):
         patch("shared", "resize", {"resources": {"limits": {"memory": memory}}})
@@ -360,15 +701,34 @@ def pod_level_resources_are_resized():
         wait_for(f"{memory} in the status", lambda: status()["resources"]["limits"]["memory"] == memory, 30, 0.2)
         groups = subprocess.run("cat /proc/[0-9]*/cgroup", shell=True, capture_output=True, text=True).stdout
         path = re.search(f":(/.*/pod{uid})/", "\n".join(re.findall(".*:memory:.*", groups)) or groups)[1]
-        found = harness.text_of(f"/run/skiff/cgroup/memory{path}/memory.limit_in_bytes") or harness.text_of(f"/run/skiff/cgroup/unified{path}/memory.max")
+        found = harness.text_of(f"/run/skiff/cgroup/memory{path}/memory.limit_in_bytes") or harness.text_of(
+            f"/run/skiff/cgroup/unified{path}/memory.max"
+        )
         check(found == f"{size << 20}\n", f"the pod's cgroup has {found!r} instead of {memory}")
 
-    run_pod("shared", pod(fill("main"), fill("other"), resources={"requests": {"memory": "8Mi"}, "limits": {"cpu": "500m", "memory": "128Mi"}}))
+    run_pod(
+        "shared",
+        pod(
+            fill("main"),
+            fill("other"),
+            resources={"requests": {"memory": "8Mi"}, "limits": {"cpu": "500m", "memory": "128Mi"}},
+        ),
+    )
     uid = cluster.json("get", "pod", "shared")["metadata"]["uid"]
-    wait_for("the files", lambda: cluster.kubectl("logs", "shared", "--all-containers", ok=False).stdout.count("full") == 2, 30, 0.2)
-    check(re.search(r"^(512|20)$", cluster.kubectl("logs", "shared", "-c", "main").stdout, re.M), "the CPU weight is not that of the pod's limit")
+    wait_for(
+        "the files",
+        lambda: cluster.kubectl("logs", "shared", "--all-containers", ok=False).stdout.count("full") == 2,
+        30,
+        0.2,
+    )
+    check(
+        re.search(r"^(512|20)$", cluster.kubectl("logs", "shared", "-c", "main").stdout, re.M),
+        "the CPU weight is not that of the pod's limit",
+    )
     resize("32Mi")
-    wait_for("the refusal", lambda: "pod memory limit (33554432) below current usage" in str(status()["conditions"]), 30, 0.2)
+    wait_for(
+        "the refusal", lambda: "pod memory limit (33554432) below current usage" in str(status()["conditions"]), 30, 0.2
+    )
     limit_is("128Mi", 128)
     resize("96Mi")
     limit_is("96Mi", 96)
@@ -382,8 +742,10 @@ def pod_level_resources_are_resized():
 
 def readiness_follows_redirects_to_the_end():
     """/ready leads to /ready/, which is no page any more when the pod drains."""
-    serve = ("mkdir /www/ready; touch /www/ready/index.html; trap 'rm /www/ready/index.html' TERM; "
-             "busybox httpd -p 8000 -h /www; while true; do sleep 0.1; done")
+    serve = (
+        "mkdir /www/ready; touch /www/ready/index.html; trap 'rm /www/ready/index.html' TERM; "
+        "busybox httpd -p 8000 -h /www; while true; do sleep 0.1; done"
+    )
     probe = {"httpGet": {"port": 8000, "path": "/ready"}, "periodSeconds": 1, "failureThreshold": 1}
     run_pod("drains", pod(sh(serve, readinessProbe=probe), terminationGracePeriodSeconds=600))
     cluster.kubectl("wait", "--for=condition=Ready", "pod/drains")
@@ -397,20 +759,40 @@ def prestop_runs_before_the_end():
     told = cluster.data / "told"
     told.mkdir()
     hook = {"preStop": {"exec": {"command": ["sh", "-c", "echo hook > /out/hook"]}}}
-    run_pod("ends", pod(sh("sleep 1000", lifecycle=hook, volumeMounts=mounts),
-                        volumes=[{"name": "host", "hostPath": {"path": str(told)}}], terminationGracePeriodSeconds=3))
+    run_pod(
+        "ends",
+        pod(
+            sh("sleep 1000", lifecycle=hook, volumeMounts=mounts),
+            volumes=[{"name": "host", "hostPath": {"path": str(told)}}],
+            terminationGracePeriodSeconds=3,
+        ),
+    )
     cluster.kubectl("delete", "pod", "ends")
     check((told / "hook").read_text() == "hook\n", "the hook did not run")
 
 
 def a_claim_is_for_one_pod_alone():
-    cluster.kubectl("create", "-f", "-", stdin=json.dumps({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "alone"}, "spec": {
-            "accessModes": ["ReadWriteOncePod"], "resources": {"requests": {"storage": "1Gi"}}}}))
+    cluster.kubectl(
+        "create",
+        "-f",
+        "-",
+        stdin=json.dumps(
+            {
+                "apiVersion": "v1",
+                "kind": "PersistentVolumeClaim",
+                "metadata": {"name": "alone"},
+                "spec": {"accessModes": ["ReadWriteOncePod"], "resources": {"requests": {"storage": "1Gi"}}},
+            }
+        ),
+    )
     claim = volume_pod("sleep 1000", {"persistentVolumeClaim": {"claimName": "alone"}}, {"mountPath": "/v"})
     run_pod("has-it", claim)
-    cluster.kubectl("create", "-f", "-", stdin=json.dumps({
-        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "wants-it"}, "spec": claim}))
+    cluster.kubectl(
+        "create",
+        "-f",
+        "-",
+        stdin=json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "wants-it"}, "spec": claim}),
+    )
     wait_for("why it waits", lambda: "ReadWriteOncePod" in cluster.kubectl("describe", "pod", "wants-it").stdout)
     cluster.kubectl("delete", "pod", "has-it")
     wait_for("its turn", lambda: "running" in state(cluster.json("get", "pod", "wants-it")), 30, 0.2)
@@ -427,12 +809,31 @@ def a_disk_is_formatted_once():
     try:
         common = {"storageClassName": "disks", "accessModes": ["ReadWriteOnce"]}
         here = {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "disk", "operator": "Exists"}]}]}}
-        for kind, spec in (("PersistentVolume", {"capacity": {"storage": "16Mi"}, "local": {"path": device, "fsType": ""}, "nodeAffinity": here}),
-                           ("PersistentVolumeClaim", {"resources": {"requests": {"storage": "1Mi"}}})):
-            cluster.kubectl("create", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": "disk"}, "spec": {**common, **spec}}))
+        for kind, spec in (
+            (
+                "PersistentVolume",
+                {"capacity": {"storage": "16Mi"}, "local": {"path": device, "fsType": ""}, "nodeAffinity": here},
+            ),
+            ("PersistentVolumeClaim", {"resources": {"requests": {"storage": "1Mi"}}}),
+        ):
+            cluster.kubectl(
+                "create",
+                "-f",
+                "-",
+                stdin=json.dumps(
+                    {"apiVersion": "v1", "kind": kind, "metadata": {"name": "disk"}, "spec": {**common, **spec}}
+                ),
+            )
         for lines in ("x\n", "x\nx\n"):
-            run_pod("on-disk", volume_pod("echo x >> /v/f; cat /v/f; sleep 1000", {"persistentVolumeClaim": {"claimName": "disk"}},
-                                          {"mountPath": "/v"}, securityContext={"runAsUser": 7, "fsGroup": 8}))
+            run_pod(
+                "on-disk",
+                volume_pod(
+                    "echo x >> /v/f; cat /v/f; sleep 1000",
+                    {"persistentVolumeClaim": {"claimName": "disk"}},
+                    {"mountPath": "/v"},
+                    securityContext={"runAsUser": 7, "fsGroup": 8},
+                ),
+            )
             wait_for("its file", lambda: cluster.kubectl("logs", "on-disk").stdout == lines)
             cluster.kubectl("delete", "pod", "on-disk")
         check(device + " " not in harness.text_of("/proc/mounts"), "it is still mounted")
@@ -444,13 +845,24 @@ def huge_pages_are_a_volume():
     if cluster.json("get", "nodes")["items"][0]["status"]["allocatable"].get("hugepages-2Mi", "0") == "0":
         harness.skip_case("needs huge pages (sysctl vm.nr_hugepages=8)")
         return
-    spec = volume_pod("grep ' /v ' /proc/mounts; sleep 1000", {"emptyDir": {"medium": "HugePages"}}, {"mountPath": "/v"})
+    spec = volume_pod(
+        "grep ' /v ' /proc/mounts; sleep 1000", {"emptyDir": {"medium": "HugePages"}}, {"mountPath": "/v"}
+    )
     spec["containers"][0]["resources"] = {"limits": {"hugepages-2Mi": "2Mi", "memory": "64Mi"}}
     spec["containers"].insert(0, {**spec["containers"][0], "name": "less"})
     run_pod("huge", spec)
-    wait_for("its mount", lambda: re.search("hugetlbfs.*pagesize=2M,size=4194304", cluster.kubectl("logs", "huge").stdout))
+    wait_for(
+        "its mount", lambda: re.search("hugetlbfs.*pagesize=2M,size=4194304", cluster.kubectl("logs", "huge").stdout)
+    )
+
     def takes(size):
-        return cluster.kubectl("exec", "huge", "-c", "less", "--", "busybox", "fallocate", "-l", size, "/v/f", ok=False).returncode == 0
+        return (
+            cluster.kubectl(
+                "exec", "huge", "-c", "less", "--", "busybox", "fallocate", "-l", size, "/v/f", ok=False
+            ).returncode
+            == 0
+        )
+
     check(takes("2097152") and not takes("4194304"), "a container's limit of one page does not hold")
 
 
@@ -458,9 +870,14 @@ def static_pods_run():
     node = cluster.json("get", "nodes")["items"][0]
     check(node["spec"]["taints"] == [{"key": "old", "value": "yes", "effect": "PreferNoSchedule"}], f"{node['spec']}")
     file = cluster.data / "static-pods" / "own.yaml"
-    file.write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "own"}, "spec": pod(sh("sleep 1000"))}))
+    file.write_text(
+        json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "own"}, "spec": pod(sh("sleep 1000"))})
+    )
     name = "own-" + node["metadata"]["name"]
-    wait_for(name, lambda: cluster.kubectl("get", "pod", name, "-o", "jsonpath={.status.phase}", ok=False).stdout == "Running")
+    wait_for(
+        name,
+        lambda: cluster.kubectl("get", "pod", name, "-o", "jsonpath={.status.phase}", ok=False).stdout == "Running",
+    )
     file.unlink()
     wait_for("its end", lambda: cluster.kubectl("get", "pod", name, ok=False).returncode != 0)
 
@@ -470,14 +887,19 @@ def the_node_reports_resource_usage():
     pods = json.loads(cluster.kubectl("get", "--raw", path + "/stats/summary").stdout)["pods"]
     grows = next(p for p in pods if p["podRef"]["name"] == "grows")
     check(grows["memory"]["workingSetBytes"] > 0 and grows["containers"][0]["name"] == "main", f"{grows}")
-    for page, name in (("resource", "container_cpu_usage_seconds_total"), ("cadvisor", "container_memory_working_set_bytes")):
+    for page, name in (
+        ("resource", "container_cpu_usage_seconds_total"),
+        ("cadvisor", "container_memory_working_set_bytes"),
+    ):
         lines = cluster.kubectl("get", "--raw", f"{path}/metrics/{page}").stdout.splitlines()
         check([line for line in lines if line.startswith(name + "{") and 'pod="grows"' in line], f"{name} of {page}")
 
 
 def the_machine_is_shut_down():
     """Pods are ended in good order, and their statuses say why."""
-    run_pod("told", pod(sh("trap 'echo bye; exit 0' TERM; while true; do sleep 0.1; done"), terminationGracePeriodSeconds=5))
+    run_pod(
+        "told", pod(sh("trap 'echo bye; exit 0' TERM; while true; do sleep 0.1; done"), terminationGracePeriodSeconds=5)
+    )
     (cluster.data / "bin" / "systemctl.down").touch()
     cluster.stop()
     check(not cluster.shims() or not harness.children_of(cluster.shims()[0]), "a pod still runs")
@@ -492,34 +914,86 @@ def the_machine_is_shut_down():
 def volumes_of_servers():
     def share(path, **more):
         return {"nfs": {"server": "files.test", "path": path, **more}}
+
     reads = "cat /v/word && echo more > /v/word; cat /v/word; sleep 1000"
-    cluster.kubectl("create", "-f", "-", stdin="\n---\n".join(json.dumps(d) for d in [
-        {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "files"}, "spec": {
-            "capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteMany"], "storageClassName": "",
-            "mountOptions": ["hard", "nfsvers=4.1"], **share("/export")}},
-        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "files"}, "spec": {
-            "accessModes": ["ReadWriteMany"], "storageClassName": "", "resources": {"requests": {"storage": "1Gi"}}}}]))
+    cluster.kubectl(
+        "create",
+        "-f",
+        "-",
+        stdin="\n---\n".join(
+            json.dumps(d)
+            for d in [
+                {
+                    "apiVersion": "v1",
+                    "kind": "PersistentVolume",
+                    "metadata": {"name": "files"},
+                    "spec": {
+                        "capacity": {"storage": "1Gi"},
+                        "accessModes": ["ReadWriteMany"],
+                        "storageClassName": "",
+                        "mountOptions": ["hard", "nfsvers=4.1"],
+                        **share("/export"),
+                    },
+                },
+                {
+                    "apiVersion": "v1",
+                    "kind": "PersistentVolumeClaim",
+                    "metadata": {"name": "files"},
+                    "spec": {
+                        "accessModes": ["ReadWriteMany"],
+                        "storageClassName": "",
+                        "resources": {"requests": {"storage": "1Gi"}},
+                    },
+                },
+            ]
+        ),
+    )
     run_pod("shares", volume_pod(reads, share("/export", readOnly=True), {"mountPath": "/v"}))
     run_pod("claims", volume_pod(reads, {"persistentVolumeClaim": {"claimName": "files"}}, {"mountPath": "/v"}))
     wait_for("what one wrote and the other reads", lambda: cluster.kubectl("logs", "claims").stdout.endswith("more\n"))
     asked = (cluster.data / "bin" / "mount.nfs.log").read_text().splitlines()
     check([line.rpartition(" -o ")[2] for line in asked] == ["ro", "hard,nfsvers=4.1"], f"{asked}")
     cluster.kubectl("delete", "pod", "shares", "claims")
-    check(not [line for line in open("/proc/mounts") if "/volumes/kubernetes.io~nfs/" in line], "a share is still mounted")
+    check(
+        not [line for line in open("/proc/mounts") if "/volumes/kubernetes.io~nfs/" in line], "a share is still mounted"
+    )
     check((cluster.data / "bin" / "export" / "word").exists(), "the share's files were removed")
 
-    refused = {"denied": (share("/other"), "access denied by server while mounting files.test:/other"),
-               "blocks": ({"iscsi": {"targetPortal": "192.0.2.1", "iqn": "iqn.2001-04.com.example:x", "lun": 0}},
-                          "volumes of the type iscsi have no built-in support; install a CSI driver")}
+    refused = {
+        "denied": (share("/other"), "access denied by server while mounting files.test:/other"),
+        "blocks": (
+            {"iscsi": {"targetPortal": "192.0.2.1", "iqn": "iqn.2001-04.com.example:x", "lun": 0}},
+            "volumes of the type iscsi have no built-in support; install a CSI driver",
+        ),
+    }
     for name, (volume, why) in refused.items():
-        document = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name},
-                    "spec": volume_pod("true", volume, {"mountPath": "/v"})}
+        document = {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": name},
+            "spec": volume_pod("true", volume, {"mountPath": "/v"}),
+        }
         cluster.kubectl("create", "-f", "-", stdin=json.dumps(document))
-        wait_for(why, lambda: why in cluster.kubectl("get", "events", "--field-selector", f"involvedObject.name={name}").stdout)
+        wait_for(
+            why,
+            lambda: why in cluster.kubectl("get", "events", "--field-selector", f"involvedObject.name={name}").stdout,
+        )
 
 
-STEPS = [start_server, everything_shows, volumes_of_servers, an_ephemeral_container_joins, a_running_pod_is_resized,
-         pod_level_resources_are_resized, readiness_follows_redirects_to_the_end,
-    prestop_runs_before_the_end, a_claim_is_for_one_pod_alone, static_pods_run, the_node_reports_resource_usage,
-         a_disk_is_formatted_once, huge_pages_are_a_volume, the_machine_is_shut_down]
+STEPS = [
+    start_server,
+    everything_shows,
+    volumes_of_servers,
+    an_ephemeral_container_joins,
+    a_running_pod_is_resized,
+    pod_level_resources_are_resized,
+    readiness_follows_redirects_to_the_end,
+    prestop_runs_before_the_end,
+    a_claim_is_for_one_pod_alone,
+    static_pods_run,
+    the_node_reports_resource_usage,
+    a_disk_is_formatted_once,
+    huge_pages_are_a_volume,
+    the_machine_is_shut_down,
+]
 sys.exit(harness.run_steps("pod_fields", STEPS, cluster))

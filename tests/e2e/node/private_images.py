@@ -32,26 +32,41 @@ def apply(document):
 
 def set_secret(namespace, name, password):
     login = {"auths": {f"{HOST}:5000": {"auth": base64.b64encode(f"ali:{password}".encode()).decode()}}}
-    apply({"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/dockerconfigjson",
-           "metadata": {"name": name, "namespace": namespace}, "stringData": {".dockerconfigjson": json.dumps(login)}})
+    apply(
+        {
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "type": "kubernetes.io/dockerconfigjson",
+            "metadata": {"name": name, "namespace": namespace},
+            "stringData": {".dockerconfigjson": json.dumps(login)},
+        }
+    )
 
 
 def run(namespace, image, policy="IfNotPresent", secret=None, node="a", volume=None):
     """Returns what the pod read, or "refused"."""
     name = f"pod{next(numbers)}"
     container = {"name": "main", "image": image, "imagePullPolicy": policy, "command": COMMAND}
-    spec = {"nodeName": node, "hostNetwork": True, "restartPolicy": "Never", "containers": [container],
-            "imagePullSecrets": [{"name": secret}] if secret else []}
+    spec = {
+        "nodeName": node,
+        "hostNetwork": True,
+        "restartPolicy": "Never",
+        "containers": [container],
+        "imagePullSecrets": [{"name": secret}] if secret else [],
+    }
     if volume:
         container.update(command=["cat", "/v/word"], volumeMounts=[{"name": "v", "mountPath": "/v"}])
         spec["volumes"] = [{"name": "v", "image": {"reference": volume, "pullPolicy": "IfNotPresent"}}]
     apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": spec})
 
     def outcome():
-        state = json.loads(a.kubectl("get", "pod", "-n", namespace, name, "-o", "json").stdout)["status"]["containerStatuses"][0]["state"]
+        state = json.loads(a.kubectl("get", "pod", "-n", namespace, name, "-o", "json").stdout)["status"][
+            "containerStatuses"
+        ][0]["state"]
         if "terminated" in state:
             return a.kubectl("logs", "-n", namespace, name).stdout or "nothing"
         return "refused" if state["waiting"]["reason"] in REFUSALS else None
+
     result = wait_for(f"the outcome of {name}", outcome, 60)
     a.kubectl("delete", "pod", "-n", namespace, name, "--wait=false")
     return result
@@ -68,8 +83,9 @@ def stored_blob(port, data):
 
 
 def start():
-    (cluster.directory / "registries.yaml").write_text(json.dumps(
-        {"mirrors": {f"{HOST}:{port}": {"endpoint": [f"http://{HOST}:{port}"]} for port in (5000, 5001)}}))
+    (cluster.directory / "registries.yaml").write_text(
+        json.dumps({"mirrors": {f"{HOST}:{port}": {"endpoint": [f"http://{HOST}:{port}"]} for port in (5000, 5001)}})
+    )
     for port in (5000, 5001):
         (cluster.directory / str(port)).mkdir()
         registries.append(Registry(cluster.directory / str(port), port, closed=port == 5000, host=HOST))
@@ -82,7 +98,9 @@ def start():
     b.begin("--server", f"https://{a.ip}:6443", "--token", cluster.command("token", "create").stdout.split()[0], *FLAGS)
     for namespace in ("owner", "other"):
         a.kubectl("create", "namespace", namespace)
-        wait_for("the ServiceAccount", lambda: a.kubectl("get", "sa", "-n", namespace, "default", ok=False).returncode == 0)
+        wait_for(
+            "the ServiceAccount", lambda: a.kubectl("get", "sa", "-n", namespace, "default", ok=False).returncode == 0
+        )
     wait_for("both nodes", lambda: a.kubectl("get", "nodes").stdout.count(" Ready") == 2)
     set_secret("owner", "key", "open sesame")
     set_secret("other", "key", "a guess")
@@ -131,8 +149,14 @@ def an_import_is_for_everyone():
     expect("canary", "other", f"{PRIVATE}:1", "Never")
 
 
-STEPS = [start, no_name_of_the_image_is_usable, naming_its_layers_does_not_get_them, the_owner_gets_its_layers_from_a_peer,
-         after_a_restart_without_the_registry, an_import_is_for_everyone]
+STEPS = [
+    start,
+    no_name_of_the_image_is_usable,
+    naming_its_layers_does_not_get_them,
+    the_owner_gets_its_layers_from_a_peer,
+    after_a_restart_without_the_registry,
+    an_import_is_for_everyone,
+]
 try:
     code = harness.run_steps("private_images", STEPS, cluster)
 finally:

@@ -40,6 +40,7 @@ files = {}  # responses by path, which docker-registry would refuse to store
 
 class Gateway(http.server.BaseHTTPRequestHandler):
     """The repository's name selects the behavior."""
+
     protocol_version = "HTTP/1.1"
 
     def log_message(self, *_):
@@ -57,9 +58,14 @@ class Gateway(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         requests.append(self.path)
         if self.path.startswith("/moved"):
-            return self.respond(301, headers=[("Location", self.path.replace("/moved", "/away"))] if self.headers["Authorization"] else [])
+            return self.respond(
+                301,
+                headers=[("Location", self.path.replace("/moved", "/away"))] if self.headers["Authorization"] else [],
+            )
         if self.path.startswith("/away"):
-            return self.respond(307, headers=[("Location", "https://127.0.0.1:5444/anonymous")] if self.headers["Authorization"] else [])
+            return self.respond(
+                307, headers=[("Location", "https://127.0.0.1:5444/anonymous")] if self.headers["Authorization"] else []
+            )
         if self.path.startswith("/anonymous"):
             return self.respond(400 if self.headers["Authorization"] else 200, b'{"access_token": "good"}')
         if "/realm/" in self.path and self.headers["Authorization"] != "Bearer good":
@@ -67,7 +73,9 @@ class Gateway(http.server.BaseHTTPRequestHandler):
         if self.path.startswith("/token"):
             return self.respond(200 if self.path.count("scope=") == 2 else 400, b'{"token": "good"}')
         if "/challenges/" in self.path and self.headers["Authorization"] != "Bearer good":
-            bearer = 'Bearer realm="https://127.0.0.1:5443/token",scope="repository:challenges:pull repository:base:pull"'
+            bearer = (
+                'Bearer realm="https://127.0.0.1:5443/token",scope="repository:challenges:pull repository:base:pull"'
+            )
             return self.respond(401, headers=[("WWW-Authenticate", "Negotiate"), ("WWW-Authenticate", bearer)])
         if "/storage/blobs/" in self.path and self.server.server_port == 5443:
             return self.respond(307, headers=[("Location", f"https://127.0.0.1:5444{self.path}")])
@@ -83,8 +91,14 @@ class Gateway(http.server.BaseHTTPRequestHandler):
 
 def serve(port, certificate):
     if not (HOME / f"{certificate}.crt").exists():
-        subprocess.run(f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={certificate} -addext subjectAltName=IP:127.0.0.1"
-                       f" -keyout {certificate}.key -out {certificate}.crt", shell=True, cwd=HOME, check=True, capture_output=True)
+        subprocess.run(
+            f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={certificate} -addext subjectAltName=IP:127.0.0.1"
+            f" -keyout {certificate}.key -out {certificate}.crt",
+            shell=True,
+            cwd=HOME,
+            check=True,
+            capture_output=True,
+        )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(HOME / f"{certificate}.crt", HOME / f"{certificate}.key")
     server = http.server.ThreadingHTTPServer(("127.0.0.1", port), Gateway)
@@ -129,7 +143,11 @@ def an_endpoint_without_a_scheme():
 
 def tls_settings_for_all_registries():
     node.stop()
-    (HOME / "registries.yaml").write_text(CONFIGURATION.replace('"*": {endpoint: ["https://127.0.0.1:5443"]}', 'any.test: {endpoint: ["https://127.0.0.1:5445"]}'))
+    (HOME / "registries.yaml").write_text(
+        CONFIGURATION.replace(
+            '"*": {endpoint: ["https://127.0.0.1:5443"]}', 'any.test: {endpoint: ["https://127.0.0.1:5445"]}'
+        )
+    )
     node.start()
     node.import_busybox()
     pull("any.test", "wildcard")
@@ -164,22 +182,54 @@ def layers_at_urls():
     config = harness.image_config([content], ["true"])
     registry.push_blob("challenges", config)
     files.update({"/files/layer": content, "/files/other": layer(entry("private"))})
-    urls = ["ftp://127.0.0.1/layer", *(f"https://127.0.0.1:5444/files/{name}" for name in ("missing", "other", "layer"))]
+    urls = [
+        "ftp://127.0.0.1/layer",
+        *(f"https://127.0.0.1:5444/files/{name}" for name in ("missing", "other", "layer")),
+    ]
     for tag, listed in (("wrong", urls[:-1]), ("foreign", urls)):
-        files[f"/v2/challenges/manifests/{tag}"] = json.dumps({
-            "schemaVersion": 2, "mediaType": MANIFEST, "config": {"digest": harness.digest(config), "size": len(config)},
-            "layers": [{"mediaType": "application/vnd.oci.image.layer.nondistributable.v1.tar", "digest": harness.digest(content),
-                        "size": len(content), "urls": listed}]}).encode()
+        files[f"/v2/challenges/manifests/{tag}"] = json.dumps(
+            {
+                "schemaVersion": 2,
+                "mediaType": MANIFEST,
+                "config": {"digest": harness.digest(config), "size": len(config)},
+                "layers": [
+                    {
+                        "mediaType": "application/vnd.oci.image.layer.nondistributable.v1.tar",
+                        "digest": harness.digest(content),
+                        "size": len(content),
+                        "urls": listed,
+                    }
+                ],
+            }
+        ).encode()
     error = node.image("pull", "any.test/challenges:wrong", ok=False).stderr
-    check("/files/other: the content is not this layer" in error and harness.digest(files["/files/other"]) not in error, error)
+    check(
+        "/files/other: the content is not this layer" in error and harness.digest(files["/files/other"]) not in error,
+        error,
+    )
     node.image("pull", "any.test/challenges:foreign")
 
 
 def other_names_and_32_bit_platforms():
-    digests = {name: registry.push("platforms", name, ["true"], [layer(entry(name))]) for name in ("s390x", "i386", "x86_64")}
+    digests = {
+        name: registry.push("platforms", name, ["true"], [layer(entry(name))]) for name in ("s390x", "i386", "x86_64")
+    }
     for tag, names in (("alias", ("s390x", "i386", "x86_64")), ("old", ("s390x", "i386"))):
-        children = [{"mediaType": MANIFEST, "digest": digests[name], "size": 1, "platform": {"os": "linux", "architecture": name}} for name in names]
-        registry.call("PUT", f"/v2/platforms/manifests/{tag}", json.dumps({"schemaVersion": 2, "mediaType": INDEX, "manifests": children}), INDEX)
+        children = [
+            {
+                "mediaType": MANIFEST,
+                "digest": digests[name],
+                "size": 1,
+                "platform": {"os": "linux", "architecture": name},
+            }
+            for name in names
+        ]
+        registry.call(
+            "PUT",
+            f"/v2/platforms/manifests/{tag}",
+            json.dumps({"schemaVersion": 2, "mediaType": INDEX, "manifests": children}),
+            INDEX,
+        )
         requests.clear()
         node.image("pull", f"any.test/platforms:{tag}")
         check(any(digests[names[-1]] in path for path in requests), f"{tag}: {requests}")
@@ -188,12 +238,19 @@ def other_names_and_32_bit_platforms():
 def an_ipv6_endpoint_and_dropped_ipv6_packets():
     class DualStack(http.server.ThreadingHTTPServer):
         address_family = socket.AF_INET6
+
     threading.Thread(target=DualStack(("::", 5002), Gateway).serve_forever, daemon=True).start()
     pull("v6.test", "literal")
     (HOME / "hosts").write_text("2001:db8::1 dual.test\n192.0.2.1 dual.test\n")
-    subprocess.run("nft 'table ip6 broken { chain in { type filter hook input priority 0; ip6 daddr 2001:db8::1 counter drop; }; }'", shell=True, check=True)
+    subprocess.run(
+        "nft 'table ip6 broken { chain in { type filter hook input priority 0; ip6 daddr 2001:db8::1 counter drop; }; }'",
+        shell=True,
+        check=True,
+    )
     pull("dual.test", "fallback")
-    check("packets 0 " not in subprocess.check_output(["nft", "list table ip6 broken"], text=True), "IPv6 was not tried")
+    check(
+        "packets 0 " not in subprocess.check_output(["nft", "list table ip6 broken"], text=True), "IPv6 was not tried"
+    )
 
 
 def the_error_names_the_mirror():
@@ -203,19 +260,40 @@ def the_error_names_the_mirror():
 
 def mistakes_in_the_file_are_refused():
     node.stop()
-    for text, cause in (("mirrros: {}", "mirrros"), ("mirrors: {a: {endpoints: [b]}}", "endpoints"), ("mirrors: {a: {endpoint: b}}", "a list"),
-                        ("configs: {a: {auth: {username: me, password: 1234}}}", "quote"), ("configs: {'*': {auth: {username: me}}}", "every registry")):
+    for text, cause in (
+        ("mirrros: {}", "mirrros"),
+        ("mirrors: {a: {endpoints: [b]}}", "endpoints"),
+        ("mirrors: {a: {endpoint: b}}", "a list"),
+        ("configs: {a: {auth: {username: me, password: 1234}}}", "quote"),
+        ("configs: {'*': {auth: {username: me}}}", "every registry"),
+    ):
         (HOME / "registries.yaml").write_text(text)
         done = node.skiff_command("server", "--data-dir", str(node.data), *node.flags, ok=False, timeout=20)
         check(done.returncode == 1 and cause in done.stderr, done.stderr)
 
 
 try:
-    code = harness.run_steps("registry_mirrors", [
-        start, responses_without_length_type_or_digest, a_mirror_is_told_the_registry, an_endpoint_with_a_project_path, an_endpoint_without_a_scheme,
-        a_private_ca_and_public_blob_storage, several_challenges_and_scopes, nested_indexes, a_token_service_that_redirects,
-        layers_at_urls, other_names_and_32_bit_platforms, an_ipv6_endpoint_and_dropped_ipv6_packets, the_error_names_the_mirror,
-        tls_settings_for_all_registries, mistakes_in_the_file_are_refused], node)
+    code = harness.run_steps(
+        "registry_mirrors",
+        [
+            start,
+            responses_without_length_type_or_digest,
+            a_mirror_is_told_the_registry,
+            an_endpoint_with_a_project_path,
+            an_endpoint_without_a_scheme,
+            a_private_ca_and_public_blob_storage,
+            several_challenges_and_scopes,
+            nested_indexes,
+            a_token_service_that_redirects,
+            layers_at_urls,
+            other_names_and_32_bit_platforms,
+            an_ipv6_endpoint_and_dropped_ipv6_packets,
+            the_error_names_the_mirror,
+            tls_settings_for_all_registries,
+            mistakes_in_the_file_are_refused,
+        ],
+        node,
+    )
 finally:
     if registry:
         registry.stop()

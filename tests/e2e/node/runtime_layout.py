@@ -12,8 +12,11 @@ harness.enter_namespace()
 testbed = ImageLab()
 IMAGE, WRAPPER = "busybox:1", testbed.data / "wrapper"
 CPU = {"cpu": "250m", "memory": "64Mi"}
-PODS = {"guaranteed": {"resources": {"limits": CPU}}, "burstable": {"resources": {"requests": CPU}},
-        "besteffort": {"securityContext": {"privileged": True}}}
+PODS = {
+    "guaranteed": {"resources": {"limits": CPU}},
+    "burstable": {"resources": {"requests": CPU}},
+    "besteffort": {"securityContext": {"privileged": True}},
+}
 pids = {}
 
 
@@ -39,8 +42,13 @@ def cgroup_paths():
         wanted = f"/{harness.group_name(testbed.state)}/{parent}/pod{pod['metadata']['uid']}/{container}\n"
         check(wanted in text_of(f"/proc/{pid}/cgroup"), f"{name}: {text_of(f'/proc/{pid}/cgroup')}")
         shared = os.readlink(f"/proc/{pid}/ns/cgroup") == os.readlink("/proc/self/ns/cgroup")
-        check(shared == (name == "besteffort"), f"{name}: only a privileged container shares the host's cgroup namespace")
-    check("kubepods" in testbed.kubectl("exec", "besteffort", "--", "cat", "/proc/self/cgroup").stdout, "exec has another namespace")
+        check(
+            shared == (name == "besteffort"), f"{name}: only a privileged container shares the host's cgroup namespace"
+        )
+    check(
+        "kubepods" in testbed.kubectl("exec", "besteffort", "--", "cat", "/proc/self/cgroup").stdout,
+        "exec has another namespace",
+    )
 
 
 def cpu_shares_of_qos_classes():
@@ -50,15 +58,24 @@ def cpu_shares_of_qos_classes():
         shares = [text_of(f"{parent}/{name}/cpu.shares").strip() for name in ("burstable", "besteffort")]
         check(shares == ["256", "2"], f"{parent}: shares {shares}")
     else:
-        parent = "/run/skiff/cgroup/unified" + re.search(r"^0::(.*)/burstable/", text_of(f"/proc/{pids['burstable']}/cgroup"), re.M)[1]
+        parent = (
+            "/run/skiff/cgroup/unified"
+            + re.search(r"^0::(.*)/burstable/", text_of(f"/proc/{pids['burstable']}/cgroup"), re.M)[1]
+        )
         weights = [int(text_of(f"{parent}/{name}/cpu.weight")) for name in ("burstable", "besteffort")]
         check(weights[0] > weights[1] == 1, f"{parent}: weights {weights}")
 
 
 def network_namespaces():
     pins = harness.network_namespaces(testbed.state)
-    check({pin.stat().st_ino for pin in pins} == {os.stat(f"/proc/{pid}/ns/net").st_ino for pid in pids.values()}, f"pins: {pins}")
-    check("eth0" in subprocess.check_output(["ip", "-n", pins[0].name, "link"], text=True, stderr=subprocess.DEVNULL), "no eth0")
+    check(
+        {pin.stat().st_ino for pin in pins} == {os.stat(f"/proc/{pid}/ns/net").st_ino for pid in pids.values()},
+        f"pins: {pins}",
+    )
+    check(
+        "eth0" in subprocess.check_output(["ip", "-n", pins[0].name, "link"], text=True, stderr=subprocess.DEVNULL),
+        "no eth0",
+    )
     testbed.kubectl("delete", "pods", "--all")
     wait_for("their removal", lambda: not harness.network_namespaces(testbed.state))
 
@@ -66,7 +83,9 @@ def network_namespaces():
 def tun_device():
     script = "busybox mknod /dev/tun c 10 200; busybox mknod /dev/kmsg c 1 11; cat /dev/tun /dev/kmsg"
     output = testbed.run(IMAGE, script, securityContext={"capabilities": {"add": ["NET_ADMIN"]}})
-    check("'/dev/kmsg': Operation not permitted" in output and "'/dev/tun': Operation not permitted" not in output, output)
+    check(
+        "'/dev/kmsg': Operation not permitted" in output and "'/dev/tun': Operation not permitted" not in output, output
+    )
 
 
 def handlers():
@@ -81,7 +100,9 @@ def handlers():
     testbed.create_pod("absent", runtimeClassName="absent", containers=[{"name": "c", "image": IMAGE}])
     wait_for("the Event", lambda: "--runtime-handler" in testbed.kubectl("get", "events").stdout)
     for value in ("name", "name=relative", "=/bin/true", "skiff=/bin/true"):
-        done = testbed.skiff_command("server", "--data-dir", str(testbed.data), "--runtime-handler", value, ok=False, timeout=30)
+        done = testbed.skiff_command(
+            "server", "--data-dir", str(testbed.data), "--runtime-handler", value, ok=False, timeout=30
+        )
         check("expected NAME=/PATH" in done.stderr, f"{value}: {done.stderr}")
 
 

@@ -22,16 +22,36 @@ PKI = cluster.data / "pki"
 
 
 def run_pod(name, script, **container):
-    container = {"name": "main", "image": "local/box:1", "command": ["sh", "-c", script], **container,
-                 "volumeMounts": [{"name": "host", "mountPath": "/host"}, {"name": "scratch", "mountPath": "/scratch"}]}
-    cluster.kubectl("create", "-f", "-", stdin=json.dumps({
-        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {"containers": [container], "volumes": [
-            {"name": "host", "hostPath": {"path": str(HOME)}}, {"name": "scratch", "emptyDir": {}}]}}))
+    container = {
+        "name": "main",
+        "image": "local/box:1",
+        "command": ["sh", "-c", script],
+        **container,
+        "volumeMounts": [{"name": "host", "mountPath": "/host"}, {"name": "scratch", "mountPath": "/scratch"}],
+    }
+    cluster.kubectl(
+        "create",
+        "-f",
+        "-",
+        stdin=json.dumps(
+            {
+                "apiVersion": "v1",
+                "kind": "Pod",
+                "metadata": {"name": name},
+                "spec": {
+                    "containers": [container],
+                    "volumes": [{"name": "host", "hostPath": {"path": str(HOME)}}, {"name": "scratch", "emptyDir": {}}],
+                },
+            }
+        ),
+    )
     cluster.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s")
 
 
 def refusal():
-    done = subprocess.run([cluster.skiff, "server", "--data-dir", str(cluster.data)], capture_output=True, text=True, timeout=60)
+    done = subprocess.run(
+        [cluster.skiff, "server", "--data-dir", str(cluster.data)], capture_output=True, text=True, timeout=60
+    )
     check(done.returncode == 1, done.stderr)
     return done.stderr
 
@@ -61,18 +81,27 @@ def derived_files_are_reissued_and_the_name_is_kept():
         path.write_bytes(os.urandom(300))
     cluster.start()
     check(text_of(PKI / "ca.crt") == ca, "the CA changed")
-    wait_for("the kubelet", lambda: cluster.kubectl("get", "--raw", "/api/v1/nodes/first-name/proxy/healthz", ok=False).stdout == "ok")
+    wait_for(
+        "the kubelet",
+        lambda: cluster.kubectl("get", "--raw", "/api/v1/nodes/first-name/proxy/healthz", ok=False).stdout == "ok",
+    )
     check(cluster.kubectl("get", "nodes", "-o", "name").stdout == "node/first-name\n", "a second Node")
     # A clock in 1970 accepts the chain.
-    verified = subprocess.run(["openssl", "verify", "-attime", "60", "-CAfile", PKI / "ca.crt", PKI / "server.crt", PKI / "admin.crt"],
-                              capture_output=True, text=True)
+    verified = subprocess.run(
+        ["openssl", "verify", "-attime", "60", "-CAfile", PKI / "ca.crt", PKI / "server.crt", PKI / "admin.crt"],
+        capture_output=True,
+        text=True,
+    )
     check(verified.returncode == 0, verified.stdout + verified.stderr)
 
 
 def a_shutdown_stops_pods_and_they_resume(marker=HOME / "systemctl.down"):
     (HOME / "trace").unlink(missing_ok=True)
-    run_pod("bare", "echo start >> /host/trace; trap 'echo term >> /host/trace; exit 0' TERM; while true; do sleep 0.1; done",
-            lifecycle={"preStop": {"exec": {"command": ["sh", "-c", "echo preStop >> /host/trace"]}}})
+    run_pod(
+        "bare",
+        "echo start >> /host/trace; trap 'echo term >> /host/trace; exit 0' TERM; while true; do sleep 0.1; done",
+        lifecycle={"preStop": {"exec": {"command": ["sh", "-c", "echo preStop >> /host/trace"]}}},
+    )
     marker.write_text("shutdown")
     cluster.stop(60)
     marker.unlink()
@@ -146,9 +175,20 @@ def lost_state_stops_the_server():
 
 
 try:
-    code = harness.run_steps("self-repair", [
-        start, derived_files_are_reissued_and_the_name_is_kept, a_shutdown_stops_pods_and_they_resume, an_openrc_shutdown_does_the_same,
-        rotated_logs_are_removed_from_a_full_disk, a_full_disk_is_freed, a_full_disk_without_a_reserve_is_freed, lost_state_stops_the_server], cluster)
+    code = harness.run_steps(
+        "self-repair",
+        [
+            start,
+            derived_files_are_reissued_and_the_name_is_kept,
+            a_shutdown_stops_pods_and_they_resume,
+            an_openrc_shutdown_does_the_same,
+            rotated_logs_are_removed_from_a_full_disk,
+            a_full_disk_is_freed,
+            a_full_disk_without_a_reserve_is_freed,
+            lost_state_stops_the_server,
+        ],
+        cluster,
+    )
 finally:
     shutil.rmtree(HOME, ignore_errors=True)
 raise SystemExit(code)

@@ -18,7 +18,20 @@ harness.enter_namespace()
 cluster = Cluster()
 
 CATEGORIES = [f"c{i}" for i in range(1024)]
-SIDS = ["kernel", "security", "unlabeled", "fs", "file", "file_labels", "init", "any_socket", "port", "netif", "netmsg", "node"]
+SIDS = [
+    "kernel",
+    "security",
+    "unlabeled",
+    "fs",
+    "file",
+    "file_labels",
+    "init",
+    "any_socket",
+    "port",
+    "netif",
+    "netmsg",
+    "node",
+]
 # Everything is allowed, but that containers read and write only files of containers, at a level that they have.
 POLICY = f"""
 (mls true) (handleunknown allow)
@@ -48,21 +61,39 @@ def start():
     os.makedirs("/etc/selinux/test/contexts")
     pathlib.Path("/etc/selinux/config").write_text("SELINUXTYPE=test\n")
     pathlib.Path("/etc/selinux/test/contexts/lxc_contexts").write_text(
-        'process = "system_u:system_r:box_t:s0"\nfile = "system_u:object_r:box_file_t:s0"\nro_file = "system_u:object_r:box_file_t:s0"\n')
+        'process = "system_u:system_r:box_t:s0"\nfile = "system_u:object_r:box_file_t:s0"\nro_file = "system_u:object_r:box_file_t:s0"\n'
+    )
     cluster.start(90)
     harness.docker_archive(cluster.data / "image.tar", "local/box:1", ["sh"])
     cluster.image("import", str(cluster.data / "image.tar"))
 
 
 def create(name, options, volume):
-    container = {"name": "c", "image": "local/box:1", "command": ["sleep", "1000"], "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
-    spec = {"securityContext": {"seLinuxOptions": options}, "containers": [container], "volumes": [{"name": "v", **volume}]}
-    cluster.kubectl("create", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}))
+    container = {
+        "name": "c",
+        "image": "local/box:1",
+        "command": ["sleep", "1000"],
+        "volumeMounts": [{"name": "v", "mountPath": "/v"}],
+    }
+    spec = {
+        "securityContext": {"seLinuxOptions": options},
+        "containers": [container],
+        "volumes": [{"name": "v", **volume}],
+    }
+    cluster.kubectl(
+        "create",
+        "-f",
+        "-",
+        stdin=json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}),
+    )
 
 
 def said(name, script):
     ready = cluster.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s", ok=False)
-    check(ready.returncode == 0, cluster.kubectl("events", f"--for=pod/{name}").stdout + subprocess.getoutput("dmesg | grep avc"))
+    check(
+        ready.returncode == 0,
+        cluster.kubectl("events", f"--for=pod/{name}").stdout + subprocess.getoutput("dmesg | grep avc"),
+    )
     done = cluster.kubectl("exec", name, "--", "sh", "-c", script, ok=False)
     return (done.stdout + done.stderr).replace("\0", " ").strip()
 
@@ -71,8 +102,11 @@ def a_pod_has_its_label_and_its_files():
     create("one", {"level": "s0:c1,c2"}, {"emptyDir": {}})
     labels = said("one", "cat /proc/1/attr/current /proc/self/attr/current")
     check(labels.split() == ["system_u:system_r:box_t:s0:c1,c2"] * 2, labels)
-    trouble = said("one", "cat /etc/hosts /etc/resolv.conf /var/run/secrets/*/*/token >/dev/null;"
-                          "for f in /v/word /new /dev/shm/new /dev/termination-log; do echo mine >$f; done")
+    trouble = said(
+        "one",
+        "cat /etc/hosts /etc/resolv.conf /var/run/secrets/*/*/token >/dev/null;"
+        "for f in /v/word /new /dev/shm/new /dev/termination-log; do echo mine >$f; done",
+    )
     check(not trouble, trouble)
 
 
@@ -90,4 +124,10 @@ def a_wrong_label_is_explained():
     wait_for("an event", lambda: "does not know the label" in cluster.kubectl("events", "--for=pod/wrong").stdout, 60)
 
 
-sys.exit(harness.run_steps("selinux", [start, a_pod_has_its_label_and_its_files, other_levels_are_kept_out, a_wrong_label_is_explained], cluster))
+sys.exit(
+    harness.run_steps(
+        "selinux",
+        [start, a_pod_has_its_label_and_its_files, other_levels_are_kept_out, a_wrong_label_is_explained],
+        cluster,
+    )
+)

@@ -15,9 +15,12 @@ def an_exec_ends_although_its_creator_is_delayed():
     cluster.import_busybox()
     cluster.apply(busybox_pod("box"))
     cluster.kubectl("wait", "--for=condition=Ready", "pod/box", "--timeout=90s")
-    shim, = cluster.shims()
-    with subprocess.Popen(["strace", "-f", "-p", str(shim), "-e", "trace=clone", "-e", "inject=clone:delay_exit=1s"],
-                          stderr=subprocess.PIPE, text=True) as strace:
+    (shim,) = cluster.shims()
+    with subprocess.Popen(
+        ["strace", "-f", "-p", str(shim), "-e", "trace=clone", "-e", "inject=clone:delay_exit=1s"],
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as strace:
         try:
             wait_for("strace", lambda: "TracerPid:\t0" not in harness.text_of(f"/proc/{shim}/status"))
             done = cluster.kubectl("exec", "box", "--", "sh", "-c", "echo out; exit 3", ok=False, seconds=30)

@@ -31,14 +31,28 @@ SPDY = {"KUBECTL_REMOTE_COMMAND_WEBSOCKETS": "false", "KUBECTL_PORT_FORWARD_WEBS
 
 
 def pod(name, **container):
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": name}},
-            "spec": {"terminationGracePeriodSeconds": 0, "containers": [
-                {"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", LISTENER],
-                 "ports": [{"containerPort": 8000}], **container}]}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "labels": {"app": name}},
+        "spec": {
+            "terminationGracePeriodSeconds": 0,
+            "containers": [
+                {
+                    "name": "box",
+                    "image": "local/busybox:1",
+                    "command": ["sh", "-c", LISTENER],
+                    "ports": [{"containerPort": 8000}],
+                    **container,
+                }
+            ],
+        },
+    }
 
 
 def each_protocol(test):
     """The same test twice: kubectl reads from its environment what to speak."""
+
     def both():
         for protocol in ({}, SPDY):
             os.environ.update(protocol)
@@ -47,6 +61,7 @@ def each_protocol(test):
             finally:
                 for name in protocol:
                     del os.environ[name]
+
     both.__name__ = test.__name__
     return both
 
@@ -112,6 +127,7 @@ def output_waits_for_its_reader():
         counters = harness.text_of(f"/proc/{writer}/io")
         time.sleep(1)
         return harness.text_of(f"/proc/{writer}/io") == counters
+
     # How long the socket buffers take to fill depends on the machine's load.
     wait_for("the writer to block", is_blocked, 60)
     before = resident()
@@ -175,6 +191,7 @@ def a_terminal():
         read_until("#")
         type_in("exit 7\n")
         read_until("exit code 7")
+
     check(in_terminal(command("exec", "-it", "box", "--", "sh"), talk) == 7, "the shell's exit code")
 
 
@@ -193,8 +210,9 @@ def files_are_copied():
 
 @each_protocol
 def a_port_is_forwarded():
-    forward = subprocess.Popen(command("port-forward", "pod/box", ":8000", ":9"),
-                               stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    forward = subprocess.Popen(
+        command("port-forward", "pod/box", ":8000", ":9"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    )
     try:
         ports = []
         while len(ports) < 2:  # a line for each address of localhost
@@ -206,6 +224,7 @@ def a_port_is_forwarded():
 
         def ask():
             answers.append(http_get("127.0.0.1", ports[0], timeout=20)[0])
+
         traffic = [threading.Thread(target=ask) for _ in range(30)]
         for visitor in traffic:
             visitor.start()
@@ -225,8 +244,13 @@ def a_port_is_forwarded():
 
 @each_protocol
 def attached():
-    talk = subprocess.Popen(command("attach", "-i", "box"), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                            stderr=subprocess.DEVNULL, text=True)
+    talk = subprocess.Popen(
+        command("attach", "-i", "box"),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+        text=True,
+    )
     talk.stdin.write("hello\n")
     talk.stdin.flush()
     check(talk.stdout.readline() == "got hello\n", "the container's answer")
@@ -238,6 +262,7 @@ def attached():
         type_in("there\n")
         read_until("got there")
         raise Detached  # kubectl knows no keys for that: it is ended
+
     try:
         in_terminal(command("attach", "-it", "typed"), type_a_line)
     except Detached:
@@ -251,8 +276,13 @@ class Detached(Exception):
 def logs_follow():
     follower = subprocess.Popen(command("logs", "-f", "--tail=1", "box"), stdout=subprocess.PIPE, text=True)
     follower.stdout.readline()
-    talk = subprocess.Popen(command("attach", "-i", "box"), stdin=subprocess.PIPE, stdout=subprocess.DEVNULL,
-                            stderr=subprocess.DEVNULL, text=True)
+    talk = subprocess.Popen(
+        command("attach", "-i", "box"),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        text=True,
+    )
     talk.stdin.write("news\n")
     talk.stdin.flush()
     check(follower.stdout.readline() == "got news\n", "a new line")
@@ -265,8 +295,9 @@ class Proxy:
     """kubectl proxy: the API without TLS."""
 
     def __enter__(self):
-        self.process = subprocess.Popen(command("proxy", "--port=0", "--reject-paths=^$"), stdout=subprocess.PIPE,
-                                        text=True)
+        self.process = subprocess.Popen(
+            command("proxy", "--port=0", "--reject-paths=^$"), stdout=subprocess.PIPE, text=True
+        )
         self.port = int(re.search(r":(\d+)", self.process.stdout.readline())[1])
         return self
 
@@ -278,9 +309,13 @@ class Proxy:
         """Reads the server's messages until its close frame."""
         wire = socket.create_connection(("127.0.0.1", self.port), 20)
         key = base64.b64encode(os.urandom(16)).decode()
-        wire.sendall((f"GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
-                      f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n"
-                      f"Sec-WebSocket-Protocol: {protocol}\r\n\r\n").encode())
+        wire.sendall(
+            (
+                f"GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
+                f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n"
+                f"Sec-WebSocket-Protocol: {protocol}\r\n\r\n"
+            ).encode()
+        )
         file = wire.makefile("rb")
         head = b"".join(iter(file.readline, b"\r\n")).decode()
         check(" 101 " in head and f"sec-websocket-protocol: {protocol}" in head.lower(), head)
@@ -299,8 +334,9 @@ def bare_websockets():
     with Proxy() as proxy:
         out = b"".join(m[1:] for m in proxy.websocket(exec_path, "channel.k8s.io") if m[:1] == b"\1")
         check(out == b"hi\n", f"{out}")
-        text = b"".join(base64.b64decode(m[1:])
-                        for m in proxy.websocket(exec_path, "base64.channel.k8s.io") if m[:1] == b"1")
+        text = b"".join(
+            base64.b64decode(m[1:]) for m in proxy.websocket(exec_path, "base64.channel.k8s.io") if m[:1] == b"1"
+        )
         check(text == b"hi\n", f"{text}")
         status = [m[1:] for m in proxy.websocket(exec_path, "v4.channel.k8s.io") if m[:1] == b"\3"]
         check(json.loads(status[-1])["status"] == "Success", f"{status}")
@@ -329,7 +365,24 @@ def nothing_is_left():
     wait_for("no shim", lambda: not cluster.shims(), 10)
 
 
-sys.exit(harness.run_steps("streams", [
-    start, a_command_runs, mistakes_are_explained, stdin_ends, output_waits_for_its_reader, a_terminal,
-    files_are_copied, a_port_is_forwarded, attached, logs_follow, bare_websockets, proxied, nothing_is_left,
-], cluster))
+sys.exit(
+    harness.run_steps(
+        "streams",
+        [
+            start,
+            a_command_runs,
+            mistakes_are_explained,
+            stdin_ends,
+            output_waits_for_its_reader,
+            a_terminal,
+            files_are_copied,
+            a_port_is_forwarded,
+            attached,
+            logs_follow,
+            bare_websockets,
+            proxied,
+            nothing_is_left,
+        ],
+        cluster,
+    )
+)

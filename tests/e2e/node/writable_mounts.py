@@ -18,20 +18,38 @@ IMAGE = "volumes:1"
 MIB = 1 << 20
 # Nothing can be stored in these. RLIMIT_MSGQUEUE bounds mqueue.
 KERNEL_FILE_SYSTEMS = {"proc", "devpts", "mqueue"}
-VOLUMES = [{"name": "disk", "emptyDir": {}}, {"name": "memory", "emptyDir": {"medium": "Memory"}},
-           {"name": "config", "configMap": {"name": "kube-root-ca.crt"}}, {"name": "image", "image": {"reference": IMAGE}}]
-MOUNTS = [*({"name": v["name"], "mountPath": "/" + v["name"]} for v in VOLUMES), {"name": "disk", "mountPath": "/part", "subPath": "part"}]
+VOLUMES = [
+    {"name": "disk", "emptyDir": {}},
+    {"name": "memory", "emptyDir": {"medium": "Memory"}},
+    {"name": "config", "configMap": {"name": "kube-root-ca.crt"}},
+    {"name": "image", "image": {"reference": IMAGE}},
+]
+MOUNTS = [
+    *({"name": v["name"], "mountPath": "/" + v["name"]} for v in VOLUMES),
+    {"name": "disk", "mountPath": "/part", "subPath": "part"},
+]
 LIMITS = {"limits": {"ephemeral-storage": "1Mi", "memory": "64Mi"}}
-TABLE = "while read source point type options rest; do echo $point $type $options $(busybox stat -f -c '%b %S' $point) " \
-        "$(busybox stat -c %F $point); done < /proc/mounts"
+TABLE = (
+    "while read source point type options rest; do echo $point $type $options $(busybox stat -f -c '%b %S' $point) "
+    "$(busybox stat -c %F $point); done < /proc/mounts"
+)
 
 
 def container(name, script):
-    return {"name": name, "image": IMAGE, "command": ["sh", "-c", script + "; sleep 1000"], "resources": LIMITS, "volumeMounts": MOUNTS}
+    return {
+        "name": name,
+        "image": IMAGE,
+        "command": ["sh", "-c", script + "; sleep 1000"],
+        "resources": LIMITS,
+        "volumeMounts": MOUNTS,
+    }
 
 
 def create(name, script, **spec):
-    node.create_pod(name, **{"volumes": VOLUMES, "automountServiceAccountToken": True, "containers": [container("main", script)], **spec})
+    node.create_pod(
+        name,
+        **{"volumes": VOLUMES, "automountServiceAccountToken": True, "containers": [container("main", script)], **spec},
+    )
 
 
 def fill(path):
@@ -68,7 +86,10 @@ def every_mount_is_bounded_or_counted():
     create("within", "true")
     create("host", "true", hostNetwork=True)
     paths = unbounded_mounts("within")
-    check({"//file", "/etc/hostname", "/dev/termination-log", "/declared/file"} <= set(paths), f"the mount table was misread: {paths}")
+    check(
+        {"//file", "/etc/hostname", "/dev/termination-log", "/declared/file"} <= set(paths),
+        f"the mount table was misread: {paths}",
+    )
     writers = {}
     for number, path in enumerate(paths):
         writers[f"writer{number}"] = path
@@ -80,7 +101,12 @@ def every_mount_is_bounded_or_counted():
     create("sidecar", "true", initContainers=[{**container("side", fill("/file")), "restartPolicy": "Always"}])
 
     def spared():
-        return {pod["metadata"]["name"] for pod in node.json("get", "pods")["items"] if pod["status"].get("reason") != "Evicted"}
+        return {
+            pod["metadata"]["name"]
+            for pod in node.json("get", "pods")["items"]
+            if pod["status"].get("reason") != "Evicted"
+        }
+
     try:
         wait_for("the evictions", lambda: not spared() & set(writers), 40, 0.5)
     except harness.Failure:
@@ -90,20 +116,44 @@ def every_mount_is_bounded_or_counted():
 
 def eviction_frees_the_space():
     def large():
-        return subprocess.run(["find", node.data / "runtime", node.data / "kubelet", node.state, "-xdev", "-type", "f", "-size", "+2M"],
-                              capture_output=True, text=True).stdout
+        return subprocess.run(
+            ["find", node.data / "runtime", node.data / "kubelet", node.state, "-xdev", "-type", "f", "-size", "+2M"],
+            capture_output=True,
+            text=True,
+        ).stdout
+
     wait_for("the removal of what evicted pods wrote", lambda: not large())
 
 
 def large_secrets_leave_room_for_other_pods():
-    node.kubectl("create", "-f", "-", stdin=json.dumps(
-        {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "large"}, "data": {"key": base64.b64encode(b"x" * 1_000_000).decode()}}))
-    node.create_pod("greedy", volumes=[{"name": f"v{i}", "secret": {"secretName": "large"}} for i in range(10)],
-                    containers=[{"name": "main", "image": IMAGE}])
-    node.create_pod("verbose", containers=[{"name": f"c{i}", "image": IMAGE, "envFrom": [{"secretRef": {"name": "large"}}]} for i in range(4)])
+    node.kubectl(
+        "create",
+        "-f",
+        "-",
+        stdin=json.dumps(
+            {
+                "apiVersion": "v1",
+                "kind": "Secret",
+                "metadata": {"name": "large"},
+                "data": {"key": base64.b64encode(b"x" * 1_000_000).decode()},
+            }
+        ),
+    )
+    node.create_pod(
+        "greedy",
+        volumes=[{"name": f"v{i}", "secret": {"secretName": "large"}} for i in range(10)],
+        containers=[{"name": "main", "image": IMAGE}],
+    )
+    node.create_pod(
+        "verbose",
+        containers=[{"name": f"c{i}", "image": IMAGE, "envFrom": [{"secretRef": {"name": "large"}}]} for i in range(4)],
+    )
     for pod in ("greedy", "verbose"):
-        wait_for(f"the refusal of {pod}", lambda: "too little free space" in node.kubectl(
-            "get", "events", f"--field-selector=involvedObject.name={pod}").stdout)
+        wait_for(
+            f"the refusal of {pod}",
+            lambda: "too little free space"
+            in node.kubectl("get", "events", f"--field-selector=involvedObject.name={pod}").stdout,
+        )
     create("later", "true")
     node.wait_until_ready("later")
 

@@ -25,6 +25,7 @@ def emulated(folder):
 def program_speaks(skiff):
     def run(*words):
         return subprocess.run([skiff, *words], capture_output=True, text=True, timeout=120)
+
     version = run("version")
     check(version.returncode == 0 and version.stdout.startswith("skiff v1."), version)
     checked = run("check")
@@ -39,11 +40,16 @@ def cluster_answers(skiff):
         version = cluster.kubectl("get", "--raw=/version").stdout
         check('"linux/arm64"' in version, version)
         cluster.kubectl("create", "configmap", "note", "--from-literal=greeting=Grüße")
-        check(cluster.json("get", "configmap", "note")["data"] == {"greeting": "Grüße"}, "the ConfigMap came back changed")
+        check(
+            cluster.json("get", "configmap", "note")["data"] == {"greeting": "Grüße"}, "the ConfigMap came back changed"
+        )
         check(len(cluster.json("get", "nodes")["items"]) == 3, "three nodes were asked for")
         cluster.kubectl("create", "deployment", "web", "--image=web", "--replicas=6")
-        wait_for("six pods on simulated nodes", lambda: cluster.kubectl(
-            "get", "deployment", "web", "-o", "jsonpath={.status.readyReplicas}").stdout == "6", 120)
+        wait_for(
+            "six pods on simulated nodes",
+            lambda: cluster.kubectl("get", "deployment", "web", "-o", "jsonpath={.status.readyReplicas}").stdout == "6",
+            120,
+        )
         cluster.stop(60)
         cluster.start(seconds=180)
         check(cluster.json("get", "configmap", "note")["data"]["greeting"] == "Grüße", "lost by a restart")

@@ -13,7 +13,13 @@ from harness import Cluster, check
 harness.fetch_kubectl()
 harness.enter_namespace()
 cluster = Cluster()
-FLAGS = {"-fPIE", "-fstack-protector-strong", "-fstack-clash-protection", "-D_FORTIFY_SOURCE=2", "-D_GLIBCXX_ASSERTIONS"}
+FLAGS = {
+    "-fPIE",
+    "-fstack-protector-strong",
+    "-fstack-clash-protection",
+    "-D_FORTIFY_SOURCE=2",
+    "-D_GLIBCXX_ASSERTIONS",
+}
 
 
 def output(*words):
@@ -50,9 +56,13 @@ def no_host_library_is_loaded():
               write(open("{loaded}", O_CREAT | O_WRONLY | O_APPEND, 0666), path, readlink("/proc/self/exe", path, sizeof path));
             }}"""
         subprocess.run(["gcc", "-shared", "-fPIC", "-x", "c", "-", "-o", library], input=source, text=True, check=True)
-        (home / "nsswitch.conf").write_text("".join(f"{name}: canary files\n" for name in ("passwd", "group", "hosts", "services")))
-        (home / "openssl.cnf").write_text(f"openssl_conf=a\n[a]\nproviders=b\nalg_section=d\n[b]\nc=c\n[c]\nmodule={library}\nactivate=1\n"
-                                          "[d]\ndefault_properties=fips=yes\n")
+        (home / "nsswitch.conf").write_text(
+            "".join(f"{name}: canary files\n" for name in ("passwd", "group", "hosts", "services"))
+        )
+        (home / "openssl.cnf").write_text(
+            f"openssl_conf=a\n[a]\nproviders=b\nalg_section=d\n[b]\nc=c\n[c]\nmodule={library}\nactivate=1\n"
+            "[d]\ndefault_properties=fips=yes\n"
+        )
         for name in ("subuid", "subgid"):  # newuidmap refuses these, because the user has no name
             (home / name).write_text("23456:300000:65536\n")
         harness.docker_archive(home / "image.tar", "example:1", ["true"])
@@ -64,10 +74,19 @@ def no_host_library_is_loaded():
             """Runs a command as a user that /etc/passwd lacks."""
             script = """set -e; for file in nsswitch.conf subuid subgid ssl/openssl.cnf; do mount --bind "${file##*/}" /etc/$file; done
                 exec setpriv --reuid 23456 --regid 23456 --clear-groups "$@" """
-            return subprocess.run(["unshare", "--mount", "sh", "-c", script, "sh", "env", f"LD_LIBRARY_PATH={home}", *words],
-                                  env=env, cwd=home, capture_output=True, text=True)
+            return subprocess.run(
+                ["unshare", "--mount", "sh", "-c", script, "sh", "env", f"LD_LIBRARY_PATH={home}", *words],
+                env=env,
+                cwd=home,
+                capture_output=True,
+                text=True,
+            )
+
         run("getent", "passwd", "23456")
-        check("/getent" in harness.text_of(loaded), "an ordinary program does not load the module, so this test proves nothing")
+        check(
+            "/getent" in harness.text_of(loaded),
+            "an ordinary program does not load the module, so this test proves nothing",
+        )
         try:
             up = run("./skiff", "up")
             check(up.returncode == 0, f"skiff up: exit code {up.returncode}: {up.stderr}")
@@ -75,13 +94,23 @@ def no_host_library_is_loaded():
             check(imported.returncode == 0, f"skiff image import: exit code {imported.returncode}: {imported.stderr}")
             (home / "absent").write_text((home / ".kube/config").read_text().replace("127.0.0.1", "absent.invalid"))
             lookup = run("./skiff", "kubectl", "--kubeconfig", "absent", "get", "nodes")
-            check(lookup.returncode == 1 and "failed to resolve" in lookup.stderr, f"exit code {lookup.returncode}: {lookup.stderr}")
+            check(
+                lookup.returncode == 1 and "failed to resolve" in lookup.stderr,
+                f"exit code {lookup.returncode}: {lookup.stderr}",
+            )
         finally:
             run("./skiff", "down", "default")
         check("/skiff" not in loaded.read_text(), "skiff has loaded a library of the host")
     symbols = output("nm", cluster.skiff + ".debug")
     # The linker drops unused functions, so these exist only if the C library's calls are redirected to them.
-    check("__wrap_dlopen" in symbols and "__wrap___libc_dlopen_mode" in symbols, "the loaders for shared libraries are not replaced")
+    check(
+        "__wrap_dlopen" in symbols and "__wrap___libc_dlopen_mode" in symbols,
+        "the loaders for shared libraries are not replaced",
+    )
 
 
-raise SystemExit(harness.run_steps("hardening", [the_binary_is_a_static_pie, all_code_is_compiled_with_checks, no_host_library_is_loaded], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "hardening", [the_binary_is_a_static_pie, all_code_is_compiled_with_checks, no_host_library_is_loaded], cluster
+    )
+)

@@ -76,6 +76,7 @@ class Teardown:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             return not host.processes()
+
         wait_for("the end of the host's processes", ended)
         host.remove()
 
@@ -90,7 +91,9 @@ def skiff(*words, ok=True, **more):
 def uninstall_on_a_terminal(answer):
     user, terminal = pty.openpty()
     os.write(user, answer)
-    done = subprocess.run(["skiff", "uninstall"], stdin=terminal, stderr=terminal, stdout=subprocess.PIPE, text=True, timeout=120)
+    done = subprocess.run(
+        ["skiff", "uninstall"], stdin=terminal, stderr=terminal, stdout=subprocess.PIPE, text=True, timeout=120
+    )
     os.close(terminal)
     done.stderr = ""
     with contextlib.suppress(OSError):  # at the end of the output
@@ -106,7 +109,10 @@ def answers(address, port):
 
 def use(data, ports):
     kubectl = ["kubectl", "--kubeconfig", f"{data}/kubeconfig"]
-    wait_for("the default ServiceAccount", lambda: skiff(*kubectl, "get", "serviceaccount", "default", ok=False).returncode == 0)
+    wait_for(
+        "the default ServiceAccount",
+        lambda: skiff(*kubectl, "get", "serviceaccount", "default", ok=False).returncode == 0,
+    )
     skiff(*kubectl, "create", "-f", "-", input=WORKLOAD)
     for port in ports:
         wait_for(f"port {port}", lambda: answers(NODE, port), 60)
@@ -114,8 +120,12 @@ def use(data, ports):
 
 def differences():
     now = host.state()
-    return [f"{sign} {kind}: {line}" for kind in before for sign, lines in (("+", now[kind] - before[kind]), ("-", before[kind] - now[kind]))
-            for line in sorted(lines)]
+    return [
+        f"{sign} {kind}: {line}"
+        for kind in before
+        for sign, lines in (("+", now[kind] - before[kind]), ("-", before[kind] - now[kind]))
+        for line in sorted(lines)
+    ]
 
 
 def check_host_is_as_before():
@@ -135,21 +145,37 @@ def check_loopback_is_closed():
 
 def start_by_hand(*flags):
     with open(HOME / "log", "ab") as log:
-        return subprocess.Popen(["skiff", "server", "--data-dir", DISK, "--node-name", "node", *flags], stdout=log, stderr=log)
+        return subprocess.Popen(
+            ["skiff", "server", "--data-dir", DISK, "--node-name", "node", *flags], stdout=log, stderr=log
+        )
 
 
 def a_host_with_settings_of_its_own():
-    sh("mkdir -p /run/systemd/system /etc/systemd/system; rm -rf /etc/skiff* /etc/systemd/system/skiff.service /usr/local/bin/skiff*")
-    sh(f"ip link add uplink type veth peer name eth0 netns /proc/{os.getpid()}/fd/{neighbor.fd}"
-       f" && ip link set uplink addrgenmode none && ip addr add {NODE}/24 dev uplink && ip link set uplink up")
-    neighbor.sh(f"ip addr add {EXTERNAL}/24 dev eth0 && ip link set eth0 up && echo 1 > /proc/sys/net/ipv4/conf/all/route_localnet"
-                f" && ip route add 127.0.0.1 via {NODE}")
-    sh(f"ip route add default via {EXTERNAL} && ip link add skiff-vpn type bridge && ip link add skfirewall type veth peer name skfirewall2"
-       " && ip addr add 192.0.2.1/32 dev lo scope host && iptables -P FORWARD DROP && nft add table ip skiff-mine")
+    sh(
+        "mkdir -p /run/systemd/system /etc/systemd/system; rm -rf /etc/skiff* /etc/systemd/system/skiff.service /usr/local/bin/skiff*"
+    )
+    sh(
+        f"ip link add uplink type veth peer name eth0 netns /proc/{os.getpid()}/fd/{neighbor.fd}"
+        f" && ip link set uplink addrgenmode none && ip addr add {NODE}/24 dev uplink && ip link set uplink up"
+    )
+    neighbor.sh(
+        f"ip addr add {EXTERNAL}/24 dev eth0 && ip link set eth0 up && echo 1 > /proc/sys/net/ipv4/conf/all/route_localnet"
+        f" && ip route add 127.0.0.1 via {NODE}"
+    )
+    sh(
+        f"ip route add default via {EXTERNAL} && ip link add skiff-vpn type bridge && ip link add skfirewall type veth peer name skfirewall2"
+        " && ip addr add 192.0.2.1/32 dev lo scope host && iptables -P FORWARD DROP && nft add table ip skiff-mine"
+    )
     # Turning forwarding on or off overwrites these.
-    sh("cd /proc/sys/net && echo 0 > ipv4/conf/all/accept_redirects && echo 1 > ipv4/conf/skiff-vpn/forwarding"
-       " && echo 1 > ipv6/conf/skiff-vpn/forwarding && echo 0 > ipv4/conf/all/rp_filter && echo 0 > ipv4/conf/uplink/rp_filter")
-    wait_for("the uplink", lambda: "linkdown" not in sh("ip route show table all; ip -6 route show table all") and "state UP" in sh("ip link show uplink"))
+    sh(
+        "cd /proc/sys/net && echo 0 > ipv4/conf/all/accept_redirects && echo 1 > ipv4/conf/skiff-vpn/forwarding"
+        " && echo 1 > ipv6/conf/skiff-vpn/forwarding && echo 0 > ipv4/conf/all/rp_filter && echo 0 > ipv4/conf/uplink/rp_filter"
+    )
+    wait_for(
+        "the uplink",
+        lambda: "linkdown" not in sh("ip route show table all; ip -6 route show table all")
+        and "state UP" in sh("ip link show uplink"),
+    )
     before.update(host.state())
 
 
@@ -187,7 +213,9 @@ def uninstall_after_a_crash_restores_the_host():
 
 def a_directory_that_skiff_never_used_is_kept():
     shutil.rmtree("/run/systemd")
-    sh(f"mkdir -p {DISK}/logs {DISK}/photos && echo mine > {DISK}/logs/mine && echo 'node-name: mine' > /etc/skiff.yaml")
+    sh(
+        f"mkdir -p {DISK}/logs {DISK}/photos && echo mine > {DISK}/logs/mine && echo 'node-name: mine' > /etc/skiff.yaml"
+    )
     shutil.copy(HOME / "bin/systemctl", "/usr/local/bin/skiff")
     before.update(host.state())
     skiff("uninstall", "--data-dir", DISK)
@@ -201,7 +229,9 @@ def a_proxy_without_rules_turns_localnet_off():
     server.kill()
     server.wait()
     server = start_by_hand("--disable", "ingress", "--proxy-mode", "userspace")
-    wait_for("the userspace proxy", lambda: "skiff-services" in sh("ip link") and "skiff-proxy" not in sh("nft list tables"))
+    wait_for(
+        "the userspace proxy", lambda: "skiff-services" in sh("ip link") and "skiff-proxy" not in sh("nft list tables")
+    )
     check_loopback_is_closed()
     check("manually started" in skiff("uninstall", "--data-dir", DISK, ok=False).stderr, "a running node was removed")
     skiff("uninstall")  # of the default directory, which has no node
@@ -228,8 +258,20 @@ def uninstall_knows_every_entry_of_the_data_directory():
     check(len(used) > 20 and used <= known, f"add {used - known} to kDataEntries in data_ownership.cpp")
 
 
-sys.exit(harness.run_steps("host state", [
-    a_host_with_settings_of_its_own, the_service_changes_every_kind_of_state, a_stopped_node_does_not_depend_on_its_rules,
-    a_terminal_is_asked_before_data_is_deleted, uninstall_after_a_crash_restores_the_host, a_directory_that_skiff_never_used_is_kept,
-    a_proxy_without_rules_turns_localnet_off, uninstall_without_a_service_manager_keeps_foreign_files,
-    uninstall_knows_every_entry_of_the_data_directory], Teardown()))
+sys.exit(
+    harness.run_steps(
+        "host state",
+        [
+            a_host_with_settings_of_its_own,
+            the_service_changes_every_kind_of_state,
+            a_stopped_node_does_not_depend_on_its_rules,
+            a_terminal_is_asked_before_data_is_deleted,
+            uninstall_after_a_crash_restores_the_host,
+            a_directory_that_skiff_never_used_is_kept,
+            a_proxy_without_rules_turns_localnet_off,
+            uninstall_without_a_service_manager_keeps_foreign_files,
+            uninstall_knows_every_entry_of_the_data_directory,
+        ],
+        Teardown(),
+    )
+)

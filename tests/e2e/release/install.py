@@ -30,7 +30,10 @@ def prepare():
         upper, work = home / place.strip("/").replace("/", "-"), home / (place.strip("/").replace("/", "-") + "-work")
         upper.mkdir()
         work.mkdir()
-        subprocess.run(["mount", "-t", "overlay", "overlay", "-o", f"lowerdir={place},upperdir={upper},workdir={work}", place], check=True)
+        subprocess.run(
+            ["mount", "-t", "overlay", "overlay", "-o", f"lowerdir={place},upperdir={upper},workdir={work}", place],
+            check=True,
+        )
     os.makedirs("/run/systemd", exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run/systemd"], check=True)
     os.makedirs("/run/systemd/system")
@@ -43,14 +46,21 @@ def prepare():
 
 
 def skiff(program, *words, ok=True, **environment):
-    done = subprocess.run([program, *words], env=dict(os.environ, **environment), capture_output=True, text=True, timeout=120)
+    done = subprocess.run(
+        [program, *words], env=dict(os.environ, **environment), capture_output=True, text=True, timeout=120
+    )
     check(not ok or done.returncode == 0, done.stdout + done.stderr)
     return done
 
 
 def kubectl(*words, **more):
-    return subprocess.run([str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(data / "kubeconfig"), *words],
-                          capture_output=True, text=True, timeout=60, **more)
+    return subprocess.run(
+        [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(data / "kubeconfig"), *words],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        **more,
+    )
 
 
 class TestCluster:
@@ -69,11 +79,30 @@ def it_runs_as_a_service():
     prepare()
     subprocess.run(["iptables", "-P", "FORWARD", "DROP"], check=True)
     subprocess.run(["iptables", "-A", "INPUT", "-p", "udp", "-j", "DROP"], check=True)
-    subprocess.run("ip link add uplink type bridge && ip addr add 198.51.100.1/24 dev uplink && ip link set uplink up"
-                   " && iptables -A INPUT -i uplink -p tcp -j DROP", shell=True, check=True)
-    told = skiff(SKIFF, "install", "--", "--data-dir", os.path.relpath(data), "--node-name", "box", "--https-port", "7443", https_proxy=PROXY)
+    subprocess.run(
+        "ip link add uplink type bridge && ip addr add 198.51.100.1/24 dev uplink && ip link set uplink up"
+        " && iptables -A INPUT -i uplink -p tcp -j DROP",
+        shell=True,
+        check=True,
+    )
+    told = skiff(
+        SKIFF,
+        "install",
+        "--",
+        "--data-dir",
+        os.path.relpath(data),
+        "--node-name",
+        "box",
+        "--https-port",
+        "7443",
+        https_proxy=PROXY,
+    )
     check("run: iptables -I INPUT -s 10.42.0.0/16 -j ACCEPT" in told.stdout, told.stdout)
-    check("run: iptables -I INPUT -p tcp --dport 7443 -j ACCEPT && iptables -I INPUT -p tcp --dport 10250 -j ACCEPT\n" in told.stdout, told.stdout)
+    check(
+        "run: iptables -I INPUT -p tcp --dport 7443 -j ACCEPT && iptables -I INPUT -p tcp --dport 10250 -j ACCEPT\n"
+        in told.stdout,
+        told.stdout,
+    )
     wait_for("the FORWARD rules", lambda: "skiff" in subprocess.check_output(["iptables", "-S"], text=True))
     check("skiff is running under systemd" in told.stdout, told.stdout)
     check("https-port: 7443" in pathlib.Path("/etc/skiff.yaml").read_text().replace('"', ""), "the settings are kept")
@@ -94,8 +123,12 @@ def another_version(name):
 
 def running():
     """Which container the pod has, how often it was started again, and whether it is ready."""
-    return kubectl("get", "pods", "-o", "jsonpath={range .items[*].status.containerStatuses[*]}"
-                   "{.containerID} {.restartCount} {.ready};{end}").stdout
+    return kubectl(
+        "get",
+        "pods",
+        "-o",
+        "jsonpath={range .items[*].status.containerStatuses[*]}" "{.containerID} {.restartCount} {.ready};{end}",
+    ).stdout
 
 
 def an_upgrade_keeps_pods():
@@ -125,13 +158,29 @@ def interrupted_upgrades_roll_back_at_the_next_start():
     """strace kills the installer at each of its renames in turn, those of its own rollback included."""
     before, pod, broken = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running(), another_version("broken")
     for renames in itertools.count(1):
-        told = skiff("strace", "-o", "/dev/null", "-e", "trace=rename", "-e", f"inject=rename:signal=KILL:when={renames}",
-                     broken, "install", "--", "--https-port", "7444", ok=False)
+        told = skiff(
+            "strace",
+            "-o",
+            "/dev/null",
+            "-e",
+            "trace=rename",
+            "-e",
+            f"inject=rename:signal=KILL:when={renames}",
+            broken,
+            "install",
+            "--",
+            "--https-port",
+            "7444",
+            ok=False,
+        )
         if told.returncode == 1:
             check(renames > 8, f"only {renames} renames: {told.stderr}")
             break
         subprocess.run(["systemctl", "restart", "skiff"])
-        check(pathlib.Path("/usr/local/bin/skiff").read_bytes() == before, f"killed at rename {renames}: the broken version stays")
+        check(
+            pathlib.Path("/usr/local/bin/skiff").read_bytes() == before,
+            f"killed at rename {renames}: the broken version stays",
+        )
         check("7444" not in harness.text_of("/etc/skiff.yaml"), f"killed at rename {renames}: the new settings stay")
         wait_for(f"the state after rename {renames}", lambda: kubectl("get", "configmap", "kept").returncode == 0)
     wait_for("the same pod", lambda: running() == pod)
@@ -139,7 +188,18 @@ def interrupted_upgrades_roll_back_at_the_next_start():
 
 def an_upgrade_that_has_started_is_kept_without_its_installer():
     newest = another_version("newest")
-    skiff("strace", "-o", "/dev/null", "-e", "trace=connect", "-e", "inject=connect:signal=KILL", newest, "install", ok=False)
+    skiff(
+        "strace",
+        "-o",
+        "/dev/null",
+        "-e",
+        "trace=connect",
+        "-e",
+        "inject=connect:signal=KILL",
+        newest,
+        "install",
+        ok=False,
+    )
     wait_for("the confirmation", (data / "before-upgrade/confirmed").exists)
     kubectl("create", "configmap", "later")
     subprocess.run(["systemctl", "restart", "skiff"], check=True)
@@ -157,16 +217,24 @@ def nothing_is_left():
     check((volume / "precious").exists(), "the files of a mounted volume were deleted")
     check(os.path.ismount(disk) and not any(disk.iterdir()), "the disk was unmounted, or not emptied")
     check(data.is_symlink(), "the administrator's symlink was removed")
-    for path in ("/usr/local/bin/skiff", "/usr/local/bin/skiff.previous", "/etc/skiff.yaml", "/etc/skiff.env", "/etc/systemd/system/skiff.service",
-                 "/etc/skiff.installed", harness.state_dir(data)):
+    for path in (
+        "/usr/local/bin/skiff",
+        "/usr/local/bin/skiff.previous",
+        "/etc/skiff.yaml",
+        "/etc/skiff.env",
+        "/etc/systemd/system/skiff.service",
+        "/etc/skiff.installed",
+        harness.state_dir(data),
+    ):
         check(not os.path.exists(path), path)
     left = subprocess.run(["ip", "-o", "link"], capture_output=True, text=True).stdout
     check("skiff" not in left and "skf" not in left, left)
     check("skiff" not in subprocess.run(["nft", "list", "tables"], capture_output=True, text=True).stdout, "rules")
     check("skiff" not in subprocess.check_output(["iptables", "-S"], text=True), "iptables rules")
     check("disk/" not in "".join(line for line in open("/proc/self/mountinfo") if str(home) in line), "mounts")
-    groups = subprocess.run(["find", "/sys/fs/cgroup", "-name", harness.group_name(harness.state_dir(data))],
-                            capture_output=True, text=True).stdout
+    groups = subprocess.run(
+        ["find", "/sys/fs/cgroup", "-name", harness.group_name(harness.state_dir(data))], capture_output=True, text=True
+    ).stdout
     check(not groups, f"cgroups {groups}")
     left = subprocess.run(["pgrep", "-f", str(data)], capture_output=True, text=True).stdout
     check(not left, f"processes {left}")
@@ -174,14 +242,36 @@ def nothing_is_left():
 
 def an_upgrade_keeps_an_agent_an_agent():
     (home / "token").write_text("chosen-for-the-agents")
-    told = skiff(SKIFF, "install", "--agent", "--", "--data-dir", str(disk), "--server", "https://127.0.0.1:1",
-                 "--token-file", os.path.relpath(home / "token"), "--pod-network", "wireguard")
+    told = skiff(
+        SKIFF,
+        "install",
+        "--agent",
+        "--",
+        "--data-dir",
+        str(disk),
+        "--server",
+        "https://127.0.0.1:1",
+        "--token-file",
+        os.path.relpath(home / "token"),
+        "--pod-network",
+        "wireguard",
+    )
     check("has not joined" in told.stdout and "-p udp --dport 51820 -j ACCEPT" in told.stdout, told.stdout)
-    check(f"token-file: {home}/token" in harness.text_of("/etc/skiff.yaml").replace('"', ""), harness.text_of("/etc/skiff.yaml"))
+    check(
+        f"token-file: {home}/token" in harness.text_of("/etc/skiff.yaml").replace('"', ""),
+        harness.text_of("/etc/skiff.yaml"),
+    )
     skiff(another_version("agent"), "install")
     check("skiff agent" in harness.text_of(UNIT), harness.text_of(UNIT))
 
 
-STEPS = [it_runs_as_a_service, an_upgrade_keeps_pods, failed_upgrades_roll_back, interrupted_upgrades_roll_back_at_the_next_start,
-         an_upgrade_that_has_started_is_kept_without_its_installer, nothing_is_left, an_upgrade_keeps_an_agent_an_agent]
+STEPS = [
+    it_runs_as_a_service,
+    an_upgrade_keeps_pods,
+    failed_upgrades_roll_back,
+    interrupted_upgrades_roll_back_at_the_next_start,
+    an_upgrade_that_has_started_is_kept_without_its_installer,
+    nothing_is_left,
+    an_upgrade_keeps_an_agent_an_agent,
+]
 sys.exit(harness.run_steps("install", STEPS, TestCluster()))

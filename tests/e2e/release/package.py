@@ -24,10 +24,15 @@ def for_arm64(home):
     pathlib.Path(home, "skiff-arm64").write_bytes(binary)
     shutil.copy(SKIFF + ".debug", f"{home}/skiff-arm64.debug")
     pathlib.Path(home, "listed").write_text("libssl-dev 9.9-arm\n")
-    subprocess.run([sys.executable, str(ROOT / "packaging" / "make.py"), f"{home}/skiff-arm64", f"{home}/arm", f"{home}/listed"],
-                   capture_output=True, check=True)
+    subprocess.run(
+        [sys.executable, str(ROOT / "packaging" / "make.py"), f"{home}/skiff-arm64", f"{home}/arm", f"{home}/listed"],
+        capture_output=True,
+        check=True,
+    )
     package = next(pathlib.Path(home, "arm").glob("skiff_*_arm64.deb"))
-    fields = subprocess.run(["dpkg-deb", "-f", str(package), "Architecture"], capture_output=True, text=True, check=True).stdout
+    fields = subprocess.run(
+        ["dpkg-deb", "-f", str(package), "Architecture"], capture_output=True, text=True, check=True
+    ).stdout
     assert fields == "arm64\n", fields
     parts = json.loads(next(pathlib.Path(home, "arm").glob("*-arm64.spdx.json")).read_text())["packages"]
     assert [p["versionInfo"] for p in parts if p["supplier"] == "Organization: Debian"] == ["9.9-arm"], parts
@@ -54,13 +59,19 @@ if shutil.which("dpkg-deb") is None:
 with tempfile.TemporaryDirectory() as home:
     made = []
     for name in ("one", "two"):
-        done = subprocess.run([sys.executable, str(ROOT / "packaging" / "make.py"), SKIFF, f"{home}/{name}"],
-                              capture_output=True, text=True, check=True)
+        done = subprocess.run(
+            [sys.executable, str(ROOT / "packaging" / "make.py"), SKIFF, f"{home}/{name}"],
+            capture_output=True,
+            text=True,
+            check=True,
+        )
         made.append(done.stdout.replace(f"{home}/{name}", ""))
     assert made[0] == made[1], made
     package = next(pathlib.Path(home, "one").glob("*.deb"))
     subprocess.run(["dpkg-deb", "-x", str(package), f"{home}/root"], check=True)
-    version = subprocess.run([f"{home}/root/usr/bin/skiff", "version"], capture_output=True, text=True, check=True).stdout
+    version = subprocess.run(
+        [f"{home}/root/usr/bin/skiff", "version"], capture_output=True, text=True, check=True
+    ).stdout
     assert version.startswith("skiff v1."), version
     service = pathlib.Path(home, "root/lib/systemd/system/skiff.service").read_text()
     assert "ExecStart=/usr/bin/skiff server --config /etc/skiff.yaml" in service, service

@@ -23,7 +23,10 @@ def run(*words, **options):
 
 
 def the_checksums_cover_every_file():
-    check(run(sys.executable, harness.ROOT / "packaging/make.py", cluster.skiff, RELEASE).returncode == 0, "packaging failed")
+    check(
+        run(sys.executable, harness.ROOT / "packaging/make.py", cluster.skiff, RELEASE).returncode == 0,
+        "packaging failed",
+    )
     verified = run("sha256sum", "--check", "SHA256SUMS", cwd=RELEASE)
     check(verified.returncode == 0 and verified.stdout.count("OK") == len(list(RELEASE.iterdir())) - 1, verified.stdout)
 
@@ -37,6 +40,7 @@ def the_install_script_verifies_the_binary():
 
     def install():
         return run("sh", "-c", f"curl -fsSL {url}/install.sh | sh -s -- {url} {target}", env={"PATH": "/usr/bin:/bin"})
+
     done = install()
     check(done.returncode == 0 and "Installed skiff v1." in done.stdout, done.stderr)
     installed = (target / "skiff").read_bytes()
@@ -44,15 +48,34 @@ def the_install_script_verifies_the_binary():
     binary.write_bytes(installed + b"changed")
     done = install()
     check(done.returncode == 1 and "does not match" in done.stderr, done.stderr)
-    check([path.name for path in target.iterdir()] == ["skiff"] and (target / "skiff").read_bytes() == installed, "something was changed")
+    check(
+        [path.name for path in target.iterdir()] == ["skiff"] and (target / "skiff").read_bytes() == installed,
+        "something was changed",
+    )
     server.shutdown()
 
 
 def podman(*words, ok=True, **options):
     # `ip netns exec` hides the cgroups, so Podman runs in the mount namespace that this test was started in.
-    done = run("nsenter", f"--mount=/proc/{os.getppid()}/ns/mnt", "podman", "--root", cluster.data / "podman",
-               "--runroot", cluster.data / "podman-run", "--tmpdir", cluster.data / "podman-tmp",
-               "--cgroup-manager", "cgroupfs", "--events-backend", "none", "--runtime", "runc", *words, **options)
+    done = run(
+        "nsenter",
+        f"--mount=/proc/{os.getppid()}/ns/mnt",
+        "podman",
+        "--root",
+        cluster.data / "podman",
+        "--runroot",
+        cluster.data / "podman-run",
+        "--tmpdir",
+        cluster.data / "podman-tmp",
+        "--cgroup-manager",
+        "cgroupfs",
+        "--events-backend",
+        "none",
+        "--runtime",
+        "runc",
+        *words,
+        **options,
+    )
     check(done.returncode == 0 or not ok, f"podman {words}: {done.stderr}")
     return done
 
@@ -60,9 +83,21 @@ def podman(*words, ok=True, **options):
 def the_demo_answers():
     """Through the published node port, and by the name of its Service from another pod."""
     wait_for("the API server", lambda: cluster.kubectl("get", "--raw=/readyz", ok=False).returncode == 0, 60, 0.5)
-    wait_for("the node port", lambda: run("curl", "-fsS", "--max-time", "2", "http://127.0.0.1:30080").returncode == 0, 60, 0.5)
-    wait_for("the Service by its name", lambda: cluster.kubectl(
-        "exec", "client", "--", "wget", "-qO-", "http://web.default.svc.cluster.local", ok=False).returncode == 0, 60, 0.5)
+    wait_for(
+        "the node port",
+        lambda: run("curl", "-fsS", "--max-time", "2", "http://127.0.0.1:30080").returncode == 0,
+        60,
+        0.5,
+    )
+    wait_for(
+        "the Service by its name",
+        lambda: cluster.kubectl(
+            "exec", "client", "--", "wget", "-qO-", "http://web.default.svc.cluster.local", ok=False
+        ).returncode
+        == 0,
+        60,
+        0.5,
+    )
 
 
 def the_image_runs_a_cluster():
@@ -70,13 +105,37 @@ def the_image_runs_a_cluster():
 
     def create():
         # Podman's default limits may exceed those that the test has.
-        podman("run", "--detach", "--name", "skiff", "--hostname", "skiff", "--privileged", "--volume", "skiff:/var/lib/skiff",
-               "--publish", "127.0.0.1:6443:6443", "--publish", "127.0.0.1:30080:30080",
-               "--ulimit", "nofile=4096", "--ulimit", "nproc=4096", image)
+        podman(
+            "run",
+            "--detach",
+            "--name",
+            "skiff",
+            "--hostname",
+            "skiff",
+            "--privileged",
+            "--volume",
+            "skiff:/var/lib/skiff",
+            "--publish",
+            "127.0.0.1:6443:6443",
+            "--publish",
+            "127.0.0.1:30080:30080",
+            "--ulimit",
+            "nofile=4096",
+            "--ulimit",
+            "nproc=4096",
+            image,
+        )
+
     try:
         create()
-        wait_for("the kubeconfig", lambda: podman("cp", "skiff:/var/lib/skiff/kubeconfig", cluster.kubeconfig, ok=False).returncode == 0, pause=0.5)
-        wait_for("the API server", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0)
+        wait_for(
+            "the kubeconfig",
+            lambda: podman("cp", "skiff:/var/lib/skiff/kubeconfig", cluster.kubeconfig, ok=False).returncode == 0,
+            pause=0.5,
+        )
+        wait_for(
+            "the API server", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0
+        )
         harness.docker_archive(cluster.data / "busybox.tar", "local/busybox:1", ["sh"])
         with open(cluster.data / "busybox.tar") as archive:
             podman("exec", "--interactive", "skiff", "skiff", "image", "import", "-", stdin=archive)
@@ -84,16 +143,25 @@ def the_image_runs_a_cluster():
         cluster.kubectl("create", "service", "nodeport", "web", "--tcp=80:8080", "--node-port=30080")
         cluster.apply(harness.busybox_pod("client"))
         the_demo_answers()
-        check("Running" in podman("exec", "skiff", "kubectl", "get", "pods").stdout, "the image's kubectl does not work")
+        check(
+            "Running" in podman("exec", "skiff", "kubectl", "get", "pods").stdout, "the image's kubectl does not work"
+        )
         podman("cp", "skiff:/etc/ssl/certs/ca-certificates.crt", cluster.data / "trusted")
         trusted = set((cluster.data / "trusted").read_text().split())
-        public = {word for path in pathlib.Path("/usr/share/ca-certificates/mozilla").iterdir() for word in path.read_text().split()}
+        public = {
+            word
+            for path in pathlib.Path("/usr/share/ca-certificates/mozilla").iterdir()
+            for word in path.read_text().split()
+        }
         check(trusted == public, "the image must trust the public CAs, and no private CA of the build host")
         # Unlike a reboot, this keeps /run and the boot ID.
         podman("restart", "skiff")
         the_demo_answers()
         podman("stop", "skiff")
-        check(podman("inspect", "--format", "{{.State.ExitCode}}", "skiff").stdout == "0\n", "skiff did not exit by itself")
+        check(
+            podman("inspect", "--format", "{{.State.ExitCode}}", "skiff").stdout == "0\n",
+            "skiff did not exit by itself",
+        )
         podman("rm", "--volumes", "skiff")
         create()
         the_demo_answers()
@@ -103,5 +171,10 @@ def the_image_runs_a_cluster():
         podman("rm", "--force", "--volumes", "--time", "5", "skiff", ok=False)
 
 
-raise SystemExit(harness.run_steps("release_files", [
-    the_checksums_cover_every_file, the_install_script_verifies_the_binary, the_image_runs_a_cluster], cluster))
+raise SystemExit(
+    harness.run_steps(
+        "release_files",
+        [the_checksums_cover_every_file, the_install_script_verifies_the_binary, the_image_runs_a_cluster],
+        cluster,
+    )
+)

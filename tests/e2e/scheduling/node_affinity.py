@@ -11,7 +11,12 @@ cluster = Cluster(flags=["--node-name", "n1"])
 
 
 def create(kind, name, api_version="v1", **fields):
-    cluster.kubectl("create", "-f", "-", stdin=json.dumps({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, **fields}))
+    cluster.kubectl(
+        "create",
+        "-f",
+        "-",
+        stdin=json.dumps({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, **fields}),
+    )
 
 
 def pod_status(name, **spec):
@@ -45,13 +50,29 @@ def pods_that_name_their_node():
 def volume_with_a_numeric_comparison():
     path = cluster.data / "volume"
     path.mkdir()
-    create("StorageClass", "static", "storage.k8s.io/v1", provisioner="kubernetes.io/no-provisioner", volumeBindingMode="WaitForFirstConsumer")
+    create(
+        "StorageClass",
+        "static",
+        "storage.k8s.io/v1",
+        provisioner="kubernetes.io/no-provisioner",
+        volumeBindingMode="WaitForFirstConsumer",
+    )
     common = {"storageClassName": "static", "accessModes": ["ReadWriteOnce"]}
-    create("PersistentVolume", "data", spec={**common, "capacity": {"storage": "1Gi"}, "local": {"path": str(path)},
-                                             "nodeAffinity": {"required": selector("Gt")}})
+    create(
+        "PersistentVolume",
+        "data",
+        spec={
+            **common,
+            "capacity": {"storage": "1Gi"},
+            "local": {"path": str(path)},
+            "nodeAffinity": {"required": selector("Gt")},
+        },
+    )
     create("PersistentVolumeClaim", "data", spec={**common, "resources": {"requests": {"storage": "1Gi"}}})
     status = pod_status("consumer", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
     check(status["phase"] == "Running", f"{status}")
 
 
-raise SystemExit(harness.run_steps("node_affinity", [start, pods_that_name_their_node, volume_with_a_numeric_comparison], cluster))
+raise SystemExit(
+    harness.run_steps("node_affinity", [start, pods_that_name_their_node, volume_with_a_numeric_comparison], cluster)
+)

@@ -51,6 +51,7 @@ spec:
 
 class Licences(http.server.BaseHTTPRequestHandler):
     """An extender: nodes fit as long as it has licences."""
+
     left = 0
     agrees_to_victims = False
 
@@ -97,15 +98,18 @@ def complaint_of(name):
 
 
 def why(name):
-    return cluster.skiff_command("why", name, "--kubeconfig", str(cluster.kubeconfig), "--scheduler-config",
-                                 str(config)).stdout
+    return cluster.skiff_command(
+        "why", name, "--kubeconfig", str(cluster.kubeconfig), "--scheduler-config", str(config)
+    ).stdout
 
 
 def start():
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 18888), Licences)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     cluster.start()
-    wait_for("the service account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0)
+    wait_for(
+        "the service account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0
+    )
     wait_for("a node", lambda: cluster.json("get", "nodes")["items"])
 
 
@@ -153,22 +157,39 @@ def an_extender_agrees_to_victims_or_not():
 def another_scheduler_places_its_pods():
     run("foreign", "mine")
     node = node_of("plain")
-    binding = {"apiVersion": "v1", "kind": "Binding", "metadata": {"name": "foreign"},
-               "target": {"apiVersion": "v1", "kind": "Node", "name": node}}
+    binding = {
+        "apiVersion": "v1",
+        "kind": "Binding",
+        "metadata": {"name": "foreign"},
+        "target": {"apiVersion": "v1", "kind": "Node", "name": node},
+    }
     check(node_of("foreign") is None, "somebody else has placed it")
-    cluster.kubectl("create", "--raw", "/api/v1/namespaces/default/pods/foreign/binding", "-f", "-",
-                    stdin=json.dumps(binding))
+    cluster.kubectl(
+        "create", "--raw", "/api/v1/namespaces/default/pods/foreign/binding", "-f", "-", stdin=json.dumps(binding)
+    )
     wait_for("the pod", lambda: node_of("foreign") == node)
 
 
 def a_wrong_configuration_is_one_line():
     config.write_text(CONFIG.replace("MostAllocated", "Best"))
-    done = cluster.skiff_command("server", "--data-dir", str(cluster.data / "other"), "--scheduler-config", str(config),
-                                 ok=False, timeout=20)
+    done = cluster.skiff_command(
+        "server", "--data-dir", str(cluster.data / "other"), "--scheduler-config", str(config), ok=False, timeout=20
+    )
     check(done.returncode == 1 and "unknown type Best" in done.stderr and done.stderr.count("\n") == 1, done.stderr)
 
 
-sys.exit(harness.run_steps("scheduling", [
-    start, profiles_have_their_own_rules, explains_an_unschedulable_pod, an_extender_affects_placement,
-    an_extender_agrees_to_victims_or_not, another_scheduler_places_its_pods, a_wrong_configuration_is_one_line,
-], cluster))
+sys.exit(
+    harness.run_steps(
+        "scheduling",
+        [
+            start,
+            profiles_have_their_own_rules,
+            explains_an_unschedulable_pod,
+            an_extender_affects_placement,
+            an_extender_agrees_to_victims_or_not,
+            another_scheduler_places_its_pods,
+            a_wrong_configuration_is_one_line,
+        ],
+        cluster,
+    )
+)

@@ -23,12 +23,28 @@ def fifty_nodes_are_ready():
 
 
 def a_deployment_spreads_over_them():
-    pod = {"nodeSelector": {"topology.kubernetes.io/region": "sim"}, "containers": [
-        {"name": "c", "image": "not/there:1", "resources": {"requests": {"cpu": "16"}}}]}
+    pod = {
+        "nodeSelector": {"topology.kubernetes.io/region": "sim"},
+        "containers": [{"name": "c", "image": "not/there:1", "resources": {"requests": {"cpu": "16"}}}],
+    }
     labels = {"app": "big"}
-    cluster.kubectl("apply", "-f", "-", stdin=json.dumps({
-        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "big"},
-        "spec": {"replicas": 100, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}}))
+    cluster.kubectl(
+        "apply",
+        "-f",
+        "-",
+        stdin=json.dumps(
+            {
+                "apiVersion": "apps/v1",
+                "kind": "Deployment",
+                "metadata": {"name": "big"},
+                "spec": {
+                    "replicas": 100,
+                    "selector": {"matchLabels": labels},
+                    "template": {"metadata": {"labels": labels}, "spec": pod},
+                },
+            }
+        ),
+    )
     cluster.kubectl("rollout", "status", "deployment/big", "--timeout=60s")
     places = cluster.kubectl("get", "pods", "-o", "jsonpath={.items[*].spec.nodeName}").stdout.split()
     check(len(places) == 100 and len(set(places)) == 50, str(sorted(places)))
@@ -37,9 +53,29 @@ def a_deployment_spreads_over_them():
 
 
 def a_job_ends():
-    cluster.kubectl("apply", "-f", "-", stdin=json.dumps({
-        "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "work"}, "spec": {"completions": 5, "parallelism": 5, "template": {"spec": {
-            "restartPolicy": "Never", "nodeSelector": {"topology.kubernetes.io/region": "sim"}, "containers": [{"name": "c", "image": "i"}]}}}}))
+    cluster.kubectl(
+        "apply",
+        "-f",
+        "-",
+        stdin=json.dumps(
+            {
+                "apiVersion": "batch/v1",
+                "kind": "Job",
+                "metadata": {"name": "work"},
+                "spec": {
+                    "completions": 5,
+                    "parallelism": 5,
+                    "template": {
+                        "spec": {
+                            "restartPolicy": "Never",
+                            "nodeSelector": {"topology.kubernetes.io/region": "sim"},
+                            "containers": [{"name": "c", "image": "i"}],
+                        }
+                    },
+                },
+            }
+        ),
+    )
     cluster.kubectl("wait", "--for=condition=complete", "job/work", "--timeout=30s")
 
 
@@ -60,5 +96,11 @@ def the_same_seed_is_deterministic():
         check("<svg" in page.read().decode(), "no charts")
 
 
-STEPS = [fifty_nodes_are_ready, a_deployment_spreads_over_them, a_job_ends, fewer_are_left_after_a_restart, the_same_seed_is_deterministic]
+STEPS = [
+    fifty_nodes_are_ready,
+    a_deployment_spreads_over_them,
+    a_job_ends,
+    fewer_are_left_after_a_restart,
+    the_same_seed_is_deterministic,
+]
 sys.exit(harness.run_steps("simulated", STEPS, cluster))

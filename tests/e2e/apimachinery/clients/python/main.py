@@ -42,7 +42,12 @@ def objects():
 
 def patches():
     call = core.patch_namespaced_config_map
-    call("one", NAMESPACE, [{"op": "add", "path": "/data/json", "value": "1"}], _content_type="application/json-patch+json")
+    call(
+        "one",
+        NAMESPACE,
+        [{"op": "add", "path": "/data/json", "value": "1"}],
+        _content_type="application/json-patch+json",
+    )
     call("one", NAMESPACE, {"data": {"merge": "1", "a": None}}, _content_type="application/merge-patch+json")
     call("one", NAMESPACE, {"data": {"strategic": "1"}}, _content_type="application/strategic-merge-patch+json")
     wish = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "one"}, "data": {"apply": "1"}}
@@ -53,7 +58,12 @@ def patches():
 
 def untyped():
     maps = dynamic.DynamicClient(client.ApiClient()).resources.get(api_version="v1", kind="ConfigMap")
-    wish = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "two", "namespace": NAMESPACE}, "data": {"a": "1"}}
+    wish = {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "two", "namespace": NAMESPACE},
+        "data": {"a": "1"},
+    }
     assert maps.server_side_apply(wish, field_manager="python").data.a == "1"
     assert code_of(maps.server_side_apply, {**wish, "data": {"a": "2"}}, field_manager="other") == 409
     maps.delete(name="two", namespace=NAMESPACE)
@@ -64,7 +74,9 @@ def watching():
     core.create_namespaced_config_map(NAMESPACE, config_map("seen"))
     core.delete_namespaced_config_map("seen", NAMESPACE)
     seen = []
-    for event in watch.Watch().stream(core.list_namespaced_config_map, NAMESPACE, resource_version=since, timeout_seconds=20):
+    for event in watch.Watch().stream(
+        core.list_namespaced_config_map, NAMESPACE, resource_version=since, timeout_seconds=20
+    ):
         seen.append((event["type"], event["object"].metadata.name))
         if len(seen) == 2:
             break
@@ -89,9 +101,16 @@ def leaders():
     leading = queue.Queue()
 
     def candidate(name):
-        wish = electionconfig.Config(ConfigMapLock("leader", NAMESPACE, name), lease_duration=4, renew_deadline=3, retry_period=1,
-                                     onstarted_leading=lambda: leading.put(name), onstopped_leading=lambda: None)
+        wish = electionconfig.Config(
+            ConfigMapLock("leader", NAMESPACE, name),
+            lease_duration=4,
+            renew_deadline=3,
+            retry_period=1,
+            onstarted_leading=lambda: leading.put(name),
+            onstopped_leading=lambda: None,
+        )
         threading.Thread(target=leaderelection.LeaderElection(wish).run, daemon=True).start()
+
     candidate("first")
     assert leading.get(timeout=20) == "first"
     candidate("second")
