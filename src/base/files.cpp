@@ -18,7 +18,6 @@ namespace fs = std::filesystem;
 
 constexpr mode_t kPrivate = 0600;
 constexpr mode_t kPublic = 0644;
-constexpr std::size_t kMaxFile = 4 * 1024 * 1024;
 
 Result<void> write_file(const std::string& path, std::string_view bytes, mode_t mode) {
   SKIFF_CHECK(make_private_directory(fs::path(path).parent_path()));
@@ -39,7 +38,7 @@ Result<void> write_public(const std::string& path, std::string_view bytes) {
   return write_file(path, bytes, kPublic);
 }
 
-Result<std::string> read(const std::string& path) {
+Result<std::string> read(const std::string& path, std::size_t max_bytes) {
   const UniqueFd file{::open(path.c_str(), O_RDONLY | O_CLOEXEC)};
   if (file.get() < 0) return errno_error(errno, "failed to open " + path);
   std::string out;
@@ -50,8 +49,9 @@ Result<std::string> read(const std::string& path) {
     if (n < 0) return errno_error(errno, "failed to read " + path);
     if (n == 0) return out;
     out.append(buffer, static_cast<std::size_t>(n));
-    if (out.size() > kMaxFile) {
-      return Error{Code::too_large, path + " is larger than 4 MiB"};
+    if (out.size() > max_bytes) {
+      return Error{Code::too_large,
+                   path + " is larger than " + std::to_string(max_bytes) + " bytes"};
     }
   }
 }

@@ -1,6 +1,7 @@
 // Error helpers and assertion failures.
 #include "skiff/base/result.hpp"
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <cstdlib>
@@ -56,6 +57,21 @@ std::string_view name_of(Code code) noexcept {
   return "internal";
 }
 
+ErrorReason ErrorReason::from_errno(int number) noexcept {
+  const char* name = ::strerrorname_np(number);
+  return name ? ErrorReason(name) : ErrorReason();
+}
+
+Error make_error(Code code, ErrorReason reason, std::string message) {
+  return {code, std::move(message), nullptr, reason};
+}
+
+bool has_cause(const Error& error, std::string_view type) noexcept {
+  return error.details && std::ranges::any_of(error.details->causes, [&](const Cause& cause) {
+           return cause.reason == type;
+         });
+}
+
 Error annotate(Error error, std::string_view prefix) {
   error.message = std::string(prefix) + ": " + error.message;
   return error;
@@ -86,7 +102,7 @@ Error errno_error(int number, std::string_view what) {
   }
   char buffer[128];
   const char* text = ::strerror_r(number, buffer, sizeof buffer);
-  return {code, std::string(what) + ": " + text};
+  return make_error(code, ErrorReason::from_errno(number), std::string(what) + ": " + text);
 }
 
 void ensure_failed(const char* message, const char* file, int line) {

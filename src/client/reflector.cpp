@@ -1,7 +1,7 @@
 // The list-and-watch loop (upstream: Reflector).
 #include "skiff/client/reflector.hpp"
 
-#include "backoff.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::client {
@@ -101,7 +101,7 @@ Task<void> follow(Reflector* r) {
       log::warn("client", "failed to start watch",
                 {{"resource", describe(r->ref)}, {"error", stream.error()}});
     }
-    co_await r->env.clock->sleep_for(r->backoff.next());
+    co_await r->env.clock->sleep_for(r->backoff.next(*r->env.random));
   }
 }
 
@@ -112,24 +112,20 @@ std::int64_t parse_revision(std::string_view text) noexcept {
 }
 
 Task<void> reflect(Env env, Client* client, Ref ref, ListOptions options, WatchSink* sink) {
-  Reflector r{env,
-              client,
-              std::move(ref),
-              std::move(options),
-              sink,
-              Backoff(env, kInitialRetry, kMaxRetryDelay),
-              ""};
+  Reflector r{
+      env, client, std::move(ref), std::move(options), sink, Backoff(kInitialRetry, kMaxRetryDelay),
+      ""};
   for (;;) {
     const Result<void> listed = co_await list_all(&r);
     if (listed) {
       co_await follow(&r);
       log::debug("client", "watch expired, listing again", {{"resource", describe(r.ref)}});
       // A server that says `expired` at once, again and again, must not be hammered.
-      co_await env.clock->sleep_for(r.backoff.next());
+      co_await env.clock->sleep_for(r.backoff.next(*env.random));
       continue;
     }
     log::warn("client", "list failed", {{"resource", describe(r.ref)}, {"error", listed.error()}});
-    co_await env.clock->sleep_for(r.backoff.next());
+    co_await env.clock->sleep_for(r.backoff.next(*env.random));
   }
 }
 

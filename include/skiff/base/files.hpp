@@ -13,7 +13,8 @@ namespace skiff::files {
 // Atomic and durable: a new file, fsync, rename. Missing directories are made with mode 0700.
 Result<void> write_private(const std::string& path, std::string_view bytes);  // mode 0600
 Result<void> write_public(const std::string& path, std::string_view bytes);   // mode 0644
-// Fails with too_large if the file exceeds 4 MiB.
-Result<std::string> read(const std::string& path);
+// Also reads files that report no size, such as those of /proc. Fails with too_large beyond
+// `max_bytes`.
+Result<std::string> read(const std::string& path, std::size_t max_bytes = 4U << 20U);
 
 }  // namespace skiff::files

@@ -15,20 +15,39 @@ class LruMap {
 
   // Inserts T() if the key is absent. The reference is valid until the entry is dropped.
   T& operator[](std::string_view key) {
-    if (const auto found = index_.find(key); found != index_.end()) {
-      entries_.splice(entries_.begin(), entries_, found->second);
-      return found->second->second;
-    }
-    if (entries_.size() >= capacity_) {
-      index_.erase(entries_.back().first);
-      entries_.pop_back();
-    }
+    if (T* found = find(key)) return *found;
+    if (entries_.size() >= capacity_) pop_oldest();
     entries_.emplace_front(std::string(key), T());
     index_.emplace(entries_.front().first, entries_.begin());
     return entries_.front().second;
   }
 
+  // Null if the key is absent. Otherwise marks the entry as used.
+  T* find(std::string_view key) {
+    const auto found = index_.find(key);
+    if (found == index_.end()) return nullptr;
+    entries_.splice(entries_.begin(), entries_, found->second);
+    return &found->second->second;
+  }
+
+  void erase(std::string_view key) {
+    if (const auto node = index_.extract(key)) entries_.erase(node.mapped());
+  }
+  // Removes and returns the least recently used entry, for callers with a further bound such as
+  // bytes. The map must not be empty.
+  std::pair<std::string, T> pop_oldest() {
+    index_.erase(entries_.back().first);
+    auto oldest = std::move(entries_.back());
+    entries_.pop_back();
+    return oldest;
+  }
+  void clear() noexcept {
+    index_.clear();
+    entries_.clear();
+  }
+
   bool empty() const noexcept { return entries_.empty(); }
+  std::size_t size() const noexcept { return entries_.size(); }
 
   // Drops the entries for whose value `matches` returns true.
   template <class Predicate>

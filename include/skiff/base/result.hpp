@@ -53,27 +53,57 @@ struct ErrorDetails {
   std::vector<Cause> causes;
 };
 
+// What exactly failed, for callers that must tell errors of one Code apart. Never branch on an
+// error's message. The module that reports the error declares the constant:
+// `inline constexpr ErrorReason kUnknownFlag{"UnknownFlag"}`. A reason stays in the process; an API
+// response carries a Cause instead.
+class ErrorReason {
+ public:
+  constexpr ErrorReason() noexcept = default;
+  // `name` has static storage duration.
+  constexpr explicit ErrorReason(const char* name) noexcept : name_(name) {}
+  // The reason of errno_error(number, ...), such as "ECONNREFUSED".
+  static ErrorReason from_errno(int number) noexcept;
+  constexpr std::string_view name() const noexcept { return name_; }
+  constexpr bool operator==(ErrorReason other) const noexcept { return name() == other.name(); }
+
+ private:
+  const char* name_ = "";
+};
+
 struct Error {
   Code code = Code::internal;
   std::string message;
   std::shared_ptr<const ErrorDetails> details = nullptr;  // may be null
+  ErrorReason reason = ErrorReason();                     // may be unspecified
 };
 
 // Found by argument-dependent lookup when value() is called on a failed Result: a broken invariant.
 [[noreturn]] void throw_exception_from_error(const Error& error, const boost::source_location& at);
 
+// A class rather than an alias, to carry the attribute. GCC 12 does not apply it to the value of a
+// co_await expression; ./dev lint does. Discard a result with `(void)` and a reason.
 template <class T = void>
-using Result = boost::system::result<T, Error>;
+class [[nodiscard]] Result : public boost::system::result<T, Error> {
+ public:
+  using boost::system::result<T, Error>::result;
+};
 
 // Errors with the most common codes and no details.
 Error bad_request(std::string message);
 Error invalid(std::string message);
 Error unavailable(std::string message);
 
+// An error with a reason and no details.
+Error make_error(Code code, ErrorReason reason, std::string message);
+
+// Whether the error's details have a cause of this CauseType, such as "NamespaceTerminating".
+bool has_cause(const Error& error, std::string_view type) noexcept;
+
 // The code's name in lower case, for logs ("not_found").
 std::string_view name_of(Code code) noexcept;
 
-// The error with `prefix: ` before its message; keeps code and details.
+// The error with `prefix: ` before its message; keeps everything else.
 Error annotate(Error error, std::string_view prefix);
 
 // An Error from errno: "what: No such file or directory". ENOENT maps to not_found, EEXIST to
