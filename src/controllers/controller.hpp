@@ -3,14 +3,17 @@
 
 #include <memory>
 
-#include "skiff/client/reconcile.hpp"
+#include "skiff/client/cached_resource.hpp"
 #include "skiff/controllers/controllers.hpp"
 
 namespace skiff::controllers {
 
+using api::Document;
 using api::NamespacedName;
 using api::ObjectPtr;
+using api::Ptr;
 using api::Value;
+using client::CachedResource;
 using client::Informer;
 using client::Outcome;
 using client::Ref;
@@ -51,8 +54,17 @@ class LoopController : public Controller, public client::Reconciler {
 
  protected:
   Informer& informer(const Ref& ref) const { return context_.informers->get(ref); }
+  // The shared informer of a built-in kind, with its writes.
+  template <class T>
+  CachedResource<T> resource() const {
+    return CachedResource<T>(*context_.client, *context_.informers);
+  }
   WallTime now() const { return context_.env.clock->wall(); }
   void event(const api::Object& about, std::string_view type, std::string_view reason,
+             std::string message) const {
+    context_.events->event(about, type, reason, std::move(message));
+  }
+  void event(api::ObjectView about, std::string_view type, std::string_view reason,
              std::string message) const {
     context_.events->event(about, type, reason, std::move(message));
   }

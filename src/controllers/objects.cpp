@@ -1,5 +1,6 @@
 #include "objects.hpp"
 
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/base/fnv.hpp"
 #include "skiff/base/seconds.hpp"
 #include "skiff/base/text.hpp"
@@ -31,9 +32,11 @@ void set_count(Value& status, std::string_view field, std::int64_t value) {
   }
 }
 
-std::optional<WallTime> time_of(const Value& text) {
-  if (!text.is_string()) return std::nullopt;
-  const auto parsed = parse_clamped_time(text.as_string());
+std::optional<WallTime> time_of(const Value& text) { return time_of(text.as_string()); }
+
+std::optional<WallTime> time_of(const std::string& text) {
+  if (text.empty()) return std::nullopt;
+  const auto parsed = parse_clamped_time(text);
   if (!parsed) return std::nullopt;
   return *parsed;
 }
@@ -75,6 +78,19 @@ Value controller_reference(const api::Object& owner) {
                         {"uid", owner.uid()},
                         {"controller", true},
                         {"blockOwnerDeletion", true}});
+}
+
+api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView owner) {
+  const api::metav1::PartialObjectMetadata object(owner.json());
+  api::Document<api::metav1::OwnerReference> reference;
+  reference.edit()
+      .set_api_version(object.api_version())
+      .set_kind(object.kind())
+      .set_name(object.name())
+      .set_uid(object.uid())
+      .set_controller(true)
+      .set_block_owner_deletion(true);
+  return reference;
 }
 
 bool controlled_by(const Value& object, std::string_view uid) {

@@ -11,6 +11,7 @@
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/object.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/base/seconds.hpp"
@@ -52,6 +53,18 @@ std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_u
 std::string template_hash(const Value& pod_template, std::optional<std::int64_t> collisions);
 // JSON with members sorted and nulls left out.
 void append_canonical_json(std::string& out, const Value& value);
+
+// The same for views.
+std::optional<WallTime> time_of(const std::string& text);
+inline WallTime created_at(api::ObjectView object) {
+  return time_of(api::object_meta(object.json()).creation_timestamp()).value_or(WallTime{});
+}
+inline bool pod_active(api::corev1::Pod pod) { return pod_active(pod.json()); }
+inline bool pod_terminating(api::corev1::Pod pod) { return pod_terminating(pod.json()); }
+api::Document<api::metav1::OwnerReference> controller_reference(api::ObjectView owner);
+inline bool controlled_by(api::ObjectView object, std::string_view uid) {
+  return controlled_by(object.json(), uid);
+}
 
 // Returns true if the error means that the namespace is terminating, so retrying is pointless.
 bool namespace_terminating(const Error& error);

@@ -8,17 +8,19 @@
 // are returned as Value. A field named after a C++ keyword gets a trailing underscore.
 //
 // A view is one pointer and is passed by value. It does not own the document, which must outlive it
-// and must not be restructured meanwhile. Nothing here allocates or fails.
+// and must not be restructured meanwhile. Reading a field neither allocates nor fails.
 #pragma once
 
+#include <concepts>
 #include <cstdint>
 #include <iterator>
 #include <span>
 #include <string>
 #include <string_view>
 #include <type_traits>
+#include <utility>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/object.hpp"
 
 namespace skiff::api {
 
@@ -33,6 +35,19 @@ class View {
   const Value* value_;
 };
 
+// Deep equality of two views of the same type.
+template <std::derived_from<View> T>
+bool operator==(const T& one, const T& other) noexcept {
+  return one.json() == other.json();
+}
+
+// The view of an absent field.
+template <std::derived_from<View> T>
+T absent() noexcept {
+  static const Value null;
+  return T(null);
+}
+
 // A string from a closed set. It compares only with the constants of its own type.
 template <class Self>
 class EnumView : public View {
@@ -45,6 +60,9 @@ class EnumView : public View {
   bool empty() const noexcept { return str().empty(); }
   bool operator==(Constant constant) const noexcept { return str() == constant.text; }
 };
+
+template <class T>
+inline constexpr bool kReadByReference = std::is_same_v<T, std::string> || std::is_same_v<T, Value>;
 
 // `value` as a scalar, a view, or itself.
 template <class T>
@@ -93,6 +111,13 @@ class ListView : public View {
     }
     return false;
   }
+  // The first element that matches, or the zero value.
+  template <class Predicate>
+  decltype(auto) find_if(Predicate matches) const {
+    std::size_t index = 0;
+    while (index < size() && !matches((*this)[index])) ++index;
+    return (*this)[index];
+  }
 };
 
 // A map from strings, such as labels or a ResourceList.
@@ -100,11 +125,89 @@ template <class T>
 class MapView : public View {
  public:
   using View::View;
+  // Supports `for (const auto [key, value] : map)`, in the document's order.
+  using Entry = std::pair<std::string_view, std::conditional_t<kReadByReference<T>, const T&, T>>;
+  struct Iterator {
+    using value_type = Entry;
+    using difference_type = std::ptrdiff_t;
+    Entry operator*() const noexcept { return {position->name, read_as<T>(position->value)}; }
+    Iterator& operator++() noexcept {
+      ++position;
+      return *this;
+    }
+    Iterator operator++(int) noexcept { return {position++}; }
+    bool operator==(const Iterator&) const = default;
+    const Member* position = nullptr;
+  };
+  Iterator begin() const noexcept { return {members().data()}; }
+  Iterator end() const noexcept { return {members().data() + size()}; }
   std::span<const Member> members() const noexcept { return json().members(); }
+  std::size_t size() const noexcept { return members().size(); }
   bool empty() const noexcept { return members().empty(); }
   bool contains(std::string_view key) const noexcept { return json().has(key); }
   // The zero value for an absent key.
   decltype(auto) operator[](std::string_view key) const noexcept { return read_as<T>(json()[key]); }
+};
+
+// The base of the views of types that have `metadata`, with shortcuts to its most used fields.
+class ObjectView : public View {
+ public:
+  using View::View;
+  const std::string& name() const noexcept { return meta("name").as_string(); }
+  const std::string& ns() const noexcept { return meta("namespace").as_string(); }
+  const std::string& uid() const noexcept { return meta("uid").as_string(); }
+  const std::string& resource_version() const noexcept {
+    return meta("resourceVersion").as_string();
+  }
+  std::int64_t generation() const noexcept { return meta("generation").as_int(); }
+  bool deleting() const noexcept { return !meta("deletionTimestamp").is_null(); }
+  MapView<std::string> labels() const noexcept { return MapView<std::string>(meta("labels")); }
+  MapView<std::string> annotations() const noexcept {
+    return MapView<std::string>(meta("annotations"));
+  }
+  bool has_finalizer(std::string_view finalizer) const noexcept {
+    return ListView<std::string>(meta("finalizers")).contains(finalizer);
+  }
+  NamespacedName key() const { return {ns(), name()}; }
+
+ private:
+  const Value& meta(std::string_view field) const noexcept { return json()["metadata"][field]; }
+};
+
+// Where a kind is served. The view of a built-in kind has it as `kResource`.
+struct ResourceName {
+  std::string_view group;  // "" for core
+  std::string_view version;
+  std::string_view resource;  // plural
+  std::string_view kind;
+  std::string_view api_version;
+};
+
+// What operator-> of an owner of a document returns, since a view is a temporary.
+template <class T>
+struct Arrow {
+  const T* operator->() const noexcept { return &view; }
+  T view;
+};
+
+// An ObjectPtr whose kind is known: `pod->spec().node_name()`. May be null; dereferencing null
+// gives a view of null. Its views are valid as long as any pointer to the object exists.
+template <class T>
+class Ptr {
+ public:
+  Ptr() noexcept = default;
+  Ptr(std::nullptr_t) noexcept {}  // NOLINT
+  explicit Ptr(ObjectPtr object) noexcept : object_(std::move(object)) {}
+
+  T operator*() const { return object_ ? T(object_->root()) : absent<T>(); }
+  Arrow<T> operator->() const { return {**this}; }
+  explicit operator bool() const noexcept { return object_ != nullptr; }
+  // Identity, not content.
+  bool operator==(const Ptr&) const = default;
+  const ObjectPtr& object() const noexcept { return object_; }
+
+ private:
+  ObjectPtr object_;
 };
 
 }  // namespace skiff::api

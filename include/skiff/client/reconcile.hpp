@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/view.hpp"
 #include "skiff/client/informer.hpp"
 
 namespace skiff::client {
@@ -104,6 +105,10 @@ class EventRecorder {
              std::string message, std::string_view field_path = "");
   void event(const Value& about, std::string_view type, std::string_view reason,
              std::string message, std::string_view field_path = "");
+  void event(api::ObjectView about, std::string_view type, std::string_view reason,
+             std::string message, std::string_view field_path = "") {
+    event(about.json(), type, reason, std::move(message), field_path);
+  }
 
  private:
   struct State;

@@ -56,4 +56,20 @@ bool set_condition(Value& status, Value condition) {
   return true;
 }
 
+bool set_condition(StructEditor status, const ConditionUpdate& condition, WallTime now) {
+  Document<metav1::Condition> wanted;
+  wanted.edit()
+      .set_type(condition.type)
+      .set_status(condition.status)
+      .set_last_transition_time(format_time(now))
+      .set_reason(condition.reason)
+      .set_message(condition.message);
+  return set_condition(status, std::move(wanted));
+}
+
+bool remove_condition(StructEditor status, std::string_view type) {
+  const auto matches = [&](auto condition) { return condition.type() == type; };
+  return edit<commonv1::Status>(status.json()).conditions().erase_if(matches);
+}
+
 }  // namespace skiff::api

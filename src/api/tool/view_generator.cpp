@@ -1,4 +1,5 @@
 // Generates the typed views and editors that skiff/api/view.hpp and skiff/api/editor.hpp describe.
+#include <algorithm>
 #include <cctype>
 #include <set>
 
@@ -115,10 +116,33 @@ class ViewGenerator {
     classes_ += "};\n";
   }
 
+  static bool has_object_meta(const TypeDef& type) {
+    return std::ranges::any_of(type.fields, [](const FieldDef& field) {
+      return field.name == "metadata" && field.type.ends_with("ObjectMeta");
+    });
+  }
+
+  void add_resource_name(const TypeDef& type) {
+    for (const ResourceDef& resource : schema_.resources) {
+      if (resource.package != package_ || resource.kind != type.name) continue;
+      const Package& package = schema_.packages.at(package_);
+      const std::string group = package.group == "core" ? "" : package.group;
+      const std::string api_version = (group.empty() ? "" : group + "/") + package.version;
+      classes_ += "  static constexpr ResourceName kResource{";
+      for (const std::string& text : {group, package.version, resource.plural, type.name}) {
+        classes_ += '"' + text + "\", ";
+      }
+      classes_ += '"' + api_version + "\"};\n";
+    }
+  }
+
   // Accessors are defined after all classes, because types refer to each other in any order.
   void add_type(const TypeDef& type) {
     declarations_ += "struct " + type.name + ";\n";
-    classes_ += "\nstruct " + type.name + " : View {\n  using View::View;\n";
+    const std::string base = has_object_meta(type) ? "ObjectView" : "View";
+    classes_ +=
+        "\nstruct " + type.name + " : " + base + " {\n  using " + base + "::" + base + ";\n";
+    add_resource_name(type);
     for (const FieldDef& field : type.fields) {
       const std::string name = snake_case(field.name);
       const std::string accessor = accessor_name(field) + "() const";
@@ -150,9 +174,9 @@ std::string editor_members(TypeNames& names, const Schema& schema, const FieldDe
   const std::string name = snake_case(field.name);
   const std::string key = '"' + field.name + '"';
   const std::string cpp = names.cpp_type(field, field.type);
-  std::string out = "  Editor set_" + name + "(const FieldValue<" + cpp +
-                    "> auto& value) const { " + "json().set(" + key +
-                    ", to_field_value(value)); return *this; }\n" + "  void clear_" + name +
+  std::string out = "  template <FieldValue<" + cpp + "> U> Editor set_" + name +
+                    "(U&& value) const { assign(" + key +
+                    ", static_cast<U&&>(value)); return *this; }\n" + "  void clear_" + name +
                     "() const { json().erase(" + key + "); }\n";
   const auto accessor = [&](const std::string& editor, const std::string& type,
                             const std::string& arguments) {

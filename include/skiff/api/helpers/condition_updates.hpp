@@ -4,7 +4,8 @@
 #include <string>
 #include <string_view>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/editor.hpp"
+#include "skiff/base/clock.hpp"
 
 namespace skiff::api {
 
@@ -16,5 +17,24 @@ std::string transition_time(const Value& previous, std::string_view status, std:
 // message differs. Returns true if anything changed. lastTransitionTime changes only with the
 // status.
 bool set_condition(Value& status, Value condition);
+
+// The fields that the conditions of all kinds have.
+struct ConditionUpdate {
+  std::string_view type;
+  std::string_view status;  // "True", "False" or "Unknown"
+  std::string_view reason;
+  std::string_view message;
+};
+
+// The same for the editor of a status. `now` is the time of a transition.
+bool set_condition(StructEditor status, const ConditionUpdate& condition, WallTime now);
+// The same for a condition with further fields, such as an appsv1::DeploymentCondition.
+template <class Condition>
+bool set_condition(StructEditor status, Document<Condition> condition) {
+  return set_condition(status.json(), std::move(condition).release());
+}
+
+// Removes the conditions of this type, and returns whether there were any.
+bool remove_condition(StructEditor status, std::string_view type);
 
 }  // namespace skiff::api

@@ -4,7 +4,7 @@
 
 #include <string_view>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/view.hpp"
 
 namespace skiff::api {
 
@@ -16,5 +16,19 @@ bool has_true_condition(const Value& status, std::string_view type);
 bool is_condition_true(const Value& object, std::string_view type);
 // The Ready condition of a Pod or Node.
 bool is_ready(const Value& object);
+
+// The same for views. find_condition() returns the kind's own condition type, such as
+// corev1::PodCondition; check is_set().
+template <std::derived_from<View> Status>
+auto find_condition(Status status, std::string_view type) {
+  return status.conditions().find_if([&](auto condition) { return condition.type() == type; });
+}
+inline bool has_true_condition(View status, std::string_view type) {
+  return has_true_condition(status.json(), type);
+}
+inline bool is_condition_true(ObjectView object, std::string_view type) {
+  return is_condition_true(object.json(), type);
+}
+inline bool is_ready(ObjectView object) { return is_ready(object.json()); }
 
 }  // namespace skiff::api

@@ -23,6 +23,11 @@ inline metav1::ObjectMeta object_meta(const Value* object) noexcept {
 inline metav1::ObjectMeta object_meta(const Value& object) noexcept { return object_meta(&object); }
 metav1::ObjectMeta object_meta(Value&&) = delete;
 
+// Returns the owner reference that is the object's controller; check is_set().
+inline metav1::OwnerReference controller_of(ObjectView object) {
+  return view_or_null<metav1::OwnerReference>(controller_of(object.json()));
+}
+
 // Views the ephemeral containers as Container, all of whose fields they have.
 inline ListView<corev1::Container> ephemeral_containers(corev1::PodSpec spec) noexcept {
   return ListView<corev1::Container>(spec.ephemeral_containers().json());

@@ -1,0 +1,69 @@
+// The part of Resource and CachedResource that does not depend on the kind.
+#include "skiff/api/editors/meta.hpp"
+#include "skiff/client/cached_resource.hpp"
+
+namespace skiff::client::detail {
+
+Task<Result<ObjectPtr>> update_status(Client& client, Ref collection, const Value& object,
+                                      Value status) {
+  Value next = object;
+  next.set("status", std::move(status));
+  return client.update(collection.at(api::ObjectView(object).key()).sub("status"), std::move(next));
+}
+
+Task<Result<ObjectPtr>> set_finalizer(Client& client, Ref collection, ObjectPtr object,
+                                      std::string finalizer, bool present) {
+  if (api::ObjectView(object->root()).has_finalizer(finalizer) == present) co_return object;
+  Value next = object->root();
+  const auto finalizers =
+      api::edit<api::metav1::PartialObjectMetadata>(next).metadata().finalizers();
+  if (present) {
+    finalizers.add(finalizer);
+  } else {
+    finalizers.erase_if([&](const std::string& name) { return name == finalizer; });
+  }
+  auto request = client.update(collection.at(object->key()), std::move(next));
+  co_return co_await std::move(request);
+}
+
+Task<Result<ObjectPtr>> record_write(Task<Result<ObjectPtr>> request, const Informer& cache,
+                                     Outcome* outcome) {
+  Result<ObjectPtr> written = co_await std::move(request);
+  if (written) outcome->wrote(cache, **written);
+  co_return written;
+}
+
+Task<Result<void>> store_status(Client& client, const Informer& cache, ObjectPtr object,
+                                Value status, Outcome* outcome) {
+  if (status == (*object)["status"]) co_return Result<void>();
+  auto request = update_status(client, cache.ref(), object->root(), std::move(status));
+  const Result<ObjectPtr> written = co_await std::move(request);
+  if (written) outcome->wrote(cache, **written);
+  if (!written && written.error().code != Code::not_found) co_return written.error();
+  co_return Result<void>();
+}
+
+Task<Result<void>> store_finalizer(Client& client, const Informer& cache, ObjectPtr object,
+                                   std::string finalizer, bool present, Outcome* outcome) {
+  auto request = set_finalizer(client, cache.ref(), object, std::move(finalizer), present);
+  const Result<ObjectPtr> written = co_await std::move(request);
+  if (!written) {
+    if (present || written.error().code != Code::not_found) co_return written.error();
+  } else if (*written != object) {
+    outcome->wrote(cache, **written);
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> remove(Client& client, const Informer& cache, ObjectPtr object,
+                          DeleteOptions options, Outcome* outcome) {
+  if (options.propagation_policy.empty()) options.propagation_policy = "Background";
+  options.uid = object->uid();
+  auto request = client.remove(cache.ref().at(object->key()), std::move(options));
+  const Result<ObjectPtr> removed = co_await std::move(request);
+  if (removed) outcome->removed(cache, *object);
+  if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+  co_return Result<void>();
+}
+
+}  // namespace skiff::client::detail
