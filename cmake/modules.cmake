@@ -1,6 +1,7 @@
-# skiff_module(NAME [COLD] MODULES <modules it depends on> LIBS <third-party libraries>)
+# skiff_module(NAME [FEATURE] [COLD] MODULES <modules it depends on> LIBS <third-party libraries>)
 #
-# A module is the static library of src/NAME/**.cpp. Its dependencies are linked PUBLIC. A COLD module spends its time in
+# A module is the static library of src/NAME/**.cpp, or of src/features/NAME/**.cpp for a FEATURE. Its property
+# SKIFF_FOLDER holds that path below src. Its dependencies are linked PUBLIC. A COLD module spends its time in
 # system calls or libraries, and is optimized for size. src/NAME/module.cmake may add generated sources, and may list in
 # `separate` the files that must not share a translation unit. See docs/decisions/0023-layout-and-build-time.md.
 define_property(GLOBAL PROPERTY SKIFF_MODULES BRIEF_DOCS "all modules")
@@ -35,12 +36,17 @@ function(skiff_add_unity_sources name)
 endfunction()
 
 function(skiff_module name)
-  cmake_parse_arguments(ARG "COLD" "" "MODULES;LIBS" ${ARGN})
+  cmake_parse_arguments(ARG "FEATURE;COLD" "" "MODULES;LIBS" ${ARGN})
   if(SKIFF_SANITIZER STREQUAL "address" AND NOT name MATCHES "^(base|http|api)$")
     set(ARG_COLD ON)  # optimizing instrumented code takes long, and pays off only in the most used modules
   endif()
-  set(root ${CMAKE_SOURCE_DIR}/src/${name})
+  set(folder ${name})
+  if(ARG_FEATURE)
+    set(folder features/${name})
+  endif()
+  set(root ${CMAKE_SOURCE_DIR}/src/${folder})
   add_library(skiff_${name} STATIC)
+  set_target_properties(skiff_${name} PROPERTIES SKIFF_FOLDER ${folder})
   target_include_directories(skiff_${name} PUBLIC ${CMAKE_SOURCE_DIR}/include PRIVATE ${root})
   list(TRANSFORM ARG_MODULES PREPEND skiff_)
   target_link_libraries(skiff_${name} PUBLIC ${ARG_LIBS} ${ARG_MODULES})

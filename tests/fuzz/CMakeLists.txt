@@ -35,7 +35,8 @@ endfunction()
 # skiff_fuzz_inside(NAME MODULE): a target that uses the module's private headers.
 function(skiff_fuzz_inside name module)
   skiff_fuzz(${name} skiff_${module})
-  target_include_directories(fuzz_${name} PRIVATE ${CMAKE_SOURCE_DIR}/src/${module})
+  get_target_property(folder skiff_${module} SKIFF_FOLDER)
+  target_include_directories(fuzz_${name} PRIVATE ${CMAKE_SOURCE_DIR}/src/${folder})
 endfunction()
 
 skiff_fuzz(json skiff_api)

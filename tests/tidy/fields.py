@@ -148,7 +148,7 @@ def string_keys(path, text):
 def problems(schema, path, text):
     """Yields the lines of `text` with a chain of keys that the schema does not have."""
     yield from string_keys(path, text)
-    below = path.removeprefix("src/")
+    below = path.removeprefix("src/").removeprefix("features/")
     if below == path or not below.startswith(PLACES) or below.startswith(OTHERS):
         return
     for chain in CHAIN.finditer(text):

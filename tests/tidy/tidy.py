@@ -52,7 +52,7 @@ def sources():
 def module_of(path):
     parts = path.relative_to(ROOT).parts
     if parts[0] == "src":
-        return parts[1]
+        return parts[2] if parts[1] == "features" else parts[1]
     if parts[0] == "include" and len(parts) > 3:
         return parts[2]
     return None

@@ -57,7 +57,7 @@ def files_of(dist):
 
 
 def source_of(files, folder):
-    lines = ["// Generated from web/ by src/dashboard/tool/build_dashboard.py.", '#include "assets.hpp"', ""]
+    lines = ["// Generated from web/ by src/features/dashboard/tool/build_dashboard.py.", '#include "assets.hpp"', ""]
     rows = []
     for number, (name, kind, data) in enumerate(files):
         packed = folder / f"asset{number}.gz"
