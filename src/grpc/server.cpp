@@ -61,7 +61,8 @@ class ServerConnection final : private StreamEvents {
       while (!ready_.empty()) {
         const std::int32_t stream = ready_.front();
         ready_.pop_front();
-        co_await handle_stream(stream);
+        const Result<void> answered = co_await handle_stream(stream);
+        if (!answered) co_return;
       }
       const Result<void> sent = co_await link_.flush();
       if (!sent) co_return;
@@ -88,21 +89,20 @@ class ServerConnection final : private StreamEvents {
     co_return co_await std::move(work);
   }
 
-  Task<void> handle_stream(std::int32_t stream) {
+  Task<Result<void>> handle_stream(std::int32_t stream) {
     const auto found = calls_.find(stream);
-    if (found == calls_.end()) co_return;
+    if (found == calls_.end()) co_return Result<void>();
     Call& call = found->second;
     const Result<std::string> result = co_await perform(&call);
     const std::string reason = result ? "" : encode_percent(result.error().message);
     std::vector<Header> headers = {{":status", "200"}, {"content-type", "application/grpc"}};
     if (result) {
       call.output = frame_message(*result);
-      link_.respond(stream, headers, &call.output, {{"grpc-status", "0"}});
-    } else {
-      headers.push_back({"grpc-status", status_of(result.error().code)});
-      headers.push_back({"grpc-message", reason});
-      link_.respond(stream, headers, nullptr, {});
+      co_return link_.respond(stream, headers, &call.output, {{"grpc-status", "0"}});
     }
+    headers.push_back({"grpc-status", status_of(result.error().code)});
+    headers.push_back({"grpc-message", reason});
+    co_return link_.respond(stream, headers, nullptr, {});
   }
 
   void on_header(std::int32_t stream, std::string_view name, std::string_view value) override {

@@ -421,7 +421,10 @@ class Kubelet::Impl {
     if (static_pods) {
       auto forget = [&root = options_.root_dir, &uids] {
         for (const std::string& uid : uids) {
-          if (is_static_uid(uid)) remove_terminal_state(root, uid);
+          if (!is_static_uid(uid)) continue;
+          if (const auto removed = remove_terminal_state(root, uid); !removed) {
+            log::warn("kubelet", "failed to reset a static pod", {{"error", removed.error()}});
+          }
         }
       };
       co_await env_.blocking->run(std::move(forget));

@@ -243,9 +243,9 @@ void Leader::start_components() {
         scheduler_env, parts_->scheduler_client, parts_->informers, scheduler_);
     return Result<void>();
   };
-  if (runs_helm_) make_helm();
-  if (!api_only_) make_simulated();
-  if (run_scheduler_) make_scheduler();
+  if (runs_helm_) make_helm().value();
+  if (!api_only_) make_simulated().value();
+  if (run_scheduler_) make_scheduler().value();
   supervise(env_, "leader-informers", leading_,
             [this](TaskGroup& group) { parts_->informers.start(group); });
   parts_->controllers->start(leading_);

@@ -242,7 +242,7 @@ Task<void> PodWorker::terminate() {
   for (const std::string& id : retired_) co_await ctx_.runtime.remove_sandbox(id);
   auto remove_files = [&options = ctx_.options, pod = pod_] {
     remove_pod_logs(options.root_dir, [&](const std::string& uid) { return uid == pod->uid(); });
-    remove_terminal_state(options.root_dir, pod->uid());
+    (void)remove_terminal_state(options.root_dir, pod->uid());  // else pruned at the next start
   };
   co_await env_.blocking->run(std::move(remove_files));
   ctx_.puller.forget(pod_->uid());

@@ -51,7 +51,7 @@ std::set<std::string> pods_with_terminal_state(const std::string& root) {
 
 void prune_terminal_states(const std::string& root, const std::set<std::string>& keep) {
   for (const std::string& uid : pods_with_terminal_state(root)) {
-    if (!keep.contains(uid)) remove_terminal_state(root, uid);
+    if (!keep.contains(uid)) (void)remove_terminal_state(root, uid);  // else at the next start
   }
 }
 
