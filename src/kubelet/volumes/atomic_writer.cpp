@@ -11,10 +11,12 @@
 #include <set>
 
 #include "skiff/base/files.hpp"
+#include "skiff/linux/file_tree.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"
 #include "skiff/runtime/mount_targets.hpp"
 #include "skiff/runtime/state_space.hpp"
+#include "volumes/mount_points.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
@@ -98,6 +100,8 @@ Result<void> link_names(const fs::path& directory, const fs::path& data) {
     if (data == "..data" && name.starts_with("..")) continue;
     if (entry.is_symlink(ec)) {
       if (!fs::exists(entry.path(), ec)) fs::remove(entry.path(), ec);
+    } else if (is_mounted(entry.path())) {
+      continue;  // another volume, through mount propagation
     } else if (entry.is_directory(ec)) {
       SKIFF_CHECK(link_names(entry.path(), ".." / data / name));
     } else {
@@ -249,7 +253,8 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   if (ec) return errno_error(ec.value(), "link " + temporary.string());
   fs::rename(temporary, data, ec);
   if (ec) return errno_error(ec.value(), "rename " + data.string());
-  if (!old.empty()) fs::remove_all(root / old, ec);
+  // What is left because it is a mount point goes with the pod's directory.
+  if (!old.empty()) (void)sys::remove_tree(root / old);
   return link_names(root, "..data");
 }
 

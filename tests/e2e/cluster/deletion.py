@@ -258,6 +258,25 @@ def a_volume_is_deleted_only_when_it_is_given_up():
     check(not bound.exists(), "the data of a deleted volume is left")
 
 
+def an_update_does_not_enter_a_mount():
+    cluster.kubectl("create", "configmap", "settings", "--from-literal=key=old")
+    mount = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+    cluster.apply(busybox_pod("nested", container=mount, volumes=[{"name": "v", "configMap": {"name": "settings"}}]))
+    shell("nested", "true")
+    volume = next(cluster.data.glob("kubelet/pods/*/volumes/kubernetes.io~configmap/v"))
+    plant(shared / "nested", "row")
+    points = [volume / "disk", (volume / "..data").resolve() / "disk"]
+    try:
+        for point in points:  # as Bidirectional propagation does
+            point.mkdir()
+            subprocess.run(["mount", "--bind", shared / "nested", point], check=True)
+        cluster.kubectl("patch", "configmap", "settings", "-p", '{"data": {"added": "new"}}')
+        wait_for("the update", (volume / "added").exists)
+        check_planted()
+    finally:
+        subprocess.run(["umount", *points], capture_output=True)
+
+
 def mounts_are_not_entered():
     directory = create_volume("mounted")
     pod = cluster.data / "kubelet/pods" / cluster.json("get", "pod", "mounted")["metadata"]["uid"]
@@ -296,6 +315,7 @@ try:
                 a_restored_snapshot_gets_its_data_back,
                 a_lost_directory_is_not_replaced,
                 a_volume_is_deleted_only_when_it_is_given_up,
+                an_update_does_not_enter_a_mount,
                 mounts_are_not_entered,
             ],
             cluster,
