@@ -38,18 +38,32 @@ bool awaits_release(const api::Object& volume) {
          api::corev1::PersistentVolume(volume.root()).status().phase() != "Bound";
 }
 
-// Restores retained data, even if no pod uses the volume yet. Returns true if the
-// volume has lost its directory. Blocks.
-bool lacks_directory(const std::string& storage, const api::Object& volume) {
+bool is_marked_missing(const api::Object& volume) {
+  return volume.annotations()[api::local_path::kDirectory].as_string() == api::local_path::kMissing;
+}
+
+// Blocks.
+bool lacks_directory(const api::Object& volume) {
+  // The path differs from the one in the storage directory if the data directory was moved.
+  const std::string& path = api::corev1::PersistentVolume(volume.root()).spec().local().path();
+  return !is_unused_volume(volume) && ::access(path.c_str(), F_OK) != 0;
+}
+
+struct DirectoryState {
+  bool missing = false;
+  bool restore_failed = false;
+};
+
+// Restores retained data, even if no pod uses the volume yet. Blocks.
+DirectoryState restore_directory(const std::string& storage, const api::Object& volume) {
   const Result<void> restored = restore_volume(storage, volume);
   // If there is no such data, a pod that needs the volume reports that.
-  if (!restored && restored.error().code != Code::not_found) {
+  const bool failed = !restored && restored.error().code != Code::not_found;
+  if (failed) {
     log::warn("kubelet", "failed to restore a local volume; its data is kept",
               {{"volume", volume.name()}, {"error", restored.error()}});
   }
-  // The path differs from the one in `storage` if the data directory was moved.
-  const std::string& path = api::corev1::PersistentVolume(volume.root()).spec().local().path();
-  return !is_unused_volume(volume) && ::access(path.c_str(), F_OK) != 0;
+  return {lacks_directory(volume), failed};
 }
 
 }  // namespace
@@ -66,6 +80,30 @@ void LocalVolumes::start(TaskGroup& group) {
   client::run_reconciler(env_, group, *this, informers_);
   informers_.start(group);
   group.spawn("released volumes", expire());
+  group.spawn("volume directories", check_directories());
+}
+
+// One call checks all volumes, so an idle node starts one thread per period, or none.
+Task<void> LocalVolumes::check_directories() {
+  for (;;) {
+    co_await env_.clock->sleep_for(kDirectoryCheckPeriod);
+    std::vector<ObjectPtr> live;
+    for (const auto& [key, volume] : volumes_.all()) {
+      if (has_finalizer(*volume) && !awaits_release(*volume)) live.push_back(volume);
+    }
+    if (live.empty()) continue;
+    auto check = [live]() -> Result<std::vector<ObjectPtr>> {
+      std::vector<ObjectPtr> changed;
+      for (const ObjectPtr& volume : live) {
+        if (lacks_directory(*volume) != is_marked_missing(*volume)) changed.push_back(volume);
+      }
+      return changed;
+    };
+    auto checking = storage_.run("check all", kVolumeCallLimit, std::move(check));
+    const Result<std::vector<ObjectPtr>> changed = co_await std::move(checking);
+    // A hung directory must not hide the state of the others, so then each gets its own call.
+    for (const ObjectPtr& volume : changed ? *changed : live) queue_->add(volume->key());
+  }
 }
 
 // A restored snapshot or an undo brings back a volume before its data is moved back, and that move
@@ -154,6 +192,7 @@ Task<void> LocalVolumes::expire() {
 }
 
 void LocalVolumes::watch(client::WorkQueue& queue) {
+  queue_ = &queue;
   volumes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
     if (current) queue.add(current->key());
     if (previous && (!current || restorable_names(*previous) != restorable_names(*current))) {
@@ -171,13 +210,14 @@ Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
   Value next = volume->root();
   if (!awaits_release(*volume)) {
     using namespace api::local_path;
-    auto check = [=]() -> Result<bool> { return lacks_directory(directory, *volume); };
-    auto checking =
-        storage_.run("check " + volume->uid(), IsolatedCalls::kNoLimit, std::move(check));
-    SKIFF_CO_TRY(const bool missing, co_await std::move(checking));
-    outcome.requeue_after = kDirectoryCheckPeriod;
-    if (missing == (volume->annotations()[kDirectory].as_string() == kMissing)) co_return outcome;
-    if (missing) {
+    auto restore = [=]() -> Result<DirectoryState> {
+      return restore_directory(directory, *volume);
+    };
+    auto restoring = storage_.run("restore " + volume->uid(), kVolumeCallLimit, std::move(restore));
+    SKIFF_CO_TRY(const DirectoryState state, co_await std::move(restoring));
+    if (state.restore_failed) outcome.requeue_after = kDirectoryCheckPeriod;
+    if (state.missing == is_marked_missing(*volume)) co_return outcome;
+    if (state.missing) {
       next.member("metadata").member("annotations").set(kDirectory, kMissing);
     } else {
       next.member("metadata").member("annotations").erase(kDirectory);
@@ -192,9 +232,11 @@ Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
   // As upstream, the data of a volume with the policy Retain outlives its PersistentVolume.
   const bool reclaim = spec.persistent_volume_reclaim_policy().str() == "Delete";
   if (reclaim) {
+    // A call that has timed out could still move the data back.
+    auto draining = storage_.drain("restore " + volume->uid(), kVolumeCallLimit);
+    SKIFF_CO_CHECK(co_await std::move(draining));
     auto release = [=] { return release_volume(directory, *volume, retain); };
-    auto releasing =
-        storage_.run("release " + volume->uid(), IsolatedCalls::kNoLimit, std::move(release));
+    auto releasing = storage_.run("release " + volume->uid(), kVolumeCallLimit, std::move(release));
     SKIFF_CO_CHECK(co_await std::move(releasing));
   }
   wake_expiry();

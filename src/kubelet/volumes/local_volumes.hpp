@@ -28,6 +28,8 @@ class LocalVolumes final : public client::Reconciler {
   Task<Result<client::Outcome>> reconcile(api::NamespacedName key) override;
 
  private:
+  // Periodically enqueues the volumes whose directory has disappeared or reappeared.
+  Task<void> check_directories();
   Task<void> expire();
   // The retained data that no PersistentVolume names, oldest first. Requires a synced cache.
   Task<Result<std::vector<ReleasedVolume>>> list_unreferenced();
@@ -41,7 +43,8 @@ class LocalVolumes final : public client::Reconciler {
   client::InformerFactory informers_;
   client::Informer& volumes_;
   const Options& options_;
-  std::uint64_t changes_ = 0;  // counts what may have added unreferenced data
+  client::WorkQueue* queue_ = nullptr;  // set by watch()
+  std::uint64_t changes_ = 0;           // counts what may have added unreferenced data
   Signal changed_;
   IsolatedCalls storage_{env_};  // the storage directory may be a network mount
 };

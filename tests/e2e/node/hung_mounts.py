@@ -75,6 +75,16 @@ def pod_with_local_volume(name, path, **spec):
     ]
 
 
+def node_name():
+    return node.json("get", "nodes")["items"][0]["metadata"]["name"]
+
+
+def provisioned_volume(name, path):
+    volume = pod_with_local_volume(name, path)[0]
+    volume["metadata"].update(labels={"skiff.io/node": node_name()}, finalizers=["skiff.io/local-path"])
+    return volume
+
+
 def is_ready(*names):
     node.kubectl("wait", "--for=condition=Ready", *[f"pod/{name}" for name in names], "--timeout=100s")
 
@@ -145,11 +155,14 @@ def the_mount_hangs():
             )
         )
     )
+    node.apply(
+        *(provisioned_volume(f"hung{i}", HUNG / f"d{i}") for i in MANY), provisioned_volume("lost", HOME / "lost")
+    )
     node.kubectl("delete", "pod", "--wait=false", *(f"stuck{i}" for i in MANY))
 
 
 def statistics_have_the_other_volumes():
-    name = node.json("get", "nodes")["items"][0]["metadata"]["name"]
+    name = node_name()
     summary = json.loads(
         node.kubectl("get", f"--raw=/api/v1/nodes/{name}/proxy/stats/summary", "--request-timeout=60s").stdout
     )
@@ -171,6 +184,10 @@ def stalled_pods_get_events():
 
 def limits_are_enforced_beside_a_hung_mount():
     wait_for("the eviction", lambda: node.json("get", "pod", "limited")["status"].get("reason") == "Evicted", 40, 0.5)
+
+
+def other_volumes_are_checked():
+    wait_for("the annotation", lambda: '"missing"' in node.kubectl("get", "pv", "lost", "-o", "json").stdout, 40, 0.5)
 
 
 def stalled_pods_can_be_deleted():
@@ -197,6 +214,7 @@ STEPS = [
     other_pods_go_on,
     stalled_pods_get_events,
     limits_are_enforced_beside_a_hung_mount,
+    other_volumes_are_checked,
     stalled_pods_can_be_deleted,
     the_node_restarts,
     all_recover_with_the_mount,
