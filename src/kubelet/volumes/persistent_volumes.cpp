@@ -223,7 +223,7 @@ Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume
     if (drivers_ == nullptr) co_return invalid("CSI is not available on this node");
     SKIFF_CO_TRY(std::string where,
                  co_await drivers_->publish_claim(pod, volume_name, bound, volume));
-    claims_[pod->uid()][volume_name] = std::move(where);
+    claims_[pod->uid()][volume_name].path = std::move(where);
     co_return Result<void>();
   }
   if (spec["nfs"].is_object()) {
@@ -237,14 +237,17 @@ Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume
   const bool provisioned =
       volume->annotations()[kProvisionedBy].as_string() == api::local_path::kProvisioner;
   const bool unused = provisioned && is_unused_volume(*volume);
-  const bool make = !block && (unused || kind == "DirectoryOrCreate" || (!local && kind.empty()));
-  auto work = [=, storage = storage_]() -> Result<void> {
+  const bool creates = kind == "DirectoryOrCreate" || (!local && kind.empty());
+  const bool make = !block && (unused || creates);
+  auto work = [=, storage = storage_]() -> Result<Requirement> {
     if (provisioned && path == storage + "/" + volume->name())
       SKIFF_CHECK(restore_volume(storage, *volume));
-    return prepare(path, make);
+    SKIFF_CHECK(prepare(path, make));
+    if (local && is_mounted(path)) return Requirement::is_mount_point;
+    return creates ? Requirement::none : Requirement::exists;
   };
   auto preparing = isolated("prepare " + volume->uid(), std::move(work));
-  SKIFF_CO_CHECK(co_await std::move(preparing));
+  SKIFF_CO_TRY(const Requirement requirement, co_await std::move(preparing));
   if (unused) {
     const Result<void> marked = co_await mark_as_used(&client_, volume);
     // The volume of a running pod can appear unused in the cache of an agent that is offline.
@@ -255,7 +258,10 @@ Task<Result<void>> VolumeManager::set_up_claim(ObjectPtr pod, std::string volume
   if (local && !block) {  // a directory of the host's keeps its owner, as upstream has it
     SKIFF_CO_TRY(where, co_await open_local(pod, volume));
   }
-  claims_[pod->uid()][volume_name] = std::move(where);
+  ClaimPath& known = claims_[pod->uid()][volume_name];
+  // A refresh must not accept the empty directory that an unmounted disk leaves.
+  if (known.requirement != Requirement::is_mount_point) known.requirement = requirement;
+  known.path = std::move(where);
   co_return Result<void>();
 }
 

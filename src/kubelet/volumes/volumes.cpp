@@ -164,18 +164,26 @@ VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objec
       memory_(memory.empty() ? root_ : std::move(memory)),
       unlocked_(env.executor) {}
 
+const VolumeManager::ClaimPath* VolumeManager::find_claim(const std::string& uid,
+                                                          const std::string& volume) const {
+  const auto of_pod = claims_.find(uid);
+  if (of_pod == claims_.end()) return nullptr;
+  const auto it = of_pod->second.find(volume);
+  return it == of_pod->second.end() ? nullptr : &it->second;
+}
+
 std::string VolumeManager::path_of(const Value& pod, const Value& volume) const {
   const std::string type = type_of(volume);
   if (type == "hostPath") return volume["hostPath"]["path"].as_string();
-  const bool claimed = type == "persistentVolumeClaim" || type == "ephemeral" || type == "csi";
-  if (type == "image" || claimed) {
-    const auto& places = claimed ? claims_ : images_;
-    const auto of_pod = places.find(pod["metadata"]["uid"].as_string());
-    if (of_pod != places.end()) {
-      const auto it = of_pod->second.find(volume["name"].as_string());
-      if (it != of_pod->second.end()) return it->second;
-    }
-    if (claimed) return "";
+  const std::string& uid = pod["metadata"]["uid"].as_string();
+  const std::string& name = volume["name"].as_string();
+  if (type == "persistentVolumeClaim" || type == "ephemeral" || type == "csi") {
+    const ClaimPath* claim = find_claim(uid, name);
+    return claim != nullptr ? claim->path : "";
+  }
+  if (const auto of_pod = images_.find(uid); of_pod != images_.end()) {
+    const auto it = of_pod->second.find(name);
+    if (it != of_pod->second.end()) return it->second;
   }
   return volume_directory(is_in_memory(type) ? memory_ : root_, pod["metadata"]["uid"].as_string(),
                           type) +
@@ -217,20 +225,27 @@ Task<VolumeManager::Lock> VolumeManager::lock(std::string uid) {
 Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr pod,
                                                  runtime::ContainerConfig* container) {
   std::set<std::string> volumes;
-  std::set<std::string> provisioned;
+  std::vector<ClaimPath> claims;
+  std::vector<std::pair<std::string, std::string>> host_paths;  // with their HostPathType
   for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
     const std::string path = path_of(pod->root(), volume);
     if (is_from_api(type_of(volume))) volumes.insert(path);
-    if (!claim_name(*pod, volume).empty() && fs::path(path).parent_path() == storage_)
-      provisioned.insert(path);
+    if (std::ranges::count(container->mounts, path, &runtime::Mount::host_path) == 0) continue;
+    if (volume.has("hostPath"))
+      host_paths.emplace_back(path, volume["hostPath"]["type"].as_string());
+    if (const ClaimPath* claim = find_claim(pod->uid(), volume["name"].as_string())) {
+      if (claim->requirement != Requirement::none) claims.push_back(*claim);
+    }
   }
-  auto prepare = [volumes, provisioned, mounts = container->mounts,
+  auto prepare = [volumes, claims, host_paths, mounts = container->mounts,
                   rootfs = container->rootfs]() -> Result<std::vector<runtime::Mount>> {
-    // The runtime would create a directory that was lost since set_up().
-    for (const runtime::Mount& mount : mounts) {
-      if (!provisioned.contains(mount.host_path) || ::access(mount.host_path.c_str(), F_OK) == 0)
-        continue;
-      return errno_error(errno, "failed to open the volume " + mount.host_path);
+    for (const auto& [path, type] : host_paths) SKIFF_CHECK(check_host_path(path, type));
+    for (const auto& [path, requirement] : claims) {
+      const std::string failure = "failed to open the volume " + path;
+      if (::access(path.c_str(), F_OK) != 0) return errno_error(errno, failure);
+      if (requirement == Requirement::is_mount_point && !is_mounted(path)) {
+        return invalid(failure + ": its file system is no longer mounted; mount it again");
+      }
     }
     runtime::ContainerConfig config;
     config.mounts = mounts;
@@ -270,7 +285,7 @@ Task<Result<void>> VolumeManager::set_up_one(ObjectPtr pod, const Value* volume,
     if (drivers_ == nullptr) co_return invalid("CSI is not available on this node");
     const std::string name = (*volume)["name"].as_string();
     SKIFF_CO_TRY(std::string where, co_await drivers_->publish_inline(pod, name));
-    claims_[pod->uid()][name] = std::move(where);
+    claims_[pod->uid()][name].path = std::move(where);
     co_return Result<void>();
   }
   if (type == "image") co_return Result<void>();  // pulled when a container needs it
@@ -427,7 +442,7 @@ Task<Result<void>> VolumeManager::set_up_nfs(ObjectPtr pod, std::string volume, 
   auto mount = [share = nfs_share(source, options), path] { return mount_nfs(share, path); };
   auto mounting = isolated(pod->uid() + " nfs " + volume, std::move(mount));
   SKIFF_CO_CHECK(co_await std::move(mounting));
-  claims_[pod->uid()][volume] = path;
+  claims_[pod->uid()][volume].path = path;
   co_return Result<void>();
 }
 

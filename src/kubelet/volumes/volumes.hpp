@@ -76,7 +76,8 @@ class VolumeManager {
   // directory that a subPath was resolved to, so it must not overlap with a container's start.
   using Lock = std::shared_ptr<void>;
   Task<Lock> lock(std::string uid);
-  // Applies prepare_nested_mounts() to all mounts of one container. Requires the lock.
+  // Checks that the sources of one container's mounts are still there, because the runtime would
+  // create them empty, and applies prepare_nested_mounts(). Requires the lock.
   Task<Result<void>> prepare_mounts(ObjectPtr pod, runtime::ContainerConfig* container);
   // The container's block devices among these volumes.
   Result<std::vector<runtime::Device>> devices(const Value& pod, const Value& container) const;
@@ -103,6 +104,12 @@ class VolumeManager {
   void forget(const std::string& uid);
 
  private:
+  // What must hold for the path of a volume when a container starts.
+  enum class Requirement : std::uint8_t { none, exists, is_mount_point };
+  struct ClaimPath {
+    std::string path;
+    Requirement requirement = Requirement::exists;
+  };
   struct Token {
     std::string token;
     TimePoint renew_at;
@@ -110,6 +117,8 @@ class VolumeManager {
     int failures = 0;         // consecutive failed renewals
   };
 
+  // Null for other volumes, and for one that has not been set up.
+  const ClaimPath* find_claim(const std::string& uid, const std::string& volume) const;
   // Empty for a PVC or CSI volume that has not been set up since the kubelet started.
   std::string path_of(const Value& pod, const Value& volume) const;
   // Finds the volume that the claim is bound to, and makes it ready (persistent_volumes.cpp).
@@ -155,7 +164,7 @@ class VolumeManager {
   // pod uid -> image volume -> directory
   std::map<std::string, std::map<std::string, std::string>> images_;
   // pod uid -> volume -> host path, for PVC and network volumes
-  std::map<std::string, std::map<std::string, std::string>> claims_;
+  std::map<std::string, std::map<std::string, ClaimPath>> claims_;
   IsolatedCalls calls_{env_, kVolumeResultRetention};
 };
 

@@ -245,6 +245,55 @@ def a_lost_directory_is_not_replaced():
     wait_for("the end of the warning", lambda: "has no data" not in skiff("status"))
 
 
+def static_volume(name, source):
+    common = {"storageClassName": "", "accessModes": ["ReadWriteOnce"]}
+    anywhere = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]}
+    meta = {"apiVersion": "v1", "metadata": {"name": name}}
+    volume = {**common, **source, "capacity": {"storage": "1Mi"}, "nodeAffinity": {"required": anywhere}}
+    claim = {**common, "volumeName": name, "resources": {"requests": {"storage": "1Mi"}}}
+    cluster.apply(
+        {**meta, "kind": "PersistentVolume", "spec": volume}, {**meta, "kind": "PersistentVolumeClaim", "spec": claim}
+    )
+    return {"persistentVolumeClaim": {"claimName": name}}
+
+
+def other_lost_directories_are_not_replaced():
+    home = shared / "static"
+    sources = {
+        "local": static_volume("local", {"local": {"path": f"{home}/local"}}),
+        "disk": static_volume("disk", {"local": {"path": f"{home}/disk"}}),
+        "claimed": static_volume("claimed", {"hostPath": {"path": f"{home}/claimed", "type": "Directory"}}),
+        "direct": {"hostPath": {"path": f"{home}/direct", "type": "Directory"}},
+        "untyped": {"hostPath": {"path": f"{home}/untyped"}},
+    }
+    for name in sources:
+        (home / name).mkdir(parents=True)
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", home / "disk"], check=True)
+    script, mount = "until test -e /tmp/end; do sleep 0.1; done", {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+    try:
+        cluster.apply(*(busybox_pod(name, script, mount, volumes=[{"name": "v", **s}]) for name, s in sources.items()))
+        for name in sources:
+            shell(name, "true")
+    finally:
+        subprocess.run(["umount", "-l", home / "disk"], check=True)
+    cluster.kubectl("label", "pod", "disk", "refreshed=now")
+    for name in sources:
+        if name != "disk":
+            (home / name).rename(home / f"{name}.moved")
+        cluster.kubectl("exec", name, "--", "sh", "-c", "echo > /tmp/end", ok=False)
+
+    def outcome(name):
+        status = cluster.json("get", "pod", name)["status"]["containerStatuses"][0]
+        if status["restartCount"] > 0 and "running" in status["state"]:
+            return "restarted"
+        return f"{home}/{name}" in status["state"].get("waiting", {}).get("message", "") and "refused"
+
+    outcomes = {name: wait_for(f"the restart of {name}", lambda: outcome(name), 60) for name in sources}
+    check(outcomes == {**dict.fromkeys(sources, "refused"), "untyped": "restarted"}, str(outcomes))
+    check({name for name in sources if (home / name).exists()} == {"disk", "untyped"}, "a directory was created")
+    cluster.kubectl("delete", "pod", *sources)
+
+
 def a_volume_is_deleted_only_when_it_is_given_up():
     bound, retained = create_volume("bound"), create_volume("retained")
     cluster.kubectl(
@@ -314,6 +363,7 @@ try:
                 container_logs,
                 a_restored_snapshot_gets_its_data_back,
                 a_lost_directory_is_not_replaced,
+                other_lost_directories_are_not_replaced,
                 a_volume_is_deleted_only_when_it_is_given_up,
                 an_update_does_not_enter_a_mount,
                 mounts_are_not_entered,
