@@ -134,7 +134,8 @@ Task<Result<runtime::Keyring>> CredentialProviders::run(const CredentialProvider
   program.environment = provider->environment;
   program.input = api::to_json(request);
   auto work = [program] { return sys::run_program(program); };
-  auto running = plugins_.run(key_of({provider->name, account.key, image}), IsolatedCalls::kNoLimit,
+  // The program's own limit does not cover one that cannot be loaded or killed.
+  auto running = plugins_.run(key_of({provider->name, account.key, image}), program.limit + 10s,
                               std::move(work));
   SKIFF_CO_TRY(const sys::ProgramResult end, co_await std::move(running));
   SKIFF_CO_TRY(const Value response, read_response(*provider, end));

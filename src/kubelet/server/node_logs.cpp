@@ -19,10 +19,13 @@ namespace {
 
 constexpr std::size_t kMaxQueryServices = 4;
 constexpr int kMaxJournalLines = 100'000;
+constexpr Duration kJournalLimit = 30s;
+constexpr Duration kLogFileLimit = 10s;  // a part of /var/log can be a network mount
+constexpr std::size_t kLogChunkBytes = 256 << 10;
 
-// An open file, or else text.
+// A file, or else text.
 struct NodeLog {
-  UniqueFd file;
+  UniqueFd file;  // O_PATH, because closing a file that is open for reading can block
   std::size_t size = 0;
   std::string text;
   const char* content_type = "text/plain; charset=utf-8";
@@ -42,13 +45,25 @@ std::string directory_listing(int directory) {
   return out + "</pre>\n";
 }
 
+// Shorter than `count` at the end of the file.
+Result<std::string> read_log_chunk(const NodeLog& log, std::size_t offset, std::size_t count) {
+  const std::string path = "/proc/self/fd/" + std::to_string(log.file.get());
+  const UniqueFd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return errno_error(errno, "failed to open the log");
+  std::string chunk(count, '\0');
+  const ssize_t read = ::pread(file.get(), chunk.data(), count, static_cast<off_t>(offset));
+  if (read < 0) return errno_error(errno, "failed to read the log");
+  chunk.resize(static_cast<std::size_t>(read));
+  return chunk;
+}
+
 Result<NodeLog> open_node_log(const std::string& root, const std::string& path) {
   const UniqueFd top(::open(root.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
   if (!top) return errno_error(errno, root);
   // O_PATH, because opening a FIFO blocks and opening a device has side effects.
   const int fd = sys::real_system().open_at(top.get(), path.c_str(), O_PATH, 0,
                                             RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS);
-  const UniqueFd found(fd);
+  UniqueFd found(fd);
   struct stat status {};
   if (!found || ::fstat(fd, &status) != 0) return errno_error(found ? errno : -fd, path);
   NodeLog out;
@@ -58,8 +73,10 @@ Result<NodeLog> open_node_log(const std::string& root, const std::string& path) 
     return out;
   }
   if (!S_ISREG(status.st_mode)) return invalid(path + ": not a regular file");
-  out.file.reset(::open(("/proc/self/fd/" + std::to_string(fd)).c_str(), O_RDONLY | O_CLOEXEC));
-  if (!out.file) return errno_error(errno, path);
+  out.file = std::move(found);
+  if (const auto readable = read_log_chunk(out, 0, 0); !readable) {
+    return annotate(readable.error(), path);
+  }
   out.size = static_cast<std::size_t>(status.st_size);
   return out;
 }
@@ -97,7 +114,7 @@ Result<std::vector<std::string>> journal_filters(const http::Query& query) {
 
 Result<std::string> read_journal(const std::vector<std::string_view>& services,
                                  const std::vector<std::string>& filters) {
-  sys::Program program{.limit = 30s, .most = 16U << 20U};
+  sys::Program program{.limit = kJournalLimit, .most = 16U << 20U};
   program.words = {"journalctl", "--utc", "--no-pager", "--quiet", "--output=short-precise"};
   if (std::ranges::none_of(filters, [](const auto& f) { return f.starts_with("--boot="); })) {
     program.words.emplace_back("--boot=0");
@@ -165,11 +182,16 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
     SKIFF_TRY(NodeLog found, query ? query_node_log(root, parameters) : open_node_log(root, path));
     return std::make_shared<NodeLog>(std::move(found));
   };
-  IsolatedCalls calls(env);  // journalctl can take half a minute
-  auto opening = calls.run(path, IsolatedCalls::kNoLimit, std::move(open));
+  IsolatedCalls calls(env);
+  auto opening =
+      calls.run("open", query ? kJournalLimit + kLogFileLimit : kLogFileLimit, std::move(open));
   const Result<std::shared_ptr<NodeLog>> opened = co_await std::move(opening);
   if (!opened) {
-    const int status = opened.error().code == Code::not_found ? 404 : query ? 400 : 403;
+    const Code code = opened.error().code;
+    const int status = code == Code::not_found ? 404
+                       : code == Code::timeout ? 504
+                       : query                 ? 400
+                                               : 403;
     exchange->respond(http::Response::text(status, opened.error().message + "\n"));
     co_return;
   }
@@ -182,16 +204,17 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
   }
   http::Response head = http::Response::make(200, log->content_type, {});
   if (!co_await exchange->start(std::move(head))) co_return;
-  for (std::size_t left = log->size; left > 0;) {
-    std::string chunk(std::min<std::size_t>(left, 64 << 10), '\0');
-    auto read = [&] { return ::read(log->file.get(), chunk.data(), chunk.size()); };
-    const ssize_t count = co_await env.blocking->run(std::move(read));
-    if (count < 0) exchange->abort();
-    if (count <= 0) break;
-    chunk.resize(static_cast<std::size_t>(count));
-    left -= chunk.size();
+  for (std::size_t offset = 0; offset < log->size;) {
+    auto read = [log, offset] {
+      return read_log_chunk(*log, offset, std::min(log->size - offset, kLogChunkBytes));
+    };
+    auto reading = calls.run("read", kLogFileLimit, std::move(read));
+    Result<std::string> chunk = co_await std::move(reading);
+    if (!chunk) exchange->abort();
+    if (!chunk || chunk->empty()) break;
+    offset += chunk->size();
     http::Buffers body;
-    body.emplace_back(std::move(chunk));
+    body.emplace_back(std::move(*chunk));
     if (!co_await exchange->write(std::move(body))) break;
   }
 }

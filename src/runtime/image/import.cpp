@@ -7,6 +7,7 @@
 
 #include "image/archive.hpp"
 #include "image/state.hpp"
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/unique_fd.hpp"
 
@@ -153,15 +154,16 @@ Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, st
     auto images = co_await state->import_fd(STDIN_FILENO, std::move(name));
     co_return std::move(images);
   }
-  auto open = [path]() -> Result<int> {
+  auto open = [path]() -> Result<std::shared_ptr<UniqueFd>> {
     const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
     if (fd < 0) return errno_error(errno, "failed to read " + path);
-    return fd;
+    return std::make_shared<UniqueFd>(fd);
   };
-  const auto fd = co_await state->env.blocking->run(std::move(open));
-  if (!fd) co_return fd.error();
-  const UniqueFd file(*fd);
-  auto images = co_await state->import_fd(file.get(), std::move(name));
+  // The path can be on a hung mount, or a FIFO without a writer.
+  IsolatedCalls calls(state->env);
+  auto opening = calls.run(path, 30s, std::move(open));
+  SKIFF_CO_TRY(const std::shared_ptr<UniqueFd> file, co_await std::move(opening));
+  auto images = co_await state->import_fd(file->get(), std::move(name));
   if (!images) co_return annotate(images.error(), path);
   co_return std::move(images);
 }

@@ -23,12 +23,13 @@ MANY = range(4)  # more than the shared pool has threads
 HOME = pathlib.Path(tempfile.mkdtemp(prefix="skiff-e2e-fuse-"))
 FILES, HUNG, STUCK = HOME / "files", HOME / "hung", HOME / "stuck"
 daemons = []
+clients = []
 name_server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 
 
 class Node(harness.Cluster):
     def remove(self):
-        for daemon in daemons:  # which fails all requests
+        for daemon in daemons + clients:  # which fails all requests
             daemon.kill()
             daemon.wait()
         super().remove()
@@ -111,6 +112,11 @@ def start():
         (FILES / f"d{i}").mkdir(parents=True)
     mount(FILES, HUNG)
     mount(HUNG, STUCK)
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/var/log"], check=True)
+    os.mkdir("/var/log/remote")
+    subprocess.run(["mount", "--bind", HUNG, "/var/log/remote"], check=True)
+    with open(FILES / "large.log", "wb") as log:
+        log.truncate(1 << 30)
     name_server.bind(("127.0.0.53", 53))  # it never answers
     (node.data / "resolv.conf").write_text("nameserver 127.0.0.53\noptions timeout:30 attempts:5\n")
     subprocess.run(["mount", "--bind", node.data / "resolv.conf", "/etc/resolv.conf"], check=True)
@@ -135,8 +141,22 @@ def start():
 NEW_PODS = [f"{kind}{i}" for kind in ("checked", "plain", "part", "local") for i in MANY]
 
 
+def request_of_kubelet(verb, path, *words):
+    url = f"/api/v1/nodes/{node_name()}/proxy/{path}"
+    kubectl = [harness.tools_dir() / "kubectl", "--kubeconfig", node.kubeconfig]
+    clients.append(
+        subprocess.Popen([*kubectl, verb, "--raw", url, *words], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+    )
+    return clients[-1].stdout
+
+
 def the_mount_hangs():
+    downloads = [request_of_kubelet("get", "logs/remote/large.log") for _ in MANY]
+    check(all(download.read(1) for download in downloads), "a log is not served")
     daemons[0].send_signal(signal.SIGSTOP)
+    for i, download in enumerate(downloads):
+        clients.append(subprocess.Popen(["cat"], stdin=download, stdout=subprocess.DEVNULL))
+        request_of_kubelet("create", f"images/import?path={HUNG}/{i}.tar", "-f", "/dev/null")
     for i in MANY:
         node.kubectl("exec", f"stuck{i}", "--", "sh", "-c", "echo > /tmp/go")
     node.kubectl("exec", "limited", "--", "busybox", "dd", "if=/dev/zero", "of=/v/file", "bs=1M", "count=2")
@@ -190,6 +210,10 @@ def other_volumes_are_checked():
     wait_for("the annotation", lambda: '"missing"' in node.kubectl("get", "pv", "lost", "-o", "json").stdout, 40, 0.5)
 
 
+def downloads_of_logs_fail():
+    wait_for("the end of the downloads", lambda: all(client.poll() for client in clients[: len(MANY)]))
+
+
 def stalled_pods_can_be_deleted():
     node.kubectl("delete", "pod", "checked0", "plain0", "part0", "local0", "--timeout=60s")
 
@@ -215,6 +239,7 @@ STEPS = [
     stalled_pods_get_events,
     limits_are_enforced_beside_a_hung_mount,
     other_volumes_are_checked,
+    downloads_of_logs_fail,
     stalled_pods_can_be_deleted,
     the_node_restarts,
     all_recover_with_the_mount,
