@@ -2,6 +2,7 @@
 #include <charconv>
 
 #include "skiff/grpc/grpc.hpp"
+#include "skiff/grpc/status.hpp"
 #include "socket_path.hpp"
 #include "transport.hpp"
 
@@ -12,26 +13,35 @@ constexpr int kUnknown = 2;
 constexpr int kUnavailable = 14;
 
 struct Status {
-  const char* name;
+  ErrorReason reason;
   Code code;
 };
 
 // By gRPC's numbers, from 1 on.
 constexpr Status kStatuses[] = {
-    {"Canceled", Code::canceled},           {"Unknown", Code::internal},
-    {"InvalidArgument", Code::bad_request}, {"DeadlineExceeded", Code::timeout},
-    {"NotFound", Code::not_found},          {"AlreadyExists", Code::already_exists},
-    {"PermissionDenied", Code::forbidden},  {"ResourceExhausted", Code::too_many_requests},
-    {"FailedPrecondition", Code::conflict}, {"Aborted", Code::conflict},
-    {"OutOfRange", Code::invalid},          {"Unimplemented", Code::not_acceptable},
-    {"Internal", Code::internal},           {"Unavailable", Code::unavailable},
-    {"DataLoss", Code::internal},           {"Unauthenticated", Code::unauthorized},
+    {status::kCanceled, Code::canceled},
+    {status::kUnknown, Code::internal},
+    {status::kInvalidArgument, Code::bad_request},
+    {status::kDeadlineExceeded, Code::timeout},
+    {status::kNotFound, Code::not_found},
+    {status::kAlreadyExists, Code::already_exists},
+    {status::kPermissionDenied, Code::forbidden},
+    {status::kResourceExhausted, Code::too_many_requests},
+    {status::kFailedPrecondition, Code::conflict},
+    {status::kAborted, Code::conflict},
+    {status::kOutOfRange, Code::invalid},
+    {status::kUnimplemented, Code::not_acceptable},
+    {status::kInternal, Code::internal},
+    {status::kUnavailable, Code::unavailable},
+    {status::kDataLoss, Code::internal},
+    {status::kUnauthenticated, Code::unauthorized},
 };
 
 Error error_of(int status, const std::string& message) {
   const bool known = status >= 1 && status <= static_cast<int>(std::size(kStatuses));
   const Status& s = kStatuses[(known ? status : kUnknown) - 1];
-  return {s.code, std::string("rpc error: code = ") + s.name + " desc = " + message};
+  return make_error(s.code, s.reason,
+                    "rpc error: code = " + std::string(s.reason.name()) + " desc = " + message);
 }
 
 // "no%20such volume"

@@ -4,14 +4,13 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
-#include <fstream>
-
-#include <filesystem>
 #include "eviction/pressure.hpp"
 #include "pod/status_writer.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/linux/cgroup.hpp"
 
 namespace skiff::kubelet {
@@ -28,17 +27,17 @@ constexpr Duration kStatusInterval = 5min;
 constexpr std::size_t kMaxImages = 50;  // as many as upstream reports
 
 std::string first_line(const char* path) {
-  std::ifstream in(path);
-  std::string line;
-  std::getline(in, line);
-  return line;
+  const Result<std::string> text = files::read(path);
+  return text ? text->substr(0, text->find('\n')) : "";
 }
 
 std::string os_release_name() {
-  std::ifstream in("/etc/os-release");
-  for (std::string line; std::getline(in, line);) {
-    if (line.rfind("PRETTY_NAME=", 0) != 0) continue;
-    std::string name = line.substr(12);
+  constexpr std::string_view kKey = "PRETTY_NAME=";
+  const Result<std::string> text = files::read("/etc/os-release");
+  if (!text) return "Linux";
+  for (const std::string_view line : split_nonempty<std::string_view>(*text, "\n")) {
+    if (!line.starts_with(kKey)) continue;
+    std::string name(line.substr(kKey.size()));
     std::erase(name, '"');
     return name;
   }
@@ -112,7 +111,6 @@ NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& ru
       runtime_(runtime),
       images_(images),
       options_(options),
-      written_(env.executor),
       machine_(read_machine(options.root_dir)) {
   capacity_ = {{"cpu", std::to_string(machine_.cpus)},
                {"memory", ki(machine_.memory_bytes)},
@@ -306,18 +304,8 @@ Task<void> NodeReporter::try_report() {
   outdated_ = !written;
 }
 
-// Serializes status writes, so that an older status cannot overwrite a newer one.
 Task<Result<void>> NodeReporter::write_status() {
-  while (writing_) co_await written_.wait();
-  writing_ = true;
-  const std::shared_ptr<void> end(nullptr, [this](void*) {
-    writing_ = false;
-    written_.notify_all();
-  });
-  co_return co_await write_status_now();
-}
-
-Task<Result<void>> NodeReporter::write_status_now() {
+  const Mutex::Lock lock = co_await status_mutex_.lock();
   const client::Ref ref = kNodes.at("", options_.node_name);
   SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(ref));
   Value status = co_await make_status((*node)["status"]);

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "devices/device_plugins.hpp"
+#include "skiff/base/mutex.hpp"
 #include "skiff/client/client.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 
@@ -59,7 +60,6 @@ class NodeReporter {
   Value conditions(const Value& before) const;
   void add_extras(const Value& before, Value& status);
   Task<Result<void>> write_status();
-  Task<Result<void>> write_status_now();
   Task<void> renew_lease();
 
   Env env_;
@@ -67,8 +67,7 @@ class NodeReporter {
   runtime::Runtime& runtime_;
   runtime::ImageStore& images_;
   const Options& options_;
-  Signal written_;
-  bool writing_ = false;
+  Mutex status_mutex_{env_.executor};  // an older status must not overwrite a newer one
   MachineInfo machine_;
   std::map<std::string, std::string> capacity_;
   std::map<std::string, std::string> allocatable_;

@@ -2,9 +2,8 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <fstream>
-#include <sstream>
 
+#include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::kubelet {
@@ -88,10 +87,8 @@ std::vector<Value> read_cdi_directories(const std::vector<std::string>& director
     for (const auto& entry : fs::directory_iterator(*directory, ec)) {
       const std::string end = entry.path().extension();
       if ((end != ".json" && end != ".yaml") || entry.file_size(ec) > kMaxFile) continue;
-      std::ifstream in(entry.path());
-      std::stringstream text;
-      text << in.rdbuf();
-      auto document = api::parse_yaml(text.str());  // JSON is YAML
+      const auto text = files::read(entry.path(), kMaxFile);
+      auto document = text ? api::parse_yaml(*text) : text.error();  // JSON is YAML
       if (document) {
         out.push_back(std::move(*document));
       } else {

@@ -4,6 +4,7 @@
 #include <boost/asio/local/stream_protocol.hpp>
 
 #include "pod/hostname.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/grpc/grpc.hpp"
 #include "skiff/grpc/message.hpp"
@@ -19,7 +20,6 @@ const client::Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
 constexpr Duration kDraDriverTimeout = 45s;   // per driver call
 constexpr Duration kDriverGracePeriod = 30s;  // that a driver may take to start again
 constexpr Duration kPollPeriod = 5s;          // at drivers
-constexpr Duration kMaxBackOff = 5min;
 
 // The supported registration versions and their gRPC service names.
 constexpr std::pair<std::string_view, std::string_view> kServices[] = {
@@ -80,38 +80,9 @@ std::multimap<std::string, std::string> requests_of(const api::Object& pod,
 
 }  // namespace
 
-// Holds claims until it goes out of scope.
-class DraManager::ClaimLock {
- public:
-  ClaimLock(DraManager* owner, std::vector<std::string> claims)
-      : owner_(owner), claims_(std::move(claims)) {
-    owner_->busy_.insert(claims_.begin(), claims_.end());
-  }
-  ClaimLock(ClaimLock&& other) noexcept
-      : owner_(std::exchange(other.owner_, nullptr)), claims_(std::move(other.claims_)) {}
-  ClaimLock& operator=(ClaimLock&&) = delete;
-  ~ClaimLock() {
-    if (owner_ == nullptr) return;
-    for (const std::string& claim : claims_) owner_->busy_.erase(claim);
-    owner_->done_.notify_all();
-  }
-
- private:
-  DraManager* owner_;
-  std::vector<std::string> claims_;
-};
-
 DraManager::DraManager(Env env, client::Client& client, const Options& options)
-    : env_(env), client_(client), options_(options), done_(env.executor), health_(env) {
+    : env_(env), client_(client), options_(options), health_(env) {
   read_checkpoint();
-}
-
-Task<DraManager::ClaimLock> DraManager::acquire_lock(std::vector<std::string> claims) {
-  const auto taken = [&] {
-    return std::ranges::any_of(claims, [&](const auto& claim) { return busy_.contains(claim); });
-  };
-  while (taken()) co_await done_.wait();
-  co_return ClaimLock(this, std::move(claims));
 }
 
 Task<Result<void>> DraManager::add(Plugin driver) {
@@ -187,7 +158,7 @@ Task<Result<void>> DraManager::prepare(ObjectPtr pod) {
     found.push_back(claim);
   }
   if (found.empty()) co_return Result<void>();
-  const ClaimLock turn = co_await acquire_lock(uids);
+  const KeyedMutex::Lock lock = co_await busy_.lock_all(uids);
   std::map<std::string, std::vector<std::string>> wanted;  // driver -> claims
   for (const ObjectPtr& object : found) {
     for (const auto& [uid, claim] : claims_) {
@@ -318,7 +289,7 @@ Task<Result<void>> DraManager::unprepare(std::string pod) {
     if (claim.pods.contains(pod)) uids.push_back(uid);
   }
   if (uids.empty()) co_return Result<void>();
-  const ClaimLock turn = co_await acquire_lock(uids);
+  const KeyedMutex::Lock lock = co_await busy_.lock_all(uids);
   std::map<std::string, std::vector<std::string>> wanted;  // driver -> claims
   std::vector<std::string> unused;
   for (const std::string& uid : uids) {
@@ -409,8 +380,8 @@ Task<void> DraManager::start() {
 }
 
 Task<void> DraManager::run() {
-  for (Duration back_off = 1s; !started_; back_off = std::min(back_off * 2, kMaxBackOff)) {
-    co_await env_.clock->sleep_for(back_off);
+  for (Backoff backoff(1s, 5min); !started_;) {
+    co_await env_.clock->sleep_for(backoff.next());
     co_await start();
   }
   for (;;) {

@@ -16,6 +16,7 @@
 #include "devices/cdi.hpp"
 #include "devices/device_health.hpp"
 #include "plugin_watcher.hpp"
+#include "skiff/base/keyed_mutex.hpp"
 #include "skiff/client/client.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 
@@ -77,7 +78,6 @@ class DraManager {
     std::string socket;
     std::string service;  // "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"
   };
-  class ClaimLock;  // a per-claim lock
 
   // Returns the devices, with driver names, for one request of a claim ("" for all), or nullopt if
   // it is not prepared.
@@ -89,7 +89,6 @@ class DraManager {
   Task<Result<void>> call(std::string driver, std::string method, std::vector<std::string> claims);
   Result<void> record_devices(const std::string& driver, const std::string& claim,
                               const std::string& response);
-  Task<ClaimLock> acquire_lock(std::vector<std::string> claims);
   Task<Result<void>> delete_slices(std::string driver);
   Task<bool> driver_responds(std::string driver) const;
   void read_checkpoint();
@@ -102,8 +101,7 @@ class DraManager {
   std::map<std::string, TimePoint>
       unregistered_since_;               // disconnect times of drivers not yet cleaned up
   std::map<std::string, Claim> claims_;  // by uid
-  std::set<std::string> busy_;           // claims with a driver call in progress
-  Signal done_;
+  KeyedMutex busy_{env_.executor};       // claims with a driver call in progress
   DeviceHealth health_;
   bool started_ = false;
 };

@@ -10,8 +10,7 @@
 namespace skiff::kubelet {
 namespace {
 
-constexpr Duration kInitialBackOff = 10s;
-constexpr Duration kMaxBackOff = 300s;
+constexpr Duration kNeverPullRetry = 10s;
 
 std::string seconds_text(Duration d) {
   return fmt::format("{:.3g}s", std::chrono::duration<double>(d).count());
@@ -128,7 +127,7 @@ Task<PullOutcome> ImagePuller::pull_image(ObjectPtr pod, PullRequest want) {
     out.problem = {
         "ErrImageNeverPull",
         "Container image \"" + want.image + "\" is not present with pull policy of Never",
-        env_.clock->now() + kInitialBackOff};  // it may be imported later
+        env_.clock->now() + kNeverPullRetry};  // it may be imported later
     events_.event(*pod, "Warning", "ErrImageNeverPull", out.problem.message, want.field_path);
     co_return out;
   }
@@ -171,10 +170,7 @@ Task<PullOutcome> ImagePuller::pull(ObjectPtr pod, PullRequest want) {
     co_return out;
   }
   BackOff& back_off = back_off_[key];
-  const Duration delay =
-      std::min<Duration>(kInitialBackOff * (1 << std::min(back_off.failures, 5)), kMaxBackOff);
-  ++back_off.failures;
-  back_off.until = env_.clock->now() + delay;
+  back_off.until = env_.clock->now() + back_off.delay.next();
   back_off.message = image.error().message;
   back_off.unreachable =
       image.error().code == Code::unavailable || image.error().code == Code::timeout;

@@ -8,6 +8,7 @@
 #include "images/credential_providers.hpp"
 #include "object_cache.hpp"
 #include "pod/pod.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "skiff/runtime/images.hpp"
 
@@ -42,7 +43,7 @@ class ImagePuller {
 
  private:
   struct BackOff {
-    int failures = 0;
+    Backoff delay{10s, 300s};
     TimePoint until{};
     std::string message;
     bool unreachable = false;

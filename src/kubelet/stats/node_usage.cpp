@@ -5,19 +5,17 @@
 
 #include <charconv>
 #include <filesystem>
-#include <fstream>
 #include <sstream>
 
+#include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
-std::string whole_file(const char* path) {
-  std::ifstream in(path);
-  std::stringstream text;
-  text << in.rdbuf();
-  return text.str();
+std::string read_or_empty(const std::string& path) {
+  Result<std::string> text = files::read(path);
+  return text ? std::move(*text) : "";
 }
 
 std::uint64_t number_at(std::string_view text) {
@@ -69,16 +67,16 @@ NodeUsage parse_node_usage(std::string_view stat, std::string_view meminfo,
 
 NodeUsage read_node_usage() {
   const auto ticks = static_cast<std::uint64_t>(::sysconf(_SC_CLK_TCK));
-  NodeUsage u = parse_node_usage(whole_file("/proc/stat"), whole_file("/proc/meminfo"),
-                                 whole_file("/proc/loadavg"), ticks);
-  u.max_processes = number_at(whole_file("/proc/sys/kernel/pid_max"));
+  NodeUsage u = parse_node_usage(read_or_empty("/proc/stat"), read_or_empty("/proc/meminfo"),
+                                 read_or_empty("/proc/loadavg"), ticks);
+  u.max_processes = number_at(read_or_empty("/proc/sys/kernel/pid_max"));
   return u;
 }
 
 // "  eth0: 8 numbers for receiving, then 8 for transmitting" (proc_net(5))
 std::vector<InterfaceUsage> read_network_usage(int pid) {
   std::vector<InterfaceUsage> out;
-  const std::string text = whole_file(("/proc/" + std::to_string(pid) + "/net/dev").c_str());
+  const std::string text = read_or_empty("/proc/" + std::to_string(pid) + "/net/dev");
   for (std::string_view line : split_nonempty(text, "\n")) {
     const std::string_view name = trim(next_token(line, ':'));
     const std::vector<std::string_view> columns = split_nonempty(line, " ");

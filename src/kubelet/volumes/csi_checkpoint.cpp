@@ -5,8 +5,6 @@
 #include <unistd.h>
 
 #include <filesystem>
-#include <fstream>
-#include <sstream>
 
 #include "skiff/api/value.hpp"
 #include "skiff/base/files.hpp"
@@ -38,10 +36,8 @@ Result<void> make(const std::string& path) {
 }
 
 std::optional<CsiCheckpoint> read_record(const fs::path& directory, const std::string& uid) {
-  std::ifstream in(directory.string() + kFile);
-  std::stringstream text;
-  text << in.rdbuf();
-  const auto document = api::parse_json(text.str());
+  const auto text = files::read(directory.string() + kFile);
+  const auto document = text ? api::parse_json(*text) : text.error();
   if (!document) return std::nullopt;
   CsiCheckpoint r;
   r.uid = uid;

@@ -1,7 +1,7 @@
 #include "volumes/csi_driver.hpp"
 
-#include "skiff/base/text.hpp"
 #include "skiff/grpc/grpc.hpp"
+#include "skiff/grpc/status.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -30,13 +30,12 @@ AccessMode access_mode(const std::string& mode, bool supports_multi_writer) {
 }  // namespace
 
 bool is_final_csi_error(const Error& error) {
-  constexpr std::string_view kPrefix = "rpc error: code = ";
-  std::string_view text = error.message;
-  if (!text.starts_with(kPrefix)) return false;
-  text.remove_prefix(kPrefix.size());
-  constexpr std::string_view kTransient[] = {"Canceled", "DeadlineExceeded", "Unavailable",
-                                             "ResourceExhausted", "Aborted"};
-  return std::ranges::count(kTransient, next_token(text, ' ')) == 0;
+  using namespace grpc::status;
+  constexpr ErrorReason kFinal[] = {kUnknown,       kInvalidArgument,  kNotFound,
+                                    kAlreadyExists, kPermissionDenied, kFailedPrecondition,
+                                    kOutOfRange,    kUnimplemented,    kInternal,
+                                    kDataLoss,      kUnauthenticated};
+  return std::ranges::count(kFinal, error.reason) > 0;
 }
 
 Task<Result<std::string>> CsiDriver::call(std::string method, std::string request) {

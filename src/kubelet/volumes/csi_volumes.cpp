@@ -1,8 +1,5 @@
 #include "volumes/csi_volumes.hpp"
 
-#include <filesystem>
-#include <fstream>
-
 #include "pod/token.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
@@ -15,7 +12,6 @@
 namespace skiff::kubelet {
 namespace {
 
-namespace fs = std::filesystem;
 using client::resources::kPersistentVolumeClaims;
 using client::resources::kSecrets;
 
@@ -24,7 +20,7 @@ const client::Ref kAttachments{"storage.k8s.io", "v1", "volumeattachments"};
 constexpr Duration kRepublish = 1min;
 constexpr Duration kInfeasibleRetry = 5min;
 constexpr std::int64_t kResourceExhausted = 8;  // a gRPC status code
-constexpr std::string_view kAttachLimit = "the node has reached its volume attachment limit";
+constexpr ErrorReason kAttachLimit{"VolumeAttachmentLimitExceeded"};
 
 Strings strings_in(const Value& map) {
   Strings out;
@@ -43,9 +39,7 @@ bool is_attached_and_in_use(const api::Object& node, const std::string& key) {
 
 }  // namespace
 
-bool exceeds_attach_limit(const Error& error) {
-  return error.code == Code::too_many_requests && error.message.ends_with(kAttachLimit);
-}
+bool exceeds_attach_limit(const Error& error) { return error.reason == kAttachLimit; }
 
 struct CsiVolumes::Mount {
   ObjectPtr pod;
@@ -81,7 +75,6 @@ CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectCache& objects, Cs
       objects_(objects),
       drivers_(drivers),
       options_(options),
-      free_(env.executor),
       deferred_(env.executor) {
   for (const CsiCheckpoint& r : read_all_csi_records(options_.root_dir)) {
     if (!r.attachment.empty()) in_use_.emplace(r.uid, r.key());
@@ -230,7 +223,8 @@ Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
     if (attachment && mount->limit_can_change &&
         (**attachment)["status"]["attachError"]["errorCode"].as_int() == kResourceExhausted) {
       co_await drivers_.update_allocatable(r.driver);
-      co_return Error{Code::too_many_requests, std::string(kAttachLimit)};
+      co_return make_error(Code::too_many_requests, kAttachLimit,
+                           "the node has reached its volume attachment limit");
     }
     const std::string reason =
         attachment ? (**attachment)["status"]["attachError"]["message"].as_string() : "";
@@ -276,15 +270,6 @@ Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount) {
   co_return Result<void>();
 }
 
-Task<void> CsiVolumes::acquire_lock(std::string volume) {
-  while (!busy_.insert(volume).second) co_await free_.wait();
-}
-
-void CsiVolumes::release_lock(const std::string& volume) {
-  busy_.erase(volume);
-  free_.notify_all();
-}
-
 Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
   SKIFF_CO_TRY(const auto driver, drivers_.find(mount->record.driver));
   SKIFF_CO_CHECK(co_await read_csi_driver(mount));
@@ -298,12 +283,7 @@ Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
   place(*mount);
   if (!driver->has_capability(CsiCapability::stage) || mount->record.ephemeral)
     mount->record.staging.clear();
-  co_await acquire_lock(key);
-  struct End {
-    CsiVolumes* self;
-    const std::string& key;
-    ~End() { self->release_lock(key); }
-  } const end{this, key};
+  const KeyedMutex::Lock lock = co_await busy_.lock(key);
   SKIFF_CO_CHECK(co_await this->mount(mount, driver));
   mount->next = mount->republish ? env_.clock->now() + kRepublish : TimePoint::max();
   mounted_[mount->place()] = mount;
@@ -524,12 +504,7 @@ Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
 
 Task<Result<void>> CsiVolumes::unpublish(MountPtr mount) {
   const std::string key = mount->key();
-  co_await acquire_lock(key);
-  struct End {
-    CsiVolumes* self;
-    const std::string& key;
-    ~End() { self->release_lock(key); }
-  } const end{this, key};
+  const KeyedMutex::Lock lock = co_await busy_.lock(key);
   const Result<void> undone = co_await undo(mount);
   if (!undone) {
     co_return annotate(undone.error(),

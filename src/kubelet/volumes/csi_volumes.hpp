@@ -116,8 +116,6 @@ class CsiVolumes {
                                       Value capacity);
   Task<Result<void>> add_tokens(MountPtr mount);
   Task<Result<Strings>> secrets(Value reference, std::string ns);
-  Task<void> acquire_lock(std::string volume);
-  void release_lock(const std::string& volume);
   void place(Mount& mount) const;
 
   Env env_;
@@ -128,8 +126,7 @@ class CsiVolumes {
   std::map<std::string, MountPtr> mounted_;  // by pod uid and volume name
   // Pod UID and "DRIVER^HANDLE", from when the pod starts to wait for the attachment.
   std::set<std::pair<std::string, std::string>> in_use_;
-  std::set<std::string> busy_;  // volumes with a call in progress, at most one each
-  Signal free_;
+  KeyedMutex busy_{env_.executor};   // a volume has at most one call in progress
   std::set<std::string> unstaging_;  // owners of checkpoints that defer_unstage() wrote
   Signal deferred_;
   std::function<Task<void>()> report_;

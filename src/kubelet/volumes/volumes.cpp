@@ -161,8 +161,7 @@ VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objec
       client_(client),
       objects_(objects),
       root_(std::move(root)),
-      memory_(memory.empty() ? root_ : std::move(memory)),
-      unlocked_(env.executor) {}
+      memory_(memory.empty() ? root_ : std::move(memory)) {}
 
 const VolumeManager::ClaimPath* VolumeManager::find_claim(const std::string& uid,
                                                           const std::string& volume) const {
@@ -211,15 +210,6 @@ Task<Result<void>> VolumeManager::set_up(ObjectPtr pod, EnvironmentSources sourc
 std::size_t VolumeManager::count_set_up(const std::string& uid) const {
   const auto it = set_up_.find(uid);
   return it == set_up_.end() ? 0 : it->second;
-}
-
-Task<VolumeManager::Lock> VolumeManager::lock(std::string uid) {
-  while (!locked_.insert(uid).second) co_await unlocked_.wait();
-  auto unlock = [this, uid](void*) {
-    locked_.erase(uid);
-    unlocked_.notify_all();
-  };
-  co_return Lock(nullptr, std::move(unlock));
 }
 
 Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr pod,

@@ -20,7 +20,9 @@
 #include "object_cache.hpp"
 #include "pod/environment.hpp"
 #include "pod/pod.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/isolated_calls.hpp"
+#include "skiff/base/keyed_mutex.hpp"
 #include "skiff/runtime/runtime.hpp"
 #include "stats/node_usage.hpp"
 
@@ -37,7 +39,7 @@ using VolumeFiles = std::map<std::string, VolumeFile>;  // by relative path
 
 // Back-off for setting up a volume, a token or a sandbox: 1 s, doubling up to 32 s.
 inline Duration set_up_retry_delay(int earlier_failures) {
-  return 1s * (1 << std::min(earlier_failures, 5));
+  return Backoff(1s, 32s).after(earlier_failures + 1);
 }
 
 inline constexpr Duration kVolumeCallLimit = 10s;
@@ -74,8 +76,8 @@ class VolumeManager {
                                              const Environment& environment) const;
   // While the lock is held, set_up() does not replace the pod's files. An update removes the
   // directory that a subPath was resolved to, so it must not overlap with a container's start.
-  using Lock = std::shared_ptr<void>;
-  Task<Lock> lock(std::string uid);
+  using Lock = KeyedMutex::Lock;
+  Task<Lock> lock(const std::string& uid) { return pod_locks_.lock(uid); }
   // Checks that the sources of one container's mounts are still there, because the runtime would
   // create them empty, and applies prepare_nested_mounts(). Requires the lock.
   Task<Result<void>> prepare_mounts(ObjectPtr pod, runtime::ContainerConfig* container);
@@ -158,8 +160,7 @@ class VolumeManager {
   CsiVolumes* drivers_ = nullptr;
   std::map<std::string, std::string> exclusive_;  // UID of a ReadWriteOncePod claim -> pod UID
   std::map<std::string, std::size_t> set_up_;     // by pod UID
-  std::set<std::string> locked_;                  // pod UIDs
-  Signal unlocked_;
+  KeyedMutex pod_locks_{env_.executor};           // by pod UID
   std::map<std::string, std::map<std::string, Token>> tokens_;  // by pod UID, then by request
   // pod uid -> image volume -> directory
   std::map<std::string, std::map<std::string, std::string>> images_;
