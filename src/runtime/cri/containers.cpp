@@ -144,7 +144,7 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   if (!found) co_return found.error();
   SandboxPtr sandbox = *found;
   // Serialize with sandbox shutdown, which would otherwise leak this container.
-  auto guard = co_await sandbox->lock.acquire();
+  const auto lock = co_await sandbox->mutex.lock();
   if (sandbox->status.state != SandboxState::ready) {
     co_return Error{Code::conflict, "sandbox \"" + sandbox_id + "\" is not ready"};
   }
@@ -195,7 +195,7 @@ Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
   auto found = find_container(id);
   if (!found) co_return found.error();
   ContainerPtr c = *found;
-  auto guard = co_await c->lock.acquire();
+  const auto lock = co_await c->mutex.lock();
   if (c->status.state != ContainerState::created) {
     co_return Error{Code::conflict, "container \"" + id + "\" was already started"};
   }
@@ -317,7 +317,7 @@ Task<Result<void>> RuntimeImpl::stop_container(std::string id, Duration grace) {
   ContainerPtr c = *found;
   {
     // Behind a start under way.
-    auto guard = co_await c->lock.acquire();
+    const auto lock = co_await c->mutex.lock();
   }
   if (c->status.state != ContainerState::running) co_return Result<void>();
   // The shim keeps the time, so that the promise holds even when skiff does not live to see it.
@@ -340,7 +340,7 @@ Task<Result<void>> RuntimeImpl::do_remove_container(std::string id) {
   if (!found) co_return Result<void>();
   SKIFF_CO_CHECK(co_await stop_container(id, Duration{0}));
   ContainerPtr c = *found;
-  auto guard = co_await c->lock.acquire();
+  const auto lock = co_await c->mutex.lock();
   if (containers_.count(id) == 0) co_return Result<void>();
   auto owner = find_sandbox(c->status.sandbox_id);
   if (!owner) co_return owner.error();
@@ -368,7 +368,7 @@ Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resou
   ContainerPtr c = *found;
   auto owner = find_sandbox(c->status.sandbox_id);
   if (!owner) co_return owner.error();
-  auto guard = co_await c->lock.acquire();
+  const auto lock = co_await c->mutex.lock();
   if (c->status.state == ContainerState::exited) {
     co_return Error{Code::conflict, "container \"" + id + "\" is not running"};
   }

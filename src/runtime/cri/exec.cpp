@@ -9,6 +9,7 @@
 #include <csignal>
 
 #include "cri/runtime_impl.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -71,28 +72,14 @@ Task<void> gather(std::shared_ptr<CapturedOutput> g) {
   }
 }
 
-// Kills the process if the waiting task is cancelled or times out.
-class KillGuard {
- public:
-  KillGuard(std::shared_ptr<ShimClient> shim, std::string exec_id,
-            std::shared_ptr<ShimClient::ExecExit> end)
-      : shim_(std::move(shim)), exec_id_(std::move(exec_id)), end_(std::move(end)) {}
-  KillGuard(const KillGuard&) = delete;
-  KillGuard& operator=(const KillGuard&) = delete;
-  void release() { end_.reset(); }
-  ~KillGuard() {
-    if (!end_ || end_->ended || end_->lost) return;
-    Frame frame(Type::signal, shim_->next_request());
-    frame.put(Tag::exec, exec_id_).put(Tag::signal, std::uint64_t{SIGKILL});
-    shim_->post(frame.finish());
-    shim_->forget_exec(exec_id_);
-  }
-
- private:
-  std::shared_ptr<ShimClient> shim_;
-  std::string exec_id_;
-  std::shared_ptr<ShimClient::ExecExit> end_;
-};
+// Does nothing if the process has ended.
+void kill_exec(ShimClient& shim, const std::string& exec_id, const ShimClient::ExecExit& end) {
+  if (end.ended || end.lost) return;
+  Frame frame(Type::signal, shim.next_request());
+  frame.put(Tag::exec, exec_id).put(Tag::signal, std::uint64_t{SIGKILL});
+  shim.post(frame.finish());
+  shim.forget_exec(exec_id);
+}
 
 Task<Result<int>> wait_end(std::shared_ptr<ShimClient::ExecExit> end) {
   while (!end->ended && !end->lost) co_await end->changed.wait();
@@ -123,7 +110,7 @@ class ExecStream final : public StreamImpl {
              std::shared_ptr<ShimClient::ExecExit> end)
       : shim_(std::move(shim)), exec_id_(std::move(exec_id)), end_(std::move(end)) {}
   Task<Result<int>> wait() override { return wait_end(end_); }
-  void kill() override { const KillGuard now(shim_, exec_id_, end_); }
+  void kill() override { kill_exec(*shim_, exec_id_, *end_); }
 
  private:
   std::shared_ptr<ShimClient> shim_;
@@ -168,7 +155,7 @@ Task<Result<RuntimeImpl::Started>> RuntimeImpl::start_exec(ContainerPtr c,
   auto request = started.shim->next_request();
   started.exec_id = std::to_string(request);
   started.end = started.shim->expect_exec(started.exec_id);
-  KillGuard guard(started.shim, started.exec_id, started.end);
+  ScopeExit kill_if_cancelled([&] { kill_exec(*started.shim, started.exec_id, *started.end); });
   Frame frame(Type::exec, request, static_cast<std::uint16_t>(stdio.size()));
   frame.put(Tag::container, c->status.id).put(Tag::exec, started.exec_id);
   frame.put(Tag::clone_flags, plan.clone_flags);
@@ -184,7 +171,7 @@ Task<Result<RuntimeImpl::Started>> RuntimeImpl::start_exec(ContainerPtr c,
     started.terminal = std::move((*response)->descriptors.front());
   }
   // From here on it is the caller's to kill.
-  guard.release();
+  kill_if_cancelled.release();
   co_return started;
 }
 
@@ -203,19 +190,17 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   auto start = start_exec(*found, std::move(command), false, std::move(stdio));
   auto started = co_await std::move(start);
   if (!started) co_return annotate(started.error(), "failed to exec in container");
-  KillGuard guard(started->shim, started->exec_id, started->end);
+  const ScopeExit kill_if_running(
+      [&] { kill_exec(*started->shim, started->exec_id, *started->end); });
   auto limit = options_.exec_output_limit;
   auto gathered_out = std::make_shared<CapturedOutput>(env_.executor, std::move(out.read), limit);
   auto gathered_err = std::make_shared<CapturedOutput>(env_.executor, std::move(err.read), limit);
   // They end with the pipes, or when the descriptors are closed below.
-  struct Closer {
-    std::shared_ptr<CapturedOutput> a, b;
-    ~Closer() {
-      boost::system::error_code ignored;
-      a->descriptor.close(ignored);
-      b->descriptor.close(ignored);
-    }
-  } closer{gathered_out, gathered_err};
+  const ScopeExit close_outputs([&] {
+    boost::system::error_code ignored;
+    gathered_out->descriptor.close(ignored);
+    gathered_err->descriptor.close(ignored);
+  });
   tasks_.spawn("exec output", gather(gathered_out));
   tasks_.spawn("exec output", gather(gathered_err));
   Result<int> code = 0;

@@ -187,7 +187,7 @@ Task<Result<void>> RuntimeImpl::list_running(SandboxPtr sandbox, std::set<std::s
 }
 
 Task<Result<void>> RuntimeImpl::resync_sandbox(SandboxPtr sandbox) {
-  auto guard = co_await sandbox->lock.acquire();
+  const auto lock = co_await sandbox->mutex.lock();
   if (sandbox->released) co_return Result<void>();
   if (sandbox->stopping) co_return Error{Code::unavailable, "the pod was stopped only in part"};
   // A container that starts during the call may be missing from the response.

@@ -11,58 +11,30 @@
 #include "skiff/base/activity.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/isolated_calls.hpp"
+#include "skiff/base/mutex.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/runtime/executor.hpp"
 #include "skiff/runtime/runtime.hpp"
 
 namespace skiff::runtime {
 
-// One holder at a time; waiters are served in turn.
-class TaskLock {
- public:
-  explicit TaskLock(skiff::Executor executor) : freed_(std::move(executor)) {}
-  class Guard {
-   public:
-    explicit Guard(TaskLock& lock) : lock_(&lock) {}
-    Guard(Guard&& other) noexcept : lock_(std::exchange(other.lock_, nullptr)) {}
-    Guard& operator=(Guard&&) = delete;
-    ~Guard() {
-      if (!lock_) return;
-      lock_->held_ = false;
-      lock_->freed_.notify_all();
-    }
-
-   private:
-    TaskLock* lock_;
-  };
-  Task<Guard> acquire() {
-    while (held_) co_await freed_.wait();
-    held_ = true;
-    co_return Guard(*this);
-  }
-
- private:
-  bool held_ = false;
-  Signal freed_;
-};
-
 struct SandboxRecord {
-  SandboxRecord(skiff::Executor executor) : lock(executor) {}
+  SandboxRecord(skiff::Executor executor) : mutex(executor) {}
   SandboxStatus status;
   int pause_pid = 0;
   std::shared_ptr<ShimClient> shim;
-  TaskLock lock;
+  Mutex mutex;
   bool stopping = false;
   bool released = false;  // nothing of it is left outside its directory
 };
 using SandboxPtr = std::shared_ptr<SandboxRecord>;
 
 struct ContainerRecord {
-  ContainerRecord(skiff::Executor executor) : lock(executor), changed(executor) {}
+  ContainerRecord(skiff::Executor executor) : mutex(executor), changed(executor) {}
   ContainerStatus status;
   std::optional<LaunchPlan> plan;  // until it is started
   bool overlay = true;
-  TaskLock lock;
+  Mutex mutex;
   Signal changed;
 };
 using ContainerPtr = std::shared_ptr<ContainerRecord>;
@@ -184,7 +156,7 @@ class RuntimeImpl final : public Runtime {
   std::map<std::string, ContainerPtr> containers_;
   Channel<RuntimeEvent> events_;
   bool events_lost_ = false;
-  TaskLock qos_lock_;
+  Mutex qos_mutex_;
   std::uint64_t burstable_shares_ = 0;  // as last written
   // For work that touches volumes, waits for processes to exit, or walks what a container wrote.
   IsolatedCalls isolated_{env_};

@@ -8,6 +8,7 @@
 #include "cri/runtime_impl.hpp"
 #include "cri/shim_client.hpp"
 #include "skiff/base/fnv.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"
@@ -93,7 +94,7 @@ RuntimeImpl::RuntimeImpl(Env env, RuntimeOptions options, std::unique_ptr<sys::C
       cgroups_(std::move(cgroups)),
       executor_(make_builtin_executor()),
       events_(env.executor, options_.max_events),
-      qos_lock_(env.executor),
+      qos_mutex_(env.executor),
       tasks_(env.executor) {}
 
 Task<void> RuntimeImpl::close() {
@@ -196,11 +197,7 @@ Task<Result<std::string>> RuntimeImpl::do_run_sandbox(SandboxConfig config) {
   }
   SKIFF_CO_CHECK(check(config, options_.handlers));
   config.user_base = config.user_namespace ? allocate_user_range() : 0;
-  struct Range {
-    std::set<std::int64_t>& ranges;
-    std::int64_t base;
-    ~Range() { ranges.erase(base); }
-  } range{user_ranges_, config.user_base};
+  const ScopeExit release_range([this, base = config.user_base] { user_ranges_.erase(base); });
   SandboxStart start;
   start.layout = layout_;
   start.config = config;
@@ -298,7 +295,7 @@ Task<Result<void>> RuntimeImpl::stop_shim(SandboxPtr sandbox) {
 }
 
 Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
-  auto guard = co_await sandbox->lock.acquire();
+  const auto lock = co_await sandbox->mutex.lock();
   if (sandbox->released) co_return Result<void>();
   sandbox->stopping = true;
   SKIFF_CO_CHECK(co_await stop_shim(sandbox));
@@ -332,7 +329,7 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
 // their pods' CPU requests, or the minimum.
 Task<void> RuntimeImpl::update_qos_shares() {
   constexpr std::uint64_t kMinShares = 2, kMaxShares = 262'144;
-  auto guard = co_await qos_lock_.acquire();
+  const auto lock = co_await qos_mutex_.lock();
   std::uint64_t burstable = 0;
   for (const auto& [id, sandbox] : sandboxes_) {
     const SandboxStatus& s = sandbox->status;
@@ -389,7 +386,7 @@ Task<Result<void>> RuntimeImpl::update_sandbox_resources(std::string id, Resourc
   auto found = find_sandbox(id);
   if (!found) co_return found.error();
   SandboxPtr sandbox = *found;
-  auto guard = co_await sandbox->lock.acquire();
+  const auto lock = co_await sandbox->mutex.lock();
   std::vector<std::string> ended;
   for (const std::string& c : containers_of(id)) {
     if (containers_.at(c)->status.state == ContainerState::exited)

@@ -7,6 +7,8 @@
 
 #include <cerrno>
 
+#include "skiff/base/scope_exit.hpp"
+
 namespace skiff::runtime {
 namespace {
 
@@ -108,12 +110,7 @@ Task<Result<ShimClient::ResponsePtr>> ShimClient::call(std::uint64_t request, st
   auto self = shared_from_this();
   auto pending = std::make_shared<Pending>(executor_);
   if (!connected_) co_return Error{Code::unavailable, "the pod's shim has exited"};
-  // Also when the caller is cancelled.
-  struct Forget {
-    ShimClient& client;
-    std::uint64_t request;
-    ~Forget() { client.pending_.erase(request); }
-  } forget{*this, request};
+  const ScopeExit forget([&] { pending_.erase(request); });
   pending_[request] = pending;
   post(std::move(frame), std::move(descriptors));
   while (!pending->response && !pending->lost) co_await pending->done.wait();

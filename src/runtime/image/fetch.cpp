@@ -8,6 +8,7 @@
 #include <cerrno>
 
 #include "image/digest.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/log.hpp"
 
@@ -101,7 +102,7 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> request_layer(std::shared_pt
 Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer, std::string url,
                                   std::string path) {
   auto& state = *fetch->state;
-  Duration wait = 500ms;
+  Backoff backoff(500ms, 2s);
   for (int attempt = 1;; ++attempt) {
     auto inspect = [path] { return size_of(path); };
     const std::uint64_t have = co_await state.env.blocking->run(std::move(inspect));
@@ -118,8 +119,7 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
     if (done || attempt == kAttempts || !is_retryable(done.error())) co_return done;
     log::debug("runtime", "layer download interrupted; retrying",
                {{"digest", layer.digest}, {"error", done.error()}});
-    co_await state.env.clock->sleep_for(wait);
-    wait *= 2;
+    co_await state.env.clock->sleep_for(backoff.next());
   }
 }
 
@@ -201,16 +201,6 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
   co_return placed;
 }
 
-// Pulls that share a layer share its part file, so only one at a time may download it.
-struct DownloadGuard {
-  ImageStore::State& state;
-  const std::string& digest;
-  ~DownloadGuard() {
-    state.downloading.erase(digest);
-    state.download_ended.notify_all();
-  }
-};
-
 }  // namespace
 
 void Fetch::note(const std::string& layer, std::uint64_t bytes) {
@@ -223,8 +213,8 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
   while (!fetch->error && fetch->next < fetch->wanted.size()) {
     const auto [layer, diff_id] = fetch->wanted[fetch->next++];
     auto& state = *fetch->state;
-    while (!state.downloading.insert(layer.digest).second) co_await state.download_ended.wait();
-    const DownloadGuard guard{state, layer.digest};
+    // Pulls that share a layer share its part file, so only one at a time may download it.
+    const KeyedMutex::Lock lock = co_await state.downloads.lock(layer.digest);
     if (!state.must_fetch(diff_id, fetch->origin)) {
       fetch->note(layer.digest, layer.size);
       continue;

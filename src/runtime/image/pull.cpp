@@ -2,12 +2,12 @@
 // complete.
 #include <fmt/format.h>
 
-#include <fstream>
-
 #include "image/digest.hpp"
 #include "image/fetch.hpp"
 #include "image/state.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/runtime/image_names.hpp"
 
 namespace skiff::runtime {
@@ -16,14 +16,13 @@ Result<std::unique_ptr<http::Client>> ImageStore::State::make_http(
   http::ClientOptions http;
   http.tls.insecure_skip_verify = settings.skip_tls_verify;
   http.tls.trust_system_too = true;  // blob storage and token services may have public certificates
-  const std::pair<const std::string*, std::string*> files[] = {
+  const std::pair<const std::string*, std::string*> pem_files[] = {
       {&settings.ca_file, &http.tls.ca_pem},
       {&settings.cert_file, &http.tls.identity.certificate_pem},
       {&settings.key_file, &http.tls.identity.key_pem}};
-  for (const auto& [path, text] : files) {
+  for (const auto& [path, text] : pem_files) {
     if (path->empty()) continue;
-    std::ifstream file(*path);
-    text->assign(std::istreambuf_iterator<char>(file), {});
+    if (Result<std::string> content = files::read(*path)) *text = std::move(*content);
     if (text->empty()) {
       return Error{Code::invalid,
                    fmt::format("failed to read registry configuration file {}", *path)};
@@ -191,18 +190,11 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
 Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
   const auto self = shared_from_this();
   const auto pull = pulls.at(key);
-  // Notifies waiters on every exit path.
-  struct CompletionGuard {
-    State& state;
-    const std::string& key;
-    Pull& pull;
-    ~CompletionGuard() {
-      if (!pull.result) pull.result = Error{Code::canceled, "the pull was cancelled"};
-      state.pulls.erase(key);
-      pull.done.notify_all();
-    }
-  };
-  const CompletionGuard ending{*this, key, *pull};
+  const ScopeExit notify_waiters([&] {
+    if (!pull->result) pull->result = Error{Code::canceled, "the pull was cancelled"};
+    pulls.erase(key);
+    pull->done.notify_all();
+  });
   const auto begun = env.clock->now();
   auto result = co_await pull_now(pull, std::move(keyring));
   if (result) {

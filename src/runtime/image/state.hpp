@@ -13,6 +13,8 @@
 #include "image/index.hpp"
 #include "image/local_node.hpp"
 #include "image/registry.hpp"
+#include "skiff/base/keyed_mutex.hpp"
+#include "skiff/base/mutex.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/runtime/images.hpp"
 
@@ -106,15 +108,13 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   std::map<std::string, std::uint64_t> unpacked;  // layers in place that the index lacks still
   std::map<std::string, LayerOrigin> origins;     // of those among them that were pulled
   std::set<std::string> damaged;                  // layers
-  bool changing = false;
-  Signal changed;
+  Mutex index_mutex{env.executor};
   std::map<std::string, Builtin> builtins;                       // by full tag
   std::map<std::string, Image> ready_builtins;                   // made, by full tag
   std::map<std::string, std::shared_ptr<Pull>> pulls;            // by reference and keyring
   std::map<std::string, std::unique_ptr<http::Client>> clients;  // by registry
   std::map<std::string, int> leases;                             // by diff id
-  std::set<std::string> downloading;                             // layer digests
-  Signal download_ended{env.executor};
+  KeyedMutex downloads{env.executor};                            // by layer digest
   std::function<bool(const std::string&)> in_use;
   PeerImageMirror peers;  // may be empty
 };

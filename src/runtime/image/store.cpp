@@ -26,8 +26,7 @@ ImageStore::State::State(Env e, ImageOptions o)
     : env(e),
       options(std::move(o)),
       disk(options.root, options.confine_unpacking),
-      group(e.executor),
-      changed(e.executor) {}
+      group(e.executor) {}
 
 ImageStore::State::Lease::Lease(std::shared_ptr<State> state, std::vector<std::string> layers)
     : state_(std::move(state)), layers_(std::move(layers)) {
@@ -89,19 +88,10 @@ Image ImageStore::State::view(const ImageRecord& record, bool is_shared) const {
 Task<Result<void>> ImageStore::State::change(Edit edit) {
   const auto self = shared_from_this();
   if (!opened) co_return Error{Code::unavailable, "the image store is not open yet"};
-  while (changing) co_await changed.wait();
+  const Mutex::Lock lock = co_await index_mutex.lock();
   ImageIndex edited = index;
   auto allowed = edit(edited);
   if (!allowed) co_return allowed.error();
-  struct ChangeGuard {
-    State& state;
-    explicit ChangeGuard(State& s) : state(s) { s.changing = true; }
-    ~ChangeGuard() {
-      state.changing = false;
-      state.changed.notify_all();
-    }
-  };
-  const ChangeGuard turn(*this);
   auto write = [target = disk, json = edited.encode()] { return target.write_index(json); };
   auto written = co_await env.blocking->run(std::move(write));
   if (!written) co_return written.error();
