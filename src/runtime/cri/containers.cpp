@@ -118,8 +118,8 @@ ContainerStart RuntimeImpl::container_start(const SandboxRecord& sandbox,
 
 Task<Result<std::string>> RuntimeImpl::create_container(std::string sandbox_id,
                                                         ContainerConfig config) {
-  // Outside of whole() and the sandbox's lock, so that a hung mount keeps neither the pod nor skiff
-  // from stopping.
+  // Outside of uninterrupted() and the sandbox's lock, so that a hung mount keeps neither the pod
+  // nor skiff from stopping.
   auto resolve = [mounts = config.mounts, devices = config.devices,
                   privileged = config.security.privileged] {
     return resolve_host_paths(mounts, devices, privileged);
@@ -131,9 +131,9 @@ Task<Result<std::string>> RuntimeImpl::create_container(std::string sandbox_id,
     co_return annotate(paths.error(), "failed to open the container's volumes");
   }
   if (!paths) co_return paths.error();
-  auto creating =
-      whole("create container",
-            do_create_container(std::move(sandbox_id), std::move(config), std::move(*paths)));
+  auto creating = uninterrupted(
+      "create container",
+      do_create_container(std::move(sandbox_id), std::move(config), std::move(*paths)));
   co_return co_await std::move(creating);
 }
 
@@ -188,7 +188,7 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
 }
 
 Task<Result<void>> RuntimeImpl::start_container(std::string id) {
-  return whole("start container", do_start_container(std::move(id)));
+  return uninterrupted("start container", do_start_container(std::move(id)));
 }
 
 Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
@@ -332,7 +332,7 @@ Task<Result<void>> RuntimeImpl::stop_container(std::string id, Duration grace) {
 }
 
 Task<Result<void>> RuntimeImpl::remove_container(std::string id) {
-  return whole("remove container", do_remove_container(std::move(id)));
+  return uninterrupted("remove container", do_remove_container(std::move(id)));
 }
 
 Task<Result<void>> RuntimeImpl::do_remove_container(std::string id) {

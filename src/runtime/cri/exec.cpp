@@ -44,7 +44,7 @@ struct CapturedOutput {
     descriptor.non_blocking(true);
   }
   // False when nothing more is there now.
-  bool take() {
+  bool read_some() {
     char buffer[16384];
     ssize_t n = ::read(descriptor.native_handle(), buffer, sizeof buffer);
     if (n < 0 && errno == EINTR) return true;
@@ -61,13 +61,13 @@ struct CapturedOutput {
   bool ended = false;
 };
 
-Task<void> gather(std::shared_ptr<CapturedOutput> g) {
+Task<void> capture_output(std::shared_ptr<CapturedOutput> g) {
   while (!g->ended) {
     boost::system::error_code ec;
     co_await g->descriptor.async_wait(stream_descriptor::wait_read,
                                       asio::redirect_error(asio::use_awaitable, ec));
     if (ec) break;
-    while (g->take()) {
+    while (g->read_some()) {
     }
   }
 }
@@ -81,7 +81,7 @@ void kill_exec(ShimClient& shim, const std::string& exec_id, const ShimClient::E
   shim.forget_exec(exec_id);
 }
 
-Task<Result<int>> wait_end(std::shared_ptr<ShimClient::ExecExit> end) {
+Task<Result<int>> wait_for_exec(std::shared_ptr<ShimClient::ExecExit> end) {
   while (!end->ended && !end->lost) co_await end->changed.wait();
   if (!end->ended) co_return Error{Code::unavailable, "the pod's shim exited unexpectedly"};
   co_return end->exit_code;
@@ -109,7 +109,7 @@ class ExecStream final : public StreamImpl {
   ExecStream(std::shared_ptr<ShimClient> shim, std::string exec_id,
              std::shared_ptr<ShimClient::ExecExit> end)
       : shim_(std::move(shim)), exec_id_(std::move(exec_id)), end_(std::move(end)) {}
-  Task<Result<int>> wait() override { return wait_end(end_); }
+  Task<Result<int>> wait() override { return wait_for_exec(end_); }
   void kill() override { kill_exec(*shim_, exec_id_, *end_); }
 
  private:
@@ -193,18 +193,18 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   const ScopeExit kill_if_running(
       [&] { kill_exec(*started->shim, started->exec_id, *started->end); });
   auto limit = options_.exec_output_limit;
-  auto gathered_out = std::make_shared<CapturedOutput>(env_.executor, std::move(out.read), limit);
-  auto gathered_err = std::make_shared<CapturedOutput>(env_.executor, std::move(err.read), limit);
+  auto captured_out = std::make_shared<CapturedOutput>(env_.executor, std::move(out.read), limit);
+  auto captured_err = std::make_shared<CapturedOutput>(env_.executor, std::move(err.read), limit);
   // They end with the pipes, or when the descriptors are closed below.
   const ScopeExit close_outputs([&] {
     boost::system::error_code ignored;
-    gathered_out->descriptor.close(ignored);
-    gathered_err->descriptor.close(ignored);
+    captured_out->descriptor.close(ignored);
+    captured_err->descriptor.close(ignored);
   });
-  tasks_.spawn("exec output", gather(gathered_out));
-  tasks_.spawn("exec output", gather(gathered_err));
+  tasks_.spawn("exec output", capture_output(captured_out));
+  tasks_.spawn("exec output", capture_output(captured_err));
   Result<int> code = 0;
-  auto wait = wait_end(started->end);
+  auto wait = wait_for_exec(started->end);
   if (timeout > Duration{0}) {
     code =
         co_await with_timeout(*env_.clock, timeout, "command \"" + shown + "\"", std::move(wait));
@@ -213,14 +213,14 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   }
   if (!code) co_return code.error();
   // All its output is in the pipes now, even if a child process keeps them open.
-  for (const auto& g : {gathered_out, gathered_err}) {
-    while (!g->ended && g->take()) {
+  for (const auto& g : {captured_out, captured_err}) {
+    while (!g->ended && g->read_some()) {
     }
   }
   ExecResult result;
   result.exit_code = *code;
-  result.out = std::move(gathered_out->text);
-  result.err = std::move(gathered_err->text);
+  result.out = std::move(captured_out->text);
+  result.err = std::move(captured_err->text);
   co_return result;
 }
 

@@ -211,7 +211,7 @@ Task<void> RuntimeImpl::resync() {
   const auto sandboxes = sandboxes_;  // they may be removed meanwhile
   for (const auto& [id, sandbox] : sandboxes) {
     if (events_.closed()) break;
-    const Result<void> synced = co_await whole("resync", resync_sandbox(sandbox));
+    const Result<void> synced = co_await uninterrupted("resync", resync_sandbox(sandbox));
     if (synced || events_.closed()) continue;
     log::warn("runtime", "failed to reconnect to shim; stopping the pod",
               {{"sandbox", id}, {"error", synced.error()}});
@@ -237,7 +237,7 @@ Task<void> RuntimeImpl::adopt(SandboxPtr sandbox, TimePoint deadline) {
   log::warn("runtime", "failed to reconnect to shim; stopping the pod",
             {{"sandbox", id}, {"error", connected.error()}});
   auto stopping = with_timeout(*env_.clock, deadline - env_.clock->now(), "stopping the pod",
-                               whole("stop sandbox", do_stop_sandbox(sandbox)));
+                               uninterrupted("stop sandbox", do_stop_sandbox(sandbox)));
   const Result<void> stopped = co_await std::move(stopping);
   if (!stopped) {
     log::error("runtime", "failed to clean up stopped pod",

@@ -79,7 +79,7 @@ class RuntimeImpl final : public Runtime {
   // Runs `task` to completion even if the caller is cancelled, so that kernel state and records
   // stay consistent.
   template <class T>
-  Task<Result<T>> whole(std::string name, Task<Result<T>> task);
+  Task<Result<T>> uninterrupted(std::string name, Task<Result<T>> task);
   template <class T>
   struct Outcome {
     explicit Outcome(skiff::Executor executor) : done(std::move(executor)) {}
@@ -87,7 +87,8 @@ class RuntimeImpl final : public Runtime {
     Signal done;
   };
   template <class T>
-  static Task<void> fulfil(Env env, std::shared_ptr<Outcome<T>> outcome, Task<Result<T>> task);
+  static Task<void> store_outcome(Env env, std::shared_ptr<Outcome<T>> outcome,
+                                  Task<Result<T>> task);
 
   Task<Result<std::string>> do_run_sandbox(SandboxConfig config);
   Task<Result<void>> do_stop_sandbox(SandboxPtr sandbox);
@@ -113,7 +114,7 @@ class RuntimeImpl final : public Runtime {
   Task<void> sweep();
   Task<void> remove_incomplete(std::string id);
   void load_container(SandboxPtr sandbox, const std::string& id);
-  // Records a container's state from a shim event or list entry.
+  // These record a container's state from a shim's event or list entry.
   void record_exit(const SandboxPtr& sandbox, const protocol::Message& m);
   void finish_exit(const SandboxPtr& sandbox, const ContainerPtr& container);
   void record_entry(const protocol::Message& m);
@@ -165,7 +166,8 @@ class RuntimeImpl final : public Runtime {
 };
 
 template <class T>
-Task<void> RuntimeImpl::fulfil(Env env, std::shared_ptr<Outcome<T>> outcome, Task<Result<T>> task) {
+Task<void> RuntimeImpl::store_outcome(Env env, std::shared_ptr<Outcome<T>> outcome,
+                                      Task<Result<T>> task) {
   try {
     outcome->result = co_await std::move(task);
   } catch (...) {
@@ -175,9 +177,9 @@ Task<void> RuntimeImpl::fulfil(Env env, std::shared_ptr<Outcome<T>> outcome, Tas
 }
 
 template <class T>
-Task<Result<T>> RuntimeImpl::whole(std::string name, Task<Result<T>> task) {
+Task<Result<T>> RuntimeImpl::uninterrupted(std::string name, Task<Result<T>> task) {
   auto outcome = std::make_shared<Outcome<T>>(env_.executor);
-  tasks_.spawn(std::move(name), fulfil<T>(env_, outcome, std::move(task)));
+  tasks_.spawn(std::move(name), store_outcome<T>(env_, outcome, std::move(task)));
   while (!outcome->result) co_await outcome->done.wait();
   co_return std::move(*outcome->result);
 }

@@ -179,7 +179,7 @@ std::vector<std::string> RuntimeImpl::containers_of(const std::string& sandbox_i
 }
 
 Task<Result<std::string>> RuntimeImpl::run_sandbox(SandboxConfig config) {
-  return whole("run sandbox", do_run_sandbox(std::move(config)));
+  return uninterrupted("run sandbox", do_run_sandbox(std::move(config)));
 }
 
 std::int64_t RuntimeImpl::allocate_user_range() {
@@ -273,7 +273,7 @@ void RuntimeImpl::shim_lost(const SandboxPtr& sandbox) {
 Task<Result<void>> RuntimeImpl::stop_sandbox(std::string id) {
   auto sandbox = find_sandbox(id);
   if (!sandbox) co_return Result<void>();
-  co_return co_await whole("stop sandbox", do_stop_sandbox(*sandbox));
+  co_return co_await uninterrupted("stop sandbox", do_stop_sandbox(*sandbox));
 }
 
 // Tells the shim to kill its containers and exit. Kills the shim if it does not respond.
@@ -358,7 +358,7 @@ Task<void> RuntimeImpl::update_qos_shares() {
 }
 
 Task<Result<void>> RuntimeImpl::remove_sandbox(std::string id) {
-  return whole("remove sandbox", do_remove_sandbox(std::move(id)));
+  return uninterrupted("remove sandbox", do_remove_sandbox(std::move(id)));
 }
 
 Task<Result<void>> RuntimeImpl::do_remove_sandbox(std::string id) {

@@ -51,7 +51,7 @@ Result<void> ShimClient::connect(const std::string& directory) {
 void ShimClient::post(std::string frame, std::vector<UniqueFd> descriptors) {
   if (!connected_) return;
   queued_ += frame.size();
-  if (queued_ > max_queued) return lose();  // treat a shim that stops reading as dead
+  if (queued_ > max_queued) return disconnect();  // treat a shim that stops reading as dead
   Outgoing out;
   out.bytes = std::move(frame);
   out.descriptors = std::move(descriptors);
@@ -93,7 +93,7 @@ bool ShimClient::flush() {
     if (n < 0 && errno == EINTR) continue;
     if (n < 0 && errno == EAGAIN) return false;
     if (n < 0) {
-      lose();
+      disconnect();
       return true;
     }
     out.descriptors.clear();
@@ -141,7 +141,7 @@ Task<void> ShimClient::run(std::shared_ptr<ShimClient> self,
       failure = std::current_exception();
     }
   }
-  self->lose();
+  self->disconnect();
   co_await self->writer_.join();
   if (failure)
     std::rethrow_exception(failure);  // the shim is alive, so its pod must not be stopped
@@ -222,7 +222,7 @@ void ShimClient::dispatch(std::string_view bytes, const Message& m,
   it->second->done.notify_all();
 }
 
-void ShimClient::lose() {
+void ShimClient::disconnect() {
   if (!connected_) return;
   connected_ = false;
   boost::system::error_code ignored;
@@ -239,6 +239,6 @@ void ShimClient::lose() {
   output_.clear();
 }
 
-void ShimClient::close() { lose(); }
+void ShimClient::close() { disconnect(); }
 
 }  // namespace skiff::runtime

@@ -80,7 +80,7 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
                 const std::function<void(const protocol::Message&)>& on_exit);
   bool flush();  // false when the socket takes no more now
   static Task<void> write_rest(std::shared_ptr<ShimClient> self);
-  void lose();
+  void disconnect();
 
   Executor executor_;
   asio::local::stream_protocol::socket socket_;

@@ -24,10 +24,10 @@ std::uint64_t size_of(const std::string& path) {
   return ::stat(path.c_str(), &s) == 0 ? static_cast<std::uint64_t>(s.st_size) : 0;
 }
 
-// Appends to the file, or overwrites it if `anew` is set.
-Result<void> append(const std::string& path, const std::string& data, bool anew) {
+// Appends to the file, or overwrites it if `truncate` is set.
+Result<void> append(const std::string& path, const std::string& data, bool truncate) {
   const int fd =
-      ::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | (anew ? O_TRUNC : O_APPEND), 0600);
+      ::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | (truncate ? O_TRUNC : O_APPEND), 0600);
   if (fd < 0) return errno_error(errno, "failed to write " + path);
   std::string_view rest = data;
   Result<void> result;
@@ -53,8 +53,8 @@ bool is_retryable(const Error& e) {
 Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
                            std::unique_ptr<http::ResponseStream> stream, Descriptor layer,
                            std::string path, std::uint64_t have) {
-  bool anew = stream->status() == 200;
-  if (anew) have = 0;
+  bool truncate = stream->status() == 200;
+  if (truncate) have = 0;
   bool ended = stream->status() == 416;
   while (!ended) {
     std::string data;
@@ -75,11 +75,11 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
       co_return Error{Code::invalid,
                       fmt::format("received more than the expected {} bytes", layer.size)};
     }
-    const bool first = std::exchange(anew, false);
+    const bool first = std::exchange(truncate, false);
     auto write = [path, data = std::move(data), first] { return append(path, data, first); };
     auto written = co_await fetch->state->env.blocking->run(std::move(write));
     if (!written) co_return written.error();
-    fetch->note(layer.digest, have);
+    fetch->record_progress(layer.digest, have);
     // Keep the partial download, so that the next attempt can resume it.
     if (broken) co_return *broken;
   }
@@ -123,8 +123,8 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
   }
 }
 
-Task<Result<void>> from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer, LayerName name,
-                              std::string path) {
+Task<Result<void>> download_from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer,
+                                       LayerName name, std::string path) {
   auto& state = *fetch->state;
   auto inspect = [path] { return size_of(path); };
   const std::uint64_t have = co_await state.env.blocking->run(std::move(inspect));
@@ -138,7 +138,8 @@ Task<Result<void>> from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer, La
 }
 
 // Verifies and unpacks the downloaded layer.
-Task<Result<NewLayer>> place(std::shared_ptr<Fetch> fetch, LayerName name, std::string path) {
+Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerName name,
+                                       std::string path) {
   auto& state = *fetch->state;
   const PackedRule rule = state.packed_rule();
   auto unpack = [disk = state.disk, path, name, rule, limits = state.options.limits] {
@@ -156,13 +157,13 @@ Task<Result<NewLayer>> place(std::shared_ptr<Fetch> fetch, LayerName name, std::
 
 // Tries the URLs in the layer's descriptor after the registry has failed with `error`. containerd
 // tries them first, but the content is the same, and a site without internet access then waits.
-Task<Result<NewLayer>> from_urls(std::shared_ptr<Fetch> fetch, Descriptor layer, LayerName name,
-                                 std::string path, Error error) {
+Task<Result<NewLayer>> fetch_from_urls(std::shared_ptr<Fetch> fetch, Descriptor layer,
+                                       LayerName name, std::string path, Error error) {
   for (const std::string& url : layer.urls) {
     auto downloading = download_layer(fetch, layer, url, path);
     Result<void> done = co_await std::move(downloading);
     if (done) {
-      auto placed = co_await place(fetch, name, path);
+      auto placed = co_await unpack_download(fetch, name, path);
       if (placed || placed.error().code != Code::invalid) co_return placed;
       // The error would show a pod's author the digest of a response from the node's network.
       done = invalid("the content is not this layer, or is corrupt");
@@ -178,33 +179,33 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
   const LayerName name{diff_id, sha256_of_digest(layer.digest)};
   const std::string path = state.disk.part_path(name.packed);
   if (state.peers) {
-    auto got = co_await from_peers(fetch, layer, name, path);
+    auto got = co_await download_from_peers(fetch, layer, name, path);
     if (got) {
-      auto placed = co_await place(fetch, name, path);
+      auto placed = co_await unpack_download(fetch, name, path);
       if (placed) co_return placed;
       log::warn("runtime", "another node sent a corrupt layer",
                 {{"digest", layer.digest}, {"error", placed.error()}});
     } else if (got.error().code != Code::not_found) {
-      // It may have been rubbish: the registry shall not have to go on from there.
+      // The partial data may be corrupt, so the registry download must not resume from it.
       auto remove = [path] { return ::unlink(path.c_str()); };
       co_await state.env.blocking->run(std::move(remove));
     }
-    fetch->note(layer.digest, 0);
+    fetch->record_progress(layer.digest, 0);
   }
   auto downloading = download_layer(fetch, layer, "", path);
   const Result<void> downloaded = co_await std::move(downloading);
   if (!downloaded) {
-    auto elsewhere = from_urls(fetch, layer, name, path, downloaded.error());
+    auto elsewhere = fetch_from_urls(fetch, layer, name, path, downloaded.error());
     co_return co_await std::move(elsewhere);
   }
-  auto placed = co_await place(fetch, name, path);
+  auto placed = co_await unpack_download(fetch, name, path);
   co_return placed;
 }
 
 }  // namespace
 
-void Fetch::note(const std::string& layer, std::uint64_t bytes) {
-  std::uint64_t& before = arrived[layer];
+void Fetch::record_progress(const std::string& layer, std::uint64_t bytes) {
+  std::uint64_t& before = received[layer];
   pull->progress.done += bytes - before;
   before = bytes;
 }
@@ -216,13 +217,13 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
     // Pulls that share a layer share its part file, so only one at a time may download it.
     const KeyedMutex::Lock lock = co_await state.downloads.lock(layer.digest);
     if (!state.must_fetch(diff_id, fetch->origin)) {
-      fetch->note(layer.digest, layer.size);
+      fetch->record_progress(layer.digest, layer.size);
       continue;
     }
     auto fetching = contain(state.env, "runtime", layer.digest, fetch_layer(fetch, layer, diff_id));
     auto got = co_await std::move(fetching);
     if (got) {
-      state.note_unpacked(*got);
+      state.record_unpacked(*got);
       state.origins[diff_id] = fetch->origin;
     } else if (!fetch->error) {
       fetch->error = annotate(got.error(), "layer " + layer.digest);

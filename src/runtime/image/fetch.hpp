@@ -16,14 +16,14 @@ namespace skiff::runtime {
 struct Fetch {
   explicit Fetch(Executor executor) : progress(std::move(executor)) {}
   // Records the bytes received for a layer.
-  void note(const std::string& layer, std::uint64_t bytes);
+  void record_progress(const std::string& layer, std::uint64_t bytes);
 
   std::shared_ptr<ImageStore::State> state;
   std::shared_ptr<ImageStore::State::Pull> pull;
   std::shared_ptr<Repository> repository;
   LayerOrigin origin;
   std::vector<std::pair<Descriptor, std::string>> wanted;  // and its diff id
-  std::map<std::string, std::uint64_t> arrived;            // bytes of a packed layer
+  std::map<std::string, std::uint64_t> received;           // bytes of a packed layer
   std::size_t next = 0;
   std::size_t running = 0;  // tasks; each says so in `progress` when it ends
   std::optional<Error> error;

@@ -104,7 +104,7 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
         fmt::format("the archive contains {} images; a name can only be set for a single image",
                     found.size())};
   }
-  std::vector<PendingImage> arrivals;
+  std::vector<PendingImage> pending_images;
   std::vector<std::string> all_layers;
   std::vector<std::string> entry_names;  // of `all_layers`
   for (const auto& image : found) {
@@ -119,7 +119,7 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
     }
     all_layers.insert(all_layers.end(), ids.begin(), ids.end());
     entry_names.insert(entry_names.end(), image.layers.begin(), image.layers.end());
-    arrivals.push_back(
+    pending_images.push_back(
         {image.config, image.manifest, image.parsed, *tags, {}, digest_names(image, *tags)});
   }
   const Lease lease(self, all_layers);
@@ -134,11 +134,11 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   };
   auto layers = co_await env.blocking->run(std::move(unpack));
   if (!layers) co_return layers.error();
-  for (const auto& l : *layers) note_unpacked(l);
+  for (const auto& l : *layers) record_unpacked(l);
   std::vector<Image> images;
-  for (auto& arrival : arrivals) {
-    const std::vector<std::string> taken = arrival.tags;
-    auto image = co_await admit(std::move(arrival));
+  for (auto& pending : pending_images) {
+    const std::vector<std::string> taken = pending.tags;
+    auto image = co_await add_image(std::move(pending));
     if (!image) co_return image.error();
     image->tags = taken;  // excludes previously existing tags
     log::info("runtime", "imported image",

@@ -64,7 +64,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
     parsed = parse_manifest(manifest->document);
     if (!parsed) co_return parsed.error();
   }
-  PendingImage arrival;
+  PendingImage pending;
   auto config = co_await repository->document(parsed->config.digest);
   if (!config) co_return annotate(config.error(), "failed to fetch the image configuration");
   auto config_document = parse_config(*config);
@@ -97,18 +97,19 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
   while (work->running != 0) co_await work->progress.wait();
   if (work->error) co_return *work->error;
 
-  arrival.access = repository->access();
-  arrival.config = std::move(*config);
-  arrival.manifest = std::move(manifest->document);
-  arrival.parsed = std::move(*config_document);
+  pending.access = repository->access();
+  pending.config = std::move(*config);
+  pending.manifest = std::move(manifest->document);
+  pending.parsed = std::move(*config_document);
   // With a digest the tag was not resolved, so it may name another image.
-  if (ref.digest.empty() && !ref.tag.empty()) arrival.tags.push_back(ref.name() + ":" + ref.tag);
-  arrival.digests.push_back(ref.name() + "@" + outer_digest);
-  auto admitted = co_await admit(std::move(arrival));
+  if (ref.digest.empty() && !ref.tag.empty()) pending.tags.push_back(ref.name() + ":" + ref.tag);
+  pending.digests.push_back(ref.name() + "@" + outer_digest);
+  auto admitted = co_await add_image(std::move(pending));
   co_return std::move(admitted);
 }
 
-Task<Result<Image>> ImageStore::State::pull_now(std::shared_ptr<Pull> pull, Keyring keyring) {
+Task<Result<Image>> ImageStore::State::pull_with_mirrors(std::shared_ptr<Pull> pull,
+                                                         Keyring keyring) {
   const std::string text = pull->progress.ref;
   auto ref = ImageReference::parse(text);
   if (!ref) co_return ref.error();
@@ -196,7 +197,7 @@ Task<void> ImageStore::State::run_pull(std::string key, Keyring keyring) {
     pull->done.notify_all();
   });
   const auto begun = env.clock->now();
-  auto result = co_await pull_now(pull, std::move(keyring));
+  auto result = co_await pull_with_mirrors(pull, std::move(keyring));
   if (result) {
     const auto took = std::chrono::duration<double>(env.clock->now() - begun).count();
     log::info("runtime", "pulled image",

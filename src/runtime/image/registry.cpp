@@ -130,7 +130,7 @@ bool loopback_registry(std::string_view registry) {
          });
 }
 
-Error with_message(Error error, std::string_view method, std::string_view url) {
+Error request_error(Error error, std::string_view method, std::string_view url) {
   const std::string text = lower(error.message);
   const auto says = [&](std::string_view what) { return text.find(what) != std::string::npos; };
   std::string reason = error.message;
@@ -177,7 +177,7 @@ Task<Result<Repository::Response>> Repository::send(std::string url, http::Heade
   request.timeout = kResponseLimit;
   http::allow_proxy(request);
   auto stream = co_await http_.stream(std::move(request));
-  if (!stream) co_return with_message(stream.error(), "Get", url);
+  if (!stream) co_return request_error(stream.error(), "Get", url);
   Response response{std::move(*stream), std::move(url)};
   co_return std::move(response);
 }
@@ -321,7 +321,7 @@ Task<Result<std::string>> Repository::fetch_token(Challenge challenge,
   }
   auto response = co_await request_token(&http_, std::move(request));
   if (!response)
-    co_return annotate(with_message(response.error(), "Get", realm), "failed to authorize");
+    co_return annotate(request_error(response.error(), "Get", realm), "failed to authorize");
   if (response->status != 200) {
     co_return Error{
         response->status == 401 || response->status == 403 ? Code::unauthorized : Code::unavailable,

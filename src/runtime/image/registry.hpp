@@ -27,7 +27,7 @@ bool loopback_registry(std::string_view registry);
 
 // Words a failure to reach a registry as upstream's runtimes do ("connection refused", "no such
 // host"). Pure.
-Error with_message(Error error, std::string_view method, std::string_view url);
+Error request_error(Error error, std::string_view method, std::string_view url);
 
 // Belongs to the loop; one request at a time, or several once manifest() has been answered.
 class Repository {

@@ -68,8 +68,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   // Index edits are serialized. Each modifies a copy, which is written to disk and then adopted.
   using Edit = std::function<Result<void>(ImageIndex&)>;
   Task<Result<void>> change(Edit edit);
-  // Makes an arrived image visible. Its layers are in place.
-  Task<Result<Image>> admit(PendingImage arrival);
+  // Makes the image visible. Its layers are in place.
+  Task<Result<Image>> add_image(PendingImage pending);
   // Removes layers (and documents) that no image has.
   Task<void> collect();
   Image view(const ImageRecord& record, bool is_shared = false) const;
@@ -84,12 +84,12 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   bool may_read_layer(const std::string& diff_id, const LayerOrigin& reader) const;
   bool must_fetch(const std::string& diff_id, const LayerOrigin& reader) const;
   Task<void> verify_layers(std::vector<std::string> diff_ids, LayerCheck check);
-  void note_unpacked(const NewLayer& layer);
+  void record_unpacked(const NewLayer& layer);
 
   Task<Result<std::vector<Image>>> import_fd(int fd, std::string name);
   Result<std::unique_ptr<http::Client>> make_http(const RegistrySettings& settings) const;
   Task<void> run_pull(std::string key, Keyring keyring);
-  Task<Result<Image>> pull_now(std::shared_ptr<Pull> pull, Keyring keyring);
+  Task<Result<Image>> pull_with_mirrors(std::shared_ptr<Pull> pull, Keyring keyring);
   // From the registry itself, or from a mirror of it.
   Task<Result<Image>> pull_from(std::shared_ptr<Pull> pull, ImageReference ref, Keyring keyring,
                                 std::optional<Mirror> mirror);

@@ -63,7 +63,7 @@ Task<void> ImageStore::State::verify_layers(std::vector<std::string> diff_ids, L
   damaged.merge(found);
 }
 
-void ImageStore::State::note_unpacked(const NewLayer& layer) {
+void ImageStore::State::record_unpacked(const NewLayer& layer) {
   unpacked[layer.diff_id] = layer.size;
   damaged.erase(layer.diff_id);
 }
@@ -99,28 +99,28 @@ Task<Result<void>> ImageStore::State::change(Edit edit) {
   co_return Result<void>{};
 }
 
-Task<Result<Image>> ImageStore::State::admit(PendingImage arrival) {
+Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
   const auto self = shared_from_this();
-  const std::string hex = sha256_hex(arrival.config);
+  const std::string hex = sha256_hex(pending.config);
   ImageRecord record;
   record.id = "sha256:" + hex;
-  record.tags.insert(arrival.tags.begin(), arrival.tags.end());
-  record.digests.insert(arrival.digests.begin(), arrival.digests.end());
-  record.imported_digests = std::move(arrival.imported_digests);
-  record.access = std::move(arrival.access);
-  record.config = arrival.parsed.config;
-  if (!arrival.manifest.empty()) record.manifest = sha256_hex(arrival.manifest);
-  const std::vector<std::string> generated = generated_layer_ids(arrival.parsed.diff_ids);
+  record.tags.insert(pending.tags.begin(), pending.tags.end());
+  record.digests.insert(pending.digests.begin(), pending.digests.end());
+  record.imported_digests = std::move(pending.imported_digests);
+  record.access = std::move(pending.access);
+  record.config = pending.parsed.config;
+  if (!pending.manifest.empty()) record.manifest = sha256_hex(pending.manifest);
+  const std::vector<std::string> generated = generated_layer_ids(pending.parsed.diff_ids);
   const Lease lease(self, generated);
-  auto generate = [target = disk, ids = arrival.parsed.diff_ids] {
+  auto generate = [target = disk, ids = pending.parsed.diff_ids] {
     return target.generate_layers(ids);
   };
   SKIFF_CO_TRY(record.layers, co_await env.blocking->run(std::move(generate)));
   for (const auto& layer : record.layers) {
     if (std::ranges::count(generated, layer) != 0) unpacked[layer] = 0;
   }
-  auto write = [target = disk, config = std::move(arrival.config), hex,
-                manifest = std::move(arrival.manifest)]() -> Result<void> {
+  auto write = [target = disk, config = std::move(pending.config), hex,
+                manifest = std::move(pending.manifest)]() -> Result<void> {
     SKIFF_CHECK(target.write_blob(hex, config));
     if (!manifest.empty()) SKIFF_CHECK(target.write_blob(sha256_hex(manifest), manifest));
     // Sync the layers before the index references them, in case of power loss.

@@ -46,8 +46,8 @@ void Loop::change(int fd, Watcher& watcher, bool writable) {
 
 void Loop::forget(int fd) { ::epoll_ctl(epoll_.get(), EPOLL_CTL_DEL, fd, nullptr); }
 
-void Loop::turn(std::int64_t deadline) {
-  int timeout = bulky_ ? quiet_milliseconds : -1;
+void Loop::run_once(std::int64_t deadline) {
+  int timeout = release_pages_ ? quiet_milliseconds : -1;
   if (deadline > 0) {
     std::int64_t wait = deadline - monotonic_nanoseconds();
     int until =
@@ -59,8 +59,8 @@ void Loop::turn(std::int64_t deadline) {
   const int events = ::epoll_wait(epoll_.get(), &event, 1, timeout);
   if (events == 1) {
     static_cast<Watcher*>(event.data.ptr)->ready();
-  } else if (events == 0 && bulky_ && timeout == quiet_milliseconds) {
-    bulky_ = false;
+  } else if (events == 0 && release_pages_ && timeout == quiet_milliseconds) {
+    release_pages_ = false;
     sys::drop_program_pages();
   }
 }

@@ -41,7 +41,7 @@ Shim::Shim(UniqueFd listener, UniqueFd signals, pid_t pause, std::string directo
 
 void Shim::run() {
   while (true) {
-    loop_.turn(next_deadline());
+    loop_.run_once(next_deadline());
     check_deadlines();
     drop_clients();
     // After SIGTERM, the shim stays to record the logs and exit codes of its containers.

@@ -34,13 +34,13 @@ class Loop {
   void change(int fd, Watcher& watcher, bool writable);
   void forget(int fd);
   // Waits for one event, at most until `deadline` (monotonic nanoseconds; 0: for ever).
-  void turn(std::int64_t deadline);
+  void run_once(std::int64_t deadline);
   // Requests that the executable's pages be released when the shim is next idle.
-  void used_much() noexcept { bulky_ = true; }
+  void release_pages_when_idle() noexcept { release_pages_ = true; }
 
  private:
   UniqueFd epoll_;
-  bool bulky_ = true;  // initially true, because of startup
+  bool release_pages_ = true;  // initially true, because of startup
 };
 
 class Shim;

@@ -202,17 +202,17 @@ TEST_CASE("local registries") {
 
 TEST_CASE("connection failures use upstream's messages") {
   const std::string url = "https://hub.test/v2/x/manifests/1";
-  CHECK(with_message({Code::unavailable, "hub.test: Connection refused"}, "Get", url)
+  CHECK(request_error({Code::unavailable, "hub.test: Connection refused"}, "Get", url)
             .message.ends_with("connect: connection refused"));
-  CHECK(with_message({Code::unavailable, "cannot find the address: Name or service not known"},
-                     "Get", url)
+  CHECK(request_error({Code::unavailable, "cannot find the address: Name or service not known"},
+                      "Get", url)
             .message.ends_with("lookup hub.test: no such host"));
   const std::string signed_url = "https://cdn.test/blob?sig=secret";
   CHECK(
-      with_message({Code::timeout, "GET " + signed_url + ": timed out"}, "Get", signed_url)
+      request_error({Code::timeout, "GET " + signed_url + ": timed out"}, "Get", signed_url)
           .message ==
       "failed to do request: Get \"https://cdn.test/blob\": GET https://cdn.test/blob: timed out");
-  CHECK(with_message({Code::timeout, "it took too long"}, "Get", url)
+  CHECK(request_error({Code::timeout, "it took too long"}, "Get", url)
             .message.ends_with("it took too long"));
 }
 
