@@ -58,7 +58,7 @@ class Kubelet::Impl {
         csi_(env, client, objects_, drivers_, options_),
         devices_(env, options_),
         claims_(env, client, options_),
-        pod_resources_(env, devices_, claims_, [this] { return list(); }),
+        pod_resources_(env, devices_, claims_, [this] { return all_pods(); }),
         plugins_(env, options_.root_dir + "/plugins_registry", plugin_handlers()),
         volumes_(env, client, objects_, options_.root_dir, options_.memory_dir),
         local_volumes_(env, client, options_),
@@ -94,7 +94,7 @@ class Kubelet::Impl {
         api_(
             env, client, options_, runtime, images, volumes_,
             [this](const std::string& ns, const std::string& name) { return find(ns, name); },
-            [this] { return list(); }),
+            [this] { return all_pods(); }),
         server_(env, api_, server_options()),
         registration_(env.executor),
         worker_tasks_(env.executor) {
@@ -104,7 +104,7 @@ class Kubelet::Impl {
         return PeerImageMirror::try_allocate(all.lock(), std::move(image), std::move(layer), from);
       });
     }
-    volumes_.set_drivers(&csi_);
+    volumes_.set_csi(&csi_);
     volumes_.set_storage_dir(options_.storage_dir);
     csi_.on_use([this] { return node_.report(); });
     devices_.on_change([this] {
@@ -206,10 +206,9 @@ class Kubelet::Impl {
   }
 
   Task<void> shut_down_pods(bool critical, Duration grace, bool terminate) {
-    constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
     std::vector<std::shared_ptr<PodWorker>> ending;
     for (const auto& worker : workers()) {
-      const bool is_critical = (*worker->pod())["spec"]["priority"].as_int() >= kCritical;
+      const bool is_critical = PodPtr(worker->pod())->spec().priority() >= kSystemCriticalPriority;
       if (is_critical != critical) continue;
       if (terminate && worker->runs() && !is_static_uid(worker->pod()->uid())) {
         worker->end("Terminated", "Pod was terminated in response to imminent node shutdown.",
@@ -355,17 +354,17 @@ class Kubelet::Impl {
   }
 
   Task<void> start_api_pods() {
-    const std::vector<ObjectPtr> adopted = list();
+    const std::vector<PodPtr> adopted = all_pods();
     co_await adopt(false);
     pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) {
       on_pod(old, now && !is_mirror_pod(*now) ? now : nullptr);
     });
     // The handler does not hear of pods that were deleted during the adoption.
-    for (const ObjectPtr& pod : adopted) {
+    for (const PodPtr& pod : adopted) {
       const ObjectPtr cached = pods_.get(pod->key());
       if (is_static_uid(pod->uid()) || (cached && cached->uid() == pod->uid())) continue;
-      on_pod(nullptr, pod);
-      on_pod(pod, nullptr);
+      on_pod(nullptr, pod.object());
+      on_pod(pod.object(), nullptr);
     }
   }
 
@@ -388,7 +387,7 @@ class Kubelet::Impl {
   // static pods or for the others.
   Task<void> adopt(bool static_pods) {
     std::map<std::string, ObjectPtr> known;
-    for (const ObjectPtr& pod : list()) known[pod->uid()] = pod;
+    for (const PodPtr& pod : all_pods()) known[pod->uid()] = pod.object();
     const auto selected = [&](const std::string& uid) { return is_static_uid(uid) == static_pods; };
     std::vector<std::string> orphans;
     for (const runtime::SandboxStatus& sandbox : runtime_.list_sandboxes()) {
@@ -515,10 +514,12 @@ class Kubelet::Impl {
     return it != workers_.end() ? it->second.get() : nullptr;
   }
 
-  std::vector<ObjectPtr> list() {
-    std::vector<ObjectPtr> out = static_pods_.all();
+  // The static pods and those from the API, without mirror pods.
+  std::vector<PodPtr> all_pods() {
+    std::vector<PodPtr> out;
+    for (const ObjectPtr& pod : static_pods_.all()) out.emplace_back(pod);
     for (const auto& [key, pod] : pods_.all()) {
-      if (!is_mirror_pod(*pod)) out.push_back(pod);
+      if (!is_mirror_pod(*pod)) out.emplace_back(pod);
     }
     return out;
   }

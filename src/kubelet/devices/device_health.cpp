@@ -8,23 +8,22 @@ namespace {
 
 using grpc::Fields;
 
-constexpr Duration kRetryDelay = 5s;      // a driver that stopped telling
+constexpr Duration kRetryDelay = 5s;      // after a stream has ended
 constexpr Duration kHealthTimeout = 30s;  // default lifetime of a health report
-constexpr std::size_t kMax = 1024;        // message, bytes
-
+constexpr std::size_t kMaxMessageBytes = 1024;
 std::string shorten(std::string message) {
-  if (message.size() <= kMax) return message;
-  std::size_t end = kMax - 3;
+  if (message.size() <= kMaxMessageBytes) return message;
+  std::size_t end = kMaxMessageBytes - 3;
   while (end > 0 && (static_cast<unsigned char>(message[end]) & 0xC0) == 0x80) --end;
   return message.substr(0, end) + "...";
 }
 
 }  // namespace
 
-void DeviceHealth::follow(const std::string& driver, const std::string& socket) {
-  const std::uint64_t turn = ++turns_;
-  followed_[socket] = turn;
-  tasks_.spawn("health of " + driver, listen(driver, socket, turn));
+void DeviceHealth::watch(const std::string& driver, const std::string& socket) {
+  const std::uint64_t generation = ++generations_;
+  watches_[socket] = generation;
+  tasks_.spawn("health of " + driver, listen(driver, socket, generation));
 }
 
 Task<void> DeviceHealth::stop() {
@@ -32,10 +31,10 @@ Task<void> DeviceHealth::stop() {
   co_await tasks_.join();
 }
 
-Task<void> DeviceHealth::listen(std::string driver, std::string socket, std::uint64_t turn) {
+Task<void> DeviceHealth::listen(std::string driver, std::string socket, std::uint64_t generation) {
   const auto is_current = [&] {
-    const auto it = followed_.find(socket);
-    return it != followed_.end() && it->second == turn;
+    const auto it = watches_.find(socket);
+    return it != watches_.end() && it->second == generation;
   };
   while (is_current()) {
     auto opening =
@@ -44,14 +43,14 @@ Task<void> DeviceHealth::listen(std::string driver, std::string socket, std::uin
     while (stream && is_current()) {
       const auto report = co_await (*stream)->next();
       if (!report || !*report) break;
-      if (is_current()) note(driver, **report);
+      if (is_current()) record_report(driver, **report);
     }
     if (known_.erase(driver) > 0 && changed_) changed_(driver);
     if (is_current()) co_await env_.clock->sleep_for(kRetryDelay);
   }
 }
 
-void DeviceHealth::note(const std::string& driver, const std::string& report) {
+void DeviceHealth::record_report(const std::string& driver, const std::string& report) {
   const auto fields = Fields::read(report);
   if (!fields) return;
   std::map<std::string, Health>& known = known_[driver];
@@ -59,8 +58,8 @@ void DeviceHealth::note(const std::string& driver, const std::string& report) {
   for (const std::string_view one : fields->items(1)) {
     const auto device = Fields::read(one);
     if (!device) continue;
-    const std::string named = device->text(1);
-    const auto id = Fields::read(named);
+    const std::string identifier = device->text(1);
+    const auto id = Fields::read(identifier);
     if (!id) continue;
     Health health;
     const std::uint64_t status = device->number(2);
@@ -82,8 +81,8 @@ DeviceHealth::Health DeviceHealth::of(const std::string& driver, const std::stri
   const auto known = known_.find(driver);
   if (known == known_.end()) return {};
   const auto it = known->second.find(device);
-  const bool counts = it != known->second.end() && env_.clock->now() <= it->second.until;
-  return counts ? it->second : Health{};
+  const bool valid = it != known->second.end() && env_.clock->now() <= it->second.until;
+  return valid ? it->second : Health{};
 }
 
 }  // namespace skiff::kubelet

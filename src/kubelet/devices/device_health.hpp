@@ -21,8 +21,8 @@ class DeviceHealth {
   }
 
   // Watches the driver at this socket until forget(), retrying if it does not report.
-  void follow(const std::string& driver, const std::string& socket);
-  void forget(const std::string& socket) { followed_.erase(socket); }
+  void watch(const std::string& driver, const std::string& socket);
+  void forget(const std::string& socket) { watches_.erase(socket); }
   Task<void> stop();
 
   struct Health {
@@ -38,14 +38,14 @@ class DeviceHealth {
   Health of(const std::string& driver, const std::string& device) const;
 
  private:
-  Task<void> listen(std::string driver, std::string socket, std::uint64_t turn);
-  void note(const std::string& driver, const std::string& report);
+  Task<void> listen(std::string driver, std::string socket, std::uint64_t generation);
+  void record_report(const std::string& driver, const std::string& report);
 
   Env env_;
   std::function<void(const std::string&)> changed_;
-  std::map<std::string, std::uint64_t> followed_;               // socket -> latest watch generation
+  std::map<std::string, std::uint64_t> watches_;                // socket -> latest watch generation
   std::map<std::string, std::map<std::string, Health>> known_;  // by driver, by device
-  std::uint64_t turns_ = 0;
+  std::uint64_t generations_ = 0;
   TaskGroup tasks_;
 };
 

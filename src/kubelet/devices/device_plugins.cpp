@@ -4,12 +4,10 @@
 #include <filesystem>
 #include <set>
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/quantity.hpp"
-#include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
-#include "skiff/base/text.hpp"
 #include "skiff/grpc/message.hpp"
-#include "skiff/pki/certificate.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -22,9 +20,9 @@ constexpr const char* kVersion = "v1beta1";
 constexpr Duration kDevicePluginTimeout = 30s;
 
 // Returns the container's extended resources: "example.com/gpu" -> 2.
-std::map<std::string, std::int64_t> extended_resources(const Value& container) {
+std::map<std::string, std::int64_t> extended_resources(corev1::Container container) {
   std::map<std::string, std::int64_t> out;
-  for (const auto& [key, value] : container["resources"]["limits"].members()) {
+  for (const auto [key, value] : container.resources().limits()) {
     const std::string name(key);
     if (name.find('/') == std::string::npos || name.starts_with("kubernetes.io/")) continue;
     const auto quantity = api::Quantity::parse(value.as_string());
@@ -96,8 +94,9 @@ std::map<std::string, DeviceManager::Count> DeviceManager::counts() const {
 DeviceManager::DeviceIds DeviceManager::assigned(const std::string& uid,
                                                  const std::string& container) const {
   DeviceIds out;
-  for (const DeviceAllocation& grant : grants_) {
-    if (grant.uid == uid && grant.container == container) out[grant.resource] = grant.ids;
+  for (const DeviceAllocation& allocation : allocations_) {
+    if (allocation.uid == uid && allocation.container == container)
+      out[allocation.resource] = allocation.ids;
   }
   return out;
 }
@@ -125,25 +124,25 @@ Task<Result<std::string>> DeviceManager::on_register(std::string request) {
       endpoint.find('/') != std::string::npos) {
     co_return Error{Code::invalid, "the ResourceName \"" + name + "\" is invalid"};
   }
-  const std::string given = fields.text(4);
-  SKIFF_CO_TRY(const Fields options, Fields::read(given));
-  Resource& resource = resources_[name];
+  const std::string encoded_options = fields.text(4);
+  SKIFF_CO_TRY(const Fields options, Fields::read(encoded_options));
+  PluginResource& resource = resources_[name];
   resource.socket = directory_ + "/" + endpoint;
   resource.pre_start = options.number(1) != 0;
   resource.registration = ++registrations_;
   log::info("kubelet", "device plugin registered", {{"resource", name}});
-  tasks_.spawn("devices " + name, follow(name, resource.registration));
+  tasks_.spawn("devices " + name, list_and_watch(name, resource.registration));
   co_return std::string();
 }
 
 // The plugin sends its full device list on every change.
-Task<void> DeviceManager::follow(std::string name, std::uint64_t registration) {
+Task<void> DeviceManager::list_and_watch(std::string name, std::uint64_t registration) {
   const std::string socket = resources_.at(name).socket;
   auto opening = grpc::open_stream(env_, socket, "/v1beta1.DevicePlugin/ListAndWatch", "");
   auto stream = co_await std::move(opening);
   while (stream) {
     const auto message = co_await (*stream)->next();
-    Resource& resource = resources_.at(name);
+    PluginResource& resource = resources_.at(name);
     if (resource.registration != registration) co_return;
     if (!message || !*message) break;
     const auto fields = Fields::read(**message);
@@ -166,9 +165,9 @@ Task<void> DeviceManager::follow(std::string name, std::uint64_t registration) {
 std::vector<std::string> DeviceManager::free_devices(const std::string& resource,
                                                      const std::string& uid) const {
   std::set<std::string> taken;
-  for (const DeviceAllocation& g : grants_) {
-    const bool mine = g.reusable && g.uid == uid;
-    if (g.resource == resource && !mine) taken.insert(g.ids.begin(), g.ids.end());
+  for (const DeviceAllocation& a : allocations_) {
+    const bool reusable = a.reusable && a.uid == uid;
+    if (a.resource == resource && !reusable) taken.insert(a.ids.begin(), a.ids.end());
   }
   std::vector<std::string> out;
   const auto it = resources_.find(resource);
@@ -182,18 +181,19 @@ std::vector<std::string> DeviceManager::free_devices(const std::string& resource
 DeviceManager::DeviceAllocation* DeviceManager::find(const std::string& uid,
                                                      const std::string& container,
                                                      const std::string& resource) {
-  for (DeviceAllocation& g : grants_) {
-    if (g.uid == uid && g.container == container && g.resource == resource) return &g;
+  for (DeviceAllocation& a : allocations_) {
+    if (a.uid == uid && a.container == container && a.resource == resource) return &a;
   }
   return nullptr;
 }
 
-std::optional<Rejection> DeviceManager::check_admission(const Value& pod) const {
+std::optional<Rejection> DeviceManager::check_admission(const Value& pod_json) const {
+  const corev1::Pod pod(pod_json);
   std::map<std::string, std::int64_t> wanted;
-  for (const Value& c : pod["spec"]["containers"].items()) {
+  for (const corev1::Container c : pod.spec().containers()) {
     for (const auto& [name, count] : extended_resources(c)) wanted[name] += count;
   }
-  const std::string& uid = pod["metadata"]["uid"].as_string();
+  const std::string& uid = pod.uid();
   for (const auto& [name, count] : wanted) {
     // Extended resources added to the Node by hand have no devices to allocate.
     const bool known = resources_.contains(name);
@@ -207,53 +207,53 @@ std::optional<Rejection> DeviceManager::check_admission(const Value& pod) const 
   return std::nullopt;
 }
 
-Task<Result<void>> DeviceManager::grant(const Value* pod, std::string container,
-                                        std::string resource, std::int64_t count) {
-  const std::string uid = (*pod)["metadata"]["uid"].as_string();
+Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string container,
+                                                    std::string resource, std::int64_t count) {
+  const std::string uid = pod->uid();
   if (find(uid, container, resource) != nullptr) co_return Result<void>();
   std::vector<std::string> ids = free_devices(resource, uid);
   if (static_cast<std::int64_t>(ids.size()) < count) {
     co_return Error{Code::unavailable, "requested number of devices unavailable for " + resource};
   }
   ids.resize(static_cast<std::size_t>(count));
-  const Value* init = find_named((*pod)["spec"]["initContainers"], container);
-  const bool reusable = init != nullptr && !is_sidecar(*init);
+  const corev1::Container init = item_named(pod->spec().init_containers(), container);
+  const bool reusable = init.is_set() && !api::is_sidecar(init);
   // Reserve the devices while the plugin is being called.
-  grants_.push_back({uid, container, resource, ids, "", false, reusable});
+  allocations_.push_back({uid, container, resource, ids, "", false, reusable});
   Message wanted;
   for (const std::string& id : ids) wanted.item(1, id);
   const std::string socket = resources_.at(resource).socket;
   auto calling = grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
                             Message().item(1, wanted.take()).take(), kDevicePluginTimeout);
   const auto reply = co_await std::move(calling);
-  DeviceAllocation* grant = find(uid, container, resource);
-  if (grant == nullptr) co_return Error{Code::canceled, "the pod was deleted"};
+  DeviceAllocation* allocation = find(uid, container, resource);
+  if (allocation == nullptr) co_return Error{Code::canceled, "the pod was deleted"};
   const auto fields = reply ? Fields::read(*reply) : reply.error();
   if (!fields || fields->items(1).size() != 1) {
-    grants_.erase(grants_.begin() + (grant - grants_.data()));
+    allocations_.erase(allocations_.begin() + (allocation - allocations_.data()));
     co_return fields ? Error{Code::invalid, "the device plugin of " + resource +
                                                 " returned no container allocation response"}
                      : annotate(fields.error(), "Allocate failed");
   }
-  grant->reply = fields->items(1).front();
-  grant->settled = true;
+  allocation->reply = fields->items(1).front();
+  allocation->complete = true;
   write_checkpoint();
   co_return Result<void>();
 }
 
-Task<Result<DeviceEdits>> DeviceManager::allocate(ObjectPtr pod, std::string container) {
+Task<Result<DeviceEdits>> DeviceManager::allocate(ObjectPtr object, std::string container) {
+  const PodPtr pod(std::move(object));
   DeviceEdits out;
-  const Value* spec = find_container(pod->root(), container);
-  for (const auto& [resource, count] : extended_resources(*spec)) {
+  for (const auto& [resource, count] : extended_resources(container_named(*pod, container))) {
     // After a restart, earlier allocations are valid even before the plugin registers again.
-    const bool given = find(pod->uid(), container, resource) != nullptr;
-    if (!given && !resources_.contains(resource)) continue;
-    SKIFF_CO_CHECK(co_await grant(&pod->root(), container, resource, count));
-    const DeviceAllocation* grant = find(pod->uid(), container, resource);
-    const std::string reply = grant->reply;
+    const bool allocated = find(pod->uid(), container, resource) != nullptr;
+    if (!allocated && !resources_.contains(resource)) continue;
+    SKIFF_CO_CHECK(co_await allocate_resource(pod, container, resource, count));
+    const DeviceAllocation* allocation = find(pod->uid(), container, resource);
+    const std::string reply = allocation->reply;
     if (resources_.contains(resource) && resources_.at(resource).pre_start) {
       Message ids;
-      for (const std::string& id : grant->ids) ids.item(1, id);
+      for (const std::string& id : allocation->ids) ids.item(1, id);
       const std::string socket = resources_.at(resource).socket;
       auto calling = grpc::call(env_, socket, "/v1beta1.DevicePlugin/PreStartContainer", ids.take(),
                                 kDevicePluginTimeout);
@@ -273,73 +273,27 @@ Task<Result<DeviceEdits>> DeviceManager::allocate(ObjectPtr pod, std::string con
 }
 
 void DeviceManager::release(const std::string& uid) {
-  if (std::erase_if(grants_, [&](const DeviceAllocation& g) { return g.uid == uid; }) > 0)
+  if (std::erase_if(allocations_, [&](const DeviceAllocation& a) { return a.uid == uid; }) > 0)
     write_checkpoint();
 }
 
 Value DeviceManager::health(const std::string& uid, const std::string& container) const {
   Value out = Value::array();
-  for (const DeviceAllocation& g : grants_) {
-    if (g.uid != uid || g.container != container) continue;
-    const auto resource = resources_.find(g.resource);
-    Value devices = Value::array();
-    for (const std::string& id : g.ids) {
-      bool works = true;  // also before its plugin has registered again after a restart
+  for (const DeviceAllocation& a : allocations_) {
+    if (a.uid != uid || a.container != container) continue;
+    const auto resource = resources_.find(a.resource);
+    const auto status =
+        api::edit<corev1::ResourceStatus>(out.push_back(Value())).set_name(a.resource);
+    for (const std::string& id : a.ids) {
+      bool healthy = true;  // also before its plugin has registered again after a restart
       if (resource != resources_.end()) {
         const auto device = resource->second.devices.find(id);
-        works = device == resource->second.devices.end() || device->second;
+        healthy = device == resource->second.devices.end() || device->second;
       }
-      devices.push_back(
-          Value::object({{"resourceID", id}, {"health", works ? "Healthy" : "Unhealthy"}}));
+      status.resources().add().set_resource_id(id).set_health(healthy ? "Healthy" : "Unhealthy");
     }
-    Value of_resource = Value::object({{"name", g.resource}});
-    of_resource.set("resources", std::move(devices));
-    out.push_back(std::move(of_resource));
   }
   return out;
-}
-
-void DeviceManager::read_checkpoint() {
-  const auto text = files::read(directory_ + "/kubelet_internal_checkpoint");
-  const auto document = text ? api::parse_json(*text) : text.error();
-  if (!document) return;
-  for (const Value& g : (*document)["grants"].items()) {
-    DeviceAllocation grant;
-    grant.uid = g["podUID"].as_string();
-    grant.container = g["containerName"].as_string();
-    grant.resource = g["resourceName"].as_string();
-    for (const Value& id : g["deviceIDs"].items()) grant.ids.push_back(id.as_string());
-    const auto reply = base64_decode(g["allocResp"].as_string());
-    if (!reply) continue;
-    grant.reply = *reply;
-    grant.settled = true;
-    grant.reusable = g["reusable"].as_bool();
-    grants_.push_back(std::move(grant));
-  }
-}
-
-void DeviceManager::write_checkpoint() const {
-  Value all = Value::array();
-  for (const DeviceAllocation& grant : grants_) {
-    if (!grant.settled) continue;
-    Value ids = Value::array();
-    for (const std::string& id : grant.ids) ids.push_back(id);
-    Value g = Value::object({{"podUID", grant.uid},
-                             {"containerName", grant.container},
-                             {"resourceName", grant.resource},
-                             {"allocResp", base64_encode(grant.reply)},
-                             {"reusable", grant.reusable}});
-    g.set("deviceIDs", std::move(ids));
-    all.push_back(std::move(g));
-  }
-  Value out = Value::object();
-  out.set("grants", std::move(all));
-  const Result<void> written =
-      files::write_private(directory_ + "/kubelet_internal_checkpoint", api::to_json(out));
-  if (!written) {
-    log::warn("kubelet", "failed to write device allocation checkpoint",
-              {{"error", written.error()}});
-  }
 }
 
 }  // namespace skiff::kubelet

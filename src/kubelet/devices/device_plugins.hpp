@@ -13,6 +13,7 @@
 #include <optional>
 #include <string>
 
+#include "api_types.hpp"
 #include "devices/cdi.hpp"
 #include "pod/admission.hpp"
 #include "skiff/grpc/grpc.hpp"
@@ -50,7 +51,7 @@ class DeviceManager {
   DeviceIds allocatable() const;
 
  private:
-  struct Resource {
+  struct PluginResource {
     std::string socket;
     bool pre_start = false;
     std::uint64_t registration = 0;       // a newer registration replaces an older one
@@ -62,14 +63,14 @@ class DeviceManager {
     std::string resource;
     std::vector<std::string> ids;
     std::string reply;      // the plugin's ContainerAllocateResponse
-    bool settled = false;   // `reply` is there
+    bool complete = false;  // the plugin has replied
     bool reusable = false;  // an init container's, so later containers may reuse it
   };
 
   Task<Result<std::string>> on_register(std::string request);
-  Task<void> follow(std::string name, std::uint64_t registration);
-  Task<Result<void>> grant(const Value* pod, std::string container, std::string resource,
-                           std::int64_t count);
+  Task<void> list_and_watch(std::string name, std::uint64_t registration);
+  Task<Result<void>> allocate_resource(PodPtr pod, std::string container, std::string resource,
+                                       std::int64_t count);
   std::vector<std::string> free_devices(const std::string& resource, const std::string& uid) const;
   DeviceAllocation* find(const std::string& uid, const std::string& container,
                          const std::string& resource);
@@ -80,8 +81,8 @@ class DeviceManager {
   const Options& options_;
   std::string directory_;
   std::function<void()> changed_;
-  std::map<std::string, Resource> resources_;
-  std::vector<DeviceAllocation> grants_;
+  std::map<std::string, PluginResource> resources_;
+  std::vector<DeviceAllocation> allocations_;
   std::uint64_t registrations_ = 0;
   grpc::Server server_;
   TaskGroup tasks_;

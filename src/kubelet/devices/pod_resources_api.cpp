@@ -2,7 +2,6 @@
 
 #include <filesystem>
 
-#include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/grpc/message.hpp"
 
@@ -45,14 +44,14 @@ Result<void> PodResourcesApi::start(const std::string& root_dir) {
   return server_.listen(root_dir + "/pod-resources/kubelet.sock");
 }
 
-std::string PodResourcesApi::encode(const api::Object& pod) const {
+std::string PodResourcesApi::encode(corev1::Pod pod) const {
   grpc::Message out;
   out.text(1, pod.name()).text(2, pod.ns());
-  const auto add = [&](api::corev1::Container c) {
+  const auto add = [&](corev1::Container c) {
     grpc::Message container;
     container.text(1, c.name());
     add_devices(container, 2, devices_.assigned(pod.uid(), c.name()));
-    for (const auto& [name, devices] : claims_.assigned(pod, c.json())) {
+    for (const auto& [name, devices] : claims_.assigned(pod, c)) {
       grpc::Message claim;
       claim.text(2, name).text(3, pod.ns());
       for (const auto& device : devices) claim.item(4, encode_claim_resource(device));
@@ -60,18 +59,18 @@ std::string PodResourcesApi::encode(const api::Object& pod) const {
     }
     out.item(3, container.take());
   };
-  const auto spec = api::corev1::Pod(pod.root()).spec();
-  for (const api::corev1::Container c : spec.init_containers()) {
-    if (is_sidecar(c.json())) add(c);
+  const auto spec = pod.spec();
+  for (const corev1::Container c : spec.init_containers()) {
+    if (api::is_sidecar(c)) add(c);
   }
-  for (const api::corev1::Container c : spec.containers()) add(c);
+  for (const corev1::Container c : spec.containers()) add(c);
   return out.take();
 }
 
 Task<Result<std::string>> PodResourcesApi::list() {
   grpc::Message out;
-  for (const ObjectPtr& pod : pods_()) {
-    if (!api::is_pod_terminal(pod->root())) out.item(1, encode(*pod));
+  for (const PodPtr& pod : pods_()) {
+    if (!api::is_pod_terminal(*pod)) out.item(1, encode(*pod));
   }
   co_return out.take();
 }
@@ -80,8 +79,8 @@ Task<Result<std::string>> PodResourcesApi::get(std::string request) {
   SKIFF_CO_TRY(const grpc::Fields fields, grpc::Fields::read(request));
   const std::string name = fields.text(1);
   const std::string ns = fields.text(2);
-  for (const ObjectPtr& pod : pods_()) {
-    if (pod->name() != name || pod->ns() != ns || api::is_pod_terminal(pod->root())) continue;
+  for (const PodPtr& pod : pods_()) {
+    if (pod->name() != name || pod->ns() != ns || api::is_pod_terminal(*pod)) continue;
     co_return grpc::Message().item(1, encode(*pod)).take();
   }
   co_return Error{Code::not_found, "pod " + name + " in namespace " + ns + " not found"};

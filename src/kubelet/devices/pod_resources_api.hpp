@@ -2,6 +2,7 @@
 // plugins which container has which devices (k8s.io/kubelet/pkg/apis/podresources/v1).
 #pragma once
 
+#include "api_types.hpp"
 #include "devices/device_plugins.hpp"
 #include "devices/resource_claims.hpp"
 
@@ -9,7 +10,7 @@ namespace skiff::kubelet {
 
 class PodResourcesApi {
  public:
-  using ListPods = std::function<std::vector<ObjectPtr>()>;
+  using ListPods = std::function<std::vector<PodPtr>()>;
   // `devices` and `claims` must outlive this object.
   PodResourcesApi(Env env, const DeviceManager& devices, const DraManager& claims, ListPods pods);
 
@@ -20,7 +21,7 @@ class PodResourcesApi {
   Task<Result<std::string>> list();
   Task<Result<std::string>> get(std::string request);
   Task<Result<std::string>> allocatable();
-  std::string encode(const api::Object& pod) const;
+  std::string encode(corev1::Pod pod) const;
 
   const DeviceManager& devices_;
   const DraManager& claims_;

@@ -3,9 +3,10 @@
 #include <algorithm>
 #include <boost/asio/local/stream_protocol.hpp>
 
-#include "pod/hostname.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/client/resource.hpp"
 #include "skiff/grpc/grpc.hpp"
 #include "skiff/grpc/message.hpp"
 
@@ -15,11 +16,11 @@ namespace {
 using grpc::Fields;
 using grpc::Message;
 
-const client::Ref kClaims{"resource.k8s.io", "v1", "resourceclaims"};
-const client::Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
+namespace resourcev1 = api::resourcev1;
+
 constexpr Duration kDraDriverTimeout = 45s;   // per driver call
-constexpr Duration kDriverGracePeriod = 30s;  // that a driver may take to start again
-constexpr Duration kPollPeriod = 5s;          // at drivers
+constexpr Duration kDriverGracePeriod = 30s;  // for a driver to restart
+constexpr Duration kPollPeriod = 5s;          // between checks of the drivers' sockets
 
 // The supported registration versions and their gRPC service names.
 constexpr std::pair<std::string_view, std::string_view> kServices[] = {
@@ -27,53 +28,53 @@ constexpr std::pair<std::string_view, std::string_view> kServices[] = {
     {"v1beta1.DRAPlugin", "k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin"},
 };
 
-// Entries of the pod's spec, and the claim that its scheduler made for extended resources.
-std::vector<Value> entries_of(const api::Object& pod) {
-  const auto listed = pod["spec"]["resourceClaims"].items();
-  std::vector<Value> out(listed.begin(), listed.end());
-  const Value& extended = pod["status"]["extendedResourceClaimStatus"]["resourceClaimName"];
-  if (!extended.as_string().empty()) {
-    out.push_back(Value::object({{"resourceClaimName", extended}}));
+// Returns "" if the claim is not created yet, and nullopt if none is needed.
+std::optional<std::string> claim_name(corev1::Pod pod, corev1::PodResourceClaim entry) {
+  if (entry.has_resource_claim_name()) return entry.resource_claim_name();
+  const auto status = item_named(pod.status().resource_claim_statuses(), entry.name());
+  if (status.is_set() && !status.has_resource_claim_name()) return std::nullopt;
+  return status.resource_claim_name();
+}
+
+// The claims of the pod's spec, and the one that its scheduler made for extended resources.
+std::vector<std::string> claim_names(corev1::Pod pod) {
+  std::vector<std::string> out;
+  for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
+    if (auto name = claim_name(pod, entry)) out.push_back(std::move(*name));
   }
+  const std::string& extended = pod.status().extended_resource_claim_status().resource_claim_name();
+  if (!extended.empty()) out.push_back(extended);
   return out;
 }
 
-// Returns "" if the claim is not created yet, and nullopt if none is needed.
-std::optional<std::string> claim_name(const api::Object& pod, const Value& entry) {
-  if (entry["resourceClaimName"].is_string()) return entry["resourceClaimName"].as_string();
-  for (const Value& status : pod["status"]["resourceClaimStatuses"].items()) {
-    if (status["name"] != entry["name"]) continue;
-    if (!status["resourceClaimName"].is_string()) return std::nullopt;
-    return status["resourceClaimName"].as_string();
-  }
-  return "";
+// The ResourceClaim that a container's entry refers to, like claim_name().
+std::optional<std::string> claim_name(corev1::Pod pod, corev1::ResourceClaim reference) {
+  const auto entry = item_named(pod.spec().resource_claims(), reference.name());
+  return entry.is_set() ? claim_name(pod, entry) : std::nullopt;
 }
 
 // "gpu" of "gpu/large": drivers name requests without the alternative that was chosen.
-std::string_view base_of(std::string_view request) { return request.substr(0, request.find('/')); }
+std::string_view parent_request(std::string_view request) {
+  return request.substr(0, request.find('/'));
+}
 
-std::set<std::string> drivers_of(const api::Object& claim) {
+std::set<std::string> drivers_of(resourcev1::ResourceClaim claim) {
   std::set<std::string> out;
-  for (const Value& result : claim["status"]["allocation"]["devices"]["results"].items()) {
-    out.insert(result["driver"].as_string());
-  }
+  for (const auto result : claim.status().allocation().devices().results())
+    out.insert(result.driver());
   return out;
 }
 
-// Claim -> requests of it that the container is given; "" for all of them.
-std::multimap<std::string, std::string> requests_of(const api::Object& pod,
-                                                    const Value& container) {
+// The requests that the container uses, by claim name; "" for all requests of a claim.
+std::multimap<std::string, std::string> requests_of(corev1::Pod pod, corev1::Container container) {
   std::multimap<std::string, std::string> out;
-  for (const Value& request : container["resources"]["claims"].items()) {
-    for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
-      const auto name = entry["name"] == request["name"] ? claim_name(pod, entry) : std::nullopt;
-      if (name) out.emplace(*name, request["request"].as_string());
-    }
+  for (const corev1::ResourceClaim reference : container.resources().claims()) {
+    if (const auto name = claim_name(pod, reference)) out.emplace(*name, reference.request());
   }
-  const Value& extended = pod["status"]["extendedResourceClaimStatus"];
-  for (const Value& mapping : extended["requestMappings"].items()) {
-    if (mapping["containerName"] != container["name"]) continue;
-    out.emplace(extended["resourceClaimName"].as_string(), mapping["requestName"].as_string());
+  const auto extended = pod.status().extended_resource_claim_status();
+  for (const auto mapping : extended.request_mappings()) {
+    if (mapping.container_name() != container.name()) continue;
+    out.emplace(extended.resource_claim_name(), mapping.request_name());
   }
   return out;
 }
@@ -92,7 +93,7 @@ Task<Result<void>> DraManager::add(Plugin driver) {
     std::erase_if(endpoints, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
     endpoints.push_back({driver.endpoint, std::string(service)});
     unregistered_since_.erase(driver.name);
-    health_.follow(driver.name, driver.endpoint);
+    health_.watch(driver.name, driver.endpoint);
     log::info("kubelet", "DRA driver registered",
               {{"driver", driver.name}, {"socket", driver.endpoint}});
     co_return Result<void>();
@@ -121,23 +122,21 @@ Result<DraManager::Endpoint> DraManager::endpoint_of(const std::string& driver) 
   return Error{Code::unavailable, "DRA driver " + driver + " is not registered"};
 }
 
-// The claim behind an entry, once it is known that the pod may use it here.
-Task<Result<ObjectPtr>> DraManager::read_claim(ObjectPtr pod, Value entry) const {
-  const auto name = claim_name(*pod, entry);
-  if (!name) co_return ObjectPtr();
-  if (name->empty()) {
+// Fails unless the pod may use the claim on this node.
+Task<Result<Ptr<resourcev1::ResourceClaim>>> DraManager::read_claim(PodPtr pod,
+                                                                    std::string name) const {
+  if (name.empty()) {
     co_return Error{Code::unavailable,
                     "pod \"" + pod->key().to_string() + "\": ResourceClaim not created yet"};
   }
-  client::Ref at = kClaims.at(pod->ns(), *name);
-  const auto claim = co_await client_.get(std::move(at));
-  if (!claim) co_return annotate(claim.error(), "fetch ResourceClaim " + *name);
-  const auto users = (**claim)["status"]["reservedFor"].items();
-  const bool reserved = std::ranges::any_of(
-      users, [&](const Value& user) { return user["uid"].as_string() == pod->uid(); });
-  if (!reserved) {
+  const client::Resource<resourcev1::ResourceClaim> claims(client_);
+  const api::NamespacedName key{pod->ns(), name};
+  const auto claim = co_await claims.get(key);
+  if (!claim) co_return annotate(claim.error(), "fetch ResourceClaim " + name);
+  const auto is_this_pod = [&](auto consumer) { return consumer.uid() == pod->uid(); };
+  if (!(*claim)->status().reserved_for().find_if(is_this_pod).is_set()) {
     co_return Error{Code::unavailable, "pod " + pod->name() + " (" + pod->uid() +
-                                           ") is not allowed to use ResourceClaim " + *name + " (" +
+                                           ") is not allowed to use ResourceClaim " + name + " (" +
                                            (*claim)->uid() + ")"};
   }
   for (const std::string& driver : drivers_of(**claim)) {
@@ -148,19 +147,21 @@ Task<Result<ObjectPtr>> DraManager::read_claim(ObjectPtr pod, Value entry) const
   co_return *claim;
 }
 
-Task<Result<void>> DraManager::prepare(ObjectPtr pod) {
+Task<Result<void>> DraManager::prepare(ObjectPtr pod_object) {
+  const PodPtr pod(std::move(pod_object));
   std::vector<std::string> uids;
-  std::vector<ObjectPtr> found;
-  for (Value& entry : entries_of(*pod)) {
-    SKIFF_CO_TRY(const ObjectPtr claim, co_await read_claim(pod, std::move(entry)));
-    if (!claim || std::ranges::find(uids, claim->uid()) != uids.end()) continue;
+  std::vector<Ptr<resourcev1::ResourceClaim>> found;
+  const std::vector<std::string> names = claim_names(*pod);
+  for (const std::string& name : names) {
+    SKIFF_CO_TRY(const auto claim, co_await read_claim(pod, name));
+    if (std::ranges::find(uids, claim->uid()) != uids.end()) continue;
     uids.push_back(claim->uid());
     found.push_back(claim);
   }
   if (found.empty()) co_return Result<void>();
   const KeyedMutex::Lock lock = co_await busy_.lock_all(uids);
   std::map<std::string, std::vector<std::string>> wanted;  // driver -> claims
-  for (const ObjectPtr& object : found) {
+  for (const auto& object : found) {
     for (const auto& [uid, claim] : claims_) {
       if (uid == object->uid() || claim.name != object->name() || claim.ns != object->ns())
         continue;
@@ -230,8 +231,9 @@ Result<void> DraManager::record_devices(const std::string& driver, const std::st
   return {};
 }
 
-std::optional<std::vector<std::pair<std::string, const DraManager::Device*>>> DraManager::given(
-    const api::Object& pod, const std::string& claim, const std::string& request) const {
+std::optional<std::vector<std::pair<std::string, const DraManager::Device*>>>
+DraManager::prepared_devices(corev1::Pod pod, const std::string& claim,
+                             const std::string& request) const {
   const auto known = std::ranges::find_if(claims_, [&](const auto& entry) {
     const Claim& c = entry.second;
     return c.name == claim && c.ns == pod.ns() && c.pods.contains(pod.uid());
@@ -240,21 +242,21 @@ std::optional<std::vector<std::pair<std::string, const DraManager::Device*>>> Dr
   std::vector<std::pair<std::string, const Device*>> out;
   for (const auto& [driver, devices] : known->second.devices) {
     for (const Device& device : devices) {
-      const bool meant = request.empty() || device.requests.empty() ||
-                         std::ranges::any_of(device.requests, [&](const std::string& r) {
-                           return base_of(r) == base_of(request);
-                         });
-      if (meant) out.emplace_back(driver, &device);
+      const bool matches = request.empty() || device.requests.empty() ||
+                           std::ranges::any_of(device.requests, [&](const std::string& r) {
+                             return parent_request(r) == parent_request(request);
+                           });
+      if (matches) out.emplace_back(driver, &device);
     }
   }
   return out;
 }
 
 std::map<std::string, std::vector<DraManager::AssignedDevice>> DraManager::assigned(
-    const api::Object& pod, const Value& container) const {
+    corev1::Pod pod, corev1::Container container) const {
   std::map<std::string, std::vector<AssignedDevice>> out;
   for (const auto& [claim, request] : requests_of(pod, container)) {
-    const auto devices = given(pod, claim, request);
+    const auto devices = prepared_devices(pod, claim, request);
     if (!devices) continue;
     for (const auto& [driver, device] : *devices) {
       out[claim].push_back({driver, device->name, device->cdi});
@@ -263,12 +265,13 @@ std::map<std::string, std::vector<DraManager::AssignedDevice>> DraManager::assig
   return out;
 }
 
-Task<Result<DeviceEdits>> DraManager::edits(ObjectPtr pod, std::string container) {
+Task<Result<DeviceEdits>> DraManager::edits(ObjectPtr object, std::string container) {
+  const PodPtr pod(std::move(object));
   DeviceEdits out;
-  const auto requests = requests_of(*pod, *find_container(pod->root(), container));
+  const auto requests = requests_of(*pod, container_named(*pod, container));
   std::vector<std::string> names;  // unique CDI device names
   for (const auto& [name, request] : requests) {
-    const auto devices = given(*pod, name, request);
+    const auto devices = prepared_devices(*pod, name, request);
     if (!devices) co_return Error{Code::unavailable, "ResourceClaim " + name + " is not prepared"};
     for (const auto& [driver, device] : *devices) {
       for (const std::string& id : device->cdi) {
@@ -331,29 +334,27 @@ void DraManager::on_health(std::function<void(const std::string&)> callback) {
   });
 }
 
-Value DraManager::health(const api::Object& pod, const Value& container) const {
+Value DraManager::health(const api::Object& object, const Value& container) const {
+  const corev1::Pod pod(object.root());
   Value out = Value::array();
-  for (const Value& request_spec : container["resources"]["claims"].items()) {
-    const std::string& request = request_spec["request"].as_string();
-    const Value* entry =
-        find_named(pod["spec"]["resourceClaims"], request_spec["name"].as_string());
-    const auto claim = entry != nullptr ? claim_name(pod, *entry) : std::nullopt;
-    const auto devices = claim ? given(pod, *claim, request) : std::nullopt;
+  for (const corev1::ResourceClaim reference : corev1::Container(container).resources().claims()) {
+    const std::string& request = reference.request();
+    const auto claim = claim_name(pod, reference);
+    const auto devices = claim ? prepared_devices(pod, *claim, request) : std::nullopt;
     if (!devices || devices->empty()) continue;
+    const auto status = api::edit<corev1::ResourceStatus>(out.push_back(Value()));
+    status.set_name("claim:" + reference.name() + (request.empty() ? "" : "/" + request));
     std::set<std::string> seen;
-    Value resources = Value::array();
     for (const auto& [driver, device] : *devices) {
       const std::string id = device->cdi.empty() ? driver + "/" + device->name : device->cdi[0];
       if (!seen.insert(id).second) continue;
       const DeviceHealth::Health health = health_.of(driver, device->name);
-      Value one = Value::object({{"resourceID", id}, {"health", health.status}});
-      if (!health.message.empty()) one.set("message", health.message);
-      resources.push_back(std::move(one));
+      status.resources()
+          .add()
+          .set_resource_id(id)
+          .set_health(health.status)
+          .set_message(api::omit_empty(health.message));
     }
-    Value of_claim = Value::object({{"name", "claim:" + request_spec["name"].as_string() +
-                                                 (request.empty() ? "" : "/" + request)}});
-    of_claim.set("resources", std::move(resources));
-    out.push_back(std::move(of_claim));
   }
   return out;
 }
@@ -373,14 +374,14 @@ Task<bool> DraManager::driver_responds(std::string driver) const {
 
 Task<void> DraManager::start() {
   const Result<void> deleted = co_await delete_slices("");
-  started_ = deleted.has_value();
-  if (!started_) {
+  stale_slices_deleted_ = deleted.has_value();
+  if (!stale_slices_deleted_) {
     log::warn("kubelet", "failed to delete ResourceSlices", {{"error", deleted.error()}});
   }
 }
 
 Task<void> DraManager::run() {
-  for (Backoff backoff(1s, 5min); !started_;) {
+  for (Backoff backoff(1s, 5min); !stale_slices_deleted_;) {
     co_await env_.clock->sleep_for(backoff.next());
     co_await start();
   }
@@ -389,9 +390,9 @@ Task<void> DraManager::run() {
     std::vector<std::string> names;
     for (const auto& [driver, endpoints] : drivers_) names.push_back(driver);
     for (const std::string& driver : names) {
-      const bool there = co_await driver_responds(driver);
+      const bool responds = co_await driver_responds(driver);
       const TimePoint now = env_.clock->now();
-      if (there) {
+      if (responds) {
         unregistered_since_.erase(driver);
         continue;
       }
@@ -410,12 +411,12 @@ Task<Result<void>> DraManager::delete_slices(std::string driver) {
   client::ListOptions options;
   options.field_selector = "spec.nodeName=" + options_.node_name;
   if (!driver.empty()) options.field_selector += ",spec.driver=" + driver;
-  SKIFF_CO_TRY(const client::List slices, co_await client_.list(kSlices, options));
-  for (const ObjectPtr& slice : slices.items) {
-    client::Ref at = kSlices.at("", slice->name());
-    client::DeleteOptions same;
-    same.uid = slice->uid();
-    const auto removed = co_await client_.remove(std::move(at), same);
+  const client::Resource<resourcev1::ResourceSlice> resource(client_);
+  auto listing = resource.list("", options);
+  SKIFF_CO_TRY(const auto slices, co_await std::move(listing));
+  for (const auto& slice : slices.items) {
+    auto removing = resource.remove(slice);
+    const auto removed = co_await std::move(removing);
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   }
   if (!slices.items.empty()) {

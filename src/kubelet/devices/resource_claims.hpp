@@ -13,9 +13,11 @@
 #include <string>
 #include <vector>
 
+#include "api_types.hpp"
 #include "devices/cdi.hpp"
 #include "devices/device_health.hpp"
 #include "plugin_watcher.hpp"
+#include "skiff/api/views/resource.hpp"
 #include "skiff/base/keyed_mutex.hpp"
 #include "skiff/client/client.hpp"
 #include "skiff/kubelet/kubelet.hpp"
@@ -45,21 +47,22 @@ class DraManager {
   Task<Result<DeviceEdits>> edits(ObjectPtr pod, std::string container);
   // Call after the pod has terminated. Other pods must not get the devices until this succeeds.
   Task<Result<void>> unprepare(std::string uid);
-  // Whether anything is prepared for the pod, and all pods for which that is so (their uids).
+  // Whether any claim is prepared for the pod.
   bool holds(const std::string& uid) const;
+  // The UIDs of all such pods.
+  std::set<std::string> pods() const;
   // Returns the container's allocatedResourcesStatus (device health).
   Value health(const api::Object& pod, const Value& container) const;
   // Called with the uid of a pod for which that has changed.
   void on_health(std::function<void(const std::string&)> callback);
-  std::set<std::string> pods() const;
   struct AssignedDevice {
     std::string driver;
     std::string name;  // "pool/device"
     std::vector<std::string> cdi;
   };
   // Returns the container's prepared devices by claim name.
-  std::map<std::string, std::vector<AssignedDevice>> assigned(const api::Object& pod,
-                                                              const Value& container) const;
+  std::map<std::string, std::vector<AssignedDevice>> assigned(corev1::Pod pod,
+                                                              corev1::Container container) const;
 
  private:
   struct Device {
@@ -81,11 +84,11 @@ class DraManager {
 
   // Returns the devices, with driver names, for one request of a claim ("" for all), or nullopt if
   // it is not prepared.
-  std::optional<std::vector<std::pair<std::string, const Device*>>> given(
-      const api::Object& pod, const std::string& claim, const std::string& request) const;
+  std::optional<std::vector<std::pair<std::string, const Device*>>> prepared_devices(
+      corev1::Pod pod, const std::string& claim, const std::string& request) const;
 
   Result<Endpoint> endpoint_of(const std::string& driver) const;
-  Task<Result<ObjectPtr>> read_claim(ObjectPtr pod, Value entry) const;
+  Task<Result<Ptr<api::resourcev1::ResourceClaim>>> read_claim(PodPtr pod, std::string name) const;
   Task<Result<void>> call(std::string driver, std::string method, std::vector<std::string> claims);
   Result<void> record_devices(const std::string& driver, const std::string& claim,
                               const std::string& response);
@@ -98,12 +101,12 @@ class DraManager {
   client::Client& client_;
   const Options& options_;
   std::map<std::string, std::vector<Endpoint>> drivers_;  // the latest last
-  std::map<std::string, TimePoint>
-      unregistered_since_;               // disconnect times of drivers not yet cleaned up
+  // For drivers whose ResourceSlices have not been deleted yet.
+  std::map<std::string, TimePoint> unregistered_since_;
   std::map<std::string, Claim> claims_;  // by uid
   KeyedMutex busy_{env_.executor};       // claims with a driver call in progress
   DeviceHealth health_;
-  bool started_ = false;
+  bool stale_slices_deleted_ = false;
 };
 
 }  // namespace skiff::kubelet

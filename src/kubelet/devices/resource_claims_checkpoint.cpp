@@ -1,4 +1,4 @@
-// The checkpoint of prepared DraManager.
+// The checkpoint of prepared ResourceClaims.
 #include "devices/resource_claims.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"

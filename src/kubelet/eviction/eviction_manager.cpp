@@ -26,7 +26,7 @@ std::uint64_t used_percent(const DiskUsage& disk) {
 }
 
 std::string empty_dirs_of(const Options& options, const api::Object& pod) {
-  return volume_directory(options.root_dir, pod.uid(), "emptyDir");
+  return volume_directory(options.root_dir, pod.uid(), VolumeType::empty_dir);
 }
 std::string logs_of(const Options& options, const api::Object& pod) {
   return options.log_dir + "/" + log_directory_name(pod.root()) + "/";

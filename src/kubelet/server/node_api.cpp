@@ -3,6 +3,7 @@
 #include "images/image_api.hpp"
 #include "server/configz.hpp"
 #include "server/node_logs.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/query_flag.hpp"
@@ -12,8 +13,8 @@
 namespace skiff::kubelet {
 namespace {
 
-Result<std::optional<std::int64_t>> number(const http::Query& query, const char* name,
-                                           std::int64_t minimum) {
+Result<std::optional<std::int64_t>> integer_parameter(const http::Query& query, const char* name,
+                                                      std::int64_t minimum) {
   const std::string* text = query.find(name);
   if (text == nullptr || text->empty()) return std::optional<std::int64_t>();
   const auto value = parse_integer(*text);
@@ -61,9 +62,9 @@ Result<LogOptions> parse_log_options(const http::Query& query, WallTime now) {
   options.follow = http::is_on(query, "follow");
   options.timestamps = http::is_on(query, "timestamps");
   options.stream = std::string(query.get("stream"));
-  SKIFF_TRY(options.tail_lines, number(query, "tailLines", 0));
-  SKIFF_TRY(options.limit_bytes, number(query, "limitBytes", 1));
-  SKIFF_TRY(const auto seconds, number(query, "sinceSeconds", 1));
+  SKIFF_TRY(options.tail_lines, integer_parameter(query, "tailLines", 0));
+  SKIFF_TRY(options.limit_bytes, integer_parameter(query, "limitBytes", 1));
+  SKIFF_TRY(const auto seconds, integer_parameter(query, "sinceSeconds", 1));
   if (seconds) options.since = now - clamped_seconds(*seconds);
   if (const std::string* time = query.find("sinceTime"); time != nullptr && !time->empty()) {
     SKIFF_TRY(options.since, parse_time(*time));
@@ -76,7 +77,7 @@ NodeApi::NodeApi(Env env, client::Client& client, const Options& options, runtim
                  ListPods list)
     : env_(env),
       options_(options),
-      access_(env, client, options),
+      auth_(env, client, options),
       runtime_(runtime),
       images_(images),
       find_(std::move(find)),
@@ -87,7 +88,7 @@ NodeApi::NodeApi(Env env, client::Client& client, const Options& options, runtim
 Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
   const std::string_view id = request.headers.get("Audit-ID");  // the API server's
   log::debug("kubelet", "request", {{"request", id}, {"path", request.path}});
-  if (const Result<void> allowed = co_await access_.check(&request); !allowed) {
+  if (const Result<void> allowed = co_await auth_.check(&request); !allowed) {
     exchange.respond(error_response(allowed.error()));
     co_return;
   }
@@ -120,15 +121,14 @@ Task<void> NodeApi::handle(http::Request request, http::Exchange& exchange) {
     exchange.respond(co_await released_volumes());
   } else if (request.path == "/pods" || request.path == "/pods/" ||
              request.path == "/runningpods" || request.path == "/runningpods/") {
-    Value items = Value::array();
-    for (const ObjectPtr& pod : list_()) {
-      const bool runs = (*pod)["status"]["phase"].as_string() == "Running";
-      if (runs || request.path.starts_with("/pods")) items.push_back(pod->root());
+    Document<corev1::PodList> list;
+    list.edit().set_kind("PodList").set_api_version("v1").metadata();
+    list.edit().items().reset();
+    for (const PodPtr& pod : list_()) {
+      const bool runs = pod->status().phase() == "Running";
+      if (runs || request.path.starts_with("/pods")) list.edit().items().add(*pod);
     }
-    Value list = Value::object({{"kind", "PodList"}, {"apiVersion", "v1"}});
-    list.set("metadata", Value::object());
-    list.set("items", std::move(items));
-    exchange.respond(json(std::move(list)));
+    exchange.respond(json(std::move(list).release()));
   } else if (request.path == "/configz") {
     exchange.respond(json(configz(options_)));
   } else if (options_.zpages && (request.path == "/flagz" || request.path == "/statusz")) {
@@ -169,7 +169,7 @@ Task<http::Response> NodeApi::metrics(std::string path) {
 
 std::string NodeApi::probe_metrics() const {
   Exposition out;
-  for (const ObjectPtr& pod : list_()) {
+  for (const PodPtr& pod : list_()) {
     const PodWorker* worker = find_(pod->ns(), pod->name());
     if (worker == nullptr) continue;
     for (const auto& [key, count] : worker->prober().counts()) {

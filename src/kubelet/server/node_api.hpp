@@ -5,6 +5,7 @@
 #include <map>
 #include <string>
 
+#include "api_types.hpp"
 #include "pod/worker.hpp"
 #include "server/auth.hpp"
 #include "server/logs.hpp"
@@ -17,13 +18,13 @@ namespace skiff::kubelet {
 class NodeApi final : public http::Handler {
  public:
   using FindWorker = std::function<PodWorker*(const std::string& ns, const std::string& name)>;
-  using ListPods = std::function<std::vector<ObjectPtr>()>;
+  using ListPods = std::function<std::vector<PodPtr>()>;
   NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
           runtime::ImageStore& images, VolumeManager& volumes, FindWorker find, ListPods list);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
   http::Authentication authenticate(const http::Request& header) override {
-    return access_.authenticate(header);
+    return auth_.authenticate(header);
   }
 
  private:
@@ -34,7 +35,7 @@ class NodeApi final : public http::Handler {
 
   Env env_;
   const Options& options_;
-  KubeletAuth access_;
+  KubeletAuth auth_;
   runtime::Runtime& runtime_;
   runtime::ImageStore& images_;
   FindWorker find_;

@@ -1,6 +1,6 @@
 #include "stats/operations.hpp"
 
-#include "skiff/api/views/core.hpp"
+#include "api_types.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -24,13 +24,13 @@ void add_to(const Env& env, const char* name, const char* help, Names labels = {
 }
 
 const char* container_type(const Value& pod, const std::string& name) {
-  if (is_ephemeral(pod, name)) return "ephemeral_container";
-  const Value& init = api::corev1::Pod(pod).spec().init_containers().json();
-  return find_named(init, name) != nullptr ? "init_container" : "container";
+  const auto spec = corev1::Pod(pod).spec();
+  if (item_named(spec.ephemeral_containers(), name).is_set()) return "ephemeral_container";
+  return item_named(spec.init_containers(), name).is_set() ? "init_container" : "container";
 }
 
 bool has_user_namespace(const Value& pod) {
-  const auto spec = api::corev1::Pod(pod).spec();
+  const auto spec = corev1::Pod(pod).spec();
   return spec.has_host_users() && !spec.host_users();
 }
 

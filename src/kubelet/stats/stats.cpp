@@ -61,17 +61,18 @@ StatsProvider::StatsProvider(Env env, const Options& options, runtime::Runtime& 
       images_(images),
       volumes_(volumes),
       pods_(std::move(pods)),
-      began_(env.clock->wall()) {}
+      started_at_(env.clock->wall()) {}
 
 std::uint64_t StatsProvider::rate_of(const std::string& key, WallTime at,
                                      std::uint64_t cpu_nanoseconds) {
   Sample& last = samples_[key];
-  const auto passed = std::chrono::duration_cast<std::chrono::milliseconds>(at - last.at).count();
+  const auto elapsed_ms =
+      std::chrono::duration_cast<std::chrono::milliseconds>(at - last.at).count();
   const bool comparable = last.at != WallTime{} && cpu_nanoseconds >= last.cpu_nanoseconds;
-  if (comparable && passed < 1000) return last.rate;  // interval too short
+  if (comparable && elapsed_ms < 1000) return last.rate;  // interval too short
   if (comparable) {
     last.rate =
-        (cpu_nanoseconds - last.cpu_nanoseconds) * 1000 / static_cast<std::uint64_t>(passed);
+        (cpu_nanoseconds - last.cpu_nanoseconds) * 1000 / static_cast<std::uint64_t>(elapsed_ms);
   }
   last.at = at;
   last.cpu_nanoseconds = cpu_nanoseconds;
@@ -102,9 +103,9 @@ Value StatsProvider::container_stats(const ContainerUsage& usage) {
   const auto status = runtime_.container_status(usage.container_id);
   const WallTime started = status && status->started_at ? *status->started_at : usage.usage.at;
   out.set("startTime", format_time(started));
-  Value figures = usage_of(usage.container_id, usage.usage);
-  out.set("cpu", figures["cpu"]);
-  out.set("memory", figures["memory"]);
+  Value stats = usage_of(usage.container_id, usage.usage);
+  out.set("cpu", stats["cpu"]);
+  out.set("memory", stats["memory"]);
   Value files = Value::object({{"time", format_time(usage.usage.at)}});
   files.set("usedBytes", number(usage.writable_layer_bytes));
   out.set("rootfs", std::move(files));
@@ -142,7 +143,8 @@ Task<std::optional<runtime::Usage>> StatsProvider::own_usage(NodeUsage host) {
 Value StatsProvider::node_stats(const NodeUsage& usage, const std::optional<runtime::Usage>& own,
                                 WallTime at) {
   const std::string now = format_time(at);
-  Value out = Value::object({{"nodeName", options_.node_name}, {"startTime", format_time(began_)}});
+  Value out =
+      Value::object({{"nodeName", options_.node_name}, {"startTime", format_time(started_at_)}});
   Value memory = Value::object({{"time", Value(now)}});
   memory.set("availableBytes", number(usage.memory_available));
   if (own) {
@@ -168,23 +170,23 @@ Value StatsProvider::node_stats(const NodeUsage& usage, const std::optional<runt
 
 Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   const auto containers = co_await runtime_.container_stats("");
-  struct Seen {
+  struct HostUsage {
     NodeUsage node;
     DiskUsage disk;
   };
   auto read_usage = [root = options_.root_dir] {
-    return Seen{read_node_usage(), read_disk_usage(root)};
+    return HostUsage{read_node_usage(), read_disk_usage(root)};
   };
-  const Seen seen = co_await env_.blocking->run(std::move(read_usage));
-  const auto own = co_await own_usage(seen.node);
+  const HostUsage host = co_await env_.blocking->run(std::move(read_usage));
+  const auto own = co_await own_usage(host.node);
   const WallTime at = env_.clock->wall();
   std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
-  Value node = node_stats(seen.node, own, at);
+  Value node = node_stats(host.node, own, at);
   if (!only_cpu_and_memory) {
     const std::string now = format_time(at);
-    const std::uint64_t used = seen.disk.capacity - seen.disk.available;
-    node.set("fs", disk_stats(seen.disk, used, now));
-    node.member("runtime").set("imageFs", disk_stats(seen.disk, images_.used_bytes(), now));
+    const std::uint64_t used = host.disk.capacity - host.disk.available;
+    node.set("fs", disk_stats(host.disk, used, now));
+    node.member("runtime").set("imageFs", disk_stats(host.disk, images_.used_bytes(), now));
   }
   std::map<std::string, int> pids = network_processes();
   VolumeManager::UsageByPod claims;
@@ -210,7 +212,7 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
       pod.member("process_stats").set("process_count", number(usage->processes));
     }
     if (!only_cpu_and_memory) {
-      pod.set("ephemeral-storage", disk_stats(seen.disk, written, format_time(at)));
+      pod.set("ephemeral-storage", disk_stats(host.disk, written, format_time(at)));
       const auto interfaces = co_await network_usage(pids[id]);
       if (!interfaces.empty()) pod.set("network", network_stats(interfaces, format_time(at)));
       if (const auto found = claims.find(sandbox.config.uid); found != claims.end()) {

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "api_types.hpp"
 #include "pod/pod.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 #include "stats/node_usage.hpp"
@@ -16,7 +17,7 @@ namespace skiff::kubelet {
 
 class StatsProvider {
  public:
-  using ListPods = std::function<std::vector<ObjectPtr>()>;
+  using ListPods = std::function<std::vector<PodPtr>()>;
   // All references outlive this.
   StatsProvider(Env env, const Options& options, runtime::Runtime& runtime,
                 runtime::ImageStore& images, VolumeManager& volumes, ListPods pods);
@@ -56,7 +57,7 @@ class StatsProvider {
   runtime::ImageStore& images_;
   VolumeManager& volumes_;
   ListPods pods_;
-  WallTime began_;
+  WallTime started_at_;
   std::uint64_t process_cpu_ = 0;          // nanoseconds, as last read from the node's processes
   std::uint64_t own_cpu_ = 0;              // the sum of its increases
   std::map<std::string, Sample> samples_;  // by container, sandbox, "": the node

@@ -21,21 +21,21 @@ using api::Value;
 
 constexpr const char* kFile = "/vol_data.json";
 
-std::string pods_volumes(const std::string& root, const std::string& uid) {
+std::string csi_directory_of_pod(const std::string& root, const std::string& uid) {
   return root + "/pods/" + uid + "/volumes/kubernetes.io~csi";
 }
 
 std::string directory_of(const std::string& root, const CsiCheckpoint& r) {
-  return pods_volumes(root, r.uid) + "/" + r.name;
+  return csi_directory_of_pod(root, r.uid) + "/" + r.name;
 }
 
-Result<void> make(const std::string& path) {
+Result<void> make_directories(const std::string& path) {
   std::error_code ec;
   fs::create_directories(path, ec);
   return ec ? Result<void>(errno_error(ec.value(), "mkdir " + path)) : Result<void>();
 }
 
-std::optional<CsiCheckpoint> read_record(const fs::path& directory, const std::string& uid) {
+std::optional<CsiCheckpoint> read_checkpoint(const fs::path& directory, const std::string& uid) {
   const auto text = files::read(directory.string() + kFile);
   const auto document = text ? api::parse_json(*text) : text.error();
   if (!document) return std::nullopt;
@@ -88,13 +88,14 @@ Result<void> chown_tree(int parent, const std::string& name, const std::string& 
 
 }  // namespace
 
-Result<void> write_csi_record(const std::string& root, const CsiCheckpoint& r) {
+Result<void> write_csi_checkpoint(const std::string& root, const CsiCheckpoint& r) {
   const std::string directory = directory_of(root, r);
-  SKIFF_CHECK(make(directory));
-  if (!r.target.empty()) SKIFF_CHECK(make(fs::path(r.target).parent_path()));
+  SKIFF_CHECK(make_directories(directory));
+  if (!r.target.empty()) SKIFF_CHECK(make_directories(fs::path(r.target).parent_path()));
   if (!r.staging.empty()) {
-    // Unlike make(), mkdir does not look into a volume that is staged already, and may be hung.
-    SKIFF_CHECK(make(fs::path(r.staging).parent_path()));
+    // Unlike make_directories(), mkdir does not look into a volume that is staged already, and may
+    // be hung.
+    SKIFF_CHECK(make_directories(fs::path(r.staging).parent_path()));
     if (::mkdir(r.staging.c_str(), 0777) != 0 && errno != EEXIST) {
       return errno_error(errno, "mkdir " + r.staging);
     }
@@ -110,54 +111,55 @@ Result<void> write_csi_record(const std::string& root, const CsiCheckpoint& r) {
   return files::write_private(directory + kFile, api::to_json(out));
 }
 
-std::vector<CsiCheckpoint> read_csi_records(const std::string& root, const std::string& uid) {
+std::vector<CsiCheckpoint> read_csi_checkpoints(const std::string& root, const std::string& uid) {
   std::vector<CsiCheckpoint> out;
   std::error_code ec;
-  for (const auto& entry : fs::directory_iterator(pods_volumes(root, uid), ec)) {
-    if (auto record = read_record(entry.path(), uid)) out.push_back(std::move(*record));
+  for (const auto& entry : fs::directory_iterator(csi_directory_of_pod(root, uid), ec)) {
+    if (auto checkpoint = read_checkpoint(entry.path(), uid)) out.push_back(std::move(*checkpoint));
   }
   return out;
 }
 
-std::vector<CsiCheckpoint> read_all_csi_records(const std::string& root) {
+std::vector<CsiCheckpoint> read_all_csi_checkpoints(const std::string& root) {
   std::vector<CsiCheckpoint> out;
   std::error_code ec;
   for (const auto& pod : fs::directory_iterator(root + "/pods", ec)) {
-    for (CsiCheckpoint& r : read_csi_records(root, pod.path().filename()))
+    for (CsiCheckpoint& r : read_csi_checkpoints(root, pod.path().filename()))
       out.push_back(std::move(r));
   }
   return out;
 }
 
-bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& record) {
-  const std::vector<CsiCheckpoint> all = read_all_csi_records(root);
+bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& checkpoint) {
+  const std::vector<CsiCheckpoint> all = read_all_csi_checkpoints(root);
   return std::any_of(all.begin(), all.end(), [&](const CsiCheckpoint& r) {
-    return r.driver == record.driver && r.handle == record.handle && r.uid != record.uid;
+    return r.driver == checkpoint.driver && r.handle == checkpoint.handle &&
+           r.uid != checkpoint.uid;
   });
 }
 
-Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint& record,
+Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint& checkpoint,
                                    bool last) {
-  const std::string directory = directory_of(root, record);
+  const std::string directory = directory_of(root, checkpoint);
   // Drivers may leave the mount point itself, which is empty then.
-  ::rmdir(record.target.c_str());
-  if (record.block) ::unlink(record.target.c_str());
-  if (last && !record.staging.empty()) {
-    ::rmdir(record.staging.c_str());
-    ::rmdir(fs::path(record.staging).parent_path().c_str());
+  ::rmdir(checkpoint.target.c_str());
+  if (checkpoint.block) ::unlink(checkpoint.target.c_str());
+  if (last && !checkpoint.staging.empty()) {
+    ::rmdir(checkpoint.staging.c_str());
+    ::rmdir(fs::path(checkpoint.staging).parent_path().c_str());
   }
-  if (record.block) ::rmdir(fs::path(record.target).parent_path().c_str());
+  if (checkpoint.block) ::rmdir(fs::path(checkpoint.target).parent_path().c_str());
   SKIFF_CHECK(check_nothing_mounted(directory));
   // A checkpoint without a target belongs to no pod, so nothing else removes its parent.
-  return sys::remove_tree(record.target.empty() ? root + "/pods/" + record.uid : directory);
+  return sys::remove_tree(checkpoint.target.empty() ? root + "/pods/" + checkpoint.uid : directory);
 }
 
 Result<void> apply_fs_group(const std::string& path, std::int64_t group, bool always) {
   struct stat top {};
   if (::stat(path.c_str(), &top) != 0) return errno_error(errno, "stat " + path);
-  const bool right = static_cast<std::int64_t>(top.st_gid) == group &&
-                     (top.st_mode & (S_ISGID | 0070U)) == (S_ISGID | 0070U);
-  if (right && !always) return {};
+  const bool matches = static_cast<std::int64_t>(top.st_gid) == group &&
+                       (top.st_mode & (S_ISGID | 0070U)) == (S_ISGID | 0070U);
+  if (matches && !always) return {};
   return chown_tree(AT_FDCWD, path, path, static_cast<gid_t>(group), 0);
 }
 

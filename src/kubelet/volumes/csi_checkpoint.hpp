@@ -24,16 +24,17 @@ struct CsiCheckpoint {
 };
 
 // Makes the directories that a driver expects, too.
-Result<void> write_csi_record(const std::string& root, const CsiCheckpoint& record);
-std::vector<CsiCheckpoint> read_csi_records(const std::string& root, const std::string& uid);
-std::vector<CsiCheckpoint> read_all_csi_records(const std::string& root);
+Result<void> write_csi_checkpoint(const std::string& root, const CsiCheckpoint& checkpoint);
+std::vector<CsiCheckpoint> read_csi_checkpoints(const std::string& root, const std::string& uid);
+std::vector<CsiCheckpoint> read_all_csi_checkpoints(const std::string& root);
 // Whether another pod of this node has the same volume.
-bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& record);
+bool csi_volume_used_by_others(const std::string& root, const CsiCheckpoint& checkpoint);
 // After unpublishing, and with `last` after unstaging. conflict: something is still mounted there.
-Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint& record, bool last);
+Result<void> remove_csi_checkpoint(const std::string& root, const CsiCheckpoint& checkpoint,
+                                   bool last);
 
 // Lets `group` read and write all files below `path`. Unless `always`, nothing is done when the
-// directory itself looks right already.
+// directory itself already has the group and permissions.
 Result<void> apply_fs_group(const std::string& path, std::int64_t group, bool always);
 
 }  // namespace skiff::kubelet

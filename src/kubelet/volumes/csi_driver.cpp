@@ -42,32 +42,32 @@ Task<Result<std::string>> CsiDriver::call(std::string method, std::string reques
   return grpc::call(env_, socket_, std::move(method), std::move(request), kCsiTimeout);
 }
 
-std::string CsiDriver::capability(const CsiUse& use) const {
+std::string CsiDriver::encode(const CsiVolumeCapability& capability) const {
   Message out;
-  if (use.block) {
+  if (capability.block) {
     out.item(1, "");
   } else {
     Message mount;
-    mount.text(1, use.fs_type);
-    for (const std::string& option : use.mount_options) mount.item(2, option);
-    mount.text(3, use.mount_group);
+    mount.text(1, capability.fs_type);
+    for (const std::string& option : capability.mount_options) mount.item(2, option);
+    mount.text(3, capability.mount_group);
     out.item(2, mount.take());
   }
-  const bool apart = has_capability(CsiCapability::single_node_multi_writer);
-  out.item(3, Message().number(1, access_mode(use.access_mode, apart)).take());
+  const bool multi_writer = has_capability(CsiCapability::single_node_multi_writer);
+  out.item(3, Message().number(1, access_mode(capability.access_mode, multi_writer)).take());
   return out.take();
 }
 
-Task<Result<CsiNodeInfo>> CsiDriver::introduce() {
+Task<Result<CsiNodeInfo>> CsiDriver::initialize() {
   auto pending_call = call("/csi.v1.Node/NodeGetCapabilities", "");
-  SKIFF_CO_TRY(const std::string able, co_await std::move(pending_call));
-  SKIFF_CO_TRY(const Fields abilities, Fields::read(able));
-  abilities_.clear();
-  for (const std::string_view one : abilities.items(1)) {
+  SKIFF_CO_TRY(const std::string response, co_await std::move(pending_call));
+  SKIFF_CO_TRY(const Fields capabilities, Fields::read(response));
+  capabilities_.clear();
+  for (const std::string_view one : capabilities.items(1)) {
     SKIFF_CO_TRY(const Fields capability, Fields::read(one));
     const std::string text = capability.text(1);
     SKIFF_CO_TRY(const Fields rpc, Fields::read(text));
-    abilities_.insert(static_cast<CsiCapability>(rpc.number(1)));
+    capabilities_.insert(static_cast<CsiCapability>(rpc.number(1)));
   }
   co_return co_await node_info();
 }
@@ -115,7 +115,7 @@ Task<Result<CsiNodeInfo>> CsiDriver::node_info() {
 Task<Result<void>> CsiDriver::stage(CsiVolume v, std::string staging, Strings secrets) {
   Message request;
   request.text(1, v.handle).map(2, v.publish_context).text(3, staging);
-  request.item(4, capability(v.use)).map(5, secrets).map(6, v.volume_context);
+  request.item(4, encode(v.capability)).map(5, secrets).map(6, v.volume_context);
   auto calling = call("/csi.v1.Node/NodeStageVolume", request.take());
   const auto done = co_await std::move(calling);
   co_return done ? Result<void>() : done.error();
@@ -132,7 +132,7 @@ Task<Result<void>> CsiDriver::publish(CsiVolume v, std::string staging, std::str
                                       bool read_only, Strings secrets) {
   Message request;
   request.text(1, v.handle).map(2, v.publish_context).text(3, staging).text(4, target);
-  request.item(5, capability(v.use)).number(6, read_only ? 1 : 0);
+  request.item(5, encode(v.capability)).number(6, read_only ? 1 : 0);
   request.map(7, secrets).map(8, v.volume_context);
   auto calling = call("/csi.v1.Node/NodePublishVolume", request.take());
   const auto done = co_await std::move(calling);
@@ -151,7 +151,7 @@ Task<Result<std::int64_t>> CsiDriver::expand(CsiVolume v, std::string staging, s
   Message request;
   request.text(1, v.handle).text(2, target);
   request.item(3, Message().number(1, static_cast<std::uint64_t>(bytes)).take());
-  request.text(4, staging).item(5, capability(v.use)).map(6, secrets);
+  request.text(4, staging).item(5, encode(v.capability)).map(6, secrets);
   auto calling = call("/csi.v1.Node/NodeExpandVolume", request.take());
   SKIFF_CO_TRY(const std::string response, co_await std::move(calling));
   SKIFF_CO_TRY(const Fields fields, Fields::read(response));

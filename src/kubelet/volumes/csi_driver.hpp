@@ -26,7 +26,7 @@ enum class CsiCapability : std::uint8_t {
 };
 
 // How a volume is to be used: VolumeCapability.
-struct CsiUse {
+struct CsiVolumeCapability {
   bool block = false;
   std::string fs_type;
   std::vector<std::string> mount_options;
@@ -36,7 +36,7 @@ struct CsiUse {
 
 struct CsiVolume {
   std::string handle;
-  CsiUse use;
+  CsiVolumeCapability capability;
   Strings publish_context;  // from the VolumeAttachment
   Strings volume_context;
 };
@@ -57,10 +57,10 @@ class CsiDriver {
 
   const std::string& name() const noexcept { return name_; }
   const std::string& socket() const noexcept { return socket_; }
-  bool has_capability(CsiCapability ability) const { return abilities_.contains(ability); }
+  bool has_capability(CsiCapability capability) const { return capabilities_.contains(capability); }
 
   // Queries the driver's capabilities and node information. Call first.
-  Task<Result<CsiNodeInfo>> introduce();
+  Task<Result<CsiNodeInfo>> initialize();
   Task<Result<CsiNodeInfo>> node_info();
   // Requires CsiCapability::stats.
   Task<Result<DiskUsage>> volume_stats(std::string handle, std::string staging, std::string target);
@@ -77,12 +77,12 @@ class CsiDriver {
 
  private:
   Task<Result<std::string>> call(std::string method, std::string request);
-  std::string capability(const CsiUse& use) const;
+  std::string encode(const CsiVolumeCapability& capability) const;
 
   Env env_;
   std::string name_;
   std::string socket_;
-  std::set<CsiCapability> abilities_;
+  std::set<CsiCapability> capabilities_;
 };
 
 }  // namespace skiff::kubelet

@@ -1,6 +1,7 @@
 // Registers this node's CSI drivers and publishes them in CSINode and in the Node's topology labels
 // and annotation.
-#include "skiff/api/views/storage.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/storage.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/seconds.hpp"
 #include "volumes/csi_volumes.hpp"
@@ -8,20 +9,18 @@
 namespace skiff::kubelet {
 namespace {
 
-using client::resources::kNodes;
+namespace storagev1 = api::storagev1;
 
-const client::Ref kCsiNodes{"storage.k8s.io", "v1", "csinodes"};
 constexpr const char* kNodeIds = "csi.volume.kubernetes.io/nodeid";
 constexpr int kAttempts = 5;  // others write the same objects
 
-Value csi_node_entry(const std::string& name, const CsiNodeInfo& info) {
-  Value entry = Value::object({{"name", name}, {"nodeID", info.node_id}});
-  Value keys = Value::array();
-  for (const auto& [key, value] : info.topology) keys.push_back(key);
-  entry.set("topologyKeys", std::move(keys));
-  if (info.max_volumes > 0) {
-    entry.set("allocatable", Value::object({{"count", info.max_volumes}}));
-  }
+Document<storagev1::CSINodeDriver> csi_node_entry(const std::string& name,
+                                                  const CsiNodeInfo& info) {
+  Document<storagev1::CSINodeDriver> entry;
+  const auto editor = entry.edit().set_name(name).set_node_id(info.node_id);
+  editor.topology_keys().reset();
+  for (const auto& [key, value] : info.topology) editor.topology_keys().add(key);
+  if (info.max_volumes > 0) editor.allocatable().set_count(info.max_volumes);
   return entry;
 }
 
@@ -32,10 +31,7 @@ Task<void> CsiDrivers::update_allocatable(std::string name) {
   if (!driver) co_return;
   const Result<CsiNodeInfo> info = co_await (*driver)->node_info();
   Result<void> done = info ? Result<void>() : info.error();
-  if (info && drivers_.contains(name)) {
-    Value entry = csi_node_entry(name, *info);
-    done = co_await report(name, std::move(entry));
-  }
+  if (info && drivers_.contains(name)) done = co_await update_csi_node(name, &*info);
   if (!done) {
     log::warn("kubelet", "failed to update the volume limit of a CSI driver",
               {{"driver", name}, {"error", done.error()}});
@@ -45,19 +41,18 @@ Task<void> CsiDrivers::update_allocatable(std::string name) {
 // KEP-4876. The CSIDriver objects are watched only once a driver has registered.
 Task<void> CsiDrivers::run(TaskGroup* group) {
   while (drivers_.empty()) co_await changed_.wait();
-  objects_.add_handler([this](const ObjectPtr&, const ObjectPtr&) { changed_.notify_all(); });
-  objects_.start(*group);
-  group->spawn("CSI driver publication", publish_late());
+  objects_.add_handler([this](const auto&, const auto&) { changed_.notify_all(); });
+  informer_.start(*group);
+  group->spawn("CSI driver publication", retry_publication());
   std::map<std::string, TimePoint> updated;
   for (;;) {
     TimePoint next = TimePoint::max();
     std::string due;
     std::erase_if(updated, [this](const auto& entry) { return !drivers_.contains(entry.first); });
     for (const auto& [name, driver] : drivers_) {
-      const ObjectPtr object = objects_.get("", name);
+      const auto object = objects_.get("", name);
       if (!object) continue;
-      const std::int64_t period =
-          api::storagev1::CSIDriver(object->root()).spec().node_allocatable_update_period_seconds();
+      const std::int64_t period = object->spec().node_allocatable_update_period_seconds();
       const TimePoint at =
           updated.try_emplace(name, env_.clock->now()).first->second + clamped_seconds(period);
       if (period > 0 && at < next) std::tie(next, due) = std::tie(at, name);
@@ -82,7 +77,7 @@ Result<std::shared_ptr<CsiDriver>> CsiDrivers::find(const std::string& name) con
 
 Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {
   const auto driver = std::make_shared<CsiDriver>(env_, name, socket);
-  SKIFF_CO_TRY(const CsiNodeInfo info, co_await driver->introduce());
+  SKIFF_CO_TRY(const CsiNodeInfo info, co_await driver->initialize());
   const Result<void> published = co_await publish(name, info);
   unpublished_.erase(name);
   if (!published) {
@@ -99,11 +94,10 @@ Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {
 
 Task<Result<void>> CsiDrivers::publish(std::string name, CsiNodeInfo info) {
   SKIFF_CO_CHECK(co_await label_node(&name, &info));
-  Value entry = csi_node_entry(name, info);
-  co_return co_await report(name, std::move(entry));
+  co_return co_await update_csi_node(name, &info);
 }
 
-Task<void> CsiDrivers::publish_late() {
+Task<void> CsiDrivers::retry_publication() {
   for (;;) {
     while (unpublished_.empty()) co_await changed_.wait();
     const std::string name = unpublished_.begin()->first;
@@ -118,37 +112,30 @@ Task<Result<void>> CsiDrivers::remove(std::string name) {
   unpublished_.erase(name);
   if (drivers_.erase(name) == 0) co_return Result<void>();
   log::info("kubelet", "CSI driver unregistered", {{"driver", name}});
-  co_return co_await report(std::move(name), Value());
+  co_return co_await update_csi_node(name, nullptr);
 }
 
-Task<Result<void>> CsiDrivers::report(std::string name, Value entry) {
-  const client::Ref ref = kCsiNodes.at("", options_.node_name);
+Task<Result<void>> CsiDrivers::update_csi_node(std::string name, const CsiNodeInfo* info) {
+  const client::Resource<storagev1::CSINode> csi_nodes(client_);
+  const client::Resource<corev1::Node> nodes(client_);
+  const api::NamespacedName key{"", options_.node_name};
   for (int attempt = 0;; ++attempt) {
-    const auto known = co_await client_.get(ref);
+    const auto known = co_await csi_nodes.get(key);
     if (!known && known.error().code != Code::not_found) co_return known.error();
-    Value document = known ? (**known).root() : Value::object({{"kind", "CSINode"}});
-    if (!known) {
-      SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(kNodes.at("", options_.node_name)));
-      Value owner = Value::object({{"apiVersion", "v1"}, {"kind", "Node"}});
-      owner.set("name", node->name());
-      owner.set("uid", node->uid());
-      document.set("apiVersion", "storage.k8s.io/v1");
-      Value& metadata = document.member("metadata");
-      metadata.set("name", options_.node_name);
-      metadata.set("ownerReferences", Value::array({std::move(owner)}));
-    }
-    Value drivers = Value::array();
-    for (const Value& d : document["spec"]["drivers"].items()) {
-      if (d["name"].as_string() != name) drivers.push_back(d);
-    }
-    if (!entry.is_null()) drivers.push_back(entry);
-    document.member("spec").set("drivers", std::move(drivers));
-    Result<ObjectPtr> written = ObjectPtr();
+    Document<storagev1::CSINode> next;
     if (known) {
-      written = co_await client_.update(ref, std::move(document));
+      next = Document(**known);
     } else {
-      written = co_await client_.create(kCsiNodes, std::move(document));
+      SKIFF_CO_TRY(const auto node, co_await nodes.get(key));
+      const auto owner = next.edit().metadata().set_name(key.name).owner_references().add();
+      owner.set_api_version("v1").set_kind("Node").set_name(node->name()).set_uid(node->uid());
     }
+    const auto drivers = next.edit().spec().drivers();
+    drivers.erase_if([&](auto driver) { return driver.name() == name; });
+    if (drivers.view().empty()) drivers.reset();
+    if (info != nullptr) drivers.add(csi_node_entry(name, *info));
+    auto writing = known ? csi_nodes.update(std::move(next)) : csi_nodes.create(std::move(next));
+    const auto written = co_await std::move(writing);
     if (written) co_return Result<void>();
     const Code code = written.error().code;
     const bool raced = code == Code::conflict || code == Code::already_exists;
@@ -157,19 +144,18 @@ Task<Result<void>> CsiDrivers::report(std::string name, Value entry) {
 }
 
 Task<Result<void>> CsiDrivers::label_node(const std::string* name, const CsiNodeInfo* info) {
-  const client::Ref ref = kNodes.at("", options_.node_name);
-  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(ref));
-  auto ids = api::parse_json(node->annotations()[kNodeIds].as_string_or("{}"));
+  const client::Resource<corev1::Node> nodes(client_);
+  const api::NamespacedName node_key{"", options_.node_name};
+  SKIFF_CO_TRY(const auto node, co_await nodes.get(node_key));
+  auto ids = api::parse_json(node->annotations()[kNodeIds]);
   Value all = ids && ids->is_object() ? std::move(*ids) : Value::object();
   all.set(*name, info->node_id);
-  Value labels = Value::object();
-  for (const auto& [key, value] : info->topology) labels.set(key, value);
-  Value metadata = Value::object();
-  metadata.set("annotations", Value::object({{kNodeIds, api::to_json(all)}}));
-  metadata.set("labels", std::move(labels));
-  Value patch = Value::object();
-  patch.set("metadata", std::move(metadata));
-  const auto written = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
+  Document<corev1::Node> patch;
+  const auto metadata = patch.edit().metadata();
+  metadata.annotations().set(kNodeIds, api::to_json(all));
+  for (const auto& [key, value] : info->topology) metadata.labels().set(key, value);
+  auto patching = nodes.patch(node_key, api::PatchType::merge, std::move(patch));
+  const auto written = co_await std::move(patching);
   co_return written ? Result<void>() : written.error();
 }
 

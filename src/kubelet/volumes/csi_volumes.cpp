@@ -1,8 +1,10 @@
 #include "volumes/csi_volumes.hpp"
 
 #include "pod/token.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/views/authentication.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 #include "volumes/csi_checkpoint.hpp"
@@ -12,29 +14,36 @@
 namespace skiff::kubelet {
 namespace {
 
-using client::resources::kPersistentVolumeClaims;
-using client::resources::kSecrets;
+namespace storagev1 = api::storagev1;
 
-const client::Ref kCsiDrivers{"storage.k8s.io", "v1", "csidrivers"};
-const client::Ref kAttachments{"storage.k8s.io", "v1", "volumeattachments"};
 constexpr Duration kRepublish = 1min;
 constexpr Duration kInfeasibleRetry = 5min;
 constexpr std::int64_t kResourceExhausted = 8;  // a gRPC status code
 constexpr ErrorReason kAttachLimit{"VolumeAttachmentLimitExceeded"};
 
-Strings strings_in(const Value& map) {
+Strings to_strings(api::MapView<std::string> map) {
   Strings out;
-  for (const auto& [key, value] : map.members()) out[std::string(key)] = value.as_string();
+  for (const auto [key, value] : map) out[std::string(key)] = value;
   return out;
 }
 
+api::NamespacedName secret_key(corev1::SecretReference reference, corev1::Pod pod) {
+  return {reference.namespace_().empty() ? pod.ns() : reference.namespace_(), reference.name()};
+}
+
+// Whether the kubelet applies the pod's fsGroup to the files of a volume.
+bool applies_fs_group(storagev1::FSGroupPolicy policy, const CsiVolumeCapability& capability) {
+  if (policy == storagev1::FSGroupPolicy::kFile) return true;
+  return policy != storagev1::FSGroupPolicy::kNone &&
+         capability.access_mode.starts_with("ReadWriteOnce") && !capability.fs_type.empty();
+}
+
 // From then on, the attach/detach controller does not detach the volume.
-bool is_attached_and_in_use(const api::Object& node, const std::string& key) {
+bool is_attached_and_in_use(corev1::Node node, const std::string& key) {
   const std::string name = "kubernetes.io/csi/" + key;
-  const auto status = api::corev1::Node(node.root()).status();
-  return std::ranges::count(status.volumes_in_use(), name) > 0 &&
-         std::ranges::any_of(status.volumes_attached(),
-                             [&](const auto& volume) { return volume.name() == name; });
+  const auto status = node.status();
+  return status.volumes_in_use().contains(name) &&
+         item_named(status.volumes_attached(), name).is_set();
 }
 
 }  // namespace
@@ -42,30 +51,24 @@ bool is_attached_and_in_use(const api::Object& node, const std::string& key) {
 bool exceeds_attach_limit(const Error& error) { return error.reason == kAttachLimit; }
 
 struct CsiVolumes::Mount {
-  ObjectPtr pod;
-  CsiCheckpoint record;
+  PodPtr pod;
+  CsiCheckpoint checkpoint;
   CsiVolume volume;
   bool read_only = false;
-  bool attach = true;     // it has to be attached before it can be mounted
-  bool pod_info = false;  // the driver wants to know whose it is
-  bool republish = false;
-  bool limit_can_change = false;  // the driver sets nodeAllocatableUpdatePeriodSeconds
-  std::string group_policy = "ReadWriteOnceWithFSType";
-  Value token_requests;
-  bool tokens_are_secrets = false;  // otherwise in the volume context
-  Strings tokens;
-  Value stage_secret;
-  Value publish_secret;
-  Value expand_secret;
-  TimePoint next = TimePoint::max();
+  Ptr<storagev1::CSIDriver> csi_driver;  // null if there is none
+  Strings secret_tokens;                 // for serviceAccountTokenInSecrets
+  api::NamespacedName stage_secret;
+  api::NamespacedName publish_secret;
+  api::NamespacedName expand_secret;
+  TimePoint republish_at = TimePoint::max();
   // The latest failed expansion, which is retried with a back-off.
   Value failed_size;
   Error expand_error;
   int expand_failures = 0;
   TimePoint expand_after{};
 
-  std::string key() const { return record.key(); }
-  std::string place() const { return record.uid + "/" + record.name; }
+  std::string key() const { return checkpoint.key(); }
+  std::string id() const { return checkpoint.uid + "/" + checkpoint.name; }
 };
 
 CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectCache& objects, CsiDrivers& drivers,
@@ -76,7 +79,7 @@ CsiVolumes::CsiVolumes(Env env, client::Client& client, ObjectCache& objects, Cs
       drivers_(drivers),
       options_(options),
       deferred_(env.executor) {
-  for (const CsiCheckpoint& r : read_all_csi_records(options_.root_dir)) {
+  for (const CsiCheckpoint& r : read_all_csi_checkpoints(options_.root_dir)) {
     if (!r.attachment.empty()) in_use_.emplace(r.uid, r.key());
   }
 }
@@ -92,16 +95,16 @@ Task<void> CsiVolumes::release_unmounted(std::string uid, std::string key) {
     return use.first == uid && (key.empty() || use.second == key);
   };
   if (std::ranges::none_of(in_use_, selected)) co_return;
-  auto read = [root = options_.root_dir, uid] { return read_csi_records(root, uid); };
-  const std::vector<CsiCheckpoint> records = co_await env_.blocking->run(std::move(read));
+  auto read = [root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); };
+  const std::vector<CsiCheckpoint> checkpoints = co_await env_.blocking->run(std::move(read));
   const std::size_t released = std::erase_if(in_use_, [&](const auto& use) {
-    return selected(use) && std::ranges::count(records, use.second, &CsiCheckpoint::key) == 0;
+    return selected(use) && std::ranges::count(checkpoints, use.second, &CsiCheckpoint::key) == 0;
   });
   if (released > 0 && report_) co_await report_();
 }
 
-void CsiVolumes::place(Mount& mount) const {
-  CsiCheckpoint& r = mount.record;
+void CsiVolumes::assign_paths(Mount& mount) const {
+  CsiCheckpoint& r = mount.checkpoint;
   const std::string root = options_.root_alias.empty() ? options_.root_dir : options_.root_alias;
   const std::string plugins = root + "/plugins/kubernetes.io/csi/";
   if (r.block) {
@@ -113,204 +116,198 @@ void CsiVolumes::place(Mount& mount) const {
   r.target = root + "/pods/" + r.uid + "/volumes/kubernetes.io~csi/" + r.name + "/mount";
 }
 
-Task<Result<std::string>> CsiVolumes::publish_claim(ObjectPtr pod, std::string name,
-                                                    ObjectPtr claim, ObjectPtr volume) {
+Task<Result<std::string>> CsiVolumes::publish_claim(PodPtr pod, corev1::Volume source,
+                                                    ClaimPtr claim, VolumePtr volume) {
   const auto known = mounted_.find(pod->uid() + "/" + volume->name());
   if (known != mounted_.end()) {
     const MountPtr mount = known->second;
     SKIFF_CO_CHECK(co_await expand_volume(mount, claim, volume));
-    if (mount->next <= env_.clock->now()) co_return co_await publish(mount);
-    co_return mount->record.target;
+    if (mount->republish_at <= env_.clock->now()) co_return co_await publish(mount);
+    co_return mount->checkpoint.target;
   }
-  const Value& spec = (*volume)["spec"];
-  const Value& csi = spec["csi"];
+  const auto spec = volume->spec();
+  const auto csi = spec.csi();
   const auto mount = std::make_shared<Mount>();
   mount->pod = pod;
-  mount->record.uid = pod->uid();
-  mount->record.name = volume->name();
-  mount->record.driver = csi["driver"].as_string();
-  mount->record.handle = csi["volumeHandle"].as_string();
-  mount->record.block = spec["volumeMode"].as_string() == "Block";
-  mount->volume.handle = mount->record.handle;
-  mount->volume.volume_context = strings_in(csi["volumeAttributes"]);
-  CsiUse& use = mount->volume.use;
-  use.block = mount->record.block;
-  use.fs_type = csi["fsType"].as_string();
-  for (const Value& option : spec["mountOptions"].items()) {
-    use.mount_options.push_back(option.as_string());
-  }
-  const auto modes = spec["accessModes"].items();
-  if (!modes.empty()) use.access_mode = modes.front().as_string();
-  const Value* requested = find_named((*pod)["spec"]["volumes"], name);
-  mount->read_only =
-      csi["readOnly"].as_bool() ||
-      (requested != nullptr && (*requested)["persistentVolumeClaim"]["readOnly"].as_bool());
-  mount->stage_secret = csi["nodeStageSecretRef"];
-  mount->publish_secret = csi["nodePublishSecretRef"];
-  mount->expand_secret = csi["nodeExpandSecretRef"];
+  mount->checkpoint.uid = pod->uid();
+  mount->checkpoint.name = volume->name();
+  mount->checkpoint.driver = csi.driver();
+  mount->checkpoint.handle = csi.volume_handle();
+  mount->checkpoint.block = spec.volume_mode() == corev1::PersistentVolumeMode::kBlock;
+  mount->volume.handle = mount->checkpoint.handle;
+  mount->volume.volume_context = to_strings(csi.volume_attributes());
+  CsiVolumeCapability& capability = mount->volume.capability;
+  capability.block = mount->checkpoint.block;
+  capability.fs_type = csi.fs_type();
+  capability.mount_options = api::to_vector(spec.mount_options());
+  capability.access_mode = spec.access_modes()[0].str();
+  mount->read_only = csi.read_only() || source.persistent_volume_claim().read_only();
+  mount->stage_secret = secret_key(csi.node_stage_secret_ref(), *pod);
+  mount->publish_secret = secret_key(csi.node_publish_secret_ref(), *pod);
+  mount->expand_secret = secret_key(csi.node_expand_secret_ref(), *pod);
   // Watch the PVC, so that the pod is notified of expansion.
-  objects_.use(pod->uid(), kPersistentVolumeClaims.at(claim->ns(), claim->name()));
+  objects_.use(pod->uid(), client::resources::kPersistentVolumeClaims.at(claim->key()));
   SKIFF_CO_TRY(std::string target, co_await publish(mount));
   SKIFF_CO_CHECK(co_await expand_volume(mount, claim, volume));
   co_return target;
 }
 
-Task<Result<std::string>> CsiVolumes::publish_inline(ObjectPtr pod, std::string name) {
+Task<Result<std::string>> CsiVolumes::publish_inline(PodPtr pod, corev1::Volume source) {
+  const std::string& name = source.name();
   const auto known = mounted_.find(pod->uid() + "/" + name);
   if (known != mounted_.end()) {
     const MountPtr mount = known->second;
-    if (mount->next <= env_.clock->now()) co_return co_await publish(mount);
-    co_return mount->record.target;
+    if (mount->republish_at <= env_.clock->now()) co_return co_await publish(mount);
+    co_return mount->checkpoint.target;
   }
-  const Value& csi = (*find_named((*pod)["spec"]["volumes"], name))["csi"];
+  const auto csi = source.csi();
   const auto mount = std::make_shared<Mount>();
   mount->pod = pod;
-  mount->record.uid = pod->uid();
-  mount->record.name = name;
-  mount->record.driver = csi["driver"].as_string();
-  mount->record.handle = "csi-" + pki::sha256_hex(pod->uid() + "/" + name);
-  mount->record.ephemeral = true;
-  mount->volume.handle = mount->record.handle;
-  mount->volume.volume_context = strings_in(csi["volumeAttributes"]);
-  mount->volume.use.fs_type = csi["fsType"].as_string();
-  mount->volume.use.access_mode = "ReadWriteOnce";
-  mount->read_only = csi["readOnly"].as_bool();
-  mount->publish_secret = csi["nodePublishSecretRef"];
-  if (mount->publish_secret.is_object()) mount->publish_secret.set("namespace", pod->ns());
+  mount->checkpoint.uid = pod->uid();
+  mount->checkpoint.name = name;
+  mount->checkpoint.driver = csi.driver();
+  mount->checkpoint.handle = "csi-" + pki::sha256_hex(pod->uid() + "/" + name);
+  mount->checkpoint.ephemeral = true;
+  mount->volume.handle = mount->checkpoint.handle;
+  mount->volume.volume_context = to_strings(csi.volume_attributes());
+  mount->volume.capability.fs_type = csi.fs_type();
+  mount->volume.capability.access_mode = "ReadWriteOnce";
+  mount->read_only = csi.read_only();
+  mount->publish_secret = {pod->ns(), csi.node_publish_secret_ref().name()};
   co_return co_await publish(mount);
 }
 
-// Reads the CSIDriver object, or uses upstream's defaults if there is none.
 Task<Result<void>> CsiVolumes::read_csi_driver(MountPtr mount) {
-  const client::Ref ref = kCsiDrivers.at("", mount->record.driver);
-  const auto object = co_await client_.get(ref);
+  const client::Resource<storagev1::CSIDriver> drivers(client_);
+  const api::NamespacedName key{"", mount->checkpoint.driver};
+  const auto object = co_await drivers.get(key);
   if (!object && object.error().code != Code::not_found) co_return object.error();
-  const Value none;
-  const Value& spec = object ? (**object)["spec"] : none;
-  if (mount->record.ephemeral) {
-    const auto modes = spec["volumeLifecycleModes"].items();
-    if (std::find(modes.begin(), modes.end(), Value("Ephemeral")) == modes.end()) {
-      co_return invalid("volume mode \"Ephemeral\" not supported by driver " +
-                        mount->record.driver + " (see its CSIDriver)");
-    }
+  mount->csi_driver = object ? *object : Ptr<storagev1::CSIDriver>();
+  const auto modes = mount->csi_driver->spec().volume_lifecycle_modes();
+  if (mount->checkpoint.ephemeral && !modes.contains(storagev1::VolumeLifecycleMode::kEphemeral)) {
+    co_return invalid("volume mode \"Ephemeral\" not supported by driver " + key.name +
+                      " (see its CSIDriver)");
   }
-  mount->attach = !mount->record.ephemeral && spec["attachRequired"].as_bool(true);
-  mount->pod_info = spec["podInfoOnMount"].as_bool();
-  mount->republish = spec["requiresRepublish"].as_bool();
-  mount->limit_can_change = spec["nodeAllocatableUpdatePeriodSeconds"].as_int() > 0;
-  mount->group_policy = spec["fsGroupPolicy"].as_string_or("ReadWriteOnceWithFSType");
-  mount->token_requests = spec["tokenRequests"];
-  mount->tokens_are_secrets = spec["serviceAccountTokenInSecrets"].as_bool();
   co_return Result<void>();
 }
 
 // Waits for the attachment, which the attach/detach controller requests and the driver's attacher
 // completes.
 Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
-  const CsiCheckpoint& r = mount->record;
+  const CsiCheckpoint& r = mount->checkpoint;
   // Report the volume as in use first, so that it is not detached concurrently.
   if (in_use_.emplace(r.uid, mount->key()).second && report_) co_await report_();
   const std::string name = "csi-" + pki::sha256_hex(r.handle + r.driver + options_.node_name);
-  mount->record.attachment = name;
-  const client::Ref ref = kAttachments.at("", name);
-  objects_.use(r.uid, ref);
+  mount->checkpoint.attachment = name;
+  const client::Resource<storagev1::VolumeAttachment> attachments(client_);
+  const api::NamespacedName key{"", name};
+  objects_.use(r.uid, attachments.ref().at(key));
   // The Node is read first: the controller can list a volume again whose attachment it has deleted.
-  const client::Ref node_ref = client::resources::kNodes.at("", options_.node_name);
-  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(node_ref));
-  const auto attachment = co_await client_.get(ref);
-  if (!attachment && attachment.error().code != Code::not_found) co_return attachment.error();
-  if (!attachment || (*attachment)->deleting() || !(**attachment)["status"]["attached"].as_bool()) {
-    if (attachment && mount->limit_can_change &&
-        (**attachment)["status"]["attachError"]["errorCode"].as_int() == kResourceExhausted) {
+  const client::Resource<corev1::Node> nodes(client_);
+  const api::NamespacedName node_key{"", options_.node_name};
+  SKIFF_CO_TRY(const auto node, co_await nodes.get(node_key));
+  const auto found = co_await attachments.get(key);
+  if (!found && found.error().code != Code::not_found) co_return found.error();
+  const auto attachment = found ? *found : Ptr<storagev1::VolumeAttachment>();
+  const auto status = attachment->status();
+  if (attachment->deleting() || !status.attached()) {
+    const bool limit_can_change =
+        mount->csi_driver->spec().node_allocatable_update_period_seconds() > 0;
+    if (limit_can_change && status.attach_error().error_code() == kResourceExhausted) {
       co_await drivers_.update_allocatable(r.driver);
       co_return make_error(Code::too_many_requests, kAttachLimit,
                            "the node has reached its volume attachment limit");
     }
-    const std::string reason =
-        attachment ? (**attachment)["status"]["attachError"]["message"].as_string() : "";
+    const std::string& reason = status.attach_error().message();
     co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet" +
                                            (reason.empty() ? "" : ": " + reason)};
   }
   if (!is_attached_and_in_use(*node, mount->key())) {
-    objects_.use(r.uid, node_ref);
+    objects_.use(r.uid, nodes.ref().at(node_key));
     co_return Error{Code::unavailable, "volume " + r.name + " is not attached to this node yet: " +
                                            "waiting for the Node's status to list it"};
   }
-  mount->volume.publish_context = strings_in((**attachment)["status"]["attachmentMetadata"]);
+  mount->volume.publish_context = to_strings(status.attachment_metadata());
   co_return Result<void>();
 }
 
-Task<Result<Strings>> CsiVolumes::secrets(Value reference, std::string ns) {
-  if (!reference.is_object()) co_return Strings();
-  const std::string& own = reference["namespace"].as_string();
-  const client::Ref ref = kSecrets.at(own.empty() ? ns : own, reference["name"].as_string());
-  SKIFF_CO_TRY(const ObjectPtr secret, co_await client_.get(ref));
-  Strings out;
-  for (const auto& [key, value] : (*secret)["data"].members()) {
-    SKIFF_CO_TRY(out[std::string(key)], base64_decode(value.as_string()));
+Task<Result<Strings>> CsiVolumes::read_secret(api::NamespacedName key) {
+  if (key.name.empty()) co_return Strings();
+  const client::Resource<corev1::Secret> secrets(client_);
+  SKIFF_CO_TRY(const auto secret, co_await secrets.get(key));
+  Strings out = to_strings(secret->data());
+  for (auto& entry : out) {
+    SKIFF_CO_TRY(entry.second, base64_decode(entry.second));
   }
   co_return out;
 }
 
 // KEP-2047: tokens of the pod's account, for drivers that act in its name.
 Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount) {
-  const ObjectPtr pod = mount->pod;
-  Value tokens = Value::object();
-  for (const Value& wanted : mount->token_requests.items()) {
-    const std::string& audience = wanted["audience"].as_string();
-    const std::int64_t seconds = wanted["expirationSeconds"].as_int(3600);
+  const ObjectPtr pod = mount->pod.object();
+  const auto csi_driver = mount->csi_driver;
+  const auto requests = csi_driver->spec().token_requests();
+  if (requests.empty()) co_return Result<void>();
+  Value tokens = Value::object();  // TokenRequestStatus by audience
+  for (const storagev1::TokenRequest request : requests) {
+    const std::string& audience = request.audience();
+    const std::int64_t seconds =
+        request.has_expiration_seconds() ? request.expiration_seconds() : 3600;
     SKIFF_CO_TRY(const ObjectPtr response,
                  co_await request_token(&client_, pod, audience, seconds));
-    const Value& status = (*response)["status"];
-    tokens.set(audience, Value::object({{"token", status["token"]},
-                                        {"expirationTimestamp", status["expirationTimestamp"]}}));
+    tokens.set(audience, api::authenticationv1::TokenRequest(response->root()).status().json());
   }
-  Strings& place = mount->tokens_are_secrets ? mount->tokens : mount->volume.volume_context;
-  place["csi.storage.k8s.io/serviceAccount.tokens"] = api::to_json(tokens);
+  Strings& destination = csi_driver->spec().service_account_token_in_secrets()
+                             ? mount->secret_tokens
+                             : mount->volume.volume_context;
+  destination["csi.storage.k8s.io/serviceAccount.tokens"] = api::to_json(tokens);
   co_return Result<void>();
 }
 
 Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
-  SKIFF_CO_TRY(const auto driver, drivers_.find(mount->record.driver));
+  SKIFF_CO_TRY(const auto driver, drivers_.find(mount->checkpoint.driver));
   SKIFF_CO_CHECK(co_await read_csi_driver(mount));
   const std::string key = mount->key();
-  if (mount->attach) {
+  const auto csi_driver = mount->csi_driver;
+  const auto spec = csi_driver->spec();
+  if (!mount->checkpoint.ephemeral && (!spec.has_attach_required() || spec.attach_required())) {
     SKIFF_CO_CHECK(co_await attach(mount));
   } else {
     // The CSIDriver may have changed while the pod was waiting for an attachment.
-    co_await release_unmounted(mount->record.uid, key);
+    co_await release_unmounted(mount->checkpoint.uid, key);
   }
-  place(*mount);
-  if (!driver->has_capability(CsiCapability::stage) || mount->record.ephemeral)
-    mount->record.staging.clear();
+  assign_paths(*mount);
+  if (!driver->has_capability(CsiCapability::stage) || mount->checkpoint.ephemeral)
+    mount->checkpoint.staging.clear();
   const KeyedMutex::Lock lock = co_await busy_.lock(key);
   SKIFF_CO_CHECK(co_await this->mount(mount, driver));
-  mount->next = mount->republish ? env_.clock->now() + kRepublish : TimePoint::max();
-  mounted_[mount->place()] = mount;
-  co_return mount->record.target;
+  mount->republish_at =
+      spec.requires_republish() ? env_.clock->now() + kRepublish : TimePoint::max();
+  mounted_[mount->id()] = mount;
+  co_return mount->checkpoint.target;
 }
 
 // Writes the checkpoint first, so that a restarted kubelet can undo what follows.
 Task<Result<void>> CsiVolumes::stage(MountPtr mount, std::shared_ptr<CsiDriver> driver) {
-  const CsiCheckpoint record = mount->record;
+  const CsiCheckpoint checkpoint = mount->checkpoint;
   const std::string& root = options_.root_dir;
   Strings secret;
-  if (!record.staging.empty()) {
-    SKIFF_CO_TRY(secret, co_await secrets(mount->stage_secret, mount->pod->ns()));
+  if (!checkpoint.staging.empty()) {
+    SKIFF_CO_TRY(secret, co_await read_secret(mount->stage_secret));
   }
   auto write = [&]() -> Result<bool> {
-    const auto earlier = read_csi_records(root, record.uid);
-    SKIFF_CHECK(write_csi_record(root, record));
-    return std::ranges::count(earlier, record.name, &CsiCheckpoint::name) == 0;
+    const auto earlier = read_csi_checkpoints(root, checkpoint.uid);
+    SKIFF_CHECK(write_csi_checkpoint(root, checkpoint));
+    return std::ranges::count(earlier, checkpoint.name, &CsiCheckpoint::name) == 0;
   };
   SKIFF_CO_TRY(const bool first, co_await env_.blocking->run(std::move(write)));
-  if (record.staging.empty()) co_return Result<void>();
-  Task<Result<void>> staging = driver->stage(mount->volume, record.staging, std::move(secret));
+  if (checkpoint.staging.empty()) co_return Result<void>();
+  Task<Result<void>> staging = driver->stage(mount->volume, checkpoint.staging, std::move(secret));
   const Result<void> staged = co_await std::move(staging);
   if (!staged && first && is_final_csi_error(staged.error())) {
     // Nothing was staged, so there is nothing to undo.
     auto remove = [&] {
-      return remove_csi_checkpoint(root, record, !csi_volume_used_by_others(root, record));
+      return remove_csi_checkpoint(root, checkpoint, !csi_volume_used_by_others(root, checkpoint));
     };
     SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(remove)));
   }
@@ -318,38 +315,34 @@ Task<Result<void>> CsiVolumes::stage(MountPtr mount, std::shared_ptr<CsiDriver> 
 }
 
 Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> driver) {
-  const ObjectPtr pod = mount->pod;
-  const std::int64_t group = fs_group_of(pod->root());
+  const PodPtr pod = mount->pod;
+  const std::int64_t group = fs_group_of(*pod);
   const bool by_driver = group >= 0 && driver->has_capability(CsiCapability::mount_group);
-  if (by_driver) mount->volume.use.mount_group = std::to_string(group);
-  if (mount->pod_info) {
+  if (by_driver) mount->volume.capability.mount_group = std::to_string(group);
+  if (mount->csi_driver->spec().pod_info_on_mount()) {
     Strings& context = mount->volume.volume_context;
     context["csi.storage.k8s.io/pod.name"] = pod->name();
     context["csi.storage.k8s.io/pod.namespace"] = pod->ns();
     context["csi.storage.k8s.io/pod.uid"] = pod->uid();
-    context["csi.storage.k8s.io/serviceAccount.name"] =
-        (*pod)["spec"]["serviceAccountName"].as_string();
-    context["csi.storage.k8s.io/ephemeral"] = mount->record.ephemeral ? "true" : "false";
+    context["csi.storage.k8s.io/serviceAccount.name"] = pod->spec().service_account_name();
+    context["csi.storage.k8s.io/ephemeral"] = mount->checkpoint.ephemeral ? "true" : "false";
   }
-  if (!mount->token_requests.empty()) SKIFF_CO_CHECK(co_await add_tokens(mount));
+  SKIFF_CO_CHECK(co_await add_tokens(mount));
   SKIFF_CO_CHECK(co_await stage(mount, driver));
   const CsiVolume volume = mount->volume;
-  const std::string staging = mount->record.staging;
-  SKIFF_CO_TRY(Strings secret, co_await secrets(mount->publish_secret, pod->ns()));
-  secret.insert(mount->tokens.begin(), mount->tokens.end());
-  const std::string target = mount->record.target;
+  const std::string staging = mount->checkpoint.staging;
+  SKIFF_CO_TRY(Strings secret, co_await read_secret(mount->publish_secret));
+  secret.insert(mount->secret_tokens.begin(), mount->secret_tokens.end());
+  const std::string target = mount->checkpoint.target;
   SKIFF_CO_CHECK(
       co_await driver->publish(volume, staging, target, mount->read_only, std::move(secret)));
-  const bool once = volume.use.access_mode.starts_with("ReadWriteOnce");
-  const bool by_us =
-      mount->group_policy == "File" ||
-      (mount->group_policy == "ReadWriteOnceWithFSType" && once && !volume.use.fs_type.empty());
-  if (group < 0 || by_driver || !by_us || mount->record.block || mount->read_only) {
+  const bool by_kubelet =
+      applies_fs_group(mount->csi_driver->spec().fs_group_policy(), volume.capability);
+  if (group < 0 || by_driver || !by_kubelet || mount->checkpoint.block || mount->read_only) {
     co_return Result<void>();
   }
-  const bool always =
-      api::corev1::Pod(pod->root()).spec().security_context().fs_group_change_policy() !=
-      api::corev1::PodFSGroupChangePolicy::kOnRootMismatch;
+  const bool always = pod->spec().security_context().fs_group_change_policy() !=
+                      corev1::PodFSGroupChangePolicy::kOnRootMismatch;
   auto own = [target, group, always] { return apply_fs_group(target, group, always); };
   auto owning = ownership_.run(target, kVolumeCallLimit, std::move(own));
   co_return co_await std::move(owning);
@@ -366,12 +359,12 @@ bool is_infeasible(const Error& error) {
 }  // namespace
 
 // The PV is larger than the PVC's reported capacity, so have the driver expand the file system.
-Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ObjectPtr claim, ObjectPtr volume) {
-  const Value& wanted = (*volume)["spec"]["capacity"]["storage"];
+Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ClaimPtr claim, VolumePtr volume) {
+  const Value& wanted = volume->spec().capacity()["storage"];
   const auto size = api::Quantity::parse(wanted.as_string());
-  const auto has = api::Quantity::parse((*claim)["status"]["capacity"]["storage"].as_string());
-  if (!size || !has || !(*has < *size)) co_return Result<void>();
-  SKIFF_CO_TRY(const auto driver, drivers_.find(mount->record.driver));
+  const auto current = api::Quantity::parse(claim->status().capacity()["storage"].as_string());
+  if (!size || !current || !(*current < *size)) co_return Result<void>();
+  SKIFF_CO_TRY(const auto driver, drivers_.find(mount->checkpoint.driver));
   if (!driver->has_capability(CsiCapability::expand)) {
     Task<Result<void>> reporting = report_expansion(claim, "", "", wanted);
     co_return co_await std::move(reporting);
@@ -383,9 +376,9 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ObjectPtr claim, Ob
     SKIFF_CO_CHECK(co_await std::move(reporting));
   }
   if (!repeats || env_.clock->now() >= mount->expand_after) {
-    SKIFF_CO_TRY(Strings secret, co_await secrets(mount->expand_secret, claim->ns()));
-    auto expanding = driver->expand(mount->volume, mount->record.staging, mount->record.target,
-                                    size->value(), std::move(secret));
+    SKIFF_CO_TRY(Strings secret, co_await read_secret(mount->expand_secret));
+    auto expanding = driver->expand(mount->volume, mount->checkpoint.staging,
+                                    mount->checkpoint.target, size->value(), std::move(secret));
     const Result<std::int64_t> grown = co_await std::move(expanding);
     if (grown) {
       Task<Result<void>> reporting = report_expansion(claim, "", "", wanted);
@@ -402,15 +395,15 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ObjectPtr claim, Ob
   const Error error = annotate(mount->expand_error, "NodeExpandVolume failed");
   const bool final = is_final_csi_error(mount->expand_error);
   const auto requested =
-      api::Quantity::parse((*claim)["spec"]["resources"]["requests"]["storage"].as_string());
+      api::Quantity::parse(claim->spec().resources().requests()["storage"].as_string());
   const bool withdrawn = final && requested && *requested < *size;
   const std::string state = is_infeasible(mount->expand_error) || withdrawn
                                 ? "NodeResizeInfeasible"
                                 : "NodeResizeInProgress";
-  const std::string& shown = (*claim)["status"]["allocatedResourceStatuses"]["storage"].as_string();
+  const std::string& shown = claim->status().allocated_resource_statuses()["storage"];
   std::string message = final ? error.message : "";
-  const Value& condition = api::find_condition((*claim)["status"], "NodeResizeError");
-  const bool outdated = shown != state || condition["message"].as_string() != message;
+  const auto condition = api::find_condition(claim->status(), "NodeResizeError");
+  const bool outdated = shown != state || condition.message() != message;
   if (!repeats || (outdated && !shown.starts_with("Controller"))) {
     Task<Result<void>> reporting = report_expansion(claim, state, std::move(message), wanted);
     SKIFF_CO_CHECK(co_await std::move(reporting));
@@ -418,57 +411,58 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ObjectPtr claim, Ob
   co_return error;
 }
 
-Task<Result<void>> CsiVolumes::report_expansion(ObjectPtr claim, std::string state,
+Task<Result<void>> CsiVolumes::report_expansion(ClaimPtr claim, std::string state,
                                                 std::string error, Value capacity) {
-  Value conditions = Value::array();
-  for (const Value& c : (*claim)["status"]["conditions"].items()) {
-    const std::string& type = c["type"].as_string();
+  Document<corev1::PersistentVolumeClaim> patch;
+  const auto status = patch.edit().status();
+  status.conditions().reset();
+  for (const auto condition : claim->status().conditions()) {
+    const std::string& type = condition.type();
     const bool pending = type == "FileSystemResizePending" || type == "Resizing";
-    if (type != "NodeResizeError" && !(pending && state.empty())) conditions.push_back(c);
+    if (type != "NodeResizeError" && !(pending && state.empty()))
+      status.conditions().add(condition);
   }
   if (!error.empty()) {
-    Value failed = Value::object({{"type", "NodeResizeError"}, {"status", "True"}});
-    failed.set("message", error);
-    failed.set("lastTransitionTime", format_time(env_.clock->wall()));
-    conditions.push_back(std::move(failed));
+    const auto failed = status.conditions().add().set_type("NodeResizeError").set_status("True");
+    failed.set_message(error).set_last_transition_time(format_time(env_.clock->wall()));
   }
-  Value patch = Value::object();
-  Value& status = patch.member("status");
-  status.set("conditions", std::move(conditions));
-  status.set("allocatedResourceStatuses", Value());
   if (state.empty()) {
-    status.member("capacity").set("storage", std::move(capacity));
+    // Null in a merge patch removes the field.
+    status.set_allocated_resource_statuses(api::absent<api::MapView<std::string>>());
+    status.capacity().set("storage", std::move(capacity));
   } else {
-    status.set("allocatedResourceStatuses", Value::object({{"storage", state}}));
+    status.allocated_resource_statuses().set("storage", state);
   }
-  const client::Ref ref = kPersistentVolumeClaims.at(claim->key()).sub("status");
-  const auto written = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
+  const client::Resource<corev1::PersistentVolumeClaim> claims(client_);
+  auto patching = claims.patch(claim->key(), api::PatchType::merge, std::move(patch), "status");
+  const auto written = co_await std::move(patching);
   co_return written ? Result<void>() : written.error();
 }
 
 Task<std::optional<DiskUsage>> CsiVolumes::usage(std::string uid, std::string target) {
   MountPtr mount;
   for (auto it = mounted_.lower_bound(uid + "/");
-       it != mounted_.end() && it->second->record.uid == uid; ++it) {
-    if (it->second->record.target == target) mount = it->second;
+       it != mounted_.end() && it->second->checkpoint.uid == uid; ++it) {
+    if (it->second->checkpoint.target == target) mount = it->second;
   }
   if (!mount) co_return std::nullopt;
-  const auto driver = drivers_.find(mount->record.driver);
+  const auto driver = drivers_.find(mount->checkpoint.driver);
   if (!driver || !(*driver)->has_capability(CsiCapability::stats)) co_return DiskUsage();
-  auto reading = (*driver)->volume_stats(mount->record.handle, mount->record.staging, target);
+  auto reading =
+      (*driver)->volume_stats(mount->checkpoint.handle, mount->checkpoint.staging, target);
   const Result<DiskUsage> stats = co_await std::move(reading);
   co_return stats ? *stats : DiskUsage();
 }
 
 // Passes the staged volume from the pod to a checkpoint of its own. After a restart, that is torn
 // down like the volumes of any other pod that no longer exists.
-Task<Result<void>> CsiVolumes::defer_unstage(CsiCheckpoint record) {
-  record.uid = "unstage-" + pki::sha256_hex(record.key()).substr(0, 32);
-  record.target.clear();
-  auto write = [&] { return write_csi_record(options_.root_dir, record); };
+Task<Result<void>> CsiVolumes::defer_unstage(CsiCheckpoint checkpoint) {
+  checkpoint.uid = "unstage-" + pki::sha256_hex(checkpoint.key()).substr(0, 32);
+  checkpoint.target.clear();
+  auto write = [&] { return write_csi_checkpoint(options_.root_dir, checkpoint); };
   SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));
-  if (!record.attachment.empty()) in_use_.emplace(record.uid, record.key());
-  unstaging_.insert(record.uid);
+  if (!checkpoint.attachment.empty()) in_use_.emplace(checkpoint.uid, checkpoint.key());
+  unstaging_.insert(checkpoint.uid);
   deferred_.notify_all();
   co_return Result<void>();
 }
@@ -488,12 +482,12 @@ Task<void> CsiVolumes::run() {
 }
 
 Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
-  auto read = [root = options_.root_dir, uid] { return read_csi_records(root, uid); };
-  const std::vector<CsiCheckpoint> records = co_await env_.blocking->run(std::move(read));
+  auto read = [root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); };
+  const std::vector<CsiCheckpoint> checkpoints = co_await env_.blocking->run(std::move(read));
   Result<void> result;
-  for (const CsiCheckpoint& record : records) {
+  for (const CsiCheckpoint& checkpoint : checkpoints) {
     const auto mount = std::make_shared<Mount>();
-    mount->record = record;
+    mount->checkpoint = checkpoint;
     const Result<void> undone = co_await unpublish(mount);
     if (!undone) result = undone;  // the others are undone all the same
   }
@@ -505,32 +499,32 @@ Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
 Task<Result<void>> CsiVolumes::unpublish(MountPtr mount) {
   const std::string key = mount->key();
   const KeyedMutex::Lock lock = co_await busy_.lock(key);
-  const Result<void> undone = co_await undo(mount);
+  const Result<void> undone = co_await unmount(mount);
   if (!undone) {
-    co_return annotate(undone.error(),
-                       "UnmountVolume.TearDown failed for volume \"" + mount->record.name + "\" ");
+    co_return annotate(undone.error(), "UnmountVolume.TearDown failed for volume \"" +
+                                           mount->checkpoint.name + "\" ");
   }
-  mounted_.erase(mount->place());
+  mounted_.erase(mount->id());
   co_return Result<void>();
 }
 
-Task<Result<void>> CsiVolumes::undo(MountPtr mount) {
-  const CsiCheckpoint record = mount->record;
-  SKIFF_CO_TRY(const auto driver, drivers_.find(record.driver));
-  const bool published = !record.target.empty();
-  if (published) SKIFF_CO_CHECK(co_await driver->unpublish(record.handle, record.target));
-  auto scan = [root = options_.root_dir, record] {
-    return csi_volume_used_by_others(root, record);
+Task<Result<void>> CsiVolumes::unmount(MountPtr mount) {
+  const CsiCheckpoint checkpoint = mount->checkpoint;
+  SKIFF_CO_TRY(const auto driver, drivers_.find(checkpoint.driver));
+  const bool published = !checkpoint.target.empty();
+  if (published) SKIFF_CO_CHECK(co_await driver->unpublish(checkpoint.handle, checkpoint.target));
+  auto scan = [root = options_.root_dir, checkpoint] {
+    return csi_volume_used_by_others(root, checkpoint);
   };
   bool others = co_await env_.blocking->run(std::move(scan));
-  if (!record.staging.empty() && !others) {
-    const Result<void> unstaged = co_await driver->unstage(record.handle, record.staging);
+  if (!checkpoint.staging.empty() && !others) {
+    const Result<void> unstaged = co_await driver->unstage(checkpoint.handle, checkpoint.staging);
     if (!unstaged && !published) co_return unstaged;
-    if (!unstaged) SKIFF_CO_CHECK(co_await defer_unstage(record));
+    if (!unstaged) SKIFF_CO_CHECK(co_await defer_unstage(checkpoint));
     others = !unstaged;
   }
-  auto remove = [root = options_.root_dir, record, others] {
-    return remove_csi_checkpoint(root, record, !others);
+  auto remove = [root = options_.root_dir, checkpoint, others] {
+    return remove_csi_checkpoint(root, checkpoint, !others);
   };
   co_return co_await env_.blocking->run(std::move(remove));
 }
@@ -539,13 +533,13 @@ TimePoint CsiVolumes::renewal(const std::string& uid) const {
   TimePoint soonest = TimePoint::max();
   for (auto it = mounted_.lower_bound(uid + "/"); it != mounted_.end(); ++it) {
     if (!it->first.starts_with(uid + "/")) break;
-    soonest = std::min(soonest, it->second->next);
+    soonest = std::min(soonest, it->second->republish_at);
   }
   return soonest;
 }
 
-bool CsiVolumes::holds(const std::string& uid) const {
-  return !read_csi_records(options_.root_dir, uid).empty();
+bool CsiVolumes::has_checkpoints(const std::string& uid) const {
+  return !read_csi_checkpoints(options_.root_dir, uid).empty();
 }
 
 }  // namespace skiff::kubelet

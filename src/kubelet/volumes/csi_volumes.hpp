@@ -15,7 +15,8 @@
 #include <string>
 
 #include "object_cache.hpp"
-#include "pod/pod.hpp"
+#include "skiff/api/views/storage.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 #include "volumes/csi_checkpoint.hpp"
 #include "volumes/csi_driver.hpp"
@@ -30,7 +31,7 @@ class CsiDrivers {
       : env_(env),
         client_(client),
         options_(options),
-        objects_(env, client, {"storage.k8s.io", "v1", "csidrivers"}, {}),
+        informer_(env, client, client::ref_of<api::storagev1::CSIDriver>(), {}),
         changed_(env.executor) {}
 
   // Periodically updates the volume limits of drivers that ask for it. Runs until cancelled, and
@@ -43,18 +44,19 @@ class CsiDrivers {
   Result<std::shared_ptr<CsiDriver>> find(const std::string& name) const;
 
  private:
-  // `entry` null: the driver is gone.
-  Task<Result<void>> report(std::string name, Value entry);
+  // Sets the entry of a driver in the CSINode, or removes it if `info` is null.
+  Task<Result<void>> update_csi_node(std::string name, const CsiNodeInfo* info);
   Task<Result<void>> label_node(const std::string* name, const CsiNodeInfo* info);
   Task<Result<void>> publish(std::string name, CsiNodeInfo info);
-  Task<void> publish_late();
+  Task<void> retry_publication();
 
   Env env_;
   client::Client& client_;
   const Options& options_;
   std::map<std::string, std::shared_ptr<CsiDriver>> drivers_;
   std::map<std::string, CsiNodeInfo> unpublished_;  // registered while no server was reachable
-  client::Informer objects_;
+  client::Informer informer_;
+  client::TypedInformer<api::storagev1::CSIDriver> objects_{informer_};
   Signal changed_;
 };
 
@@ -64,15 +66,18 @@ bool exceeds_attach_limit(const Error& error);
 
 class CsiVolumes {
  public:
+  using ClaimPtr = Ptr<corev1::PersistentVolumeClaim>;
+  using VolumePtr = Ptr<corev1::PersistentVolume>;
+
   CsiVolumes(Env env, client::Client& client, ObjectCache& objects, CsiDrivers& drivers,
              const Options& options);
 
-  // Publishes the pod's volume `name`, whose PVC `claim` is bound to `volume`, and returns its
+  // Publishes the pod's volume `source`, whose PVC `claim` is bound to `volume`, and returns its
   // directory or device. If already published, checks for expansion.
-  Task<Result<std::string>> publish_claim(ObjectPtr pod, std::string name, ObjectPtr claim,
-                                          ObjectPtr volume);
+  Task<Result<std::string>> publish_claim(PodPtr pod, corev1::Volume source, ClaimPtr claim,
+                                          VolumePtr volume);
   // Publishes a CSI ephemeral inline volume.
-  Task<Result<std::string>> publish_inline(ObjectPtr pod, std::string name);
+  Task<Result<std::string>> publish_inline(PodPtr pod, corev1::Volume source);
   // Unpublishes all of the pod's volumes. Succeeds if there are none. A failure to unstage does not
   // hold the pod: the volume stays in use, and run() retries.
   Task<Result<void>> unpublish_all(std::string uid);
@@ -82,11 +87,11 @@ class CsiVolumes {
   // CSI volume, and zeros if the driver does not report it.
   Task<std::optional<DiskUsage>> usage(std::string uid, std::string target);
 
-  // When a driver wants to be called again for one of the pod's volumes (requiresRepublish);
+  // When one of the pod's volumes must be published again (requiresRepublish);
   // TimePoint::max() for never.
   TimePoint renewal(const std::string& uid) const;
   // Returns true if the pod still has volumes to unpublish. Blocks briefly.
-  bool holds(const std::string& uid) const;
+  bool has_checkpoints(const std::string& uid) const;
 
   // "kubernetes.io/csi/DRIVER^HANDLE" of what may not be detached now: Node.status.volumesInUse.
   std::vector<std::string> in_use() const;
@@ -106,17 +111,18 @@ class CsiVolumes {
   Task<void> release_unmounted(std::string uid, std::string key);
   Task<Result<void>> mount(MountPtr mount, std::shared_ptr<CsiDriver> driver);
   Task<Result<void>> stage(MountPtr mount, std::shared_ptr<CsiDriver> driver);
-  Task<Result<void>> defer_unstage(CsiCheckpoint record);
+  Task<Result<void>> defer_unstage(CsiCheckpoint checkpoint);
   Task<Result<void>> unpublish(MountPtr mount);
-  Task<Result<void>> undo(MountPtr mount);
-  Task<Result<void>> expand_volume(MountPtr mount, ObjectPtr claim, ObjectPtr volume);
+  Task<Result<void>> unmount(MountPtr mount);
+  Task<Result<void>> expand_volume(MountPtr mount, ClaimPtr claim, VolumePtr volume);
   // Sets status.allocatedResourceStatuses, and the NodeResizeError condition if there is an
   // `error`. Without a `state`, reports that the claim now has the size `capacity`.
-  Task<Result<void>> report_expansion(ObjectPtr claim, std::string state, std::string error,
+  Task<Result<void>> report_expansion(ClaimPtr claim, std::string state, std::string error,
                                       Value capacity);
   Task<Result<void>> add_tokens(MountPtr mount);
-  Task<Result<Strings>> secrets(Value reference, std::string ns);
-  void place(Mount& mount) const;
+  // Empty if `key` has no name.
+  Task<Result<Strings>> read_secret(api::NamespacedName key);
+  void assign_paths(Mount& mount) const;
 
   Env env_;
   client::Client& client_;

@@ -10,7 +10,6 @@
 #include "pod/resources.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
-#include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 #include "volumes/mount_points.hpp"
 
@@ -20,65 +19,98 @@ namespace {
 namespace fs = std::filesystem;
 
 // The size is the pod's memory limit, or sizeLimit if that is smaller.
-std::string tmpfs_options(const Value& pod, const Value& source) {
-  std::int64_t size = pod_resources(pod).memory_limit_bytes;
-  const auto limit = api::Quantity::parse(source["sizeLimit"].as_string_or("0"));
+std::string tmpfs_options(corev1::Pod pod, corev1::EmptyDirVolumeSource source) {
+  std::int64_t size = pod_resources(pod.json()).memory_limit_bytes;
+  const auto limit = api::Quantity::parse(source.size_limit().as_string_or("0"));
   if (limit && limit->value() > 0 && (size <= 0 || limit->value() < size)) size = limit->value();
   return size > 0 ? "mode=0777,size=" + std::to_string(size) : "mode=0777";
 }
 
 // `medium` is "HugePages-2Mi", or "HugePages" for a pod that asks for pages of one size.
-Result<std::string> hugetlbfs_options(const Value& pod, std::string_view medium) {
+Result<std::string> hugetlbfs_options(corev1::Pod pod, std::string_view medium) {
   constexpr std::string_view kResource = "hugepages-";
   next_token(medium, '-');
-  std::vector<std::string> fitting;
-  for (const auto& [name, amount] : api::pod_requests(pod)) {
+  std::vector<std::string> candidates;
+  for (const auto& [name, amount] : api::pod_requests(pod.json())) {
     if (!name.starts_with(kResource)) continue;
     const std::string size = name.substr(kResource.size());
     const auto page = api::Quantity::parse(size);
     if (!page || (!medium.empty() && medium != size)) continue;
-    fitting.push_back("mode=0777,pagesize=" + std::to_string(page->value()) +
-                      ",size=" + std::to_string(amount.value()));
+    candidates.push_back("mode=0777,pagesize=" + std::to_string(page->value()) +
+                         ",size=" + std::to_string(amount.value()));
   }
-  if (fitting.size() == 1) return fitting.front();
+  if (candidates.size() == 1) return candidates.front();
   return invalid(
       "the pod must request huge pages of the medium's size, such as hugepages-2Mi: 100Mi");
 }
 
+const char* plugin_name(VolumeType type) {
+  switch (type) {
+    case VolumeType::empty_dir:
+      return "empty-dir";
+    case VolumeType::config_map:
+      return "configmap";
+    case VolumeType::secret:
+      return "secret";
+    case VolumeType::downward_api:
+      return "downward-api";
+    case VolumeType::projected:
+      return "projected";
+    case VolumeType::csi:
+      return "csi";
+    case VolumeType::image:
+      return "image";
+    case VolumeType::nfs:
+      return "nfs";
+    case VolumeType::local:
+      return "local-volume";
+    default:
+      ensure_failed("the volume type has no directory", __FILE__, __LINE__);
+  }
+}
+
 }  // namespace
 
-std::string volume_directory(const std::string& root, const std::string& uid,
-                             std::string_view type) {
-  constexpr std::pair<std::string_view, std::string_view> kPlugins[] = {
-      {"", "empty-dir"},
-      {"emptyDir", "empty-dir"},
-      {"configMap", "configmap"},
-      {"downwardAPI", "downward-api"},
-      {"local", "local-volume"}};
-  std::string_view plugin = type;
-  for (const auto& [field, name] : kPlugins) {
-    if (field == type) plugin = name;
+VolumeType volume_type(corev1::Volume volume) {
+  if (volume.has_projected()) return VolumeType::projected;
+  if (volume.has_config_map()) return VolumeType::config_map;
+  if (volume.has_secret()) return VolumeType::secret;
+  if (volume.has_downward_api()) return VolumeType::downward_api;
+  if (volume.has_host_path()) return VolumeType::host_path;
+  if (volume.has_persistent_volume_claim() || volume.has_ephemeral()) return VolumeType::claim;
+  if (volume.has_csi()) return VolumeType::csi;
+  if (volume.has_image()) return VolumeType::image;
+  if (volume.has_nfs()) return VolumeType::nfs;
+  if (volume.has_empty_dir() || source_field_name(volume).empty()) return VolumeType::empty_dir;
+  return VolumeType::unsupported;
+}
+
+std::string source_field_name(api::View source) {
+  for (const auto& [name, value] : source.json().members()) {
+    const bool is_source = name != "capacity" && name != "claimRef" && name != "nodeAffinity";
+    if (value.is_object() && is_source) return std::string(name);
   }
-  return root + "/pods/" + uid + "/volumes/kubernetes.io~" + std::string(plugin) + "/";
+  return "";
 }
 
-bool is_unused_storage(const Value& pod, const Value& volume) {
-  const api::corev1::Volume v(volume);
-  if (!v.has_persistent_volume_claim() && !v.has_ephemeral() && !v.has_csi()) return false;
-  const auto used_in = [&](const auto& containers) {
-    for (const auto c : containers) {
-      if (find_named(c.volume_mounts().json(), v.name()) != nullptr) return true;
-      if (find_named(c.volume_devices().json(), v.name()) != nullptr) return true;
+std::string volume_directory(const std::string& root, const std::string& uid, VolumeType type) {
+  return root + "/pods/" + uid + "/volumes/kubernetes.io~" + plugin_name(type) + "/";
+}
+
+bool is_unused_storage(corev1::Pod pod, corev1::Volume volume) {
+  const VolumeType type = volume_type(volume);
+  if (type != VolumeType::claim && type != VolumeType::csi) return false;
+  for (const auto containers : api::container_lists(pod.spec())) {
+    for (const corev1::Container container : containers) {
+      if (item_named(container.volume_mounts(), volume.name()).is_set()) return false;
+      if (item_named(container.volume_devices(), volume.name()).is_set()) return false;
     }
-    return false;
-  };
-  const auto spec = api::corev1::Pod(pod).spec();
-  return !used_in(spec.containers()) && !used_in(spec.init_containers()) &&
-         !used_in(spec.ephemeral_containers());
+  }
+  return true;
 }
 
-std::int64_t fs_group_of(const Value& pod) {
-  const auto context = api::corev1::Pod(pod).spec().security_context();
+std::int64_t fs_group_of(corev1::Pod pod) {
+  const auto context = pod.spec().security_context();
   return context.has_fs_group() ? context.fs_group() : -1;
 }
 
@@ -106,8 +138,9 @@ Result<void> make_directory(const std::string& path, int mode, std::int64_t grou
   return {};
 }
 
-Result<void> make_empty_dir(const std::string& path, const Value& pod, const Value& source) {
-  const std::string& medium = source["medium"].as_string();
+Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
+                            corev1::EmptyDirVolumeSource source) {
+  const std::string& medium = source.medium();
   const int mode = medium == "Memory" ? 01777 : 0777;
   SKIFF_CHECK(make_directory(path, mode, fs_group_of(pod)));
   if (medium.empty() || is_mounted(path)) return {};
@@ -123,28 +156,31 @@ Result<void> make_empty_dir(const std::string& path, const Value& pod, const Val
   return make_directory(path, mode, fs_group_of(pod));
 }
 
-Result<void> check_host_path(const std::string& path, const std::string& type) {
+Result<void> check_host_path(corev1::HostPathVolumeSource source) {
+  using Type = corev1::HostPathType;
+  const std::string& path = source.path();
+  const Type type = source.type();
   if (type.empty()) return {};
   struct stat st {};
   const bool exists = ::stat(path.c_str(), &st) == 0;
-  if (type == "DirectoryOrCreate" && !exists) return make_directory(path, 0755, -1);
-  if (type == "FileOrCreate" && !exists) {
+  if (type == Type::kDirectoryOrCreate && !exists) return make_directory(path, 0755, -1);
+  if (type == Type::kFileOrCreate && !exists) {
     const int fd = ::open(path.c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0644);
     if (fd < 0) return errno_error(errno, "create " + path);
     ::close(fd);
     return {};
   }
   const struct {
-    const char* type;
+    Type::Constant type;
     const char* what;
     mode_t format;
-  } kinds[] = {{"Directory", "directory", S_IFDIR},
-               {"DirectoryOrCreate", "directory", S_IFDIR},
-               {"File", "file", S_IFREG},
-               {"FileOrCreate", "file", S_IFREG},
-               {"Socket", "socket file", S_IFSOCK},
-               {"CharDevice", "character device", S_IFCHR},
-               {"BlockDevice", "block device", S_IFBLK}};
+  } kinds[] = {{Type::kDirectory, "directory", S_IFDIR},
+               {Type::kDirectoryOrCreate, "directory", S_IFDIR},
+               {Type::kFile, "file", S_IFREG},
+               {Type::kFileOrCreate, "file", S_IFREG},
+               {Type::kSocket, "socket file", S_IFSOCK},
+               {Type::kCharDevice, "character device", S_IFCHR},
+               {Type::kBlockDevice, "block device", S_IFBLK}};
   for (const auto& kind : kinds) {
     if (type == kind.type && (!exists || (st.st_mode & S_IFMT) != kind.format)) {
       return invalid("hostPath type check failed: " + path + " is not a " + kind.what);

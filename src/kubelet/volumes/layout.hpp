@@ -4,16 +4,34 @@
 
 #include <string>
 
-#include "pod/pod.hpp"
+#include "api_types.hpp"
 
 namespace skiff::kubelet {
 
-// "ROOT/pods/UID/volumes/kubernetes.io~empty-dir/" for the volume source field `type`.
-std::string volume_directory(const std::string& root, const std::string& uid,
-                             std::string_view type);
+enum class VolumeType : std::uint8_t {
+  empty_dir,
+  host_path,
+  config_map,
+  secret,
+  downward_api,
+  projected,
+  claim,  // persistentVolumeClaim or ephemeral
+  csi,
+  image,
+  nfs,
+  local,  // only of a PersistentVolume
+  unsupported,
+};
+VolumeType volume_type(corev1::Volume volume);
+// The name of the field that is set in a Volume, VolumeProjection or PersistentVolumeSpec, such as
+// "iscsi"; "" if there is none.
+std::string source_field_name(api::View source);
+
+// "ROOT/pods/UID/volumes/kubernetes.io~empty-dir/". `type` is not host_path, claim or unsupported.
+std::string volume_directory(const std::string& root, const std::string& uid, VolumeType type);
 // Returns true for a PVC or CSI volume that no container uses, which is not mounted.
-bool is_unused_storage(const Value& pod, const Value& volume);
-std::int64_t fs_group_of(const Value& pod);  // -1: none
+bool is_unused_storage(corev1::Pod pod, corev1::Volume volume);
+std::int64_t fs_group_of(corev1::Pod pod);  // -1: none
 
 // The following functions block.
 
@@ -21,8 +39,9 @@ std::int64_t fs_group_of(const Value& pod);  // -1: none
 Result<void> link_volume(const std::string& path, const std::string& directory);
 // `group` is the owner, or -1 to leave it unchanged.
 Result<void> make_directory(const std::string& path, int mode, std::int64_t group);
-Result<void> make_empty_dir(const std::string& path, const Value& pod, const Value& source);
-// `type` is a HostPathType.
-Result<void> check_host_path(const std::string& path, const std::string& type);
+Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
+                            corev1::EmptyDirVolumeSource source);
+// Also creates the path if its type says so.
+Result<void> check_host_path(corev1::HostPathVolumeSource source);
 
 }  // namespace skiff::kubelet

@@ -4,18 +4,14 @@
 
 #include <algorithm>
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/local_path.hpp"
-#include "skiff/api/views/core.hpp"
 #include "skiff/base/log.hpp"
 #include "volumes/released_volumes.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {
-
-using api::ObjectPtr;
-using api::Value;
-using client::resources::kPersistentVolumes;
 
 constexpr const char* kFinalizer = api::local_path::kProvisioner;
 constexpr Duration kDirectoryCheckPeriod = 30s;
@@ -28,24 +24,19 @@ client::ListOptions on_node(const std::string& node) {
   return options;
 }
 
-bool has_finalizer(const api::Object& volume) {
-  return std::ranges::count(volume.metadata()["finalizers"].items(), Value(kFinalizer)) != 0;
-}
-
 // A volume that is deleted while it is bound keeps its data until its claim is gone.
-bool awaits_release(const api::Object& volume) {
-  return volume.deleting() &&
-         api::corev1::PersistentVolume(volume.root()).status().phase() != "Bound";
+bool awaits_release(corev1::PersistentVolume volume) {
+  return volume.deleting() && volume.status().phase() != "Bound";
 }
 
-bool is_marked_missing(const api::Object& volume) {
-  return volume.annotations()[api::local_path::kDirectory].as_string() == api::local_path::kMissing;
+bool is_marked_missing(corev1::PersistentVolume volume) {
+  return volume.annotations()[api::local_path::kDirectory] == api::local_path::kMissing;
 }
 
 // Blocks.
-bool lacks_directory(const api::Object& volume) {
+bool lacks_directory(corev1::PersistentVolume volume) {
   // The path differs from the one in the storage directory if the data directory was moved.
-  const std::string& path = api::corev1::PersistentVolume(volume.root()).spec().local().path();
+  const std::string& path = volume.spec().local().path();
   return !is_unused_volume(volume) && ::access(path.c_str(), F_OK) != 0;
 }
 
@@ -55,7 +46,7 @@ struct DirectoryState {
 };
 
 // Restores retained data, even if no pod uses the volume yet. Blocks.
-DirectoryState restore_directory(const std::string& storage, const api::Object& volume) {
+DirectoryState restore_directory(const std::string& storage, corev1::PersistentVolume volume) {
   const Result<void> restored = restore_volume(storage, volume);
   // If there is no such data, a pod that needs the volume reports that.
   const bool failed = !restored && restored.error().code != Code::not_found;
@@ -70,9 +61,9 @@ DirectoryState restore_directory(const std::string& storage, const api::Object& 
 
 LocalVolumes::LocalVolumes(Env env, client::Client& client, const Options& options)
     : env_(env),
-      client_(client),
       informers_(env, client),
-      volumes_(informers_.get(kPersistentVolumes, on_node(options.node_name))),
+      volumes_(client,
+               informers_.get(client::resources::kPersistentVolumes, on_node(options.node_name))),
       options_(options),
       changed_(env.executor) {}
 
@@ -87,33 +78,33 @@ void LocalVolumes::start(TaskGroup& group) {
 Task<void> LocalVolumes::check_directories() {
   for (;;) {
     co_await env_.clock->sleep_for(kDirectoryCheckPeriod);
-    std::vector<ObjectPtr> live;
-    for (const auto& [key, volume] : volumes_.all()) {
-      if (has_finalizer(*volume) && !awaits_release(*volume)) live.push_back(volume);
+    std::vector<VolumePtr> live;
+    for (const VolumePtr& volume : volumes_.all()) {
+      if (volume->has_finalizer(kFinalizer) && !awaits_release(*volume)) live.push_back(volume);
     }
     if (live.empty()) continue;
-    auto check = [live]() -> Result<std::vector<ObjectPtr>> {
-      std::vector<ObjectPtr> changed;
-      for (const ObjectPtr& volume : live) {
+    auto compare = [live]() -> Result<std::vector<VolumePtr>> {
+      std::vector<VolumePtr> changed;
+      for (const VolumePtr& volume : live) {
         if (lacks_directory(*volume) != is_marked_missing(*volume)) changed.push_back(volume);
       }
       return changed;
     };
-    auto checking = storage_.run("check all", kVolumeCallLimit, std::move(check));
-    const Result<std::vector<ObjectPtr>> changed = co_await std::move(checking);
+    auto checking = storage_.run("check all", kVolumeCallLimit, std::move(compare));
+    const Result<std::vector<VolumePtr>> changed = co_await std::move(checking);
     // A hung directory must not hide the state of the others, so then each gets its own call.
-    for (const ObjectPtr& volume : changed ? *changed : live) queue_->add(volume->key());
+    for (const VolumePtr& volume : changed ? *changed : live) queue_->add(volume->key());
   }
 }
 
 // A restored snapshot or an undo brings back a volume before its data is moved back, and that move
 // can fail.
 bool LocalVolumes::is_referenced(const std::string& released_name) const {
-  return std::ranges::any_of(volumes_.all(), [&](const auto& entry) {
-    const api::Object& volume = *entry.second;
-    return !awaits_release(volume) &&
-           std::ranges::count(restorable_names(volume), released_name) > 0;
-  });
+  for (const VolumePtr& volume : volumes_.all()) {
+    if (awaits_release(*volume)) continue;
+    if (std::ranges::count(restorable_names(*volume), released_name) > 0) return true;
+  }
+  return false;
 }
 
 Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced() {
@@ -193,7 +184,7 @@ Task<void> LocalVolumes::expire() {
 
 void LocalVolumes::watch(client::WorkQueue& queue) {
   queue_ = &queue;
-  volumes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+  volumes_.add_handler([this, &queue](const VolumePtr& previous, const VolumePtr& current) {
     if (current) queue.add(current->key());
     if (previous && (!current || restorable_names(*previous) != restorable_names(*current))) {
       wake_expiry();
@@ -202,53 +193,55 @@ void LocalVolumes::watch(client::WorkQueue& queue) {
 }
 
 Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
+  const VolumePtr volume = volumes_.get(key);
+  if (!volume->has_finalizer(kFinalizer)) co_return client::Outcome();
+  if (awaits_release(*volume)) co_return co_await release(volume);
+  co_return co_await check(volume);
+}
+
+Task<Result<client::Outcome>> LocalVolumes::check(VolumePtr volume) {
+  auto restore = [storage = options_.storage_dir, volume]() -> Result<DirectoryState> {
+    return restore_directory(storage, *volume);
+  };
+  auto restoring = storage_.run("restore " + volume->uid(), kVolumeCallLimit, std::move(restore));
+  SKIFF_CO_TRY(const DirectoryState state, co_await std::move(restoring));
   client::Outcome outcome;
-  const ObjectPtr volume = volumes_.get(key);
-  if (!volume || !has_finalizer(*volume)) co_return outcome;
-  const std::string& directory = options_.storage_dir;
-  const client::Ref at = kPersistentVolumes.at(key);
-  Value next = volume->root();
-  if (!awaits_release(*volume)) {
-    using namespace api::local_path;
-    auto restore = [=]() -> Result<DirectoryState> {
-      return restore_directory(directory, *volume);
-    };
-    auto restoring = storage_.run("restore " + volume->uid(), kVolumeCallLimit, std::move(restore));
-    SKIFF_CO_TRY(const DirectoryState state, co_await std::move(restoring));
-    if (state.restore_failed) outcome.requeue_after = kDirectoryCheckPeriod;
-    if (state.missing == is_marked_missing(*volume)) co_return outcome;
-    if (state.missing) {
-      next.member("metadata").member("annotations").set(kDirectory, kMissing);
-    } else {
-      next.member("metadata").member("annotations").erase(kDirectory);
-    }
-    SKIFF_CO_TRY(const ObjectPtr marked, co_await client_.update(at, std::move(next)));
-    outcome.wrote(volumes_, *marked);
-    co_return outcome;
+  if (state.restore_failed) outcome.requeue_after = kDirectoryCheckPeriod;
+  if (state.missing == is_marked_missing(*volume)) co_return outcome;
+  Document next(*volume);
+  if (state.missing) {
+    next.edit().metadata().annotations().set(api::local_path::kDirectory,
+                                             api::local_path::kMissing);
+  } else {
+    next.edit().metadata().annotations().erase(api::local_path::kDirectory);
   }
-  const auto spec = api::corev1::PersistentVolume(volume->root()).spec();
+  auto updating = volumes_.update(std::move(next), &outcome);
+  SKIFF_CO_CHECK(co_await std::move(updating));
+  co_return outcome;
+}
+
+Task<Result<client::Outcome>> LocalVolumes::release(VolumePtr volume) {
   const bool retain = options_.deleted_volume_retention > Duration::zero() &&
-                      !volume->annotations().has(api::local_path::kEphemeral);
+                      !volume->annotations().contains(api::local_path::kEphemeral);
   // As upstream, the data of a volume with the policy Retain outlives its PersistentVolume.
-  const bool reclaim = spec.persistent_volume_reclaim_policy().str() == "Delete";
+  const bool reclaim = volume->spec().persistent_volume_reclaim_policy() ==
+                       corev1::PersistentVolumeReclaimPolicy::kDelete;
   if (reclaim) {
     // A call that has timed out could still move the data back.
     auto draining = storage_.drain("restore " + volume->uid(), kVolumeCallLimit);
     SKIFF_CO_CHECK(co_await std::move(draining));
-    auto release = [=] { return release_volume(directory, *volume, retain); };
-    auto releasing = storage_.run("release " + volume->uid(), kVolumeCallLimit, std::move(release));
+    auto work = [storage = options_.storage_dir, volume, retain] {
+      return release_volume(storage, *volume, retain);
+    };
+    auto releasing = storage_.run("release " + volume->uid(), kVolumeCallLimit, std::move(work));
     SKIFF_CO_CHECK(co_await std::move(releasing));
   }
   wake_expiry();
-  auto& finalizers = next.member("metadata").member("finalizers").mutable_items();
-  std::erase_if(finalizers, [](const Value& f) { return f.as_string() == kFinalizer; });
-  const bool last = finalizers.empty();
-  const auto written = co_await client_.update(at, std::move(next));
-  if (!written && written.error().code != Code::not_found) co_return written.error();
-  if (written && !last) outcome.wrote(volumes_, **written);
-  if (written && last) outcome.removed(volumes_, *volume);
+  client::Outcome outcome;
+  auto removing = volumes_.remove_finalizer(volume, kFinalizer, &outcome);
+  SKIFF_CO_CHECK(co_await std::move(removing));
   log::info("kubelet", "released local volume",
-            {{"volume", key.name}, {"retained", retain || !reclaim}});
+            {{"volume", volume->name()}, {"retained", retain || !reclaim}});
   co_return outcome;
 }
 

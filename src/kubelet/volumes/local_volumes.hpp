@@ -6,6 +6,7 @@
 #include <string>
 
 #include "skiff/base/isolated_calls.hpp"
+#include "skiff/client/cached_resource.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 #include "volumes/released_volumes.hpp"
@@ -28,6 +29,11 @@ class LocalVolumes final : public client::Reconciler {
   Task<Result<client::Outcome>> reconcile(api::NamespacedName key) override;
 
  private:
+  using VolumePtr = Ptr<corev1::PersistentVolume>;
+  // Restores the volume's retained data, and records on the volume whether it has a directory.
+  Task<Result<client::Outcome>> check(VolumePtr volume);
+  // Reclaims the data of a deleted volume, and removes the finalizer.
+  Task<Result<client::Outcome>> release(VolumePtr volume);
   // Periodically enqueues the volumes whose directory has disappeared or reappeared.
   Task<void> check_directories();
   Task<void> expire();
@@ -39,9 +45,8 @@ class LocalVolumes final : public client::Reconciler {
   void wake_expiry();
 
   Env env_;
-  client::Client& client_;
   client::InformerFactory informers_;
-  client::Informer& volumes_;
+  client::CachedResource<corev1::PersistentVolume> volumes_;
   const Options& options_;
   client::WorkQueue* queue_ = nullptr;  // set by watch()
   std::uint64_t changes_ = 0;           // counts what may have added unreferenced data

@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "skiff/base/text.hpp"
 #include "skiff/linux/program.hpp"
 #include "volumes/mount_points.hpp"
 
@@ -16,13 +17,7 @@ namespace {
 
 constexpr Duration kNfsMountTimeout = 3min;  // mount.nfs itself gives up after two
 
-std::string joined(const std::vector<std::string>& words) {
-  std::string out;
-  for (const std::string& w : words) out += (out.empty() ? "" : ",") + w;
-  return out;
-}
-
-bool names_version(const std::string& option) {
+bool is_version_option(const std::string& option) {
   return option.starts_with("vers=") || option.starts_with("nfsvers=");
 }
 
@@ -50,10 +45,10 @@ Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
   options.push_back("addr=" + address);
   options.push_back(std::string("clientaddr=") + (ipv6 ? "::" : "0.0.0.0"));  // no callbacks
   std::vector<std::string> versions = {"vers=4.2", "vers=4.1", "vers=4.0"};
-  if (std::any_of(options.begin(), options.end(), names_version)) versions = {""};
+  if (std::any_of(options.begin(), options.end(), is_version_option)) versions = {""};
   int error = 0;
   for (const std::string& version : versions) {
-    const std::string data = joined(options) + (version.empty() ? "" : "," + version);
+    const std::string data = join(options, ",") + (version.empty() ? "" : "," + version);
     if (::mount(source.c_str(), at.c_str(), "nfs", flags, data.c_str()) == 0) return {};
     error = errno;
     if (error != EPROTONOSUPPORT && error != EINVAL) break;
@@ -68,12 +63,10 @@ Result<void> mount_by_kernel(const NfsShare& share, const std::string& source,
 
 }  // namespace
 
-NfsShare nfs_share(const api::Value& source, const api::Value& mount_options) {
-  NfsShare share{source["server"].as_string(), source["path"].as_string(), {}};
-  if (source["readOnly"].as_bool()) share.options.emplace_back("ro");
-  for (const api::Value& option : mount_options.items()) {
-    share.options.push_back(option.as_string());
-  }
+NfsShare nfs_share(corev1::NFSVolumeSource source, api::ListView<std::string> mount_options) {
+  NfsShare share{source.server(), source.path(), {}};
+  if (source.read_only()) share.options.emplace_back("ro");
+  for (const std::string& option : mount_options) share.options.push_back(option);
   return share;
 }
 
@@ -86,7 +79,7 @@ Result<void> mount_nfs(const NfsShare& share, const std::string& at) {
   const std::string source = (ipv6 ? "[" + share.server + "]" : share.server) + ":" + share.path;
   sys::Program helper{.words = {"mount.nfs", source, at}, .limit = kNfsMountTimeout};
   if (!share.options.empty())
-    helper.words.insert(helper.words.end(), {"-o", joined(share.options)});
+    helper.words.insert(helper.words.end(), {"-o", join(share.options, ",")});
   const auto end = sys::run_program(helper);
   if (!end && end.error().code == Code::not_found) return mount_by_kernel(share, source, at);
   if (!end) return end.error();

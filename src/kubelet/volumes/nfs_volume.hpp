@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "api_types.hpp"
 #include "skiff/base/result.hpp"
 
 namespace skiff::kubelet {
@@ -15,8 +15,8 @@ struct NfsShare {
   std::vector<std::string> options;  // as mount.nfs takes them
 };
 
-// `source` is an NFSVolumeSource; `mount_options` are those of a PersistentVolume.
-NfsShare nfs_share(const api::Value& source, const api::Value& mount_options);
+// `mount_options` are those of a PersistentVolume. Pure.
+NfsShare nfs_share(corev1::NFSVolumeSource source, api::ListView<std::string> mount_options);
 
 // Mounts with mount.nfs if installed, else directly, which the kernel supports for NFS 4. A no-op
 // if `at` is already mounted.

@@ -7,7 +7,6 @@
 #include <filesystem>
 
 #include "skiff/api/local_path.hpp"
-#include "skiff/api/views/core.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/file_tree.hpp"
 #include "volumes/layout.hpp"
@@ -21,8 +20,8 @@ std::string released_dir(const std::string& storage) { return storage + "/.relea
 std::string purging_dir(const std::string& storage) { return storage + "/.purging/"; }
 
 // The namespace is part of the name, so that a claim cannot get another namespace's data.
-std::string released_name(const api::Object& volume, const std::string& name) {
-  return api::corev1::PersistentVolume(volume.root()).spec().claim_ref().namespace_() + "_" + name;
+std::string released_name(corev1::PersistentVolume volume, const std::string& name) {
+  return volume.spec().claim_ref().namespace_() + "_" + name;
 }
 
 // Returns false if there is no such data.
@@ -43,11 +42,12 @@ Result<bool> move_back(const std::string& storage, const std::string& name,
 
 }  // namespace
 
-bool is_unused_volume(const api::Object& volume) {
-  return volume.annotations()[api::local_path::kDirectory].as_string() == api::local_path::kUnused;
+bool is_unused_volume(corev1::PersistentVolume volume) {
+  return volume.annotations()[api::local_path::kDirectory] == api::local_path::kUnused;
 }
 
-Result<void> release_volume(const std::string& storage, const api::Object& volume, bool retain) {
+Result<void> release_volume(const std::string& storage, corev1::PersistentVolume volume,
+                            bool retain) {
   // Derive the path from the name, which has no slash. Never trust the path in the PV.
   const std::string path = storage + "/" + volume.name();
   const std::string name = released_name(volume, volume.name());
@@ -75,7 +75,7 @@ Result<void> release_volume(const std::string& storage, const api::Object& volum
   return errno_error(errno, "failed to move " + path + " to " + retained);
 }
 
-Result<void> restore_volume(const std::string& storage, const api::Object& volume) {
+Result<void> restore_volume(const std::string& storage, corev1::PersistentVolume volume) {
   const std::string path = storage + "/" + volume.name();
   std::error_code ec;
   if (fs::exists(path, ec)) return {};
@@ -88,7 +88,7 @@ Result<void> restore_volume(const std::string& storage, const api::Object& volum
                                       " does not exist; put the directory back, or create it to "
                                       "start with an empty volume"};
   }
-  const std::string& source = volume.annotations()[api::local_path::kRestoreFrom].as_string();
+  const std::string& source = volume.annotations()[api::local_path::kRestoreFrom];
   if (source.empty()) return {};
   return Error{Code::not_found,
                "failed to restore volume " + source +
@@ -97,9 +97,9 @@ Result<void> restore_volume(const std::string& storage, const api::Object& volum
                    api::local_path::kRestoreFrom + " from PersistentVolume " + volume.name()};
 }
 
-std::vector<std::string> restorable_names(const api::Object& volume) {
+std::vector<std::string> restorable_names(corev1::PersistentVolume volume) {
   std::vector<std::string> out{released_name(volume, volume.name())};
-  const std::string& source = volume.annotations()[api::local_path::kRestoreFrom].as_string();
+  const std::string& source = volume.annotations()[api::local_path::kRestoreFrom];
   if (is_unused_volume(volume) && !source.empty()) out.push_back(released_name(volume, source));
   return out;
 }

@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/object.hpp"
+#include "api_types.hpp"
 #include "skiff/base/clock.hpp"
 
 namespace skiff::kubelet {
@@ -23,16 +23,17 @@ struct ReleasedVolume {
 };
 
 // Whether no pod has used the PersistentVolume yet, so that it may be given an empty directory.
-bool is_unused_volume(const api::Object& volume);
+bool is_unused_volume(corev1::PersistentVolume volume);
 // Moves the data of a deleted PersistentVolume aside, or with `retain` false, removes it.
-Result<void> release_volume(const std::string& storage, const api::Object& volume, bool retain);
+Result<void> release_volume(const std::string& storage, corev1::PersistentVolume volume,
+                            bool retain);
 // Gives a PersistentVolume without a directory its retained data: its own, if a restored snapshot
 // has brought it back, or that of the volume which its annotation names. Succeeds if it then has a
 // directory, or is unused and has no such annotation. Fails with not_found and a remedy if there is
 // no such data, and with another code if the data cannot be moved.
-Result<void> restore_volume(const std::string& storage, const api::Object& volume);
+Result<void> restore_volume(const std::string& storage, corev1::PersistentVolume volume);
 // The names of the retained data that restore_volume() would give to the PersistentVolume. Pure.
-std::vector<std::string> restorable_names(const api::Object& volume);
+std::vector<std::string> restorable_names(corev1::PersistentVolume volume);
 // Oldest first.
 std::vector<ReleasedVolume> list_released_volumes(const std::string& storage);
 // Removes the retained data with this ReleasedVolume::name. Succeeds if it is not there.

@@ -11,7 +11,7 @@
 #include <set>
 
 #include "pod/token.hpp"
-#include "skiff/api/views/core.hpp"
+#include "skiff/api/views/authentication.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/file_tree.hpp"
 #include "skiff/linux/overlay.hpp"
@@ -34,14 +34,6 @@ constexpr std::size_t kMaxEnvFile = 1 << 20;
 constexpr std::size_t kMaxProjectedBytes = 64U << 20U;
 constexpr std::size_t kFileOverhead = 1024;
 
-// Returns the name of the volume's source field.
-std::string type_of(const Value& volume) {
-  for (const auto& [name, value] : volume.members()) {
-    if (name != "name" && value.is_object()) return std::string(name);
-  }
-  return "";
-}
-
 // The files of a pod are removed only after everything mounted below is gone.
 Result<void> remove_tree(const std::string& path) {
   // Our mounts are at volumes/TYPE/NAME. CSI mounts are deeper, and their drivers unmount them.
@@ -57,9 +49,9 @@ Result<void> remove_tree(const std::string& path) {
   return sys::remove_tree(path);
 }
 
-Result<std::string> sub_path_of(const Value& mount, const Environment& environment) {
-  std::string path = mount["subPath"].as_string();
-  if (const std::string& expression = mount["subPathExpr"].as_string(); !expression.empty()) {
+Result<std::string> sub_path_of(corev1::VolumeMount mount, const Environment& environment) {
+  std::string path = mount.sub_path();
+  if (const std::string& expression = mount.sub_path_expr(); !expression.empty()) {
     SKIFF_TRY(path, expand_path(expression, environment));
   }
   if (path.starts_with('/')) {
@@ -97,19 +89,30 @@ Result<std::string> read_inside(const std::string& root, const std::string& path
   return out;
 }
 
-Error not_set_up(const Value& volume) {
-  return {Code::unavailable, "volume " + volume["name"].as_string() + " is not set up yet"};
+Error not_set_up(corev1::Volume volume) {
+  return {Code::unavailable, "volume " + volume.name() + " is not set up yet"};
 }
 
-bool is_from_api(const std::string& type) {
-  return type == "configMap" || type == "secret" || type == "downwardAPI" || type == "projected";
+bool is_in_memory(VolumeType type) {
+  return type == VolumeType::secret || type == VolumeType::downward_api ||
+         type == VolumeType::projected;
 }
 
-bool is_in_memory(const std::string& type) { return is_from_api(type) && type != "configMap"; }
+bool is_from_api(VolumeType type) { return type == VolumeType::config_map || is_in_memory(type); }
+
+// Of a volume for which is_from_api() is true.
+int default_mode_of(corev1::Volume volume) {
+  const auto mode = [](auto source) {
+    return source.has_default_mode() ? static_cast<int>(source.default_mode()) : 0644;
+  };
+  if (volume.has_projected()) return mode(volume.projected());
+  if (volume.has_config_map()) return mode(volume.config_map());
+  return volume.has_secret() ? mode(volume.secret()) : mode(volume.downward_api());
+}
 
 // If the spec sets a user or group, only they can read the token.
-VolumeFile token_file(const Value& pod, const std::string& token, int mode) {
-  const auto spec = api::corev1::Pod(pod).spec();
+VolumeFile token_file(corev1::Pod pod, const std::string& token, int mode) {
+  const auto spec = pod.spec();
   const auto context = spec.security_context();
   const std::int64_t pod_user = context.has_run_as_user() ? context.run_as_user() : -1;
   std::set<std::int64_t> users;
@@ -141,7 +144,11 @@ struct VolumeManager::ProjectedSize {
 };
 
 struct VolumeManager::Content {
-  explicit Content(Budget* budget) : bytes(budget) {}
+  Content(Budget* budget, int mode) : bytes(budget), default_mode(mode) {}
+  template <class Item>
+  int mode_of(Item item) const {
+    return item.has_mode() ? static_cast<int>(item.mode()) : default_mode;
+  }
   Result<void> add(const std::string& path, VolumeFile file) {
     if (!bytes->spend(file.content.size() + kFileOverhead)) {
       return invalid(
@@ -151,8 +158,21 @@ struct VolumeManager::Content {
     return {};
   }
   Budget* bytes;
+  int default_mode;
   VolumeFiles files;
   std::map<std::string, std::string> fields;  // by fieldPath; formatting all labels takes long
+};
+
+// A ConfigMap or Secret as a volume or a projection.
+struct VolumeManager::ObjectSource {
+  enum class Kind : std::uint8_t { config_map, secret };
+  template <class Source>
+  ObjectSource(Kind of, const std::string& object, Source source)
+      : kind(of), name(object), items(source.items()), optional(source.optional()) {}
+  Kind kind;
+  std::string name;
+  api::ListView<corev1::KeyToPath> items;
+  bool optional;
 };
 
 VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objects,
@@ -165,71 +185,70 @@ VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objec
 
 const VolumeManager::ClaimPath* VolumeManager::find_claim(const std::string& uid,
                                                           const std::string& volume) const {
-  const auto of_pod = claims_.find(uid);
-  if (of_pod == claims_.end()) return nullptr;
+  const auto of_pod = claim_paths_.find(uid);
+  if (of_pod == claim_paths_.end()) return nullptr;
   const auto it = of_pod->second.find(volume);
   return it == of_pod->second.end() ? nullptr : &it->second;
 }
 
-std::string VolumeManager::path_of(const Value& pod, const Value& volume) const {
-  const std::string type = type_of(volume);
-  if (type == "hostPath") return volume["hostPath"]["path"].as_string();
-  const std::string& uid = pod["metadata"]["uid"].as_string();
-  const std::string& name = volume["name"].as_string();
-  if (type == "persistentVolumeClaim" || type == "ephemeral" || type == "csi") {
-    const ClaimPath* claim = find_claim(uid, name);
+std::string VolumeManager::path_of(corev1::Pod pod, corev1::Volume volume) const {
+  const VolumeType type = volume_type(volume);
+  if (type == VolumeType::host_path) return volume.host_path().path();
+  if (type == VolumeType::claim || type == VolumeType::csi || type == VolumeType::unsupported) {
+    const ClaimPath* claim = find_claim(pod.uid(), volume.name());
     return claim != nullptr ? claim->path : "";
   }
-  if (const auto of_pod = images_.find(uid); of_pod != images_.end()) {
-    const auto it = of_pod->second.find(name);
+  if (const auto of_pod = image_paths_.find(pod.uid()); of_pod != image_paths_.end()) {
+    const auto it = of_pod->second.find(volume.name());
     if (it != of_pod->second.end()) return it->second;
   }
-  return volume_directory(is_in_memory(type) ? memory_ : root_, pod["metadata"]["uid"].as_string(),
-                          type) +
-         volume["name"].as_string();
+  return volume_directory(is_in_memory(type) ? memory_ : root_, pod.uid(), type) + volume.name();
 }
 
-Task<Result<void>> VolumeManager::set_up(ObjectPtr pod, EnvironmentSources sources) {
+Task<Result<void>> VolumeManager::set_up(ObjectPtr object, EnvironmentSources sources) {
+  const PodPtr pod(std::move(object));
   Result<void> result;
   ProjectedSize size;
   std::size_t ready = 0;
-  for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
+  const auto volumes = pod->spec().volumes();
+  for (const corev1::Volume volume : volumes) {
     if (size.all.exceeded()) break;
-    if (is_unused_storage(pod->root(), volume)) continue;
-    Result<void> done = co_await set_up_one(pod, &volume, &sources, &size);
+    if (is_unused_storage(*pod, volume)) continue;
+    Result<void> done = co_await set_up_one(pod, volume, &sources, &size);
     ready += done ? 1U : 0U;
     if (!done && result) {
-      result = annotate(done.error(), "MountVolume.SetUp failed for volume \"" +
-                                          volume["name"].as_string() + "\" ");
+      result =
+          annotate(done.error(), "MountVolume.SetUp failed for volume \"" + volume.name() + "\" ");
     }
   }
-  set_up_[pod->uid()] = ready;
+  set_up_counts_[pod->uid()] = ready;
   co_return result;
 }
 
 std::size_t VolumeManager::count_set_up(const std::string& uid) const {
-  const auto it = set_up_.find(uid);
-  return it == set_up_.end() ? 0 : it->second;
+  const auto it = set_up_counts_.find(uid);
+  return it == set_up_counts_.end() ? 0 : it->second;
 }
 
-Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr pod,
+Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr object,
                                                  runtime::ContainerConfig* container) {
+  const PodPtr pod(std::move(object));
   std::set<std::string> volumes;
   std::vector<ClaimPath> claims;
-  std::vector<std::pair<std::string, std::string>> host_paths;  // with their HostPathType
-  for (const Value& volume : (*pod)["spec"]["volumes"].items()) {
-    const std::string path = path_of(pod->root(), volume);
-    if (is_from_api(type_of(volume))) volumes.insert(path);
+  std::vector<corev1::HostPathVolumeSource> host_paths;
+  for (const corev1::Volume volume : pod->spec().volumes()) {
+    const std::string path = path_of(*pod, volume);
+    if (is_from_api(volume_type(volume))) volumes.insert(path);
     if (std::ranges::count(container->mounts, path, &runtime::Mount::host_path) == 0) continue;
-    if (volume.has("hostPath"))
-      host_paths.emplace_back(path, volume["hostPath"]["type"].as_string());
-    if (const ClaimPath* claim = find_claim(pod->uid(), volume["name"].as_string())) {
+    if (volume.has_host_path()) host_paths.push_back(volume.host_path());
+    if (const ClaimPath* claim = find_claim(pod->uid(), volume.name())) {
       if (claim->requirement != Requirement::none) claims.push_back(*claim);
     }
   }
-  auto prepare = [volumes, claims, host_paths, mounts = container->mounts,
+  // `pod` keeps the views valid.
+  auto prepare = [pod, volumes, claims, host_paths, mounts = container->mounts,
                   rootfs = container->rootfs]() -> Result<std::vector<runtime::Mount>> {
-    for (const auto& [path, type] : host_paths) SKIFF_CHECK(check_host_path(path, type));
+    for (const auto source : host_paths) SKIFF_CHECK(check_host_path(source));
     for (const auto& [path, requirement] : claims) {
       const std::string failure = "failed to open the volume " + path;
       if (::access(path.c_str(), F_OK) != 0) return errno_error(errno, failure);
@@ -248,58 +267,65 @@ Task<Result<void>> VolumeManager::prepare_mounts(ObjectPtr pod,
   co_return Result<void>();
 }
 
-Task<Result<void>> VolumeManager::set_up_one(ObjectPtr pod, const Value* volume,
-                                             EnvironmentSources* sources, ProjectedSize* size) {
-  const std::string type = type_of(*volume);
-  const std::string path = path_of(pod->root(), *volume);
-  const std::int64_t group = fs_group_of(pod->root());
-  const Value& source = (*volume)[type];
-  if (type == "emptyDir" || type.empty()) {
+Task<Result<void>> VolumeManager::set_up_one(PodPtr pod, corev1::Volume volume,
+                                             const EnvironmentSources* sources,
+                                             ProjectedSize* size) {
+  const VolumeType type = volume_type(volume);
+  if (is_from_api(type)) co_return co_await set_up_from_api(pod, volume, sources, size);
+  if (type == VolumeType::claim) co_return co_await set_up_claim(pod, volume);
+  if (type == VolumeType::image) co_return Result<void>();  // pulled when a container needs it
+  if (type == VolumeType::empty_dir) {
     // A container can mount a file system there.
-    auto make = [path, pod, source] { return make_empty_dir(path, pod->root(), source); };
+    const std::string path = path_of(*pod, volume);
+    auto make = [path, pod, volume] { return make_empty_dir(path, *pod, volume.empty_dir()); };
     auto making = isolated(pod->uid() + " emptyDir " + path, std::move(make));
     co_return co_await std::move(making);
   }
-  if (type == "hostPath") {
-    const std::string kind = source["type"].as_string();
-    auto check = [path, kind] { return check_host_path(path, kind); };
-    auto checking = isolated("hostPath " + kind + " " + path, std::move(check));
+  if (type == VolumeType::host_path) {
+    const auto source = volume.host_path();
+    auto check = [pod, source] { return check_host_path(source); };  // `pod` keeps the view valid
+    auto checking =
+        isolated("hostPath " + source.type().str() + " " + source.path(), std::move(check));
     co_return co_await std::move(checking);
   }
-  std::string claim = claim_name(*pod, *volume);
-  if (!claim.empty()) {
-    const std::string name = (*volume)["name"].as_string();
-    co_return co_await set_up_claim(pod, name, std::move(claim));
-  }
-  if (type == "csi") {
-    if (drivers_ == nullptr) co_return invalid("CSI is not available on this node");
-    const std::string name = (*volume)["name"].as_string();
-    SKIFF_CO_TRY(std::string where, co_await drivers_->publish_inline(pod, name));
-    claims_[pod->uid()][name].path = std::move(where);
+  if (type == VolumeType::csi) {
+    if (csi_ == nullptr) co_return invalid("CSI is not available on this node");
+    SKIFF_CO_TRY(std::string target, co_await csi_->publish_inline(pod, volume));
+    claim_paths_[pod->uid()][volume.name()].path = std::move(target);
     co_return Result<void>();
   }
-  if (type == "image") co_return Result<void>();  // pulled when a container needs it
-  if (type == "nfs") {
-    const std::string name = (*volume)["name"].as_string();
-    co_return co_await set_up_nfs(pod, name, source, Value());
-  }
-  if (!is_from_api(type)) co_return not_ours(type);
-  Content content(&size->all);
-  const int mode = static_cast<int>(source["defaultMode"].as_int(0644));
-  if (type == "projected") {
-    for (const Value& part : source["sources"].items()) {
-      for (const auto& [name, value] : part.members()) {
-        std::string part_type(name);
-        SKIFF_CO_CHECK(co_await add_source(pod, part_type, &value, mode, sources, &content));
-      }
+  if (type != VolumeType::nfs) co_return unsupported_source(volume);
+  auto mounting = set_up_nfs(pod, volume.name(),
+                             nfs_share(volume.nfs(), api::absent<api::ListView<std::string>>()));
+  co_return co_await std::move(mounting);
+}
+
+Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume volume,
+                                                  const EnvironmentSources* sources,
+                                                  ProjectedSize* size) {
+  const VolumeType type = volume_type(volume);
+  Content content(&size->all, default_mode_of(volume));
+  if (type == VolumeType::projected) {
+    const auto projections = volume.projected().sources();
+    for (const corev1::VolumeProjection projection : projections) {
+      SKIFF_CO_CHECK(co_await add_projection(pod, projection, sources, &content));
     }
+  } else if (type == VolumeType::downward_api) {
+    SKIFF_CO_CHECK(add_downward(*pod, volume.downward_api().items(), *sources, content));
   } else {
-    SKIFF_CO_CHECK(co_await add_source(pod, type, &source, mode, sources, &content));
+    using enum ObjectSource::Kind;
+    const ObjectSource source =
+        type == VolumeType::secret
+            ? ObjectSource(secret, volume.secret().secret_name(), volume.secret())
+            : ObjectSource(config_map, volume.config_map().name(), volume.config_map());
+    SKIFF_CO_CHECK(co_await add_object(pod, source, &content));
   }
-  const Lock held = co_await lock(pod->uid());
+  Task<Lock> locking = lock(pod->uid());
+  const Lock held = co_await std::move(locking);
   if (is_in_memory(type)) size->in_memory += tmpfs_bytes(content.files);
   const bool large = is_in_memory(type) && size->in_memory > runtime::kSmallStateBytes;
-  auto write = [path, files = std::move(content.files), group, large,
+  auto write = [path = path_of(*pod, volume), files = std::move(content.files),
+                group = fs_group_of(*pod), large,
                 top = (is_in_memory(type) ? memory_ : root_) + "/pods/" + pod->uid(),
                 visible = volume_directory(root_, pod->uid(), type)]() -> Result<void> {
     SKIFF_CHECK(make_directory(top, 0750, -1));  // the files' modes are for the pod's users
@@ -310,35 +336,40 @@ Task<Result<void>> VolumeManager::set_up_one(ObjectPtr pod, const Value* volume,
   co_return co_await env_.blocking->run(std::move(write));
 }
 
-Task<Result<void>> VolumeManager::add_source(ObjectPtr pod, std::string type, const Value* source,
-                                             int mode, EnvironmentSources* sources,
-                                             Content* content) {
-  if (type == "configMap" || type == "secret") {
-    co_return co_await add_object(pod, type == "secret", source, mode, content);
+Task<Result<void>> VolumeManager::add_projection(PodPtr pod, corev1::VolumeProjection source,
+                                                 const EnvironmentSources* sources,
+                                                 Content* content) {
+  if (source.has_config_map() || source.has_secret()) {
+    using enum ObjectSource::Kind;
+    const ObjectSource object =
+        source.has_secret()
+            ? ObjectSource(secret, source.secret().name(), source.secret())
+            : ObjectSource(config_map, source.config_map().name(), source.config_map());
+    co_return co_await add_object(pod, object, content);
   }
-  if (type == "downwardAPI") {
-    co_return add_downward(pod->root(), *source, mode, *sources, *content);
+  if (source.has_downward_api()) {
+    co_return add_downward(*pod, source.downward_api().items(), *sources, *content);
   }
-  if (type == "serviceAccountToken") {
-    co_return co_await add_token(pod, source, mode, content);
+  if (source.has_service_account_token()) {
+    co_return co_await add_token(pod, source.service_account_token(), content);
   }
-  co_return invalid("projected source " + type + " is not supported by this node");
+  const std::string field = source_field_name(source);
+  if (field.empty()) co_return Result<void>();
+  co_return invalid("projected source " + field + " is not supported by this node");
 }
 
-Task<Result<void>> VolumeManager::add_object(ObjectPtr pod, bool secret, const Value* source,
-                                             int mode, Content* content) {
-  const std::string& name =
-      (*source)[secret && source->has("secretName") ? "secretName" : "name"].as_string();
-  const client::Ref ref = (secret ? kSecrets : kConfigMaps).at(pod->ns(), name);
+Task<Result<void>> VolumeManager::add_object(PodPtr pod, ObjectSource source, Content* content) {
+  const bool secret = source.kind == ObjectSource::Kind::secret;
+  const int mode = content->default_mode;
+  const client::Ref ref = (secret ? kSecrets : kConfigMaps).at(pod->ns(), source.name);
   objects_.use(pod->uid(), ref);
   Result<ObjectPtr> object = co_await objects_.get(ref);
-  const bool optional = (*source)["optional"].as_bool();
   if (!object) {
-    if (optional && object.error().code == Code::not_found) co_return Result<void>();
+    if (source.optional && object.error().code == Code::not_found) co_return Result<void>();
     co_return object.error();
   }
   // Secrets have the same layout, but their `data` is base64.
-  const api::corev1::ConfigMap map((*object)->root());
+  const corev1::ConfigMap map((*object)->root());
   const auto add = [&](std::string_view key, const std::string& path,
                        int file_mode) -> Result<void> {
     const bool binary = map.binary_data().contains(key);
@@ -348,63 +379,63 @@ Task<Result<void>> VolumeManager::add_object(ObjectPtr pod, bool secret, const V
     }
     return content->add(path, {std::move(text), file_mode});
   };
-  const auto items = api::corev1::ConfigMapVolumeSource(*source).items();
-  if (items.empty()) {
+  if (source.items.empty()) {
     for (const api::Member& m : map.data().members()) SKIFF_CO_CHECK(add(m.name, m.name, mode));
     for (const api::Member& m : map.binary_data().members()) {
       SKIFF_CO_CHECK(add(m.name, m.name, mode));
     }
   }
-  for (const api::corev1::KeyToPath item : items) {
+  for (const corev1::KeyToPath item : source.items) {
     if (!map.data().contains(item.key()) && !map.binary_data().contains(item.key())) {
-      if (optional) continue;
+      if (source.optional) continue;
       co_return invalid("references non-existent " + std::string(secret ? "secret" : "config") +
                         " key: " + item.key());
     }
-    SKIFF_CO_CHECK(
-        add(item.key(), item.path(), item.has_mode() ? static_cast<int>(item.mode()) : mode));
+    SKIFF_CO_CHECK(add(item.key(), item.path(), content->mode_of(item)));
   }
   co_return Result<void>();
 }
 
-Result<void> VolumeManager::add_downward(const Value& pod, const Value& source, int mode,
+Result<void> VolumeManager::add_downward(corev1::Pod pod,
+                                         api::ListView<corev1::DownwardAPIVolumeFile> items,
                                          const EnvironmentSources& sources, Content& content) {
-  for (const Value& item : source["items"].items()) {
-    const Value& field = item["fieldRef"];
-    const std::string& path = field["fieldPath"].as_string();
-    if (field.is_object() && !content.fields.contains(path)) {
-      SKIFF_TRY(std::string formatted, downward_field(pod, path, sources));
+  for (const corev1::DownwardAPIVolumeFile item : items) {
+    const std::string& path = item.field_ref().field_path();
+    if (item.has_field_ref() && !content.fields.contains(path)) {
+      SKIFF_TRY(std::string formatted, downward_field(pod.json(), path, sources));
       content.fields.emplace(path, std::move(formatted));
     }
-    Result<std::string> text = field.is_object()
-                                   ? Result<std::string>(content.fields.at(path))
-                                   : downward_resource(pod, "", item["resourceFieldRef"], sources);
+    Result<std::string> text =
+        item.has_field_ref()
+            ? Result<std::string>(content.fields.at(path))
+            : downward_resource(pod.json(), "", item.resource_field_ref().json(), sources);
     if (!text) return text.error();
-    SKIFF_CHECK(content.add(item["path"].as_string(),
-                            {std::move(*text), static_cast<int>(item["mode"].as_int(mode))}));
+    SKIFF_CHECK(content.add(item.path(), {std::move(*text), content.mode_of(item)}));
   }
   return {};
 }
 
 // KEP-1205: a token bound to the pod, renewed when four fifths of its life are over, and at
 // least once a day.
-Task<Result<void>> VolumeManager::add_token(ObjectPtr pod, const Value* source, int mode,
+Task<Result<void>> VolumeManager::add_token(PodPtr pod,
+                                            corev1::ServiceAccountTokenProjection source,
                                             Content* content) {
-  const std::string& audience = (*source)["audience"].as_string();
-  const std::string& path = (*source)["path"].as_string();
-  const std::int64_t seconds = (*source)["expirationSeconds"].as_int(3600);
+  const std::string& audience = source.audience();
+  const std::string& path = source.path();
+  const std::int64_t seconds = source.has_expiration_seconds() ? source.expiration_seconds() : 3600;
   const std::string key = std::to_string(seconds) + "/" + audience + "//" + path;
   Token token = tokens_[pod->uid()][key];
   if (token.token.empty() || token.renew_at <= env_.clock->now() ||
       offset_changed(*env_.clock, token.clock_offset)) {
     token.clock_offset = wall_offset(*env_.clock);
     const TimePoint requested = env_.clock->now();
-    Result<ObjectPtr> response = co_await request_token(&client_, pod, audience, seconds);
+    Result<ObjectPtr> response = co_await request_token(&client_, pod.object(), audience, seconds);
     if (response) {
+      const api::authenticationv1::TokenRequest granted((*response)->root());
       // The API server may grant a shorter lifetime than was requested.
       const std::chrono::seconds lifetime(
-          (**response)["spec"]["expirationSeconds"].as_int(seconds));
-      token.token = (**response)["status"]["token"].as_string();
+          granted.spec().has_expiration_seconds() ? granted.spec().expiration_seconds() : seconds);
+      token.token = granted.status().token();
       token.renew_at = requested + std::min<std::chrono::seconds>(lifetime * 4 / 5, 24h);
       token.failures = 0;
     } else if (token.token.empty()) {
@@ -417,50 +448,49 @@ Task<Result<void>> VolumeManager::add_token(ObjectPtr pod, const Value* source, 
     }
     tokens_[pod->uid()][key] = token;
   }
-  co_return content->add(path, token_file(pod->root(), token.token, mode));
+  co_return content->add(path, token_file(*pod, token.token, content->default_mode));
 }
 
-// Volumes of other systems than this node's own need a driver.
-Error VolumeManager::not_ours(std::string_view type) {
-  return invalid("volumes of the type " + std::string(type) +
+Error VolumeManager::unsupported_source(api::View source) {
+  return invalid("volumes of the type " + source_field_name(source) +
                  " have no built-in support; install a CSI driver for them");
 }
 
-Task<Result<void>> VolumeManager::set_up_nfs(ObjectPtr pod, std::string volume, Value source,
-                                             Value options) {
-  const std::string path = volume_directory(root_, pod->uid(), "nfs") + volume;
-  auto mount = [share = nfs_share(source, options), path] { return mount_nfs(share, path); };
+Task<Result<void>> VolumeManager::set_up_nfs(PodPtr pod, std::string volume, NfsShare share) {
+  const std::string path = volume_directory(root_, pod->uid(), VolumeType::nfs) + volume;
+  auto mount = [share, path] { return mount_nfs(share, path); };
   auto mounting = isolated(pod->uid() + " nfs " + volume, std::move(mount));
   SKIFF_CO_CHECK(co_await std::move(mounting));
-  claims_[pod->uid()][volume].path = path;
+  claim_paths_[pod->uid()][volume].path = path;
   co_return Result<void>();
 }
 
 Task<Result<void>> VolumeManager::mount_image(ObjectPtr pod, std::string volume, std::string image,
                                               std::vector<std::string> layers) {
   if (layers.size() == 1) {
-    images_[pod->uid()][volume] = layers.front();
+    image_paths_[pod->uid()][volume] = layers.front();
     co_return Result<void>();
   }
   // By the image's id as well: a container that starts later may get a newer image.
   const std::string path =
       pod_directory(pod->uid()) + "/volumes/image/" + volume + "." + image.substr(image.size() / 2);
-  images_[pod->uid()][volume] = path;
+  image_paths_[pod->uid()][volume] = path;
   auto mount = [path, layers = std::move(layers)] { return mount_layers(path, layers); };
   co_return co_await env_.blocking->run(std::move(mount));
 }
 
 Task<Result<std::string>> VolumeManager::read_file(ObjectPtr pod, std::string volume,
                                                    std::string path) {
-  const Value* found = find_named((*pod)["spec"]["volumes"], volume);
-  if (found == nullptr) co_return invalid("volume " + volume + " not found");
-  auto read = [root = path_of(pod->root(), *found), path] { return read_inside(root, path); };
+  const corev1::Pod view(pod->root());
+  const corev1::Volume found = item_named(view.spec().volumes(), volume);
+  if (!found.is_set()) co_return invalid("volume " + volume + " not found");
+  auto read = [root = path_of(view, found), path] { return read_inside(root, path); };
   auto reading = isolated("read " + pod->uid() + "/" + volume + "/" + path, std::move(read));
   co_return co_await std::move(reading);
 }
 
 TimePoint VolumeManager::renewal(const std::string& uid) const {
-  TimePoint soonest = drivers_ != nullptr ? drivers_->renewal(uid) : TimePoint::max();
+  TimePoint soonest = csi_ != nullptr ? csi_->renewal(uid) : TimePoint::max();
   const auto it = tokens_.find(uid);
   if (it == tokens_.end()) return soonest;
   for (const auto& [key, token] : it->second) soonest = std::min(soonest, token.renew_at);
@@ -477,19 +507,19 @@ bool VolumeManager::clock_jumped(const std::string& uid) const {
 
 void VolumeManager::forget(const std::string& uid) {
   tokens_.erase(uid);
-  images_.erase(uid);
-  claims_.erase(uid);
-  set_up_.erase(uid);
-  std::erase_if(exclusive_, [&](const auto& entry) { return entry.second == uid; });
+  image_paths_.erase(uid);
+  claim_paths_.erase(uid);
+  set_up_counts_.erase(uid);
+  std::erase_if(exclusive_claims_, [&](const auto& entry) { return entry.second == uid; });
   objects_.release(uid);
 }
 
 bool VolumeManager::holds(const std::string& uid) const {
-  return drivers_ != nullptr && drivers_->holds(uid);
+  return csi_ != nullptr && csi_->has_checkpoints(uid);
 }
 
 Task<Result<void>> VolumeManager::tear_down(std::string uid) {
-  if (drivers_ != nullptr) SKIFF_CO_CHECK(co_await drivers_->unpublish_all(uid));
+  if (csi_ != nullptr) SKIFF_CO_CHECK(co_await csi_->unpublish_all(uid));
   forget(uid);
   // A call in progress could still mount a volume in the directory that is being removed.
   auto draining = calls_.drain(uid + " ", kVolumeCallLimit);
@@ -516,46 +546,51 @@ Task<std::vector<std::string>> VolumeManager::pods_on_disk() {
   co_return co_await env_.blocking->run(std::move(list));
 }
 
-Result<std::vector<runtime::Mount>> VolumeManager::mounts(const Value& pod, const Value& container,
+Result<std::vector<runtime::Mount>> VolumeManager::mounts(const Value& pod_json,
+                                                          const Value& container,
                                                           const Environment& environment) const {
+  const corev1::Pod pod(pod_json);
   std::vector<runtime::Mount> out;
-  for (const Value& m : container["volumeMounts"].items()) {
-    const Value* volume = find_named(pod["spec"]["volumes"], m["name"].as_string());
-    if (volume == nullptr) return invalid("volume " + m["name"].as_string() + " not found");
+  for (const corev1::VolumeMount m : corev1::Container(container).volume_mounts()) {
+    const corev1::Volume volume = item_named(pod.spec().volumes(), m.name());
+    if (!volume.is_set()) return invalid("volume " + m.name() + " not found");
     runtime::Mount mount;
-    mount.container_path = m["mountPath"].as_string();
-    if (mount.container_path.rfind('/', 0) != 0) mount.container_path.insert(0, "/");
-    mount.host_path = path_of(pod, *volume);
-    if (mount.host_path.empty()) return not_set_up(*volume);
+    mount.container_path = m.mount_path();
+    if (!mount.container_path.starts_with('/')) mount.container_path.insert(0, "/");
+    mount.host_path = path_of(pod, volume);
+    if (mount.host_path.empty()) return not_set_up(volume);
     SKIFF_TRY(mount.sub_path, sub_path_of(m, environment));
     // Volumes populated from the API are always read-only (as upstream since 1.9.6).
-    const std::string type = type_of(*volume);
-    mount.read_only = m["readOnly"].as_bool() || is_from_api(type) || type == "image" ||
-                      (*volume)["persistentVolumeClaim"]["readOnly"].as_bool();
-    mount.no_exec = type == "image";
+    const bool from_api = is_from_api(volume_type(volume));
+    mount.read_only = m.read_only() || from_api || volume.has_image() ||
+                      volume.persistent_volume_claim().read_only();
+    mount.no_exec = volume.has_image();
     // A PVC can refer to any host directory; only those in the data directory are managed by skiff.
-    const bool ours =
-        is_from_api(type) || mount.host_path.starts_with(root_.substr(0, root_.rfind('/') + 1));
-    mount.relabel = ours && type != "hostPath" && type != "image" && type != "nfs";
-    mount.recursive_read_only = m["recursiveReadOnly"].as_string_or("Disabled") != "Disabled";
-    const std::string& propagation = m["mountPropagation"].as_string();
-    if (propagation == "HostToContainer")
+    const bool managed =
+        from_api || mount.host_path.starts_with(root_.substr(0, root_.rfind('/') + 1));
+    mount.relabel = managed && !volume.has_host_path() && !volume.has_image() && !volume.has_nfs();
+    mount.recursive_read_only = !m.recursive_read_only().empty() &&
+                                m.recursive_read_only() != corev1::RecursiveReadOnlyMode::kDisabled;
+    if (m.mount_propagation() == corev1::MountPropagationMode::kHostToContainer) {
       mount.propagation = runtime::Propagation::host_to_container;
-    if (propagation == "Bidirectional") mount.propagation = runtime::Propagation::bidirectional;
+    } else if (m.mount_propagation() == corev1::MountPropagationMode::kBidirectional) {
+      mount.propagation = runtime::Propagation::bidirectional;
+    }
     out.push_back(std::move(mount));
   }
   return out;
 }
 
-Result<std::vector<runtime::Device>> VolumeManager::devices(const Value& pod,
+Result<std::vector<runtime::Device>> VolumeManager::devices(const Value& pod_json,
                                                             const Value& container) const {
+  const corev1::Pod pod(pod_json);
   std::vector<runtime::Device> out;
-  for (const Value& d : container["volumeDevices"].items()) {
-    const Value* volume = find_named(pod["spec"]["volumes"], d["name"].as_string());
-    if (volume == nullptr) return invalid("volume " + d["name"].as_string() + " not found");
-    const std::string path = path_of(pod, *volume);
-    if (path.empty()) return not_set_up(*volume);
-    out.push_back({path, d["devicePath"].as_string(), "rwm"});
+  for (const corev1::VolumeDevice device : corev1::Container(container).volume_devices()) {
+    const corev1::Volume volume = item_named(pod.spec().volumes(), device.name());
+    if (!volume.is_set()) return invalid("volume " + device.name() + " not found");
+    const std::string path = path_of(pod, volume);
+    if (path.empty()) return not_set_up(volume);
+    out.push_back({path, device.device_path(), "rwm"});
   }
   return out;
 }

@@ -17,6 +17,7 @@
 #include <string>
 #include <vector>
 
+#include "api_types.hpp"
 #include "object_cache.hpp"
 #include "pod/environment.hpp"
 #include "pod/pod.hpp"
@@ -25,6 +26,7 @@
 #include "skiff/base/keyed_mutex.hpp"
 #include "skiff/runtime/runtime.hpp"
 #include "stats/node_usage.hpp"
+#include "volumes/nfs_volume.hpp"
 
 namespace skiff::kubelet {
 
@@ -52,9 +54,9 @@ class VolumeManager {
                 std::string memory);
   // Sets the CSI volume manager, which must outlive this object. Without it, CSI volumes are
   // unavailable.
-  void set_drivers(CsiVolumes* drivers) { drivers_ = drivers; }
+  void set_csi(CsiVolumes* csi) { csi_ = csi; }
   // Sets the directory of local-path volumes, which enables restoring deleted ones.
-  void set_storage_dir(std::string directory) { storage_ = std::move(directory); }
+  void set_storage_dir(std::string directory) { storage_dir_ = std::move(directory); }
 
   // Makes or refreshes every volume of the pod; idempotent. A volume that fails does not keep the
   // others from being refreshed. Returns the first error, worded for a FailedMount event.
@@ -71,7 +73,7 @@ class VolumeManager {
   // Reads a file of at most 1 MiB from one of the pod's volumes. Symlinks cannot escape the volume.
   Task<Result<std::string>> read_file(ObjectPtr pod, std::string volume, std::string path);
 
-  // The container's mounts of these volumes. invalid when a subPath leads nowhere.
+  // The container's mounts of these volumes. Fails with invalid for a malformed subPath.
   Result<std::vector<runtime::Mount>> mounts(const Value& pod, const Value& container,
                                              const Environment& environment) const;
   // While the lock is held, set_up() does not replace the pod's files. An update removes the
@@ -95,10 +97,10 @@ class VolumeManager {
   using UsageByPod = std::map<std::string, std::vector<ClaimUsage>>;  // by UID
   // Measures the file systems of the pods' PVCs concurrently. Omits those that cannot be measured
   // within 5 s.
-  Task<UsageByPod> usage(std::vector<ObjectPtr> pods);
+  Task<UsageByPod> usage(std::vector<PodPtr> pods);
   std::string pod_directory(const std::string& uid) const { return root_ + "/pods/" + uid; }
 
-  // When the soonest token of the pod wants to be renewed; TimePoint::max() without tokens.
+  // When set_up() must next renew a token or republish a CSI volume; TimePoint::max() for never.
   TimePoint renewal(const std::string& uid) const;
   // Returns true if the wall clock has jumped since one of the pod's tokens was requested, as after
   // a suspend. The token may be invalid although renewal() is still ahead; set_up() renews it.
@@ -122,11 +124,14 @@ class VolumeManager {
   // Null for other volumes, and for one that has not been set up.
   const ClaimPath* find_claim(const std::string& uid, const std::string& volume) const;
   // Empty for a PVC or CSI volume that has not been set up since the kubelet started.
-  std::string path_of(const Value& pod, const Value& volume) const;
-  // Finds the volume that the claim is bound to, and makes it ready (persistent_volumes.cpp).
-  Task<Result<void>> set_up_claim(ObjectPtr pod, std::string volume, std::string claim);
+  std::string path_of(corev1::Pod pod, corev1::Volume volume) const;
+  // Sets up the PersistentVolume that the volume's claim is bound to (persistent_volumes.cpp).
+  Task<Result<void>> set_up_claim(PodPtr pod, corev1::Volume volume);
+  // The same for a PersistentVolume of the type `local` or `hostPath`.
+  Task<Result<void>> set_up_host_volume(PodPtr pod, std::string name,
+                                        Ptr<corev1::PersistentVolume> volume);
   // Returns the directory that has the files of a volume of the type `local`.
-  Task<Result<std::string>> open_local(ObjectPtr pod, ObjectPtr volume);
+  Task<Result<std::string>> open_local(PodPtr pod, Ptr<corev1::PersistentVolume> volume);
   Task<Result<DiskUsage>> measure(std::string uid, std::string path);
   Task<void> measure_into(std::string uid, std::string path, DiskUsage* out);
   // Runs `function` on a thread of its own. Calls that change a pod's directory have a `key` that
@@ -135,37 +140,44 @@ class VolumeManager {
   auto isolated(std::string key, F function) {
     return calls_.run(std::move(key), kVolumeCallLimit, std::move(function));
   }
-  Result<void> reserve_claim(const api::Object& pod, const api::Object& claim);
-  static std::string claim_name(const api::Object& pod, const Value& volume);
+  Result<void> reserve_claim(corev1::Pod pod, corev1::PersistentVolumeClaim claim);
+  // Empty if the volume has no PVC.
+  static std::string claim_name(corev1::Pod pod, corev1::Volume volume);
   struct Content;  // the files of one volume, charged to the budget of the pod
   struct ProjectedSize;
-  static Error not_ours(std::string_view type);
-  Task<Result<void>> set_up_nfs(ObjectPtr pod, std::string volume, Value source, Value options);
-  Task<Result<void>> set_up_one(ObjectPtr pod, const Value* volume, EnvironmentSources* sources,
-                                ProjectedSize* size);
-  Task<Result<void>> add_source(ObjectPtr pod, std::string type, const Value* source, int mode,
-                                EnvironmentSources* sources, Content* content);
-  Task<Result<void>> add_object(ObjectPtr pod, bool secret, const Value* source, int mode,
-                                Content* content);
-  Result<void> add_downward(const Value& pod, const Value& source, int mode,
-                            const EnvironmentSources& sources, Content& content);
-  Task<Result<void>> add_token(ObjectPtr pod, const Value* source, int mode, Content* content);
+  struct ObjectSource;
+  static Error unsupported_source(api::View source);
+  // The views that the following functions take are parts of `pod`.
+  Task<Result<void>> set_up_nfs(PodPtr pod, std::string volume, NfsShare share);
+  Task<Result<void>> set_up_one(PodPtr pod, corev1::Volume volume,
+                                const EnvironmentSources* sources, ProjectedSize* size);
+  Task<Result<void>> set_up_from_api(PodPtr pod, corev1::Volume volume,
+                                     const EnvironmentSources* sources, ProjectedSize* size);
+  Task<Result<void>> add_projection(PodPtr pod, corev1::VolumeProjection source,
+                                    const EnvironmentSources* sources, Content* content);
+  Task<Result<void>> add_object(PodPtr pod, ObjectSource source, Content* content);
+  static Result<void> add_downward(corev1::Pod pod,
+                                   api::ListView<corev1::DownwardAPIVolumeFile> items,
+                                   const EnvironmentSources& sources, Content& content);
+  Task<Result<void>> add_token(PodPtr pod, corev1::ServiceAccountTokenProjection source,
+                               Content* content);
 
   Env env_;
   client::Client& client_;
   ObjectCache& objects_;
   std::string root_;
   std::string memory_;
-  std::string storage_;
-  CsiVolumes* drivers_ = nullptr;
-  std::map<std::string, std::string> exclusive_;  // UID of a ReadWriteOncePod claim -> pod UID
-  std::map<std::string, std::size_t> set_up_;     // by pod UID
-  KeyedMutex pod_locks_{env_.executor};           // by pod UID
+  std::string storage_dir_;
+  CsiVolumes* csi_ = nullptr;
+  std::map<std::string, std::string>
+      exclusive_claims_;                              // UID of a ReadWriteOncePod claim -> pod UID
+  std::map<std::string, std::size_t> set_up_counts_;  // by pod UID
+  KeyedMutex pod_locks_{env_.executor};               // by pod UID
   std::map<std::string, std::map<std::string, Token>> tokens_;  // by pod UID, then by request
   // pod uid -> image volume -> directory
-  std::map<std::string, std::map<std::string, std::string>> images_;
+  std::map<std::string, std::map<std::string, std::string>> image_paths_;
   // pod uid -> volume -> host path, for PVC and network volumes
-  std::map<std::string, std::map<std::string, ClaimPath>> claims_;
+  std::map<std::string, std::map<std::string, ClaimPath>> claim_paths_;
   IsolatedCalls calls_{env_, kVolumeResultRetention};
 };
 
