@@ -60,8 +60,8 @@ std::string without(const std::string& all, const Options& options, const std::s
   if (reserved != options.reserved.end()) left = left - *Quantity::parse(reserved->second);
   const auto thresholds = parse_thresholds(options.eviction_hard);
   for (const Threshold& t : thresholds ? *thresholds : std::vector<Threshold>()) {
-    if (resource != "memory" || t.signal != "memory.available" || t.share > 0) continue;
-    left = left - *Quantity::parse(std::to_string(t.least));
+    if (resource != "memory" || t.signal != "memory.available" || t.fraction > 0) continue;
+    left = left - *Quantity::parse(std::to_string(t.quantity));
   }
   if (left.negative()) return "0";
   return resource == "memory" ? ki(left.value()) : left.to_string();

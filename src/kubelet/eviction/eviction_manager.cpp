@@ -5,7 +5,6 @@
 #include "eviction/storage_limits.hpp"
 #include "pod/container_config.hpp"
 #include "pod/resources.hpp"
-#include "skiff/api/views/core.hpp"
 #include "skiff/runtime/image_origin.hpp"
 #include "stats/operations.hpp"
 #include "volumes/layout.hpp"
@@ -15,23 +14,22 @@ namespace skiff::kubelet {
 namespace {
 
 constexpr Duration kInterval = 10s;
-constexpr Duration kTransition = 5min;  // how long a pressure condition outlasts the pressure
-constexpr Duration kTimeout = 30s;      // for an evicted pod to be gone
-constexpr Duration kImageAge = 2min;    // an image that was needed just now may be needed again
+constexpr Duration kTransition = 5min;      // how long a pressure condition outlasts the pressure
+constexpr Duration kEvictionTimeout = 30s;  // for an evicted pod to be gone
+constexpr Duration kImageAge = 2min;        // an image that was needed just now may be needed again
 constexpr Duration kScanLimit = 5s;
-constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
 
 std::uint64_t used_percent(const DiskUsage& disk) {
   return disk.capacity == 0 ? 0 : 100 - disk.available * 100 / disk.capacity;
 }
 
-std::string empty_dirs_of(const Options& options, const api::Object& pod) {
+std::string empty_dirs_of(const Options& options, corev1::Pod pod) {
   return volume_directory(options.root_dir, pod.uid(), VolumeType::empty_dir);
 }
-std::string logs_of(const Options& options, const api::Object& pod) {
-  return options.log_dir + "/" + log_directory_name(pod.root()) + "/";
+std::string logs_of(const Options& options, corev1::Pod pod) {
+  return options.log_dir + "/" + log_directory_name(pod.json()) + "/";
 }
-std::string directory_of(const Options& options, const api::Object& pod) {
+std::string directory_of(const Options& options, corev1::Pod pod) {
   return options.root_dir + "/pods/" + pod.uid();
 }
 
@@ -41,25 +39,23 @@ std::uint64_t pod_file_bytes(const std::string& directory) {
          sys::tree_usage(directory + "/containers").bytes;
 }
 
-DiskUse measure_disk_use(const Value& pod, const std::string& directory, const std::string& volumes,
-                         const std::string& logs) {
-  DiskUse use;
-  const auto spec = api::corev1::Pod(pod).spec();
-  for (const api::corev1::Volume volume : spec.volumes()) {
+PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& directory,
+                                    const std::string& volumes, const std::string& logs) {
+  PodStorageUsage usage;
+  const auto spec = pod.spec();
+  for (const corev1::Volume volume : spec.volumes()) {
     const std::string path = volumes + volume.name();
     // What is mounted there is not on this disk: memory, or a container's own file system.
     if (!volume.has_empty_dir() || is_mounted(path)) continue;
-    use.volumes[volume.name()] = sys::tree_usage(path).bytes;
+    usage.volumes[volume.name()] = sys::tree_usage(path).bytes;
   }
-  const auto add_logs = [&](const auto& containers) {
-    for (const auto c : containers)
-      use.containers[c.name()] = sys::tree_usage(logs + c.name()).bytes;
-  };
-  add_logs(spec.containers());
-  add_logs(spec.init_containers());
-  add_logs(spec.ephemeral_containers());
-  use.pod_files = pod_file_bytes(directory);
-  return use;
+  for (const auto containers : api::container_lists(spec)) {
+    for (const corev1::Container container : containers) {
+      usage.containers[container.name()] = sys::tree_usage(logs + container.name()).bytes;
+    }
+  }
+  usage.pod_files = pod_file_bytes(directory);
+  return usage;
 }
 
 }  // namespace
@@ -77,7 +73,7 @@ EvictionManager::EvictionManager(Env env, const Options& options, runtime::Runti
       workers_(std::move(workers)) {}
 
 Result<void> EvictionManager::prepare() {
-  SKIFF_TRY(thresholds_, parse_thresholds(options_.eviction_hard));
+  SKIFF_TRY(hard_, parse_thresholds(options_.eviction_hard));
   SKIFF_TRY(soft_, parse_thresholds(options_.eviction_soft));
   return {};
 }
@@ -89,7 +85,7 @@ Task<void> EvictionManager::run() {
   }
 }
 
-Task<Signals> EvictionManager::read() {
+Task<Signals> EvictionManager::read_signals() {
   auto read_usage = [root = options_.root_dir] {
     return Signals{read_node_usage(), read_disk_usage(root)};
   };
@@ -98,28 +94,28 @@ Task<Signals> EvictionManager::read() {
 
 Task<void> EvictionManager::synchronize() {
   record_used_images();
-  Signals signals = co_await read();
+  Signals signals = co_await read_signals();
   const auto full = [&] {
     return used_percent(signals.disk) > static_cast<std::uint64_t>(options_.image_gc_high);
   };
   // Deleted volumes are kept only for undo, so they are given up before anything else.
   const auto low_on_disk = [&] {
     const auto on_disk = [](const ThresholdBreach& b) { return b.condition == "DiskPressure"; };
-    return full() || std::ranges::any_of(thresholds_met(thresholds_, signals), on_disk) ||
+    return full() || std::ranges::any_of(thresholds_met(hard_, signals), on_disk) ||
            std::ranges::any_of(thresholds_met(soft_, signals), on_disk);
   };
   while (low_on_disk()) {
     const bool purged = co_await local_volumes_.purge_oldest();
     if (!purged) break;
-    signals = co_await read();
+    signals = co_await read_signals();
   }
   if (full()) {
     co_await images_.drop_packed();
-    signals = co_await read();
+    signals = co_await read_signals();
     if (full()) co_await collect_images(signals.disk);
-    signals = co_await read();
+    signals = co_await read_signals();
   }
-  const std::vector<ThresholdBreach> hard = thresholds_met(thresholds_, signals);
+  const std::vector<ThresholdBreach> hard = thresholds_met(hard_, signals);
   const std::vector<ThresholdBreach> soft = thresholds_met(soft_, signals);
   std::vector<ThresholdBreach> all = hard;
   all.insert(all.end(), soft.begin(), soft.end());
@@ -139,38 +135,38 @@ std::vector<ThresholdBreach> EvictionManager::overdue(const std::vector<Threshol
   std::map<std::string, TimePoint> crossed;
   std::vector<ThresholdBreach> out;
   for (const ThresholdBreach& s : soft) {
-    const auto before = crossed_.find(s.signal);
-    const TimePoint since = before == crossed_.end() ? now : before->second;
+    const auto before = soft_met_since_.find(s.signal);
+    const TimePoint since = before == soft_met_since_.end() ? now : before->second;
     crossed[s.signal] = since;
     const auto grace = options_.eviction_soft_grace.find(s.signal);
     if (grace != options_.eviction_soft_grace.end() && now - since >= grace->second) {
       out.push_back(s);
     }
   }
-  crossed_ = std::move(crossed);
+  soft_met_since_ = std::move(crossed);
   return out;
 }
 
 Task<void> EvictionManager::check_storage() {
   const auto workers = workers_();
   for (const auto& worker : workers) {
-    const ObjectPtr pod = worker->pod();
-    if (!worker->runs() || !has_storage_limits(pod->root())) continue;
+    const PodPtr pod(worker->pod());
+    if (!worker->runs() || !has_storage_limits(*pod)) continue;
     auto measure = [pod, volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod),
-                    directory = directory_of(options_, *pod)]() -> Result<DiskUse> {
-      return measure_disk_use(pod->root(), directory, volumes, logs);
+                    directory = directory_of(options_, *pod)]() -> Result<PodStorageUsage> {
+      return measure_pod_storage(*pod, directory, volumes, logs);
     };
     // A scan that takes longer is used by the next check.
     auto measuring = calls_.run("limits " + pod->uid(), kScanLimit, std::move(measure));
-    const Result<DiskUse> measured = co_await std::move(measuring);
-    DiskUse use = measured ? *measured : DiskUse();
+    const Result<PodStorageUsage> measured = co_await std::move(measuring);
+    PodStorageUsage usage = measured ? *measured : PodStorageUsage();
     const std::string sandbox = worker->sandbox();
-    const Result<runtime::SandboxDiskUsage> inside = co_await runtime_.disk_usage(sandbox);
-    if (inside) {
-      for (const auto& [name, bytes] : inside->containers) use.containers[name] += bytes;
-      use.pod_files += inside->shared_files;
+    const Result<runtime::SandboxDiskUsage> in_runtime = co_await runtime_.disk_usage(sandbox);
+    if (in_runtime) {
+      for (const auto& [name, bytes] : in_runtime->containers) usage.containers[name] += bytes;
+      usage.pod_files += in_runtime->shared_files;
     }
-    std::string reason = over_storage_limit(pod->root(), use);
+    std::string reason = over_storage_limit(*pod, usage);
     if (!reason.empty()) worker->evict(std::move(reason));
   }
 }
@@ -187,7 +183,7 @@ Task<void> EvictionManager::record_conditions(const std::vector<ThresholdBreach>
 }
 
 // Measures a pod's disk usage outside its containers' writable layers.
-Task<sys::TreeUsage> EvictionManager::dir_usage_of(ObjectPtr pod) {
+Task<sys::TreeUsage> EvictionManager::directory_usage(PodPtr pod) {
   auto measure = [volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod),
                   directory = directory_of(options_, *pod)]() -> Result<sys::TreeUsage> {
     const sys::TreeUsage a = sys::tree_usage(volumes);
@@ -200,35 +196,35 @@ Task<sys::TreeUsage> EvictionManager::dir_usage_of(ObjectPtr pod) {
   co_return usage ? *usage : sys::TreeUsage();
 }
 
-Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) {
-  const bool memory = shortage.resource == "memory";
+Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Duration grace) {
+  const bool memory = breach.resource == "memory";
   const auto usages = co_await runtime_.container_stats("");
   const auto workers = workers_();
   std::vector<Candidate> candidates;
   for (const auto& worker : workers) {
-    const Value& pod = worker->pod()->root();
-    if (!worker->runs() || pod["spec"]["priority"].as_int() >= kCritical) continue;
-    if (is_static_uid(worker->pod()->uid())) continue;  // nothing would replace it
+    const PodPtr pod(worker->pod());
+    if (!worker->runs() || pod->spec().priority() >= kSystemCriticalPriority) continue;
+    if (is_static_uid(pod->uid())) continue;  // nothing would replace it
     Candidate c;
-    c.uid = worker->pod()->uid();
-    c.priority = pod["spec"]["priority"].as_int();
-    if (memory) c.request = static_cast<std::uint64_t>(requests_of(pod).memory_bytes);
+    c.uid = pod->uid();
+    c.priority = pod->spec().priority();
+    if (memory) c.request = static_cast<std::uint64_t>(requests_of(pod->json()).memory_bytes);
     for (const runtime::ContainerUsage& u :
          usages ? *usages : std::vector<runtime::ContainerUsage>()) {
       if (u.sandbox_id != worker->sandbox()) continue;
       if (memory) c.usage += u.usage.memory_working_set;
-      if (shortage.resource == "pids") c.usage += u.usage.processes;
+      if (breach.resource == "pids") c.usage += u.usage.processes;
     }
-    if (shortage.condition == "DiskPressure") {
-      const sys::TreeUsage fill = co_await dir_usage_of(worker->pod());
-      c.usage += shortage.resource == "inodes" ? fill.files : fill.bytes;
+    if (breach.condition == "DiskPressure") {
+      const sys::TreeUsage directories = co_await directory_usage(pod);
+      c.usage += breach.resource == "inodes" ? directories.files : directories.bytes;
       const std::string sandbox = worker->sandbox();
-      const Result<runtime::SandboxDiskUsage> inside = co_await runtime_.disk_usage(sandbox);
-      if (inside) {
-        std::uint64_t bytes = inside->shared_files;
-        for (const auto& [name, layer] : inside->containers) bytes += layer;
+      const Result<runtime::SandboxDiskUsage> in_runtime = co_await runtime_.disk_usage(sandbox);
+      if (in_runtime) {
+        std::uint64_t bytes = in_runtime->shared_files;
+        for (const auto& [name, layer] : in_runtime->containers) bytes += layer;
         // Files in there are not counted: a block each is the best guess.
-        c.usage += shortage.resource == "inodes" ? bytes / 4096 : bytes;
+        c.usage += breach.resource == "inodes" ? bytes / 4096 : bytes;
       }
     }
     candidates.push_back(std::move(c));
@@ -238,15 +234,15 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) 
   const Candidate& pod = candidates[chosen];
   std::string message =
       fmt::format("The node was low on resource: {}. Threshold quantity: {}, available: {}. ",
-                  shortage.resource, shortage.threshold, shortage.available);
+                  breach.resource, breach.threshold, breach.available);
   if (pod.usage > pod.request) {
     message += fmt::format("It was using {}, request is {}. ", pod.usage, pod.request);
   }
   for (const auto& worker : workers) {
     if (worker->pod()->uid() != pod.uid) continue;
-    count_eviction(env_, shortage.signal);
+    count_eviction(env_, breach.signal);
     worker->evict(message, grace);
-    const TimePoint end = env_.clock->now() + grace + kTimeout;
+    const TimePoint end = env_.clock->now() + grace + kEvictionTimeout;
     while (worker->runs() && env_.clock->now() < end) co_await env_.clock->sleep_for(1s);
   }
   co_return true;
@@ -255,8 +251,8 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach shortage, Duration grace) 
 void EvictionManager::record_used_images() {
   const TimePoint now = env_.clock->now();
   for (const runtime::ContainerStatus& c : runtime_.list_containers()) {
-    used_[c.config.image_id] = now;
-    for (const std::string& id : c.config.volume_images) used_[id] = now;
+    image_last_used_[c.config.image_id] = now;
+    for (const std::string& id : c.config.volume_images) image_last_used_[id] = now;
   }
 }
 
@@ -268,7 +264,7 @@ Task<void> EvictionManager::collect_images(DiskUsage disk) {
   for (const runtime::Image& image : *images) {
     // Keep imported images, which cannot be pulled again.
     if (image.pinned || !runtime::is_pulled(image)) continue;
-    const auto [last, fresh] = used_.try_emplace(image.id, now);
+    const auto [last, fresh] = image_last_used_.try_emplace(image.id, now);
     if (now - last->second >= kImageAge) unused.emplace(last->second, image);
   }
   const std::uint64_t target =
@@ -279,7 +275,7 @@ Task<void> EvictionManager::collect_images(DiskUsage disk) {
     const std::string id = image.id;
     const Result<void> removed = co_await images_.remove(id);
     if (!removed) continue;  // the image is in use again
-    used_.erase(id);
+    image_last_used_.erase(id);
     available += image.size;
     log::info("kubelet", "removed image to free disk space",
               {{"image", image.tags.empty() ? id : image.tags.front()}, {"bytes", image.size}});

@@ -30,11 +30,11 @@ class EvictionManager {
   Task<void> run();
 
  private:
-  Task<Signals> read();
+  Task<Signals> read_signals();
   Task<void> synchronize();
   Task<void> record_conditions(const std::vector<ThresholdBreach>& found);
-  Task<bool> evict_one(ThresholdBreach shortage, Duration grace);
-  Task<sys::TreeUsage> dir_usage_of(ObjectPtr pod);
+  Task<bool> evict_one(ThresholdBreach breach, Duration grace);
+  Task<sys::TreeUsage> directory_usage(PodPtr pod);
   // Returns the soft thresholds whose grace period has expired. All crossed thresholds set
   // conditions.
   std::vector<ThresholdBreach> overdue(const std::vector<ThresholdBreach>& soft);
@@ -52,11 +52,11 @@ class EvictionManager {
   NodeReporter& node_;
   PressureSet& pressures_;
   Workers workers_;
-  std::vector<Threshold> thresholds_;
+  std::vector<Threshold> hard_;
   std::vector<Threshold> soft_;
-  std::map<std::string, TimePoint> crossed_;         // soft thresholds by signal: since when
-  std::map<std::string, TimePoint> under_pressure_;  // condition -> last seen
-  std::map<std::string, TimePoint> used_;            // image id -> last seen in use
+  std::map<std::string, TimePoint> soft_met_since_;   // soft thresholds by signal: since when
+  std::map<std::string, TimePoint> under_pressure_;   // condition -> last seen
+  std::map<std::string, TimePoint> image_last_used_;  // image id -> last seen in use
   IsolatedCalls calls_{env_, kVolumeResultRetention};
 };
 

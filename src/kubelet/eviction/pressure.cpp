@@ -14,7 +14,7 @@ struct Reading {
   std::uint64_t capacity = 0;
 };
 
-struct Signal {
+struct SignalDefinition {
   std::string_view name;
   const char* condition;
   const char* resource;
@@ -29,7 +29,7 @@ Reading pids(const Signals& s) {
           s.node.max_processes};
 }
 
-constexpr Signal kSignals[] = {
+constexpr SignalDefinition kSignals[] = {
     {"memory.available", "MemoryPressure", "memory", memory},
     {"nodefs.available", "DiskPressure", "ephemeral-storage", bytes},
     {"nodefs.inodesFree", "DiskPressure", "inodes", inodes},
@@ -38,9 +38,9 @@ constexpr Signal kSignals[] = {
     {"pid.available", "PIDPressure", "pids", pids},
 };
 
-const Signal* find_signal(std::string_view name) {
+const SignalDefinition* find_signal(std::string_view name) {
   const auto* it = std::find_if(std::begin(kSignals), std::end(kSignals),
-                                [&](const Signal& s) { return s.name == name; });
+                                [&](const SignalDefinition& s) { return s.name == name; });
   return it == std::end(kSignals) ? nullptr : it;
 }
 
@@ -61,12 +61,12 @@ Result<Threshold> parse_threshold(std::string_view text) {
     if (error != std::errc() || at != end || percent < 0 || percent >= 100) {
       return bad("the percentage must be between 0 and 100");
     }
-    t.share = percent / 100;
+    t.fraction = percent / 100;
     return t;
   }
   const auto quantity = api::Quantity::parse(t.text);
   if (!quantity || quantity->negative()) return bad("not a quantity");
-  t.least = static_cast<std::uint64_t>(quantity->value());
+  t.quantity = static_cast<std::uint64_t>(quantity->value());
   return t;
 }
 
@@ -88,12 +88,12 @@ std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresh
                                             const Signals& signals) {
   std::vector<ThresholdBreach> out;
   for (const Threshold& t : thresholds) {
-    const Signal* signal = find_signal(t.signal);
+    const SignalDefinition* signal = find_signal(t.signal);
     const Reading now = signal->read(signals);
-    const auto least =
-        t.least + static_cast<std::uint64_t>(t.share * static_cast<double>(now.capacity));
+    const auto minimum =
+        t.quantity + static_cast<std::uint64_t>(t.fraction * static_cast<double>(now.capacity));
     // Skip file systems that report no capacity.
-    if (now.capacity == 0 || now.available >= least) continue;
+    if (now.capacity == 0 || now.available >= minimum) continue;
     out.push_back({signal->condition, signal->resource, t.text, now.available, t.signal});
   }
   return out;
@@ -101,10 +101,10 @@ std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresh
 
 std::size_t rank_for_eviction(const std::vector<Candidate>& candidates) {
   const auto rank = [](const Candidate& c) {
-    const bool greedy = c.usage > c.request;
+    const bool exceeds_request = c.usage > c.request;
     const std::int64_t excess =
         static_cast<std::int64_t>(c.usage) - static_cast<std::int64_t>(c.request);
-    return std::tuple(!greedy, c.priority, -excess);
+    return std::tuple(!exceeds_request, c.priority, -excess);
   };
   const auto it =
       std::min_element(candidates.begin(), candidates.end(),

@@ -13,15 +13,15 @@ namespace skiff::kubelet {
 
 struct Signals {
   NodeUsage node;
-  DiskUsage disk;  // that pods and images are on
+  DiskUsage disk;  // of the file system that holds pods and images
 };
 
 // "memory.available<100Mi".
 struct Threshold {
   std::string signal;
-  std::string text;         // what stands after the "<"
-  double share = 0;         // of the capacity, for a percentage
-  std::uint64_t least = 0;  // otherwise
+  std::string text;            // the part after the "<"
+  double fraction = 0;         // of the capacity, for a percentage
+  std::uint64_t quantity = 0;  // otherwise
 };
 // Comma-separated, as KubeletConfiguration's evictionHard has them. Signals: memory.available,
 // nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree, pid.available.

@@ -6,63 +6,57 @@
 namespace skiff::kubelet {
 namespace {
 
-std::uint64_t amount(const Value& quantity) {
+std::uint64_t quantity_bytes(const api::Value& quantity) {
   const auto parsed = api::Quantity::parse(quantity.as_string());
   return parsed && !parsed->negative() ? static_cast<std::uint64_t>(parsed->value()) : 0;
 }
 
 // An emptyDir's own limit; 0: none, or it is memory and limited by its mount.
-std::uint64_t limit_of(const Value& volume) {
-  const Value& directory = volume["emptyDir"];
-  return directory["medium"].as_string() == "Memory" ? 0 : amount(directory["sizeLimit"]);
-}
-
-std::uint64_t limit_of_container(const Value& container) {
-  return amount(container["resources"]["limits"]["ephemeral-storage"]);
+std::uint64_t limit_of_volume(corev1::Volume volume) {
+  const auto source = volume.empty_dir();
+  return source.medium() == "Memory" ? 0 : quantity_bytes(source.size_limit());
 }
 
 // As upstream, a container without a limit adds nothing to it.
-std::uint64_t limit_of_pod(const Value& pod) {
-  const api::ResourceList limits = api::pod_limits(pod);
+std::uint64_t limit_of_pod(corev1::Pod pod) {
+  const api::ResourceList limits = api::pod_limits(pod.json());
   const auto it = limits.find("ephemeral-storage");
   return it == limits.end() || it->second.negative()
              ? 0
              : static_cast<std::uint64_t>(it->second.value());
 }
 
-std::uint64_t found(const std::map<std::string, std::uint64_t>& in, const Value& named) {
-  const auto it = in.find(named["name"].as_string());
-  return it == in.end() ? 0 : it->second;
+std::uint64_t used_by(const std::map<std::string, std::uint64_t>& usage, const std::string& name) {
+  const auto it = usage.find(name);
+  return it == usage.end() ? 0 : it->second;
 }
 
 }  // namespace
 
-bool has_storage_limits(const Value& pod) {
-  const auto volumes = pod["spec"]["volumes"].items();
-  return std::any_of(volumes.begin(), volumes.end(),
-                     [](const Value& v) { return limit_of(v) > 0; }) ||
-         limit_of_pod(pod) > 0;
+bool has_storage_limits(corev1::Pod pod) {
+  const auto is_limited = [](corev1::Volume volume) { return limit_of_volume(volume) > 0; };
+  return pod.spec().volumes().find_if(is_limited).is_set() || limit_of_pod(pod) > 0;
 }
 
-std::string over_storage_limit(const Value& pod, const DiskUse& use) {
-  std::uint64_t total = use.pod_files;
-  for (const Value& v : pod["spec"]["volumes"].items()) {
-    const std::uint64_t used = found(use.volumes, v);
+std::string over_storage_limit(corev1::Pod pod, const PodStorageUsage& usage) {
+  std::uint64_t total = usage.pod_files;
+  for (const corev1::Volume volume : pod.spec().volumes()) {
+    const std::uint64_t used = used_by(usage.volumes, volume.name());
     total += used;
-    if (limit_of(v) > 0 && used > limit_of(v)) {
-      return "Usage of EmptyDir volume \"" + v["name"].as_string() + "\" exceeds the limit \"" +
-             v["emptyDir"]["sizeLimit"].as_string() + "\". ";
+    if (const std::uint64_t limit = limit_of_volume(volume); limit > 0 && used > limit) {
+      return "Usage of EmptyDir volume \"" + volume.name() + "\" exceeds the limit \"" +
+             volume.empty_dir().size_limit().as_string() + "\". ";
     }
   }
-  for (const Value& c : pod["spec"]["containers"].items()) {
-    const std::uint64_t limit = limit_of_container(c);
-    if (limit > 0 && found(use.containers, c) > limit) {
-      return "Container " + c["name"].as_string() +
-             " exceeded its local ephemeral storage limit \"" +
-             c["resources"]["limits"]["ephemeral-storage"].as_string() + "\". ";
+  for (const corev1::Container container : pod.spec().containers()) {
+    const api::Value& quantity = container.resources().limits()["ephemeral-storage"];
+    const std::uint64_t limit = quantity_bytes(quantity);
+    if (limit > 0 && used_by(usage.containers, container.name()) > limit) {
+      return "Container " + container.name() + " exceeded its local ephemeral storage limit \"" +
+             quantity.as_string() + "\". ";
     }
   }
-  for (const auto& [name, used] : use.containers) total += used;
+  for (const auto& [name, used] : usage.containers) total += used;
   const std::uint64_t limit = limit_of_pod(pod);
   if (limit == 0 || total <= limit) return "";
   return "Pod ephemeral local storage usage exceeds the total limit of containers " +

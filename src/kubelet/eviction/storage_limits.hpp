@@ -5,19 +5,18 @@
 #include <map>
 #include <string>
 
-#include "pod/pod.hpp"
+#include "api_types.hpp"
 
 namespace skiff::kubelet {
 
-struct DiskUse {
+struct PodStorageUsage {
   std::map<std::string, std::uint64_t> volumes;     // emptyDirs on disk, bytes by volume
   std::map<std::string, std::uint64_t> containers;  // writable layers and logs, bytes by container
   std::uint64_t pod_files = 0;  // termination messages, and the files that are mounted in /etc
 };
 
-// Whether there is anything to be watched.
-bool has_storage_limits(const Value& pod);
+bool has_storage_limits(corev1::Pod pod);
 // Returns the reason to evict the pod, or "". Pure.
-std::string over_storage_limit(const Value& pod, const DiskUse& use);
+std::string over_storage_limit(corev1::Pod pod, const PodStorageUsage& usage);
 
 }  // namespace skiff::kubelet

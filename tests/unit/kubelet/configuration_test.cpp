@@ -60,7 +60,7 @@ TEST_CASE("invalid KubeletConfiguration values are reported by field") {
 }
 
 TEST_CASE("a pod over its storage limit is evicted with a reason") {
-  const Value pod = api::parse_yaml(R"(
+  const Value document = api::parse_yaml(R"(
 spec:
   volumes:
   - {name: cache, emptyDir: {sizeLimit: 1Mi}}
@@ -70,7 +70,8 @@ spec:
   - {name: one, resources: {limits: {ephemeral-storage: 2Mi}}}
   - {name: two, resources: {limits: {ephemeral-storage: 1Mi}}}
 )")
-                        .value();
+                             .value();
+  const corev1::Pod pod(document);
   constexpr std::uint64_t kMega = 1 << 20;
   CHECK(has_storage_limits(pod));
   CHECK(over_storage_limit(pod, {}).empty());
