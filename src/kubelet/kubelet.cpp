@@ -71,7 +71,8 @@ class Kubelet::Impl {
                  [this] { return workers(); }),
         probes_(env, probe_options()),
         services_(informers.get(resources::kServices)),
-        peers_(std::make_shared<PeerImageMirror>(env, informers.get(resources::kNodes), options_)),
+        peers_(std::make_shared<PeerImageMirror>(
+            env, client::TypedInformer<corev1::Node>(informers), options_)),
         pods_(env, client, resources::kPods, on_node(options_.node_name)),
         static_pods_(env, client, pods_, statuses_, options_),
         context_{env,
@@ -101,7 +102,7 @@ class Kubelet::Impl {
     if (!options_.as_client.empty()) {
       images.set_peers([all = std::weak_ptr(peers_)](std::string image, runtime::LayerName layer,
                                                      std::uint64_t from) {
-        return PeerImageMirror::try_allocate(all.lock(), std::move(image), std::move(layer), from);
+        return PeerImageMirror::request_layer(all.lock(), std::move(image), std::move(layer), from);
       });
     }
     volumes_.set_csi(&csi_);

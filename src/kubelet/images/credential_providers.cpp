@@ -2,6 +2,8 @@
 
 #include "configuration.hpp"
 #include "pod/token.hpp"
+#include "skiff/api/views/authentication.hpp"
+#include "skiff/client/resource.hpp"
 #include "skiff/linux/program.hpp"
 #include "skiff/runtime/image_names.hpp"
 
@@ -53,20 +55,20 @@ CredentialProviders::CredentialProviders(Env env, client::Client& client,
                                          std::vector<CredentialProvider> providers)
     : env_(env), client_(client), providers_(std::move(providers)), plugins_(env) {}
 
-Task<runtime::Keyring> CredentialProviders::credentials(ObjectPtr pod, std::string image) {
+Task<runtime::Keyring> CredentialProviders::credentials(PodPtr pod, std::string image) {
   runtime::Keyring all;
   for (const CredentialProvider& provider : providers_) {
     const auto matches = [&](const std::string& p) { return runtime::image_matches(p, image); };
     const auto& patterns = provider.match_images;
     if (std::none_of(patterns.begin(), patterns.end(), matches)) continue;
-    const auto keys = co_await try_allocate(&provider, pod, image);
+    const auto keys = co_await credentials_from(&provider, pod, image);
     if (keys) {
       all.add(*keys);
     } else {
       log::error("kubelet", "image credential provider failed",
                  {{"provider", provider.name},
                   {"image", image},
-                  {"pod", pod_label(pod->root())},
+                  {"pod", pod_label(pod->json())},
                   {"error", keys.error()}});
     }
   }
@@ -74,26 +76,29 @@ Task<runtime::Keyring> CredentialProviders::credentials(ObjectPtr pod, std::stri
 }
 
 Task<Result<std::optional<CredentialProviders::Account>>> CredentialProviders::account_for(
-    const CredentialProvider* provider, ObjectPtr pod) {
+    const CredentialProvider* provider, PodPtr pod) {
   Account out;
   if (provider->token_audience.empty()) co_return out;
-  const std::string& name = (*pod)["spec"]["serviceAccountName"].as_string();
+  const std::string& name = pod->spec().service_account_name();
   if (name.empty()) {  // static pods
     if (provider->needs_account) co_return std::nullopt;
     co_return out;
   }
-  const client::Ref ref = client::resources::kServiceAccounts.at(pod->ns(), name);
-  SKIFF_CO_TRY(const ObjectPtr account, co_await client_.get(ref));
+  const client::Resource<corev1::ServiceAccount> accounts(client_);
+  const api::NamespacedName account_key{pod->ns(), name};
+  SKIFF_CO_TRY(const auto account, co_await accounts.get(account_key));
   out.annotations = Value::object();
-  const Value& annotations = (*account)["metadata"]["annotations"];
-  for (const auto& [key, needed] : provider->annotations) {
-    const Value* value = annotations.find(key);
-    if (value != nullptr) out.annotations.set(key, *value);
-    if (value == nullptr && needed) co_return std::nullopt;
+  for (const auto& [key, required] : provider->annotations) {
+    if (account->annotations().contains(key)) {
+      out.annotations.set(key, account->annotations()[key]);
+    } else if (required) {
+      co_return std::nullopt;
+    }
   }
-  SKIFF_CO_TRY(const ObjectPtr response,
-               co_await request_token(&client_, pod, provider->token_audience, kTokenSeconds));
-  out.token = (*response)["status"]["token"].as_string();
+  SKIFF_CO_TRY(
+      const ObjectPtr response,
+      co_await request_token(&client_, pod.object(), provider->token_audience, kTokenSeconds));
+  out.token = api::authenticationv1::TokenRequest(response->root()).status().token();
   out.key = key_of({pod->ns(), name, account->uid(), api::to_json(out.annotations)});
   out.owner = "ServiceAccount:" + account->uid();
   // Credentials cached per token apply only to this pod.
@@ -101,27 +106,26 @@ Task<Result<std::optional<CredentialProviders::Account>>> CredentialProviders::a
   co_return out;
 }
 
-const CredentialProviders::CacheEntry* CredentialProviders::find(const CredentialProvider& provider,
-                                                                 const std::string& image,
-                                                                 const std::string& account) {
-  std::erase_if(kept_, [now = env_.clock->now()](const auto& k) { return k.second.until <= now; });
+const CredentialProviders::CacheEntry* CredentialProviders::find_cached(
+    const CredentialProvider& provider, const std::string& image, const std::string& account) {
+  std::erase_if(cache_, [now = env_.clock->now()](const auto& k) { return k.second.until <= now; });
   for (const std::string& scope : {image, registry_of(image), std::string("*")}) {
-    const auto found = kept_.find(key_of({provider.name, account, scope}));
-    if (found != kept_.end()) return &found->second;
+    const auto found = cache_.find(key_of({provider.name, account, scope}));
+    if (found != cache_.end()) return &found->second;
   }
   return nullptr;
 }
 
-Task<Result<runtime::Keyring>> CredentialProviders::try_allocate(const CredentialProvider* provider,
-                                                                 ObjectPtr pod, std::string image) {
+Task<Result<runtime::Keyring>> CredentialProviders::credentials_from(
+    const CredentialProvider* provider, PodPtr pod, std::string image) {
   SKIFF_CO_TRY(std::optional<Account> account, co_await account_for(provider, pod));
   if (!account) co_return runtime::Keyring();
-  if (const CacheEntry* kept = find(*provider, image, account->key)) co_return kept->keys;
-  co_return co_await run(provider, std::move(image), std::move(*account));
+  if (const CacheEntry* entry = find_cached(*provider, image, account->key)) co_return entry->keys;
+  co_return co_await run_plugin(provider, std::move(image), std::move(*account));
 }
 
-Task<Result<runtime::Keyring>> CredentialProviders::run(const CredentialProvider* provider,
-                                                        std::string image, Account account) {
+Task<Result<runtime::Keyring>> CredentialProviders::run_plugin(const CredentialProvider* provider,
+                                                               std::string image, Account account) {
   Value request = Value::object({{"kind", "CredentialProviderRequest"}, {"image", image}});
   request.set("apiVersion", provider->api_version);
   if (!account.token.empty()) {
@@ -145,24 +149,24 @@ Task<Result<runtime::Keyring>> CredentialProviders::run(const CredentialProvider
                     "returned an invalid cacheKeyType (expected Image, Registry or Global)"};
   }
   for (const auto& [pattern, auth] : response["auth"].members()) {
-    const bool echo = !account.token.empty() && auth["password"].as_string() == account.token;
-    if (echo && !provider->cached_by_token) {
+    const bool is_token = !account.token.empty() && auth["password"].as_string() == account.token;
+    if (is_token && !provider->cached_by_token) {
       co_return Error{
           Code::invalid,
           "returned the ServiceAccount token as a password, which requires cacheType Token"};
     }
   }
-  CacheEntry kept;
-  SKIFF_CO_CHECK(kept.keys.add_docker_cfg(api::to_json(response["auth"]), account.owner));
-  Duration lasts = provider->cache;
+  CacheEntry entry;
+  SKIFF_CO_CHECK(entry.keys.add_docker_cfg(api::to_json(response["auth"]), account.owner));
+  Duration lifetime = provider->cache;
   if (const Value* own = response.find("cacheDuration"); own != nullptr && !own->is_null()) {
-    SKIFF_CO_TRY(lasts, parse_duration("cacheDuration", own->as_string()));
+    SKIFF_CO_TRY(lifetime, parse_duration("cacheDuration", own->as_string()));
   }
-  if (lasts > Duration::zero()) {
-    kept.until = env_.clock->now() + lasts;
-    kept_[key_of({provider->name, account.key, scope})] = kept;
+  if (lifetime > Duration::zero()) {
+    entry.until = env_.clock->now() + lifetime;
+    cache_[key_of({provider->name, account.key, scope})] = entry;
   }
-  co_return kept.keys;
+  co_return entry.keys;
 }
 
 }  // namespace skiff::kubelet

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "api_types.hpp"
 #include "object_cache.hpp"
 #include "pod/pod.hpp"
 #include "skiff/base/isolated_calls.hpp"
@@ -20,7 +21,7 @@ class CredentialProviders {
 
   // Returns the credentials from the plugins that match `image`, a full name without tag. A failing
   // plugin is only logged, because the image may be public.
-  Task<runtime::Keyring> credentials(ObjectPtr pod, std::string image);
+  Task<runtime::Keyring> credentials(PodPtr pod, std::string image);
 
  private:
   struct CacheEntry {
@@ -35,20 +36,19 @@ class CredentialProviders {
     std::string owner;  // as in runtime::RegistryAuth
   };
   // Returns nullopt if the plugin should not be called for this pod.
-  Task<Result<std::optional<Account>>> account_for(const CredentialProvider* provider,
-                                                   ObjectPtr pod);
-  Task<Result<runtime::Keyring>> try_allocate(const CredentialProvider* provider, ObjectPtr pod,
-                                              std::string image);
-  Task<Result<runtime::Keyring>> run(const CredentialProvider* provider, std::string image,
-                                     Account account);
-  const CacheEntry* find(const CredentialProvider& provider, const std::string& image,
-                         const std::string& account);
+  Task<Result<std::optional<Account>>> account_for(const CredentialProvider* provider, PodPtr pod);
+  Task<Result<runtime::Keyring>> credentials_from(const CredentialProvider* provider, PodPtr pod,
+                                                  std::string image);
+  Task<Result<runtime::Keyring>> run_plugin(const CredentialProvider* provider, std::string image,
+                                            Account account);
+  const CacheEntry* find_cached(const CredentialProvider& provider, const std::string& image,
+                                const std::string& account);
 
   Env env_;
   client::Client& client_;
   std::vector<CredentialProvider> providers_;
   IsolatedCalls plugins_;  // equivalent requests share a call
-  std::map<std::string, CacheEntry> kept_;
+  std::map<std::string, CacheEntry> cache_;
 };
 
 }  // namespace skiff::kubelet

@@ -5,6 +5,7 @@
 #include <set>
 #include <string>
 
+#include "api_types.hpp"
 #include "images/credential_providers.hpp"
 #include "object_cache.hpp"
 #include "pod/pod.hpp"
@@ -42,28 +43,29 @@ class ImagePuller {
   void forget(const std::string& pod_uid);
 
  private:
-  struct BackOff {
+  struct PullFailure {
     Backoff delay{10s, 300s};
     TimePoint until{};
     std::string message;
     bool unreachable = false;
   };
+  enum class Policy : std::uint8_t { always, if_not_present, never };
   struct PullRequest {
     std::string image;
-    std::string policy;
+    Policy policy = Policy::if_not_present;
     std::string field_path;
     bool has_registry = false;
   };
-  static Result<PullRequest> wanted(const Value& pod, const std::string& container);
-  static Result<PullRequest> pull_request_of(std::string image, std::string policy,
+  static Result<PullRequest> request_for(corev1::Pod pod, const std::string& container);
+  static Result<PullRequest> pull_request_of(std::string image, corev1::PullPolicy policy,
                                              std::string field_path);
   // Returns true if the image should be pulled although it exists locally.
-  bool always_pulls(const PullRequest& wanted, const runtime::Image& local) const;
+  bool always_pulls(const PullRequest& request, const runtime::Image& local) const;
   // Returns the image if the pod may use it without asking its registry (KEP-2535).
-  Task<std::optional<runtime::Image>> usable_image(ObjectPtr pod, PullRequest wanted);
-  Task<PullOutcome> pull_image(ObjectPtr pod, PullRequest wanted);
-  Task<Result<runtime::Keyring>> keyring(ObjectPtr pod, std::string image);
-  Task<PullOutcome> pull(ObjectPtr pod, PullRequest wanted);
+  Task<std::optional<runtime::Image>> usable_image(PodPtr pod, PullRequest request);
+  Task<PullOutcome> ensure_image(PodPtr pod, PullRequest request);
+  Task<Result<runtime::Keyring>> keyring(PodPtr pod, std::string image);
+  Task<PullOutcome> pull(PodPtr pod, PullRequest request);
 
   Env env_;
   runtime::ImageStore& images_;
@@ -71,7 +73,7 @@ class ImagePuller {
   client::EventRecorder& events_;
   std::string default_registry_;
   CredentialProviders providers_;
-  std::map<std::pair<std::string, std::string>, BackOff> back_off_;  // (pod uid, image)
+  std::map<std::pair<std::string, std::string>, PullFailure> failures_;  // (pod uid, image)
   // IDs of the private images that a pod has shown its credentials for, by pod UID. Its containers
   // can then restart while the API server, which has its Secrets, is unreachable.
   std::map<std::string, std::set<std::string>> verified_;

@@ -7,27 +7,23 @@
 
 namespace skiff::kubelet {
 
-using api::ObjectPtr;
-using api::Value;
-
 namespace {
 
 constexpr std::size_t kMaxPeers = 4;
-constexpr Duration kIdleTimeout = 5min;
-constexpr Duration kConnect = 1s;  // further away than that the registry is as good
+constexpr Duration kUnreachablePeriod = 5min;
+constexpr Duration kConnectTimeout = 1s;  // further away than that the registry is as good
 constexpr Duration kResponseTimeout = 3s;
 
 http::ClientOptions client_options(const http::TlsClientOptions& tls) {
   http::ClientOptions out;
   out.tls = tls;
-  out.connect_timeout = kConnect;
+  out.connect_timeout = kConnectTimeout;
   return out;
 }
 
-bool names_image(const Value& node, const std::string& image) {
-  for (const Value& entry : node["status"]["images"].items()) {
-    for (const Value& name : entry["names"].items()) {
-      const std::string& text = name.as_string();
+bool has_image(corev1::Node node, const std::string& image) {
+  for (const corev1::ContainerImage entry : node.status().images()) {
+    for (const std::string& text : entry.names()) {
       const char next = text.size() > image.size() ? text[image.size()] : ' ';
       if (text.starts_with(image) && (next == ':' || next == '@')) return true;
     }
@@ -35,11 +31,12 @@ bool names_image(const Value& node, const std::string& image) {
   return false;
 }
 
-std::string url_of(const Value& node) {
-  for (const Value& a : node["status"]["addresses"].items()) {
-    if (a["type"].as_string() != "InternalIP") continue;
-    const std::string& ip = a["address"].as_string();
-    const auto port = node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_int(10250);
+std::string url_of(corev1::Node node) {
+  for (const corev1::NodeAddress address : node.status().addresses()) {
+    if (address.type() != "InternalIP") continue;
+    const std::string& ip = address.address();
+    const auto endpoint = node.status().daemon_endpoints().kubelet_endpoint();
+    const std::int64_t port = endpoint.is_set() ? endpoint.port() : 10250;
     const std::string host = ip.find(':') == std::string::npos ? ip : "[" + ip + "]";
     return "https://" + host + ":" + std::to_string(port);
   }
@@ -48,22 +45,23 @@ std::string url_of(const Value& node) {
 
 }  // namespace
 
-std::vector<std::string> peers_for(const std::string& image, const std::vector<ObjectPtr>& nodes,
+std::vector<std::string> peers_for(const std::string& image,
+                                   const std::vector<Ptr<corev1::Node>>& nodes,
                                    const std::string& own) {
   std::vector<std::string> likely;
   std::vector<std::string> others;
-  for (const ObjectPtr& node : nodes) {
-    const Value& n = node->root();
-    if (node->name() == own || api::is_simulated(n) || !api::is_ready(n)) continue;
-    std::string url = url_of(n);
+  for (const Ptr<corev1::Node>& node : nodes) {
+    if (node->name() == own || api::is_simulated(node->json()) || !api::is_ready(*node)) continue;
+    std::string url = url_of(*node);
     if (url.empty()) continue;
-    (names_image(n, image) ? likely : others).push_back(std::move(url));
+    (has_image(*node, image) ? likely : others).push_back(std::move(url));
   }
   likely.insert(likely.end(), others.begin(), others.end());
   return likely;
 }
 
-PeerImageMirror::PeerImageMirror(Env env, const client::Informer& nodes, const Options& options)
+PeerImageMirror::PeerImageMirror(Env env, client::TypedInformer<corev1::Node> nodes,
+                                 const Options& options)
     : env_(env),
       nodes_(nodes),
       own_name_(options.node_name),
@@ -77,8 +75,7 @@ Result<void> PeerImageMirror::set_tls(std::string ca_pem, http::TlsIdentity iden
 }
 
 std::vector<std::string> PeerImageMirror::candidates(const std::string& image) const {
-  std::vector<ObjectPtr> nodes;
-  for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
+  std::vector<Ptr<corev1::Node>> nodes = nodes_.list();
   // Start at a random peer to spread the load.
   if (!nodes.empty()) {
     const auto first = static_cast<std::ptrdiff_t>(env_.random->below(nodes.size()));
@@ -87,14 +84,14 @@ std::vector<std::string> PeerImageMirror::candidates(const std::string& image) c
   std::vector<std::string> urls = peers_for(image, nodes, own_name_);
   const TimePoint now = env_.clock->now();
   std::erase_if(urls, [&](const std::string& url) {
-    const auto silent = silent_.find(url);
-    return silent != silent_.end() && silent->second > now;
+    const auto skipped = unreachable_.find(url);
+    return skipped != unreachable_.end() && skipped->second > now;
   });
   if (urls.size() > kMaxPeers) urls.resize(kMaxPeers);
   return urls;
 }
 
-Task<Result<std::unique_ptr<http::ResponseStream>>> PeerImageMirror::try_allocate(
+Task<Result<std::unique_ptr<http::ResponseStream>>> PeerImageMirror::request_layer(
     std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerName layer,
     std::uint64_t offset) {
   const std::vector<std::string> urls = self ? self->candidates(image) : std::vector<std::string>();
@@ -105,7 +102,7 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> PeerImageMirror::try_allocat
     request.timeout = kResponseTimeout;
     auto response = co_await self->http_.stream(std::move(request));
     if (!response) {
-      self->silent_[url] = self->env_.clock->now() + kIdleTimeout;
+      self->unreachable_[url] = self->env_.clock->now() + kUnreachablePeriod;
     } else if ((*response)->status() == 200 || (*response)->status() == 206) {
       co_return std::move(*response);
     }

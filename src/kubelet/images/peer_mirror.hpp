@@ -7,7 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "skiff/client/informer.hpp"
+#include "api_types.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 
@@ -16,17 +17,17 @@ namespace skiff::kubelet {
 // Returns the addresses ("https://10.0.0.2:10250") of ready, non-simulated nodes other than `own`,
 // starting with those that report the image. Pure.
 std::vector<std::string> peers_for(const std::string& image,
-                                   const std::vector<client::ObjectPtr>& nodes,
+                                   const std::vector<Ptr<corev1::Node>>& nodes,
                                    const std::string& own);
 
 class PeerImageMirror {
  public:
-  // `nodes` is looked at when try_allocate() begins, and not later.
-  PeerImageMirror(Env env, const client::Informer& nodes, const Options& options);
+  // `nodes` is read only before request_layer() first suspends.
+  PeerImageMirror(Env env, client::TypedInformer<corev1::Node> nodes, const Options& options);
 
   // Implements `runtime::PeerImageMirror`. Fails with not_found if no peer has the layer or `self`
   // is null. `self` is held because a pull may outlive the kubelet.
-  static Task<Result<std::unique_ptr<http::ResponseStream>>> try_allocate(
+  static Task<Result<std::unique_ptr<http::ResponseStream>>> request_layer(
       std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerName layer,
       std::uint64_t offset);
   Result<void> set_tls(std::string ca_pem, http::TlsIdentity identity);
@@ -35,11 +36,11 @@ class PeerImageMirror {
   std::vector<std::string> candidates(const std::string& image) const;
 
   Env env_;
-  const client::Informer& nodes_;
+  client::TypedInformer<corev1::Node> nodes_;
   std::string own_name_;
   http::TlsClientOptions tls_;
   http::Client http_;
-  std::map<std::string, TimePoint> silent_;  // unreachable peers, skipped until this time
+  std::map<std::string, TimePoint> unreachable_;  // unreachable peers, skipped until this time
 };
 
 }  // namespace skiff::kubelet

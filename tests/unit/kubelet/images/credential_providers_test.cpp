@@ -73,7 +73,7 @@ TEST_CASE("credential providers are called for matching images and cached") {
     std::string user = "nobody";
     bool done = false;
     auto ask = [&]() -> Task<void> {
-      const runtime::Keyring keys = co_await providers.credentials(pod, image);
+      const runtime::Keyring keys = co_await providers.credentials(PodPtr(pod), image);
       const auto found = keys.find(*runtime::ImageReference::parse(image));
       if (!found.empty()) user = found.front().username + "/" + found.front().password;
       done = true;

@@ -8,21 +8,22 @@ using namespace skiff::kubelet;
 
 namespace {
 
-api::ObjectPtr node(const std::string& name, const std::string& address, const std::string& image,
-                    const std::string& ready = "True", const std::string& annotations = "{}") {
+Ptr<corev1::Node> node(const std::string& name, const std::string& address,
+                       const std::string& image, const std::string& ready = "True",
+                       const std::string& annotations = "{}") {
   const std::string text =
       "{apiVersion: v1, kind: Node, metadata: {name: " + name + ", annotations: " + annotations +
       "}, status: {addresses: [{type: Hostname, address: x}, {type: InternalIP, "
       "address: '" +
       address + "'}], conditions: [{type: Ready, status: '" + ready + "'}], images: [{names: ['" +
       image + "']}]}}";
-  return api::Object::make(api::parse_yaml(text).value());
+  return Ptr<corev1::Node>(api::Object::make(api::parse_yaml(text).value()));
 }
 
 }  // namespace
 
 TEST_CASE("layers are requested first from nodes that have the image") {
-  const std::vector<api::ObjectPtr> nodes = {
+  const std::vector<Ptr<corev1::Node>> nodes = {
       node("own", "10.0.0.1", "hub.test/web:1"),
       node("other", "10.0.0.2", "hub.test/website:1"),
       node("by-digest", "10.0.0.3", "hub.test/web@sha256:0"),
