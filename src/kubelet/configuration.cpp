@@ -1,6 +1,7 @@
 // Parses KubeletConfiguration files.
 #include "configuration.hpp"
 
+#include "api_types.hpp"
 #include "eviction/pressure.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/schedule.hpp"
@@ -13,15 +14,15 @@ namespace {
 
 using api::Value;
 
-Error bad(std::string_view field, const std::string& reason) {
+Error field_error(std::string_view field, const std::string& reason) {
   return {Code::bad_request, std::string(field) + ": " + reason};
 }
 
-Result<std::int64_t> whole(std::string_view field, const Value& value, std::int64_t minimum,
-                           std::int64_t limit) {
+Result<std::int64_t> integer_in_range(std::string_view field, const Value& value,
+                                      std::int64_t minimum, std::int64_t limit) {
   if (value.is_int() && value.as_int() >= minimum && value.as_int() <= limit) return value.as_int();
-  return bad(field,
-             "expected a number from " + std::to_string(minimum) + " to " + std::to_string(limit));
+  return field_error(
+      field, "expected a number from " + std::to_string(minimum) + " to " + std::to_string(limit));
 }
 
 // {"memory.available": "100Mi"} -> "memory.available<100Mi"
@@ -36,11 +37,12 @@ Result<std::string> thresholds(std::string_view field, const Value& value) {
 
 Result<void> reserve(std::string_view field, const Value& value, Options& o) {
   for (const auto& [name, amount] : value.members()) {
-    const auto more = api::Quantity::parse(amount.as_string());
-    if (!more || more->negative()) return bad(field, "invalid quantity: " + amount.as_string());
+    const auto added = api::Quantity::parse(amount.as_string());
+    if (!added || added->negative())
+      return field_error(field, "invalid quantity: " + amount.as_string());
     std::string& sum = o.reserved[std::string(name)];
     const auto before = api::Quantity::parse(sum.empty() ? "0" : sum);
-    sum = (*before + *more).to_string();
+    sum = (*before + *added).to_string();
   }
   return {};
 }
@@ -57,45 +59,45 @@ constexpr Field kFields[] = {
     {"kind", [](auto, const Value&, Options&) -> Result<void> { return {}; }},
     {"maxPods",
      [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.max_pods, whole(f, v, 0, 100'000));
+       SKIFF_TRY(o.max_pods, integer_in_range(f, v, 0, 100'000));
        return {};
      }},
     {"clusterDNS",
      [](auto f, const Value& v, Options& o) -> Result<void> {
-       if (!v.is_array()) return bad(f, "expected a list of IP addresses");
+       if (!v.is_array()) return field_error(f, "expected a list of IP addresses");
        o.cluster_dns.clear();
        for (const Value& item : v.items()) {
          const auto address = netlink::IpAddress::parse(item.as_string());
-         if (!address) return bad(f, address.error().message);
+         if (!address) return field_error(f, address.error().message);
          o.cluster_dns += (o.cluster_dns.empty() ? "" : ",") + item.as_string();
        }
        return {};
      }},
     {"podPidsLimit",
      [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.pod_pids_limit, whole(f, v, -1, INT32_MAX));
+       SKIFF_TRY(o.pod_pids_limit, integer_in_range(f, v, -1, INT32_MAX));
        return {};
      }},
     {"containerLogMaxSize",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        const auto size = api::Quantity::parse(v.as_string());
-       if (!size || size->value() < 1) return bad(f, "expected a size such as 10Mi");
+       if (!size || size->value() < 1) return field_error(f, "expected a size such as 10Mi");
        o.log_max_bytes = size->value();
        return {};
      }},
     {"containerLogMaxFiles",
      [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.log_max_files, whole(f, v, 2, 1000));
+       SKIFF_TRY(o.log_max_files, integer_in_range(f, v, 2, 1000));
        return {};
      }},
     {"imageGCHighThresholdPercent",
      [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.image_gc_high, whole(f, v, 0, 100));
+       SKIFF_TRY(o.image_gc_high, integer_in_range(f, v, 0, 100));
        return {};
      }},
     {"imageGCLowThresholdPercent",
      [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(o.image_gc_low, whole(f, v, 0, 100));
+       SKIFF_TRY(o.image_gc_low, integer_in_range(f, v, 0, 100));
        return {};
      }},
     {"evictionHard",
@@ -117,7 +119,7 @@ constexpr Field kFields[] = {
      }},
     {"evictionMaxPodGracePeriod",
      [](auto f, const Value& v, Options& o) -> Result<void> {
-       SKIFF_TRY(const std::int64_t seconds, whole(f, v, 0, 86'400));
+       SKIFF_TRY(const std::int64_t seconds, integer_in_range(f, v, 0, 86'400));
        o.eviction_max_grace = std::chrono::seconds(seconds);
        return {};
      }},
@@ -136,20 +138,20 @@ constexpr Field kFields[] = {
     {"podLogsDir",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        if (!v.as_string().starts_with('/') || v.as_string().ends_with('/')) {
-         return bad(f, "expected an absolute path without a trailing slash");
+         return field_error(f, "expected an absolute path without a trailing slash");
        }
        o.log_dir = v.as_string();
        return {};
      }},
     {"enableSystemLogHandler",
      [](auto f, const Value& v, Options& o) -> Result<void> {
-       if (!v.is_bool()) return bad(f, "expected true or false");
+       if (!v.is_bool()) return field_error(f, "expected true or false");
        if (!v.as_bool()) o.node_log_dir.clear();
        return {};
      }},
     {"enableSystemLogQuery",
      [](auto f, const Value& v, Options& o) -> Result<void> {
-       if (!v.is_bool()) return bad(f, "expected true or false");
+       if (!v.is_bool()) return field_error(f, "expected true or false");
        o.node_log_query = v.as_bool();
        return {};
      }},
@@ -160,9 +162,8 @@ constexpr Field kFields[] = {
      }},
     {"registerWithTaints",
      [](auto, const Value& v, Options& o) -> Result<void> {
-       for (const Value& t : v.items()) {
-         o.node_taints.push_back(t["key"].as_string() + "=" + t["value"].as_string() + ":" +
-                                 t["effect"].as_string());
+       for (const corev1::Taint taint : api::ListView<corev1::Taint>(v)) {
+         o.node_taints.push_back(taint.key() + "=" + taint.value() + ":" + taint.effect().str());
        }
        return {};
      }},
@@ -170,15 +171,16 @@ constexpr Field kFields[] = {
 
 Result<void> check(const Options& o) {
   if (o.image_gc_low > o.image_gc_high) {
-    return bad("imageGCLowThresholdPercent", "must not be above imageGCHighThresholdPercent");
+    return field_error("imageGCLowThresholdPercent",
+                       "must not be above imageGCHighThresholdPercent");
   }
   if (o.shutdown_grace_critical > o.shutdown_grace) {
-    return bad("shutdownGracePeriodCriticalPods", "must not be above shutdownGracePeriod");
+    return field_error("shutdownGracePeriodCriticalPods", "must not be above shutdownGracePeriod");
   }
   SKIFF_TRY(const auto soft, parse_thresholds(o.eviction_soft));
   for (const Threshold& t : soft) {
     if (o.eviction_soft_grace.contains(t.signal)) continue;
-    return bad("evictionSoft", "evictionSoftGracePeriod has no entry for " + t.signal);
+    return field_error("evictionSoft", "evictionSoftGracePeriod has no entry for " + t.signal);
   }
   return {};
 }
@@ -186,9 +188,9 @@ Result<void> check(const Options& o) {
 }  // namespace
 
 Result<Duration> parse_duration(std::string_view field, std::string_view text) {
-  if (text.empty()) return bad(field, "a duration is missing");
+  if (text.empty()) return field_error(field, "a duration is missing");
   if (auto parsed = api::parse_go_duration(text)) return parsed;
-  return bad(field, "\"" + std::string(text) + "\" is not a valid duration, such as 1m30s");
+  return field_error(field, "\"" + std::string(text) + "\" is not a valid duration, such as 1m30s");
 }
 
 std::string default_eviction_hard(std::int64_t memory_bytes) {

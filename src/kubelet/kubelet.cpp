@@ -57,8 +57,8 @@ class Kubelet::Impl {
         drivers_(env, client, options_),
         csi_(env, client, objects_, drivers_, options_),
         devices_(env, options_),
-        claims_(env, client, options_),
-        pod_resources_(env, devices_, claims_, [this] { return all_pods(); }),
+        dra_(env, client, options_),
+        pod_resources_(env, devices_, dra_, [this] { return all_pods(); }),
         plugins_(env, options_.root_dir + "/plugins_registry", plugin_handlers()),
         volumes_(env, client, objects_, options_.root_dir, options_.memory_dir),
         local_volumes_(env, client, options_),
@@ -67,8 +67,8 @@ class Kubelet::Impl {
         statuses_(env, client),
         node_(env, client, runtime, images, options_),
         allocations_(node_.allocatable()),
-        evictor_(env, options_, runtime, images, local_volumes_, node_, pressures_,
-                 [this] { return workers(); }),
+        eviction_(env, options_, runtime, images, local_volumes_, node_, pressures_,
+                  [this] { return workers(); }),
         probes_(env, probe_options()),
         services_(informers.get(resources::kServices)),
         peers_(std::make_shared<PeerImageMirror>(
@@ -91,7 +91,7 @@ class Kubelet::Impl {
                  allocations_,
                  pressures_,
                  &devices_,
-                 &claims_},
+                 &dra_},
         api_(
             env, client, options_, runtime, images, volumes_,
             [this](const std::string& ns, const std::string& name) { return find(ns, name); },
@@ -112,7 +112,7 @@ class Kubelet::Impl {
       worker_tasks_.spawn("node's devices", node_.report());
       for (const auto& [uid, w] : workers_) w->request_sync();
     });
-    claims_.on_health([this](const std::string& uid) {
+    dra_.on_health([this](const std::string& uid) {
       const auto it = workers_.find(uid);
       if (it != workers_.end()) it->second->request_sync();
     });
@@ -120,7 +120,7 @@ class Kubelet::Impl {
   }
 
   Task<Result<void>> start(TaskGroup& group) {
-    SKIFF_CO_CHECK(evictor_.prepare());
+    SKIFF_CO_CHECK(eviction_.prepare());
     node_.set_pressures(&pressures_);
     SKIFF_CO_CHECK(server_.listen());
     listening_ = true;
@@ -144,7 +144,7 @@ class Kubelet::Impl {
       const auto it = workers_.find(uid);
       if (it != workers_.end()) it->second->try_resize();
     });
-    // Without a network pods on the host's still run.
+    // Pods with hostNetwork run even while the pod network is not ready.
     if (network_ != nullptr && !network_->ready()) {
       node_.set_network_ready(false, network_->not_ready_reason());
       network_is_late_ = true;
@@ -161,7 +161,7 @@ class Kubelet::Impl {
     if (listening_) co_await server_.stop(1s);
     co_await pod_resources_.stop();
     co_await devices_.stop();
-    co_await claims_.stop();
+    co_await dra_.stop();
     worker_tasks_.cancel();
     co_await worker_tasks_.join();
     co_await objects_.stop();
@@ -236,9 +236,9 @@ class Kubelet::Impl {
                   {{"error", unregistered.error()}});
     };
     PluginWatcher::Handler devices;
-    devices.added = [this](Plugin p) { return claims_.add(std::move(p)); };
+    devices.added = [this](Plugin p) { return dra_.add(std::move(p)); };
     devices.removed = [this](Plugin p) -> Task<void> {
-      claims_.remove(p);
+      dra_.remove(p);
       co_return;
     };
     return {{"CSIPlugin", storage}, {"DRAPlugin", devices}};
@@ -287,7 +287,7 @@ class Kubelet::Impl {
   // Retries the release of an orphaned pod's devices.
   Task<void> release_devices(std::string uid) {
     for (;;) {
-      const Result<void> done = co_await claims_.unprepare(uid);
+      const Result<void> done = co_await dra_.unprepare(uid);
       if (done) co_return;
       log::warn("kubelet", "failed to release devices of an orphaned pod",
                 {{"uid", uid}, {"error", done.error()}});
@@ -321,7 +321,7 @@ class Kubelet::Impl {
     co_await adopt(true);
     if (synced) co_await start_api_pods();
     static_pods_.start(*group, std::bind_front(&Impl::on_pod, this));
-    group->spawn("eviction", evictor_.run());
+    group->spawn("eviction", eviction_.run());
     if (synced) co_return;
     co_await wait_synced();
     co_await start_api_pods();
@@ -332,8 +332,8 @@ class Kubelet::Impl {
     // Needed even if the network is ready by now, because the Node status is outdated.
     if (network_is_late_) group->spawn("node network", await_network());
     group->spawn("node status", node_.run());
-    co_await claims_.start();
-    group->spawn("drivers of devices", claims_.run());
+    co_await dra_.start();
+    group->spawn("drivers of devices", dra_.run());
     group->spawn("CSI volume limits", drivers_.run(group));
     group->spawn("CSI unstaging", csi_.run());
     start_plugins(group);
@@ -412,7 +412,7 @@ class Kubelet::Impl {
       if (selected(uid) && !known.contains(uid))
         worker_tasks_.spawn("leftovers of " + uid, remove_leftovers(uid));
     }
-    for (const std::string& uid : claims_.pods()) {
+    for (const std::string& uid : dra_.pods()) {
       if (selected(uid) && !known.contains(uid))
         worker_tasks_.spawn("devices of " + uid, release_devices(uid));
     }
@@ -462,15 +462,14 @@ class Kubelet::Impl {
     if (now && finished_.contains(now->uid())) return;
     if (!now || stopping_ || (shutting_down_ && !workers_.contains(now->uid()))) return;
     PodWorker& w = worker(now);
-    if (running_.insert(now->uid()).second) {
-      w.update(now);
-      worker_tasks_.spawn("pod " + now->key().to_string(), live(workers_.at(now->uid())));
-    } else {
-      w.update(now);
+    const bool is_new = started_.insert(now->uid()).second;
+    w.update(now);
+    if (is_new) {
+      worker_tasks_.spawn("pod " + now->key().to_string(), run_worker(workers_.at(now->uid())));
     }
   }
 
-  Task<void> live(std::shared_ptr<PodWorker> worker) {
+  Task<void> run_worker(std::shared_ptr<PodWorker> worker) {
     const std::string uid = worker->pod()->uid();
     co_await worker->run();
     // While the pod is cached, an outdated version of it must not start another worker, which would
@@ -479,7 +478,7 @@ class Kubelet::Impl {
     if (cached && cached->uid() == uid) finished_.insert(uid);
     workers_.erase(uid);
     co_await remove_leftovers(uid);
-    running_.erase(uid);
+    started_.erase(uid);
     static_pods_.finished(uid);
   }
 
@@ -533,7 +532,7 @@ class Kubelet::Impl {
   CsiDrivers drivers_;
   CsiVolumes csi_;
   DeviceManager devices_;
-  DraManager claims_;
+  DraManager dra_;
   PodResourcesApi pod_resources_;
   PluginWatcher plugins_;
   VolumeManager volumes_;
@@ -544,7 +543,7 @@ class Kubelet::Impl {
   NodeReporter node_;
   AllocationManager allocations_;
   PressureSet pressures_;
-  EvictionManager evictor_;
+  EvictionManager eviction_;
   http::Client probes_;
   client::Informer& services_;
   std::shared_ptr<PeerImageMirror> peers_;
@@ -558,7 +557,7 @@ class Kubelet::Impl {
   bool stopping_ = false;
   bool shutting_down_ = false;  // the host; no further pods are started
   std::map<std::string, std::shared_ptr<PodWorker>> workers_;  // by pod uid
-  std::set<std::string> running_;
+  std::set<std::string> started_;   // pods whose run_worker() has not returned
   std::set<std::string> finished_;  // pods that only their finalizers keep
   bool registered_ = false;
   bool plugins_started_ = false;

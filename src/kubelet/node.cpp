@@ -6,6 +6,8 @@
 
 #include "eviction/pressure.hpp"
 #include "pod/status_writer.hpp"
+#include "skiff/api/editors/coordination.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
@@ -18,8 +20,7 @@ namespace {
 
 using api::Quantity;
 using api::Value;
-using client::resources::kLeases;
-using client::resources::kNodes;
+using StatusEditor = api::Editor<corev1::NodeStatus>;
 
 constexpr Duration kLeaseInterval = 10s;
 constexpr int kLeaseSeconds = 40;
@@ -51,11 +52,12 @@ std::string go_architecture(const std::string& machine) {
   return machine;
 }
 
-std::string ki(std::int64_t bytes) { return std::to_string(bytes / 1024) + "Ki"; }
+std::string in_kibibytes(std::int64_t bytes) { return std::to_string(bytes / 1024) + "Ki"; }
 
-// Computes allocatable: `all` minus reservations and the eviction threshold.
-std::string without(const std::string& all, const Options& options, const std::string& resource) {
-  auto left = *Quantity::parse(all);
+// Returns `capacity` minus reservations and the eviction threshold.
+std::string allocatable_of(const std::string& capacity, const Options& options,
+                           const std::string& resource) {
+  auto left = *Quantity::parse(capacity);
   const auto reserved = options.reserved.find(resource);
   if (reserved != options.reserved.end()) left = left - *Quantity::parse(reserved->second);
   const auto thresholds = parse_thresholds(options.eviction_hard);
@@ -64,25 +66,26 @@ std::string without(const std::string& all, const Options& options, const std::s
     left = left - *Quantity::parse(std::to_string(t.quantity));
   }
   if (left.negative()) return "0";
-  return resource == "memory" ? ki(left.value()) : left.to_string();
-}
-
-// "KEY=VALUE:EFFECT", "KEY:EFFECT"
-Value taint(const std::string& text) {
-  const std::size_t colon = std::min(text.rfind(':'), text.size());
-  const std::size_t equals = std::min(text.find('='), colon);
-  Value out = Value::object({{"key", text.substr(0, equals)}});
-  if (equals + 1 < colon) out.set("value", text.substr(equals + 1, colon - equals - 1));
-  out.set("effect", text.substr(std::min(colon + 1, text.size())));
-  return out;
+  return resource == "memory" ? in_kibibytes(left.value()) : left.to_string();
 }
 
 // Happens after a suspend or network partition. Pods are evicted unless the status is updated.
-bool is_thought_silent(const api::Object& node) {
-  return api::find_condition(node["status"], "Ready")["status"].as_string() == "Unknown";
+bool is_marked_unknown(corev1::Node node) {
+  return api::find_condition(node.status(), "Ready").status() == "Unknown";
 }
 
 }  // namespace
+
+Document<corev1::Taint> parse_taint(const std::string& text) {
+  const std::size_t colon = std::min(text.rfind(':'), text.size());
+  const std::size_t equals = std::min(text.find('='), colon);
+  const Value effect(text.substr(std::min(colon + 1, text.size())));
+  Document<corev1::Taint> taint;
+  taint.edit().set_key(text.substr(0, equals));
+  if (equals + 1 < colon) taint.edit().set_value(text.substr(equals + 1, colon - equals - 1));
+  taint.edit().set_effect(corev1::TaintEffect(effect));
+  return taint;
+}
 
 MachineInfo read_machine(const std::string& data_dir) {
   MachineInfo m;
@@ -107,27 +110,28 @@ MachineInfo read_machine(const std::string& data_dir) {
 NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
                            runtime::ImageStore& images, const Options& options)
     : env_(env),
-      client_(client),
+      nodes_(client),
+      leases_(client),
       runtime_(runtime),
       images_(images),
       options_(options),
       machine_(read_machine(options.root_dir)) {
   capacity_ = {{"cpu", std::to_string(machine_.cpus)},
-               {"memory", ki(machine_.memory_bytes)},
-               {"ephemeral-storage", ki(machine_.disk_bytes)},
+               {"memory", in_kibibytes(machine_.memory_bytes)},
+               {"ephemeral-storage", in_kibibytes(machine_.disk_bytes)},
                {"pods", std::to_string(options.max_pods)}};
   // Reserve 10% of the disk, as upstream.
   const std::string disk = std::to_string(machine_.disk_bytes / 10 * 9);
-  allocatable_ = {{"cpu", without(capacity_["cpu"], options, "cpu")},
-                  {"ephemeral-storage", without(disk, options, "ephemeral-storage")},
-                  {"pods", capacity_["pods"]}};
-  std::int64_t ordinary = machine_.memory_bytes;
+  allocatable_ = {{"cpu", allocatable_of(capacity_["cpu"], options, "cpu")},
+                  {"ephemeral-storage", allocatable_of(disk, options, "ephemeral-storage")},
+                  {"pods", std::to_string(options.max_pods)}};
+  std::int64_t without_huge_pages = machine_.memory_bytes;
   for (const auto& [page, bytes] : sys::huge_pages(sys::real_system())) {
-    const std::string name = "hugepages-" + api::Quantity::parse(ki(page))->to_string();
-    capacity_[name] = allocatable_[name] = api::Quantity::parse(ki(bytes))->to_string();
-    ordinary -= bytes;
+    const std::string name = "hugepages-" + api::Quantity::parse(in_kibibytes(page))->to_string();
+    capacity_[name] = allocatable_[name] = api::Quantity::parse(in_kibibytes(bytes))->to_string();
+    without_huge_pages -= bytes;
   }
-  allocatable_["memory"] = without(ki(ordinary), options, "memory");
+  allocatable_["memory"] = allocatable_of(in_kibibytes(without_huge_pages), options, "memory");
 }
 
 void NodeReporter::set_network_ready(bool ready, std::string message) {
@@ -135,21 +139,23 @@ void NodeReporter::set_network_ready(bool ready, std::string message) {
   network_message_ = std::move(message);
 }
 
-Value NodeReporter::conditions(const Value& before) const {
+void NodeReporter::add_conditions(corev1::NodeStatus before, StatusEditor status) const {
   const std::string now = format_time(env_.clock->wall());
   const runtime::RuntimeInfo info = runtime_.info();
   const bool ready = info.ready && network_ready_;
   const std::string why_not = !info.ready ? info.message : network_message_;
-  Value list = Value::array();
   const auto add = [&](const char* type, bool value, const char* reason, std::string message) {
-    const char* status = value ? "True" : "False";
-    Value c = Value::object({{"type", type}, {"status", status}});
-    c.set("lastHeartbeatTime", now);
-    c.set("lastTransitionTime",
-          api::transition_time(api::find_condition(before, type), status, now));
-    c.set("reason", reason);
-    c.set("message", std::move(message));
-    list.push_back(std::move(c));
+    const char* text = value ? "True" : "False";
+    const std::string since =
+        api::transition_time(api::find_condition(before, type).json(), text, now);
+    status.conditions()
+        .add()
+        .set_type(type)
+        .set_status(text)
+        .set_last_heartbeat_time(now)
+        .set_last_transition_time(since)
+        .set_reason(reason)
+        .set_message(std::move(message));
   };
   const auto pressure = [&](const char* type, const char* bad, const char* bad_message,
                             const char* good, const char* good_message) {
@@ -165,119 +171,111 @@ Value NodeReporter::conditions(const Value& before) const {
            "KubeletHasSufficientPID", "kubelet has sufficient PID available");
   add("Ready", ready, ready ? "KubeletReady" : "KubeletNotReady",
       ready ? "kubelet is posting ready status" : why_not);
-  return list;
 }
 
-void NodeReporter::add_extras(const Value& before, Value& status) {
+void NodeReporter::add_extras(corev1::NodeStatus before, StatusEditor status) {
   const Extras extras = read_extras_ ? read_extras_() : Extras();
   // Devices from an earlier run are unavailable until their plugin registers again.
-  for (const auto& [key, amount] : before["capacity"].members()) {
+  for (const auto [key, amount] : before.capacity()) {
     const std::string name(key);
     const bool extended = name.find('/') != std::string::npos;
     if (reported_ || !extended || extras.devices.contains(name)) continue;
-    status.member("capacity").set(name, "0");
-    status.member("allocatable").set(name, "0");
+    status.capacity().set(name, Value("0"));
+    status.allocatable().set(name, Value("0"));
   }
   for (const auto& [name, count] : extras.devices) {
-    status.member("capacity").set(name, std::to_string(count.capacity));
-    status.member("allocatable").set(name, std::to_string(count.healthy));
+    status.capacity().set(name, Value(std::to_string(count.capacity)));
+    status.allocatable().set(name, Value(std::to_string(count.healthy)));
   }
-  if (extras.volumes_in_use.empty() && before["volumesInUse"].empty()) return;
-  Value volumes = Value::array();
-  for (const std::string& name : extras.volumes_in_use) volumes.push_back(name);
-  status.set("volumesInUse", std::move(volumes));
+  if (extras.volumes_in_use.empty() && before.volumes_in_use().empty()) return;
+  status.set_volumes_in_use(extras.volumes_in_use);
 }
 
-Task<Value> NodeReporter::make_status(const Value& before) {
-  Value status = Value::object();
-  Value capacity = Value::object();
-  for (const auto& [name, amount] : capacity_) capacity.set(name, amount);
-  Value allocatable = Value::object();
-  for (const auto& [name, amount] : allocatable_) allocatable.set(name, amount);
-  status.set("capacity", std::move(capacity));
-  status.set("allocatable", std::move(allocatable));
-  add_extras(before, status);
-  status.set("conditions", conditions(before));
-  Value addresses = Value::array();
-  for (const std::string& ip : {options_.node_ip, options_.second_node_ip}) {
-    if (!ip.empty()) addresses.push_back(Value::object({{"type", "InternalIP"}, {"address", ip}}));
-  }
-  addresses.push_back(Value::object({{"type", "Hostname"}, {"address", options_.node_name}}));
-  status.set("addresses", std::move(addresses));
-  status.member("daemonEndpoints")
-      .set("kubeletEndpoint", Value::object({{"Port", static_cast<int>(options_.port)}}));
+void NodeReporter::add_node_info(StatusEditor status) const {
   const runtime::RuntimeInfo info = runtime_.info();
-  Value node_info = Value::object({{"machineID", Value(machine_.machine_id)},
-                                   {"systemUUID", Value(machine_.system_uuid)},
-                                   {"bootID", Value(machine_.boot_id)},
-                                   {"kernelVersion", Value(machine_.kernel_version)},
-                                   {"osImage", Value(machine_.os_image)}});
-  node_info.set("containerRuntimeVersion", info.name + "://" + info.version);
-  node_info.set("kubeletVersion", options_.version);
-  node_info.set("kubeProxyVersion", "");
-  node_info.set("operatingSystem", "linux");
-  node_info.set("architecture", machine_.architecture);
-  status.set("nodeInfo", std::move(node_info));
-  status.set("features", Value::object({{"supplementalGroupsPolicy", true}}));
-  Value abilities = Value::object({{"recursiveReadOnlyMounts", true}, {"userNamespaces", true}});
-  Value handlers = Value::array();
+  status.node_info()
+      .set_machine_id(machine_.machine_id)
+      .set_system_uuid(machine_.system_uuid)
+      .set_boot_id(machine_.boot_id)
+      .set_kernel_version(machine_.kernel_version)
+      .set_os_image(machine_.os_image)
+      .set_container_runtime_version(info.name + "://" + info.version)
+      .set_kubelet_version(options_.version)
+      .set_kube_proxy_version("")
+      .set_operating_system("linux")
+      .set_architecture(machine_.architecture);
+  status.features().set_supplemental_groups_policy(true);
   for (const char* name : {"", "skiff"}) {
-    handlers.push_back(Value::object({{"name", name}, {"features", abilities}}));
+    const auto features = status.runtime_handlers().add().set_name(name).features();
+    features.set_recursive_read_only_mounts(true).set_user_namespaces(true);
   }
-  for (const std::string& name : info.handlers) {
-    handlers.push_back(Value::object({{"name", name}}));
+  for (const std::string& name : info.handlers) status.runtime_handlers().add().set_name(name);
+}
+
+Task<Document<corev1::NodeStatus>> NodeReporter::make_status(corev1::NodeStatus before) {
+  Document<corev1::NodeStatus> out;
+  const StatusEditor status = out.edit();
+  for (const auto& [name, amount] : capacity_) status.capacity().set(name, Value(amount));
+  for (const auto& [name, amount] : allocatable_) status.allocatable().set(name, Value(amount));
+  add_extras(before, status);
+  add_conditions(before, status);
+  for (const std::string& ip : {options_.node_ip, options_.second_node_ip}) {
+    if (!ip.empty()) status.addresses().add().set_type("InternalIP").set_address(ip);
   }
-  status.set("runtimeHandlers", std::move(handlers));
-  Value images = Value::array();
+  status.addresses().add().set_type("Hostname").set_address(options_.node_name);
+  status.daemon_endpoints().kubelet_endpoint().set_port(options_.port);
+  add_node_info(status);
+  status.images().reset();
   if (const auto list = co_await images_.list()) {
     for (const runtime::Image& image : *list) {
-      if (images.size() == kMaxImages) break;
-      Value names = Value::array();
-      for (const std::string& n : image.digests) names.push_back(n);
-      for (const std::string& n : image.tags) names.push_back(n);
-      Value entry = Value::object({{"names", std::move(names)}});
-      entry.set("sizeBytes", static_cast<std::int64_t>(image.size));
-      images.push_back(std::move(entry));
+      if (out->images().size() == kMaxImages) break;
+      std::vector<std::string> names = image.digests;
+      names.insert(names.end(), image.tags.begin(), image.tags.end());
+      status.images().add().set_names(names).set_size_bytes(image.size);
     }
   }
-  status.set("images", std::move(images));
-  co_return status;
+  co_return out;
+}
+
+Document<corev1::Node> NodeReporter::make_node() const {
+  Document<corev1::Node> node;
+  const auto metadata = node.edit().metadata().set_name(options_.node_name);
+  const auto labels = metadata.labels();
+  labels.set("beta.kubernetes.io/arch", machine_.architecture);
+  labels.set("beta.kubernetes.io/os", "linux");
+  labels.set("kubernetes.io/arch", machine_.architecture);
+  labels.set("kubernetes.io/hostname", options_.node_name);
+  labels.set("kubernetes.io/os", "linux");
+  for (const auto& [key, value] : options_.node_labels) labels.set(key, value);
+  // Publishes the directory in which the local-path provisioner creates volumes.
+  metadata.annotations().set("skiff.io/local-path", options_.storage_dir);
+  for (const auto& [key, value] : options_.node_annotations) {
+    if (!value.empty()) metadata.annotations().set(key, value);
+  }
+  return node;
 }
 
 Task<void> NodeReporter::register_node() {
-  Value node = Value::object({{"apiVersion", "v1"}, {"kind", "Node"}});
-  Value labels = Value::object({{"beta.kubernetes.io/arch", Value(machine_.architecture)},
-                                {"beta.kubernetes.io/os", "linux"},
-                                {"kubernetes.io/arch", Value(machine_.architecture)},
-                                {"kubernetes.io/hostname", Value(options_.node_name)},
-                                {"kubernetes.io/os", "linux"}});
-  for (const auto& [k, v] : options_.node_labels) labels.set(k, v);
-  // Publishes the directory in which the local-path provisioner creates volumes.
-  Value notes = Value::object({{"skiff.io/local-path", Value(options_.storage_dir)}});
-  Value changed = notes;  // on an existing Node, an empty value removes the entry
-  for (const auto& [k, v] : options_.node_annotations) {
-    if (!v.empty()) notes.set(k, v);
-    changed.set(k, v.empty() ? Value() : Value(v));
-  }
-  Value metadata = Value::object({{"labels", labels}, {"annotations", std::move(notes)}});
-  const Value reported =
-      Value::object({{"labels", std::move(labels)}, {"annotations", std::move(changed)}});
-  metadata.set("name", options_.node_name);
-  node.set("metadata", std::move(metadata));
-  const client::Ref ref = kNodes.at("", options_.node_name);
   for (std::string last_failure;;) {
-    Result<ObjectPtr> known = co_await client_.get(ref);
+    Result<Ptr<corev1::Node>> known = co_await nodes_.get(key_);
+    Document<corev1::Node> node = make_node();
     if (!known && known.error().code == Code::not_found) {
-      Value fresh = node;
-      fresh.set("status", co_await make_status(Value()));
-      for (const std::string& t : options_.node_taints) {
-        fresh.member("spec").member("taints").push_back(taint(t));
+      Document<corev1::NodeStatus> status = co_await make_status(api::absent<corev1::NodeStatus>());
+      if (!network_ready_) status.edit().clear_conditions();
+      node.edit().set_status(std::move(status));
+      for (const std::string& text : options_.node_taints) {
+        node.edit().spec().taints().add(parse_taint(text));
       }
-      if (!network_ready_) fresh.member("status").erase("conditions");
-      known = co_await client_.create(kNodes, std::move(fresh));
+      auto creating = nodes_.create(std::move(node));
+      known = co_await std::move(creating);
     } else if (known) {
-      Value patch = Value::object({{"metadata", reported}});
-      known = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
+      Value annotations = node->annotations().json();
+      for (const auto& [key, value] : options_.node_annotations) {
+        if (value.empty()) annotations.set(key, Value());  // which a merge patch removes
+      }
+      node.edit().metadata().set_annotations(api::MapView<std::string>(annotations));
+      auto patching = nodes_.patch(key_, api::PatchType::merge, std::move(node));
+      known = co_await std::move(patching);
     }
     if (known && !network_ready_) co_return;
     if (known && co_await write_status()) co_return;
@@ -306,63 +304,53 @@ Task<void> NodeReporter::try_report() {
 
 Task<Result<void>> NodeReporter::write_status() {
   const Mutex::Lock lock = co_await status_mutex_.lock();
-  const client::Ref ref = kNodes.at("", options_.node_name);
-  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(ref));
-  Value status = co_await make_status((*node)["status"]);
+  SKIFF_CO_TRY(const auto node, co_await nodes_.get(key_));
+  const corev1::NodeStatus before = node->status();
+  Document<corev1::NodeStatus> status = co_await make_status(before);
   reported_ = true;
   // Skip updates that change only heartbeat times: the Lease already shows liveness.
-  Value without_heartbeat = status;
-  for (Value& c : without_heartbeat.member("conditions").mutable_items())
-    c.erase("lastHeartbeatTime");
-  const TimePoint now = env_.clock->now();
-  if (covers((*node)["status"], without_heartbeat)) {
-    status_written_ = now;
-    co_return Result<void>();
+  Document<corev1::NodeStatus> without_heartbeat = status;
+  for (const auto& condition : without_heartbeat.edit().conditions().items()) {
+    condition.clear_last_heartbeat_time();
   }
-  Value patch = Value::object();
-  // Patches merge addresses by their type, which the two of a dual-stack node share.
-  status.member("addresses").push_back(Value::object({{"$patch", "replace"}}));
-  patch.set("status", std::move(status));
-  SKIFF_CO_CHECK(
-      co_await client_.patch(ref.sub("status"), api::PatchType::strategic, std::move(patch)));
+  const TimePoint now = env_.clock->now();
+  if (!covers(before.json(), without_heartbeat.json())) {
+    // Patches merge addresses by their type, which the two of a dual-stack node share.
+    status.edit().addresses().add().json().set("$patch", "replace");
+    Document<corev1::Node> patch;
+    patch.edit().set_status(std::move(status));
+    auto patching = nodes_.patch(key_, api::PatchType::strategic, std::move(patch), "status");
+    SKIFF_CO_CHECK(co_await std::move(patching));
+  }
   status_written_ = now;
   co_return Result<void>();
 }
 
 Task<void> NodeReporter::renew_lease() {
-  const client::Ref ref = kLeases.at("kube-node-lease", options_.node_name);
+  const api::NamespacedName key{"kube-node-lease", options_.node_name};
   const std::string now = format_micro_time(env_.clock->wall());
-  if (lease_.is_null()) {
-    const Result<ObjectPtr> known = co_await client_.get(ref);
-    if (known) lease_ = (*known)->root();
+  if (!lease_) {
+    const auto known = co_await leases_.get(key);
+    if (known) lease_ = *known;
   }
-  Result<ObjectPtr> written = Error{Code::internal, ""};
-  if (lease_.is_null()) {
-    Value lease = Value::object({{"apiVersion", "coordination.k8s.io/v1"}, {"kind", "Lease"}});
-    Value metadata = Value::object({{"name", Value(options_.node_name)}});
-    metadata.set("namespace", "kube-node-lease");
-    if (const auto node = co_await client_.get(kNodes.at("", options_.node_name))) {
-      Value owner = Value::object({{"apiVersion", "v1"}, {"kind", "Node"}});
-      owner.set("name", options_.node_name);
-      owner.set("uid", (*node)->uid());
-      metadata.set("ownerReferences", Value::array({std::move(owner)}));
+  Document<api::coordinationv1::Lease> next;
+  if (lease_) {
+    next = Document(*lease_);
+  } else {
+    next.edit().metadata().set_name(key.name).set_namespace(key.ns);
+    if (const auto node = co_await nodes_.get(key_)) {
+      const auto owner = next.edit().metadata().owner_references().add();
+      owner.set_api_version("v1").set_kind("Node").set_name(key_.name).set_uid((*node)->uid());
     }
-    lease.set("metadata", std::move(metadata));
-    Value spec = Value::object({{"holderIdentity", Value(options_.node_name)}});
-    spec.set("leaseDurationSeconds", kLeaseSeconds);
-    spec.set("renewTime", now);
-    lease.set("spec", std::move(spec));
-    written = co_await client_.create(ref.at("kube-node-lease", ""), std::move(lease));
-  } else {
-    Value lease = lease_;
-    lease.member("spec").set("renewTime", now);
-    lease.member("spec").set("holderIdentity", options_.node_name);
-    written = co_await client_.update(ref, std::move(lease));
+    next.edit().spec().set_lease_duration_seconds(kLeaseSeconds);
   }
+  next.edit().spec().set_holder_identity(options_.node_name).set_renew_time(now);
+  auto writing = lease_ ? leases_.update(std::move(next)) : leases_.create(std::move(next));
+  const auto written = co_await std::move(writing);
   if (written) {
-    lease_ = (*written)->root();
+    lease_ = *written;
   } else {
-    lease_ = Value();  // conflict or deleted: read it again
+    lease_ = nullptr;  // conflict or deleted: read it again
     log::debug("kubelet", "failed to renew node lease", {{"error", written.error()}});
   }
 }
@@ -370,10 +358,10 @@ Task<void> NodeReporter::renew_lease() {
 Task<void> NodeReporter::run() {
   for (;;) {
     co_await renew_lease();
-    const Result<ObjectPtr> node = co_await client_.get(kNodes.at("", options_.node_name));
+    const auto node = co_await nodes_.get(key_);
     const bool due = outdated_ || env_.clock->now() - status_written_ >= kStatusInterval ||
-                     (node && is_thought_silent(**node));
-    // A node whose network is late is first reported when that is there, or takes too long.
+                     (node && is_marked_unknown(**node));
+    // The first report waits until the pod network is ready, or has taken too long.
     if (reported_ && due) {
       outdated_ = false;
       const Result<void> written = co_await write_status();

@@ -5,9 +5,11 @@
 #include <set>
 #include <string>
 
+#include "api_types.hpp"
 #include "devices/device_plugins.hpp"
+#include "skiff/api/views/coordination.hpp"
 #include "skiff/base/mutex.hpp"
-#include "skiff/client/client.hpp"
+#include "skiff/client/resource.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 
 namespace skiff::kubelet {
@@ -26,6 +28,9 @@ struct MachineInfo {
 };
 MachineInfo read_machine(const std::string& data_dir);
 
+// Parses "KEY=VALUE:EFFECT" or "KEY:EFFECT".
+Document<corev1::Taint> parse_taint(const std::string& text);
+
 class NodeReporter {
  public:
   NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
@@ -39,8 +44,8 @@ class NodeReporter {
   // Makes one brief attempt to write the status and leaves retries to run(). For callers that must
   // work on a full disk or without the API server.
   Task<void> try_report();
-  // Renews the lease every 10 s (KEP-589) and the status when it changed, at most every 10 s, else
-  // every 5 minutes. Runs until cancelled.
+  // Renews the Lease every 10 s (KEP-589). Writes a changed status every 5 minutes, and sooner
+  // after a failure or if the node was marked as Unknown. Runs until cancelled.
   Task<void> run();
   // allocatable as text, for the downward API.
   const std::map<std::string, std::string>& allocatable() const noexcept { return allocatable_; }
@@ -55,18 +60,22 @@ class NodeReporter {
   void set_extras(std::function<Extras()> read) { read_extras_ = std::move(read); }
 
  private:
-  using Value = api::Value;
-  Task<Value> make_status(const Value& before);
-  Value conditions(const Value& before) const;
-  void add_extras(const Value& before, Value& status);
+  Task<Document<corev1::NodeStatus>> make_status(corev1::NodeStatus before);
+  void add_conditions(corev1::NodeStatus before, api::Editor<corev1::NodeStatus> status) const;
+  void add_extras(corev1::NodeStatus before, api::Editor<corev1::NodeStatus> status);
+  void add_node_info(api::Editor<corev1::NodeStatus> status) const;
+  // The Node with this kubelet's labels and annotations.
+  Document<corev1::Node> make_node() const;
   Task<Result<void>> write_status();
   Task<void> renew_lease();
 
   Env env_;
-  client::Client& client_;
+  client::Resource<corev1::Node> nodes_;
+  client::Resource<api::coordinationv1::Lease> leases_;
   runtime::Runtime& runtime_;
   runtime::ImageStore& images_;
   const Options& options_;
+  const api::NamespacedName key_{"", options_.node_name};
   Mutex status_mutex_{env_.executor};  // an older status must not overwrite a newer one
   MachineInfo machine_;
   std::map<std::string, std::string> capacity_;
@@ -77,8 +86,7 @@ class NodeReporter {
   bool network_ready_ = true;
   std::string network_message_;
   const std::set<std::string>* pressures_ = nullptr;
-  Value lease_;
-  Value last_status_;
+  Ptr<api::coordinationv1::Lease> lease_;  // as last written; null if unknown
   TimePoint status_written_{};
 };
 

@@ -1,5 +1,5 @@
-// Caches the ConfigMaps and Secrets that this node's pods use. Each is watched by name while in
-// use, so the node sees changes without listing unrelated objects.
+// Caches the objects that this node's pods use, such as ConfigMaps and Secrets. Each is watched by
+// name while in use, so the node sees changes without listing unrelated objects.
 #pragma once
 
 #include <functional>

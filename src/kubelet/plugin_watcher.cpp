@@ -35,7 +35,7 @@ std::map<std::string, std::string> sockets_in(const std::string& directory) {
 
 }  // namespace
 
-Task<Result<void>> PluginWatcher::introduce(std::string socket, PluginEntry* known) {
+Task<Result<void>> PluginWatcher::register_plugin(std::string socket, PluginEntry* known) {
   auto pending_call =
       grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kTimeout);
   SKIFF_CO_TRY(const std::string response, co_await std::move(pending_call));
@@ -43,31 +43,32 @@ Task<Result<void>> PluginWatcher::introduce(std::string socket, PluginEntry* kno
   Plugin plugin{info.text(1), info.text(2), info.text(3), info.texts(4)};
   if (plugin.endpoint.empty()) plugin.endpoint = socket;
   const auto handler = handlers_.find(plugin.type);
-  Result<void> taken = Error{Code::invalid, "plugin type \"" + plugin.type + "\" is not supported"};
+  Result<void> accepted =
+      Error{Code::invalid, "plugin type \"" + plugin.type + "\" is not supported"};
   if (handler != handlers_.end()) {
     auto adding = handler->second.added(plugin);
-    taken = co_await std::move(adding);
+    accepted = co_await std::move(adding);
   }
-  grpc::Message verdict;
-  verdict.number(1, taken ? 1 : 0).text(2, taken ? "" : taken.error().message);
-  auto telling =
+  grpc::Message status;
+  status.number(1, accepted ? 1 : 0).text(2, accepted ? "" : accepted.error().message);
+  auto notifying =
       grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
-                 verdict.take(), kTimeout);
-  const auto acknowledged = co_await std::move(telling);
+                 status.take(), kTimeout);
+  const auto acknowledged = co_await std::move(notifying);
   if (!acknowledged)
     log::debug("kubelet", "failed to notify plugin of its registration status",
                {{"error", acknowledged.error()}});
   known->plugin = std::move(plugin);
-  co_return taken;
+  co_return accepted;
 }
 
 Task<TimePoint> PluginWatcher::reconcile() {
   auto list_sockets = [directory = directory_] { return sockets_in(directory); };
-  const std::map<std::string, std::string> there =
+  const std::map<std::string, std::string> sockets =
       co_await env_.blocking->run(std::move(list_sockets));
   for (auto it = known_.begin(); it != known_.end();) {
-    const auto now = there.find(it->first);
-    if (now != there.end() && now->second == it->second.identity) {
+    const auto now = sockets.find(it->first);
+    if (now != sockets.end() && now->second == it->second.identity) {
       ++it;
       continue;
     }
@@ -78,20 +79,20 @@ Task<TimePoint> PluginWatcher::reconcile() {
     co_await std::move(removing);
   }
   TimePoint next = TimePoint::max();
-  for (const auto& [socket, identity] : there) {
+  for (const auto& [socket, identity] : sockets) {
     PluginEntry& known = known_[socket];
     known.identity = identity;
     if (known.registered) continue;
-    if (known.again <= env_.clock->now()) {
-      const Result<void> done = co_await introduce(socket, &known);
+    if (known.retry_at <= env_.clock->now()) {
+      const Result<void> done = co_await register_plugin(socket, &known);
       known.registered = done.has_value();
-      known.again = env_.clock->now() + kRetry;
+      known.retry_at = env_.clock->now() + kRetry;
       if (!done) {
         log::warn("kubelet", "failed to register plugin; retrying",
                   {{"socket", socket}, {"error", done.error()}});
       }
     }
-    if (!known.registered) next = std::min(next, known.again);
+    if (!known.registered) next = std::min(next, known.retry_at);
   }
   co_return next;
 }
@@ -99,15 +100,15 @@ Task<TimePoint> PluginWatcher::reconcile() {
 Task<void> PluginWatcher::run() {
   std::error_code ec;
   fs::create_directories(directory_, ec);
-  sys::DirectoryWatcher notices(env_);
-  const bool watched = notices.watch({directory_});
+  sys::DirectoryWatcher watcher(env_);
+  const bool watched = watcher.watch({directory_});
   for (;;) {
     const TimePoint next = co_await reconcile();
     // Subdirectories are not watched, so poll periodically.
     const Duration maximum = watched ? Duration(1min) : kRetry;
     const Duration limit =
         std::clamp<Duration>(next - env_.clock->now(), Duration::zero(), maximum);
-    co_await notices.changed(limit);
+    co_await watcher.changed(limit);
     co_await env_.clock->sleep_for(kSettleDelay);
   }
 }

@@ -35,11 +35,11 @@ class PluginWatcher {
     std::string identity;  // identifies the socket, which a restarted plugin recreates
     Plugin plugin;
     bool registered = false;
-    TimePoint again{};  // when to try once more, if it is not registered
+    TimePoint retry_at{};  // when to try once more, if it is not registered
   };
-  // Soonest PluginEntry::again.
+  // Returns the earliest PluginEntry::retry_at.
   Task<TimePoint> reconcile();
-  Task<Result<void>> introduce(std::string socket, PluginEntry* known);
+  Task<Result<void>> register_plugin(std::string socket, PluginEntry* known);
 
   Env env_;
   std::string directory_;

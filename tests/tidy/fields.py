@@ -22,12 +22,14 @@ PLACES = (
 # Documents of other shapes in those places.
 OTHERS = (
     "kubelet/stats/stats.cpp",  # the kubelet's summary
+    "kubelet/configuration.cpp",
     "kubelet/server/configz.cpp",  # KubeletConfiguration
+    "kubelet/images/image_api.cpp",  # responses for `skiff image`
     "controllers/addons/helm_",  # k3s' HelmChart
     "kubelet/images/credential_",  # credential provider configuration, requests and responses
     "kubelet/devices/cdi.cpp",  # specifications of the Container Device Interface
     "kubelet/volumes/csi_checkpoint.cpp",
-    "kubelet/devices/device_plugins.cpp",
+    "kubelet/devices/device_plugins_checkpoint.cpp",
     "kubelet/devices/resource_claims_checkpoint.cpp",  # node checkpoints
     "controllers/network/gateway.",
     "registry/write/ingress_warnings.",  # the Gateway API
@@ -77,14 +79,23 @@ TYPED_ONLY = (
     "apiserver/access/webhooks.",
     "apiserver/handlers/reviews.",
     "registry/admission/",
-    "kubelet/server/auth.",
+    "kubelet/devices/",
+    "kubelet/eviction/",
+    "kubelet/images/",
+    "kubelet/server/",
+    "kubelet/stats/",
+    "kubelet/volumes/",
+    "kubelet/kubelet.",
+    "kubelet/node.",
+    "kubelet/object_cache.",
+    "kubelet/plugin_watcher.",
     "kubelet/pod/admission.",
     "kubelet/pod/container_config.",
 )
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
 FIELD = r'"(?!(?:cpu|memory|storage)")[a-z][A-Za-z0-9]*"'
 STRING_KEY = re.compile(
-    rf"\[{FIELD}\]|(?<!expressions)(?:\.|->)(?:set|member|has|erase|find)\({FIELD}|Value::object\(\{{\{{{FIELD}|scan::find\([^;]*\{{{FIELD}"
+    rf"\[{FIELD}\]|(?<!expressions)(?<!query)(?:\.|->)(?:set|member|has|erase|find)\({FIELD}|Value::object\(\{{\{{{FIELD}|scan::find\([^;]*\{{{FIELD}"
 )
 
 ACCESS = r'(?:\[|\.(?:member|has|erase)\()"([A-Za-z$][A-Za-z0-9]*)"[\])]'
@@ -140,6 +151,8 @@ class Schema:
 def string_keys(path, text):
     """Yields the lines of `text` that access a field by string key where only typed access is allowed."""
     if not any(part in path for part in TYPED_ONLY) or path.startswith("tests/"):
+        return
+    if any(part in path for part in OTHERS):
         return
     for access in STRING_KEY.finditer(text):
         yield text.count("\n", 0, access.start()) + 1, "field access by string key; use a typed view or editor"

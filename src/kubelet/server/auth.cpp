@@ -8,21 +8,20 @@
 #include "skiff/api/editors/authorization.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/client/resource.hpp"
 #include "skiff/pki/certificate.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
-using api::Value;
+using api::authenticationv1::TokenReview;
+using api::authorizationv1::SubjectAccessReview;
 
 constexpr std::size_t kMaxDecisions = 1024;
 // Each review may hold a connection to the API server, and any client can cause one.
 constexpr std::size_t kMaxPendingReviews = 256;
 // Upstream's default webhook cache TTLs.
 constexpr Duration kAuthorizedTtl = 2min, kUnauthorizedTtl = 30s;
-
-const client::Ref kTokenReviews{"authentication.k8s.io", "v1", "tokenreviews"};
-const client::Ref kAccessReviews{"authorization.k8s.io", "v1", "subjectaccessreviews"};
 
 std::string bearer_token(const http::Request& request) {
   constexpr std::string_view kScheme = "bearer ";
@@ -61,7 +60,7 @@ bool is_own_certificate(const http::ClientCertificate& certificate, const Option
   return own && own->der() == certificate.der;
 }
 
-std::string verdict_key(const std::string& credential, const http::Request& request) {
+std::string decision_key(const std::string& credential, const http::Request& request) {
   return pki::sha256_hex(credential) + verb_of(request) + join(subresources_for(request.path), ",");
 }
 
@@ -94,8 +93,8 @@ http::Authentication KubeletAuth::authenticate(const http::Request& header) cons
   using enum http::Authentication;
   const std::string token = bearer_token(header);
   if (token.empty()) return failed;
-  const auto known = verdicts_.find(verdict_key(token, header));
-  if (known == verdicts_.end() || known->second.until <= env_.clock->now()) return unknown;
+  const auto known = decisions_.find(decision_key(token, header));
+  if (known == decisions_.end() || known->second.until <= env_.clock->now()) return unknown;
   return known->second.allowed ? succeeded : failed;
 }
 
@@ -115,59 +114,59 @@ Task<Result<void>> KubeletAuth::check(const http::Request* request) {
   }
   const std::string token = bearer_token(*request);
   if (!certificate && token.empty()) co_return Error{Code::unauthorized, "Unauthorized"};
-  // Images are skiff's own and no matter of roles.
+  // No role grants access to the image API, which upstream lacks.
   if (is_image_path(request->path)) co_return Error{Code::forbidden, "Forbidden"};
-  std::string key = verdict_key(certificate ? certificate->der : token, *request);
-  const auto known = verdicts_.find(key);
-  if (known != verdicts_.end() && known->second.until > env_.clock->now()) {
+  std::string key = decision_key(certificate ? certificate->der : token, *request);
+  const auto known = decisions_.find(key);
+  if (known != decisions_.end() && known->second.until > env_.clock->now()) {
     co_return known->second.allowed;
   }
-  const bool allowed_before = known != verdicts_.end() && known->second.allowed;
-  Task<Result<void>> review = try_allocate(request);
+  const bool allowed_before = known != decisions_.end() && known->second.allowed;
+  Task<Result<void>> reviewing = review(request);
   if (!certificate && !allowed_before) {
-    review = review_within_share(std::move(review), request->connection->peer_address);
+    reviewing = review_within_share(std::move(reviewing), request->connection->peer_address);
   }
-  const Result<void> allowed = co_await std::move(review);
-  remember(std::move(key), allowed);
+  const Result<void> allowed = co_await std::move(reviewing);
+  cache_decision(std::move(key), allowed);
   co_return allowed;
 }
 
-Task<Result<void>> KubeletAuth::review_within_share(Task<Result<void>> review, std::string client) {
+Task<Result<void>> KubeletAuth::review_within_share(Task<Result<void>> reviewing,
+                                                    std::string client) {
   Shares::Lease lease = pending_reviews_.acquire(client);
   std::optional<Result<void>> allowed;
-  if (lease) allowed = co_await race_for(std::move(review), lease.revoked());
+  if (lease) allowed = co_await race_for(std::move(reviewing), lease.revoked());
   if (allowed) co_return *allowed;
   co_return Error{Code::too_many_requests,
                   "failed to verify the token: too many reviews are pending; try again later"};
 }
 
-Task<Result<void>> KubeletAuth::try_allocate(const http::Request* request) {
-  SKIFF_CO_TRY(const RequestAttributes requested, co_await who(request));
+Task<Result<void>> KubeletAuth::review(const http::Request* request) {
+  SKIFF_CO_TRY(const UserInfo user, co_await identify(request));
   const std::string verb = verb_of(*request);
   const std::vector<std::string> names = subresources_for(request->path);
   for (const std::string& name : names) {
-    SKIFF_CO_TRY(const bool allowed, co_await may(requested, verb, name));
+    SKIFF_CO_TRY(const bool allowed, co_await is_allowed(user, verb, name));
     if (allowed) co_return Result<void>();
   }
-  co_return Error{Code::forbidden, "Forbidden (user=" + requested.name + ", verb=" + verb +
+  co_return Error{Code::forbidden, "Forbidden (user=" + user.name + ", verb=" + verb +
                                        ", resource=nodes, subresource(s)=[" + names.front() + "])"};
 }
 
-Task<Result<KubeletAuth::RequestAttributes>> KubeletAuth::who(const http::Request* request) {
+Task<Result<KubeletAuth::UserInfo>> KubeletAuth::identify(const http::Request* request) {
   const auto& certificate = request->connection->client_certificate;
-  RequestAttributes out;
+  UserInfo out;
   if (certificate) {
     out.name = certificate->common_name;
     out.groups = certificate->organizations;
     out.groups.emplace_back("system:authenticated");
     co_return out;
   }
-  Value review;
-  const auto editor = api::edit<api::authenticationv1::TokenReview>(review);
-  editor.set_api_version("authentication.k8s.io/v1").set_kind("TokenReview");
-  editor.spec().set_token(bearer_token(*request));
-  SKIFF_CO_TRY(const ObjectPtr response, co_await client_.create(kTokenReviews, std::move(review)));
-  const auto status = api::authenticationv1::TokenReview(response->root()).status();
+  api::Document<TokenReview> token_review;
+  token_review.edit().spec().set_token(bearer_token(*request));
+  auto creating = client::Resource<TokenReview>(client_).create(std::move(token_review));
+  SKIFF_CO_TRY(const auto response, co_await std::move(creating));
+  const auto status = response->status();
   if (!status.authenticated()) co_return Error{Code::unauthorized, "Unauthorized"};
   out.name = status.user().username();
   out.uid = status.user().uid();
@@ -176,38 +175,36 @@ Task<Result<KubeletAuth::RequestAttributes>> KubeletAuth::who(const http::Reques
   co_return out;
 }
 
-Task<Result<bool>> KubeletAuth::may(RequestAttributes who, std::string verb,
-                                    std::string subresource) {
-  Value review;
-  const auto editor = api::edit<api::authorizationv1::SubjectAccessReview>(review);
-  editor.set_api_version("authorization.k8s.io/v1").set_kind("SubjectAccessReview");
-  const auto spec = editor.spec().set_user(who.name).set_groups(who.groups);
-  if (!who.uid.empty()) spec.set_uid(who.uid);
-  if (who.extra.is_object()) spec.set_extra(api::MapView<api::ListView<std::string>>(who.extra));
+Task<Result<bool>> KubeletAuth::is_allowed(UserInfo user, std::string verb,
+                                           std::string subresource) {
+  api::Document<SubjectAccessReview> access_review;
+  const auto spec = access_review.edit().spec().set_user(user.name).set_groups(user.groups);
+  if (!user.uid.empty()) spec.set_uid(user.uid);
+  if (user.extra.is_object()) spec.set_extra(api::MapView<api::ListView<std::string>>(user.extra));
   spec.resource_attributes()
       .set_verb(verb)
       .set_version("v1")
       .set_resource("nodes")
       .set_subresource(subresource)
       .set_name(options_.node_name);
-  SKIFF_CO_TRY(const ObjectPtr response,
-               co_await client_.create(kAccessReviews, std::move(review)));
-  co_return api::authorizationv1::SubjectAccessReview(response->root()).status().allowed();
+  auto creating = client::Resource<SubjectAccessReview>(client_).create(std::move(access_review));
+  SKIFF_CO_TRY(const auto response, co_await std::move(creating));
+  co_return response->status().allowed();
 }
 
-void KubeletAuth::remember(std::string key, const Result<void>& allowed) {
+void KubeletAuth::cache_decision(std::string key, const Result<void>& allowed) {
   // An unreachable API server does not mean that the client is unauthorized.
   const Code code = allowed ? Code::unauthorized : allowed.error().code;
   if (code != Code::unauthorized && code != Code::forbidden) return;
   const TimePoint now = env_.clock->now();
-  if (verdicts_.size() >= kMaxDecisions) {
+  if (decisions_.size() >= kMaxDecisions) {
     // Invalid tokens must not displace valid ones.
-    std::erase_if(verdicts_, [now](const auto& entry) {
+    std::erase_if(decisions_, [now](const auto& entry) {
       return !entry.second.allowed || entry.second.until + kAuthorizedTtl <= now;
     });
   }
-  if (verdicts_.size() >= kMaxDecisions) verdicts_.clear();
-  verdicts_.insert_or_assign(
+  if (decisions_.size() >= kMaxDecisions) decisions_.clear();
+  decisions_.insert_or_assign(
       std::move(key), CachedDecision{allowed, now + (allowed ? kAuthorizedTtl : kUnauthorizedTtl)});
 }
 

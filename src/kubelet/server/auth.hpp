@@ -30,7 +30,7 @@ class KubeletAuth {
   http::Authentication authenticate(const http::Request& header) const;
 
  private:
-  struct RequestAttributes {
+  struct UserInfo {
     std::string name;
     std::vector<std::string> groups;
     std::string uid;
@@ -40,17 +40,17 @@ class KubeletAuth {
     Result<void> allowed;
     TimePoint until;
   };
-  Task<Result<void>> review_within_share(Task<Result<void>> review, std::string client);
-  Task<Result<void>> try_allocate(const http::Request* request);
-  Task<Result<RequestAttributes>> who(const http::Request* request);
-  Task<Result<bool>> may(RequestAttributes who, std::string verb, std::string subresource);
-  void remember(std::string key, const Result<void>& allowed);
+  Task<Result<void>> review_within_share(Task<Result<void>> reviewing, std::string client);
+  Task<Result<void>> review(const http::Request* request);
+  Task<Result<UserInfo>> identify(const http::Request* request);
+  Task<Result<bool>> is_allowed(UserInfo user, std::string verb, std::string subresource);
+  void cache_decision(std::string key, const Result<void>& allowed);
 
   Env env_;
   client::Client& client_;
   const Options& options_;
-  Shares pending_reviews_;                          // of unknown tokens, by client address
-  std::map<std::string, CachedDecision> verdicts_;  // by identity and requested access
+  Shares pending_reviews_;                           // of unknown tokens, by client address
+  std::map<std::string, CachedDecision> decisions_;  // by identity and requested access
 };
 
 // Returns the `nodes` subresources, any of which authorizes a path. Pure.

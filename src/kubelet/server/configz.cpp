@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "node.hpp"
+
 namespace skiff::kubelet {
 namespace {
 
@@ -35,16 +37,9 @@ Value strings(const std::map<std::string, std::string>& values) {
   return out;
 }
 
-Value taints(const std::vector<std::string>& given) {
+Value taints(const std::vector<std::string>& texts) {
   Value out = Value::array();
-  for (const std::string& taint : given) {  // "KEY=VALUE:EFFECT"
-    const std::size_t effect = taint.rfind(':');
-    const std::size_t value = std::min(taint.find('='), effect);
-    Value one = Value::object({{"key", taint.substr(0, value)}});
-    if (value < effect) one.set("value", taint.substr(value + 1, effect - value - 1));
-    one.set("effect", taint.substr(effect + 1));
-    out.push_back(std::move(one));
-  }
+  for (const std::string& text : texts) out.push_back(parse_taint(text).release());
   return out;
 }
 

@@ -70,7 +70,7 @@ Task<void> PortForward::run(std::vector<std::uint16_t> ports) {
 }
 
 Task<void> PortForward::serve(std::vector<std::uint16_t> ports) {
-  fixed_ = !ports.empty();
+  fixed_ports_ = !ports.empty();
   std::uint32_t channel = 0;
   for (const std::uint16_t port : ports) {
     const std::uint32_t data = channel++, errors = channel++;
@@ -125,18 +125,18 @@ Task<void> PortForward::open(const Channels::Event* event) {
   if (request.size() > kMaxRequestIdBytes) {
     co_return co_await refuse(event->channel, "the request ID is too long");
   }
-  const auto first = half_.find(request);
+  const auto first = incomplete_.find(request);
   const Result<ConnectionPtr> found =
-      first == half_.end() ? new_connection() : Result<ConnectionPtr>(first->second);
+      first == incomplete_.end() ? new_connection() : Result<ConnectionPtr>(first->second);
   if (!found) co_return co_await refuse(event->channel, found.error().message);
   const ConnectionPtr& connection = *found;
   connection->port = *port;
   (type == "data" ? connection->data : connection->errors) = event->channel;
   if (connection->data && connection->errors) {
     begin(connection);
-    half_.erase(request);
+    incomplete_.erase(request);
   } else {
-    half_[request] = connection;
+    incomplete_[request] = connection;
   }
 }
 
@@ -151,7 +151,7 @@ Task<void> PortForward::forward(ConnectionPtr connection) {
   const auto dialed = co_await runtime_.dial(sandbox_id_, connection->port);
   if (dialed) {
     Descriptor socket(env_.executor, *dialed);
-    auto response = [](Descriptor* from, Channels* link, std::uint32_t channel) -> Task<void> {
+    auto copy_output = [](Descriptor* from, Channels* link, std::uint32_t channel) -> Task<void> {
       for (;;) {
         std::string bytes = co_await from->read();
         if (bytes.empty()) co_return;
@@ -159,14 +159,14 @@ Task<void> PortForward::forward(ConnectionPtr connection) {
         if (!sent) co_return;
       }
     };
-    auto ask = [](Channel<std::string>* from, Descriptor* to, Signal* never) -> Task<void> {
+    auto copy_input = [](Channel<std::string>* from, Descriptor* to, Signal* never) -> Task<void> {
       co_await forward_input(from, to);
       co_await never->wait();  // a half-closed client still gets the response
     };
     Signal never(env_.executor);
-    auto responding = response(&socket, link_.get(), data);
-    auto pending_call = ask(&connection->from_client, &socket, &never);
-    co_await race(std::move(responding), std::move(pending_call));
+    auto responding = copy_output(&socket, link_.get(), data);
+    auto requesting = copy_input(&connection->from_client, &socket, &never);
+    co_await race(std::move(responding), std::move(requesting));
   } else {
     co_await link_->write(errors, "error forwarding port " + std::to_string(connection->port) +
                                       " to pod: " + dialed.error().message);
@@ -175,7 +175,7 @@ Task<void> PortForward::forward(ConnectionPtr connection) {
   connected_.erase(data);
   co_await link_->finish(data);
   co_await link_->finish(errors);
-  if (fixed_ && connected_.empty()) co_await link_->close();
+  if (fixed_ports_ && connected_.empty()) co_await link_->close();
 }
 
 }  // namespace skiff::kubelet

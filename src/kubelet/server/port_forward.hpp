@@ -50,8 +50,8 @@ class PortForward {
   StreamQuota& quota_;
   std::string sandbox_id_;
   std::unique_ptr<http::Channels> link_;
-  bool fixed_ = false;                                // the client cannot ask for more connections
-  std::map<std::string, ConnectionPtr> half_;         // by request: one of two streams is there
+  bool fixed_ports_ = false;                          // the client cannot ask for more connections
+  std::map<std::string, ConnectionPtr> incomplete_;   // by request: one of two streams is there
   std::map<std::uint32_t, ConnectionPtr> connected_;  // by the channel of their bytes
   TaskGroup tasks_;
 };

@@ -1,10 +1,10 @@
 #include "server/remote_command.hpp"
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
 
 namespace skiff::kubelet {
 
-using api::Value;
 using http::Channels;
 
 namespace {
@@ -14,40 +14,34 @@ namespace {
 constexpr Duration kOutputDrainTimeout = 100ms;
 constexpr std::size_t kMaxSize = 1024;
 
-Value status_of(std::string_view status) {
-  Value out = Value::object();
-  out.set("metadata", Value::object());
-  out.set("status", std::string(status));
-  return out;
-}
-
-Value with_cause(Value status, std::string reason, std::string message) {
-  Value cause = Value::object();
-  if (!reason.empty()) cause.set("reason", std::move(reason));
-  cause.set("message", std::move(message));
-  Value details = Value::object();
-  details.set("causes", Value::array({std::move(cause)}));
-  status.set("details", std::move(details));
+CommandStatus status_of(std::string_view result) {
+  CommandStatus status;
+  status.edit().metadata();
+  status.edit().set_status(result);
   return status;
 }
 
 }  // namespace
 
-Value exit_status(int code) {
+CommandStatus exit_status(int code) {
   if (code == 0) return status_of("Success");
   const std::string number = std::to_string(code);
-  Value status = status_of("Failure");
-  status.set("message", "command terminated with non-zero exit code: exit status " + number);
-  status.set("reason", "NonZeroExitCode");
-  return with_cause(std::move(status), "ExitCode", number);
+  CommandStatus status = status_of("Failure");
+  status.edit()
+      .set_message("command terminated with non-zero exit code: exit status " + number)
+      .set_reason("NonZeroExitCode");
+  status.edit().details().causes().add().set_reason("ExitCode").set_message(number);
+  return status;
 }
 
-Value failure_status(const std::string& reason) {
-  Value status = status_of("Failure");
-  status.set("message", "Internal error occurred: " + reason);
-  status.set("reason", "InternalError");
-  status.set("code", 500);
-  return with_cause(std::move(status), "", reason);
+CommandStatus failure_status(const std::string& reason) {
+  CommandStatus status = status_of("Failure");
+  status.edit()
+      .set_message("Internal error occurred: " + reason)
+      .set_reason("InternalError")
+      .set_code(500);
+  status.edit().details().causes().add().set_message(reason);
+  return status;
 }
 
 std::optional<runtime::TerminalSize> SizeReader::feed(std::string_view bytes) {
@@ -84,21 +78,22 @@ Task<void> RemoteCommand::run(Start start, Task<void> stop) {
     for (Output* output : {&*out_, &*err_}) {
       if (!output->descriptor.is_open()) continue;
       ++open_outputs_;
-      tasks_.spawn("remote output", pass_on(output));
+      tasks_.spawn("remote output", copy_output(output));
     }
     tasks_.spawn("remote end", wait_for_exit());
   } else {
     const std::string verb = mode_ == Mode::exec ? "executing command in" : "attaching to";
-    tasks_.spawn("remote end", report(failure_status("error " + verb +
-                                                     " container: " + started.error().message)));
+    tasks_.spawn(
+        "remote end",
+        send_status(failure_status("error " + verb + " container: " + started.error().message)));
   }
-  co_await race(listen(), std::move(stop));
+  co_await race(read_client(), std::move(stop));
   tasks_.cancel();
   co_await tasks_.join();
 }
 
 // Reads until the client closes the connection or disconnects.
-Task<void> RemoteCommand::listen() {
+Task<void> RemoteCommand::read_client() {
   for (;;) {
     auto event = co_await channels_.link->next();
     if (!event) co_return;
@@ -120,21 +115,21 @@ Task<void> RemoteCommand::listen() {
   }
 }
 
-Task<void> RemoteCommand::pass_on(Output* output) {
-  bool silent = false;  // for a while, after the end of the process
+Task<void> RemoteCommand::copy_output(Output* output) {
+  bool drained = false;  // no output came for a while after the exit
   for (;;) {
     auto bytes = output->descriptor.read_now();
     if (bytes && bytes->empty()) break;
     if (bytes) {
-      silent = false;
+      drained = false;
       if (!output->channel) continue;
       const Result<void> sent = co_await channels_.link->write(*output->channel, std::move(*bytes));
       if (!sent) break;
-    } else if (silent) {
+    } else if (drained) {
       break;
-    } else if (over_) {
+    } else if (exited_) {
       co_await race(output->descriptor.readable(), env_.clock->sleep_for(kOutputDrainTimeout));
-      silent = true;
+      drained = true;
     } else {
       co_await output->descriptor.readable();
     }
@@ -147,25 +142,25 @@ Task<void> RemoteCommand::pass_on(Output* output) {
 
 Task<void> RemoteCommand::wait_for_exit() {
   const Result<int> code = co_await process_->wait();
-  Value status =
+  CommandStatus status =
       code ? exit_status(mode_ == Mode::exec ? *code : 0) : failure_status(code.error().message);
   co_await finish(std::move(status));
 }
 
-Task<void> RemoteCommand::finish(Value status) {
-  if (std::exchange(over_, true)) co_return;
+Task<void> RemoteCommand::finish(CommandStatus status) {
+  if (std::exchange(exited_, true)) co_return;
   out_->descriptor.wake();
   err_->descriptor.wake();
   while (open_outputs_ > 0) co_await output_done_.wait();
-  co_await report(std::move(status));
+  co_await send_status(std::move(status));
 }
 
-Task<void> RemoteCommand::report(Value status) {
+Task<void> RemoteCommand::send_status(CommandStatus status) {
   const auto channel = channels_.of(Role::status);
-  const bool good = status["status"].as_string() == "Success";
-  std::string text = channels_.status_documents ? api::to_json(status)
-                     : good                     ? std::string()
-                                                : status["message"].as_string();
+  const bool succeeded = status->status() == "Success";
+  std::string text = channels_.status_documents ? api::to_json(status.json())
+                     : succeeded                ? std::string()
+                                                : status->message();
   if (channel && !text.empty()) co_await channels_.link->write(*channel, std::move(text));
   for (const Role role : {Role::out, Role::err, Role::status}) {
     const auto number = channels_.of(role);

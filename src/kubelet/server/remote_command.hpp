@@ -10,7 +10,8 @@
 #include <string>
 
 #include "server/descriptor.hpp"
-#include "skiff/api/value.hpp"
+#include "skiff/api/editor.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/http/channels.hpp"
 #include "skiff/runtime/runtime.hpp"
 
@@ -31,9 +32,10 @@ struct RemoteChannels {
   }
 };
 
+using CommandStatus = api::Document<api::metav1::Status>;
 // The Status for an exit code, and for a process that could not be run.
-api::Value exit_status(int code);
-api::Value failure_status(const std::string& reason);
+CommandStatus exit_status(int code);
+CommandStatus failure_status(const std::string& reason);
 
 // Parses terminal resize messages: a stream of JSON documents, split arbitrarily.
 class SizeReader {
@@ -69,11 +71,11 @@ class RemoteCommand {
     std::optional<std::uint32_t> channel;  // unset if not requested
   };
 
-  Task<void> listen();
-  Task<void> pass_on(Output* output);
+  Task<void> read_client();
+  Task<void> copy_output(Output* output);
   Task<void> wait_for_exit();
-  Task<void> finish(api::Value status);
-  Task<void> report(api::Value status);
+  Task<void> finish(CommandStatus status);
+  Task<void> send_status(CommandStatus status);
 
   Env env_;
   RemoteChannels channels_;
@@ -82,7 +84,7 @@ class RemoteCommand {
   std::optional<Descriptor> input_;
   std::optional<Output> out_;
   std::optional<Output> err_;
-  bool over_ = false;     // the process has ended: what it wrote is there
+  bool exited_ = false;   // the process has ended: what it wrote is there
   int open_outputs_ = 0;  // outputs that have not reached EOF
   Signal output_done_;
   SizeReader sizes_;

@@ -40,24 +40,24 @@ constexpr std::string_view kForwardVersions[] = {"portforward.k8s.io"};
 Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchange* exchange,
                                             std::span<const std::string_view> known,
                                             std::string* chosen) {
-  const auto requests = http::offers_of(request.headers, kVersionHeader);
+  const auto offers = http::offers_of(request.headers, kVersionHeader);
   if (request.headers.get("Upgrade") != kSpdy) {
     co_return Error{Code::bad_request, "Upgrade request required: WebSocket or SPDY/3.1"};
   }
-  if (requests.empty()) {
+  if (offers.empty()) {
     co_return Error{Code::bad_request, "unable to upgrade: header " + std::string(kVersionHeader) +
                                            " does not exist in request"};
   }
-  const auto is_known = [&](const std::string& request_spec) {
-    return std::find(known.begin(), known.end(), request_spec) != known.end();
+  const auto is_known = [&](const std::string& offer) {
+    return std::find(known.begin(), known.end(), offer) != known.end();
   };
-  const auto request_spec = std::find_if(requests.begin(), requests.end(), is_known);
-  if (request_spec == requests.end()) {
+  const auto offer = std::find_if(offers.begin(), offers.end(), is_known);
+  if (offer == offers.end()) {
     co_return Error{Code::forbidden,
                     "unable to upgrade: unable to negotiate protocol: client supports [" +
-                        join(requests, " ") + "]"};
+                        join(offers, " ") + "]"};
   }
-  *chosen = *request_spec;
+  *chosen = *offer;
   http::Headers headers;
   headers.add("Upgrade", std::string(kSpdy));
   headers.add(std::string(kVersionHeader), *chosen);
@@ -79,8 +79,9 @@ struct StreamOptions {
         tty(q.get("tty") == "1") {}
 };
 
-Task<Result<RemoteChannels>> accept_messages(Env env, http::Request request,
-                                             http::Exchange* exchange, StreamOptions wants) {
+Task<Result<RemoteChannels>> accept_websocket_channels(Env env, http::Request request,
+                                                       http::Exchange* exchange,
+                                                       StreamOptions wants) {
   SKIFF_CO_TRY(const Subprotocol form, http::choose_subprotocol(request, kCommandProtocols));
   auto socket = co_await http::WebSocket::accept(env, std::move(request), exchange,
                                                  std::string(form.protocol));
@@ -117,8 +118,8 @@ Task<Result<void>> await_streams(RemoteChannels* channels, std::size_t count) {
   co_return Result<void>{};
 }
 
-Task<Result<RemoteChannels>> accept_streams(Env env, http::Request request,
-                                            http::Exchange* exchange, StreamOptions wants) {
+Task<Result<RemoteChannels>> accept_spdy_channels(Env env, http::Request request,
+                                                  http::Exchange* exchange, StreamOptions wants) {
   std::string version;
   auto bytes = co_await accept_spdy(std::move(request), exchange, kCommandVersions, &version);
   if (!bytes) co_return bytes.error();
@@ -128,9 +129,9 @@ Task<Result<RemoteChannels>> accept_streams(Env env, http::Request request,
   const bool resizes = wants.tty && (version.starts_with("v4") || version.starts_with("v3"));
   const int count = 1 + int{wants.in} + int{wants.out} + int{wants.err} + int{resizes};
   auto waiting = await_streams(&channels, static_cast<std::size_t>(count));
-  const Result<void> there = co_await with_timeout(*env.clock, kStreamCreationTimeout,
-                                                   "the client's streams", std::move(waiting));
-  if (!there) co_return there.error();
+  const Result<void> opened = co_await with_timeout(*env.clock, kStreamCreationTimeout,
+                                                    "the client's streams", std::move(waiting));
+  if (!opened) co_return opened.error();
   co_return channels;
 }
 
@@ -180,11 +181,12 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange,
 
 Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* exchange,
                                         StreamQuota* quota, std::string id, bool exec) {
-  runtime::ExecRequest what;
-  for (const std::string_view part : request.query.all("command")) what.command.emplace_back(part);
+  runtime::ExecRequest exec_request;
+  for (const std::string_view part : request.query.all("command"))
+    exec_request.command.emplace_back(part);
   const StreamOptions wants(request.query);
-  what.tty = wants.tty;
-  what.stdin_open = wants.in;
+  exec_request.tty = wants.tty;
+  exec_request.stdin_open = wants.in;
   if (!wants.in && !wants.out && !wants.err) {
     co_return Error{Code::bad_request, "you must specify at least 1 of stdin, stdout, stderr"};
   }
@@ -196,9 +198,9 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   // From here on closing the connection is what ends this, also when the server stops: the streams'
   // tasks have to be joined.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-  const bool messages = http::is_websocket_request(request);
-  auto accepting = messages ? accept_messages(env_, std::move(request), exchange, wants)
-                            : accept_streams(env_, std::move(request), exchange, wants);
+  const bool websocket = http::is_websocket_request(request);
+  auto accepting = websocket ? accept_websocket_channels(env_, std::move(request), exchange, wants)
+                             : accept_spdy_channels(env_, std::move(request), exchange, wants);
   auto accepted = co_await race_for(std::move(accepting), quota->revoked());
   if (!accepted) co_return Error{Code::too_many_requests, "this node has too many streams"};
   Result<RemoteChannels>& channels = *accepted;
@@ -206,7 +208,7 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   using Mode = RemoteCommand::Mode;
   const Mode attach = status->config.stdin_once ? Mode::attach_once : Mode::attach;
   RemoteCommand session(env_, std::move(*channels), exec ? Mode::exec : attach);
-  auto start = exec ? runtime_.exec(id, std::move(what)) : runtime_.attach(id);
+  auto start = exec ? runtime_.exec(id, std::move(exec_request)) : runtime_.attach(id);
   co_await session.run(std::move(start), quota->revoked());
   co_return Result<void>{};
 }

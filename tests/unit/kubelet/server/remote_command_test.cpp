@@ -163,12 +163,12 @@ TEST_CASE("terminal resize messages are parsed across chunks") {
 }
 
 TEST_CASE("a command's exit is reported as a Status") {
-  CHECK(api::to_json(exit_status(0)) == R"({"metadata":{},"status":"Success"})");
-  const api::Value failed = exit_status(3);
+  CHECK(api::to_json(exit_status(0).json()) == R"({"metadata":{},"status":"Success"})");
+  const api::Value failed = exit_status(3).release();
   CHECK(failed["reason"].as_string() == "NonZeroExitCode");
   CHECK(failed["details"]["causes"].items().front()["reason"].as_string() == "ExitCode");
   CHECK(failed["details"]["causes"].items().front()["message"].as_string() == "3");
-  CHECK(failure_status("why")["message"].as_string() == "Internal error occurred: why");
+  CHECK(failure_status("why")->message() == "Internal error occurred: why");
 }
 
 TEST_CASE("ports to forward are a list, a repeated parameter, or both") {
