@@ -67,7 +67,8 @@ class Kubelet::Impl {
         statuses_(env, client),
         node_(env, client, runtime, images, options_),
         allocations_(node_.allocatable()),
-        evictor_(env, options_, runtime, images, node_, pressures_, [this] { return workers(); }),
+        evictor_(env, options_, runtime, images, local_volumes_, node_, pressures_,
+                 [this] { return workers(); }),
         probes_(env, probe_options()),
         services_(informers.get(resources::kServices)),
         peers_(std::make_shared<PeerImageMirror>(env, informers.get(resources::kNodes), options_)),
@@ -312,6 +313,7 @@ class Kubelet::Impl {
     group->spawn("runtime events", watch_runtime());
     group->spawn("clock steps", watch_clock());
     pods_.start(*group);
+    local_volumes_.start(*group);  // eviction needs it, also if a full disk blocks the registration
     co_await race(wait_synced(), env_.clock->sleep_for(kApiTimeout));
     co_await static_pods_.load();
     // Adopt all pods before starting any, unless the API server is unreachable.
@@ -330,7 +332,6 @@ class Kubelet::Impl {
     // Needed even if the network is ready by now, because the Node status is outdated.
     if (network_is_late_) group->spawn("node network", await_network());
     group->spawn("node status", node_.run());
-    local_volumes_.start(*group);
     co_await claims_.start();
     group->spawn("drivers of devices", claims_.run());
     group->spawn("CSI volume limits", drivers_.run(group));

@@ -10,7 +10,6 @@
 #include "stats/operations.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/mount_points.hpp"
-#include "volumes/released_volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -19,7 +18,6 @@ constexpr Duration kInterval = 10s;
 constexpr Duration kTransition = 5min;  // how long a pressure condition outlasts the pressure
 constexpr Duration kTimeout = 30s;      // for an evicted pod to be gone
 constexpr Duration kImageAge = 2min;    // an image that was needed just now may be needed again
-constexpr Duration kPurgeLimit = 1min;
 constexpr Duration kScanLimit = 5s;
 constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
 
@@ -67,12 +65,13 @@ DiskUse measure_disk_use(const Value& pod, const std::string& directory, const s
 }  // namespace
 
 EvictionManager::EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
-                                 runtime::ImageStore& images, NodeReporter& node,
-                                 PressureSet& pressures, Workers workers)
+                                 runtime::ImageStore& images, LocalVolumes& local_volumes,
+                                 NodeReporter& node, PressureSet& pressures, Workers workers)
     : env_(env),
       options_(options),
       runtime_(runtime),
       images_(images),
+      local_volumes_(local_volumes),
       node_(node),
       pressures_(pressures),
       workers_(std::move(workers)) {}
@@ -110,7 +109,7 @@ Task<void> EvictionManager::synchronize() {
            std::ranges::any_of(thresholds_met(soft_, signals), on_disk);
   };
   while (low_on_disk()) {
-    const bool purged = co_await purge_released_volume();
+    const bool purged = co_await local_volumes_.purge_oldest();
     if (!purged) break;
     signals = co_await read();
   }
@@ -150,15 +149,6 @@ std::vector<ThresholdBreach> EvictionManager::overdue(const std::vector<Threshol
   }
   crossed_ = std::move(crossed);
   return out;
-}
-
-Task<bool> EvictionManager::purge_released_volume() {
-  auto purge = [dir = options_.storage_dir]() -> Result<bool> {
-    return purge_oldest_released_volume(dir);
-  };
-  auto purging = calls_.run("purge", kPurgeLimit, std::move(purge));
-  const Result<bool> purged = co_await std::move(purging);
-  co_return purged.has_value() && purged.value();
 }
 
 Task<void> EvictionManager::check_storage() {

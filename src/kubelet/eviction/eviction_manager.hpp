@@ -12,6 +12,7 @@
 #include "node.hpp"
 #include "pod/worker.hpp"
 #include "skiff/linux/file_tree.hpp"
+#include "volumes/local_volumes.hpp"
 
 namespace skiff::kubelet {
 
@@ -20,8 +21,8 @@ class EvictionManager {
   using Workers = std::function<std::vector<std::shared_ptr<PodWorker>>()>;
   // All references outlive this.
   EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
-                  runtime::ImageStore& images, NodeReporter& node, PressureSet& pressures,
-                  Workers workers);
+                  runtime::ImageStore& images, LocalVolumes& local_volumes, NodeReporter& node,
+                  PressureSet& pressures, Workers workers);
 
   // Fails if the options contain invalid thresholds.
   Result<void> prepare();
@@ -34,7 +35,6 @@ class EvictionManager {
   Task<void> record_conditions(const std::vector<ThresholdBreach>& found);
   Task<bool> evict_one(ThresholdBreach shortage, Duration grace);
   Task<sys::TreeUsage> dir_usage_of(ObjectPtr pod);
-  Task<bool> purge_released_volume();  // false if there was none
   // Returns the soft thresholds whose grace period has expired. All crossed thresholds set
   // conditions.
   std::vector<ThresholdBreach> overdue(const std::vector<ThresholdBreach>& soft);
@@ -48,6 +48,7 @@ class EvictionManager {
   const Options& options_;
   runtime::Runtime& runtime_;
   runtime::ImageStore& images_;
+  LocalVolumes& local_volumes_;
   NodeReporter& node_;
   PressureSet& pressures_;
   Workers workers_;

@@ -25,20 +25,20 @@ std::string released_name(const api::Object& volume, const std::string& name) {
   return api::corev1::PersistentVolume(volume.root()).spec().claim_ref().namespace_() + "_" + name;
 }
 
-bool purge(const std::string& storage, const std::string& name) {
-  std::error_code ec;
-  fs::create_directory(purging_dir(storage), ec);
-  // A full disk may have no space for the rename. Only then is the data removed in place.
-  fs::rename(released_dir(storage) + name, purging_dir(storage) + name, ec);
-  const Result<void> removed =
-      sys::remove_tree((ec ? released_dir(storage) : purging_dir(storage)) + name);
-  if (removed) {
-    log::info("kubelet", "removed the retained data of a deleted volume", {{"volume", name}});
-  } else {
-    log::warn("kubelet", "failed to remove the retained data of a deleted volume",
-              {{"error", removed.error()}});
+// Returns false if there is no such data.
+Result<bool> move_back(const std::string& storage, const std::string& name,
+                       const std::string& path) {
+  if (name.find('/') != std::string::npos) return false;
+  const std::string retained = released_dir(storage) + name;
+  if (::rename(retained.c_str(), path.c_str()) == 0) {
+    log::info("kubelet", "restored the retained data of a volume", {{"from", name}, {"to", path}});
+    return true;
   }
-  return removed.has_value();
+  const int error = errno;
+  std::error_code ec;
+  if (fs::exists(path, ec)) return true;  // a concurrent call has moved it
+  if (!fs::exists(retained, ec) && !ec) return false;
+  return errno_error(error, "failed to move the retained data " + retained + " to " + path);
 }
 
 }  // namespace
@@ -56,7 +56,9 @@ Result<void> release_volume(const std::string& storage, const api::Object& volum
   if (!retain || name.find('/') != std::string::npos) return sys::remove_tree(path);
   if (!fs::exists(path, ec)) {
     // It is released already, its data is lost, or no pod has used it.
-    if (fs::exists(retained, ec) || !restore_volume(storage, volume)) return {};
+    if (fs::exists(retained, ec)) return {};
+    // Data that cannot be restored stays where it is, and expires.
+    if (!restore_volume(storage, volume)) return {};
     if (!fs::exists(path, ec) && !make_directory(path, 0777, -1)) return {};
   }
   // Data from an earlier deletion of this volume stays until it expires.
@@ -77,28 +79,29 @@ Result<void> restore_volume(const std::string& storage, const api::Object& volum
   const std::string path = storage + "/" + volume.name();
   std::error_code ec;
   if (fs::exists(path, ec)) return {};
-  const auto take = [&](const std::string& source) {
-    const std::string name = released_name(volume, source);
-    if (name.find('/') == std::string::npos &&
-        ::rename((released_dir(storage) + name).c_str(), path.c_str()) == 0) {
-      log::info("kubelet", "restored the retained data of a volume",
-                {{"volume", volume.name()}, {"from", name}});
-    }
-    return fs::exists(path, ec);
-  };
-  if (take(volume.name())) return {};
+  for (const std::string& name : restorable_names(volume)) {
+    SKIFF_TRY(const bool restored, move_back(storage, name, path));
+    if (restored) return {};
+  }
   if (!is_unused_volume(volume)) {
     return Error{Code::not_found, "the data of volume " + volume.name() + " is missing: " + path +
                                       " does not exist; put the directory back, or create it to "
                                       "start with an empty volume"};
   }
   const std::string& source = volume.annotations()[api::local_path::kRestoreFrom].as_string();
-  if (source.empty() || take(source)) return {};
+  if (source.empty()) return {};
   return Error{Code::not_found,
                "failed to restore volume " + source +
                    ": this node does not retain its data for this namespace; to start with an "
                    "empty volume, remove the annotation " +
                    api::local_path::kRestoreFrom + " from PersistentVolume " + volume.name()};
+}
+
+std::vector<std::string> restorable_names(const api::Object& volume) {
+  std::vector<std::string> out{released_name(volume, volume.name())};
+  const std::string& source = volume.annotations()[api::local_path::kRestoreFrom].as_string();
+  if (is_unused_volume(volume) && !source.empty()) out.push_back(released_name(volume, source));
+  return out;
 }
 
 std::vector<ReleasedVolume> list_released_volumes(const std::string& storage) {
@@ -115,17 +118,25 @@ std::vector<ReleasedVolume> list_released_volumes(const std::string& storage) {
   return out;
 }
 
-void purge_released_volumes(const std::string& storage, WallTime released_before) {
-  // Left by an interrupted purge.
-  if (!storage.empty()) (void)sys::remove_tree(purging_dir(storage));
-  for (const ReleasedVolume& volume : list_released_volumes(storage)) {
-    if (volume.released_at < released_before) purge(storage, volume.name);
+Result<void> purge_released_volume(const std::string& storage, const std::string& name) {
+  const std::string retained = released_dir(storage) + name;
+  const std::string directory = purging_dir(storage);
+  const std::string aside = directory + name;
+  const bool moved = (::mkdir(directory.c_str(), 0700) == 0 || errno == EEXIST) &&
+                     ::rename(retained.c_str(), aside.c_str()) == 0;
+  if (!moved && errno == ENOENT) return {};
+  // A full disk may have no space for the rename. Only then is the data removed in place.
+  if (!moved && errno != ENOSPC && errno != EDQUOT) {
+    return errno_error(errno, "failed to move " + retained + " to " + aside);
   }
+  SKIFF_CHECK(sys::remove_tree(moved ? aside : retained));
+  log::info("kubelet", "removed the retained data of a deleted volume", {{"volume", name}});
+  return {};
 }
 
-bool purge_oldest_released_volume(const std::string& storage) {
-  return std::ranges::any_of(list_released_volumes(storage),
-                             [&](const ReleasedVolume& v) { return purge(storage, v.name); });
+Result<void> finish_purges(const std::string& storage) {
+  if (storage.empty()) return {};
+  return sys::remove_tree(purging_dir(storage));
 }
 
 }  // namespace skiff::kubelet

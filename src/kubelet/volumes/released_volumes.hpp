@@ -28,12 +28,16 @@ bool is_unused_volume(const api::Object& volume);
 Result<void> release_volume(const std::string& storage, const api::Object& volume, bool retain);
 // Gives a PersistentVolume without a directory its retained data: its own, if a restored snapshot
 // has brought it back, or that of the volume which its annotation names. Succeeds if it then has a
-// directory, or is unused and has no such annotation. Otherwise fails with not_found and a remedy.
+// directory, or is unused and has no such annotation. Fails with not_found and a remedy if there is
+// no such data, and with another code if the data cannot be moved.
 Result<void> restore_volume(const std::string& storage, const api::Object& volume);
+// The names of the retained data that restore_volume() would give to the PersistentVolume. Pure.
+std::vector<std::string> restorable_names(const api::Object& volume);
 // Oldest first.
 std::vector<ReleasedVolume> list_released_volumes(const std::string& storage);
-void purge_released_volumes(const std::string& storage, WallTime released_before);
-// Returns false if there is none.
-bool purge_oldest_released_volume(const std::string& storage);
+// Removes the retained data with this ReleasedVolume::name. Succeeds if it is not there.
+Result<void> purge_released_volume(const std::string& storage, const std::string& name);
+// Removes what an interrupted or failed purge has left.
+Result<void> finish_purges(const std::string& storage);
 
 }  // namespace skiff::kubelet

@@ -61,7 +61,7 @@ def create_volume(name, script="sleep 1000"):
 
 
 def delete_volume(name, directory):
-    cluster.kubectl("delete", f"pod/{name}", f"pvc/{name}")
+    cluster.kubectl("delete", f"pod/{name}", f"pvc/{name}", "--ignore-not-found")
     wait_for("the PersistentVolume's end", lambda: directory.name not in cluster.kubectl("get", "pv").stdout)
 
 
@@ -139,8 +139,14 @@ def container_logs():
 
 def a_restored_snapshot_gets_its_data_back():
     restored = create_volume("restored")
+    blocked = create_volume("blocked")
+    cluster.kubectl("delete", "pod", "blocked")
     skiff("snapshot", "save", str(SNAPSHOT))
     delete_volume("restored", restored)
+    delete_volume("blocked", blocked)
+    blocked.symlink_to(shared / "unmounted")  # so its data cannot be moved back
+    expired = STORAGE / ".released/default_pvc-expired"
+    expired.mkdir()
     newer = create_volume("newer")
     cluster.stop()
     skiff("snapshot", "restore", str(SNAPSHOT))
@@ -149,6 +155,13 @@ def a_restored_snapshot_gets_its_data_back():
     check(shell("restored", "ls /v") == "row", "the pod has an empty volume")
     wait_for("the end of the newer pod", lambda: len(list(cluster.data.glob("kubelet/pods/*"))) == 1)
     check((newer / "row").exists(), "the data of a volume that the snapshot lacks was deleted")
+    wait_for("the removal of expired data", lambda: not expired.exists())
+    retained = STORAGE / f".released/default_{blocked.name}"
+    check((retained / "row").exists(), "the data of a volume that could not be restored has expired")
+    wait_for("the report", lambda: f"failed to move the retained data {retained}" in cluster.tail(500))
+    blocked.unlink()
+    cluster.kubectl("label", "pv", blocked.name, "checked=now")  # instead of waiting for the periodic check
+    wait_for("the data", (blocked / "row").exists)
     check_planted()
 
 

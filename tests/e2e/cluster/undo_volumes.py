@@ -176,6 +176,10 @@ def disk_pressure_removes_retained_data():
     cluster.stop()
     cluster.flags = []
     cluster.start()
+    cluster.apply(claim("live", "default"), user_of("live", "default"))
+    shell("default", "live", "true")
+    referenced = RELEASED / f"default_{cluster.json('get', 'pvc', 'live')['spec']['volumeName']}"
+    referenced.mkdir()
     cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
     wait_for("retained data", lambda: list(RELEASED.glob("app_*/row")))
     cluster.stop()
@@ -183,7 +187,9 @@ def disk_pressure_removes_retained_data():
     config.write_text("kind: KubeletConfiguration\nevictionHard: {nodefs.available: 99.9%}\n")
     cluster.flags = ["--kubelet-config", str(config)]
     cluster.start()
-    wait_for("its removal", lambda: not list(RELEASED.iterdir()))
+    wait_for("its removal", lambda: not list(RELEASED.glob("app_*")))
+    wait_for("the pressure", lambda: "KubeletHasDiskPressure" in cluster.kubectl("get", "nodes", "-o", "json").stdout)
+    check(list(RELEASED.iterdir()) == [referenced], "only data that a PersistentVolume names must be left")
 
 
 raise SystemExit(harness.run_steps("undo_volumes", [
