@@ -99,10 +99,11 @@ void check_running(const Value& container, const Observed& observed, Actions& ac
   const Health* health = health_of(observed, name);
   if (!is_running(s)) return;
   if (s->config.image != container["image"].as_string()) {
-    actions.kill.push_back(
-        {name, s->id, "Container " + name + " definition changed, will be restarted", true});
-  } else if (health != nullptr && !health->kill_reason.empty()) {
-    actions.kill.push_back({name, s->id, health->kill_reason, false});
+    actions.kill.push_back({name, s->id, Kill::Reason::image_changed});
+  } else if (health != nullptr && health->failed_probe == ProbeType::startup) {
+    actions.kill.push_back({name, s->id, Kill::Reason::startup_probe});
+  } else if (health != nullptr && health->failed_probe == ProbeType::liveness) {
+    actions.kill.push_back({name, s->id, Kill::Reason::liveness_probe});
   }
 }
 

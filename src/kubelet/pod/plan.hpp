@@ -8,16 +8,10 @@
 #include <vector>
 
 #include "pod/pod.hpp"
+#include "prober/health.hpp"
 #include "skiff/runtime/runtime.hpp"
 
 namespace skiff::kubelet {
-
-// The probe results of one running container.
-struct Health {
-  bool started = false;     // no startup probe, or it succeeded
-  bool ready = false;       // started, and no readiness probe or its last verdict was success
-  std::string kill_reason;  // set if a liveness or startup probe failed
-};
 
 struct Observed {
   bool sandbox_ready = false;
@@ -27,11 +21,15 @@ struct Observed {
   std::set<std::string> from_old_sandbox;  // containers that completed in an earlier sandbox
 };
 
+// A running container to stop, in a pod that keeps running.
 struct Kill {
+  enum class Reason : std::uint8_t { image_changed, resized, startup_probe, liveness_probe };
   std::string name;
   std::string id;
-  std::string message;
-  bool replace = false;  // its spec changed, so restart regardless of the restart policy
+  Reason reason = Reason::image_changed;
+
+  // Whether the container's spec changed, so that it restarts regardless of the restart policy.
+  bool replaces() const { return reason == Reason::image_changed || reason == Reason::resized; }
 };
 
 struct Actions {

@@ -232,7 +232,7 @@ Task<Result<void>> PodWorker::apply_resources() {
       const runtime::Resources wanted = container_resources(pod_->root(), c);
       const Value had = in_effect_.contains(name) ? in_effect_[name] : Value();
       if (restarts(c, had, status->config.resources, wanted)) {
-        kills.push_back({name, status->id, "Container " + name + " resize requires restart", true});
+        kills.push_back({name, status->id, Kill::Reason::resized});
       } else if (same_cgroup_limits(status->config.resources, wanted)) {
         in_effect_[name] = c["resources"];
       } else {

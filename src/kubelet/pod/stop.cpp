@@ -6,6 +6,7 @@
 #include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
 #include "server/logs.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/kubelet/pod_logs.hpp"
 #include "stats/operations.hpp"
@@ -40,6 +41,29 @@ std::string reported_message(const Value& pod, const std::string& container_id) 
     }
   }
   return "";
+}
+
+const char* describe(Kill::Reason reason) {
+  switch (reason) {
+    case Kill::Reason::image_changed:
+      return "definition changed, will be restarted";
+    case Kill::Reason::resized:
+      return "resize requires restart";
+    case Kill::Reason::startup_probe:
+      return "failed startup probe, will be restarted";
+    case Kill::Reason::liveness_probe:
+      return "failed liveness probe, will be restarted";
+  }
+  return "";
+}
+
+// The grace period of the probe whose failure is the reason, if it has one (KEP-2238).
+std::optional<Duration> probe_grace_period(api::corev1::Container container, Kill::Reason reason) {
+  auto probe = api::absent<api::corev1::Probe>();
+  if (reason == Kill::Reason::startup_probe) probe = container.startup_probe();
+  if (reason == Kill::Reason::liveness_probe) probe = container.liveness_probe();
+  if (!probe.has_termination_grace_period_seconds()) return std::nullopt;
+  return clamped_seconds(probe.termination_grace_period_seconds());
 }
 
 }  // namespace
@@ -80,20 +104,18 @@ Task<void> PodWorker::stop_container(std::string name, std::string id, Duration 
 
 Task<void> PodWorker::kill(std::vector<Kill> kills) {
   for (const Kill& k : kills) {
-    ctx_.events.event(*pod_, "Normal", "Killing", k.message, container_field(pod_->root(), k.name));
-    const Value* container = find_container(pod_->root(), k.name);
-    Duration grace = grace_period();
-    for (const char* probe : {"livenessProbe", "startupProbe"}) {
-      if (container == nullptr) continue;
-      const Value& own = (*container)[probe]["terminationGracePeriodSeconds"];
-      if (own.is_int()) grace = clamped_seconds(own.as_int());
-    }
+    ctx_.events.event(*pod_, "Normal", "Killing", "Container " + k.name + " " + describe(k.reason),
+                      container_field(pod_->root(), k.name));
+    const auto container =
+        api::view_or_null<api::corev1::Container>(find_container(pod_->root(), k.name));
+    const Duration grace = probe_grace_period(container, k.reason).value_or(grace_period());
     co_await stop_container(k.name, k.id, grace, true);
     // A container that could not be stopped is not replaced; the next sync tries again.
     const auto status = ctx_.runtime.container_status(k.id);
     if (status && status->state == runtime::ContainerState::running) continue;
     prober_.forget(k.name);
-    for (Instance& i : instances_[k.name]) i.replaced = i.replaced || (k.replace && i.id == k.id);
+    for (Instance& i : instances_[k.name])
+      i.replaced = i.replaced || (k.replaces() && i.id == k.id);
   }
 }
 

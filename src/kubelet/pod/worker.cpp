@@ -315,7 +315,7 @@ Task<TimePoint> PodWorker::proceed(Actions actions) {
     sync_trigger_.request();  // plan again from what is left
     // A container with a new image starts in the same turn: its pod is not called unready for that
     // moment, unless the image has to be pulled.
-    if (std::ranges::all_of(actions.kill, &Kill::replace)) co_return TimePoint::min();
+    if (std::ranges::all_of(actions.kill, &Kill::replaces)) co_return TimePoint::min();
   } else if (actions.create_sandbox) {
     const Result<void> created = co_await create_sandbox();
     if (created) {

@@ -139,17 +139,14 @@ void Prober::evaluate(const WatchedPtr& w, Kind kind, bool good, int count) {
   if (kind == Kind::readiness) {
     w->health.ready = good;
   } else if (!good) {
-    const char* what = kind == Kind::startup ? "startup" : "liveness";
-    w->health.kill_reason =
-        "Container " + w->container + " failed " + what + " probe, will be restarted";
+    w->health.failed_probe = kind;
   } else if (kind == Kind::startup) {
     w->health.started = true;
     const Value* spec = find_container(w->pod->root(), w->container);
     w->health.ready = !spec->has("readinessProbe");
     w->started->notify_all();
   }
-  const bool differs = before.ready != w->health.ready || before.started != w->health.started ||
-                       before.kill_reason != w->health.kill_reason;
+  const bool differs = before != w->health;
   // Report a container that stays unhealthy again, in case the first kill failed.
   if (differs || (!good && kind != Kind::readiness && count > 0)) changed_();
 }

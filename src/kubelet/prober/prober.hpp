@@ -29,7 +29,7 @@ class Prober {
   const Counts& counts() const noexcept { return counts_; }
 
  private:
-  enum class Kind : std::uint8_t { startup, liveness, readiness };
+  using Kind = ProbeType;
   struct Watched {
     ObjectPtr pod;
     std::string container;

@@ -56,10 +56,10 @@ inline Observed seen(const std::string& words, bool sandbox_ready = true) {
       out.containers[name].state = runtime::ContainerState::created;
       continue;
     }
-    Health health{true, true, ""};
-    if (state == "starting") health = {false, false, ""};
+    Health health{true, true, std::nullopt};
+    if (state == "starting") health = {false, false, std::nullopt};
     if (state == "unready") health.ready = false;
-    if (state == "sick") health.kill_reason = "sick";
+    if (state == "sick") health.failed_probe = ProbeType::liveness;
     out.health[name] = health;
   }
   return out;

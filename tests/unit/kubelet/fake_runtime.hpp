@@ -21,6 +21,7 @@ class FakeRuntime final : public runtime::Runtime {
   std::map<std::string, runtime::ContainerStatus> containers;
   int exec_exit_code = 0;
   Duration stop_takes{};
+  std::vector<Duration> grace_periods;  // of each "stop" in the history
 
   // The newest container of that name.
   runtime::ContainerStatus* newest(const std::string& name) {
@@ -102,6 +103,7 @@ class FakeRuntime final : public runtime::Runtime {
     if (it == containers.end() || it->second.state != runtime::ContainerState::running)
       co_return Result<void>();
     history.push_back("stop " + it->second.config.name);
+    grace_periods.push_back(grace);
     co_await env_.clock->sleep_for(std::min(stop_takes, grace));
     it = containers.find(id);
     if (it == containers.end() || it->second.state != runtime::ContainerState::running)

@@ -123,6 +123,38 @@ TEST_CASE("a liveness probe that fails gets the container restarted") {
   CHECK(node.events_of("Killing") > 0);
 }
 
+TEST_CASE("a probe's grace period applies only if that probe failed") {
+  const auto probe = [](const char* name, int grace) {
+    return fmt::format(", {}: {{exec: {{command: [check]}}, failureThreshold: 1{}}}", name,
+                       grace > 0 ? fmt::format(", terminationGracePeriodSeconds: {}", grace) : "");
+  };
+  const struct {
+    std::string_view cause;
+    int startup_grace, liveness_grace;  // 0: not set
+    int expected;
+  } rows[] = {
+      {"startup", 5, 60, 5},  {"startup", 0, 60, 30}, {"liveness", 5, 60, 60},
+      {"liveness", 5, 0, 30}, {"image", 5, 60, 30},   {"resize", 5, 60, 30},
+  };
+  for (const auto& row : rows) {
+    CAPTURE(row.cause, row.startup_grace, row.liveness_grace);
+    Node node("{containers: [{name: a, " + kDemo + probe("startupProbe", row.startup_grace) +
+              probe("livenessProbe", row.liveness_grace) +
+              ", resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]}]}");
+    if (row.cause == "startup") node.runtime.exec_exit_code = 1;
+    node.start();
+    if (row.cause == "liveness") node.runtime.exec_exit_code = 1;
+    Value pod = node.api.find(kPod)->root();
+    Value& container = pod.member("spec").member("containers").mutable_items()[0];
+    if (row.cause == "image") container.set("image", "docker.io/demo:1");
+    if (row.cause == "resize") container.set("resources", yaml("{requests: {cpu: 20m}}"));
+    REQUIRE(node.api.update_now(kPod, pod).has_value());
+    node.loop.run(30s);
+    REQUIRE_FALSE(node.runtime.grace_periods.empty());
+    CHECK(node.runtime.grace_periods.front() / 1s == row.expected);
+  }
+}
+
 TEST_CASE("readiness follows its probe") {
   Node node(
       "{containers: [{name: a, " + kDemo +
