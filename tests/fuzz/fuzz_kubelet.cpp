@@ -18,7 +18,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   (void)parse_node_usage(text, text, text, 100);
   if (const auto thresholds = parse_thresholds(text)) (void)thresholds_met(*thresholds, {});
   if (const auto pod = static_pod(text, "n1")) {
-    SKIFF_ASSERT((*pod)["spec"]["nodeName"].as_string() == "n1", "a static pod stays here");
+    SKIFF_ASSERT((*pod)->spec().node_name() == "n1", "a static pod stays here");
   }
   Options options;
   (void)read_configuration(text, options);

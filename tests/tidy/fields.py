@@ -78,8 +78,8 @@ TYPED_ONLY = (
     "apiserver/handlers/reviews.",
     "registry/admission/",
     "kubelet/server/auth.",
-    "kubelet/pod/admission.",
-    "kubelet/pod/container_config.",
+    "kubelet/pod/",
+    "kubelet/prober/",
 )
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
 FIELD = r'"(?!(?:cpu|memory|storage)")[a-z][A-Za-z0-9]*"'

@@ -3,37 +3,34 @@
 #include <algorithm>
 
 #include "skiff/api/helpers/scheduling.hpp"
-#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_security.hpp"
 #include "skiff/linux/security.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
-namespace corev1 = api::corev1;
-
-std::optional<Rejection> check_sysctl(const Value& pod, const std::string& given) {
+std::optional<Rejection> check_sysctl(corev1::Pod pod, const std::string& given) {
   const std::string name = sysctl_name(given);
   const auto forbidden = [&](const std::string& reason) {
     return Rejection{"SysctlForbidden", "forbidden sysctl: \"" + name + "\" " + reason};
   };
   if (!api::pod_security::is_safe_sysctl(name)) return forbidden("not allowlisted");
   const bool network = name.starts_with("net.");
-  if (network && is_host_network(pod)) return forbidden("not allowed with host net enabled");
-  if (!network && corev1::Pod(pod).spec().host_ipc()) {
+  if (network && pod.spec().host_network()) return forbidden("not allowed with host net enabled");
+  if (!network && pod.spec().host_ipc()) {
     return forbidden("not allowed with host ipc enabled");
   }
   return std::nullopt;
 }
 
 // Reject the pod instead of silently running it without the requested profile.
-std::optional<Rejection> check_apparmor(const Value& pod) {
-  const auto spec = corev1::Pod(pod).spec();
+std::optional<Rejection> check_apparmor(corev1::Pod pod) {
+  const auto spec = pod.spec();
   const auto of_pod = spec.security_context().app_armor_profile().type();
   bool wanted = !of_pod.empty() && of_pod != corev1::AppArmorProfileType::kUnconfined;
   for (const auto list : api::container_lists(spec)) {
     for (const auto c : list) {
-      const std::string profile = apparmor_of(pod, c.json());
+      const std::string profile = apparmor_of(pod, c);
       wanted = wanted || (!profile.empty() && profile != "unconfined");
     }
   }
@@ -43,14 +40,14 @@ std::optional<Rejection> check_apparmor(const Value& pod) {
 
 }  // namespace
 
-std::optional<Rejection> check_under_pressure(const Value& pod,
+std::optional<Rejection> check_under_pressure(corev1::Pod pod,
                                               const std::set<std::string>& pressures) {
   constexpr std::int64_t kCritical = 2'000'000'000;  // system-cluster-critical and above
-  if (pressures.empty() || corev1::Pod(pod).spec().priority() >= kCritical) return std::nullopt;
+  if (pressures.empty() || pod.spec().priority() >= kCritical) return std::nullopt;
   const bool only_memory = pressures.size() == 1 && pressures.contains("MemoryPressure");
   if (only_memory &&
-      (qos_class_of(pod) != "besteffort" ||
-       api::any_tolerates(corev1::Pod(pod).spec().tolerations().json(),
+      (api::qos_class(pod) != "BestEffort" ||
+       api::any_tolerates(pod.spec().tolerations().json(),
                           {"node.kubernetes.io/memory-pressure", "", "NoSchedule"}))) {
     return std::nullopt;
   }
@@ -68,8 +65,8 @@ std::string sysctl_name(std::string name) {
   return name;
 }
 
-std::optional<Rejection> check_admission(const Value& pod) {
-  const auto spec = corev1::Pod(pod).spec();
+std::optional<Rejection> check_admission(corev1::Pod pod) {
+  const auto spec = pod.spec();
   constexpr std::string_view kOsLabel = "kubernetes.io/os";
   if (spec.node_selector().contains(kOsLabel) && spec.node_selector()[kOsLabel] != "linux") {
     return Rejection{
@@ -81,12 +78,12 @@ std::optional<Rejection> check_admission(const Value& pod) {
                      "Failed to admit pod as the OS field doesn't match node OS"};
   }
   for (const auto s : spec.security_context().sysctls()) {
-    if (auto no = check_sysctl(pod, s.name())) return no;
+    if (auto rejection = check_sysctl(pod, s.name())) return rejection;
   }
   return check_apparmor(pod);
 }
 
-std::string apparmor_of(const Value& pod, const Value& container) {
+std::string apparmor_of(corev1::Pod pod, corev1::Container container) {
   const auto name_of = [](corev1::AppArmorProfile profile) -> std::string {
     const auto type = profile.type();
     if (type == corev1::AppArmorProfileType::kRuntimeDefault) return "runtime/default";
@@ -94,25 +91,23 @@ std::string apparmor_of(const Value& pod, const Value& container) {
       return "localhost/" + profile.localhost_profile();
     return "unconfined";
   };
-  const auto own = corev1::Container(container).security_context().app_armor_profile();
+  const auto own = container.security_context().app_armor_profile();
   if (own.is_set()) return name_of(own);
-  // Only static pods still have it there alone: the API server makes fields of it.
-  const std::string key =
-      "container.apparmor.security.beta.kubernetes.io/" + corev1::Container(container).name();
-  const std::string& old = api::object_meta(pod).annotations()[key];
-  if (!old.empty()) return old;
-  const auto of_pod = corev1::Pod(pod).spec().security_context().app_armor_profile();
+  // Only static pods can have the annotation alone: the API server copies it to the field.
+  const std::string key = "container.apparmor.security.beta.kubernetes.io/" + container.name();
+  const std::string& annotated = pod.annotations()[key];
+  if (!annotated.empty()) return annotated;
+  const auto of_pod = pod.spec().security_context().app_armor_profile();
   return of_pod.is_set() ? name_of(of_pod) : "";
 }
 
-bool has_node_constraints(const Value& pod) {
-  const auto affinity = api::PodNodeAffinity::parse(corev1::Pod(pod).spec().json());
+bool has_node_constraints(corev1::Pod pod) {
+  const auto affinity = api::PodNodeAffinity::parse(pod.spec().json());
   return !affinity.node_selector.empty() || affinity.terms.required.has_value();
 }
 
-std::optional<Rejection> check_node_affinity(const Value& pod, const api::Object& node) {
-  if (api::PodNodeAffinity::parse(corev1::Pod(pod).spec().json())
-          .allows(node.labels(), node.name())) {
+std::optional<Rejection> check_node_affinity(corev1::Pod pod, corev1::Node node) {
+  if (api::PodNodeAffinity::parse(pod.spec().json()).allows(node.labels().json(), node.name())) {
     return std::nullopt;
   }
   return Rejection{

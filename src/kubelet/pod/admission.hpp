@@ -15,24 +15,24 @@ struct Rejection {
   std::string message;
 };
 
-// Pure but for one look at whether this kernel has AppArmor.
-std::optional<Rejection> check_admission(const Value& pod);
+// Checks the pod's OS, sysctls and AppArmor profiles. Reads whether the kernel has AppArmor.
+std::optional<Rejection> check_admission(corev1::Pod pod);
 
 // Whether the pod has a nodeSelector or a required node affinity.
-bool has_node_constraints(const Value& pod);
+bool has_node_constraints(corev1::Pod pod);
 // A pod that sets nodeName bypasses the scheduler, so the kubelet checks these as well.
-std::optional<Rejection> check_node_affinity(const Value& pod, const api::Object& node);
+std::optional<Rejection> check_node_affinity(corev1::Pod pod, corev1::Node node);
 
 // Rejects non-critical pods under node pressure. Under memory pressure alone, it rejects only
 // BestEffort pods that do not tolerate it.
-std::optional<Rejection> check_under_pressure(const Value& pod,
+std::optional<Rejection> check_under_pressure(corev1::Pod pod,
                                               const std::set<std::string>& pressures);
 
 // Returns the container's AppArmor profile for sys::apparmor_profile, or "" if none is requested.
-std::string apparmor_of(const Value& pod, const Value& container);
+std::string apparmor_of(corev1::Pod pod, corev1::Container container);
 
-// "kernel/shm_rmid_forced" and "kernel.shm_rmid_forced" are one (sysctl.d(5)): the first separator
-// decides how the others are read. The result has dots between its parts.
+// "kernel/shm_rmid_forced" and "kernel.shm_rmid_forced" name the same sysctl (sysctl.d(5)): the
+// first separator decides how the others are read. The result has dots between its parts.
 std::string sysctl_name(std::string name);
 
 }  // namespace skiff::kubelet

@@ -8,8 +8,8 @@
 namespace skiff::kubelet {
 namespace {
 
-std::string numbers(const char* resource, std::int64_t wanted, std::int64_t used,
-                    std::int64_t capacity) {
+std::string shortage_message(const char* resource, std::int64_t wanted, std::int64_t used,
+                             std::int64_t capacity) {
   return std::string("Node didn't have enough resource: ") + resource +
          ", requested: " + std::to_string(wanted) + ", used: " + std::to_string(used) +
          ", capacity: " + std::to_string(capacity);
@@ -20,8 +20,8 @@ std::string numbers(const char* resource, std::int64_t wanted, std::int64_t used
 AllocationManager::AllocationManager(const std::map<std::string, std::string>& allocatable)
     : allocatable_(allocatable) {}
 
-AllocationManager::AdmitResult AllocationManager::try_allocate(const std::string& uid,
-                                                               const Amounts& wanted) const {
+AllocationManager::Fit AllocationManager::check_fit(const std::string& uid,
+                                                    const Amounts& wanted) const {
   const auto of = [this](const char* name) {
     const auto it = allocatable_.find(name);
     const auto q = api::Quantity::parse(it != allocatable_.end() ? it->second : "");
@@ -39,10 +39,10 @@ AllocationManager::AdmitResult AllocationManager::try_allocate(const std::string
       {"memory", wanted.memory_bytes, has.memory_bytes, total_.memory_bytes, of("memory").value()},
   };
   for (const auto& r : rows) {
-    // Asking for less, or for nothing, is always granted: a node may have been promised too much.
+    // Asking for less, or for nothing, is always granted: the node may be overcommitted.
     if (r.capacity == 0 || r.wanted <= r.has || r.total - r.has + r.wanted <= r.capacity) continue;
-    const auto kind = r.wanted > r.capacity ? AdmitResult::Kind::never : AdmitResult::Kind::full;
-    return {kind, r.name, numbers(r.name, r.wanted, r.total - r.has, r.capacity)};
+    const auto kind = r.wanted > r.capacity ? Fit::Kind::infeasible : Fit::Kind::insufficient;
+    return {kind, r.name, shortage_message(r.name, r.wanted, r.total - r.has, r.capacity)};
   }
   return {};
 }
@@ -54,18 +54,18 @@ void AllocationManager::reserve_resources(const std::string& uid, const Amounts&
   total_.memory_bytes += amounts.memory_bytes - has.memory_bytes;
   has = amounts;
   waiting_.erase(uid);
-  if (less) wake();
+  if (less) notify_waiters();
 }
 
-bool AllocationManager::reserve_ports(const std::string& uid, const Value& pod) {
+bool AllocationManager::reserve_ports(const std::string& uid, corev1::Pod pod) {
   std::vector<std::pair<std::pair<std::string, std::int64_t>, HostPort>> wanted;
-  for (const Value& c : pod["spec"]["containers"].items()) {
-    for (const Value& p : c["ports"].items()) {
-      if (p["hostPort"].as_int() == 0) continue;
-      std::string address = p["hostIP"].as_string();
+  for (const auto c : pod.spec().containers()) {
+    for (const auto p : c.ports()) {
+      if (p.host_port() == 0) continue;
+      std::string address = p.host_ip();
       if (address == "0.0.0.0" || address == "::") address.clear();
-      const std::string protocol(p["protocol"].as_string_or("TCP"));
-      wanted.push_back({{protocol, p["hostPort"].as_int()}, {std::move(address), uid}});
+      const std::string protocol = p.protocol().empty() ? "TCP" : p.protocol().str();
+      wanted.push_back({{protocol, p.host_port()}, {std::move(address), uid}});
     }
   }
   std::map<std::pair<std::string, std::int64_t>, std::set<std::string_view>> addresses;
@@ -74,9 +74,9 @@ bool AllocationManager::reserve_ports(const std::string& uid, const Value& pod) 
     const auto [first, last] = ports_.equal_range(port);
     for (auto other = first; other != last; ++other) {
       const HostPort& theirs = other->second;
-      const bool meet =
+      const bool overlap =
           theirs.address.empty() || mine.contains("") || mine.contains(theirs.address);
-      if (theirs.uid != uid && meet) return false;
+      if (theirs.uid != uid && overlap) return false;
     }
   }
   std::erase_if(ports_, [&](const auto& p) { return p.second.uid == uid; });
@@ -92,7 +92,7 @@ void AllocationManager::release(const std::string& uid) {
   total_.cpu_milli -= it->second.cpu_milli;
   total_.memory_bytes -= it->second.memory_bytes;
   allocated_.erase(it);
-  wake();
+  notify_waiters();
 }
 
 void AllocationManager::on_capacity(std::function<void(const std::string&)> callback) {
@@ -101,24 +101,24 @@ void AllocationManager::on_capacity(std::function<void(const std::string&)> call
 
 void AllocationManager::wait_for_capacity(const std::string& uid, std::int64_t priority,
                                           bool guaranteed) {
-  const auto [place, fresh] = waiting_.try_emplace(uid);
-  place->second.priority = priority;
-  place->second.guaranteed = guaranteed;
-  if (fresh) place->second.since = ++arrivals_;
+  const auto [waiter, added] = waiting_.try_emplace(uid);
+  waiter->second.priority = priority;
+  waiter->second.guaranteed = guaranteed;
+  if (added) waiter->second.since = ++arrivals_;
 }
 
-void AllocationManager::wake() {
-  if (waking_ || waiting_.empty() || !callback_) return;
-  std::vector<std::pair<std::string, PodAllocation>> order(waiting_.begin(), waiting_.end());
+void AllocationManager::notify_waiters() {
+  if (notifying_ || waiting_.empty() || !callback_) return;
+  std::vector<std::pair<std::string, Waiter>> order(waiting_.begin(), waiting_.end());
   std::sort(order.begin(), order.end(), [](const auto& a, const auto& b) {
     if (a.second.priority != b.second.priority) return a.second.priority > b.second.priority;
     if (a.second.guaranteed != b.second.guaranteed) return a.second.guaranteed;
     return a.second.since < b.second.since;
   });
   // A granted resize may free other resources, which later waiters see in the same pass.
-  waking_ = true;
-  for (const auto& [uid, place] : order) callback_(uid);
-  waking_ = false;
+  notifying_ = true;
+  for (const auto& [uid, waiter] : order) callback_(uid);
+  notifying_ = false;
 }
 
 }  // namespace skiff::kubelet

@@ -16,17 +16,19 @@ class AllocationManager {
   // outlive this object.
   explicit AllocationManager(const std::map<std::string, std::string>& allocatable);
 
-  struct AdmitResult {
-    enum class Kind : std::uint8_t { fits, full, never };
+  struct Fit {
+    // insufficient: it would fit if other pods left. infeasible: it exceeds the node's allocatable.
+    enum class Kind : std::uint8_t { fits, insufficient, infeasible };
     Kind kind = Kind::fits;
     std::string resource;  // the first insufficient resource: "cpu", "memory", "pods"
     std::string message;
   };
   // Checks whether `wanted` fits in place of the pod's current allocation.
-  AdmitResult try_allocate(const std::string& uid, const Amounts& wanted) const;
+  Fit check_fit(const std::string& uid, const Amounts& wanted) const;
+  // Replaces the pod's allocation, whether or not it fits.
   void reserve_resources(const std::string& uid, const Amounts& amounts);
   // Reserves all of the pod's host ports, or none. Returns false on a conflict.
-  bool reserve_ports(const std::string& uid, const Value& pod);
+  bool reserve_ports(const std::string& uid, corev1::Pod pod);
   void release(const std::string& uid);
 
   // `callback` notifies each waiting pod when resources are released, by priority, then
@@ -36,24 +38,24 @@ class AllocationManager {
   void wait_for_capacity(const std::string& uid, std::int64_t priority, bool guaranteed);
 
  private:
-  struct PodAllocation {
+  struct Waiter {
     std::int64_t priority = 0;
     bool guaranteed = false;
     std::uint64_t since = 0;
   };
-  void wake();
+  void notify_waiters();
 
   const std::map<std::string, std::string>& allocatable_;
   struct HostPort {
-    std::string address;  // "": every one
+    std::string address;  // "" for all addresses
     std::string uid;
   };
   std::multimap<std::pair<std::string, std::int64_t>, HostPort> ports_;  // by protocol and port
   std::map<std::string, Amounts> allocated_;
   Amounts total_;
-  std::map<std::string, PodAllocation> waiting_;
+  std::map<std::string, Waiter> waiting_;
   std::uint64_t arrivals_ = 0;
-  bool waking_ = false;
+  bool notifying_ = false;
   std::function<void(const std::string&)> callback_;
 };
 

@@ -3,13 +3,10 @@
 #include "pod/admission.hpp"
 #include "pod/hostname.hpp"
 #include "pod/resources.hpp"
-#include "skiff/api/helpers/views.hpp"
 #include "skiff/runtime/image_user.hpp"
 
 namespace skiff::kubelet {
 namespace {
-
-namespace corev1 = api::corev1;
 
 constexpr std::size_t kMaxHostname = 64;  // the kernel's
 
@@ -31,12 +28,12 @@ Result<void> check_non_root(const runtime::SecurityContext& security, const std:
   return {};
 }
 
-Result<runtime::SecurityContext> security_context(const Value& pod, corev1::Container container,
+Result<runtime::SecurityContext> security_context(corev1::Pod pod, corev1::Container container,
                                                   const runtime::Image& image) {
   runtime::SecurityContext s;
   const auto own = container.security_context();
   // The container's settings take precedence over the pod's.
-  const auto of_pod = corev1::Pod(pod).spec().security_context();
+  const auto of_pod = pod.spec().security_context();
   s.privileged = own.privileged();
   s.no_new_privileges =
       own.has_allow_privilege_escalation() && !own.allow_privilege_escalation() && !s.privileged;
@@ -59,7 +56,7 @@ Result<runtime::SecurityContext> security_context(const Value& pod, corev1::Cont
   if (seccomp.type() == corev1::SeccompProfileType::kLocalhost) {
     s.seccomp = {runtime::SeccompType::localhost, seccomp.localhost_profile()};
   }
-  s.apparmor = apparmor_of(pod, container.json());
+  s.apparmor = apparmor_of(pod, container);
   const auto selinux =
       own.has_se_linux_options() ? own.se_linux_options() : of_pod.se_linux_options();
   for (const auto& [part, value] : selinux.json().members()) {
@@ -79,27 +76,24 @@ Result<runtime::SecurityContext> security_context(const Value& pod, corev1::Cont
 
 }  // namespace
 
-std::string log_directory_name(const Value& pod) {
-  const auto m = api::object_meta(pod);
-  return m.namespace_() + "_" + m.name() + "_" + m.uid();
+std::string log_directory_name(corev1::Pod pod) {
+  return pod.ns() + "_" + pod.name() + "_" + pod.uid();
 }
 
 std::string container_log_name(const std::string& container, int attempt) {
   return container + "/" + std::to_string(attempt) + ".log";
 }
 
-Result<runtime::SandboxConfig> sandbox_config(const Value& pod, const Options& options,
+Result<runtime::SandboxConfig> sandbox_config(corev1::Pod pod, const Options& options,
                                               std::uint32_t attempt) {
-  const auto spec = corev1::Pod(pod).spec();
-  const auto m = api::object_meta(pod);
+  const auto spec = pod.spec();
   runtime::SandboxConfig c;
-  c.name = m.name();
-  c.name_space = m.namespace_();
-  c.uid = m.uid();
+  c.name = pod.name();
+  c.name_space = pod.ns();
+  c.uid = pod.uid();
   c.attempt = attempt;
-  for (const auto& [k, v] : m.labels().members()) c.labels[std::string(k)] = v.as_string();
-  for (const auto& [k, v] : m.annotations().members())
-    c.annotations[std::string(k)] = v.as_string();
+  for (const auto [key, value] : pod.labels()) c.labels[std::string(key)] = value;
+  for (const auto [key, value] : pod.annotations()) c.annotations[std::string(key)] = value;
   c.host_network = spec.host_network();
   c.host_pid = spec.host_pid();
   c.host_ipc = spec.host_ipc();
@@ -125,10 +119,9 @@ Result<runtime::SandboxConfig> sandbox_config(const Value& pod, const Options& o
   return c;
 }
 
-Result<runtime::ContainerConfig> container_config(const Value& pod, const Value& container_json,
+Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Container container,
                                                   const runtime::Image& image,
                                                   const Environment& environment) {
-  const corev1::Container container(container_json);
   runtime::ContainerConfig c;
   c.name = container.name();
   c.image = container.image();
@@ -148,7 +141,7 @@ Result<runtime::ContainerConfig> container_config(const Value& pod, const Value&
   c.stdin_once = container.stdin_once();
   c.tty = container.tty();
   c.stop_signal = container.lifecycle().stop_signal().str();
-  c.resources = container_resources(pod, container_json);
+  c.resources = container_resources(pod, container);
   SKIFF_TRY(c.security, security_context(pod, container, image));
   return c;
 }

@@ -11,20 +11,23 @@
 
 namespace skiff::kubelet {
 
-// Everything but its DNS settings (dns.hpp). invalid when the pod's host name would be longer
-// than the kernel takes.
-Result<runtime::SandboxConfig> sandbox_config(const Value& pod, const Options& options,
+// Everything but the DNS settings (dns.hpp) and the runtime handler. Code::invalid if the hostname
+// is longer than the kernel allows.
+Result<runtime::SandboxConfig> sandbox_config(corev1::Pod pod, const Options& options,
                                               std::uint32_t attempt);
 
-// Everything but image, environment, mounts and log path. invalid for settings that contradict the
-// image, such as runAsNonRoot with an image that runs as root: the container waits with
-// CreateContainerConfigError.
-Result<runtime::ContainerConfig> container_config(const Value& pod, const Value& container,
+// Everything but mounts, devices, attempt and log settings. Code::invalid for settings that
+// contradict the image, such as runAsNonRoot with an image that runs as root: the container waits
+// with CreateContainerConfigError.
+Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Container container,
                                                   const runtime::Image& image,
                                                   const Environment& environment);
 
 // NAMESPACE_NAME_UID, below the log directory.
-std::string log_directory_name(const Value& pod);
+std::string log_directory_name(corev1::Pod pod);
+inline std::string log_directory_name(const Value& pod) {
+  return log_directory_name(corev1::Pod(pod));
+}
 // "NAME/ATTEMPT.log", relative to that directory.
 std::string container_log_name(const std::string& container, int attempt);
 

@@ -30,10 +30,12 @@ void drop_overridden(std::vector<std::string>& options) {
   options.assign(kept.rbegin(), kept.rend());
 }
 
-bool uses_cluster_dns(const Value& pod, const Options& options) {
+bool uses_cluster_dns(corev1::Pod pod, const Options& options) {
   if (options.cluster_dns.empty()) return false;
-  const std::string_view policy = pod["spec"]["dnsPolicy"].as_string_or("ClusterFirst");
-  return policy == "ClusterFirstWithHostNet" || (policy == "ClusterFirst" && !is_host_network(pod));
+  const auto policy = pod.spec().dns_policy();
+  if (policy == corev1::DNSPolicy::kClusterFirstWithHostNet) return true;
+  return (policy.empty() || policy == corev1::DNSPolicy::kClusterFirst) &&
+         !pod.spec().host_network();
 }
 
 // Loopback and link-local addresses mean something else in a pod's network namespace.
@@ -41,7 +43,8 @@ bool is_host_only(const std::string& server) {
   return server.starts_with("127.") || server == "::1" || server.find('%') != std::string::npos;
 }
 
-std::string fit(runtime::DnsConfig& dns) {
+// Returns a message about what was omitted, or "".
+std::string truncate_to_limits(runtime::DnsConfig& dns) {
   std::string omitted;
   if (dns.servers.size() > kMaxServers) {
     dns.servers.resize(kMaxServers);
@@ -68,19 +71,18 @@ std::string fit(runtime::DnsConfig& dns) {
 
 }  // namespace
 
-PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& host) {
+PodDns pod_dns(corev1::Pod pod, const Options& options, const sys::ResolvConf& host) {
   PodDns out;
   runtime::DnsConfig& dns = out.config;
   if (uses_cluster_dns(pod, options)) {
     const std::string& domain = options.cluster_domain;
     dns.servers = split_nonempty<std::string>(options.cluster_dns, ",");
-    dns.searches = {pod["metadata"]["namespace"].as_string() + ".svc." + domain, "svc." + domain,
-                    domain};
+    dns.searches = {pod.ns() + ".svc." + domain, "svc." + domain, domain};
     for (const std::string& search : host.searches) add_once(dns.searches, search);
     dns.options = {"ndots:5"};
-  } else if (pod["spec"]["dnsPolicy"].as_string() != "None") {
+  } else if (pod.spec().dns_policy() != corev1::DNSPolicy::kNone) {
     for (const std::string& server : host.servers) {
-      if (is_host_network(pod) || !is_host_only(server)) add_once(dns.servers, server);
+      if (pod.spec().host_network() || !is_host_only(server)) add_once(dns.servers, server);
     }
     // Cluster DNS runs on the host, and forwards to those that the pod cannot reach.
     if (dns.servers.empty() && !host.servers.empty()) {
@@ -89,15 +91,14 @@ PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& 
     for (const std::string& search : host.searches) add_once(dns.searches, search);
     dns.options = host.options;
   }
-  const Value& extra = pod["spec"]["dnsConfig"];
-  for (const Value& v : extra["nameservers"].items()) add_once(dns.servers, v.as_string());
-  for (const Value& v : extra["searches"].items()) add_once(dns.searches, v.as_string());
-  for (const Value& v : extra["options"].items()) {
-    const std::string& value = v["value"].as_string();
-    dns.options.push_back(v["name"].as_string() + (value.empty() ? "" : ":" + value));
+  const auto extra = pod.spec().dns_config();
+  for (const std::string& server : extra.nameservers()) add_once(dns.servers, server);
+  for (const std::string& search : extra.searches()) add_once(dns.searches, search);
+  for (const auto option : extra.options()) {
+    dns.options.push_back(option.name() + (option.value().empty() ? "" : ":" + option.value()));
   }
   drop_overridden(dns.options);
-  out.omitted = fit(dns);
+  out.omitted = truncate_to_limits(dns);
   return out;
 }
 

@@ -16,6 +16,6 @@ struct PodDns {
 
 // `host` is the node's configuration. Pods with dnsPolicy Default use it, and others append its
 // search domains to the cluster's.
-PodDns pod_dns(const Value& pod, const Options& options, const sys::ResolvConf& host);
+PodDns pod_dns(corev1::Pod pod, const Options& options, const sys::ResolvConf& host);
 
 }  // namespace skiff::kubelet

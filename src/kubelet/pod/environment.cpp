@@ -2,17 +2,15 @@
 
 #include <algorithm>
 #include <cctype>
-
 #include <climits>
+
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/client/resource.hpp"
 
 namespace skiff::kubelet {
 namespace {
-
-using client::resources::kConfigMaps;
-using client::resources::kSecrets;
 
 std::string upper_name(const std::string& service) {
   std::string out = upper(service);
@@ -21,47 +19,46 @@ std::string upper_name(const std::string& service) {
 }
 
 // {SVC}_SERVICE_HOST and the variables of Docker's old links, as every kubelet still sets them.
-void add_service(Environment& env, const Value& service) {
-  const std::string& ip = service["spec"]["clusterIP"].as_string();
+void add_service(Environment& env, corev1::Service service) {
+  const std::string& ip = service.spec().cluster_ip();
   if (ip.empty() || ip == "None") return;
-  const std::string prefix = upper_name(service["metadata"]["name"].as_string());
-  const auto ports = service["spec"]["ports"].items();
+  const std::string prefix = upper_name(service.name());
+  const auto ports = service.spec().ports();
   env.put(prefix + "_SERVICE_HOST", ip);
   if (ports.empty()) return;
-  const auto number = [](const Value& p) { return std::to_string(p["port"].as_int()); };
-  env.put(prefix + "_SERVICE_PORT", number(ports[0]));
-  for (const Value& p : ports) {
-    if (!p["name"].as_string().empty()) {
-      env.put(prefix + "_SERVICE_PORT_" + upper_name(p["name"].as_string()), number(p));
-    }
+  env.put(prefix + "_SERVICE_PORT", std::to_string(ports[0].port()));
+  for (const auto p : ports) {
+    if (p.name().empty()) continue;
+    env.put(prefix + "_SERVICE_PORT_" + upper_name(p.name()), std::to_string(p.port()));
   }
   for (std::size_t i = 0; i < ports.size(); ++i) {
-    std::string protocol(ports[i]["protocol"].as_string_or("TCP"));
+    const std::string protocol = ports[i].protocol().empty() ? "TCP" : ports[i].protocol().str();
     const std::string scheme = lower(protocol);
-    const std::string url = scheme + "://" + ip + ":" + number(ports[i]);
-    const std::string port_prefix = prefix + "_PORT_" + number(ports[i]) + "_" + protocol;
+    const std::string number = std::to_string(ports[i].port());
+    const std::string url = scheme + "://" + ip + ":" + number;
+    const std::string port_prefix = prefix + "_PORT_" + number + "_" + protocol;
     if (i == 0) env.put(prefix + "_PORT", url);
     env.put(port_prefix, url);
     env.put(port_prefix + "_PROTO", scheme);
-    env.put(port_prefix + "_PORT", number(ports[i]));
+    env.put(port_prefix + "_PORT", number);
     env.put(port_prefix + "_ADDR", ip);
   }
 }
 
-void add_services(Environment& env, const Value& pod, const EnvironmentSources& sources) {
-  const bool links = pod["spec"]["enableServiceLinks"].as_bool(true);
-  const std::string& ns = pod["metadata"]["namespace"].as_string();
-  for (const ObjectPtr& service : sources.services) {
-    const bool is_api = service->ns() == "default" && service->name() == "kubernetes";
-    if (is_api || (links && service->ns() == ns)) add_service(env, service->root());
+void add_services(Environment& env, corev1::Pod pod, const EnvironmentSources& sources) {
+  const bool links = !pod.spec().has_enable_service_links() || pod.spec().enable_service_links();
+  const std::string& ns = pod.ns();
+  for (const ObjectPtr& object : sources.services) {
+    const corev1::Service service(object->root());
+    const bool is_api = service.ns() == "default" && service.name() == "kubernetes";
+    if (is_api || (links && service.ns() == ns)) add_service(env, service);
   }
 }
 
-// An entry as text: ConfigMaps' as they are, Secrets' decoded. (Items of a list do not name their
-// kind, so the object cannot be asked.)
-Result<std::string> entry_text(bool secret, const Value& entry) {
-  if (secret) return base64_decode(entry.as_string());
-  return entry.as_string();
+// The text of a value in the `data` of a ConfigMap or a Secret.
+Result<std::string> entry_text(corev1::ConfigMap, const std::string& value) { return value; }
+Result<std::string> entry_text(corev1::Secret, const std::string& value) {
+  return base64_decode(value);
 }
 
 bool is_env_name(std::string_view name) {
@@ -71,6 +68,7 @@ bool is_env_name(std::string_view name) {
 // Reads each ConfigMap and Secret once for a run of references to it.
 struct SourceReader {
   ObjectCache* cache;
+  std::string ns;  // the pod's
   std::string resource, name;
   Result<ObjectPtr> object = Error{};
 
@@ -84,70 +82,65 @@ struct SourceReader {
   }
 };
 
-Task<Result<void>> add_from(Environment* env, const Value* source, std::string ns,
-                            SourceReader* objects) {
-  for (const char* kind : {"configMapRef", "secretRef"}) {
-    const Value& ref = (*source)[kind];
-    if (!ref.is_object()) continue;
-    const client::Ref target =
-        (kind[0] == 's' ? kSecrets : kConfigMaps).at(ns, ref["name"].as_string());
-    Result<ObjectPtr> object = co_await objects->get(target);
-    if (!object) {
-      if (ref["optional"].as_bool() && object.error().code == Code::not_found) continue;
-      co_return invalid(object.error().message);
-    }
-    const std::string& prefix = (*source)["prefix"].as_string();
-    for (const auto& [name, value] : (**object)["data"].members()) {
-      const std::string full = prefix + std::string(name);
-      if (!is_env_name(full)) continue;
-      SKIFF_CO_TRY(std::string text, entry_text(kind[0] == 's', value));
-      env->put(full, std::move(text));
-      SKIFF_CO_CHECK(env->check_size());
-    }
+// envFrom. `Kind` is ConfigMap or Secret, and `ref` the reference to one, which may be absent.
+template <class Kind, class Reference>
+Task<Result<void>> add_all_keys(Environment* env, Reference ref, const std::string* prefix,
+                                SourceReader* objects) {
+  if (!ref.is_set()) co_return Result<void>();
+  const client::Ref target = client::ref_of<Kind>().at(objects->ns, ref.name());
+  const Result<ObjectPtr> object = co_await objects->get(target);
+  if (!object) {
+    if (ref.optional() && object.error().code == Code::not_found) co_return Result<void>();
+    co_return invalid(object.error().message);
+  }
+  const Kind source((*object)->root());
+  for (const auto [key, value] : source.data()) {
+    const std::string name = *prefix + std::string(key);
+    if (!is_env_name(name)) continue;
+    SKIFF_CO_TRY(std::string text, entry_text(source, value));
+    env->put(name, std::move(text));
+    SKIFF_CO_CHECK(env->check_size());
   }
   co_return Result<void>();
 }
 
 // configMapKeyRef and secretKeyRef; an absent optional one leaves the variable undefined.
-Task<Result<std::optional<std::string>>> key_value(const Value* ref, bool secret, std::string ns,
-                                                   SourceReader* objects) {
-  const std::string& name = (*ref)["name"].as_string();
-  const std::string& key = (*ref)["key"].as_string();
-  const bool optional = (*ref)["optional"].as_bool();
-  const client::Ref target = (secret ? kSecrets : kConfigMaps).at(ns, name);
-  Result<ObjectPtr> object = co_await objects->get(target);
+template <class Kind, class Selector>
+Task<Result<std::optional<std::string>>> key_value(Selector ref, SourceReader* objects) {
+  const client::Ref target = client::ref_of<Kind>().at(objects->ns, ref.name());
+  const Result<ObjectPtr> object = co_await objects->get(target);
   if (!object) {
-    if (optional && object.error().code == Code::not_found) co_return std::optional<std::string>();
+    if (ref.optional() && object.error().code == Code::not_found)
+      co_return std::optional<std::string>();
     co_return invalid(object.error().message);
   }
-  if (const Value* value = (**object)["data"].find(key)) {
-    SKIFF_CO_TRY(std::string text, entry_text(secret, *value));
+  if (const Kind source((*object)->root()); source.data().contains(ref.key())) {
+    SKIFF_CO_TRY(std::string text, entry_text(source, source.data()[ref.key()]));
     co_return std::optional<std::string>(std::move(text));
   }
-  if (optional) co_return std::optional<std::string>();
-  co_return invalid("couldn't find key " + key + " in " + (secret ? "Secret " : "ConfigMap ") + ns +
-                    "/" + name);
+  if (ref.optional()) co_return std::optional<std::string>();
+  co_return invalid(fmt::format("couldn't find key {} in {} {}/{}", ref.key(), Kind::kResource.kind,
+                                objects->ns, ref.name()));
 }
 
 // fileKeyRef: what an earlier container wrote into a volume.
-Task<Result<std::optional<std::string>>> file_value(ObjectPtr pod, const Value* ref,
+Task<Result<std::optional<std::string>>> file_value(PodPtr pod, corev1::FileKeySelector ref,
                                                     const EnvironmentSources* sources) {
-  const std::string& path = (*ref)["path"].as_string();
-  const std::string& key = (*ref)["key"].as_string();
-  const bool optional = (*ref)["optional"].as_bool();
+  const std::string& path = ref.path();
   Result<std::string> text = Error{Code::invalid, "this node does not support fileKeyRef"};
   if (sources->read_file) {
-    Task<Result<std::string>> reading =
-        sources->read_file(pod, (*ref)["volumeName"].as_string(), path);
+    Task<Result<std::string>> reading = sources->read_file(pod.object(), ref.volume_name(), path);
     text = co_await std::move(reading);
   }
   if (!text) {
-    if (optional && text.error().code == Code::not_found) co_return std::optional<std::string>();
+    if (ref.optional() && text.error().code == Code::not_found)
+      co_return std::optional<std::string>();
     co_return invalid("couldn't read env file " + path + ": " + text.error().message);
   }
-  SKIFF_CO_TRY(auto value, env_file_value(*text, key));
-  if (value || optional) co_return value;
-  co_return invalid("environment variable key \"" + key + "\" not found in file \"" + path + "\"");
+  SKIFF_CO_TRY(auto value, env_file_value(*text, ref.key()));
+  if (value || ref.optional()) co_return value;
+  co_return invalid("environment variable key \"" + ref.key() + "\" not found in file \"" + path +
+                    "\"");
 }
 
 // metadata.labels['key'] -> key; empty when `path` has no subscript.
@@ -156,7 +149,7 @@ std::string subscript(const std::string& path, std::string_view prefix) {
   return path.substr(prefix.size() + 2, path.size() - prefix.size() - 4);
 }
 
-std::string map_text(const Value& map) {
+std::string map_text(api::MapView<std::string> map) {
   std::vector<std::string> lines;
   for (const auto& [k, v] : map.members()) {
     lines.push_back(std::string(k) + "=" + api::to_json(v));
@@ -208,21 +201,20 @@ void EnvironmentBudget::set_used(const std::string& container, std::size_t bytes
   total_ += bytes - std::exchange(used_[container], bytes);
 }
 
-Result<std::string> downward_field(const Value& pod, const std::string& path,
+Result<std::string> downward_field(corev1::Pod pod, const std::string& path,
                                    const EnvironmentSources& sources) {
-  const Value& m = pod["metadata"];
-  if (path == "metadata.name") return m["name"].as_string();
-  if (path == "metadata.namespace") return m["namespace"].as_string();
-  if (path == "metadata.uid") return m["uid"].as_string();
-  if (path == "metadata.labels") return map_text(m["labels"]);
-  if (path == "metadata.annotations") return map_text(m["annotations"]);
-  if (path == "spec.nodeName") return pod["spec"]["nodeName"].as_string();
-  if (path == "spec.serviceAccountName") return pod["spec"]["serviceAccountName"].as_string();
+  if (path == "metadata.name") return pod.name();
+  if (path == "metadata.namespace") return pod.ns();
+  if (path == "metadata.uid") return pod.uid();
+  if (path == "metadata.labels") return map_text(pod.labels());
+  if (path == "metadata.annotations") return map_text(pod.annotations());
+  if (path == "spec.nodeName") return pod.spec().node_name();
+  if (path == "spec.serviceAccountName") return pod.spec().service_account_name();
   const auto both = [](const std::string& first, const std::string& second) {
     return first + (second.empty() ? "" : "," + second);
   };
   const std::string host_ips = both(sources.host_ip, sources.second_host_ip);
-  const bool host = is_host_network(pod);
+  const bool host = pod.spec().host_network();
   if (path == "status.podIP") return host ? sources.host_ip : sources.pod_ip;
   if (path == "status.podIPs") {
     return host ? host_ips : both(sources.pod_ip, sources.second_pod_ip);
@@ -230,34 +222,36 @@ Result<std::string> downward_field(const Value& pod, const std::string& path,
   if (path == "status.hostIP") return sources.host_ip;
   if (path == "status.hostIPs") return host_ips;
   if (const std::string key = subscript(path, "metadata.labels"); !key.empty()) {
-    return m["labels"][key].as_string();
+    return pod.labels()[key];
   }
   if (const std::string key = subscript(path, "metadata.annotations"); !key.empty()) {
-    return m["annotations"][key].as_string();
+    return pod.annotations()[key];
   }
   return invalid("unsupported fieldPath: " + path);
 }
 
-Result<std::string> downward_resource(const Value& pod, const std::string& container,
-                                      const Value& reference, const EnvironmentSources& sources) {
-  const std::string& resource = reference["resource"].as_string();
-  const std::string& name = reference["containerName"].as_string();
-  const Value* c = find_container(pod, name.empty() ? container : name);
-  if (c == nullptr) return invalid("container " + name + " not found");
+Result<std::string> downward_resource(corev1::Pod pod, const std::string& container,
+                                      corev1::ResourceFieldSelector reference,
+                                      const EnvironmentSources& sources) {
+  const std::string& resource = reference.resource();
+  const std::string& name = reference.container_name();
+  const auto c = find_container(pod, name.empty() ? container : name);
+  if (!c.is_set()) return invalid("container " + name + " not found");
   const std::size_t dot = resource.find('.');
   const std::string kind = resource.substr(0, dot);
   const std::string what = dot == std::string::npos ? "" : resource.substr(dot + 1);
   if ((kind != "limits" && kind != "requests") || what.empty()) {
     return invalid("unsupported container resource : " + resource);
   }
-  std::string text = (*c)["resources"][kind][what].as_string();
-  if (text.empty() && kind == "limits") text = pod["spec"]["resources"][kind][what].as_string();
+  std::string text =
+      (kind == "limits" ? c.resources().limits() : c.resources().requests())[what].as_string();
+  if (text.empty() && kind == "limits") text = pod.spec().resources().limits()[what].as_string();
   if (text.empty() && kind == "limits") {
     const auto it = sources.node_allocatable.find(what);
     if (it != sources.node_allocatable.end()) text = it->second;
   }
   SKIFF_TRY(const auto quantity, api::Quantity::parse(text.empty() ? "0" : text));
-  const std::string& given = reference["divisor"].as_string();
+  const std::string& given = reference.divisor().as_string();
   SKIFF_TRY(const auto divisor, api::Quantity::parse(given.empty() || given == "0" ? "1" : given));
   const std::int64_t by = std::max<std::int64_t>(1, divisor.milli_value());
   if (what == "cpu") {
@@ -318,44 +312,41 @@ Result<std::string> expand_path(std::string_view text, const Environment& enviro
   return invalid("missing value for " + names);
 }
 
-Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
+Task<Result<Environment>> make_environment(PodPtr pod, std::string container,
                                            EnvironmentSources sources, ObjectCache* cache) {
-  SourceReader reader{cache};
-  const Value& root = pod->root();
-  const Value* spec = find_container(root, container);
-  if (spec == nullptr) co_return invalid("container " + container + " not found");
+  SourceReader reader{cache, pod->ns()};
+  const corev1::Container spec = find_container(*pod, container);
+  if (!spec.is_set()) co_return invalid("container " + container + " not found");
   Environment env(sources.max_bytes);
   Budget expanded(sources.max_bytes);
   // Service variables can be referenced as $(NAME) and overridden by the container.
-  add_services(env, root, sources);
-  for (const Value& source : (*spec)["envFrom"].items()) {
-    SKIFF_CO_CHECK(co_await add_from(&env, &source, pod->ns(), &reader));
+  add_services(env, *pod, sources);
+  for (const auto source : spec.env_from()) {
+    const std::string* prefix = &source.prefix();
+    SKIFF_CO_CHECK(
+        co_await add_all_keys<corev1::ConfigMap>(&env, source.config_map_ref(), prefix, &reader));
+    SKIFF_CO_CHECK(
+        co_await add_all_keys<corev1::Secret>(&env, source.secret_ref(), prefix, &reader));
   }
-  for (const Value& e : (*spec)["env"].items()) {
-    const std::string& name = e["name"].as_string();
-    const Value& from = e["valueFrom"];
-    if (!from.is_object()) {
-      SKIFF_CO_TRY(auto text, expand(e["value"].as_string(), env, expanded));
-      env.put(name, std::move(text));
-    } else if (from.has("fieldRef")) {
-      SKIFF_CO_TRY(auto text,
-                   downward_field(root, from["fieldRef"]["fieldPath"].as_string(), sources));
-      env.put(name, std::move(text));
-    } else if (from.has("resourceFieldRef")) {
-      SKIFF_CO_TRY(auto text,
-                   downward_resource(root, container, from["resourceFieldRef"], sources));
-      env.put(name, std::move(text));
-    } else if (from.has("fileKeyRef")) {
-      SKIFF_CO_TRY(auto text, co_await file_value(pod, &from["fileKeyRef"], &sources));
-      if (text) env.put(name, std::move(*text));
+  for (const auto variable : spec.env()) {
+    const auto from = variable.value_from();
+    std::optional<std::string> text;
+    if (!from.is_set()) {
+      SKIFF_CO_TRY(text, expand(variable.value(), env, expanded));
+    } else if (from.field_ref().is_set()) {
+      SKIFF_CO_TRY(text, downward_field(*pod, from.field_ref().field_path(), sources));
+    } else if (from.resource_field_ref().is_set()) {
+      SKIFF_CO_TRY(text, downward_resource(*pod, container, from.resource_field_ref(), sources));
+    } else if (from.file_key_ref().is_set()) {
+      SKIFF_CO_TRY(text, co_await file_value(pod, from.file_key_ref(), &sources));
+    } else if (from.secret_key_ref().is_set()) {
+      SKIFF_CO_TRY(text, co_await key_value<corev1::Secret>(from.secret_key_ref(), &reader));
+    } else if (from.config_map_key_ref().is_set()) {
+      SKIFF_CO_TRY(text, co_await key_value<corev1::ConfigMap>(from.config_map_key_ref(), &reader));
     } else {
-      const bool secret = from.has("secretKeyRef");
-      const Value* ref = &from[secret ? "secretKeyRef" : "configMapKeyRef"];
-      if (!ref->is_object())
-        co_return invalid("unsupported source of environment variable " + name);
-      SKIFF_CO_TRY(auto text, co_await key_value(ref, secret, pod->ns(), &reader));
-      if (text) env.put(name, std::move(*text));
+      co_return invalid("unsupported source of environment variable " + variable.name());
     }
+    if (text) env.put(variable.name(), std::move(*text));
     SKIFF_CO_CHECK(env.check_size());
   }
   co_return env;

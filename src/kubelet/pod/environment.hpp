@@ -23,7 +23,7 @@ inline constexpr std::size_t kMaxExpandedBytes = 8U << 20U;
 struct EnvironmentSources {
   std::string pod_ip, second_pod_ip;  // the second: of the other family, or ""
   std::string host_ip, second_host_ip;
-  std::vector<api::ObjectPtr> services;  // of the pod's namespace and default/kubernetes
+  std::vector<api::ObjectPtr> services;                 // of all namespaces
   std::map<std::string, std::string> node_allocatable;  // resourceFieldRef without a limit
   // fileKeyRef: a file in one of the pod's volumes; not_found when there is none.
   std::function<Task<Result<std::string>>(api::ObjectPtr pod, std::string volume, std::string path)>
@@ -69,10 +69,10 @@ class EnvironmentBudget {
 
 // Code::invalid when a reference cannot be resolved: the container waits with
 // CreateContainerConfigError.
-Task<Result<Environment>> make_environment(ObjectPtr pod, std::string container,
+Task<Result<Environment>> make_environment(PodPtr pod, std::string container,
                                            EnvironmentSources sources, ObjectCache* objects);
 
-// $(NAME) of what is defined; $$ is a dollar; unknown references stay as they are.
+// Replaces $(NAME) with the value of the variable and $$ with $. Unknown references stay unchanged.
 // Substituted values are charged to `bytes`; Code::invalid if they exceed it.
 Result<std::string> expand(std::string_view text, const Environment& environment, Budget& bytes);
 // The same for a subPathExpr: invalid when a variable has no value.
@@ -82,10 +82,23 @@ Result<std::string> expand_path(std::string_view text, const Environment& enviro
 Result<std::optional<std::string>> env_file_value(std::string_view text, std::string_view name);
 
 // A downward API field ("metadata.labels['app']", "status.podIP", ...) as text.
-Result<std::string> downward_field(const Value& pod, const std::string& path,
+Result<std::string> downward_field(corev1::Pod pod, const std::string& path,
                                    const EnvironmentSources& sources);
 // resourceFieldRef: "limits.cpu" and the like, divided and rounded up.
-Result<std::string> downward_resource(const Value& pod, const std::string& container,
-                                      const Value& reference, const EnvironmentSources& sources);
+Result<std::string> downward_resource(corev1::Pod pod, const std::string& container,
+                                      corev1::ResourceFieldSelector reference,
+                                      const EnvironmentSources& sources);
+
+// The same for untyped documents.
+inline Result<std::string> downward_field(const Value& pod, const std::string& path,
+                                          const EnvironmentSources& sources) {
+  return downward_field(corev1::Pod(pod), path, sources);
+}
+inline Result<std::string> downward_resource(const Value& pod, const std::string& container,
+                                             const Value& reference,
+                                             const EnvironmentSources& sources) {
+  return downward_resource(corev1::Pod(pod), container, corev1::ResourceFieldSelector(reference),
+                           sources);
+}
 
 }  // namespace skiff::kubelet

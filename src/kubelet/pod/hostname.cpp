@@ -1,38 +1,36 @@
 #include "pod/hostname.hpp"
 
 #include <algorithm>
-#include <fstream>
-#include <sstream>
+
+#include "skiff/base/files.hpp"
 
 namespace skiff::kubelet {
 
-HostName host_name_of(const Value& pod, const std::string& cluster_domain) {
-  const Value& spec = pod["spec"];
+HostName host_name_of(corev1::Pod pod, const std::string& cluster_domain) {
+  const auto spec = pod.spec();
   constexpr std::size_t kMaxLabel = 63;
   HostName out;
-  if (!spec["hostnameOverride"].as_string().empty()) {
-    out.host = spec["hostnameOverride"].as_string();
+  if (!spec.hostname_override().empty()) {
+    out.host = spec.hostname_override();
     return out;
   }
-  out.host = spec["hostname"].as_string_or(pod["metadata"]["name"].as_string());
+  out.host = spec.hostname().empty() ? pod.name() : spec.hostname();
   out.host.resize(std::min(out.host.size(), kMaxLabel));
   while (out.host.ends_with('-') || out.host.ends_with('.')) out.host.pop_back();
-  if (const std::string& subdomain = spec["subdomain"].as_string(); !subdomain.empty()) {
-    out.domain =
-        subdomain + "." + pod["metadata"]["namespace"].as_string() + ".svc." + cluster_domain;
+  if (!spec.subdomain().empty()) {
+    out.domain = spec.subdomain() + "." + pod.ns() + ".svc." + cluster_domain;
   }
   return out;
 }
 
-std::string hosts_file(const Value& pod, const std::vector<std::string>& pod_ips,
+std::string hosts_file(corev1::Pod pod, const std::vector<std::string>& pod_ips,
                        const std::string& domain) {
-  // Programs and tests tell a managed file by its first line.
+  // Programs and tests recognize a managed file by its first line.
   std::string out = "# Kubernetes-managed hosts file.\n";
-  if (is_host_network(pod)) {
-    std::ifstream in("/etc/hosts");
-    std::stringstream of_host;
-    of_host << in.rdbuf();
-    out = "# Kubernetes-managed hosts file (host network).\n" + of_host.str() + "\n";
+  if (pod.spec().host_network()) {
+    constexpr std::size_t kMaxBytes = 256U << 20U;  // block lists make the file large
+    const Result<std::string> of_host = files::read("/etc/hosts", kMaxBytes);
+    out = "# Kubernetes-managed hosts file (host network).\n" + (of_host ? *of_host : "") + "\n";
   } else {
     out += "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
     out += "fe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\n";
@@ -42,9 +40,9 @@ std::string hosts_file(const Value& pod, const std::vector<std::string>& pod_ips
       out += ip + "\t" + (name.domain.empty() ? "" : name.full() + "\t") + name.host + "\n";
     }
   }
-  for (const Value& alias : pod["spec"]["hostAliases"].items()) {
-    out += alias["ip"].as_string();
-    for (const Value& name : alias["hostnames"].items()) out += "\t" + name.as_string();
+  for (const auto alias : pod.spec().host_aliases()) {
+    out += alias.ip();
+    for (const std::string& name : alias.hostnames()) out += "\t" + name;
     out += "\n";
   }
   return out;

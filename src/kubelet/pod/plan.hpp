@@ -13,12 +13,20 @@
 
 namespace skiff::kubelet {
 
+// The exit code of a process that SIGKILL ended.
+inline constexpr int kKilledExitCode = 137;
+
+// The state of a pod's sandbox and containers at the start of a sync.
 struct Observed {
   bool sandbox_ready = false;
   bool sandbox_existed = false;
   std::map<std::string, runtime::ContainerStatus> containers;  // newest instance by name
   std::map<std::string, Health> health;                        // of running containers
   std::set<std::string> from_old_sandbox;  // containers that completed in an earlier sandbox
+
+  // Both return null if there is no entry.
+  const runtime::ContainerStatus* container(const std::string& name) const;
+  const Health* health_of(const std::string& name) const;
 };
 
 // A running container to stop, in a pod that keeps running.
@@ -32,6 +40,7 @@ struct Kill {
   bool replaces() const { return reason == Reason::image_changed || reason == Reason::resized; }
 };
 
+// The changes that bring a pod closer to its spec.
 struct Actions {
   bool create_sandbox = false;
   bool finished = false;     // nothing will ever run again: stop what is left, free the network
@@ -40,22 +49,22 @@ struct Actions {
   std::vector<std::string> start;  // containers to start now, in order
 };
 
-Actions plan(const Value& pod, const Observed& observed);
+Actions plan(corev1::Pod pod, const Observed& observed);
 
 // The action after a container exits: its restart rules decide, then its own restartPolicy, then
 // the pod's (KEP-5307).
 enum class AfterExit : std::uint8_t { stay, restart, restart_all };
-AfterExit after_exit(const Value& pod, const Value& container, int exit_code);
+AfterExit after_exit(corev1::Pod pod, corev1::Container container, int exit_code);
 // Whether a container that exited is to run again.
-bool should_restart(const Value& pod, const Value& container,
+bool should_restart(corev1::Pod pod, corev1::Container container,
                     const runtime::ContainerStatus& status);
 // Whether a container runs again when its sandbox is replaced: init containers always, ephemeral
 // containers never, the others according to their restart policy.
-bool runs_in_new_sandbox(const Value& pod, const std::string& name,
+bool runs_in_new_sandbox(corev1::Pod pod, const std::string& name,
                          const runtime::ContainerStatus& status);
 // An init container failed and is not restarted, which fails the pod.
-bool init_failed(const Value& pod, const Observed& observed);
+bool init_failed(corev1::Pod pod, const Observed& observed);
 // Returns true if all init containers have completed and all sidecars have started.
-bool initialized(const Value& pod, const Observed& observed);
+bool initialized(corev1::Pod pod, const Observed& observed);
 
 }  // namespace skiff::kubelet

@@ -1,69 +1,59 @@
-// In-place pod resize (KEP-1287): allocates the resources that the spec requests, then updates the
-// cgroups.
+#include "pod/resize.hpp"
+
 #include <fmt/format.h>
 
-#include "pod/resources.hpp"
-#include "pod/worker.hpp"
-#include "skiff/api/helpers/pod.hpp"
-#include "skiff/api/views/core.hpp"
+#include "skiff/api/editors/core.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
 constexpr Duration kResizeRetryDelay = 5s;
-constexpr const char* kLists[] = {"containers", "initContainers"};
 
-// Resources by container name; "" is the pod's own.
-Value resources_by_name(const Value& pod) {
-  Value out = Value::object();
-  if (pod["spec"]["resources"].is_object()) out.set("", pod["spec"]["resources"]);
-  for (const char* list : kLists) {
-    for (const Value& c : pod["spec"][list].items()) {
-      out.set(c["name"].as_string(), c["resources"]);
-    }
+std::array<api::ListView<corev1::Container>, 2> resizable_containers(corev1::PodSpec spec) {
+  return {spec.containers(), spec.init_containers()};
+}
+
+PodRequirements requirements_in_spec(corev1::PodSpec spec) {
+  PodRequirements out;
+  if (spec.has_resources()) out.pod.emplace(spec.resources());
+  for (const auto list : resizable_containers(spec)) {
+    for (const auto c : list) out.containers.emplace(c.name(), c.resources());
   }
   return out;
 }
 
 // Recovers the allocated resources from the pod's status after a kubelet restart.
-Value reported_resources(const Value& pod) {
-  Value out = resources_by_name(pod);
-  const Value of_pod = pod["status"]["resources"];
-  if (out.has("") && of_pod.is_object()) out.set("", of_pod);
+PodRequirements reported_requirements(corev1::Pod pod) {
+  PodRequirements out = requirements_in_spec(pod.spec());
+  const auto status = pod.status();
+  if (out.pod && status.has_resources()) out.pod.emplace(status.resources());
   // A resize that adds pod-level resources may be pending.
-  if (of_pod.is_null() && pod["status"].has("allocatedResources")) out.erase("");
-  for (const char* list : {"containerStatuses", "initContainerStatuses"}) {
-    for (const Value& status : pod["status"][list].items()) {
-      Value* mine = out.find(status["name"].as_string());
-      if (mine == nullptr || !status["allocatedResources"].is_object()) continue;
-      mine->set("requests", status["allocatedResources"]);
-      const Value& limits = status["resources"]["limits"];
-      if (limits.is_object()) {
-        mine->set("limits", limits);
+  if (!status.has_resources() && status.allocated_resources().is_set()) out.pod.reset();
+  for (const auto list : {status.container_statuses(), status.init_container_statuses()}) {
+    for (const auto reported : list) {
+      const auto it = out.containers.find(reported.name());
+      if (it == out.containers.end() || !reported.allocated_resources().is_set()) continue;
+      const auto resources = it->second.edit().set_requests(reported.allocated_resources());
+      if (const auto limits = reported.resources().limits(); limits.is_set()) {
+        resources.set_limits(limits);
       } else {
-        mine->erase("limits");
+        resources.clear_limits();
       }
     }
   }
   return out;
 }
 
-ObjectPtr with_resources(const ObjectPtr& pod, const Value& given) {
-  Value root = pod->root();
-  Value& spec = root.member("spec");
-  if (given.has("")) {
-    spec.set("resources", given[""]);
-  } else {
-    spec.erase("resources");
-  }
-  for (const char* list : kLists) {
-    Value* containers = spec.find(list);
-    if (containers == nullptr) continue;
-    for (Value& c : containers->mutable_items()) {
-      if (const Value* own = given.find(c["name"].as_string())) c.set("resources", *own);
+PodPtr with_requirements(corev1::Pod pod, const PodRequirements& requirements) {
+  api::Document<corev1::Pod> out(pod);
+  const auto spec = out.edit().spec().set_resources(requirements.pod);
+  for (const auto list : {spec.containers(), spec.init_containers()}) {
+    for (const auto c : list.items()) {
+      const auto own = requirements.containers.find(c.view().name());
+      if (own != requirements.containers.end()) c.set_resources(own->second);
     }
   }
-  return api::Object::make(std::move(root));
+  return PodPtr(api::Object::make(std::move(out).release()));
 }
 
 bool same_cgroup_limits(const runtime::Resources& a, const runtime::Resources& b) {
@@ -72,22 +62,23 @@ bool same_cgroup_limits(const runtime::Resources& a, const runtime::Resources& b
 }
 
 // Returns true if resizePolicy requires a restart for this change. The memory request is not in any
-// cgroup, so `had` gives its previous value, if known.
-bool restarts(const Value& container, const Value& had, const runtime::Resources& now,
-              const runtime::Resources& wanted) {
+// cgroup, so its previous value comes from `actuated`.
+bool needs_restart(corev1::Container container, const PodRequirements& actuated,
+                   const runtime::Resources& now, const runtime::Resources& wanted) {
+  const auto had = actuated.containers.find(container.name());
+  const bool request_changed =
+      had != actuated.containers.end() && had->second->is_set() &&
+      had->second->requests()["memory"] != container.resources().requests()["memory"];
   const bool cpu = now.cpu_shares != wanted.cpu_shares || now.cpu_quota_us != wanted.cpu_quota_us;
-  const bool memory = now.memory_limit_bytes != wanted.memory_limit_bytes ||
-                      (had.is_object() &&
-                       had["requests"]["memory"] != container["resources"]["requests"]["memory"]);
-  for (const Value& policy : container["resizePolicy"].items()) {
-    const std::string& resource = policy["resourceName"].as_string();
-    const bool concerned = (cpu && resource == "cpu") || (memory && resource == "memory");
-    if (concerned && policy["restartPolicy"].as_string() == "RestartContainer") return true;
-  }
-  return false;
+  const bool memory = now.memory_limit_bytes != wanted.memory_limit_bytes || request_changed;
+  return std::ranges::any_of(container.resize_policy(), [&](corev1::ContainerResizePolicy policy) {
+    const std::string& resource = policy.resource_name();
+    return ((cpu && resource == "cpu") || (memory && resource == "memory")) &&
+           policy.restart_policy() == corev1::ResourceResizeRestartPolicy::kRestartContainer;
+  });
 }
 
-// Limits that hold both before and after: zero is none.
+// The higher of each pair of limits, where zero means unlimited.
 runtime::Resources looser(const runtime::Resources& a, const runtime::Resources& b) {
   const auto limit = [](std::int64_t x, std::int64_t y) { return x && y ? std::max(x, y) : 0; };
   runtime::Resources out = b;
@@ -111,165 +102,174 @@ Result<void> check_memory_limit(const std::string& of, const runtime::Resources&
 
 }  // namespace
 
-void PodWorker::set_resize_status(const char* type, const char* reason, const std::string& what,
-                                  const std::string& error) {
-  Value summary = Value::object();
-  for (const char* list : {"initContainers", "containers"}) {
-    for (const Value& c : (*wanted_)["spec"][list].items()) {
-      summary.member(list).push_back(
-          Value::object({{"name", c["name"]}, {"resources", c["resources"]}}));
-    }
+void PodResize::record_event(const char* type, const char* reason, const std::string& what,
+                             const std::string& error) const {
+  // Upstream's summary: the containers of a PodSpec, and two more members.
+  constexpr const char* kGenerationKey = "generation";
+  constexpr const char* kErrorKey = "error";
+  Value summary;
+  const auto lists = api::edit<corev1::PodSpec>(summary);
+  for (const auto c : desired_->spec().init_containers()) {
+    lists.init_containers().add().set_name(c.name()).set_resources(c.resources());
   }
-  summary.set("generation", wanted_->generation());
-  if (!error.empty()) summary.set("error", error);
-  ctx_.events.event(*pod_, type, reason, what + ": " + api::to_json(summary));
+  for (const auto c : desired_->spec().containers()) {
+    lists.containers().add().set_name(c.name()).set_resources(c.resources());
+  }
+  summary.set(kGenerationKey, desired_->generation());
+  if (!error.empty()) summary.set(kErrorKey, error);
+  pod_.event(type, reason, what + ": " + api::to_json(summary));
 }
 
-void PodWorker::allocate() {
-  if (given_.is_null()) given_ = reported_resources(wanted_->root());
-  const Value requested = resources_by_name(wanted_->root());
-  const std::string& uid = wanted_->uid();
-  const std::string before = resize_.pending_reason;
-  resize_.pending_reason.clear();
-  resize_.pending_message.clear();
-  if (requested != given_ && !admitted_) {
-    // Pod admission checks whether it fits.
-    pod_ = with_resources(wanted_, given_);
-    return;
-  }
-  const Amounts wanted = requests_of(wanted_->root());
-  const AllocationManager::AdmitResult response = requested == given_
-                                                      ? AllocationManager::AdmitResult{}
-                                                      : ctx_.allocations.try_allocate(uid, wanted);
-  if (response.kind == AllocationManager::AdmitResult::Kind::fits) {
-    if (requested != given_) {
-      // The status shows the previous resources until the cgroups have changed.
-      for (const auto& [name, had] : given_.members()) in_effect_.emplace(name, had);
-      given_ = requested;
-      resize_.in_progress = true;
-      resize_.error.clear();
-      set_resize_status("Normal", "ResizeStarted", "Pod resize started", "");
-    }
-    pod_ = wanted_;
-    if (admitted_ && !stopping() && !terminal_in_api())
-      ctx_.allocations.reserve_resources(uid, wanted);
-    return;
-  }
-  const bool never = response.kind == AllocationManager::AdmitResult::Kind::never;
-  resize_.pending_reason = never ? "Infeasible" : "Deferred";
-  resize_.pending_message = response.message;
-  pod_ = with_resources(wanted_, given_);
-  if (!never) {
-    ctx_.allocations.wait_for_capacity(uid, api::corev1::Pod(wanted_->root()).spec().priority(),
-                                       api::qos_class(wanted_->root()) == "Guaranteed");
-  }
-  if (before != resize_.pending_reason) {
-    set_resize_status("Warning", never ? "ResizeInfeasible" : "ResizeDeferred",
-                      "Pod resize " + resize_.pending_reason, response.message);
-  }
-}
-
-void PodWorker::try_resize() {
-  if (resize_.pending_reason.empty() || stopping()) return;
+void PodResize::update(PodPtr desired) {
+  desired_ = std::move(desired);
   allocate();
-  request_sync();
+}
+
+void PodResize::admit() {
+  admitted_ = true;
+  allocate();
+}
+
+void PodResize::allocate() {
+  using Kind = AllocationManager::Fit::Kind;
+  if (!allocated_) allocated_ = reported_requirements(*desired_);
+  PodRequirements requested = requirements_in_spec(desired_->spec());
+  const bool resized = requested != *allocated_;
+  const std::string& uid = desired_->uid();
+  const std::string was_pending = std::exchange(status_.pending_reason, "");
+  status_.pending_message.clear();
+  if (resized && !admitted_) {
+    // Pod admission checks whether the previous allocation fits.
+    pod_.replace(with_requirements(*desired_, *allocated_));
+    return;
+  }
+  const Amounts wanted = requests_of(*desired_);
+  const auto fit = resized ? ctx_.allocations.check_fit(uid, wanted) : AllocationManager::Fit();
+  if (fit.kind == Kind::fits) {
+    if (resized) {
+      // The status shows the previous resources until the cgroups have changed.
+      if (!actuated_.pod) actuated_.pod = allocated_->pod;
+      actuated_.containers.insert(allocated_->containers.begin(), allocated_->containers.end());
+      allocated_ = std::move(requested);
+      status_.in_progress = true;
+      status_.error.clear();
+      record_event("Normal", "ResizeStarted", "Pod resize started");
+    }
+    pod_.replace(desired_);
+    if (admitted_ && !pod_.stopping() && !api::is_pod_terminal(*pod_)) {
+      ctx_.allocations.reserve_resources(uid, wanted);
+    }
+    return;
+  }
+  const bool infeasible = fit.kind == Kind::infeasible;
+  status_.pending_reason = infeasible ? "Infeasible" : "Deferred";
+  status_.pending_message = fit.message;
+  pod_.replace(with_requirements(*desired_, *allocated_));
+  if (!infeasible) {
+    ctx_.allocations.wait_for_capacity(uid, desired_->spec().priority(),
+                                       api::qos_class(*desired_) == "Guaranteed");
+  }
+  if (was_pending != status_.pending_reason) {
+    record_event("Warning", infeasible ? "ResizeInfeasible" : "ResizeDeferred",
+                 "Pod resize " + status_.pending_reason, fit.message);
+  }
+}
+
+void PodResize::set_actuated(corev1::Container container) {
+  actuated_.containers.insert_or_assign(container.name(), Requirements(container.resources()));
 }
 
 // A limit below current usage would cause an immediate OOM kill on cgroup v2. The pod can use more
 // than each of its containers, so both are checked.
-Task<Result<void>> PodWorker::check_memory_in_use(std::vector<std::string> names) {
-  const std::string sandbox = sandbox_id_;
+Task<Result<void>> PodResize::check_memory_in_use(std::vector<std::string> names) {
+  const std::string sandbox = sandbox_.id();
   for (const std::string& name : names) {
-    const Value* container = find_container(pod_->root(), name);
-    const auto status = instance(name, false);
-    if (container == nullptr || !status) continue;
-    const runtime::Resources wanted = container_resources(pod_->root(), *container);
-    if (!lowers_memory_limit(status->config.resources, wanted)) continue;
-    const std::string id = status->id;
+    const corev1::Container container = find_container(*pod_, name);
+    const auto instance = containers_.newest(name);
+    if (!container.is_set() || !instance) continue;
+    const runtime::Resources wanted = container_resources(*pod_, container);
+    if (!lowers_memory_limit(instance->config.resources, wanted)) continue;
     SKIFF_CO_TRY(const auto usages, co_await ctx_.runtime.container_stats(sandbox));
-    const auto own = std::ranges::find(usages, id, &runtime::ContainerUsage::container_id);
+    const auto own =
+        std::ranges::find(usages, instance->id, &runtime::ContainerUsage::container_id);
     if (own == usages.end()) continue;  // it has exited
     SKIFF_CO_CHECK(check_memory_limit("container \"" + name + "\"", wanted, own->usage));
   }
   const auto now = ctx_.runtime.sandbox_status(sandbox);
-  const runtime::Resources wanted = pod_resources(pod_->root());
+  const runtime::Resources wanted = pod_resources(*pod_);
   if (!now || !lowers_memory_limit(now->config.resources, wanted)) co_return Result<void>();
   SKIFF_CO_TRY(const runtime::Usage usage, co_await ctx_.runtime.sandbox_stats(sandbox));
   co_return check_memory_limit("pod", wanted, usage);
 }
 
-// The pod's group is never tighter than its containers' while they change.
-Task<Result<void>> PodWorker::set_resources(runtime::Resources of_pod,
-                                            std::vector<std::string> names) {
-  const std::string sandbox = sandbox_id_;
+// The pod's cgroup is never tighter than its containers' while they change.
+Task<Result<void>> PodResize::update_cgroups(runtime::Resources of_pod,
+                                             std::vector<std::string> names) {
+  const std::string sandbox = sandbox_.id();
   const auto now = ctx_.runtime.sandbox_status(sandbox);
   if (!now) co_return now.error();
   const runtime::Resources between = looser(now->config.resources, of_pod);
   SKIFF_CO_CHECK(co_await ctx_.runtime.update_sandbox_resources(sandbox, between));
   for (const std::string& name : names) {
-    const Value* container = find_container(pod_->root(), name);
-    const auto status = instance(name, false);
-    if (container == nullptr || !status) continue;
-    const std::string id = status->id;
-    const runtime::Resources wanted = container_resources(pod_->root(), *container);
-    const Value shown = (*container)["resources"];
+    const PodPtr pod = pod_.ptr();
+    const corev1::Container container = find_container(*pod, name);
+    const auto instance = containers_.newest(name);
+    if (!container.is_set() || !instance) continue;
+    const std::string id = instance->id;
+    const runtime::Resources wanted = container_resources(*pod, container);
     SKIFF_CO_CHECK(co_await ctx_.runtime.update_container_resources(id, wanted));
-    in_effect_[name] = shown;
+    set_actuated(container);
   }
   co_return co_await ctx_.runtime.update_sandbox_resources(sandbox, of_pod);
 }
 
-// Updates the cgroups to the pod's allocation. Containers that need a restart are stopped, and the
-// next sync starts them.
-Task<Result<void>> PodWorker::apply_resources() {
+Task<Result<void>> PodResize::apply() {
   std::vector<std::string> changed;
   std::vector<Kill> kills;
-  for (const char* list : kLists) {
-    for (const Value& c : (*pod_)["spec"][list].items()) {
-      const std::string& name = c["name"].as_string();
-      const auto status = instance(name, false);
-      if (!status || status->state != runtime::ContainerState::running) continue;
-      const runtime::Resources wanted = container_resources(pod_->root(), c);
-      const Value had = in_effect_.contains(name) ? in_effect_[name] : Value();
-      if (restarts(c, had, status->config.resources, wanted)) {
-        kills.push_back({name, status->id, Kill::Reason::resized});
-      } else if (same_cgroup_limits(status->config.resources, wanted)) {
-        in_effect_[name] = c["resources"];
+  for (const auto list : resizable_containers(pod_->spec())) {
+    for (const auto c : list) {
+      const auto instance = containers_.newest(c.name());
+      if (!instance || instance->state != runtime::ContainerState::running) continue;
+      const runtime::Resources wanted = container_resources(*pod_, c);
+      if (needs_restart(c, actuated_, instance->config.resources, wanted)) {
+        kills.push_back({c.name(), instance->id, Kill::Reason::resized});
+      } else if (same_cgroup_limits(instance->config.resources, wanted)) {
+        set_actuated(c);
       } else {
-        changed.push_back(name);
+        changed.push_back(c.name());
       }
     }
   }
-  // First, for their old limits would keep the pod's from shrinking.
+  // These come first, because their old limits would keep the pod's from shrinking.
   if (!kills.empty()) {
-    co_await kill(std::move(kills));
-    sync_trigger_.request();
+    co_await stopper_.kill(std::move(kills));
+    pod_.sync_trigger().request();
   }
-  const runtime::Resources of_pod = pod_resources(pod_->root());
-  const auto sandbox = ctx_.runtime.sandbox_status(sandbox_id_);
+  const runtime::Resources of_pod = pod_resources(*pod_);
+  const auto sandbox = ctx_.runtime.sandbox_status(sandbox_.id());
   const bool pod_changes = sandbox && !same_cgroup_limits(sandbox->config.resources, of_pod);
   if (!changed.empty() || pod_changes) {
     SKIFF_CO_CHECK(co_await check_memory_in_use(changed));
-    SKIFF_CO_CHECK(co_await set_resources(of_pod, changed));
+    SKIFF_CO_CHECK(co_await update_cgroups(of_pod, changed));
   }
   co_return Result<void>();
 }
 
-Task<TimePoint> PodWorker::actuate() {
-  if (!resize_.in_progress) co_return TimePoint::max();
-  const Result<void> done = co_await apply_resources();
+Task<TimePoint> PodResize::actuate() {
+  if (!status_.in_progress) co_return TimePoint::max();
+  const Result<void> done = co_await apply();
   if (done) {
-    resize_.in_progress = false;
-    resize_.error.clear();
-    if (const Value& own = (*pod_)["spec"]["resources"]; own.is_object()) in_effect_[""] = own;
-    set_resize_status("Normal", "ResizeCompleted", "Pod resize completed", "");
+    status_.in_progress = false;
+    status_.error.clear();
+    if (pod_->spec().has_resources()) actuated_.pod.emplace(pod_->spec().resources());
+    record_event("Normal", "ResizeCompleted", "Pod resize completed");
     co_return TimePoint::max();
   }
-  if (resize_.error != done.error().message) {
-    resize_.error = done.error().message;
-    set_resize_status("Warning", "ResizeError", "Pod resize error", resize_.error);
+  if (status_.error != done.error().message) {
+    status_.error = done.error().message;
+    record_event("Warning", "ResizeError", "Pod resize error", status_.error);
   }
-  co_return env_.clock->now() + kResizeRetryDelay;
+  co_return ctx_.env.clock->now() + kResizeRetryDelay;
 }
 
 }  // namespace skiff::kubelet

@@ -1,11 +1,11 @@
 #include "pod/static_pods.hpp"
 
 #include <filesystem>
-#include <fstream>
-#include <sstream>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/linux/directory_watcher.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -30,52 +30,56 @@ bool is_manifest(const fs::path& path) {
 }
 
 // The API server's handling of a status patch, for the parts that the kubelet reads back.
-void merge_status(Value& pod, const Value& status) {
-  Value& merged = pod.member("status");
-  for (const auto& [name, value] : status.members()) merged.set(name, value);
-  std::erase_if(merged.member("conditions").mutable_items(),
-                [](const Value& condition) { return condition.has("$patch"); });
+void merge_status(api::Editor<corev1::PodStatus> status, const StatusPatch& patch) {
+  for (const auto& [name, value] : patch.json().members()) status.json().set(name, value);
+  status.conditions().erase_if([](corev1::PodCondition c) { return c.json().has("$patch"); });
 }
 
-bool mirrors(const api::Object& mirror, const api::Object& pod) {
+bool is_mirror_of(const api::Object& mirror, corev1::Pod pod) {
   return is_mirror_pod(mirror) && mirror.annotations()[kHash].as_string() == pod.uid();
+}
+
+PodPtr make_pod(api::Document<corev1::Pod> pod) {
+  return PodPtr(api::Object::make(std::move(pod).release()));
 }
 
 }  // namespace
 
-Result<Value> static_pod(std::string_view text, const std::string& node) {
-  SKIFF_TRY(Value pod, api::parse_yaml(text));
-  if (pod["kind"].as_string() != "Pod" || pod["metadata"]["name"].as_string().empty()) {
+Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::string& node) {
+  SKIFF_TRY(Value value, api::parse_yaml(text));
+  const corev1::Pod manifest(value);
+  if (manifest.kind() != "Pod" || manifest.name().empty()) {
     return Error{Code::invalid, "the manifest must be a Pod with a name"};
   }
   const api::Resource& resource = *api::find_resource("", "v1", "pods");
-  SKIFF_CHECK(api::decode(*resource.type, pod, nullptr));
+  SKIFF_CHECK(api::decode(*resource.type, value, nullptr));
   const std::string hash =
       pki::sha256_hex(node + "\n" + std::string(text)).substr(0, kStaticUidLength);
-  Value& metadata = pod.member("metadata");
-  metadata.set("name", metadata["name"].as_string() + "-" + node);
-  if (metadata["namespace"].as_string().empty()) metadata.set("namespace", "default");
-  for (const char* field : {"resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds"}) {
-    metadata.erase(field);
-  }
-  metadata.set("uid", hash);
-  metadata.set("generation", 1);
-  Value& annotations = metadata.member("annotations");
-  annotations.set(kHash, hash);
-  annotations.set(kSource, "file");
-  Value& spec = pod.member("spec");
-  spec.set("nodeName", node);
+  const auto pod = api::edit<corev1::Pod>(value);
+  const auto metadata = pod.metadata();
+  metadata.set_name(manifest.name() + "-" + node);
+  if (manifest.ns().empty()) metadata.set_namespace("default");
+  metadata.clear_resource_version();
+  metadata.clear_deletion_timestamp();
+  metadata.clear_deletion_grace_period_seconds();
+  metadata.set_uid(hash).set_generation(1);
+  metadata.annotations().set(kHash, hash);
+  metadata.annotations().set(kSource, "file");
+  pod.spec().set_node_name(node);
   // Static pods tolerate all NoExecute taints.
-  spec.member("tolerations")
-      .push_back(Value::object({{"operator", "Exists"}, {"effect", "NoExecute"}}));
-  pod.erase("status");
-  api::apply_defaults(resource, pod);
+  pod.spec()
+      .tolerations()
+      .add()
+      .set_operator(corev1::TolerationOperator::kExists)
+      .set_effect(corev1::TaintEffect::kNoExecute);
+  pod.clear_status();
+  api::apply_defaults(resource, value);
   api::FieldErrors errors;
-  api::validate(resource, pod, nullptr, "", errors);
+  api::validate(resource, value, nullptr, "", errors);
   if (!errors.causes().empty()) {
     return invalid(errors.causes().front().field + ": " + errors.causes().front().message);
   }
-  return pod;
+  return api::Document<corev1::Pod>(std::move(value));
 }
 
 bool is_mirror_pod(const api::Object& pod) {
@@ -101,7 +105,7 @@ StaticPods::StaticPods(Env env, client::Client& client, client::Informer& pods,
       options_(options),
       pods_changed_(env.executor),
       mirrors_changed_(env.executor) {
-  statuses_.on_static_pod([this](const api::Object& pod, Value status) {
+  statuses_.on_static_pod([this](corev1::Pod pod, StatusPatch status) {
     const auto it = entries_.find(pod.key());
     if (it == entries_.end() || it->second.status == status) return;
     it->second.status = std::move(status);
@@ -109,23 +113,21 @@ StaticPods::StaticPods(Env env, client::Client& client, client::Informer& pods,
   });
 }
 
-StaticPods::Manifests StaticPods::read(const std::string& directory, const std::string& node) {
+StaticPods::Manifests StaticPods::read_directory(const std::string& directory,
+                                                 const std::string& node) {
   Manifests out;
   std::error_code ec;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
     if (!is_manifest(entry.path()) || entry.file_size(ec) > kMaxManifest) continue;
-    std::ifstream in(entry.path());
-    std::stringstream text;
-    text << in.rdbuf();
-    Result<Value> pod = static_pod(text.str(), node);
+    const Result<std::string> text = files::read(entry.path().string(), kMaxManifest);
+    Result<api::Document<corev1::Pod>> pod = text ? static_pod(*text, node) : text.error();
     if (!pod) {
       log::warn("kubelet", "invalid static pod manifest",
                 {{"file", entry.path().string()}, {"error", pod.error()}});
       continue;
     }
-    const Value& m = (*pod)["metadata"];
-    const api::NamespacedName key{m["namespace"].as_string(), m["name"].as_string()};
-    out[key] = std::move(*pod);
+    const api::NamespacedName key = (*pod)->key();
+    out.insert_or_assign(key, std::move(*pod));
   }
   return out;
 }
@@ -133,7 +135,7 @@ StaticPods::Manifests StaticPods::read(const std::string& directory, const std::
 Task<void> StaticPods::read_manifests() {
   if (options_.static_pods.empty()) co_return;
   auto read_files = [directory = options_.static_pods, node = options_.node_name] {
-    return read(directory, node);
+    return read_directory(directory, node);
   };
   manifests_ = co_await env_.blocking->run(std::move(read_files));
 }
@@ -141,20 +143,19 @@ Task<void> StaticPods::read_manifests() {
 Task<void> StaticPods::load() {
   co_await read_manifests();
   for (const auto& [key, manifest] : manifests_) {
-    Value pod = manifest;
-    // Keep the start time across restarts, if the API server is there to tell it.
-    const ObjectPtr mirror = pods_.get(key);
-    if (mirror && mirror->annotations()[kHash] == pod["metadata"]["uid"] &&
-        (*mirror)["status"].has("startTime")) {
-      pod.member("status").set("startTime", (*mirror)["status"]["startTime"]);
+    api::Document<corev1::Pod> pod = manifest;
+    // Keep the start time across restarts, if the API server is reachable.
+    const PodPtr mirror(pods_.get(key));
+    if (mirror->annotations()[kHash] == pod->uid() && mirror->status().has_start_time()) {
+      pod.edit().status().set_start_time(mirror->status().start_time());
     }
-    entries_[key].pod = api::Object::make(std::move(pod));
+    entries_[key].pod = make_pod(std::move(pod));
   }
 }
 
 void StaticPods::start(TaskGroup& group, client::Informer::Handler handler) {
   handler_ = std::move(handler);
-  for (const auto& [key, entry] : entries_) handler_(nullptr, entry.pod);
+  for (const auto& [key, entry] : entries_) handler_(nullptr, entry.pod.object());
   pods_.add_handler([this](const ObjectPtr& old, const ObjectPtr& now) { on_mirror(old, now); });
   if (!options_.static_pods.empty()) group.spawn("static pod manifests", watch_manifests());
   group.spawn("static pods", run_pods());
@@ -168,27 +169,27 @@ void StaticPods::finished(const std::string& uid) {
 
 std::vector<ObjectPtr> StaticPods::all() const {
   std::vector<ObjectPtr> out;
-  for (const auto& [key, entry] : entries_) out.push_back(entry.pod);
+  for (const auto& [key, entry] : entries_) out.push_back(entry.pod.object());
   return out;
 }
 
 ObjectPtr StaticPods::find(const api::NamespacedName& key) const {
   const auto it = entries_.find(key);
-  return it == entries_.end() ? nullptr : it->second.pod;
+  return it == entries_.end() ? nullptr : it->second.pod.object();
 }
 
 Task<void> StaticPods::watch_manifests() {
   std::error_code ec;
   fs::create_directories(options_.static_pods, ec);
-  sys::DirectoryWatcher notices(env_);
-  const bool watched = notices.watch({options_.static_pods});
+  sys::DirectoryWatcher watcher(env_);
+  const bool watched = watcher.watch({options_.static_pods});
   // Poll if no inotify watch is available.
   const std::optional<Duration> limit =
       watched ? std::nullopt : std::optional<Duration>(kStaticPodRetryDelay);
   for (;;) {
     co_await read_manifests();
     pods_changed_.fire();
-    co_await notices.changed(limit);
+    co_await watcher.changed(limit);
     co_await env_.clock->sleep_for(kSettleDelay);
   }
 }
@@ -201,22 +202,22 @@ Task<void> StaticPods::run_pods() {
   }
 }
 
-void StaticPods::replace(Entry& entry, Value pod) {
-  const ObjectPtr old = std::exchange(entry.pod, api::Object::make(std::move(pod)));
-  handler_(old, entry.pod);
+void StaticPods::replace(Entry& entry, api::Document<corev1::Pod> pod) {
+  const PodPtr old = std::exchange(entry.pod, make_pod(std::move(pod)));
+  handler_(old.object(), entry.pod.object());
 }
 
 void StaticPods::sync_pods() {
   for (auto& [key, entry] : entries_) {
     const auto manifest = manifests_.find(key);
     const bool wanted = manifest != manifests_.end() && !entry.restart &&
-                        manifest->second["metadata"]["uid"].as_string() == entry.pod->uid();
-    Value pod = entry.pod->root();
-    if (!entry.status.is_null()) merge_status(pod, entry.status);
+                        manifest->second->uid() == entry.pod->uid();
+    api::Document<corev1::Pod> pod(*entry.pod);
+    if (entry.status) merge_status(pod.edit().status(), *entry.status);
     if (!wanted && !entry.pod->deleting()) {
-      pod.member("metadata").set("deletionTimestamp", format_time(env_.clock->wall()));
+      pod.edit().metadata().set_deletion_timestamp(format_time(env_.clock->wall()));
     }
-    if (pod != entry.pod->root()) replace(entry, std::move(pod));
+    if (*pod != *entry.pod) replace(entry, std::move(pod));
   }
   for (const auto& [key, manifest] : manifests_) {
     if (!entries_.contains(key)) replace(entries_[key], manifest);
@@ -227,8 +228,8 @@ void StaticPods::on_mirror(const ObjectPtr& old, const ObjectPtr& now) {
   if (!is_mirror_pod(now ? *now : *old)) return;
   mirrors_changed_.fire();
   const auto it = now ? entries_.end() : entries_.find(old->key());
-  if (it == entries_.end() || !mirrors(*old, *it->second.pod)) return;
-  it->second.restart = api::is_pod_terminal(it->second.pod->root());
+  if (it == entries_.end() || !is_mirror_of(*old, *it->second.pod)) return;
+  it->second.restart = api::is_pod_terminal(*it->second.pod);
   pods_changed_.fire();
 }
 
@@ -236,11 +237,11 @@ Task<Result<void>> StaticPods::delete_stale_mirrors() {
   std::vector<ObjectPtr> stale;
   for (const auto& [key, mirror] : pods_.all()) {
     if (!is_mirror_pod(*mirror)) continue;
-    const ObjectPtr pod = find(key);
-    if (!pod || !mirrors(*mirror, *pod) || mirror->deleting()) stale.push_back(mirror);
+    const PodPtr pod(find(key));
+    if (!pod || !is_mirror_of(*mirror, *pod) || mirror->deleting()) stale.push_back(mirror);
   }
   for (const ObjectPtr& mirror : stale) {
-    auto deleting = statuses_.finish(mirror, std::nullopt);
+    auto deleting = statuses_.finish(PodPtr(mirror), std::nullopt);
     SKIFF_CO_CHECK(co_await std::move(deleting));
     statuses_.forget(mirror->uid());
   }
@@ -250,26 +251,31 @@ Task<Result<void>> StaticPods::delete_stale_mirrors() {
 Task<Result<void>> StaticPods::sync_mirror(api::NamespacedName key) {
   const auto it = entries_.find(key);
   if (it == entries_.end()) co_return Result<void>();
-  const ObjectPtr pod = it->second.pod;
+  const PodPtr pod = it->second.pod;
   if (const ObjectPtr mirror = pods_.get(key)) {
-    const bool current = mirrors(*mirror, *pod) && !mirror->deleting();
-    if (current && !it->second.status.is_null()) statuses_.set(mirror, it->second.status);
+    const bool current = is_mirror_of(*mirror, *pod) && !mirror->deleting();
+    if (current && it->second.status) statuses_.set(PodPtr(mirror), *it->second.status);
     co_return Result<void>();
   }
   if (pod->deleting() || it->second.restart) co_return Result<void>();
   const client::Ref own = kNodes.at("", options_.node_name);
   SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(own));
-  Value owner = Value::object({{"apiVersion", "v1"}, {"kind", "Node"}, {"controller", true}});
-  owner.set("name", options_.node_name);
-  owner.set("uid", node->uid());
-  Value mirror = pod->root();
-  mirror.erase("status");
-  Value& metadata = mirror.member("metadata");
-  metadata.erase("uid");
-  metadata.member("annotations").set(kMirror, pod->uid());
-  metadata.set("ownerReferences", Value::array({std::move(owner)}));
+  api::Document<corev1::Pod> mirror(*pod);
+  mirror.edit().clear_status();
+  const auto metadata = mirror.edit().metadata();
+  metadata.clear_uid();
+  metadata.annotations().set(kMirror, pod->uid());
+  metadata.owner_references().reset();
+  metadata.owner_references()
+      .add()
+      .set_api_version("v1")
+      .set_kind("Node")
+      .set_controller(true)
+      .set_name(options_.node_name)
+      .set_uid(node->uid());
   const client::Ref ref = kPods.in(key.ns);
-  const auto created = co_await client_.create(ref, std::move(mirror));
+  auto creating = client_.create(ref, std::move(mirror).release());
+  const auto created = co_await std::move(creating);
   if (created || created.error().code == Code::already_exists) co_return Result<void>();
   co_return annotate(created.error(), key.to_string());
 }

@@ -13,16 +13,16 @@
 
 namespace skiff::kubelet {
 
-// The defaulted Pod that a manifest's text (YAML or JSON) means on the node `node`. invalid when it
-// is none.
-Result<Value> static_pod(std::string_view text, const std::string& node);
+// Returns the defaulted Pod for a manifest (YAML or JSON) on the node `node`. Fails unless the
+// manifest is a valid Pod.
+Result<api::Document<corev1::Pod>> static_pod(std::string_view text, const std::string& node);
 
 // Returns true if `pod`, which comes from the API, is the mirror of a static pod.
 bool is_mirror_pod(const api::Object& pod);
 
 class StaticPods {
  public:
-  // `pods`: this node's. All references outlive this.
+  // `pods` has this node's pods. All references must outlive this object.
   StaticPods(Env env, client::Client& client, client::Informer& pods, StatusWriter& statuses,
              const Options& options);
 
@@ -38,11 +38,11 @@ class StaticPods {
   ObjectPtr find(const api::NamespacedName& key) const;  // null when absent
 
  private:
-  using Manifests = std::map<api::NamespacedName, Value>;
+  using Manifests = std::map<api::NamespacedName, api::Document<corev1::Pod>>;
   struct Entry {
-    ObjectPtr pod;
-    Value status;          // as the worker last reported it; null before that
-    bool restart = false;  // the pod has ended and its mirror was deleted
+    PodPtr pod;
+    std::optional<StatusPatch> status;  // as the worker last reported it
+    bool restart = false;               // the pod has ended and its mirror was deleted
   };
   // A request for a loop to run again, which is not lost while the loop is busy.
   struct Trigger {
@@ -53,12 +53,12 @@ class StaticPods {
     bool fired = false;
   };
 
-  static Manifests read(const std::string& directory, const std::string& node);
+  static Manifests read_directory(const std::string& directory, const std::string& node);
   Task<void> read_manifests();
   Task<void> watch_manifests();
   Task<void> run_pods();
   void sync_pods();
-  void replace(Entry& entry, Value pod);
+  void replace(Entry& entry, api::Document<corev1::Pod> pod);
   void on_mirror(const ObjectPtr& old, const ObjectPtr& now);
   Task<void> run_mirrors();
   Task<Result<void>> delete_stale_mirrors();

@@ -1,158 +1,163 @@
 #include "pod/status.hpp"
 
+#include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
-#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/clock.hpp"
-#include "skiff/base/seconds.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
 using runtime::ContainerState;
 using runtime::ContainerStatus;
+using StatusList = api::ListView<corev1::ContainerStatus>;
 
-Value terminated_state(const ContainerStatus& s, const StatusInput& in) {
-  Value t = Value::object({{"exitCode", s.exit_code}});
-  if (s.signal != 0) t.set("signal", s.signal);
-  t.set("reason", s.reason.empty() ? (s.exit_code == 0 ? "Completed" : "Error") : s.reason);
-  const auto it = in.termination_messages.find(s.id);
-  if (it != in.termination_messages.end() && !it->second.empty()) {
-    t.set("message", it->second);
-  } else if (!s.message.empty()) {
-    t.set("message", s.message);
+// Turns empty strings into nulls, which remove their fields when the patch is applied.
+void make_empty_fields_null(api::StructEditor patch) {
+  for (api::Member& field : patch.json().mutable_members()) {
+    if (field.value.is_string() && field.value.as_string().empty()) field.value = Value();
   }
-  t.set("startedAt", s.started_at ? Value(format_time(*s.started_at)) : Value());
-  t.set("finishedAt", s.finished_at ? Value(format_time(*s.finished_at)) : Value());
-  t.set("containerID", "skiff://" + s.id);
-  return Value::object({{"terminated", std::move(t)}});
 }
 
-Value waiting_state(std::string_view reason, const std::string& message) {
-  Value w = Value::object({{"reason", reason}});
-  if (!message.empty()) w.set("message", message);
-  return Value::object({{"waiting", std::move(w)}});
+void set_terminated(api::Editor<corev1::ContainerState> state, const ContainerStatus& s,
+                    const StatusInput& in) {
+  const auto message = in.termination_messages.find(s.id);
+  const bool has_message = message != in.termination_messages.end() && !message->second.empty();
+  make_empty_fields_null(
+      state.terminated()
+          .set_exit_code(s.exit_code)
+          .set_signal(api::omit_empty(s.signal))
+          .set_reason(s.reason.empty() ? (s.exit_code == 0 ? "Completed" : "Error") : s.reason)
+          .set_message(api::omit_empty(has_message ? message->second : s.message))
+          .set_started_at(s.started_at ? format_time(*s.started_at) : "")
+          .set_finished_at(s.finished_at ? format_time(*s.finished_at) : "")
+          .set_container_id(api_container_id(s.id)));
 }
 
-Value container_state(const Value& pod, const Value& container, const ContainerStatus* s,
-                      const StatusInput& in) {
-  const std::string& name = container["name"].as_string();
-  const auto reason = in.waiting.find(name);
+// `s` is null if the container has not been created.
+void set_state(api::Editor<corev1::ContainerState> state, corev1::Pod pod,
+               corev1::Container container, const ContainerStatus* s, const StatusInput& in) {
   if (s != nullptr && s->state == ContainerState::running) {
-    Value r = Value::object();
-    if (s->started_at) r.set("startedAt", format_time(*s->started_at));
-    return Value::object({{"running", std::move(r)}});
+    const auto running = state.running();
+    if (s->started_at) running.set_started_at(format_time(*s->started_at));
+    return;
   }
+  const auto waiting = in.waiting.find(container.name());
   if (s != nullptr && s->state == ContainerState::exited) {
     // Before a restart, the state is waiting and the termination moves to lastState.
-    if (!in.ended && reason != in.waiting.end() && !is_ephemeral(pod, name) &&
-        should_restart(pod, container, *s)) {
-      return waiting_state(reason->second.reason, reason->second.message);
-    }
-    return terminated_state(*s, in);
+    const bool awaits_restart = !in.ended && waiting != in.waiting.end() &&
+                                !is_ephemeral(pod, container.name()) &&
+                                should_restart(pod, container, *s);
+    if (!awaits_restart) return set_terminated(state, *s, in);
   }
-  if (reason != in.waiting.end())
-    return waiting_state(reason->second.reason, reason->second.message);
-  const bool created = s != nullptr;
-  const bool behind_others = !pod["spec"]["initContainers"].empty() && !created;
-  return waiting_state(behind_others ? "PodInitializing" : "ContainerCreating", "");
-}
-
-Value mount_statuses(const Value& container) {
-  Value out = Value::array();
-  for (const Value& m : container["volumeMounts"].items()) {
-    Value& mount = out.push_back(Value::object({{"name", m["name"]}}));
-    mount.set("mountPath", m["mountPath"]);
-    if (!m["readOnly"].as_bool()) continue;
-    const bool whole = m["recursiveReadOnly"].as_string_or("Disabled") != "Disabled";
-    mount.set("readOnly", true);
-    mount.set("recursiveReadOnly", whole ? "Enabled" : "Disabled");
+  if (waiting != in.waiting.end()) {
+    state.waiting()
+        .set_reason(waiting->second.reason)
+        .set_message(api::omit_empty(waiting->second.message));
+    return;
   }
-  return out;
+  const bool initializing = !pod.spec().init_containers().empty() && s == nullptr;
+  state.waiting().set_reason(initializing ? "PodInitializing" : "ContainerCreating");
 }
 
-// Resources as given and, while it runs, as in force (KEP-1287).
-void add_resources(const Value& container, bool running, const StatusInput& in, Value& out) {
-  const Value& given = container["resources"];
-  if (!given["requests"].empty()) out.set("allocatedResources", given["requests"]);
-  const auto actual = in.resources.find(container["name"].as_string());
-  const Value& shown = running && actual != in.resources.end() ? actual->second : given;
-  out.set("resources", shown.is_object() ? shown : Value::object());
+void set_volume_mounts(api::Editor<corev1::ContainerStatus> out, corev1::Container container) {
+  using Mode = corev1::RecursiveReadOnlyMode;
+  for (const auto m : container.volume_mounts()) {
+    const auto mount = out.volume_mounts().add().set_name(m.name()).set_mount_path(m.mount_path());
+    if (!m.read_only()) continue;
+    const Mode mode = m.recursive_read_only();
+    const bool recursive = !mode.empty() && mode != Mode::kDisabled;
+    mount.set_read_only(true).set_recursive_read_only(recursive ? Mode::kEnabled : Mode::kDisabled);
+  }
 }
 
-Value container_status(const Value& pod, const Value& container, const StatusInput& in) {
-  const std::string& name = container["name"].as_string();
-  const auto found = in.observed.containers.find(name);
-  const ContainerStatus* s = found != in.observed.containers.end() ? &found->second : nullptr;
-  const auto health = in.observed.health.find(name);
+// The allocated resources and, while the container runs, the actuated ones (KEP-1287).
+void set_resources(api::Editor<corev1::ContainerStatus> out, corev1::Container container,
+                   bool running, const StatusInput& in) {
+  const auto allocated = container.resources();
+  if (!allocated.requests().empty()) out.set_allocated_resources(allocated.requests());
+  const auto actuated = in.actuated.containers.find(container.name());
+  const auto shown =
+      running && actuated != in.actuated.containers.end() ? *actuated->second : allocated;
+  out.set_resources(shown.is_set() ? Requirements(shown) : Requirements());
+}
+
+void set_user(api::Editor<corev1::ContainerStatus> out, const ContainerStatus& s) {
+  const auto groups = out.user().linux().set_uid(s.user).set_gid(s.group).supplemental_groups();
+  for (const std::int64_t group : s.groups) groups.add(group);
+  if (s.groups.empty()) groups.add(s.group);
+}
+
+void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod pod,
+                          corev1::Container container, const StatusInput& in) {
+  const std::string& name = container.name();
+  const ContainerStatus* s = in.observed.container(name);
+  const Health* health = in.observed.health_of(name);
   const bool running = s != nullptr && s->state == ContainerState::running;
-  const bool is_init = find_named(pod["spec"]["initContainers"], name) != nullptr;
+  const bool exited = s != nullptr && s->state == ContainerState::exited;
 
-  Value out = Value::object({{"name", Value(name)}});
-  Value state = container_state(pod, container, s, in);
-  const ContainerStatus* last = nullptr;
-  if (s != nullptr && s->state == ContainerState::exited && state.has("waiting")) {
-    last = s;
-  } else if (const auto it = in.previous.find(name); it != in.previous.end()) {
-    last = &it->second;
+  out.set_name(name);
+  set_state(out.state(), pod, container, s, in);
+  const bool awaits_restart = exited && out.view().state().waiting().is_set();
+  const auto last_state = out.last_state();
+  if (awaits_restart) {
+    set_terminated(last_state, *s, in);
+  } else if (const auto previous = in.previous.find(name); previous != in.previous.end()) {
+    set_terminated(last_state, previous->second, in);
   }
-  out.set("state", std::move(state));
-  out.set("lastState", last != nullptr ? terminated_state(*last, in) : Value::object());
-  const bool done = is_init && !is_sidecar(container) && s != nullptr &&
-                    s->state == ContainerState::exited && s->exit_code == 0;
-  out.set("ready", done || (running && health != in.observed.health.end() && health->second.ready));
+  const bool init_completed =
+      is_init_container(pod, name) && !is_sidecar(container) && exited && s->exit_code == 0;
+  const bool ephemeral = is_ephemeral(pod, name);  // never probed
   const auto restarts = in.restarts.find(name);
-  out.set("restartCount", restarts != in.restarts.end() ? restarts->second : 0);
-  out.set("image", container["image"]);
-  out.set("imageID", s != nullptr ? s->config.image_id : "");
-  if (s != nullptr) out.set("containerID", "skiff://" + s->id);
-  if (!is_ephemeral(pod, name)) {
-    out.set("started", running && (health == in.observed.health.end() || health->second.started));
-  } else {
-    out.set("ready", false);  // never probed
+  out.set_ready(!ephemeral && (init_completed || (running && health != nullptr && health->ready)))
+      .set_restart_count(restarts != in.restarts.end() ? restarts->second : 0)
+      .set_image(container.image())
+      .set_image_id(s != nullptr ? s->config.image_id : "");
+  if (s != nullptr) out.set_container_id(api_container_id(s->id));
+  if (!ephemeral) out.set_started(running && (health == nullptr || health->started));
+  if (running) set_user(out, *s);
+  set_resources(out, container, running, in);
+  if (const auto devices = in.device_health.find(name); devices != in.device_health.end()) {
+    out.set_allocated_resources_status(devices->second);
   }
-  if (running) {
-    Value linux_user = Value::object({{"uid", s->user}, {"gid", s->group}});
-    Value groups = Value::array();
-    for (const std::int64_t g : s->groups) groups.push_back(g);
-    if (groups.empty()) groups.push_back(s->group);
-    linux_user.set("supplementalGroups", std::move(groups));
-    out.set("user", Value::object({{"linux", std::move(linux_user)}}));
-  }
-  add_resources(container, running, in, out);
-  if (const auto it = in.device_health.find(name); it != in.device_health.end()) {
-    out.set("allocatedResourcesStatus", it->second);
-  }
-  if (Value mounts = mount_statuses(container); !mounts.empty()) {
-    out.set("volumeMounts", std::move(mounts));
-  }
-  return out;
+  set_volume_mounts(out, container);
 }
 
-// All of them have ended: whether one of them will run again.
-bool any_will_restart(const Value& pod, const StatusInput& in) {
-  for (const Value& c : pod["spec"]["containers"].items()) {
-    const auto it = in.observed.containers.find(c["name"].as_string());
+api::Document<StatusList> container_statuses(corev1::Pod pod,
+                                             api::ListView<corev1::Container> containers,
+                                             const StatusInput& in) {
+  Value out = Value::array();
+  for (const auto container : containers) {
+    set_container_status(api::edit<corev1::ContainerStatus>(out.push_back(Value())), pod, container,
+                         in);
+  }
+  return api::Document<StatusList>(std::move(out));
+}
+
+// For a pod whose regular containers have all exited.
+bool any_will_restart(corev1::Pod pod, const StatusInput& in) {
+  for (const auto c : pod.spec().containers()) {
+    const ContainerStatus* s = in.observed.container(c.name());
     // A container known only from a previous run is about to restart.
-    if (it == in.observed.containers.end() || should_restart(pod, c, it->second)) return true;
+    if (s == nullptr || should_restart(pod, c, *s)) return true;
   }
   return false;
 }
 
 // Upstream's rule (pod lifecycle, "pod phase").
-std::string phase_of(const Value& pod, const StatusInput& in, const Value& mains, bool init_done) {
-  if (!in.failed_reason.empty() || init_failed(pod, in.observed)) return "Failed";
+std::string phase_of(corev1::Pod pod, const StatusInput& in, StatusList regular, bool init_done) {
+  if (in.failure || init_failed(pod, in.observed)) return "Failed";
   if (!init_done) return in.ended ? "Failed" : "Pending";
   std::size_t running = 0, waiting = 0, ended = 0, succeeded = 0;
-  for (const Value& status : mains.items()) {
-    const Value& state = status["state"];
-    if (state.has("running")) {
+  for (const auto status : regular) {
+    const auto terminated = status.state().terminated();
+    if (status.state().running().is_set()) {
       ++running;
-    } else if (state.has("terminated")) {
+    } else if (terminated.is_set()) {
       ++ended;
-      if (state["terminated"]["exitCode"].as_int() == 0) ++succeeded;
-    } else if (status["lastState"].has("terminated")) {
+      if (terminated.exit_code() == 0) ++succeeded;
+    } else if (status.last_state().terminated().is_set()) {
       ++ended;
     } else {
       ++waiting;
@@ -165,44 +170,43 @@ std::string phase_of(const Value& pod, const StatusInput& in, const Value& mains
   return ended == succeeded ? "Succeeded" : "Failed";
 }
 
-class Conditions {
+// Adds conditions to a status patch.
+class ConditionPatch {
  public:
-  Conditions(const Value& pod, WallTime now) : pod_(pod), now_(format_time(now)) {}
+  ConditionPatch(api::Editor<corev1::PodStatus> patch, corev1::Pod pod, WallTime now)
+      : list_(patch.conditions()), pod_(pod), now_(format_time(now)) {}
 
   void set(const char* type, bool value, const std::string& reason = "",
            const std::string& message = "") {
     const char* status = value ? "True" : "False";
-    Value c = Value::object({{"type", type}, {"status", status}});
-    c.set("observedGeneration", pod_["metadata"]["generation"].as_int());
-    c.set("lastProbeTime", nullptr);
-    const Value& before = api::find_condition(pod_["status"], type);
-    c.set("lastTransitionTime", api::transition_time(before, status, now_));
+    const Value& before = api::find_condition(pod_.status(), type).json();
+    const auto condition = list_.add()
+                               .set_type(type)
+                               .set_status(status)
+                               .set_observed_generation(pod_.generation())
+                               .set_last_probe_time("")
+                               .set_last_transition_time(api::transition_time(before, status, now_))
+                               .set_reason(api::omit_empty(reason))
+                               .set_message(api::omit_empty(message));
+    make_empty_fields_null(condition);
     // Conditions are merged by type, so stale fields must be cleared explicitly.
-    if (!reason.empty()) {
-      c.set("reason", reason);
-    } else if (!before.is_null() && before.has("reason")) {
-      c.set("reason", nullptr);
-    }
-    if (!message.empty()) {
-      c.set("message", message);
-    } else if (!before.is_null() && before.has("message")) {
-      c.set("message", nullptr);
-    }
-    list_.push_back(std::move(c));
-  }
-  // One that holds only sometimes: takes it away when it is there and no longer true.
-  void set_if(const char* type, bool holds, const std::string& reason, const std::string& message) {
-    if (holds) return set(type, true, reason, message);
-    if (!api::find_condition(pod_["status"], type).is_null()) {
-      list_.push_back(Value::object({{"type", type}, {"$patch", "delete"}}));
+    for (const auto& [field, old_value] : before.members()) {
+      if (!condition.json().has(field)) condition.json().set(field, Value());
     }
   }
-  Value take() { return std::move(list_); }
+  // For a condition that is absent rather than False.
+  void set_or_remove(const char* type, bool value, const std::string& reason,
+                     const std::string& message) {
+    if (value) return set(type, true, reason, message);
+    if (api::find_condition(pod_.status(), type).is_set()) {
+      list_.add().set_type(type).json().set("$patch", "delete");
+    }
+  }
 
  private:
-  const Value& pod_;
+  api::ListEditor<corev1::PodCondition> list_;
+  corev1::Pod pod_;
   std::string now_;
-  Value list_ = Value::array();
 };
 
 std::string bracketed(const std::vector<std::string>& names) {
@@ -211,45 +215,42 @@ std::string bracketed(const std::vector<std::string>& names) {
   return out + "]";
 }
 
-std::vector<std::string> unready(const Value& statuses) {
+std::vector<std::string> unready(StatusList statuses) {
   std::vector<std::string> names;
-  for (const Value& s : statuses.items()) {
-    if (!s["ready"].as_bool()) names.push_back(s["name"].as_string());
+  for (const auto s : statuses) {
+    if (!s.ready()) names.push_back(s.name());
   }
   return names;
 }
 
-Value make_conditions(const Value& pod, const StatusInput& in, const std::string& phase,
-                      bool init_done, const Value& inits, const Value& mains) {
-  Conditions conditions(pod, in.now);
-  const bool over = api::is_terminal_phase(phase);
-  conditions.set("PodReadyToStartContainers", in.observed.sandbox_ready && !over);
-  if (init_done || phase == "Succeeded") {
-    const bool none_needed = phase == "Succeeded";
-    conditions.set("Initialized", true, none_needed ? "PodCompleted" : "");
+void set_conditions(api::Editor<corev1::PodStatus> status, corev1::Pod pod, const StatusInput& in,
+                    bool init_done, StatusList init, StatusList regular) {
+  ConditionPatch conditions(status, pod, in.now);
+  const bool terminal = api::is_terminal_phase(status.view().phase());
+  const bool succeeded = status.view().phase() == "Succeeded";
+  conditions.set("PodReadyToStartContainers", in.observed.sandbox_ready && !terminal);
+  if (init_done || succeeded) {
+    conditions.set("Initialized", true, succeeded ? "PodCompleted" : "");
   } else {
     conditions.set("Initialized", false, "ContainersNotInitialized",
-                   "containers with incomplete status: " + bracketed(unready(inits)));
+                   "containers with incomplete status: " + bracketed(unready(init)));
   }
-  std::vector<std::string> not_ready = unready(mains);
-  for (const Value& c : pod["spec"]["initContainers"].items()) {
-    const Value* s = find_named(inits, c["name"].as_string());
-    if (is_sidecar(c) && s != nullptr && !(*s)["ready"].as_bool()) {
-      not_ready.push_back(c["name"].as_string());
-    }
+  std::vector<std::string> not_ready = unready(regular);
+  for (const auto c : pod.spec().init_containers()) {
+    if (is_sidecar(c) && !find_named(init, c.name()).ready()) not_ready.push_back(c.name());
   }
   std::string reason;
   std::string message;
-  if (over) {
-    reason = phase == "Succeeded" ? "PodCompleted" : "PodFailed";
+  if (terminal) {
+    reason = succeeded ? "PodCompleted" : "PodFailed";
   } else if (!not_ready.empty()) {
     reason = "ContainersNotReady";
     message = "containers with unready status: " + bracketed(not_ready);
   }
   const bool containers_ready = reason.empty();
   std::string gate_message;
-  for (const Value& gate : pod["spec"]["readinessGates"].items()) {
-    const std::string& type = gate["conditionType"].as_string();
+  for (const auto gate : pod.spec().readiness_gates()) {
+    const std::string& type = gate.condition_type();
     if (containers_ready && !api::is_condition_true(pod, type)) {
       gate_message = "the status of pod readiness gate \"" + type + "\" is not \"True\", but False";
     }
@@ -261,121 +262,111 @@ Value make_conditions(const Value& pod, const StatusInput& in, const std::string
   }
   conditions.set("ContainersReady", containers_ready, reason, message);
   conditions.set("PodScheduled", true);
-  if (in.disrupted) {
-    conditions.set("DisruptionTarget", true, "TerminationByKubelet", in.failed_message);
+  if (in.failure && in.failure->disrupted) {
+    conditions.set("DisruptionTarget", true, "TerminationByKubelet", in.failure->message);
   }
   const ResizeStatus& resize = in.resize;
-  conditions.set_if("PodResizePending", !over && !resize.pending_reason.empty(),
-                    resize.pending_reason, resize.pending_message);
-  conditions.set_if("PodResizeInProgress", !over && resize.in_progress,
-                    resize.error.empty() ? "" : "Error", resize.error);
-  return conditions.take();
+  conditions.set_or_remove("PodResizePending", !terminal && !resize.pending_reason.empty(),
+                           resize.pending_reason, resize.pending_message);
+  conditions.set_or_remove("PodResizeInProgress", !terminal && resize.in_progress,
+                           resize.error.empty() ? "" : "Error", resize.error);
 }
 
-Value ip_list(const std::string& first, const std::string& second) {
-  Value out = Value::array({Value::object({{"ip", first}})});
-  if (!second.empty()) out.push_back(Value::object({{"ip", second}}));
-  return out;
+void set_addresses(api::Editor<corev1::PodStatus> status, corev1::Pod pod, const StatusInput& in) {
+  const auto add = [](auto list, const std::string& first, const std::string& second) {
+    list.add().set_ip(first);
+    if (!second.empty()) list.add().set_ip(second);
+  };
+  if (!in.host_ip.empty()) {
+    add(status.set_host_ip(in.host_ip).host_ips(), in.host_ip, in.second_host_ip);
+  }
+  const bool of_host = pod.spec().host_network() && in.observed.sandbox_existed;
+  const std::string& ip = of_host ? in.host_ip : in.pod_ip;
+  if (!ip.empty()) {
+    add(status.set_pod_ip(ip).pod_ips(), ip, of_host ? in.second_host_ip : in.second_pod_ip);
+  }
 }
 
 }  // namespace
 
-std::vector<ContainerStatus> reported_instances(const Value& reported, WallTime now) {
+std::vector<ContainerStatus> reported_instances(corev1::ContainerStatus reported, WallTime now) {
   std::vector<ContainerStatus> out;
-  std::int64_t attempt = reported["restartCount"].as_int();
-  for (const Value* state : {&reported["state"]["running"], &reported["state"]["terminated"],
-                             &reported["lastState"]["terminated"]}) {
-    if (!state->is_object() || attempt < 0) continue;
+  std::int64_t attempt = reported.restart_count();
+  const auto add = [&](corev1::ContainerStateTerminated state) {
+    if (!state.is_set() || attempt < 0) return;
     const std::string& id =
-        (state->has("containerID") ? *state : reported)["containerID"].as_string();
+        state.container_id().empty() ? reported.container_id() : state.container_id();
     ContainerStatus& s = out.emplace_back();
     s.id = id.substr(id.rfind('/') + 1);
-    s.config.name = reported["name"].as_string();
+    s.config.name = reported.name();
     s.config.attempt = static_cast<std::uint32_t>(attempt--);
-    s.config.image = reported["image"].as_string();
-    s.config.image_id = reported["imageID"].as_string();
+    s.config.image = reported.image();
+    s.config.image_id = reported.image_id();
     s.state = ContainerState::exited;
-    s.exit_code = static_cast<int>((*state)["exitCode"].as_int(137));
-    s.signal = static_cast<int>((*state)["signal"].as_int());
-    s.reason = (*state)["reason"].as_string_or("ContainerStatusUnknown");
-    s.message = (*state)["message"].as_string();
-    if (const auto started = parse_clamped_time((*state)["startedAt"].as_string()))
-      s.started_at = *started;
-    const auto finished = parse_clamped_time((*state)["finishedAt"].as_string());
+    s.exit_code = static_cast<int>(state.exit_code());
+    s.signal = static_cast<int>(state.signal());
+    s.reason = state.reason().empty() ? "ContainerStatusUnknown" : state.reason();
+    s.message = state.message();
+    if (const auto started = parse_clamped_time(state.started_at())) s.started_at = *started;
+    const auto finished = parse_clamped_time(state.finished_at());
     s.finished_at = finished ? *finished : now;
+  };
+  if (const auto running = reported.state().running(); running.is_set()) {
+    api::Document<corev1::ContainerStateTerminated> killed;
+    add(killed.edit().set_exit_code(kKilledExitCode).set_started_at(running.started_at()).view());
   }
+  add(reported.state().terminated());
+  add(reported.last_state().terminated());
   return out;
 }
 
-Value final_status_after_reboot(const Value& pod, WallTime now) {
+std::optional<StatusPatch> final_status_after_reboot(corev1::Pod pod, WallTime now) {
   StatusInput in;
   in.now = now;
   in.ended = true;
   in.observed.sandbox_existed = true;
-  for (const char* list : kContainerStatusLists) {
-    for (const Value& reported : pod["status"][list].items()) {
-      const std::string& name = reported["name"].as_string();
-      const Value& state = reported["state"];
-      in.restarts[name] = static_cast<int>(reported["restartCount"].as_int());
+  for (const auto list : container_status_lists(pod.status())) {
+    for (const auto reported : list) {
+      const std::string& name = reported.name();
+      in.restarts[name] = static_cast<int>(reported.restart_count());
       const std::vector<ContainerStatus> instances = reported_instances(reported, now);
-      if (instances.empty() || state.has("waiting")) continue;
+      if (instances.empty() || reported.state().waiting().is_set()) continue;
       in.observed.containers[name] = instances.front();
       if (instances.size() > 1) in.previous[name] = instances[1];
     }
   }
-  return plan(pod, in.observed).finished ? make_status(pod, in) : Value();
+  if (!plan(pod, in.observed).finished) return std::nullopt;
+  return make_status(pod, in);
 }
 
-Value make_status(const Value& pod, const StatusInput& in) {
-  const Value& spec = pod["spec"];
+StatusPatch make_status(corev1::Pod pod, const StatusInput& in) {
+  const auto spec = pod.spec();
   const bool init_done = initialized(pod, in.observed);
-  Value inits = Value::array();
-  for (const Value& c : spec["initContainers"].items()) {
-    inits.push_back(container_status(pod, c, in));
-  }
-  Value mains = Value::array();
-  for (const Value& c : spec["containers"].items()) {
-    mains.push_back(container_status(pod, c, in));
-  }
-  Value ephemerals = Value::array();
-  for (const Value& c : spec["ephemeralContainers"].items()) {
-    ephemerals.push_back(container_status(pod, c, in));
-  }
-  const std::string phase = phase_of(pod, in, mains, init_done);
+  auto init = container_statuses(pod, spec.init_containers(), in);
+  auto regular = container_statuses(pod, spec.containers(), in);
+  auto ephemeral = container_statuses(pod, api::ephemeral_containers(spec), in);
 
-  Value status = Value::object(
-      {{"observedGeneration", pod["metadata"]["generation"].as_int()}, {"phase", Value(phase)}});
-  status.set("conditions", make_conditions(pod, in, phase, init_done, inits, mains));
-  if (!in.failed_reason.empty()) {
-    status.set("reason", in.failed_reason);
-    status.set("message", in.failed_message);
+  StatusPatch patch;
+  const auto status = patch.edit();
+  status.set_observed_generation(pod.generation())
+      .set_phase(phase_of(pod, in, *regular, init_done));
+  set_conditions(status, pod, in, init_done, *init, *regular);
+  if (in.failure) status.set_reason(in.failure->reason).set_message(in.failure->message);
+  set_addresses(status, pod, in);
+  status.set_start_time(pod.status().has_start_time() ? pod.status().start_time()
+                                                      : format_time(in.now));
+  // A rejected pod never had containers.
+  if (in.failure && !in.observed.sandbox_existed) return patch;
+  if (!init->empty()) status.set_init_container_statuses(std::move(init));
+  status.set_container_statuses(std::move(regular));
+  if (!ephemeral->empty()) status.set_ephemeral_container_statuses(std::move(ephemeral));
+  for (const auto& [name, amount] : api::pod_requests(pod.json(), {.use_status = false})) {
+    status.allocated_resources().set(name, Value(amount.to_string()));
   }
-  if (!in.host_ip.empty()) {
-    status.set("hostIP", in.host_ip);
-    status.set("hostIPs", ip_list(in.host_ip, in.second_host_ip));
+  if (spec.resources().is_set()) {
+    status.set_resources(in.actuated.pod ? **in.actuated.pod : spec.resources());
   }
-  const bool of_host = is_host_network(pod) && in.observed.sandbox_existed;
-  const std::string& ip = of_host ? in.host_ip : in.pod_ip;
-  if (!ip.empty()) {
-    status.set("podIP", ip);
-    status.set("podIPs", ip_list(ip, of_host ? in.second_host_ip : in.second_pod_ip));
-  }
-  const Value& started = pod["status"]["startTime"];
-  status.set("startTime", started.is_string()     ? started
-                          : in.start_time.empty() ? Value(format_time(in.now))
-                                                  : Value(in.start_time));
-  // A pod that was turned away never had containers.
-  if (!in.failed_reason.empty() && !in.observed.sandbox_existed) return status;
-  if (!inits.empty()) status.set("initContainerStatuses", std::move(inits));
-  status.set("containerStatuses", std::move(mains));
-  if (!ephemerals.empty()) status.set("ephemeralContainerStatuses", std::move(ephemerals));
-  Value allocated = api::to_value(api::pod_requests(pod, {.use_status = false}));
-  if (!allocated.empty()) status.set("allocatedResources", std::move(allocated));
-  if (const Value& of_pod = spec["resources"]; of_pod.is_object()) {
-    const auto actual = in.resources.find("");
-    status.set("resources", actual != in.resources.end() ? actual->second : of_pod);
-  }
-  return status;
+  return patch;
 }
 
 }  // namespace skiff::kubelet

@@ -1,7 +1,8 @@
 #include "pod/status_writer.hpp"
 
+#include "skiff/api/editors/core.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/client/reconcile.hpp"
-
 #include "skiff/client/reflector.hpp"
 
 namespace skiff::kubelet {
@@ -9,6 +10,7 @@ namespace skiff::kubelet {
 using client::resources::kPods;
 
 bool covers(const Value& shown, const Value& wanted) {
+  constexpr const char* kMergeKey = "type";  // of conditions and node addresses
   if (wanted.is_object()) {
     if (!shown.is_object()) return wanted.empty() && shown.is_null();
     for (const auto& [name, value] : wanted.members()) {
@@ -19,20 +21,21 @@ bool covers(const Value& shown, const Value& wanted) {
   if (wanted.is_array()) {
     if (shown.size() != wanted.size()) {
       // Conditions may hold others' entries besides ours.
-      if (wanted.empty() || !wanted.items()[0].has("type")) return wanted.empty() && shown.empty();
+      if (wanted.empty() || !wanted.items()[0].has(kMergeKey))
+        return wanted.empty() && shown.empty();
     }
     for (std::size_t i = 0; i < wanted.size(); ++i) {
       const Value& item = wanted.items()[i];
       const Value* match = i < shown.size() ? &shown.items()[i] : nullptr;
-      if (item.has("type")) {
+      if (item.has(kMergeKey)) {
         match = nullptr;
         for (const Value& s : shown.items()) {
-          if (s["type"] == item["type"]) match = &s;
+          if (s[kMergeKey] == item[kMergeKey]) match = &s;
         }
       }
-      const bool to_be_gone = item["$patch"].as_string() == "delete";
-      if (to_be_gone && match == nullptr) continue;
-      if (to_be_gone || match == nullptr || !covers(*match, item)) return false;
+      const bool deleted = item["$patch"].as_string() == "delete";
+      if (deleted && match == nullptr) continue;
+      if (deleted || match == nullptr || !covers(*match, item)) return false;
     }
     return true;
   }
@@ -49,19 +52,19 @@ StatusWriter::StatusWriter(Env env, client::Client& client)
 
 // Returns true if writing `status` would be a no-op. A cached pod older than our last write proves
 // nothing; a newer one may show that another client changed the status.
-bool StatusWriter::is_known(const api::Object& pod, const Value& status) const {
-  const auto last = last_.find(pod.uid());
-  if (last == last_.end()) return covers(pod["status"], status);
+bool StatusWriter::is_no_op(const PodPtr& pod, const StatusPatch& status) const {
+  const auto last = last_.find(pod->uid());
+  if (last == last_.end()) return covers(pod->status().json(), status.json());
   const Written& written = last->second;
   const bool same = written.status == status;
-  if (client::revision_of(pod) < written.revision) return same;
-  return covers(pod["status"], status) || (same && !written.kept);
+  if (client::revision_of(*pod.object()) < written.revision) return same;
+  return covers(pod->status().json(), status.json()) || (same && !written.accepted);
 }
 
-void StatusWriter::set(ObjectPtr pod, Value status) {
+void StatusWriter::set(PodPtr pod, StatusPatch status) {
   const std::string& uid = pod->uid();
   if (static_callback_ && is_static_uid(uid)) return static_callback_(*pod, std::move(status));
-  if (is_known(*pod, status)) {
+  if (is_no_op(pod, status)) {
     pending_.erase(uid);
     return;
   }
@@ -69,28 +72,30 @@ void StatusWriter::set(ObjectPtr pod, Value status) {
   changed_.notify_all();
 }
 
-client::Write StatusWriter::patch(const api::Object& pod, Value status) {
+client::Write StatusWriter::patch(corev1::Pod pod, StatusPatch status) {
   client::Write w;
   w.type = client::Write::Type::patch;
   w.patch_type = api::PatchType::strategic;
   w.ref = kPods.at(pod.key()).sub("status");
-  w.object = Value::object({{"metadata", Value::object({{"uid", Value(pod.uid())}})}});
   // A patch would add new addresses to the old ones, which may be another pod's by now.
-  for (const char* list : {"podIPs", "hostIPs"}) {
-    Value* ips = status.find(list);
-    if (ips != nullptr && ips->is_array()) ips->push_back(Value::object({{"$patch", "replace"}}));
-  }
-  w.object.set("status", std::move(status));
+  const auto replace = [](auto list) {
+    if (!list.view().empty()) list.add().json().set("$patch", "replace");
+  };
+  replace(status.edit().pod_ips());
+  replace(status.edit().host_ips());
+  const auto object = api::edit<corev1::Pod>(w.object);
+  object.metadata().set_uid(pod.uid());
+  object.set_status(std::move(status));
   return w;
 }
 
-Task<Result<void>> StatusWriter::finish(ObjectPtr pod, std::optional<Value> status) {
+Task<Result<void>> StatusWriter::finish(PodPtr pod, std::optional<StatusPatch> status) {
   if (is_static_uid(pod->uid())) co_return Result<void>();
   // An earlier status must not arrive, or be retried, after the last one.
   while (writing_ != nullptr && writing_->contains(pod->uid())) co_await changed_.wait();
   pending_.erase(pod->uid());
   std::vector<client::Write> writes;
-  if (status && !covers((*pod)["status"], *status))
+  if (status && !covers(pod->status().json(), status->json()))
     writes.push_back(patch(*pod, std::move(*status)));
   client::Write removal;
   removal.type = client::Write::Type::remove;
@@ -125,13 +130,15 @@ Task<void> StatusWriter::run() {
     std::vector<client::Write> writes;
     writes.reserve(taken.size());
     for (const auto& [uid, p] : taken) writes.push_back(patch(*p.pod, p.status));
-    writing_ = &taken;
-    std::shared_ptr<void> in_progress(nullptr, [this](void*) {
-      writing_ = nullptr;
-      changed_.notify_all();
-    });
-    const std::vector<Result<ObjectPtr>> results = co_await client_.batch(std::move(writes));
-    in_progress.reset();
+    std::vector<Result<ObjectPtr>> results;
+    {
+      writing_ = &taken;
+      const ScopeExit done([this] {
+        writing_ = nullptr;
+        changed_.notify_all();
+      });
+      results = co_await client_.batch(std::move(writes));
+    }
     bool again = false;
     std::size_t i = 0;
     for (const auto& [uid, p] : taken) {
@@ -141,7 +148,7 @@ Task<void> StatusWriter::run() {
         if (last == last_.end()) continue;
         last->second.status = p.status;
         last->second.revision = client::revision_of(**result);
-        last->second.kept = covers((**result)["status"], p.status);
+        last->second.accepted = covers(PodPtr(*result)->status().json(), p.status.json());
       } else if (result.error().code != Code::not_found && result.error().code != Code::conflict) {
         // An outage may last for weeks, so a repeated error is logged once.
         if (last_failure != result.error().message) {

@@ -4,7 +4,7 @@
 #include <map>
 #include <string>
 
-#include "pod/pod.hpp"
+#include "pod/status.hpp"
 #include "skiff/client/client.hpp"
 
 namespace skiff::kubelet {
@@ -13,15 +13,14 @@ class StatusWriter {
  public:
   StatusWriter(Env env, client::Client& client);
 
-  // The newest status of a pod; nothing is written when `pod` (its newest known state) shows it
-  // already.
-  void set(ObjectPtr pod, Value status);
-  // The last status of a pod that is deleted, together with its removal from the API: one write.
-  Task<Result<void>> finish(ObjectPtr pod, std::optional<Value> status);
+  // Queues the status in place of any earlier one, unless `pod` already shows it.
+  void set(PodPtr pod, StatusPatch status);
+  // Writes the last status of a deleted pod and removes the pod from the API, in one batch.
+  Task<Result<void>> finish(PodPtr pod, std::optional<StatusPatch> status);
   void forget(const std::string& uid);
 
   // Statuses of static pods, which do not exist in the API, are passed to `callback` instead.
-  using StaticCallback = std::function<void(const api::Object& pod, Value status)>;
+  using StaticCallback = std::function<void(corev1::Pod pod, StatusPatch status)>;
   void on_static_pod(StaticCallback callback) { static_callback_ = std::move(callback); }
 
   // Runs until cancelled.
@@ -29,17 +28,17 @@ class StatusWriter {
 
  private:
   struct Pending {
-    ObjectPtr pod;
-    Value status;
+    PodPtr pod;
+    StatusPatch status;
   };
-  // The last status written, and the resulting pod.
+  // The last status written, and the revision of the resulting pod.
   struct Written {
-    Value status;
+    StatusPatch status;
     std::int64_t revision = 0;
-    bool kept = true;  // the API shows all of it
+    bool accepted = true;  // the API server stored all of it
   };
-  bool is_known(const api::Object& pod, const Value& status) const;
-  static client::Write patch(const api::Object& pod, Value status);
+  bool is_no_op(const PodPtr& pod, const StatusPatch& status) const;
+  static client::Write patch(corev1::Pod pod, StatusPatch status);
 
   Env env_;
   client::Client& client_;

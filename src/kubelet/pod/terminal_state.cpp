@@ -7,7 +7,11 @@
 namespace skiff::kubelet {
 namespace {
 
+// The members of a checkpoint, which is not an API object.
+constexpr const char* kReasonKey = "reason";
+constexpr const char* kMessageKey = "message";
 constexpr const char* kDisruptedKey = "disrupted";
+constexpr const char* kStatusKey = "status";
 
 std::string terminal_state_directory(const std::string& root) { return root + "/terminated/"; }
 
@@ -15,20 +19,21 @@ std::string terminal_state_directory(const std::string& root) { return root + "/
 
 Result<void> write_terminal_state(const std::string& root, const std::string& uid,
                                   const TerminalState& state) {
-  api::Value out = api::Value::object({{"reason", state.reason}, {"message", state.message}});
-  out.set(kDisruptedKey, state.disrupted);
-  out.set("status", state.status);
+  const PodFailure failure = state.failure.value_or(PodFailure());
+  Value out = Value::object({{kReasonKey, failure.reason}, {kMessageKey, failure.message}});
+  out.set(kDisruptedKey, failure.disrupted);
+  out.set(kStatusKey, state.status ? state.status->json() : Value());
   return files::write_private(terminal_state_directory(root) + uid, api::to_json(out));
 }
 
 Result<TerminalState> read_terminal_state(const std::string& root, const std::string& uid) {
   SKIFF_TRY(const std::string json, files::read(terminal_state_directory(root) + uid));
-  SKIFF_TRY(const api::Value in, api::parse_json(json));
+  SKIFF_TRY(const Value in, api::parse_json(json));
   TerminalState state;
-  state.reason = in["reason"].as_string();
-  state.message = in["message"].as_string();
-  state.disrupted = in[kDisruptedKey].as_bool();
-  state.status = in["status"];
+  if (const std::string& reason = in[kReasonKey].as_string(); !reason.empty()) {
+    state.failure = PodFailure{reason, in[kMessageKey].as_string(), in[kDisruptedKey].as_bool()};
+  }
+  if (!in[kStatusKey].is_null()) state.status.emplace(in[kStatusKey]);
   return state;
 }
 

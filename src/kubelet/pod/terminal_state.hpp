@@ -2,18 +2,17 @@
 // unreachable when a pod ends, and the kubelet may restart before it is back. All functions block.
 #pragma once
 
+#include <optional>
 #include <set>
 #include <string>
 
-#include "skiff/api/value.hpp"
+#include "pod/status.hpp"
 
 namespace skiff::kubelet {
 
 struct TerminalState {
-  std::string reason;  // Evicted, DeadlineExceeded, ...; empty if the containers ended the pod
-  std::string message;
-  bool disrupted = false;
-  api::Value status;  // the final pod status; null until all containers have stopped
+  std::optional<PodFailure> failure;  // empty if the containers ended the pod
+  std::optional<StatusPatch> status;  // the final status; empty until all containers have stopped
 };
 
 Result<void> write_terminal_state(const std::string& root, const std::string& uid,

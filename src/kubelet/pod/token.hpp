@@ -7,8 +7,8 @@
 
 namespace skiff::kubelet {
 
-// A TokenRequest whose status has the token; it is good for as long as the pod exists, at most for
-// `seconds`. `audience` "": the API server. `client` outlives this.
+// Returns a TokenRequest whose status has the token, which is valid while the pod exists and for at
+// most `seconds`. An empty `audience` means the API server. `client` must outlive the task.
 Task<Result<ObjectPtr>> request_token(client::Client* client, ObjectPtr pod, std::string audience,
                                       std::int64_t seconds);
 

@@ -39,42 +39,52 @@ Result<void> check_serving(std::string_view response) {
   return unavailable("service unhealthy (responded with \"" + name + "\")");
 }
 
-}  // namespace
-
-Result<std::int64_t> port_of(const Value& port, const Value& container) {
+// `port` is a number, or the name of one of the container's ports.
+Result<std::int64_t> port_of(const api::Value& port, api::corev1::Container container) {
   if (port.is_int()) return port.as_int();
-  for (const Value& p : container["ports"].items()) {
-    if (p["name"].as_string() == port.as_string()) return p["containerPort"].as_int();
-  }
   const std::string& text = port.as_string();
+  for (const auto p : container.ports()) {
+    if (p.name() == text) return p.container_port();
+  }
   if (const auto number = parse_integer(text)) return *number;
   return unavailable("couldn't find port: " + text);
 }
+
+Task<Result<void>> connect_and_close(std::string host, std::uint16_t port) {
+  Socket socket(co_await asio::this_coro::executor);
+  co_return co_await connect(&socket, host, port);
+}
+
+}  // namespace
 
 std::string host_port(const std::string& host, std::int64_t port) {
   const bool v6 = host.find(':') != std::string::npos;
   return (v6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
 }
 
-Result<http::ClientRequest> http_request(const Value& get, const Value& container,
+Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,
+                                         api::corev1::Container container,
                                          const std::string& address) {
-  SKIFF_TRY(const std::int64_t port, port_of(get["port"], container));
-  const std::string host(get["host"].as_string_or(address));
-  const std::string& path = get["path"].as_string();
+  SKIFF_TRY(const std::int64_t port, port_of(action.port(), container));
+  const std::string& host = action.host().empty() ? address : action.host();
   http::ClientRequest request;
-  request.url = (get["scheme"].as_string() == "HTTPS" ? "https://" : "http://") +
-                host_port(host, port) + (path.rfind('/', 0) == 0 ? "" : "/") + path;
+  request.url = (action.scheme() == api::corev1::URIScheme::kHTTPS ? "https://" : "http://") +
+                host_port(host, port) + (action.path().starts_with('/') ? "" : "/") + action.path();
   request.max_body = 10 << 10;
-  for (const Value& h : get["httpHeaders"].items()) {
-    request.headers.set(h["name"].as_string(), h["value"].as_string());
-  }
+  for (const auto header : action.http_headers())
+    request.headers.set(header.name(), header.value());
   if (!request.headers.has("Accept")) request.headers.add("Accept", "*/*");
   return request;
 }
 
-Task<Result<void>> connect_tcp(std::string host, std::uint16_t port) {
-  Socket socket(co_await asio::this_coro::executor);
-  co_return co_await connect(&socket, host, port);
+Task<Result<void>> check_tcp(Clock* clock, api::corev1::TCPSocketAction action,
+                             api::corev1::Container container, std::string address,
+                             Duration timeout) {
+  SKIFF_CO_TRY(const std::int64_t port, port_of(action.port(), container));
+  const std::string host = action.host().empty() ? address : action.host();
+  std::string what = "dial tcp " + host_port(host, port);
+  Task<Result<void>> attempt = connect_and_close(host, static_cast<std::uint16_t>(port));
+  co_return co_await with_timeout<void>(*clock, timeout, std::move(what), std::move(attempt));
 }
 
 Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::string service) {

@@ -1,25 +1,26 @@
 #include "prober/prober.hpp"
 
 #include "prober/actions.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/http/redirect.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
-const char* name_of(bool startup, bool liveness) {
-  if (startup) return "Startup";
-  return liveness ? "Liveness" : "Readiness";
+const char* name_of(ProbeType type) {
+  if (type == ProbeType::startup) return "Startup";
+  return type == ProbeType::liveness ? "Liveness" : "Readiness";
 }
 
-// Returns the API status of this container ID, or null if there is none.
-const Value* reported_status(const Value& pod, const std::string& container_id) {
-  for (const char* list : {"containerStatuses", "initContainerStatuses"}) {
-    for (const Value& status : pod["status"][list].items()) {
-      if (status["containerID"].as_string() == "skiff://" + container_id) return &status;
-    }
-  }
-  return nullptr;
+api::corev1::Probe probe_of(api::corev1::Container container, ProbeType type) {
+  if (type == ProbeType::startup) return container.startup_probe();
+  return type == ProbeType::liveness ? container.liveness_probe() : container.readiness_probe();
+}
+
+std::int64_t positive_or(std::int64_t value, std::int64_t fallback) {
+  return value > 0 ? value : fallback;
 }
 
 constexpr int kMaxRedirects = 10;
@@ -42,45 +43,30 @@ Prober::Prober(Env env, runtime::Runtime& runtime, http::Client& http,
                client::EventRecorder& events, std::function<void()> changed)
     : env_(env), runtime_(runtime), http_(http), events_(events), changed_(std::move(changed)) {}
 
-void Prober::watch(TaskGroup& group, ObjectPtr pod, const std::string& container,
-                   const std::string& container_id, const std::string& address) {
-  WatchedPtr& slot = watched_[container];
-  if (slot && slot->id == container_id) return;
-  if (slot) {
-    slot->over = true;
-    slot->started->notify_all();
+void Prober::watch(TaskGroup& group, ProbeTarget target) {
+  const api::corev1::Container container = target.container;
+  const auto known = watched_.find(container.name());
+  if (known != watched_.end() && known->second->target.id == target.id) return;
+  forget(container.name());
+  const auto w = std::make_shared<Watched>(std::move(target), env_.executor);
+  watched_[container.name()] = w;
+  const bool started = !container.startup_probe().is_set();
+  w->health.started = started || w->target.reported.started();
+  w->health.ready =
+      (started && !container.readiness_probe().is_set()) || w->target.reported.ready();
+  const std::string name = "probe " + w->target.pod->key().to_string() + " " + container.name();
+  for (const ProbeType type : {ProbeType::startup, ProbeType::liveness, ProbeType::readiness}) {
+    if (!probe_of(container, type).is_set()) continue;
+    group.spawn(
+        name, retry_on_exception(env_, "kubelet", name, [this, w, type] { return run(w, type); }));
   }
-  slot = std::make_shared<Watched>();
-  slot->pod = pod;
-  slot->container = container;
-  slot->id = container_id;
-  slot->address = address;
-  slot->started = std::make_unique<Signal>(env_.executor);
-  const Value* spec = find_container(pod->root(), container);
-  if (spec == nullptr) return;
-  slot->health.started = !spec->has("startupProbe");
-  slot->health.ready = slot->health.started && !spec->has("readinessProbe");
-  // A kubelet restart must not make running pods unready, so this container's reported state
-  // applies until a probe changes it.
-  if (const Value* known = reported_status(pod->root(), container_id)) {
-    slot->health.started = slot->health.started || (*known)["started"].as_bool();
-    slot->health.ready = slot->health.ready || (*known)["ready"].as_bool();
-  }
-  const std::string name = "probe " + pod->key().to_string() + " " + container;
-  const auto spawn = [&](Kind kind) {
-    group.spawn(name, retry_on_exception(env_, "kubelet", name,
-                                         [this, w = slot, kind] { return run(w, kind); }));
-  };
-  if (spec->has("startupProbe")) spawn(Kind::startup);
-  if (spec->has("livenessProbe")) spawn(Kind::liveness);
-  if (spec->has("readinessProbe")) spawn(Kind::readiness);
 }
 
 void Prober::forget(const std::string& container) {
   const auto it = watched_.find(container);
   if (it == watched_.end()) return;
-  it->second->over = true;
-  it->second->started->notify_all();
+  it->second->forgotten = true;
+  it->second->changed.notify_all();
   watched_.erase(it);
 }
 
@@ -89,81 +75,69 @@ Health Prober::health(const std::string& container) const {
   return it != watched_.end() ? it->second->health : Health{};
 }
 
-Task<void> Prober::run(WatchedPtr w, Kind kind) {
-  const char* field = kind == Kind::startup    ? "startupProbe"
-                      : kind == Kind::liveness ? "livenessProbe"
-                                               : "readinessProbe";
-  const Value& probe = (*find_container(w->pod->root(), w->container))[field];
-  const Duration period =
-      std::chrono::seconds(std::max<std::int64_t>(1, probe["periodSeconds"].as_int(10)));
-  const std::int64_t good_enough = std::max<std::int64_t>(1, probe["successThreshold"].as_int(1));
-  const std::int64_t bad_enough = std::max<std::int64_t>(1, probe["failureThreshold"].as_int(3));
-  const char* shown = name_of(kind == Kind::startup, kind == Kind::liveness);
-  co_await env_.clock->sleep_for(std::chrono::seconds(probe["initialDelaySeconds"].as_int()));
-  while (kind != Kind::startup && !w->health.started && !w->over) co_await w->started->wait();
+Task<void> Prober::run(WatchedPtr w, ProbeType type) {
+  const ProbeTarget& target = w->target;
+  const api::corev1::Probe probe = probe_of(target.container, type);
+  const Duration period = std::chrono::seconds(positive_or(probe.period_seconds(), 10));
+  co_await env_.clock->sleep_for(std::chrono::seconds(probe.initial_delay_seconds()));
+  while (type != ProbeType::startup && !w->health.started && !w->forgotten)
+    co_await w->changed.wait();
 
   // Probe a new container at short, growing intervals to detect readiness early. These early
   // failures are not counted.
-  Duration early = kind == Kind::liveness ? period : Duration(20ms);
-  int good = 0;
-  int bad = 0;
-  while (!w->over) {
-    const Result<void> verdict = co_await probe_once(w, &probe);
-    if (w->over) break;
-    if (verdict || early >= period) ++counts_[{w->container, shown, verdict.has_value()}];
-    if (verdict) {
-      early = period;
-      bad = 0;
-      ++good;
-      if (good >= good_enough) evaluate(w, kind, true, good);
-      if (kind == Kind::startup && w->health.started) co_return;
-    } else if (early >= period) {
-      good = 0;
-      ++bad;
-      const Value* container = find_container(w->pod->root(), w->container);
-      const bool is_init =
-          find_named((*w->pod)["spec"]["initContainers"], w->container) == container;
-      events_.event(
-          *w->pod, "Warning", "Unhealthy",
-          std::string(shown) + " probe failed: " + verdict.error().message,
-          std::string(is_init ? "spec.initContainers{" : "spec.containers{") + w->container + "}");
-      if (bad >= bad_enough) evaluate(w, kind, false, bad);
+  Backoff early_delays(20ms, period);
+  bool early = type != ProbeType::liveness;
+  std::int64_t successes = 0, failures = 0;  // consecutive
+  while (!w->forgotten) {
+    const Result<void> result = co_await probe_once(&target, probe);
+    if (w->forgotten) break;
+    const Duration delay = early && !result ? early_delays.next() : period;
+    early = delay < period;
+    if (!early) ++counts_[{target.container.name(), name_of(type), result.has_value()}];
+    if (result) {
+      failures = 0;
+      if (++successes >= probe.success_threshold()) update_health(*w, type, true);
+      if (type == ProbeType::startup && w->health.started) co_return;
+    } else if (!early) {
+      successes = 0;
+      events_.event(*target.pod, "Warning", "Unhealthy",
+                    std::string(name_of(type)) + " probe failed: " + result.error().message,
+                    target.field_path);
+      if (++failures >= positive_or(probe.failure_threshold(), 3)) update_health(*w, type, false);
     }
-    co_await env_.clock->sleep_for(std::min(early, period));
-    if (early < period) early *= 2;
+    co_await env_.clock->sleep_for(delay);
   }
 }
 
-void Prober::evaluate(const WatchedPtr& w, Kind kind, bool good, int count) {
-  const Health before = w->health;
-  if (kind == Kind::readiness) {
-    w->health.ready = good;
-  } else if (!good) {
-    w->health.failed_probe = kind;
-  } else if (kind == Kind::startup) {
-    w->health.started = true;
-    const Value* spec = find_container(w->pod->root(), w->container);
-    w->health.ready = !spec->has("readinessProbe");
-    w->started->notify_all();
+void Prober::update_health(Watched& w, ProbeType type, bool succeeded) {
+  const Health before = w.health;
+  if (type == ProbeType::readiness) {
+    w.health.ready = succeeded;
+  } else if (!succeeded) {
+    w.health.failed_probe = type;
+  } else if (type == ProbeType::startup) {
+    w.health.started = true;
+    w.health.ready = !w.target.container.readiness_probe().is_set();
+    w.changed.notify_all();
   }
-  const bool differs = before != w->health;
   // Report a container that stays unhealthy again, in case the first kill failed.
-  if (differs || (!good && kind != Kind::readiness && count > 0)) changed_();
+  if (w.health != before || (!succeeded && type != ProbeType::readiness)) changed_();
 }
 
-Task<Result<void>> Prober::probe_once(WatchedPtr w, const Value* probe) {
-  const Duration timeout =
-      std::chrono::seconds(std::max<std::int64_t>(1, (*probe)["timeoutSeconds"].as_int(1)));
-  if (probe->has("httpGet")) co_return co_await probe_http(w, probe, timeout);
-  if (probe->has("tcpSocket")) co_return co_await probe_tcp(w, probe, timeout);
-  if (probe->has("exec")) co_return co_await probe_exec(w, probe, timeout);
-  co_return co_await probe_grpc(w, probe, timeout);
+Task<Result<void>> Prober::probe_once(const ProbeTarget* target, api::corev1::Probe probe) {
+  const Duration timeout = std::chrono::seconds(positive_or(probe.timeout_seconds(), 1));
+  if (probe.has_http_get()) return probe_http(target, probe.http_get(), timeout);
+  if (probe.has_tcp_socket()) {
+    return check_tcp(env_.clock, probe.tcp_socket(), target->container, target->address, timeout);
+  }
+  if (probe.has_exec()) return probe_exec(target, probe.exec(), timeout);
+  return probe_grpc(target, probe.grpc(), timeout);
 }
 
-Task<Result<void>> Prober::probe_http(WatchedPtr w, const Value* probe, Duration timeout) {
-  const Value* container = find_container(w->pod->root(), w->container);
+Task<Result<void>> Prober::probe_http(const ProbeTarget* target, api::corev1::HTTPGetAction action,
+                                      Duration timeout) {
   SKIFF_CO_TRY(http::ClientRequest request,
-               http_request((*probe)["httpGet"], *container, w->address));
+               http_request(action, target->container, target->address));
   const TimePoint end = env_.clock->now() + timeout;
   for (int i = 0; i <= kMaxRedirects; ++i) {
     request.timeout = std::max<Duration>(end - env_.clock->now(), 1ms);
@@ -178,7 +152,7 @@ Task<Result<void>> Prober::probe_http(WatchedPtr w, const Value* probe, Duration
     }
     auto next = redirect_of(request.url, *response);
     if (!next && response->status >= 300) {
-      events_.event(*w->pod, "Warning", "ProbeWarning",
+      events_.event(*target->pod, "Warning", "ProbeWarning",
                     "Probe terminated redirects, Response body: " + response->body.substr(0, 256));
     }
     if (!next) co_return Result<void>();
@@ -187,33 +161,19 @@ Task<Result<void>> Prober::probe_http(WatchedPtr w, const Value* probe, Duration
   co_return unavailable("Get \"" + request.url + "\": too many redirects");
 }
 
-Task<Result<void>> Prober::probe_tcp(WatchedPtr w, const Value* probe, Duration timeout) {
-  const Value& tcp = (*probe)["tcpSocket"];
-  const Value* container = find_container(w->pod->root(), w->container);
-  SKIFF_CO_TRY(const std::int64_t port, port_of(tcp["port"], *container));
-  const std::string host(tcp["host"].as_string_or(w->address));
-  std::string what = "dial tcp " + host_port(host, port);
-  Task<Result<void>> attempt = connect_tcp(host, static_cast<std::uint16_t>(port));
-  Result<void> done =
-      co_await with_timeout<void>(*env_.clock, timeout, std::move(what), std::move(attempt));
-  co_return done;
-}
-
-Task<Result<void>> Prober::probe_grpc(WatchedPtr w, const Value* probe, Duration timeout) {
-  const Value& grpc = (*probe)["grpc"];
-  const auto port = static_cast<std::uint16_t>(grpc["port"].as_int());
-  const std::string host = w->address;
-  Task<Result<void>> attempt = check_grpc_health(host, port, grpc["service"].as_string());
+Task<Result<void>> Prober::probe_grpc(const ProbeTarget* target, api::corev1::GRPCAction action,
+                                      Duration timeout) {
+  const auto port = static_cast<std::uint16_t>(action.port());
+  const std::string& host = target->address;
+  Task<Result<void>> attempt = check_grpc_health(host, port, action.service());
   std::string what = "health rpc of " + host_port(host, port);
   co_return co_await with_timeout<void>(*env_.clock, timeout, std::move(what), std::move(attempt));
 }
 
-Task<Result<void>> Prober::probe_exec(WatchedPtr w, const Value* probe, Duration timeout) {
-  std::vector<std::string> command;
-  for (const Value& part : (*probe)["exec"]["command"].items()) command.push_back(part.as_string());
-  const std::string id = w->id;
-  const Result<runtime::ExecResult> result =
-      co_await runtime_.exec_sync(id, std::move(command), timeout);
+Task<Result<void>> Prober::probe_exec(const ProbeTarget* target, api::corev1::ExecAction action,
+                                      Duration timeout) {
+  auto running = runtime_.exec_sync(target->id, api::to_vector(action.command()), timeout);
+  const Result<runtime::ExecResult> result = co_await std::move(running);
   if (!result) {
     if (result.error().code == Code::timeout) {
       co_return unavailable(

@@ -1,4 +1,4 @@
-// Startup, liveness and readiness probes of one pod's containers.
+// Startup, liveness and readiness probes of one pod's containers. Use on the event loop.
 #pragma once
 
 #include <functional>
@@ -6,49 +6,65 @@
 #include <memory>
 #include <string>
 
-#include "pod/plan.hpp"
+#include "prober/health.hpp"
+#include "skiff/api/views/core.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "skiff/http/client.hpp"
+#include "skiff/runtime/runtime.hpp"
 
 namespace skiff::kubelet {
 
+// A running container.
+struct ProbeTarget {
+  api::Ptr<api::corev1::Pod> pod;
+  api::corev1::Container container;  // in `pod`
+  // The status that `pod` has for this instance, if any. It applies until a probe changes it, so
+  // that a kubelet restart does not make running pods unready.
+  api::corev1::ContainerStatus reported;
+  std::string id;          // the runtime's
+  std::string field_path;  // for Events
+  std::string address;     // the pod's
+};
+
 class Prober {
  public:
-  // `changed` is called when a verdict changed. All references outlive the group passed to watch().
+  // `changed` is called when a Health changes. All references must outlive the group passed to
+  // watch().
   Prober(Env env, runtime::Runtime& runtime, http::Client& http, client::EventRecorder& events,
          std::function<void()> changed);
 
-  // Starts probing a running container. A no-op if called again with the same id.
-  void watch(TaskGroup& group, ObjectPtr pod, const std::string& container,
-             const std::string& container_id, const std::string& address);
+  // Starts probing a container, in place of an earlier instance with its name. A no-op if called
+  // again with the same ID.
+  void watch(TaskGroup& group, ProbeTarget target);
   void forget(const std::string& container);
-  // Verdicts on a running container.
+  // Neither started nor ready for a container that is not watched.
   Health health(const std::string& container) const;
   // The number of probes so far, by container, probe type ("Liveness") and success.
   using Counts = std::map<std::tuple<std::string, std::string, bool>, std::uint64_t>;
   const Counts& counts() const noexcept { return counts_; }
 
  private:
-  using Kind = ProbeType;
   struct Watched {
-    ObjectPtr pod;
-    std::string container;
-    std::string id;
-    std::string address;  // the pod's
+    Watched(ProbeTarget t, Executor executor)
+        : target(std::move(t)), changed(std::move(executor)) {}
+    ProbeTarget target;
     Health health;
-    bool over = false;
-    std::unique_ptr<Signal> started;
+    bool forgotten = false;
+    Signal changed;  // health.started or forgotten became true
   };
   using WatchedPtr = std::shared_ptr<Watched>;
 
-  Task<void> run(WatchedPtr watched, Kind kind);
-  void evaluate(const WatchedPtr& watched, Kind kind, bool good, int count);
+  Task<void> run(WatchedPtr watched, ProbeType type);
+  // Called for each result at or beyond the probe's threshold.
+  void update_health(Watched& watched, ProbeType type, bool succeeded);
   // Runs the probe once. Errors use upstream's wording.
-  Task<Result<void>> probe_once(WatchedPtr watched, const Value* probe);
-  Task<Result<void>> probe_http(WatchedPtr watched, const Value* probe, Duration timeout);
-  Task<Result<void>> probe_tcp(WatchedPtr watched, const Value* probe, Duration timeout);
-  Task<Result<void>> probe_grpc(WatchedPtr watched, const Value* probe, Duration timeout);
-  Task<Result<void>> probe_exec(WatchedPtr watched, const Value* probe, Duration timeout);
+  Task<Result<void>> probe_once(const ProbeTarget* target, api::corev1::Probe probe);
+  Task<Result<void>> probe_http(const ProbeTarget* target, api::corev1::HTTPGetAction action,
+                                Duration timeout);
+  Task<Result<void>> probe_grpc(const ProbeTarget* target, api::corev1::GRPCAction action,
+                                Duration timeout);
+  Task<Result<void>> probe_exec(const ProbeTarget* target, api::corev1::ExecAction action,
+                                Duration timeout);
 
   Env env_;
   runtime::Runtime& runtime_;

@@ -9,6 +9,7 @@
 
 #include "cri/files.hpp"
 #include "cri/shim_client.hpp"
+#include "skiff/runtime/error_reasons.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -40,10 +41,11 @@ int open_or_create(int root, const std::string& path, mode_t mode) {
 
 Result<std::string> resolve_sub_path(const Mount& m) {
   auto failed = [&m](int error) {
-    return Error{Code::invalid,
-                 "failed to prepare subPath for volumeMount \"" + m.container_path +
-                     "\": subPath \"" + m.sub_path + "\": " +
-                     (error == -EXDEV ? "the path escapes the volume" : sys::error_text(error))};
+    return make_error(
+        Code::invalid, kInvalidSubPath,
+        "failed to prepare subPath for volumeMount \"" + m.container_path + "\": subPath \"" +
+            m.sub_path +
+            "\": " + (error == -EXDEV ? "the path escapes the volume" : sys::error_text(error)));
   };
   std::string sub = m.sub_path;
   while (sub.ends_with('/')) sub.pop_back();

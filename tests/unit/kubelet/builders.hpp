@@ -22,6 +22,11 @@ inline api::Value pod(const std::string& spec, const std::string& metadata = "{}
   return pod;
 }
 
+inline api::Document<corev1::Pod> typed_pod(const std::string& spec,
+                                            const std::string& metadata = "{}") {
+  return api::Document<corev1::Pod>(pod(spec, metadata));
+}
+
 inline runtime::ContainerStatus ended(const std::string& name, int code, std::string id = "") {
   runtime::ContainerStatus s;
   s.id = id.empty() ? "id-" + name : std::move(id);
@@ -37,29 +42,29 @@ inline runtime::ContainerStatus running(const std::string& name) {
   return s;
 }
 
-// "a=run b=0 c=1 d=made": running and healthy, exited with a code, created. "a=starting": its
-// startup probe has not succeeded; "a=unready"; "a=sick": a probe gave up.
-inline Observed seen(const std::string& words, bool sandbox_ready = true) {
+// "a=run b=0 c=1 d=created": running and healthy, exited with a code, created. "a=starting": its
+// startup probe has not succeeded; "a=unready"; "a=unhealthy": its liveness probe failed.
+inline Observed observed(const std::string& states, bool sandbox_ready = true) {
   Observed out;
   out.sandbox_ready = sandbox_ready;
-  out.sandbox_existed = sandbox_ready || !words.empty();
-  std::istringstream in(words);
-  for (std::string word; in >> word;) {
-    const std::string name = word.substr(0, word.find('='));
-    const std::string state = word.substr(word.find('=') + 1);
+  out.sandbox_existed = sandbox_ready || !states.empty();
+  std::istringstream in(states);
+  for (std::string entry; in >> entry;) {
+    const std::string name = entry.substr(0, entry.find('='));
+    const std::string state = entry.substr(entry.find('=') + 1);
     if (std::isdigit(static_cast<unsigned char>(state[0])) != 0) {
       out.containers[name] = ended(name, std::stoi(state));
       continue;
     }
     out.containers[name] = running(name);
-    if (state == "made") {
+    if (state == "created") {
       out.containers[name].state = runtime::ContainerState::created;
       continue;
     }
     Health health{true, true, std::nullopt};
     if (state == "starting") health = {false, false, std::nullopt};
     if (state == "unready") health.ready = false;
-    if (state == "sick") health.failed_probe = ProbeType::liveness;
+    if (state == "unhealthy") health.failed_probe = ProbeType::liveness;
     out.health[name] = health;
   }
   return out;

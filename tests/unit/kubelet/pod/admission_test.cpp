@@ -30,8 +30,8 @@ TEST_CASE("unsupported pods are rejected") {
   };
   for (const Row& row : rows) {
     INFO(row.spec);
-    const auto no = check_admission(builders::pod(row.spec));
-    CHECK((no ? no->reason : "") == row.reason);
+    const auto rejection = check_admission(*builders::typed_pod(row.spec));
+    CHECK((rejection ? rejection->reason : "") == row.reason);
   }
 }
 
@@ -47,7 +47,7 @@ TEST_CASE("a pod's peak resource requests") {
       "{resources: {requests: {cpu: 200m}}}], initContainers: [{resources: {requests: {cpu: 150m, "
       "memory: 5Mi}}}, {restartPolicy: Always, resources: {requests: {cpu: 50m, memory: 1Mi}}},"
       "{resources: {requests: {cpu: 400m}}}]}";
-  const Amounts amounts = requests_of(builders::pod(spec));
+  const Amounts amounts = requests_of(*builders::typed_pod(spec));
   CHECK(amounts.cpu_milli == 460);  // the last init container beside the sidecar, and the overhead
   CHECK(amounts.memory_bytes == 5 << 20);
 }
@@ -55,45 +55,45 @@ TEST_CASE("a pod's peak resource requests") {
 TEST_CASE("node resources are not allocated twice") {
   const std::map<std::string, std::string> allocatable = {
       {"cpu", "2"}, {"memory", "1Gi"}, {"pods", "3"}};
-  AllocationManager state(allocatable);
-  using Kind = AllocationManager::AdmitResult::Kind;
-  state.reserve_resources("a", {1500, 100});
-  CHECK(state.try_allocate("b", {500, 0}).kind == Kind::fits);
-  CHECK(state.try_allocate("b", {501, 0}).kind == Kind::full);
-  CHECK(state.try_allocate("b", {501, 0}).resource == "cpu");
-  CHECK(state.try_allocate("b", {501, 0}).message ==
+  AllocationManager allocations(allocatable);
+  using Kind = AllocationManager::Fit::Kind;
+  allocations.reserve_resources("a", {1500, 100});
+  CHECK(allocations.check_fit("b", {500, 0}).kind == Kind::fits);
+  CHECK(allocations.check_fit("b", {501, 0}).kind == Kind::insufficient);
+  CHECK(allocations.check_fit("b", {501, 0}).resource == "cpu");
+  CHECK(allocations.check_fit("b", {501, 0}).message ==
         "Node didn't have enough resource: cpu, requested: 501, used: 1500, capacity: 2000");
-  CHECK(state.try_allocate("b", {2001, 0}).kind == Kind::never);
-  CHECK(state.try_allocate("a", {2000, 100}).kind == Kind::fits);  // its own share counts once
-  CHECK(state.try_allocate("b", {0, 2LL << 30}).resource == "memory");
+  CHECK(allocations.check_fit("b", {2001, 0}).kind == Kind::infeasible);
+  CHECK(allocations.check_fit("a", {2000, 100}).kind == Kind::fits);  // its own share counts once
+  CHECK(allocations.check_fit("b", {0, 2LL << 30}).resource == "memory");
 
   std::string notified;
-  state.on_capacity([&](const std::string& uid) {
+  allocations.on_capacity([&](const std::string& uid) {
     notified += uid;
-    if (uid == "c") state.reserve_resources("c", {900, 0});
+    if (uid == "c") allocations.reserve_resources("c", {900, 0});
   });
-  state.wait_for_capacity("b", 0, false);
-  state.wait_for_capacity("c", 10, false);
-  state.wait_for_capacity("d", 0, false);
-  state.wait_for_capacity("e", 0, true);
-  state.reserve_resources("a", {1000, 100});
+  allocations.wait_for_capacity("b", 0, false);
+  allocations.wait_for_capacity("c", 10, false);
+  allocations.wait_for_capacity("d", 0, false);
+  allocations.wait_for_capacity("e", 0, true);
+  allocations.reserve_resources("a", {1000, 100});
   CHECK(notified == "cebd");  // by priority, QoS class and waiting time
-  state.release("a");
+  allocations.release("a");
   CHECK(notified == "cebdebd");
 }
 
 TEST_CASE("a host port belongs to one pod") {
   const std::map<std::string, std::string> allocatable;
-  AllocationManager state(allocatable);
+  AllocationManager allocations(allocatable);
   const auto pod = [](const std::string& port) {
-    return builders::pod("{containers: [{ports: [{" + port + "}]}]}");
+    return builders::typed_pod("{containers: [{ports: [{" + port + "}]}]}");
   };
-  CHECK(state.reserve_ports("a", pod("hostPort: 80, hostIP: 192.0.2.1")));
-  CHECK(state.reserve_ports("b", pod("hostPort: 80, hostIP: 192.0.2.2")));
-  CHECK(state.reserve_ports("c", pod("hostPort: 80, protocol: UDP")));
-  CHECK_FALSE(state.reserve_ports("d", pod("hostPort: 80")));
-  CHECK(state.reserve_ports("a", pod("hostPort: 80, hostIP: 192.0.2.1")));  // its own
-  state.release("a");
-  state.release("b");
-  CHECK(state.reserve_ports("d", pod("hostPort: 80, hostIP: 0.0.0.0")));
+  CHECK(allocations.reserve_ports("a", *pod("hostPort: 80, hostIP: 192.0.2.1")));
+  CHECK(allocations.reserve_ports("b", *pod("hostPort: 80, hostIP: 192.0.2.2")));
+  CHECK(allocations.reserve_ports("c", *pod("hostPort: 80, protocol: UDP")));
+  CHECK_FALSE(allocations.reserve_ports("d", *pod("hostPort: 80")));
+  CHECK(allocations.reserve_ports("a", *pod("hostPort: 80, hostIP: 192.0.2.1")));  // its own
+  allocations.release("a");
+  allocations.release("b");
+  CHECK(allocations.reserve_ports("d", *pod("hostPort: 80, hostIP: 0.0.0.0")));
 }

@@ -34,7 +34,7 @@ struct Fixture {
   }
   static Task<void> make(ObjectPtr pod, EnvironmentSources sources, ObjectCache* objects,
                          std::optional<Result<Environment>>* out) {
-    out->emplace(co_await make_environment(pod, "a", std::move(sources), objects));
+    out->emplace(co_await make_environment(PodPtr(pod), "a", std::move(sources), objects));
   }
 };
 
@@ -133,10 +133,10 @@ TEST_CASE("variables from ConfigMaps and Secrets") {
        "P_k=v\nP_l=own\nk=secret\n"},
       {"no such key", "{name: a, env: [{name: X, valueFrom: {secretKeyRef: {name: s, key: z}}}]}",
        "couldn't find key z in Secret default/s"},
-      {"no such key, and no matter",
+      {"no such key, but optional",
        "{name: a, env: [{name: X, valueFrom: {secretKeyRef: {name: s, key: z, optional: true}}}]}",
        ""},
-      {"no such object, and no matter",
+      {"no such object, but optional",
        "{name: a, envFrom: [{configMapRef: {name: z, optional: true}}]}", ""},
   };
   for (const Row& row : rows) {
@@ -169,9 +169,10 @@ TEST_CASE("variables of services") {
 }
 
 TEST_CASE("labels and annotations as the downward API's files") {
-  const auto pod = builders::pod("{}", "{labels: {b: '2', a: '1'}, annotations: {k: \"x\\ny\"}}");
-  CHECK(downward_field(pod, "metadata.labels", {}).value() == "a=\"1\"\nb=\"2\"");
-  CHECK(downward_field(pod, "metadata.annotations", {}).value() == "k=\"x\\ny\"");
+  const auto pod =
+      builders::typed_pod("{}", "{labels: {b: '2', a: '1'}, annotations: {k: \"x\\ny\"}}");
+  CHECK(downward_field(*pod, "metadata.labels", {}).value() == "a=\"1\"\nb=\"2\"");
+  CHECK(downward_field(*pod, "metadata.annotations", {}).value() == "k=\"x\\ny\"");
 }
 
 TEST_CASE("security settings") {
@@ -194,32 +195,32 @@ TEST_CASE("security settings") {
        "non-root (pod: \"web_default(u1)\", container: a)"},
       {"a number does", "{securityContext: {runAsNonRoot: true}, containers: [{name: a}]}", "7:8",
        ""},
-      {"the container's own word counts",
+      {"the container overrides the pod",
        "{securityContext: {runAsNonRoot: true}, containers: "
        "[{name: a, securityContext: {runAsNonRoot: false}}]}",
        "", ""},
-      {"told to be root",
+      {"runAsUser is root",
        "{containers: [{name: a, securityContext: {runAsNonRoot: true, runAsUser: 0}}]}", "7",
        "container's runAsUser breaks non-root policy (pod: \"web_default(u1)\", container: a)"},
   };
   for (const Row& row : rows) {
     INFO(row.what);
     image.config.user = row.user;
-    const auto pod = builders::pod(row.spec);
-    const auto config = container_config(pod, pod["spec"]["containers"][std::size_t{0}], image, {});
+    const auto pod = builders::typed_pod(row.spec);
+    const auto config = container_config(*pod, pod->spec().containers()[0], image, {});
     CHECK((config ? std::string() : config.error().message) == row.error);
   }
 }
 
 TEST_CASE("from a pod's spec to its containers' configuration") {
-  const auto pod = builders::pod(
+  const auto pod = builders::typed_pod(
       "{securityContext: {runAsUser: 5, fsGroup: 9, supplementalGroups: [3]}, containers: [{name: "
       "a, "
       "command: [echo, $(X)], resources: {requests: {cpu: 250m}, limits: {cpu: 500m, memory: 1Ki}},"
       "securityContext: {runAsUser: 6, allowPrivilegeEscalation: false, capabilities: "
       "{drop: [ALL], add: [NET_ADMIN]}}}]}");
   const Environment env = {{"X", "1"}};
-  const auto config = container_config(pod, pod["spec"]["containers"][std::size_t{0}], {}, env);
+  const auto config = container_config(*pod, pod->spec().containers()[0], {}, env);
   REQUIRE(config.has_value());
   CHECK(config->command == std::vector<std::string>{"echo", "1"});
   CHECK(config->resources.cpu_shares == 256);
@@ -246,12 +247,12 @@ TEST_CASE("pod host names") {
   };
   for (const Row& row : rows) {
     INFO(row.spec);
-    const HostName name = host_name_of(builders::pod(row.spec), "cluster.local");
+    const HostName name = host_name_of(*builders::typed_pod(row.spec), "cluster.local");
     CHECK(name.host == row.host);
     CHECK(name.full() == row.full);
   }
   const auto hosts = hosts_file(
-      builders::pod("{subdomain: set, hostAliases: [{ip: 192.0.2.3, hostnames: [a, b]}]}"),
+      *builders::typed_pod("{subdomain: set, hostAliases: [{ip: 192.0.2.3, hostnames: [a, b]}]}"),
       {"10.42.0.5", "fd00:42::5"}, "cluster.local");
   CHECK(hosts.starts_with("# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n"));
   CHECK(hosts.find("10.42.0.5\tweb.set.default.svc.cluster.local\tweb\n") != std::string::npos);
@@ -295,7 +296,8 @@ TEST_CASE("variable expansion is limited") {
 
   const Environment env = {{"X", std::string(5 << 20, 'x')}};
   CHECK_FALSE(expand_path("$(X)", env).has_value());
+  const Value container = yaml("{command: [$(X)], args: [$(X)]}");
   const auto config =
-      container_config(builders::pod("{}"), yaml("{command: [$(X)], args: [$(X)]}"), {}, env);
+      container_config(*builders::typed_pod("{}"), corev1::Container(container), {}, env);
   CHECK(config.error().message.starts_with("failed to expand $(X)"));
 }

@@ -1,5 +1,6 @@
 #include <catch2/catch_test_macros.hpp>
 
+#include "pod/resources.hpp"
 #include "unit/kubelet/builders.hpp"
 
 using namespace skiff;
@@ -40,14 +41,14 @@ TEST_CASE("the pod plan selects the next action") {
   const Row rows[] = {
       {"all containers of a new sandbox", always, "", "+a +b"},
       {"nothing while all run", always, "a=run b=run", ""},
-      {"one that was made and not started", always, "a=made b=run", "+a"},
+      {"one that was created and not started", always, "a=created b=run", "+a"},
       {"whatever ended, under Always", always, "a=0 b=1", "+a +b"},
       {"what failed, under OnFailure", on_failure, "a=0 b=1", "+b"},
       {"nothing under Never while one runs", never, "a=1 b=run", ""},
       {"one that never ran, under Never", never, "a=1", "+b"},
       {"the end, under OnFailure", on_failure, "a=0 b=0", "finished"},
       {"the end, under Never", never, "a=0 b=7", "finished"},
-      {"an unhealthy one", always, "a=sick b=run", "-a"},
+      {"an unhealthy one", always, "a=unhealthy b=run", "-a"},
 
       {"init containers one by one", spec("Always", true), "", "+i"},
       {"waiting for an init container", spec("Always", true), "i=run", ""},
@@ -61,14 +62,15 @@ TEST_CASE("the pod plan selects the next action") {
       {"for good under Never", spec("Never", true), "i=1", "finished"},
       {"a sidecar that died while init containers run", spec("Never", true), "i=0 s=1 j=run", "+s"},
       {"a sidecar that died later", spec("Never", true), "i=0 s=0 j=0 a=run b=run", "+s"},
-      {"an unhealthy sidecar", spec("Never", true), "i=0 s=sick j=0 a=run b=run", "-s"},
+      {"an unhealthy sidecar", spec("Never", true), "i=0 s=unhealthy j=0 a=run b=run", "-s"},
       {"the end, sidecar or not", spec("Never", true), "i=0 s=run j=0 a=0 b=1", "finished"},
       {"init containers whose records are gone are not run again", spec("Always", true),
        "s=run a=run b=1", "+b"},
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    CHECK(text_of(plan(builders::pod(row.spec), builders::seen(row.seen))) == row.actions);
+    CHECK(text_of(plan(*builders::typed_pod(row.spec), builders::observed(row.seen))) ==
+          row.actions);
   }
 }
 
@@ -88,12 +90,13 @@ TEST_CASE("the pod plan without a sandbox") {
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    CHECK(text_of(plan(builders::pod(row.spec), builders::seen(row.seen, false))) == row.actions);
+    CHECK(text_of(plan(*builders::typed_pod(row.spec), builders::observed(row.seen, false))) ==
+          row.actions);
   }
 }
 
 TEST_CASE("ephemeral containers run only once") {
-  const auto pod = builders::pod(
+  const auto pod = builders::typed_pod(
       "{restartPolicy: Never, containers: [{name: a}], initContainers: [{name: i}], "
       "ephemeralContainers: [{name: e}]}");
   struct Row {
@@ -105,11 +108,11 @@ TEST_CASE("ephemeral containers run only once") {
       {"while an init container hangs", "i=run", "+e"},
       {"beside the containers", "i=0 a=run", "+e"},
       {"once", "i=0 a=run e=1", ""},
-      {"they hold up nobody", "i=0 a=0 e=run", "finished"},
+      {"they do not keep the pod running", "i=0 a=0 e=run", "finished"},
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    CHECK(text_of(plan(pod, builders::seen(row.seen))) == row.actions);
+    CHECK(text_of(plan(*pod, builders::observed(row.seen))) == row.actions);
   }
 }
 
@@ -141,13 +144,13 @@ TEST_CASE("a container's own restart policy and rules") {
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    const auto pod = builders::pod("{restartPolicy: " + std::string(row.policy) +
-                                   ", containers: [" + row.container + "]}");
-    CHECK(after_exit(pod, pod["spec"]["containers"][std::size_t{0}], row.code) == row.then);
+    const auto pod = builders::typed_pod("{restartPolicy: " + std::string(row.policy) +
+                                         ", containers: [" + row.container + "]}");
+    CHECK(after_exit(*pod, pod->spec().containers()[0], row.code) == row.then);
   }
-  const auto pod = builders::pod("{containers: [{name: a, restartPolicy: Never, " + all_but_1 +
-                                 "}, {name: b}]}");
-  CHECK(text_of(plan(pod, builders::seen("a=42 b=run"))) == "all");
+  const auto pod = builders::typed_pod("{containers: [{name: a, restartPolicy: Never, " +
+                                       all_but_1 + "}, {name: b}]}");
+  CHECK(text_of(plan(*pod, builders::observed("a=42 b=run"))) == "all");
 }
 
 TEST_CASE("the QoS class follows from requests and limits") {
@@ -181,6 +184,6 @@ TEST_CASE("the QoS class follows from requests and limits") {
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    CHECK(qos_class_of(builders::pod(row.spec)) == row.qos);
+    CHECK(qos_class_of(*builders::typed_pod(row.spec)) == row.qos);
   }
 }

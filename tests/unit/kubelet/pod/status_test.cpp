@@ -13,13 +13,17 @@ using builders::yaml;
 
 namespace {
 
-StatusInput input(const std::string& words, bool sandbox = true) {
+StatusInput input(const std::string& states, bool sandbox = true) {
   StatusInput in;
-  in.observed = builders::seen(words, sandbox);
+  in.observed = builders::observed(states, sandbox);
   in.host_ip = "192.0.2.1";
   in.pod_ip = "10.42.0.5";
   in.now = parse_time("2026-01-02T03:04:05Z").value();
   return in;
+}
+
+Value status_of(const Value& pod, const StatusInput& in) {
+  return make_status(corev1::Pod(pod), in).release();
 }
 
 std::string condition(const Value& status, const std::string& type) {
@@ -76,7 +80,7 @@ TEST_CASE("phase and conditions") {
   };
   for (const Row& row : rows) {
     INFO(row.what);
-    const Value status = make_status(builders::pod(row.spec), input(row.seen));
+    const Value status = status_of(builders::pod(row.spec), input(row.seen));
     CHECK(status["phase"].as_string() == row.phase);
     CHECK(condition(status, "Initialized") == row.initialized);
     CHECK(condition(status, "Ready") == row.ready);
@@ -100,21 +104,21 @@ TEST_CASE("a deleted pod gets a terminal phase") {
     INFO(row.spec << " " << row.seen);
     StatusInput in = input(row.seen);
     in.ended = true;
-    CHECK(make_status(builders::pod(row.spec), in)["phase"].as_string() == row.phase);
+    CHECK(status_of(builders::pod(row.spec), in)["phase"].as_string() == row.phase);
   }
 }
 
 TEST_CASE("container states in the pod status") {
   const auto pod = builders::pod("{containers: [{name: a, image: demo}]}");
   const auto of = [&](const StatusInput& in) {
-    return Value(make_status(pod, in)["containerStatuses"][std::size_t{0}]);
+    return Value(status_of(pod, in)["containerStatuses"][std::size_t{0}]);
   };
   SECTION("not made yet") {
     CHECK(of(input(""))["state"]["waiting"]["reason"].as_string() == "ContainerCreating");
   }
   SECTION("waiting for init containers") {
     const auto behind = builders::pod("{containers: [{name: a}], initContainers: [{name: i}]}");
-    const Value s = make_status(behind, input("i=run"));
+    const Value s = status_of(behind, input("i=run"));
     CHECK(s["containerStatuses"][std::size_t{0}]["state"]["waiting"]["reason"].as_string() ==
           "PodInitializing");
   }
@@ -174,7 +178,7 @@ TEST_CASE("a condition keeps the time of its last transition") {
                "{type: Ready, status: 'True', lastTransitionTime: '2026-01-01T00:00:01Z'},"
                "{type: Initialized, status: 'False', reason: x, "
                "lastTransitionTime: '2026-01-01T00:00:01Z'}]}"));
-  const Value status = make_status(pod, input("a=run"));
+  const Value status = status_of(pod, input("a=run"));
   CHECK(status["startTime"].as_string() == "2026-01-01T00:00:00Z");
   for (const Value& c : status["conditions"].items()) {
     const bool kept = c["type"].as_string() == "Ready";
@@ -186,12 +190,11 @@ TEST_CASE("a condition keeps the time of its last transition") {
 }
 
 TEST_CASE("pod and host IP addresses in the status") {
-  Value status = make_status(builders::pod("{containers: [{name: a}]}"), input("a=run"));
+  Value status = status_of(builders::pod("{containers: [{name: a}]}"), input("a=run"));
   CHECK(status["podIP"].as_string() == "10.42.0.5");
   CHECK(status["podIPs"] == yaml("[{ip: 10.42.0.5}]"));
   CHECK(status["hostIP"].as_string() == "192.0.2.1");
-  status =
-      make_status(builders::pod("{hostNetwork: true, containers: [{name: a}]}"), input("a=run"));
+  status = status_of(builders::pod("{hostNetwork: true, containers: [{name: a}]}"), input("a=run"));
   CHECK(status["podIP"].as_string() == "192.0.2.1");
 }
 
@@ -234,26 +237,26 @@ TEST_CASE("statuses are batched, and rewritten after external changes") {
     pod.member("metadata").set("uid", std::string("uid-") + name);
     REQUIRE(api.create_now(pods.at("default", name), pod).has_value());
   }
-  const auto find = [&](const char* name) { return api.find(pods.at("default", name)); };
-  const Value wanted = yaml("{phase: Running}");
+  const auto find = [&](const char* name) { return PodPtr(api.find(pods.at("default", name))); };
+  const StatusPatch wanted(yaml("{phase: Running}"));
   const auto before = find("p");
   writer.set(find("p"), wanted);
   writer.set(find("q"), wanted);
   loop.run(1s);
   CHECK(api.batches == 1);
-  CHECK((*find("p"))["status"]["phase"].as_string() == "Running");
+  CHECK(find("p")->status().phase() == "Running");
 
   writer.set(find("p"), wanted);
   writer.set(before, wanted);  // an old view of the pod: the write is on its way to us
   loop.run(1s);
   CHECK(api.batches == 1);
 
-  auto meddled = find("p")->root();
-  meddled.member("status").set("phase", "Pending");
-  REQUIRE(api.update_now(pods.at("default", "p").sub("status"), meddled).has_value());
+  auto changed = find("p")->json();
+  changed.member("status").set("phase", "Pending");
+  REQUIRE(api.update_now(pods.at("default", "p").sub("status"), changed).has_value());
   writer.set(find("p"), wanted);
   loop.run(1s);
-  CHECK((*find("p"))["status"]["phase"].as_string() == "Running");
+  CHECK(find("p")->status().phase() == "Running");
 
   // A write that fails is tried again.
   bool broken = true;
@@ -261,10 +264,10 @@ TEST_CASE("statuses are batched, and rewritten after external changes") {
     if (broken) return Error{Code::unavailable, "later"};
     return std::nullopt;
   };
-  writer.set(find("q"), yaml("{phase: Failed}"));
+  writer.set(find("q"), StatusPatch(yaml("{phase: Failed}")));
   loop.run(10ms);
-  CHECK((*find("q"))["status"]["phase"].as_string() == "Running");
+  CHECK(find("q")->status().phase() == "Running");
   broken = false;
   loop.run(2s);
-  CHECK((*find("q"))["status"]["phase"].as_string() == "Failed");
+  CHECK(find("q")->status().phase() == "Failed");
 }

@@ -111,7 +111,8 @@ TEST_CASE("a completed container does not run again in a new sandbox") {
 
 TEST_CASE("terminal states of unknown pods are pruned") {
   const builders::Directory root;
-  const TerminalState state{"Evicted", "", true, Value::object({{"message", "not UTF-8: \xff"}})};
+  const TerminalState state{PodFailure{"Evicted", "", true},
+                            StatusPatch(Value::object({{"message", "not UTF-8: \xff"}}))};
   for (const char* uid : {"kept", "gone"})
     REQUIRE(write_terminal_state(root.path, uid, state).has_value());
   prune_terminal_states(root.path, {"kept"});

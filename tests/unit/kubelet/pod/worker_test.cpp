@@ -63,7 +63,7 @@ TEST_CASE("a container that keeps failing is restarted at once, then after 10 s,
   CHECK(node.container()["restartCount"].as_int() == 4);
   CHECK(node.runtime.containers.size() == 2);  // older ones are removed
 
-  // Ten minutes of good conduct are rewarded.
+  // A run of ten minutes resets the back-off.
   node.loop.run(11min);
   node.exit("a", 1);
   CHECK(node.runtime.history.size() == runs + 1);
@@ -198,7 +198,7 @@ TEST_CASE("a deleted pod with finalizers keeps its terminal phase") {
   held.member("metadata").set("finalizers", yaml("[example.com/hold]"));
   REQUIRE(node.api.update_now(kPod, held).has_value());
   node.start();
-  node.runtime.stop_takes = 1min;  // it does not listen
+  node.runtime.stop_takes = 1min;  // it ignores the signal
   REQUIRE(node.api.remove_now(kPod).has_value());
   node.loop.run(2min);
   CHECK(node.ended);
@@ -206,7 +206,7 @@ TEST_CASE("a deleted pod with finalizers keeps its terminal phase") {
   CHECK(node.status()["phase"].as_string() == "Failed");
   CHECK(node.container()["state"]["terminated"]["exitCode"].as_int() == 137);
 
-  // A worker that is made for it once more does not know better.
+  // A second worker for it does not overwrite the status.
   node.worker = std::make_unique<PodWorker>(node.context, node.api.find(kPod));
   node.ended = false;
   node.start();
@@ -393,7 +393,7 @@ TEST_CASE("an image change replaces the container") {
               .has_value());
   node.loop.run(1s);
   CHECK(node.runtime.history == std::vector<std::string>{"run a", "stop a"});
-  CHECK(node.status()["phase"].as_string() == "Running");  // its image is being brought
+  CHECK(node.status()["phase"].as_string() == "Running");  // its image is being pulled
 }
 
 TEST_CASE("a rule restarts the whole pod") {

@@ -1,0 +1,11 @@
+// The reasons of the errors that callers of Runtime tell apart.
+#pragma once
+
+#include "skiff/base/result.hpp"
+
+namespace skiff::runtime {
+
+// create_container(): a Mount's sub_path escapes its volume, or cannot be opened or created.
+inline constexpr ErrorReason kInvalidSubPath{"InvalidSubPath"};
+
+}  // namespace skiff::runtime

@@ -1,0 +1,73 @@
+// The instances of a pod's containers: for each name the newest and the one before, which
+// `kubectl logs --previous` and lastState show. Use on the event loop.
+//
+// Instances that the runtime has no record of, as after a reboot, are restored from the pod's
+// status and from a checkpoint in the pod's directory. So containers keep their restart counts and
+// logs, and completed ones do not run again. The checkpoint covers static pods, and what happened
+// while the API server was unreachable.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "pod/managed_pod.hpp"
+
+namespace skiff::kubelet {
+
+class ContainerRecords {
+ public:
+  using Statuses = std::map<std::string, runtime::ContainerStatus>;  // by container name
+
+  explicit ContainerRecords(ManagedPod& pod) : pod_(pod), ctx_(pod.context()) {}
+
+  // These return copies of the runtime's current state.
+  std::optional<runtime::ContainerStatus> newest(const std::string& name) const;
+  std::optional<runtime::ContainerStatus> previous(const std::string& name) const;
+  Statuses all_newest() const;
+  Statuses running() const;
+  std::vector<std::string> names() const;
+  // Sets the containers of `observed`, except for their health. It omits those that must start
+  // over: replaced ones, and those that run again in the current sandbox, `sandbox_id`.
+  void observe(const std::string& sandbox_id, Observed& observed) const;
+  // Sets the previous instances, restart counts and termination messages, given `input.observed`.
+  void add_history(StatusInput& input) const;
+
+  int next_attempt(const std::string& name) const;
+  // Records a new instance, or one that an earlier kubelet left.
+  void add(const std::string& name, std::string id, int attempt);
+  // Makes the container start over, regardless of how its newest instance ended.
+  void mark_replaced(const std::string& name);
+  // Removes all but the two newest instances, with their files.
+  Task<void> prune(std::string name);
+  // Reads the termination message of each instance that has exited since the last call.
+  Task<void> read_termination_messages();
+
+  // Returns the pod with the last known statuses of its containers.
+  Task<api::Document<corev1::Pod>> restore();
+  // Writes the checkpoint if an instance was created or has exited since the last time, and only
+  // then calls `pod_status`.
+  Task<void> save(std::function<StatusPatch()> pod_status);
+
+ private:
+  struct Instance {
+    std::string id;
+    int attempt = 0;
+    bool replaced = false;
+  };
+
+  std::optional<runtime::ContainerStatus> status_of(const std::string& id) const;
+  // `age` is 0 for the newest instance.
+  std::optional<runtime::ContainerStatus> instance(const std::string& name, std::size_t age) const;
+  std::string pod_directory() const { return ctx_.volumes.pod_directory(pod_->uid()); }
+
+  ManagedPod& pod_;
+  const Context& ctx_;
+  std::map<std::string, std::vector<Instance>> instances_;    // by name; oldest first, not empty
+  std::map<std::string, runtime::ContainerStatus> restored_;  // by ID; unknown to the runtime
+  std::map<std::string, std::string> termination_messages_;   // by ID
+  std::string saved_states_;                                  // identifies what save() wrote last
+};
+
+}  // namespace skiff::kubelet

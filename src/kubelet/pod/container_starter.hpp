@@ -1,0 +1,72 @@
+// Starts a pod's containers: restart back-off, images, configuration, the runtime's calls and the
+// postStart hook. Use on the event loop.
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "pod/resize.hpp"
+
+namespace skiff::kubelet {
+
+class ContainerStarter {
+ public:
+  ContainerStarter(ManagedPod& pod, const PodSandbox& sandbox, ContainerRecords& containers,
+                   ContainerStopper& stopper, PodResize& resize)
+      : pod_(pod),
+        ctx_(pod.context()),
+        sandbox_(sandbox),
+        containers_(containers),
+        stopper_(stopper),
+        resize_(resize) {}
+
+  // Starts these containers in order, until the pod is stopping. Requires a ready sandbox. Returns
+  // when to retry those that did not start, or TimePoint::max().
+  Task<TimePoint> start_all(std::vector<std::string> names);
+  // Why containers have not started, by name.
+  const std::map<std::string, Waiting>& waiting() const noexcept { return waiting_; }
+
+ private:
+  struct CrashLoop {
+    int exits = 0;        // since the back-off was reset
+    std::string last_id;  // the instance that was counted last
+    TimePoint until{};
+  };
+
+  // Returns when to retry, or nothing if the container has started.
+  Task<std::optional<TimePoint>> start(std::string name);
+  // When a container that has exited may run again; empty if now.
+  std::optional<TimePoint> back_off_until(corev1::Container container);
+  // Empty if the pod starts stopping first.
+  Task<std::optional<PullOutcome>> pull(std::string name);
+  Task<std::optional<runtime::Image>> last_image(std::string name);
+  Task<std::optional<PullError>> mount_image_volumes(std::string name);
+  Task<Result<runtime::ContainerConfig>> make_config(PodPtr pod, std::string name,
+                                                     runtime::Image image);
+  Task<Result<std::vector<runtime::Mount>>> write_files(PodPtr pod, std::string name, int attempt);
+  Task<Result<void>> create_and_start(std::string name, runtime::Image image);
+  // Awaits the runtime's call to create or start a container. If it takes long, says so in an Event
+  // and gives up once the pod is stopping.
+  template <class T>
+  Task<Result<T>> unless_blocked(std::string name, Task<Result<T>> call);
+  Task<void> report_blocked(std::string name);
+  Task<void> link_log(std::string name);
+  Task<void> run_post_start(corev1::Container container, std::string id);
+  // Reports the error in the status and as an Event, and returns it.
+  Error report_failure(const std::string& name, const char* reason, const Error& error);
+
+  ManagedPod& pod_;
+  const Context& ctx_;
+  const PodSandbox& sandbox_;
+  ContainerRecords& containers_;
+  ContainerStopper& stopper_;
+  PodResize& resize_;
+  std::map<std::string, Waiting> waiting_;
+  std::map<std::string, CrashLoop> crash_loops_;      // by container name
+  std::map<std::string, std::string> image_volumes_;  // image IDs by volume name
+  EnvironmentBudget environments_;
+};
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,59 @@
+#include "pod/managed_pod.hpp"
+
+#include "skiff/base/contain.hpp"
+
+namespace skiff::kubelet {
+
+ManagedPod::ManagedPod(const Context& context, PodPtr pod, std::function<void()> publish_status)
+    : ctx_(context),
+      pod_(std::move(pod)),
+      publish_status_(std::move(publish_status)),
+      changed_(context.env.executor),
+      sync_trigger_(context.env),
+      refresh_trigger_(context.env),
+      tasks_(context.env.executor) {}
+
+void ManagedPod::disrupt(std::string reason, std::string message, Duration grace) {
+  disruption_grace_ = std::min(grace, grace_period());
+  lifecycle_.fail({std::move(reason), std::move(message), true});
+}
+
+Task<void> ManagedPod::wait_stopping() {
+  while (!stopping()) co_await changed_.wait();
+}
+
+Duration ManagedPod::grace_period() const {
+  if (removed_) return Duration(0);
+  if (suspend_grace_) return *suspend_grace_;
+  if (lifecycle_.failure() && lifecycle_.failure()->disrupted) return disruption_grace_;
+  if (const auto metadata = pod_->metadata(); metadata.has_deletion_grace_period_seconds()) {
+    return clamped_seconds(metadata.deletion_grace_period_seconds());
+  }
+  const auto spec = pod_->spec();
+  if (!spec.has_termination_grace_period_seconds()) return 30s;
+  return clamped_seconds(spec.termination_grace_period_seconds());
+}
+
+void ManagedPod::notify_changed() {
+  sync_trigger_.request();
+  refresh_trigger_.request();
+  changed_.notify_all();
+}
+
+Task<void> ManagedPod::wait_changed() { return changed_.wait(); }
+
+Task<void> ManagedPod::retry(std::function<Task<void>()> step) const {
+  return retry_on_exception(ctx_.env, "kubelet", pod_->key().to_string(), std::move(step));
+}
+
+void ManagedPod::event(std::string_view type, std::string_view reason, std::string message,
+                       const std::string& container) const {
+  ctx_.events.event(*pod_.object(), type, reason, std::move(message),
+                    container.empty() ? "" : container_field(*pod_, container));
+}
+
+void ManagedPod::log_warning(std::string_view message, const Error& error) const {
+  log::warn("kubelet", message, {{"pod", pod_->key().to_string()}, {"error", error}});
+}
+
+}  // namespace skiff::kubelet

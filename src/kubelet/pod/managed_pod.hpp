@@ -1,0 +1,77 @@
+// What the parts of one pod worker share: the newest version of the pod, its lifecycle, the
+// requests to stop it, and the means to wake each other. Use on the event loop.
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "context.hpp"
+#include "pod/lifecycle.hpp"
+#include "pod/sync_trigger.hpp"
+
+namespace skiff::kubelet {
+
+class ManagedPod {
+ public:
+  // `context` must outlive this object. `publish_status` computes the pod's status and queues it.
+  ManagedPod(const Context& context, PodPtr pod, std::function<void()> publish_status);
+
+  // The pod with its allocated resources. It may be replaced at any co_await, so a view that is
+  // used across one must come from a copy of ptr().
+  const PodPtr& ptr() const noexcept { return pod_; }
+  corev1::Pod operator*() const { return *pod_; }
+  api::Arrow<corev1::Pod> operator->() const { return {*pod_}; }
+  void replace(PodPtr pod) { pod_ = std::move(pod); }
+
+  const Context& context() const noexcept { return ctx_; }
+  PodLifecycle& lifecycle() noexcept { return lifecycle_; }
+  const PodLifecycle& lifecycle() const noexcept { return lifecycle_; }
+
+  // The pod no longer exists in the API.
+  void set_removed() { removed_ = true; }
+  bool removed() const noexcept { return removed_; }
+  // The host is shutting down; see PodWorker::suspend().
+  void suspend(Duration grace) { suspend_grace_ = std::min(grace, grace_period()); }
+  bool suspended() const noexcept { return suspend_grace_.has_value(); }
+  // Fails the pod on behalf of the node, as for an eviction.
+  void disrupt(std::string reason, std::string message, Duration grace);
+  // Whether the pod is deleted, removed or suspended, which ends the sync loop.
+  bool stopping() const { return removed_ || pod_->deleting() || suspended(); }
+  Task<void> wait_stopping();
+  // The time that containers get to exit. A later request to stop the pod can shorten it.
+  Duration grace_period() const;
+
+  // Something that the pod depends on changed: requests a sync and a volume refresh, and ends
+  // wait_changed().
+  void notify_changed();
+  Task<void> wait_changed();
+  SyncTrigger& sync_trigger() noexcept { return sync_trigger_; }
+  SyncTrigger& refresh_trigger() noexcept { return refresh_trigger_; }
+  // Cancelled and joined when PodWorker::run() ends.
+  TaskGroup& tasks() noexcept { return tasks_; }
+  // Repeats `step`, with back-off, while it throws.
+  Task<void> retry(std::function<Task<void>()> step) const;
+
+  // For steps that take long, since a sync reports the status only at its end.
+  void publish_status() const { publish_status_(); }
+  // Records an Event about the pod, or about one of its containers.
+  void event(std::string_view type, std::string_view reason, std::string message,
+             const std::string& container = "") const;
+  void log_warning(std::string_view message, const Error& error) const;
+
+ private:
+  const Context& ctx_;
+  PodPtr pod_;
+  std::function<void()> publish_status_;
+  PodLifecycle lifecycle_;
+  bool removed_ = false;
+  std::optional<Duration> suspend_grace_;
+  Duration disruption_grace_{};  // zero if the disruption was restored from a checkpoint
+  Signal changed_;
+  SyncTrigger sync_trigger_;
+  SyncTrigger refresh_trigger_;
+  TaskGroup tasks_;
+};
+
+}  // namespace skiff::kubelet

@@ -1,0 +1,101 @@
+#include "pod/pod_volumes.hpp"
+
+#include "skiff/base/contain.hpp"
+#include "stats/operations.hpp"
+#include "volumes/csi_volumes.hpp"
+
+namespace skiff::kubelet {
+
+Task<Result<void>> PodVolumes::set_up() {
+  return ctx_.volumes.set_up(pod_.ptr().object(),
+                             ctx_.sources(sandbox_.ip(), sandbox_.second_ip()));
+}
+
+Task<Result<void>> PodVolumes::mount(bool report_unavailable) {
+  if (refresh_ == Refresh::running) co_return Result<void>();
+  const TimePoint began = ctx_.env.clock->now();
+  const Result<void> mounted = co_await set_up();
+  record_volume_mount(ctx_.env, began, mounted.has_value());
+  if (mounted) {
+    start_refresh();
+    co_return mounted;
+  }
+  const Error& error = mounted.error();
+  if (exceeds_attach_limit(error)) {
+    pod_.lifecycle().fail({"VolumeAttachmentLimitExceeded", error.message});
+    pod_.sync_trigger().request();
+  }
+  if (report_unavailable || error.code != Code::unavailable)
+    pod_.event("Warning", "FailedMount", error.message);
+  co_return mounted;
+}
+
+Task<void> PodVolumes::restore() {
+  const Result<void> restored = co_await set_up();
+  if (!restored) pod_.refresh_trigger().request();
+  start_refresh();
+}
+
+Task<bool> PodVolumes::tear_down() {
+  const std::string uid = pod_->uid();
+  const Result<void> removed = co_await ctx_.volumes.tear_down(uid);
+  if (removed) co_return true;
+  pod_.log_warning("failed to remove volumes", removed.error());
+  if (removed.error().code == Code::timeout) {
+    pod_.event("Warning", "FailedUnmount", "Failed to remove volumes: " + removed.error().message);
+  }
+  co_return false;
+}
+
+void PodVolumes::start_refresh() {
+  refresh_ = Refresh::running;
+  pod_.tasks().spawn("volume refresh", run_refresh());
+}
+
+Task<void> PodVolumes::stop_refresh() {
+  if (refresh_ == Refresh::stopped) co_return;
+  refresh_ = Refresh::stopping;
+  refresh_changed_.notify_all();
+  co_await wait_while(Refresh::stopping);
+}
+
+Task<void> PodVolumes::wait_while(Refresh state) {
+  while (refresh_ == state) co_await refresh_changed_.wait();
+}
+
+Task<void> PodVolumes::run_refresh() {
+  co_await race(refresh_loop(), wait_while(Refresh::running));
+  refresh_ = Refresh::stopped;
+  refresh_changed_.notify_all();
+}
+
+// Timers stop during a suspend, so this polls. All pods do so at once, to share one wake-up.
+Task<void> PodVolumes::wait_for_clock_jump() {
+  constexpr Duration kPeriod = 10s;
+  Clock& clock = *ctx_.env.clock;
+  for (;;) {
+    co_await clock.sleep_for(kPeriod - clock.now().time_since_epoch() % kPeriod);
+    if (ctx_.volumes.clock_jumped(pod_->uid())) co_return;
+  }
+}
+
+Task<void> PodVolumes::refresh_loop() {
+  int failures = 0;
+  TimePoint next = ctx_.volumes.renewal(pod_->uid());
+  while (refresh_ == Refresh::running) {
+    co_await race(pod_.refresh_trigger().wait(next), wait_for_clock_jump());
+    auto refresh = contain(ctx_.env, "kubelet", pod_->key().to_string(), set_up());
+    const Result<void> refreshed = co_await std::move(refresh);
+    if (refreshed) {
+      // A container may be waiting for the volume.
+      if (std::exchange(failures, 0) > 0) pod_.sync_trigger().request();
+      next = ctx_.volumes.renewal(pod_->uid());
+      continue;
+    }
+    next = ctx_.env.clock->now() + set_up_retry_delay(failures++);
+    // The objects that a deleted pod refers to are often deleted with it.
+    if (!pod_.stopping()) pod_.event("Warning", "FailedMount", refreshed.error().message);
+  }
+}
+
+}  // namespace skiff::kubelet
