@@ -89,8 +89,8 @@ TYPED_ONLY = (
     "kubelet/node.",
     "kubelet/object_cache.",
     "kubelet/plugin_watcher.",
-    "kubelet/pod/admission.",
-    "kubelet/pod/container_config.",
+    "kubelet/pod/",
+    "kubelet/prober/",
 )
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
 FIELD = r'"(?!(?:cpu|memory|storage)")[a-z][A-Za-z0-9]*"'

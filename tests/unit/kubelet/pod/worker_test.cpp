@@ -63,7 +63,7 @@ TEST_CASE("a container that keeps failing is restarted at once, then after 10 s,
   CHECK(node.container()["restartCount"].as_int() == 4);
   CHECK(node.runtime.containers.size() == 2);  // older ones are removed
 
-  // Ten minutes of good conduct are rewarded.
+  // A run of ten minutes resets the back-off.
   node.loop.run(11min);
   node.exit("a", 1);
   CHECK(node.runtime.history.size() == runs + 1);
@@ -123,6 +123,38 @@ TEST_CASE("a liveness probe that fails gets the container restarted") {
   CHECK(node.events_of("Killing") > 0);
 }
 
+TEST_CASE("a probe's grace period applies only if that probe failed") {
+  const auto probe = [](const char* name, int grace) {
+    return fmt::format(", {}: {{exec: {{command: [check]}}, failureThreshold: 1{}}}", name,
+                       grace > 0 ? fmt::format(", terminationGracePeriodSeconds: {}", grace) : "");
+  };
+  const struct {
+    std::string_view cause;
+    int startup_grace, liveness_grace;  // 0: not set
+    int expected;
+  } rows[] = {
+      {"startup", 5, 60, 5},  {"startup", 0, 60, 30}, {"liveness", 5, 60, 60},
+      {"liveness", 5, 0, 30}, {"image", 5, 60, 30},   {"resize", 5, 60, 30},
+  };
+  for (const auto& row : rows) {
+    CAPTURE(row.cause, row.startup_grace, row.liveness_grace);
+    Node node("{containers: [{name: a, " + kDemo + probe("startupProbe", row.startup_grace) +
+              probe("livenessProbe", row.liveness_grace) +
+              ", resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]}]}");
+    if (row.cause == "startup") node.runtime.exec_exit_code = 1;
+    node.start();
+    if (row.cause == "liveness") node.runtime.exec_exit_code = 1;
+    Value pod = node.api.find(kPod)->root();
+    Value& container = pod.member("spec").member("containers").mutable_items()[0];
+    if (row.cause == "image") container.set("image", "docker.io/demo:1");
+    if (row.cause == "resize") container.set("resources", yaml("{requests: {cpu: 20m}}"));
+    REQUIRE(node.api.update_now(kPod, pod).has_value());
+    node.loop.run(30s);
+    REQUIRE_FALSE(node.runtime.grace_periods.empty());
+    CHECK(node.runtime.grace_periods.front() / 1s == row.expected);
+  }
+}
+
 TEST_CASE("readiness follows its probe") {
   Node node(
       "{containers: [{name: a, " + kDemo +
@@ -166,7 +198,7 @@ TEST_CASE("a deleted pod with finalizers keeps its terminal phase") {
   held.member("metadata").set("finalizers", yaml("[example.com/hold]"));
   REQUIRE(node.api.update_now(kPod, held).has_value());
   node.start();
-  node.runtime.stop_takes = 1min;  // it does not listen
+  node.runtime.stop_takes = 1min;  // it ignores the signal
   REQUIRE(node.api.remove_now(kPod).has_value());
   node.loop.run(2min);
   CHECK(node.ended);
@@ -174,7 +206,7 @@ TEST_CASE("a deleted pod with finalizers keeps its terminal phase") {
   CHECK(node.status()["phase"].as_string() == "Failed");
   CHECK(node.container()["state"]["terminated"]["exitCode"].as_int() == 137);
 
-  // A worker that is made for it once more does not know better.
+  // A second worker for it does not overwrite the status.
   node.worker = std::make_unique<PodWorker>(node.context, node.api.find(kPod));
   node.ended = false;
   node.start();
@@ -361,7 +393,7 @@ TEST_CASE("an image change replaces the container") {
               .has_value());
   node.loop.run(1s);
   CHECK(node.runtime.history == std::vector<std::string>{"run a", "stop a"});
-  CHECK(node.status()["phase"].as_string() == "Running");  // its image is being brought
+  CHECK(node.status()["phase"].as_string() == "Running");  // its image is being pulled
 }
 
 TEST_CASE("a rule restarts the whole pod") {
