@@ -7,17 +7,17 @@
 namespace skiff::controllers {
 namespace {
 
-// More nodes than the largest clusters have: of an IPv6 range no more is used.
+// At most 2^16 subnets of a range are used, which is more than the largest clusters have nodes.
 constexpr unsigned kMaxBits = 16;
 
-bool older(const ObjectPtr& a, const ObjectPtr& b) {
+bool older(const Ptr<corev1::Node>& a, const Ptr<corev1::Node>& b) {
   return std::pair(created_at(*a), a->name()) < std::pair(created_at(*b), b->name());
 }
 
-std::vector<Cidr> ranges_of(const api::Object& node) {
+std::vector<Cidr> ranges_of(corev1::Node node) {
   std::vector<Cidr> out;
-  for (const Value& cidr : node["spec"]["podCIDRs"].items()) {
-    if (const auto range = Cidr::parse(cidr.as_string())) out.push_back(*range);
+  for (const std::string& cidr : node.spec().pod_cidrs()) {
+    if (const auto range = Cidr::parse(cidr)) out.push_back(*range);
   }
   return out;
 }
@@ -25,10 +25,10 @@ std::vector<Cidr> ranges_of(const api::Object& node) {
 }  // namespace
 
 std::optional<Cidr> Cidr::parse(std::string_view text) {
-  const bool alone = text.find('/') == std::string_view::npos;
+  const bool is_address = text.find('/') == std::string_view::npos;
   Cidr out;
   netlink::IpAddress address;
-  if (alone) {
+  if (is_address) {
     const auto parsed = netlink::IpAddress::parse(text);
     if (!parsed) return std::nullopt;
     address = *parsed;
@@ -45,8 +45,8 @@ std::optional<Cidr> Cidr::parse(std::string_view text) {
 }
 
 Cidr::Number Cidr::last() const noexcept {
-  const unsigned free = width() - length;
-  return free == 128 ? ~Number{0} : first | ((Number{1} << free) - 1);
+  const unsigned host_bits = width() - length;
+  return host_bits == 128 ? ~Number{0} : first | ((Number{1} << host_bits) - 1);
 }
 
 bool Cidr::overlaps(const Cidr& other) const noexcept {
@@ -73,7 +73,7 @@ Cidr CidrAllocator::at(std::uint32_t number) const {
   return {cluster_.first + (offset << (cluster_.width() - length_)), length_, cluster_.v6};
 }
 
-// The last one for addresses behind those that are used.
+// Addresses beyond the usable subnets count as part of the last one.
 std::uint32_t CidrAllocator::number_at(Cidr::Number address) const {
   const Cidr::Number number = (address - cluster_.first) >> (cluster_.width() - length_);
   return number < count() ? static_cast<std::uint32_t>(number) : count() - 1;
@@ -85,8 +85,7 @@ std::optional<std::uint32_t> CidrAllocator::number_of(const std::string& address
   return number_at(range->first);
 }
 
-// All that `range` touches.
-std::vector<std::uint32_t> CidrAllocator::numbers(const Cidr& range) const {
+std::vector<std::uint32_t> CidrAllocator::overlapping(const Cidr& range) const {
   std::vector<std::uint32_t> out;
   if (!range.overlaps(cluster_)) return out;
   const std::uint32_t begin = number_at(std::max(range.first, cluster_.first));
@@ -95,25 +94,27 @@ std::vector<std::uint32_t> CidrAllocator::numbers(const Cidr& range) const {
   return out;
 }
 
-void CidrAllocator::take(std::uint32_t number, const ObjectPtr& node) {
+void CidrAllocator::take(std::uint32_t number, const Ptr<corev1::Node>& node) {
   owners_[number].push_back(node);
   numbers_of_[node->name()].push_back(number);
 }
 
-std::optional<std::pair<ObjectPtr, ObjectPtr>> CidrAllocator::set(const ObjectPtr& node) {
+std::optional<std::pair<Ptr<corev1::Node>, Ptr<corev1::Node>>> CidrAllocator::set(
+    const Ptr<corev1::Node>& node) {
   remove(node->name());
-  std::optional<std::pair<ObjectPtr, ObjectPtr>> doubled;
+  std::optional<std::pair<Ptr<corev1::Node>, Ptr<corev1::Node>>> conflict;
   for (const Cidr& range : ranges_of(*node)) {
-    for (const std::uint32_t number : numbers(range)) {
+    for (const std::uint32_t number : overlapping(range)) {
       const auto owner = owners_.find(number);
       if (owner != owners_.end() && owner->second.front()->name() != node->name()) {
-        doubled = {owner->second.front(), node};
+        conflict = {owner->second.front(), node};
       }
       take(number, node);
     }
   }
-  if (doubled && older(doubled->second, doubled->first)) std::swap(doubled->first, doubled->second);
-  return doubled;
+  if (conflict && older(conflict->second, conflict->first))
+    std::swap(conflict->first, conflict->second);
+  return conflict;
 }
 
 void CidrAllocator::remove(const std::string& node) {
@@ -121,38 +122,40 @@ void CidrAllocator::remove(const std::string& node) {
   if (at == numbers_of_.end()) return;
   for (const std::uint32_t number : at->second) {
     const auto owner = owners_.find(number);
-    std::erase_if(owner->second, [&](const ObjectPtr& o) { return o->name() == node; });
+    std::erase_if(owner->second, [&](const Ptr<corev1::Node>& o) { return o->name() == node; });
     if (owner->second.empty()) owners_.erase(owner);
   }
   numbers_of_.erase(at);
 }
 
-CidrPlan CidrAllocator::assign_cidrs(std::span<const NodeInUse> nodes, std::uint32_t next,
-                                     const std::function<bool(std::uint32_t)>& haunted) {
+CidrPlan CidrAllocator::assign_cidrs(std::span<const NodeWithPodIps> nodes, std::uint32_t next,
+                                     const std::function<bool(std::uint32_t)>& has_orphaned_pods) {
   CidrPlan plan;
-  const auto allocate_one = [&](const ObjectPtr& node, std::uint32_t number) {
+  const auto allocate_one = [&](const Ptr<corev1::Node>& node, std::uint32_t number) {
     take(number, node);
     plan.assignments.emplace_back(node, at(number));
   };
-  std::vector<ObjectPtr> any;
-  for (const NodeInUse& n : nodes) {
+  std::vector<Ptr<corev1::Node>> without_pods;
+  for (const NodeWithPodIps& n : nodes) {
     std::optional<std::uint32_t> held;
     for (const std::string& ip : n.pod_ips) {
       const auto number = number_of(ip);
-      if (number && free(*number) && !held) held = number;
+      if (number && is_free(*number) && !held) held = number;
     }
     if (held) {
       allocate_one(n.node, *held);
     } else {
-      any.push_back(n.node);
+      without_pods.push_back(n.node);
     }
   }
-  for (const ObjectPtr& node : any) {
+  for (const Ptr<corev1::Node>& node : without_pods) {
     std::uint32_t tried = owners_.size() == count() ? count() : 0;
-    const auto taken = [&](std::uint32_t number) { return !free(number) || haunted(number); };
+    const auto taken = [&](std::uint32_t number) {
+      return !is_free(number) || has_orphaned_pods(number);
+    };
     while (tried < count() && taken((next + tried) % count())) ++tried;
     if (tried == count()) {
-      plan.omitted.push_back(node);
+      plan.unassigned.push_back(node);
       continue;
     }
     allocate_one(node, (next + tried) % count());

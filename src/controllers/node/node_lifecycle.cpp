@@ -3,6 +3,7 @@
 #include "controller.hpp"
 #include "node/node_plan.hpp"
 #include "skiff/api/simulated_node.hpp"
+#include "skiff/api/views/coordination.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -13,17 +14,16 @@ constexpr Duration kEvictionDelay = 10s;       // between two nodes of a zone: 0
 constexpr Duration kSlowEvictionDelay = 100s;  // in a large zone that is failing
 constexpr std::size_t kLargeZone = 50;
 
-std::string zone_of(const api::Object& node) {
-  const Value& labels = node.labels();
-  return labels["topology.kubernetes.io/region"].as_string() + "/" +
-         labels["topology.kubernetes.io/zone"].as_string();
+std::string zone_of(corev1::Node node) {
+  return node.labels()["topology.kubernetes.io/region"] + "/" +
+         node.labels()["topology.kubernetes.io/zone"];
 }
 
 // Detects a status update from the kubelet. Only this controller sets Unknown.
-bool last_heartbeat(const ObjectPtr& previous, const api::Object& current) {
-  if (!previous) return true;
-  return node_readiness(current.root()) != "Unknown" &&
-         !((*previous)["status"]["conditions"] == current["status"]["conditions"]);
+bool is_heartbeat(corev1::Node previous, corev1::Node current) {
+  if (!previous.is_set()) return true;
+  return node_readiness(current) != "Unknown" &&
+         previous.status().conditions() != current.status().conditions();
 }
 
 class NodeLifecycleController final : public LoopController {
@@ -31,10 +31,10 @@ class NodeLifecycleController final : public LoopController {
   NodeLifecycleController(Context context, Duration grace)
       : LoopController(context),
         grace_(grace),
-        nodes_(informer(resources::kNodes)),
-        pods_(informer(resources::kPods)),
+        nodes_(resource<corev1::Node>()),
+        pods_(resource<corev1::Pod>()),
         leases_(informer(resources::kLeases.in(kLeaseNamespace))) {
-    pods_.add_index(kPodsByNode, node_of_pod);
+    pods_.untyped().add_index(kPodsByNode, node_of_pod);
   }
 
   std::string_view name() const override { return "nodelifecycle"; }
@@ -45,7 +45,7 @@ class NodeLifecycleController final : public LoopController {
   struct Health {
     TimePoint seen{};
     TimePoint extended{};      // the value that allow_for_stall() last gave `seen`
-    bool pods_marked = false;  // for the present spell of not being ready
+    bool pods_marked = false;  // since the node was last ready
     // The state currently counted in zones_.
     std::string zone;
     bool ready = false;
@@ -59,21 +59,21 @@ class NodeLifecycleController final : public LoopController {
     ZoneState state() const { return zone_state(ready, not_ready); }
   };
 
-  void node_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue);
-  void count(Health& health, const api::Object* node);
+  void node_changed(const Ptr<corev1::Node>& previous, const Ptr<corev1::Node>& current);
+  void update_zone_counts(Health& health, const Ptr<corev1::Node>& node);
   bool full_disruption() const;
   void allow_for_stall(Health& health) const;
-  std::optional<Duration> time_left(const api::Object& node, const Health& health) const;
+  std::optional<Duration> time_left(corev1::Node node, const Health& health) const;
   std::optional<Duration> eviction_delay(const std::string& node);
   void cancel_eviction(const std::string& node);
   void wake_first(const Zone& zone);
-  Task<Result<ObjectPtr>> mark_unknown(ObjectPtr node, Outcome* outcome);
-  Task<Result<void>> mark_pods_not_ready(ObjectPtr node);
+  Task<Result<Ptr<corev1::Node>>> mark_unknown(Ptr<corev1::Node> node, Outcome* outcome);
+  Task<Result<void>> mark_pods_not_ready(Ptr<corev1::Node> node);
 
   Duration grace_;
-  Informer& nodes_;
-  Informer& pods_;
-  Informer& leases_;
+  CachedResource<corev1::Node> nodes_;
+  CachedResource<corev1::Pod> pods_;
+  client::TypedInformer<api::coordinationv1::Lease> leases_;
   std::map<std::string, Health> health_;
   std::map<std::string, Zone> zones_;
   WorkQueue* queue_ = nullptr;
@@ -81,24 +81,23 @@ class NodeLifecycleController final : public LoopController {
 
 void NodeLifecycleController::watch(WorkQueue& queue) {
   queue_ = &queue;
-  nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-    node_changed(previous, current, queue);
-  });
-  // A renewed Lease only moves the deadline: the timer that is under way finds that out.
-  leases_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+  nodes_.add_handler(
+      [this](const auto& previous, const auto& current) { node_changed(previous, current); });
+  // A renewed Lease only moves the deadline: the pending requeue then computes the new one.
+  leases_.add_handler([this](const auto& previous, const auto& current) {
     if (!current) return;
-    if (previous && (*previous)["spec"]["renewTime"] == (*current)["spec"]["renewTime"]) return;
+    if (previous && previous->spec().renew_time() == current->spec().renew_time()) return;
     const auto health = health_.find(current->name());
     if (health != health_.end()) health->second.seen = context_.env.clock->now();
   });
 }
 
-void NodeLifecycleController::node_changed(const ObjectPtr& previous, const ObjectPtr& current,
-                                           WorkQueue& queue) {
+void NodeLifecycleController::node_changed(const Ptr<corev1::Node>& previous,
+                                           const Ptr<corev1::Node>& current) {
   if (!current) {
     cancel_eviction(previous->name());
     if (const auto gone = health_.find(previous->name()); gone != health_.end()) {
-      count(gone->second, nullptr);
+      update_zone_counts(gone->second, nullptr);
       health_.erase(gone);
     }
     event(*previous, "Normal", "RemovingNode",
@@ -107,7 +106,7 @@ void NodeLifecycleController::node_changed(const ObjectPtr& previous, const Obje
     return;
   }
   const auto [health, added] = health_.try_emplace(current->name());
-  if (added || last_heartbeat(previous, *current)) {
+  if (added || is_heartbeat(*previous, *current)) {
     health->second.seen = context_.env.clock->now();
   }
   if (added && !previous) {
@@ -115,17 +114,17 @@ void NodeLifecycleController::node_changed(const ObjectPtr& previous, const Obje
           "Node " + current->name() + " event: Registered Node " + current->name() +
               " in Controller");
   }
-  queue.add(current->key());
-  count(health->second, current.get());
+  queue_->add(current->key());
+  update_zone_counts(health->second, current);
 }
 
 // Eviction depends on the health of the whole zone. Counts are updated incrementally, and waiting
 // nodes are requeued when the zone's state changes.
-void NodeLifecycleController::count(Health& health, const api::Object* node) {
-  const bool ready = node != nullptr && node_readiness(node->root()) == "True";
-  const std::string name = node != nullptr ? zone_of(*node) : "";
-  if (node != nullptr && name == health.zone && ready == health.ready) return;
-  const bool dark = full_disruption();
+void NodeLifecycleController::update_zone_counts(Health& health, const Ptr<corev1::Node>& node) {
+  const bool ready = node_readiness(*node) == "True";
+  const std::string name = node ? zone_of(*node) : "";
+  if (node && name == health.zone && ready == health.ready) return;
+  const bool was_full_disruption = full_disruption();
   std::set<std::string> changed;
   const auto add = [&](const std::string& zone_name, bool counts_as_ready, std::size_t n) {
     Zone& zone = zones_[zone_name];
@@ -134,12 +133,12 @@ void NodeLifecycleController::count(Health& health, const api::Object* node) {
     if (zone.state() != before) changed.insert(zone_name);
   };
   if (!health.zone.empty()) add(health.zone, health.ready, static_cast<std::size_t>(-1));
-  if (node != nullptr) add(name, ready, 1);
+  if (node) add(name, ready, 1);
   health.zone = name;
   health.ready = ready;
-  const bool light = dark != full_disruption();
+  const bool affects_all_zones = was_full_disruption != full_disruption();
   for (const auto& [zone_name, zone] : zones_) {
-    if (light || changed.contains(zone_name)) wake_first(zone);
+    if (affects_all_zones || changed.contains(zone_name)) wake_first(zone);
   }
 }
 
@@ -165,15 +164,15 @@ void NodeLifecycleController::cancel_eviction(const std::string& node) {
 void NodeLifecycleController::allow_for_stall(Health& health) const {
   constexpr Duration kLate = 2s;
   constexpr Duration kExtension = 15s;
-  const TimePoint moment = context_.env.clock->now();
-  if (moment < health.seen + grace_ + kLate || health.seen == health.extended) return;
-  health.extended = health.seen = moment - grace_ + std::min(grace_, kExtension);
+  const TimePoint current_time = context_.env.clock->now();
+  if (current_time < health.seen + grace_ + kLate || health.seen == health.extended) return;
+  health.extended = health.seen = current_time - grace_ + std::min(grace_, kExtension);
 }
 
 // Returns the rest of the node's grace period, or nothing if it has expired.
-std::optional<Duration> NodeLifecycleController::time_left(const api::Object& node,
+std::optional<Duration> NodeLifecycleController::time_left(corev1::Node node,
                                                            const Health& health) const {
-  const Duration grace = node_readiness(node.root()).empty() ? kStartupGrace : grace_;
+  const Duration grace = node_readiness(node).empty() ? kStartupGrace : grace_;
   const Duration left = health.seen + grace - context_.env.clock->now();
   if (left <= Duration{}) return std::nullopt;
   return left;
@@ -181,31 +180,31 @@ std::optional<Duration> NodeLifecycleController::time_left(const api::Object& no
 
 Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   Outcome outcome;
-  ObjectPtr node = nodes_.get(key);
+  Ptr<corev1::Node> node = nodes_.get(key);
   const auto health = health_.find(key.name);
   if (!node || health == health_.end()) co_return outcome;
-  // A simulated node has no kubelet that could fall silent, and no Lease.
-  const bool simulated = api::is_simulated(node->root());
-  if (node_readiness(node->root()) == "True") allow_for_stall(health->second);
+  // A simulated node has neither a kubelet nor a Lease.
+  const bool simulated = api::is_simulated(node->json());
+  if (node_readiness(*node) == "True") allow_for_stall(health->second);
   if (!simulated) outcome.requeue_after = time_left(*node, health->second);
   if (!simulated && !outcome.requeue_after) {
     SKIFF_CO_TRY(node, co_await mark_unknown(node, &outcome));
   }
-  const std::string ready = node_readiness(node->root());
+  const std::string ready = node_readiness(*node);
   const bool up = ready == "True" || ready.empty();
   // The node may have been removed while its status was written.
-  const auto still = health_.find(key.name);
-  if (still == health_.end()) co_return outcome;
+  const auto remaining = health_.find(key.name);
+  if (remaining == health_.end()) co_return outcome;
   if (up) {
-    still->second.pods_marked = false;
-  } else if (!still->second.pods_marked) {
+    remaining->second.pods_marked = false;
+  } else if (!remaining->second.pods_marked) {
     SKIFF_CO_CHECK(co_await mark_pods_not_ready(node));
     if (const auto again = health_.find(key.name); again != health_.end()) {
       again->second.pods_marked = true;
     }
   }
   bool evict = false;
-  if (wants_eviction_taint(node->root())) {
+  if (wants_eviction_taint(*node)) {
     const std::optional<Duration> delay = eviction_delay(key.name);
     evict = delay == Duration{};
     if (delay && !evict)
@@ -213,50 +212,40 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   } else {
     cancel_eviction(key.name);
   }
-  Value taints = node_taints(node->root(), evict, now());
-  const Value& present = (*node)["spec"]["taints"];
-  if (taints == present || (taints.empty() && present.empty())) co_return outcome;
-  Value next = node->root();
-  if (taints.empty()) {
-    next.member("spec").erase("taints");
-  } else {
-    next.member("spec").set("taints", std::move(taints));
-  }
-  Ref at = resources::kNodes.at("", key.name);
-  const auto written = co_await update(std::move(at), std::move(next));
-  if (written) {
-    outcome.wrote(nodes_, **written);
-  } else if (written.error().code != Code::not_found) {
-    outcome.retry = written.error();
-  }
+  Document spec = tainted_spec(*node, evict, now());
+  const auto present = node->spec().taints();
+  if (spec->taints() == present || (spec->taints().empty() && present.empty())) co_return outcome;
+  Document next(*node);
+  next.edit().set_spec(std::move(spec));
+  const auto written = co_await nodes_.update(std::move(next), &outcome);
+  if (!written && written.error().code != Code::not_found) outcome.retry = written.error();
   co_return outcome;
 }
 
-Task<Result<ObjectPtr>> NodeLifecycleController::mark_unknown(ObjectPtr node, Outcome* outcome) {
-  Value status = unknown_status(node->root(), now());
-  if (status == (*node)["status"]) co_return node;
-  const auto written = co_await update_status(resources::kNodes, node, std::move(status));
-  if (!written) co_return written.error();
-  outcome->wrote(nodes_, **written);
+Task<Result<Ptr<corev1::Node>>> NodeLifecycleController::mark_unknown(Ptr<corev1::Node> node,
+                                                                      Outcome* outcome) {
+  Document status = unknown_status(*node, now());
+  if (*status == node->status()) co_return node;
+  Document next(*node);
+  next.edit().set_status(std::move(status));
+  SKIFF_CO_TRY(node, co_await nodes_.update(std::move(next), outcome, "status"));
   log::warn("controllers", "node stopped sending heartbeats", {{"node", node->name()}});
-  event(**written, "Normal", "NodeNotReady",
-        "Node " + node->name() + " status is now: NodeNotReady");
-  co_return *written;
+  event(*node, "Normal", "NodeNotReady", "Node " + node->name() + " status is now: NodeNotReady");
+  co_return node;
 }
 
-Task<Result<void>> NodeLifecycleController::mark_pods_not_ready(ObjectPtr node) {
+Task<Result<void>> NodeLifecycleController::mark_pods_not_ready(Ptr<corev1::Node> node) {
   std::vector<Write> writes;
-  for (const ObjectPtr& pod : pods_.by_index(kPodsByNode, node->name())) {
-    if (!api::is_ready(pod->root())) continue;
-    Value next = pod->root();
-    Value ready = api::find_condition(next["status"], "Ready");
-    ready.set("status", "False");
-    ready.set("lastTransitionTime", format_time(now()));
-    set_condition(next.member("status"), std::move(ready));
+  for (const auto& pod : pods_.by_index(kPodsByNode, node->name())) {
+    if (!api::is_ready(*pod)) continue;
+    Document ready(api::find_condition(pod->status(), "Ready"));
+    ready.edit().set_status("False").set_last_transition_time(format_time(now()));
+    Document next(*pod);
+    set_condition(next.edit().status(), std::move(ready));
     Write write;
     write.type = Write::Type::update;
-    write.ref = resources::kPods.at(pod->key()).sub("status");
-    write.object = std::move(next);
+    write.ref = pods_.ref().at(pod->key()).sub("status");
+    write.object = std::move(next).release();
     writes.push_back(std::move(write));
     event(*pod, "Warning", "NodeNotReady", "Node is not ready");
   }
@@ -281,12 +270,12 @@ std::optional<Duration> NodeLifecycleController::eviction_delay(const std::strin
     if (zone.ready + zone.not_ready <= kLargeZone) return std::nullopt;
     pause = kSlowEvictionDelay;
   }
-  const TimePoint moment = context_.env.clock->now();
-  if (zone.next_eviction > moment) {
+  const TimePoint current_time = context_.env.clock->now();
+  if (zone.next_eviction > current_time) {
     if (*zone.waiting.begin() != node) return std::nullopt;
-    return zone.next_eviction - moment;
+    return zone.next_eviction - current_time;
   }
-  zone.next_eviction = moment + pause;
+  zone.next_eviction = current_time + pause;
   zone.waiting.erase(node);
   wake_first(zone);  // it waits for the next permit
   return Duration{};

@@ -4,6 +4,8 @@
 namespace skiff::controllers {
 namespace {
 
+using corev1::TaintEffect;
+
 constexpr const char* kUnschedulable = "node.kubernetes.io/unschedulable";
 
 // The NoSchedule taint that a condition with this status stands for.
@@ -24,76 +26,73 @@ constexpr ConditionTaint kConditionTaints[] = {
 // The conditions that become Unknown when a kubelet stops reporting.
 constexpr const char* kReported[] = {"Ready", "MemoryPressure", "DiskPressure", "PIDPressure"};
 
-bool has_taint(const Value& taints, std::string_view key, std::string_view effect) {
-  return std::ranges::any_of(taints.items(), [&](const Value& t) {
-    return t["key"].as_string() == key && t["effect"].as_string() == effect;
-  });
+auto is_taint(std::string_view key, TaintEffect::Constant effect) {
+  return [=](corev1::Taint taint) { return taint.key() == key && taint.effect() == effect; };
 }
 
-void add_taint(Value& taints, const char* key, const char* effect, bool desired, WallTime now) {
-  if (desired == has_taint(taints, key, effect)) return;
-  if (desired) {
-    taints.push_back(
-        Value::object({{"key", key}, {"effect", effect}, {"timeAdded", format_time(now)}}));
-    return;
-  }
-  std::erase_if(taints.mutable_items(), [&](const Value& t) {
-    return t["key"].as_string() == key && t["effect"].as_string() == effect;
-  });
+bool has_eviction_taint(corev1::Node node, std::string_view key) {
+  return std::ranges::any_of(node.spec().taints(), is_taint(key, TaintEffect::kNoExecute));
 }
 
 }  // namespace
 
 std::vector<std::string> node_of_pod(const api::Object& pod) {
-  const std::string& node = pod["spec"]["nodeName"].as_string();
+  const std::string& node = corev1::Pod(pod.root()).spec().node_name();
   if (node.empty()) return {};
   return {node};
 }
 
-std::string node_readiness(const Value& node) {
-  return api::find_condition(node["status"], "Ready")["status"].as_string();
+const std::string& node_readiness(corev1::Node node) {
+  return api::find_condition(node.status(), "Ready").status();
 }
 
-Value unknown_status(const Value& node, WallTime now) {
-  Value status = node["status"];
+Document<corev1::NodeStatus> unknown_status(corev1::Node node, WallTime now) {
+  Document status(node.status());
   for (const char* type : kReported) {
-    const Value& present = api::find_condition(status, type);
-    if (present["status"].as_string() == "Unknown") continue;
-    Value next = make_condition(type, "Unknown",
-                                present.is_null() ? "NodeStatusNeverUpdated" : "NodeStatusUnknown",
-                                present.is_null() ? "Kubelet never posted node status."
-                                                  : "Kubelet stopped posting node status.",
-                                now);
-    const Value& heartbeat = present["lastHeartbeatTime"];
-    next.set("lastHeartbeatTime",
-             heartbeat.is_null() ? node["metadata"]["creationTimestamp"] : heartbeat);
-    set_condition(status, std::move(next));
+    const corev1::NodeCondition present = api::find_condition(node.status(), type);
+    if (present.status() == "Unknown") continue;
+    Document<corev1::NodeCondition> unknown;
+    unknown.edit()
+        .set_type(type)
+        .set_status("Unknown")
+        .set_last_transition_time(format_time(now))
+        .set_reason(present.is_set() ? "NodeStatusUnknown" : "NodeStatusNeverUpdated")
+        .set_message(present.is_set() ? "Kubelet stopped posting node status."
+                                      : "Kubelet never posted node status.")
+        .set_last_heartbeat_time(present.last_heartbeat_time().empty()
+                                     ? node.metadata().creation_timestamp()
+                                     : present.last_heartbeat_time());
+    set_condition(status.edit(), std::move(unknown));
   }
   return status;
 }
 
-bool wants_eviction_taint(const Value& node) {
-  const std::string ready = node_readiness(node);
+bool wants_eviction_taint(corev1::Node node) {
+  const std::string& ready = node_readiness(node);
   if (ready != "False" && ready != "Unknown") return false;
-  const char* key = ready == "False" ? kNotReady : kUnreachable;
-  return !has_taint(node["spec"]["taints"], key, "NoExecute");
+  return !has_eviction_taint(node, ready == "False" ? kNotReady : kUnreachable);
 }
 
-Value node_taints(const Value& node, bool evict, WallTime now) {
-  Value taints = node["spec"]["taints"].is_array() ? node["spec"]["taints"] : Value::array();
+Document<corev1::NodeSpec> tainted_spec(corev1::Node node, bool evict, WallTime now) {
+  Document spec(node.spec());
+  const auto taints = spec.edit().taints();
+  const auto set_taint = [&](const char* key, TaintEffect::Constant effect, bool desired) {
+    if (!desired) {
+      taints.erase_if(is_taint(key, effect));
+    } else if (!taints.find_if(is_taint(key, effect))) {
+      taints.add().set_key(key).set_effect(effect).set_time_added(format_time(now));
+    }
+  };
   for (const ConditionTaint& c : kConditionTaints) {
-    const bool desired =
-        api::find_condition(node["status"], c.condition)["status"].as_string() == c.status;
-    add_taint(taints, c.taint, "NoSchedule", desired, now);
+    set_taint(c.taint, TaintEffect::kNoSchedule,
+              api::find_condition(node.status(), c.condition).status() == c.status);
   }
-  add_taint(taints, kUnschedulable, "NoSchedule", node["spec"]["unschedulable"].as_bool(), now);
-  const std::string ready = node_readiness(node);
-  const bool marked =
-      has_taint(taints, kNotReady, "NoExecute") || has_taint(taints, kUnreachable, "NoExecute");
+  set_taint(kUnschedulable, TaintEffect::kNoSchedule, node.spec().unschedulable());
   // A node that turns from not ready to unreachable keeps being evicted without a new permit.
-  add_taint(taints, kNotReady, "NoExecute", (evict || marked) && ready == "False", now);
-  add_taint(taints, kUnreachable, "NoExecute", (evict || marked) && ready == "Unknown", now);
-  return taints;
+  evict = evict || has_eviction_taint(node, kNotReady) || has_eviction_taint(node, kUnreachable);
+  set_taint(kNotReady, TaintEffect::kNoExecute, evict && node_readiness(node) == "False");
+  set_taint(kUnreachable, TaintEffect::kNoExecute, evict && node_readiness(node) == "Unknown");
+  return spec;
 }
 
 ZoneState zone_state(std::size_t ready, std::size_t not_ready) {
@@ -103,19 +102,17 @@ ZoneState zone_state(std::size_t ready, std::size_t not_ready) {
   return ZoneState::normal;
 }
 
-std::optional<Eviction> plan_eviction(const Value& pod, const Value& taints) {
+std::optional<Eviction> plan_eviction(corev1::Pod pod, ListView<corev1::Taint> taints) {
   bool any = false;
   std::optional<std::int64_t> seconds;
-  for (const Value& taint : taints.items()) {
-    if (taint["effect"].as_string() != "NoExecute") continue;
+  for (const corev1::Taint taint : taints) {
+    if (taint.effect() != TaintEffect::kNoExecute) continue;
     any = true;
-    const auto tolerations = pod["spec"]["tolerations"].items();
-    const auto used =
-        std::ranges::find_if(tolerations, [&](const Value& t) { return api::tolerates(t, taint); });
-    if (used == tolerations.end()) return Eviction{};
-    const Value& limit = (*used)["tolerationSeconds"];
-    if (limit.is_null()) continue;
-    const std::int64_t bounded = std::max<std::int64_t>(0, limit.as_int());
+    const corev1::Toleration used = pod.spec().tolerations().find_if(
+        [&](corev1::Toleration t) { return api::tolerates(t.json(), taint.json()); });
+    if (!used.is_set()) return Eviction{};
+    if (!used.has_toleration_seconds()) continue;
+    const std::int64_t bounded = std::max<std::int64_t>(0, used.toleration_seconds());
     seconds = std::min(seconds.value_or(bounded), bounded);
   }
   if (!any) return std::nullopt;
@@ -123,12 +120,12 @@ std::optional<Eviction> plan_eviction(const Value& pod, const Value& taints) {
   return Eviction{.after = clamped_seconds(*seconds)};
 }
 
-Value disrupted_status(const Value& pod, std::string_view reason, std::string_view message,
-                       bool failed, WallTime now) {
-  Value status = pod["status"];
-  if (failed && !api::is_pod_terminal(pod)) status.set("phase", "Failed");
+Document<corev1::PodStatus> disrupted_status(corev1::Pod pod, std::string_view reason,
+                                             std::string_view message, bool failed, WallTime now) {
+  Document status(pod.status());
+  if (failed && !api::is_pod_terminal(pod)) status.edit().set_phase("Failed");
   if (!reason.empty()) {
-    set_condition(status, make_condition("DisruptionTarget", "True", reason, message, now));
+    set_condition(status.edit(), {"DisruptionTarget", "True", reason, message}, now);
   }
   return status;
 }

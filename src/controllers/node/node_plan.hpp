@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include "api_types.hpp"
 #include "objects.hpp"
 
 namespace skiff::controllers {
@@ -18,18 +19,19 @@ inline constexpr const char* kUnreachable = "node.kubernetes.io/unreachable";
 inline constexpr const char* kOutOfService = "node.kubernetes.io/out-of-service";
 
 // Returns "True", "False" or "Unknown"; "" if the node never reported.
-std::string node_readiness(const Value& node);
+const std::string& node_readiness(corev1::Node node);
+inline std::string node_readiness(const Value& node) { return node_readiness(corev1::Node(node)); }
 
 // Returns the status of an unresponsive node, with its conditions set to Unknown. Unchanged if they
 // already are.
-Value unknown_status(const Value& node, WallTime now);
+Document<corev1::NodeStatus> unknown_status(corev1::Node node, WallTime now);
 
-// Returns spec.taints reconciled with the node's conditions and spec.unschedulable (KEP-382). With
-// `evict`, adds the NoExecute taint if the node is not ready. An existing one stays while its cause
-// persists.
-Value node_taints(const Value& node, bool evict, WallTime now);
+// Returns the node's spec with the taints that follow from its conditions and spec.unschedulable
+// (KEP-382). With `evict`, adds the NoExecute taint if the node is not ready. An existing one stays
+// while its cause persists.
+Document<corev1::NodeSpec> tainted_spec(corev1::Node node, bool evict, WallTime now);
 // Whether the node should have a NoExecute taint and lacks it.
-bool wants_eviction_taint(const Value& node);
+bool wants_eviction_taint(corev1::Node node);
 
 // The disruption state of a zone.
 enum class ZoneState : std::uint8_t { normal, partial, full };
@@ -37,13 +39,18 @@ ZoneState zone_state(std::size_t ready, std::size_t not_ready);
 
 struct Eviction {
   bool never = false;
-  Duration after{};  // counted from when the pod met the taints
+  Duration after{};  // since the taints were first seen for the pod
 };
-// When a pod has to leave a node with these taints; nothing without a NoExecute taint.
-std::optional<Eviction> plan_eviction(const Value& pod, const Value& taints);
+// When a pod has to leave a node with these taints; nullopt without a NoExecute taint.
+std::optional<Eviction> plan_eviction(corev1::Pod pod, ListView<corev1::Taint> taints);
 
-// status of a pod with the condition that tells why it is disrupted (KEP-3329).
-Value disrupted_status(const Value& pod, std::string_view reason, std::string_view message,
-                       bool failed, WallTime now);
+// The pod's status with a DisruptionTarget condition (KEP-3329), unless `reason` is empty. With
+// `failed`, a pod that has not finished gets the phase Failed.
+Document<corev1::PodStatus> disrupted_status(corev1::Pod pod, std::string_view reason,
+                                             std::string_view message, bool failed, WallTime now);
+inline Value disrupted_status(const Value& pod, std::string_view reason, std::string_view message,
+                              bool failed, WallTime now) {
+  return disrupted_status(corev1::Pod(pod), reason, message, failed, now).release();
+}
 
 }  // namespace skiff::controllers

@@ -2,43 +2,43 @@
 // runtime. If deleted, it is recreated only when another such node appears.
 #include "node/runtime_class.hpp"
 
+#include "api_types.hpp"
+#include "skiff/api/editors/node.hpp"
+
 namespace skiff::controllers {
 namespace {
 
 constexpr const char* kNvidia = "nvidia";
 
-bool has_nvidia(const ObjectPtr& node) {
-  if (!node) return false;
-  const auto handlers = (*node)["status"]["runtimeHandlers"].items();
-  return std::any_of(handlers.begin(), handlers.end(),
-                     [](const Value& h) { return h["name"].as_string() == kNvidia; });
+bool has_nvidia(corev1::Node node) {
+  return std::ranges::any_of(node.status().runtime_handlers(),
+                             [](auto handler) { return handler.name() == kNvidia; });
 }
 
 class RuntimeClassController final : public LoopController {
  public:
   explicit RuntimeClassController(Context context)
-      : LoopController(context), nodes_(informer(resources::kNodes)) {}
+      : LoopController(context), nodes_(resource<corev1::Node>()) {}
 
   std::string_view name() const override { return "runtimeclass"; }
 
   void watch(WorkQueue& queue) override {
-    nodes_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (has_nvidia(current) && !has_nvidia(previous)) queue.add({"", kNvidia});
+    nodes_.add_handler([&queue](const auto& previous, const auto& current) {
+      if (has_nvidia(*current) && !has_nvidia(*previous)) queue.add({"", kNvidia});
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
-    const Ref classes{"node.k8s.io", "v1", "runtimeclasses"};
-    Value desired = Value::object({{"apiVersion", "node.k8s.io/v1"}, {"kind", "RuntimeClass"}});
-    desired.set("metadata", Value::object({{"name", key.name}}));
-    desired.set("handler", key.name);
-    const Result<ObjectPtr> created = co_await create(classes, std::move(desired));
+    const client::Resource<api::nodev1::RuntimeClass> classes(*context_.client);
+    Document<api::nodev1::RuntimeClass> desired;
+    desired.edit().set_handler(key.name).metadata().set_name(key.name);
+    const auto created = co_await classes.create(std::move(desired));
     if (!created && created.error().code != Code::already_exists) co_return created.error();
     co_return Outcome();
   }
 
  private:
-  Informer& nodes_;
+  CachedResource<corev1::Node> nodes_;
 };
 
 }  // namespace

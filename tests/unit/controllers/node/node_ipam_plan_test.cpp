@@ -12,8 +12,8 @@ using namespace skiff::controllers;
 namespace {
 
 // "name[=range][+pod address]...", oldest first; "-" for a node that is gone.
-std::vector<NodeInUse> nodes_of(const std::string& text) {
-  std::vector<NodeInUse> out;
+std::vector<NodeWithPodIps> nodes_of(const std::string& text) {
+  std::vector<NodeWithPodIps> out;
   std::istringstream words(text);
   int minute = 10;
   for (std::string word; words >> word; ++minute) {
@@ -31,7 +31,8 @@ std::vector<NodeInUse> nodes_of(const std::string& text) {
     metadata.set("uid", "uid-" + name);
     metadata.set("creationTimestamp", "2025-01-01T00:" + std::to_string(minute) + ":00Z");
     doc.set("metadata", std::move(metadata));
-    NodeInUse node{name == "-" ? nullptr : api::Object::make(std::move(doc)), {}};
+    NodeWithPodIps node{
+        Ptr<corev1::Node>(name == "-" ? nullptr : api::Object::make(std::move(doc))), {}};
     for (std::string ip; std::getline(parts, ip, '+');) node.pod_ips.push_back(ip);
     out.push_back(std::move(node));
   }
@@ -39,28 +40,29 @@ std::vector<NodeInUse> nodes_of(const std::string& text) {
 }
 
 // Returns the allocations when all these nodes appear at once, and any conflicting CIDRs.
-std::string plan(const Cidr& cluster, const std::vector<NodeInUse>& nodes, std::uint32_t next) {
+std::string plan(const Cidr& cluster, const std::vector<NodeWithPodIps>& nodes,
+                 std::uint32_t next) {
   CidrAllocator allocator(cluster, 24);
-  std::vector<NodeInUse> without;
-  std::set<std::uint32_t> haunted;
-  std::string doubled;
-  for (const NodeInUse& n : nodes) {
+  std::vector<NodeWithPodIps> pending;
+  std::set<std::uint32_t> orphaned;
+  std::string conflicts;
+  for (const NodeWithPodIps& n : nodes) {
     if (!n.node) {
-      for (const std::string& ip : n.pod_ips) haunted.insert(allocator.number_of(ip).value());
+      for (const std::string& ip : n.pod_ips) orphaned.insert(allocator.number_of(ip).value());
       continue;
     }
     if (const auto both = allocator.set(n.node)) {
-      doubled += both->second->name() + "~" + both->first->name() + " ";
+      conflicts += both->second->name() + "~" + both->first->name() + " ";
     }
-    if ((*n.node)["spec"]["podCIDRs"].empty()) without.push_back(n);
+    if (n.node->spec().pod_cidrs().empty()) pending.push_back(n);
   }
   const CidrPlan plan = allocator.assign_cidrs(
-      without, next, [&](std::uint32_t number) { return haunted.contains(number); });
+      pending, next, [&](std::uint32_t number) { return orphaned.contains(number); });
   std::string out;
   for (const auto& [node, range] : plan.assignments)
     out += node->name() + "=" + range.to_string() + " ";
-  for (const auto& node : plan.omitted) out += node->name() + "=none ";
-  return out + doubled + std::to_string(plan.next);
+  for (const auto& node : plan.unassigned) out += node->name() + "=none ";
+  return out + conflicts + std::to_string(plan.next);
 }
 
 }  // namespace
@@ -87,7 +89,7 @@ TEST_CASE("pod CIDRs are allocated to nodes") {
       {"a=10.42.0.0/24 b=10.42.2.0/24 c d", 3, "c=10.42.3.0/24 d=10.42.1.0/24 2"},
       // All gone.
       {"a=10.42.0.0/24 b=10.42.1.0/24 c=10.42.2.0/24 d e f", 0, "d=10.42.3.0/24 e=none f=none 0"},
-      // Pods that have addresses keep them, before anybody else is given some.
+      // Pods that have addresses keep them, before anybody else gets any.
       {"a b+10.42.0.7", 0, "b=10.42.0.0/24 a=10.42.1.0/24 2"},
       {"a+10.42.2.9+10.42.2.10 b", 0, "a=10.42.2.0/24 b=10.42.0.0/24 1"},
       {"a=10.42.0.0/24 b+10.42.0.7", 0, "b=10.42.1.0/24 2"},
@@ -109,44 +111,44 @@ TEST_CASE("pod CIDRs are allocated to nodes") {
 }
 
 TEST_CASE("a small cluster CIDR is one node's range") {
-  const auto given = [](const char* cluster, const char* nodes) {
+  const auto assigned = [](const char* cluster, const char* nodes) {
     return plan(*Cidr::parse(cluster), nodes_of(nodes), 0);
   };
-  CHECK(given("10.42.0.128/25", "a b") == "a=10.42.0.128/25 b=none 0");
-  CHECK(given("10.42.7.9/24", "a b") == "a=10.42.7.0/24 b=none 0");
-  CHECK(given("10.0.0.0/8", "a=10.255.255.0/24 b") == "b=10.0.0.0/24 1");
+  CHECK(assigned("10.42.0.128/25", "a b") == "a=10.42.0.128/25 b=none 0");
+  CHECK(assigned("10.42.7.9/24", "a b") == "a=10.42.7.0/24 b=none 0");
+  CHECK(assigned("10.0.0.0/8", "a=10.255.255.0/24 b") == "b=10.0.0.0/24 1");
 }
 
 TEST_CASE("IPv6 ranges are divided likewise") {
-  const auto given = [](const char* cluster, std::uint8_t length, const char* nodes) {
+  const auto assigned = [](const char* cluster, std::uint8_t length, const char* nodes) {
     CidrAllocator allocator(*Cidr::parse(cluster), length);
     std::string out;
     const auto list = nodes_of(nodes);
-    for (const NodeInUse& n : list) allocator.set(n.node);
-    const std::vector<NodeInUse> last = {list.back()};
+    for (const NodeWithPodIps& n : list) allocator.set(n.node);
+    const std::vector<NodeWithPodIps> last = {list.back()};
     const auto plan = allocator.assign_cidrs(last, 0, [](std::uint32_t) { return false; });
     return plan.assignments.empty() ? "none" : plan.assignments.front().second.to_string();
   };
-  CHECK(given("fd00:42::/56", 64, "a") == "fd00:42::/64");
-  CHECK(given("fd00:42::/56", 64, "a=fd00:42::/64 b=10.42.0.0/24 c") == "fd00:42:0:1::/64");
-  CHECK(given("fd00:42::/56", 64, "a+10.42.0.9+fd00:42:0:3::9") == "fd00:42:0:3::/64");
-  CHECK(given("fd00::/8", 64, "a=fd00::/64 b") == "fd00:0:0:1::/64");
-  CHECK(given("fd00:42::/112", 64, "a") == "fd00:42::/112");
+  CHECK(assigned("fd00:42::/56", 64, "a") == "fd00:42::/64");
+  CHECK(assigned("fd00:42::/56", 64, "a=fd00:42::/64 b=10.42.0.0/24 c") == "fd00:42:0:1::/64");
+  CHECK(assigned("fd00:42::/56", 64, "a+10.42.0.9+fd00:42:0:3::9") == "fd00:42:0:3::/64");
+  CHECK(assigned("fd00::/8", 64, "a=fd00::/64 b") == "fd00:0:0:1::/64");
+  CHECK(assigned("fd00:42::/112", 64, "a") == "fd00:42::/112");
 }
 
 TEST_CASE("a pod CIDR is released when its node is deleted") {
   CidrAllocator allocator(*Cidr::parse("10.42.0.0/23"), 24);
   const auto nodes = nodes_of("a=10.42.0.0/24 b=10.42.1.0/24 c");
-  for (const NodeInUse& n : nodes) CHECK(!allocator.set(n.node));
-  const std::vector<NodeInUse> last = {nodes[2]};
-  const auto quiet = [](std::uint32_t) { return false; };
-  CHECK(allocator.assign_cidrs(last, 0, quiet).omitted.size() == 1);
+  for (const NodeWithPodIps& n : nodes) CHECK(!allocator.set(n.node));
+  const std::vector<NodeWithPodIps> last = {nodes[2]};
+  const auto no_orphans = [](std::uint32_t) { return false; };
+  CHECK(allocator.assign_cidrs(last, 0, no_orphans).unassigned.size() == 1);
   allocator.remove("b");
-  const CidrPlan plan = allocator.assign_cidrs(last, 0, quiet);
+  const CidrPlan plan = allocator.assign_cidrs(last, 0, no_orphans);
   REQUIRE(plan.assignments.size() == 1);
   CHECK(plan.assignments.front().second.to_string() == "10.42.1.0/24");
-  CHECK(allocator.assign_cidrs(nodes_of("d"), 0, quiet).omitted.size() ==
-        1);  // until it says otherwise
+  CHECK(allocator.assign_cidrs(nodes_of("d"), 0, no_orphans).unassigned.size() ==
+        1);  // the range stays reserved for c
 }
 
 TEST_CASE("CIDR parsing and formatting") {

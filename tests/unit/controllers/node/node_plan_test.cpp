@@ -11,11 +11,10 @@ const WallTime kNow{std::chrono::hours(24 * 365 * 50)};
 
 Value json(const char* text) { return *api::parse_json(text); }
 
-std::string keys(const Value& taints) {
+std::string keys(ListView<corev1::Taint> taints) {
   std::string out;
-  for (const Value& t : taints.items()) {
-    const std::string& key = t["key"].as_string();
-    out += key.substr(key.find('/') + 1) + ":" + t["effect"].as_string() + " ";
+  for (const corev1::Taint t : taints) {
+    out += t.key().substr(t.key().find('/') + 1) + ":" + t.effect().str() + " ";
   }
   return out;
 }
@@ -46,7 +45,8 @@ TEST_CASE("taints follow conditions") {
   };
   for (const Row& row : rows) {
     INFO(row.node);
-    CHECK(keys(node_taints(json(row.node), row.evict, kNow)) == row.want);
+    const Document<corev1::Node> node(json(row.node));
+    CHECK(keys(tainted_spec(*node, row.evict, kNow)->taints()) == row.want);
   }
 }
 
@@ -55,7 +55,7 @@ TEST_CASE("an unresponsive node's conditions become Unknown once") {
       R"({"metadata":{"creationTimestamp":"2025-01-01T00:00:00Z"},"status":{"conditions":[
           {"type":"Ready","status":"True","lastHeartbeatTime":"2025-02-02T00:00:00Z"},
           {"type":"NetworkUnavailable","status":"False"}]}})");
-  const Value status = unknown_status(node, kNow);
+  const Value status = unknown_status(corev1::Node(node), kNow).release();
   CHECK(api::find_condition(status, "Ready")["reason"].as_string() == "NodeStatusUnknown");
   CHECK(api::find_condition(status, "Ready")["lastHeartbeatTime"].as_string() ==
         "2025-02-02T00:00:00Z");
@@ -63,7 +63,7 @@ TEST_CASE("an unresponsive node's conditions become Unknown once") {
         "NodeStatusNeverUpdated");
   CHECK(api::find_condition(status, "NetworkUnavailable")["status"].as_string() == "False");
   node.set("status", status);
-  CHECK(unknown_status(node, kNow + 1h) == status);
+  CHECK(unknown_status(corev1::Node(node), kNow + 1h).json() == status);
 }
 
 TEST_CASE("zone health") {
@@ -100,10 +100,11 @@ TEST_CASE("tolerations determine when a pod is evicted") {
     INFO(row.tolerations);
     Value pod;
     pod.member("spec").set("tolerations", json(row.tolerations));
-    const auto eviction = plan_eviction(pod, taints);
+    const auto eviction = plan_eviction(corev1::Pod(pod), ListView<corev1::Taint>(taints));
     REQUIRE(eviction);
     CHECK(eviction->never == (row.seconds < 0));
     if (row.seconds >= 0) CHECK(eviction->after == std::chrono::seconds(row.seconds));
   }
-  CHECK_FALSE(plan_eviction(Value(), json(R"([{"key":"c","effect":"NoSchedule"}])")));
+  const ListDocument<corev1::Taint> no_schedule(json(R"([{"key":"c","effect":"NoSchedule"}])"));
+  CHECK_FALSE(plan_eviction(api::absent<corev1::Pod>(), *no_schedule));
 }

@@ -1,0 +1,44 @@
+// Short names for the typed views and editors that controllers use.
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "skiff/api/editors/core.hpp"
+
+namespace skiff::controllers {
+
+namespace corev1 = api::corev1;
+namespace metav1 = api::metav1;
+
+using api::Document;
+using api::Editor;
+using api::ListView;
+using api::omit_empty;
+using api::Ptr;
+
+// An owned list that can be assigned to a list field. Create it with to_list().
+template <class T>
+using ListDocument = Document<ListView<T>>;
+
+template <class T>
+ListDocument<T> to_list(std::vector<Document<T>> items) {
+  api::Value list = api::Value::array();
+  for (Document<T>& item : items) list.push_back(std::move(item).release());
+  return ListDocument<T>(std::move(list));
+}
+
+// For copying a field that may be absent: `set_ports(if_set(other.ports()))`.
+template <std::derived_from<api::View> T>
+std::optional<T> if_set(T view) {
+  if (!view.is_set()) return std::nullopt;
+  return view;
+}
+
+// A copy of `present`, or a new object if it is null.
+template <class T>
+Document<T> copy_or_new(const Ptr<T>& present) {
+  return present ? Document<T>(*present) : Document<T>();
+}
+
+}  // namespace skiff::controllers
