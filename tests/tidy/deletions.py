@@ -7,7 +7,7 @@ FILES = re.compile(
     r"::(unlink|unlinkat|rmdir)\((?!const|\))|\b(fs|filesystem)::remove(_all)?\(|"
     r"(?<!void )(?<!> )(?<!Impl::)\b(remove_tree|remove_all|remove_cluster_files)\(|\bbucket\w*(\.|->)remove\("
 )
-OBJECTS = re.compile(r"\bclient\w*(\.|->)remove\(|co_await remove\(")
+OBJECTS = re.compile(r"\bclient\w*(\.|->)remove\(|co_await remove\(|\.remove\(\w+, &?outcome\b")
 BEYOND_UPSTREAM = ("src/app/", "src/controllers/addons/", "src/controllers/storage/local_path.cpp")
 LIST = "tests/tidy/deletions.txt"
 PAGE = "docs/reference/deletion.md"

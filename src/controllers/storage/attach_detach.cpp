@@ -5,29 +5,27 @@
 // The Node orders detaching and mounting. The controller first removes a volume from
 // status.volumesAttached, on the condition that the Node has not changed since it was seen not to
 // use the volume. The kubelet mounts only if the Node lists the volume as both in use and attached.
+#include "live_read.hpp"
 #include "node/node_plan.hpp"
 #include "objects.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "storage/attachment_plan.hpp"
 #include "storage/ephemeral_volume.hpp"
+#include "storage/volume_plan.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-const Ref kAttachments{"storage.k8s.io", "v1", "volumeattachments"};
-const Ref kDrivers{"storage.k8s.io", "v1", "csidrivers"};
 constexpr const char* kByNode = "attachment-node";
 constexpr const char* kByVolume = "attachment-volume";
 constexpr const char* kAttachPodsByClaim = "attach-claim";
-constexpr Duration kBlocked = 2s;  // retry interval while attached to another node
+constexpr Duration kMultiAttachRetry = 2s;  // retry interval while attached to another node
 
-bool ended(const api::Object& pod) { return api::is_pod_terminal(pod.root()); }
+using Attachments = std::vector<Ptr<VolumeAttachment>>;
 
-std::set<std::string> volumes_in_use(const ObjectPtr& node) {
+std::set<std::string> volumes_in_use(corev1::Node node) {
   std::set<std::string> names;
-  if (!node) return names;
-  for (const Value& name : (*node)["status"]["volumesInUse"].items())
-    names.insert(name.as_string());
+  for (const std::string& name : node.status().volumes_in_use()) names.insert(name);
   return names;
 }
 
@@ -35,19 +33,18 @@ class AttachDetachController final : public LoopController {
  public:
   explicit AttachDetachController(Context context)
       : LoopController(context),
-        pods_(informer(resources::kPods)),
-        claims_(informer(resources::kPersistentVolumeClaims)),
-        volumes_(informer(resources::kPersistentVolumes)),
-        nodes_(informer(resources::kNodes)),
-        attachments_(informer(kAttachments)),
-        drivers_(informer(kDrivers)) {
-    pods_.add_index(kPodsByNode, node_of_pod);
-    pods_.add_index(kAttachPodsByClaim, claims_of);
-    attachments_.add_index(kByNode, [](const api::Object& a) {
-      return std::vector<std::string>{a["spec"]["nodeName"].as_string()};
-    });
-    attachments_.add_index(kByVolume, [](const api::Object& a) {
-      return std::vector<std::string>{a["spec"]["source"]["persistentVolumeName"].as_string()};
+        pods_(resource<corev1::Pod>()),
+        claims_(resource<Pvc>()),
+        volumes_(resource<Pv>()),
+        nodes_(resource<corev1::Node>()),
+        attachments_(resource<VolumeAttachment>()),
+        drivers_(resource<api::storagev1::CSIDriver>()) {
+    pods_.untyped().add_index(kPodsByNode, node_of_pod);
+    pods_.add_index(kAttachPodsByClaim, pvc_keys);
+    attachments_.add_index(kByNode,
+                           [](VolumeAttachment a) { return std::vector{a.spec().node_name()}; });
+    attachments_.add_index(kByVolume, [](VolumeAttachment a) {
+      return std::vector{a.spec().source().persistent_volume_name()};
     });
   }
 
@@ -55,66 +52,62 @@ class AttachDetachController final : public LoopController {
 
   // The key is a node.
   void watch(WorkQueue& queue) override {
-    pods_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const api::Object& pod = current ? *current : *previous;
-      const std::string& node = pod["spec"]["nodeName"].as_string();
-      const bool news = !previous || !current || ended(*previous) != ended(*current) ||
-                        (*previous)["spec"]["nodeName"] != (*current)["spec"]["nodeName"];
-      if (!node.empty() && news && !claims_of(pod).empty()) queue.add({"", node});
+    pods_.add_handler([&queue](const auto& previous, const auto& current) {
+      const corev1::Pod pod = current ? *current : *previous;
+      const std::string& node = pod.spec().node_name();
+      const bool changed = api::is_pod_terminal(*previous) != api::is_pod_terminal(*current) ||
+                           previous->spec().node_name() != current->spec().node_name();
+      if (!node.empty() && changed && !pvc_keys(pod).empty()) queue.add({"", node});
     });
     const auto add_users = [this, &queue](const NamespacedName& claim) {
-      for (const ObjectPtr& pod : pods_.by_index(kAttachPodsByClaim, claim.to_string())) {
-        const std::string& node = (*pod)["spec"]["nodeName"].as_string();
+      for (const auto& pod : pods_.by_index(kAttachPodsByClaim, claim.to_string())) {
+        const std::string& node = pod->spec().node_name();
         if (!node.empty()) queue.add({"", node});
       }
     };
-    claims_.add_handler([add_users](const ObjectPtr&, const ObjectPtr& current) {
+    claims_.add_handler([add_users](const auto&, const auto& current) {
       if (current) add_users(current->key());
     });
     // The PV may reach the cache after its claim and the claim's pods.
-    volumes_.add_handler([add_users](const ObjectPtr&, const ObjectPtr& current) {
-      if (!current) return;
-      const Value& claim = (*current)["spec"]["claimRef"];
-      add_users({claim["namespace"].as_string(), claim["name"].as_string()});
+    volumes_.add_handler([add_users](const auto&, const auto& current) {
+      if (current) add_users(claim_key(*current));
     });
-    nodes_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    nodes_.add_handler([&queue](const auto& previous, const auto& current) {
       const bool same =
           previous && current &&
-          (*previous)["status"]["volumesInUse"] == (*current)["status"]["volumesInUse"] &&
-          (*previous)["status"]["volumesAttached"] == (*current)["status"]["volumesAttached"];
+          previous->status().volumes_in_use() == current->status().volumes_in_use() &&
+          previous->status().volumes_attached() == current->status().volumes_attached();
       if (!same) queue.add((current ? current : previous)->key());
     });
     // attachRequired changes when a CSIDriver is created or deleted.
-    drivers_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr&) {
-      for (const auto& [key, node] : nodes_.all()) queue.add(key);
+    drivers_.add_handler([this, &queue](const auto&, const auto&) {
+      for (const auto node : nodes_.all()) queue.add(node->key());
     });
-    attachments_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      queue.add({"", (*(current ? current : previous))["spec"]["nodeName"].as_string()});
+    attachments_.add_handler([&queue](const auto& previous, const auto& current) {
+      queue.add({"", (current ? current : previous)->spec().node_name()});
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr node = nodes_.get(key);
-    const std::vector<ObjectPtr> present = attachments_.by_index(kByNode, key.name);
+    const auto node = nodes_.get(key);
+    const Attachments present = attachments_.by_index(kByNode, key.name);
     const std::vector<Attachable> desired = node ? desired_on(key.name) : std::vector<Attachable>();
-    const AttachmentPlan plan = plan_attachments(key.name, desired, present, volumes_in_use(node));
+    const AttachmentPlan plan = plan_attachments(key.name, desired, present, volumes_in_use(*node));
     for (const Attachable& volume : plan.attach) {
-      if (elsewhere(volume, key.name)) {
-        outcome.requeue_after = kBlocked;
+      if (report_multi_attach(volume, key.name)) {
+        outcome.requeue_after = kMultiAttachRetry;
         continue;
       }
-      const auto created = co_await create(kAttachments, attachment(volume, key.name));
+      const auto created =
+          co_await attachments_.create(make_attachment(volume, key.name), &outcome);
       if (!created && created.error().code != Code::already_exists) co_return created.error();
-      if (created) outcome.wrote(attachments_, **created);
     }
     if (node || !plan.detach.empty()) {
       SKIFF_CO_CHECK(co_await update_node_status(key, present, plan.detach, &outcome));
     }
-    for (const ObjectPtr& old : plan.detach) {
-      const auto gone = co_await remove(kAttachments, old);
-      if (!gone && gone.error().code != Code::not_found) co_return gone.error();
-      if (gone) outcome.removed(attachments_, *old);
+    for (const auto& old : plan.detach) {
+      SKIFF_CO_CHECK(co_await attachments_.remove(old, &outcome));
     }
     co_return outcome;
   }
@@ -122,35 +115,29 @@ class AttachDetachController final : public LoopController {
  private:
   std::vector<Attachable> desired_on(const std::string& node) const {
     std::vector<Attachable> out;
-    for (const ObjectPtr& pod : pods_.by_index(kPodsByNode, node)) {
-      if (ended(*pod)) continue;
-      for (const std::string& claim : claims_of(*pod)) {
-        const ObjectPtr bound = claims_.get(pod->ns(), claim.substr(pod->ns().size() + 1));
-        const ObjectPtr volume =
-            bound ? volumes_.get("", (*bound)["spec"]["volumeName"].as_string()) : nullptr;
-        auto one = volume ? attachable(*volume) : std::nullopt;
-        const ObjectPtr driver = one ? drivers_.get("", one->driver) : nullptr;
-        if (one && (!driver || (*driver)["spec"]["attachRequired"].as_bool(true))) {
-          out.push_back(std::move(*one));
+    for (const auto& pod : pods_.by_index(kPodsByNode, node)) {
+      if (api::is_pod_terminal(*pod)) continue;
+      for (const std::string& claim : pvc_names(*pod)) {
+        const auto volume = volumes_.get("", claims_.get(pod->ns(), claim)->spec().volume_name());
+        std::optional<Attachable> csi = attachable(*volume);
+        if (!csi) continue;
+        const auto driver = drivers_.get("", csi->driver);
+        if (!driver->spec().has_attach_required() || driver->spec().attach_required()) {
+          out.push_back(std::move(*csi));
         }
       }
     }
     return out;
   }
 
-  // Whether a single-node volume is still attached to another node.
-  bool elsewhere(const Attachable& volume, const std::string& node) const {
+  // Returns true, and warns the pods, if a single-node volume is still attached to another node.
+  bool report_multi_attach(const Attachable& volume, const std::string& node) const {
     if (!volume.exclusive) return false;
-    const auto all = attachments_.by_index(kByVolume, volume.volume);
-    const auto other = std::find_if(all.begin(), all.end(), [&](const ObjectPtr& a) {
-      return (*a)["spec"]["nodeName"].as_string() != node;
-    });
-    if (other == all.end()) return false;
-    const ObjectPtr object = volumes_.get("", volume.volume);
-    const Value& claim = (*object)["spec"]["claimRef"];
-    const std::string key = claim["namespace"].as_string() + "/" + claim["name"].as_string();
-    for (const ObjectPtr& pod : pods_.by_index(kAttachPodsByClaim, key)) {
-      if ((*pod)["spec"]["nodeName"].as_string() != node) continue;
+    const auto is_here = [&](const auto& a) { return a->spec().node_name() == node; };
+    if (std::ranges::all_of(attachments_.by_index(kByVolume, volume.volume), is_here)) return false;
+    const NamespacedName claim = claim_key(*volumes_.get("", volume.volume));
+    for (const auto& pod : pods_.by_index(kAttachPodsByClaim, claim.to_string())) {
+      if (pod->spec().node_name() != node) continue;
       event(*pod, "Warning", "FailedAttachVolume",
             "Multi-Attach error for volume \"" + volume.volume +
                 "\" Volume is already exclusively attached to one node and can't be attached to "
@@ -160,49 +147,42 @@ class AttachDetachController final : public LoopController {
   }
 
   // Sets Node.status.volumesAttached. If this succeeds, the node cannot mount any of `detach`.
-  Task<Result<void>> update_node_status(NamespacedName key, std::vector<ObjectPtr> present,
-                                        std::vector<ObjectPtr> detach, Outcome* outcome) {
-    const Ref ref = resources::kNodes.at(key);
-    ObjectPtr node = nodes_.get(key);
+  Task<Result<void>> update_node_status(NamespacedName key, Attachments present, Attachments detach,
+                                        Outcome* outcome) {
+    Ptr<corev1::Node> node = nodes_.get(key);
     if (!detach.empty()) {
       // The caches may not show yet that a new pod on this node uses the volume.
-      const Result<ObjectPtr> live = co_await context_.client->get(ref);
-      if (!live && live.error().code != Code::not_found) co_return live.error();
-      node = live ? *live : nullptr;
-      if (plan_attachments(key.name, {}, detach, volumes_in_use(node)).detach != detach) {
+      SKIFF_CO_TRY(node, co_await get_live(nodes_, key));
+      if (plan_attachments(key.name, {}, detach, volumes_in_use(*node)).detach != detach) {
         co_return Error{Code::conflict, "the node has started to use the volume again"};
       }
     }
     if (!node) co_return Result<void>();
-    Value attached = Value::array();
-    for (const ObjectPtr& a : present) {
-      if (a->deleting() || std::ranges::count(detach, a) > 0) continue;
-      const std::string& source = (*a)["spec"]["source"]["persistentVolumeName"].as_string();
-      const ObjectPtr volume = volumes_.get("", source);
-      const auto known = volume ? attachable(*volume) : std::nullopt;
-      if (!known || !(*a)["status"]["attached"].as_bool()) continue;
-      attached.push_back(Value::object({{"name", known->unique_name()}, {"devicePath", ""}}));
+    Document<corev1::Node> patch(Value::object());
+    const auto attached = patch.edit().status().volumes_attached();
+    attached.reset();
+    for (const auto& a : present) {
+      if (a->deleting() || !a->status().attached() || std::ranges::count(detach, a) > 0) continue;
+      const auto csi = attachable(*volumes_.get("", a->spec().source().persistent_volume_name()));
+      if (csi) attached.add().set_name(csi->unique_name()).set_device_path("");
     }
-    const Value& before = (*node)["status"]["volumesAttached"];
-    if (attached == before || (attached.empty() && before.empty())) co_return Result<void>();
-    Value patch = Value::object();
-    patch.member("status").set("volumesAttached", std::move(attached));
-    if (!detach.empty()) patch.member("metadata").set("resourceVersion", node->resource_version());
-    const Ref status = ref.sub("status");
-    const client::WriteOptions options;
+    if (std::ranges::equal(attached.view(), node->status().volumes_attached())) {
+      co_return Result<void>();
+    }
+    if (!detach.empty()) patch.edit().metadata().set_resource_version(node->resource_version());
     const auto written =
-        co_await context_.client->patch(status, api::PatchType::merge, std::move(patch), options);
-    if (written) outcome->wrote(nodes_, **written);
+        co_await nodes_.uncached().patch(key, api::PatchType::merge, std::move(patch), "status");
+    if (written) outcome->wrote(nodes_.untyped(), *written->object());
     if (!written && written.error().code != Code::not_found) co_return written.error();
     co_return Result<void>();
   }
 
-  Informer& pods_;
-  Informer& claims_;
-  Informer& volumes_;
-  Informer& nodes_;
-  Informer& attachments_;
-  Informer& drivers_;
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<Pvc> claims_;
+  CachedResource<Pv> volumes_;
+  CachedResource<corev1::Node> nodes_;
+  CachedResource<VolumeAttachment> attachments_;
+  CachedResource<api::storagev1::CSIDriver> drivers_;
 };
 
 }  // namespace

@@ -1,17 +1,18 @@
 // Computes the CSI VolumeAttachments that a node needs. Pure functions.
 #pragma once
 
+#include <optional>
 #include <set>
 #include <span>
 #include <string>
 #include <vector>
 
-#include "skiff/api/object.hpp"
+#include "api_types.hpp"
+#include "skiff/api/editors/storage.hpp"
 
 namespace skiff::controllers {
 
-using api::ObjectPtr;
-using api::Value;
+using api::storagev1::VolumeAttachment;
 
 // A PersistentVolume that pods of a node use, and whose driver attaches.
 struct Attachable {
@@ -25,20 +26,20 @@ struct Attachable {
 };
 
 // Returns nullopt if the volume has no CSI driver.
-std::optional<Attachable> attachable(const api::Object& volume);
+std::optional<Attachable> attachable(corev1::PersistentVolume volume);
 
 // Returns the VolumeAttachment's name, computed as upstream because kubelet and driver look it up.
 std::string attachment_name(const Attachable& volume, const std::string& node);
-Value attachment(const Attachable& volume, const std::string& node);
+Document<VolumeAttachment> make_attachment(const Attachable& volume, const std::string& node);
 
 struct AttachmentPlan {
   std::vector<Attachable> attach;
-  std::vector<ObjectPtr> detach;
+  std::vector<Ptr<VolumeAttachment>> detach;
 };
 // `desired`: volumes of the node's pods. `present`: its VolumeAttachments. `in_use`: volumes that
 // it reports as mounted, which must not be detached.
 AttachmentPlan plan_attachments(const std::string& node, std::span<const Attachable> desired,
-                                std::span<const ObjectPtr> present,
+                                std::span<const Ptr<VolumeAttachment>> present,
                                 const std::set<std::string>& in_use);
 
 }  // namespace skiff::controllers

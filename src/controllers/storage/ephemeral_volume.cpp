@@ -1,39 +1,54 @@
 #include "storage/ephemeral_volume.hpp"
 
+#include "storage/volume_plan.hpp"
+
 namespace skiff::controllers {
 namespace {
+
+std::string ephemeral_claim_name(corev1::Pod pod, corev1::Volume volume) {
+  return pod.name() + "-" + volume.name();
+}
+
+Document<Pvc> ephemeral_claim(corev1::Pod pod, corev1::Volume volume) {
+  const auto source = volume.ephemeral().volume_claim_template();
+  Document<Pvc> claim;
+  const auto metadata = claim.edit().metadata();
+  if (!source.labels().empty()) metadata.set_labels(source.labels());
+  if (!source.annotations().empty()) metadata.set_annotations(source.annotations());
+  metadata.set_name(ephemeral_claim_name(pod, volume)).set_namespace(pod.ns());
+  metadata.owner_references().add(controller_reference(pod));
+  claim.edit().set_spec(source.spec());
+  return claim;
+}
 
 class EphemeralVolumeController final : public LoopController {
  public:
   explicit EphemeralVolumeController(Context context)
-      : LoopController(context),
-        pods_(informer(resources::kPods)),
-        claims_(informer(resources::kPersistentVolumeClaims)) {}
+      : LoopController(context), pods_(resource<corev1::Pod>()), claims_(resource<Pvc>()) {}
 
   std::string_view name() const override { return "ephemeral-volume"; }
 
   void watch(WorkQueue& queue) override {
-    pods_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (!previous && has_any(*current)) queue.add(current->key());
+    pods_.add_handler([&queue](const auto& previous, const auto& current) {
+      if (!previous && has_ephemeral_volume(*current)) queue.add(current->key());
     });
     // Recreate a deleted PVC while its pod still needs it.
-    claims_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    claims_.add_handler([&queue](const auto& previous, const auto& current) {
       if (current) return;
-      const Value* owner = api::controller_of(previous->root());
-      if (owner == nullptr || (*owner)["kind"].as_string() != "Pod") return;
-      queue.add({previous->ns(), (*owner)["name"].as_string()});
+      const metav1::OwnerReference owner = api::controller_of(*previous);
+      if (owner.kind() == "Pod") queue.add({previous->ns(), owner.name()});
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr pod = pods_.get(key);
-    if (!pod || pod->deleting() || api::is_pod_terminal(pod->root())) co_return outcome;
-    std::vector<Value> desired = ephemeral_claims(*pod);
-    for (Value& claim : desired) {
-      const std::string name = claim["metadata"]["name"].as_string();
-      if (const ObjectPtr present = claims_.get(key.ns, name)) {
-        if (controlled_by(present->root(), pod->uid())) continue;
+    const auto pod = pods_.get(key);
+    if (!pod || pod->deleting() || api::is_pod_terminal(*pod)) co_return outcome;
+    for (const corev1::Volume volume : pod->spec().volumes()) {
+      if (!volume.ephemeral().has_volume_claim_template()) continue;
+      const std::string name = ephemeral_claim_name(*pod, volume);
+      if (const auto present = claims_.get(key.ns, name)) {
+        if (controlled_by(*present, pod->uid())) continue;
         const std::string reason = "PVC " + present->key().to_string() +
                                    " was not created for pod " + key.to_string() +
                                    " (pod is not owner)";
@@ -41,11 +56,8 @@ class EphemeralVolumeController final : public LoopController {
         outcome.retry = Error{Code::conflict, reason};
         continue;
       }
-      Ref at = resources::kPersistentVolumeClaims.in(key.ns);
-      const auto created = co_await create(std::move(at), std::move(claim));
-      if (created) {
-        outcome.wrote(claims_, **created);
-      } else if (!namespace_terminating(created.error())) {
+      const auto created = co_await claims_.create(ephemeral_claim(*pod, volume), &outcome);
+      if (!created && !namespace_terminating(created.error())) {
         event(*pod, "Warning", "FailedBinding",
               "ephemeral volume: create PVC " + name + ": " + created.error().message);
         outcome.retry = created.error();
@@ -55,46 +67,31 @@ class EphemeralVolumeController final : public LoopController {
   }
 
  private:
-  static bool has_any(const api::Object& pod) {
-    return std::ranges::any_of(pod["spec"]["volumes"].items(),
-                               [](const Value& v) { return v["ephemeral"].is_object(); });
+  static bool has_ephemeral_volume(corev1::Pod pod) {
+    return std::ranges::any_of(pod.spec().volumes(),
+                               [](corev1::Volume volume) { return volume.has_ephemeral(); });
   }
 
-  Informer& pods_;
-  Informer& claims_;
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<Pvc> claims_;
 };
 
 }  // namespace
 
-std::vector<std::string> claims_of(const api::Object& pod) {
-  std::vector<std::string> out;
-  for (const Value& volume : pod["spec"]["volumes"].items()) {
-    const Value& claim = volume["persistentVolumeClaim"];
-    if (claim.is_object()) out.push_back(pod.ns() + "/" + claim["claimName"].as_string());
-    if (volume["ephemeral"].is_object()) {
-      out.push_back(pod.ns() + "/" + pod.name() + "-" + volume["name"].as_string());
-    }
+std::vector<std::string> pvc_names(corev1::Pod pod) {
+  std::vector<std::string> names;
+  for (const corev1::Volume volume : pod.spec().volumes()) {
+    const auto claim = volume.persistent_volume_claim();
+    if (claim.is_set()) names.push_back(claim.claim_name());
+    if (volume.has_ephemeral()) names.push_back(ephemeral_claim_name(pod, volume));
   }
-  return out;
+  return names;
 }
 
-std::vector<Value> ephemeral_claims(const api::Object& pod) {
-  std::vector<Value> out;
-  for (const Value& volume : pod["spec"]["volumes"].items()) {
-    const Value& pattern = volume["ephemeral"]["volumeClaimTemplate"];
-    if (!pattern.is_object()) continue;
-    Value claim = Value::object({{"apiVersion", "v1"}, {"kind", "PersistentVolumeClaim"}});
-    Value& metadata = claim.member("metadata");
-    for (const char* field : {"labels", "annotations"}) {
-      if (!pattern["metadata"][field].empty()) metadata.set(field, pattern["metadata"][field]);
-    }
-    metadata.set("name", pod.name() + "-" + volume["name"].as_string());
-    metadata.set("namespace", pod.ns());
-    metadata.set("ownerReferences", Value::array({controller_reference(pod)}));
-    claim.set("spec", pattern["spec"]);
-    out.push_back(std::move(claim));
-  }
-  return out;
+std::vector<std::string> pvc_keys(corev1::Pod pod) {
+  std::vector<std::string> keys = pvc_names(pod);
+  for (std::string& key : keys) key.insert(0, pod.ns() + "/");
+  return keys;
 }
 
 std::unique_ptr<Controller> make_ephemeral_volume(Context context, const Options&) {

@@ -2,16 +2,16 @@
 // from any StorageClass.
 #pragma once
 
+#include "api_types.hpp"
 #include "controller.hpp"
 #include "objects.hpp"
 
 namespace skiff::controllers {
 
-// The claims of a pod's ephemeral volumes, owned by it. Pure.
-std::vector<Value> ephemeral_claims(const api::Object& pod);
-
-// NAMESPACE/NAME of all claims a pod mounts, these among them.
-std::vector<std::string> claims_of(const api::Object& pod);
+// The names of all PVCs that a pod mounts, including those of its ephemeral volumes.
+std::vector<std::string> pvc_names(corev1::Pod pod);
+// The same as "NAMESPACE/NAME", for an index of pods.
+std::vector<std::string> pvc_keys(corev1::Pod pod);
 
 std::unique_ptr<Controller> make_ephemeral_volume(Context context, const Options& options);
 std::unique_ptr<Controller> make_attributes_class_protection(Context context,

@@ -2,6 +2,7 @@
 // used by either are not removed while in use. The API adds a finalizer on creation, and these
 // controllers remove it.
 #include "storage/ephemeral_volume.hpp"
+#include "storage/volume_plan.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -10,153 +11,136 @@ constexpr const char* kPodsByClaim = "claim";
 constexpr const char* kByAttributesClass = "attributes class";
 
 // The kubelet has stopped the pod, or it was deleted by force: only finalizers keep it.
-bool is_shut_down(const api::Object& pod) {
-  return pod.deleting() && pod.metadata()["deletionGracePeriodSeconds"].as_int(-1) == 0;
+bool is_shut_down(corev1::Pod pod) {
+  return pod.deleting() && pod.metadata().has_deletion_grace_period_seconds() &&
+         pod.metadata().deletion_grace_period_seconds() == 0;
 }
 
-bool uses(const api::Object& pod, const api::Object& claim) {
+bool uses(corev1::Pod pod, Pvc claim) {
   // Kubelets refuse pods whose claim is being deleted: one without a node does not count.
-  if (pod["spec"]["nodeName"].as_string().empty()) return false;
+  if (pod.spec().node_name().empty()) return false;
   // In a foreground deletion the pod waits for the PVCs that it owns (ephemeral volumes, or those
   // of a scaled-down StatefulSet), so they must not wait for the pod.
-  const auto is_pod = [&](const Value& owner) { return owner["uid"].as_string() == pod.uid(); };
-  return !is_shut_down(pod) ||
-         std::ranges::none_of(claim.metadata()["ownerReferences"].items(), is_pod);
+  const auto is_pod = [&](metav1::OwnerReference owner) { return owner.uid() == pod.uid(); };
+  return !is_shut_down(pod) || std::ranges::none_of(claim.metadata().owner_references(), is_pod);
 }
 
+template <class T>
 class ProtectionController : public LoopController {
  public:
-  ProtectionController(Context context, const Ref& ref, const char* finalizer)
-      : LoopController(context), ref_(ref), finalizer_(finalizer), objects_(informer(ref)) {}
+  ProtectionController(Context context, const char* finalizer)
+      : LoopController(context), finalizer_(finalizer), objects_(resource<T>()) {}
 
   void watch(WorkQueue& queue) override {
-    objects_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
-      if (current && waits(*current)) queue.add(current->key());
+    objects_.add_handler([this, &queue](const auto&, const auto& current) {
+      if (awaits_finalizer(*current)) queue.add(current->key());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr object = objects_.get(key);
-    if (!object || !waits(*object) || in_use(*object)) co_return outcome;
-    Value document = object->root();
-    Value left = Value::array();
-    for (const Value& f : document["metadata"]["finalizers"].items()) {
-      if (f.as_string() != finalizer_) left.push_back(f);
-    }
-    const bool last = left.empty();
-    document.member("metadata").set("finalizers", std::move(left));
-    Ref at = ref_.at(key);
-    const Result<ObjectPtr> written = co_await update(std::move(at), std::move(document));
-    if (!written) {
-      if (written.error().code != Code::not_found) co_return written.error();
-    } else if (last) {
-      outcome.removed(objects_, *object);
-    } else {
-      outcome.wrote(objects_, **written);
-    }
+    const Ptr<T> object = objects_.get(key);
+    if (!awaits_finalizer(*object) || in_use(*object)) co_return outcome;
+    SKIFF_CO_CHECK(co_await objects_.remove_finalizer(object, finalizer_, &outcome));
     co_return outcome;
   }
 
- protected:
-  virtual bool in_use(const api::Object& object) const = 0;
-  bool waits(const api::Object& object) const {
-    return object.deleting() &&
-           std::ranges::any_of(object["metadata"]["finalizers"].items(),
-                               [this](const Value& f) { return f.as_string() == finalizer_; });
+ private:
+  virtual bool in_use(T object) const = 0;
+  bool awaits_finalizer(T object) const {
+    return object.deleting() && object.has_finalizer(finalizer_);
   }
 
-  Ref ref_;
-  std::string finalizer_;
-  Informer& objects_;
+  const char* finalizer_;
+  CachedResource<T> objects_;
 };
 
-class PvcProtection final : public ProtectionController {
+class PvcProtection final : public ProtectionController<Pvc> {
  public:
   explicit PvcProtection(Context context)
-      : ProtectionController(context, resources::kPersistentVolumeClaims,
-                             "kubernetes.io/pvc-protection"),
-        pods_(informer(resources::kPods)) {
-    pods_.add_index(kPodsByClaim, claims_of);
+      : ProtectionController(context, "kubernetes.io/pvc-protection"),
+        pods_(resource<corev1::Pod>()) {
+    pods_.add_index(kPodsByClaim, pvc_keys);
   }
 
   std::string_view name() const override { return "persistentvolumeclaim-protection"; }
 
   void watch(WorkQueue& queue) override {
     ProtectionController::watch(queue);
-    pods_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    pods_.add_handler([&queue](const auto& previous, const auto& current) {
       if (!previous) return;
       if (current && current->uid() == previous->uid() && !is_shut_down(*current)) return;
-      for (const std::string& claim : claims_of(*previous)) {
-        queue.add({previous->ns(), claim.substr(previous->ns().size() + 1)});
-      }
+      for (const std::string& claim : pvc_names(*previous)) queue.add({previous->ns(), claim});
     });
   }
 
  private:
-  bool in_use(const api::Object& claim) const override {
-    return std::ranges::any_of(pods_.by_index(kPodsByClaim, claim.ns() + "/" + claim.name()),
-                               [&](const ObjectPtr& pod) { return uses(*pod, claim); });
+  bool in_use(Pvc claim) const override {
+    return std::ranges::any_of(pods_.by_index(kPodsByClaim, claim.key().to_string()),
+                               [&](const auto& pod) { return uses(*pod, claim); });
   }
 
-  Informer& pods_;
+  CachedResource<corev1::Pod> pods_;
 };
 
-class PvProtection final : public ProtectionController {
+class PvProtection final : public ProtectionController<Pv> {
  public:
   explicit PvProtection(Context context)
-      : ProtectionController(context, resources::kPersistentVolumes,
-                             "kubernetes.io/pv-protection") {}
+      : ProtectionController(context, "kubernetes.io/pv-protection") {}
 
   std::string_view name() const override { return "persistentvolume-protection"; }
 
  private:
-  bool in_use(const api::Object& volume) const override {
-    return volume["status"]["phase"].as_string() == "Bound";
-  }
+  bool in_use(Pv volume) const override { return volume.status().phase() == "Bound"; }
 };
 
-// Those that a claim has, wants, or is on the way to; and the one a volume has.
-std::vector<std::string> attribute_classes_of(const api::Object& object) {
-  const Value& status = object["status"];
+// The classes that a PVC requests, has, or is being changed to.
+std::vector<std::string> attribute_classes_of(Pvc claim) {
   std::set<std::string> names{
-      object["spec"]["volumeAttributesClassName"].as_string(),
-      status["currentVolumeAttributesClassName"].as_string(),
-      status["modifyVolumeStatus"]["targetVolumeAttributesClassName"].as_string()};
+      claim.spec().volume_attributes_class_name(),
+      claim.status().current_volume_attributes_class_name(),
+      claim.status().modify_volume_status().target_volume_attributes_class_name()};
   names.erase("");
   return {names.begin(), names.end()};
 }
 
-class AttributesClassProtection final : public ProtectionController {
+std::vector<std::string> attribute_classes_of(Pv volume) {
+  const std::string& name = volume.spec().volume_attributes_class_name();
+  if (name.empty()) return {};
+  return {name};
+}
+
+class AttributesClassProtection final
+    : public ProtectionController<api::storagev1::VolumeAttributesClass> {
  public:
   explicit AttributesClassProtection(Context context)
-      : ProtectionController(context, {"storage.k8s.io", "v1", "volumeattributesclasses"},
-                             "kubernetes.io/vac-protection"),
-        users_{&informer(resources::kPersistentVolumeClaims),
-               &informer(resources::kPersistentVolumes)} {
-    for (Informer* users : users_) users->add_index(kByAttributesClass, attribute_classes_of);
+      : ProtectionController(context, "kubernetes.io/vac-protection"),
+        claims_(resource<Pvc>()),
+        volumes_(resource<Pv>()) {
+    const auto keys = [](auto object) { return attribute_classes_of(object); };
+    claims_.add_index(kByAttributesClass, keys);
+    volumes_.add_index(kByAttributesClass, keys);
   }
 
   std::string_view name() const override { return "volumeattributesclass-protection"; }
 
   void watch(WorkQueue& queue) override {
     ProtectionController::watch(queue);
-    for (Informer* users : users_) {
-      users->add_handler([&queue](const ObjectPtr& previous, const ObjectPtr&) {
-        if (!previous) return;
-        for (std::string& name : attribute_classes_of(*previous)) queue.add({"", std::move(name)});
-      });
-    }
+    const auto enqueue = [&queue](const auto& previous, const auto&) {
+      for (std::string& name : attribute_classes_of(*previous)) queue.add({"", std::move(name)});
+    };
+    claims_.add_handler(enqueue);
+    volumes_.add_handler(enqueue);
   }
 
  private:
-  bool in_use(const api::Object& attributes) const override {
-    return std::ranges::any_of(users_, [&](const Informer* users) {
-      return !users->by_index(kByAttributesClass, attributes.name()).empty();
-    });
+  bool in_use(api::storagev1::VolumeAttributesClass attributes) const override {
+    return claims_.count_by_index(kByAttributesClass, attributes.name()) > 0 ||
+           volumes_.count_by_index(kByAttributesClass, attributes.name()) > 0;
   }
 
-  std::array<Informer*, 2> users_;
+  CachedResource<Pvc> claims_;
+  CachedResource<Pv> volumes_;
 };
 
 }  // namespace

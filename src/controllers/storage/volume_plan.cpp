@@ -5,128 +5,136 @@
 #include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/local_path.hpp"
 #include "skiff/api/simulated_node.hpp"
-#include "skiff/api/views/meta.hpp"
 #include "skiff/api/volume_match.hpp"
 
 namespace skiff::controllers {
+namespace {
 
-bool prebound_to(const Value& volume, const api::Object& claim) {
-  const Value& ref = volume["spec"]["claimRef"];
-  const std::string& uid = ref["uid"].as_string();
-  return ref["name"].as_string() == claim.name() && ref["namespace"].as_string() == claim.ns() &&
-         (uid.empty() || uid == claim.uid());
+api::Quantity capacity_of(Pv volume) { return api::storage_size(volume.spec().capacity().json()); }
+
+void set_local_metadata(Editor<metav1::ObjectMeta> metadata, Pvc claim, corev1::Node node) {
+  using namespace api::local_path;
+  metadata.labels().set(kLocalNode, node.name());
+  const auto annotations = metadata.annotations();
+  annotations.set(kProvisionedBy, kLocalPath);
+  if (claim.annotations().contains(kRestoreFrom)) {
+    annotations.set(kRestoreFrom, claim.annotations()[kRestoreFrom]);
+  }
+  for (const metav1::OwnerReference owner : claim.metadata().owner_references()) {
+    if (owner.kind() == "Pod") annotations.set(kEphemeral, "");
+  }
+  // A simulated node has no directory that would have to be removed.
+  if (api::is_simulated(node.json())) return;
+  metadata.finalizers().add(kLocalFinalizer);
+  annotations.set(kDirectory, kUnused);
 }
 
-bool reaches(const Value& volume, const api::Object& node) {
-  return api::volume_allows_node(volume, node.labels(), node.name());
+}  // namespace
+
+api::NamespacedName claim_key(Pv volume) {
+  const corev1::ObjectReference claim = volume.spec().claim_ref();
+  return {claim.namespace_(), claim.name()};
 }
 
-ObjectPtr best_volume(const api::Object& claim, std::span<const ObjectPtr> volumes,
-                      const api::Object* node) {
-  const auto requested = api::storage_size(claim["spec"]["resources"]["requests"]);
-  ObjectPtr best;
-  for (const ObjectPtr& volume : volumes) {
+bool prebound_to(Pv volume, Pvc claim) {
+  const corev1::ObjectReference ref = volume.spec().claim_ref();
+  return ref.name() == claim.name() && ref.namespace_() == claim.ns() &&
+         (ref.uid().empty() || ref.uid() == claim.uid());
+}
+
+Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes, corev1::Node node) {
+  const auto requested = api::storage_size(claim.spec().resources().requests().json());
+  Ptr<Pv> best;
+  for (const Ptr<Pv>& volume : volumes) {
     if (volume->deleting()) continue;
-    if (!(*volume)["spec"]["claimRef"].is_null()) {
-      if (prebound_to(volume->root(), claim)) return volume;
+    if (volume->spec().has_claim_ref()) {
+      if (prebound_to(*volume, claim)) return volume;
       continue;
     }
-    if (!api::volume_matches_claim(volume->root(), claim.root())) continue;
-    if (node != nullptr && !reaches(volume->root(), *node)) continue;
-    const auto size = api::storage_size((*volume)["spec"]["capacity"]);
+    if (!api::volume_matches_claim(volume->json(), claim.json())) continue;
+    if (node.is_set() &&
+        !api::volume_allows_node(volume->json(), node.labels().json(), node.name())) {
+      continue;
+    }
+    const auto size = capacity_of(*volume);
     if (size <= requested) return volume;  // no smaller one satisfies the PVC
-    if (!best || size < api::storage_size((*best)["spec"]["capacity"])) best = volume;
+    if (!best || size < capacity_of(*best)) best = volume;
   }
   return best;
 }
 
-Value bound_volume(const api::Object& volume, const api::Object& claim) {
-  Value out = volume.root();
-  Value& spec = out.member("spec");
-  if (spec["claimRef"].is_null()) {
-    out.member("metadata").member("annotations").set(kBoundByController, "yes");
+Document<Pv> bound_volume(Pv volume, Pvc claim) {
+  Document out(volume);
+  if (!volume.spec().has_claim_ref()) {
+    out.edit().metadata().annotations().set(kBoundByController, "yes");
   }
-  Value ref = Value::object({{"apiVersion", "v1"}, {"kind", "PersistentVolumeClaim"}});
-  ref.set("namespace", claim.ns());
-  ref.set("name", claim.name());
-  ref.set("uid", claim.uid());
-  ref.set("resourceVersion", claim.metadata()["resourceVersion"]);
-  spec.set("claimRef", std::move(ref));
+  Document<corev1::ObjectReference> ref;
+  ref.edit()
+      .set_api_version(Pvc::kResource.api_version)
+      .set_kind(Pvc::kResource.kind)
+      .set_namespace(claim.ns())
+      .set_name(claim.name())
+      .set_uid(claim.uid())
+      .set_resource_version(claim.resource_version());
+  out.edit().spec().set_claim_ref(std::move(ref));
   return out;
 }
 
-Value bound_claim(const api::Object& claim, const std::string& volume) {
-  Value out = claim.root();
-  Value& notes = out.member("metadata").member("annotations");
-  if (out["spec"]["volumeName"].as_string().empty()) notes.set(kBoundByController, "yes");
-  notes.set(kBindCompleted, "yes");
-  out.member("spec").set("volumeName", volume);
+Document<Pvc> bound_claim(Pvc claim, const std::string& volume) {
+  Document out(claim);
+  const auto annotations = out.edit().metadata().annotations();
+  if (claim.spec().volume_name().empty()) annotations.set(kBoundByController, "yes");
+  annotations.set(kBindCompleted, "yes");
+  out.edit().spec().set_volume_name(volume);
   return out;
 }
 
-Value bound_status(const api::Object& claim, const api::Object& volume) {
-  Value status = claim["status"];
-  // During expansion, keep the old capacity until the node has resized the file system.
-  const bool grows = status["phase"].as_string() == "Bound" && volume["spec"]["csi"].is_object();
+Document<corev1::PersistentVolumeClaimStatus> bound_status(Pvc claim, Pv volume) {
+  const corev1::PersistentVolumeSpec spec = volume.spec();
+  const bool was_bound = claim.status().phase() == "Bound";
+  Document status(claim.status());
   // After binding, the driver maintains this field.
-  const Value& attributes = volume["spec"]["volumeAttributesClassName"];
-  if (status["phase"].as_string() != "Bound" && attributes.is_string()) {
-    status.set("currentVolumeAttributesClassName", attributes);
+  if (!was_bound && spec.has_volume_attributes_class_name()) {
+    status.edit().set_current_volume_attributes_class_name(spec.volume_attributes_class_name());
   }
-  status.set("phase", "Bound");
-  status.set("accessModes", volume["spec"]["accessModes"]);
-  if (!grows) status.set("capacity", volume["spec"]["capacity"]);
+  status.edit().set_phase("Bound").set_access_modes(spec.access_modes());
+  // During expansion, keep the old capacity until the node has resized the file system.
+  if (!was_bound || !spec.has_csi()) status.edit().set_capacity(spec.capacity());
   return status;
 }
 
-Result<Value> local_volume(const api::Object& claim, const api::Object& storage_class,
-                           const api::Object& node) {
-  // Behind a simulated node there is no directory, so that none has to be removed.
-  const bool simulated = api::is_simulated(node.root());
+Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storage_class,
+                                  corev1::Node node) {
+  constexpr const char* kHostname = "kubernetes.io/hostname";
   const std::string directory =
-      simulated ? "/simulated" : node.annotations()[kLocalDirectory].as_string();
+      api::is_simulated(node.json()) ? "/simulated" : node.annotations()[kLocalDirectory];
   if (directory.empty()) {
     return Error{Code::unavailable,
                  "node " + node.name() + " has no directory for local-path volumes"};
   }
-  if (claim["spec"]["volumeMode"].as_string_or("Filesystem") != "Filesystem") {
+  const corev1::PersistentVolumeMode mode = claim.spec().volume_mode();
+  if (!mode.empty() && mode != corev1::PersistentVolumeMode::kFilesystem) {
     return Error{Code::invalid,
                  "local-path volumes are directories: volumeMode must be Filesystem"};
   }
   const std::string name = "pvc-" + claim.uid();
-  Value metadata = Value::object({{"name", name}});
-  metadata.set("labels", Value::object({{kLocalNode, node.name()}}));
-  metadata.set("annotations", Value::object({{kProvisionedBy, kLocalPath}}));
-  if (const Value* source = claim.annotations().find(api::local_path::kRestoreFrom)) {
-    metadata.member("annotations").set(api::local_path::kRestoreFrom, *source);
+  Document<Pv> volume;
+  set_local_metadata(volume.edit().metadata().set_name(name), claim, node);
+  const auto spec = volume.edit().spec();
+  spec.capacity().set("storage", claim.spec().resources().requests()["storage"]);
+  spec.set_access_modes(claim.spec().access_modes())
+      .set_storage_class_name(storage_class.name())
+      .set_persistent_volume_reclaim_policy(corev1::PersistentVolumeReclaimPolicy::kDelete)
+      .set_volume_mode(corev1::PersistentVolumeMode::kFilesystem);
+  if (!storage_class.reclaim_policy().empty()) {
+    spec.set_persistent_volume_reclaim_policy(storage_class.reclaim_policy());
   }
-  for (const auto owner : api::metav1::ObjectMeta(claim.metadata()).owner_references()) {
-    if (owner.kind() == "Pod") metadata.member("annotations").set(api::local_path::kEphemeral, "");
-  }
-  if (!simulated) {
-    metadata.set("finalizers", Value::array({kLocalFinalizer}));
-    metadata.member("annotations").set(api::local_path::kDirectory, api::local_path::kUnused);
-  }
-  Value spec = Value::object();
-  spec.set("capacity",
-           Value::object({{"storage", claim["spec"]["resources"]["requests"]["storage"]}}));
-  spec.set("accessModes", claim["spec"]["accessModes"]);
-  spec.set("storageClassName", storage_class.name());
-  spec.set("persistentVolumeReclaimPolicy", storage_class["reclaimPolicy"].as_string_or("Delete"));
-  spec.set("volumeMode", "Filesystem");
-  spec.set("local", Value::object({{"path", directory + "/" + name}}));
-  Value here = Value::object({{"key", "kubernetes.io/hostname"}, {"operator", "In"}});
-  const std::string& host = node.labels()["kubernetes.io/hostname"].as_string();
-  here.set("values", Value::array({host.empty() ? node.name() : host}));
-  Value term = Value::object();
-  term.set("matchExpressions", Value::array({std::move(here)}));
-  spec.member("nodeAffinity")
-      .member("required")
-      .set("nodeSelectorTerms", Value::array({std::move(term)}));
-  Value doc = Value::object({{"apiVersion", "v1"}, {"kind", "PersistentVolume"}});
-  doc.set("metadata", std::move(metadata));
-  doc.set("spec", std::move(spec));
-  return bound_volume(*api::Object::make(std::move(doc)), claim);
+  spec.local().set_path(directory + "/" + name);
+  const auto term = spec.node_affinity().required().node_selector_terms().add();
+  const auto requirement = term.match_expressions().add().set_key(kHostname).set_operator("In");
+  const std::string& host = node.labels()[kHostname];
+  requirement.values().add(host.empty() ? node.name() : host);
+  return bound_volume(*volume, claim);
 }
 
 }  // namespace skiff::controllers

@@ -6,9 +6,14 @@
 #include <span>
 #include <string>
 
+#include "api_types.hpp"
 #include "objects.hpp"
+#include "skiff/api/views/storage.hpp"
 
 namespace skiff::controllers {
+
+using Pv = corev1::PersistentVolume;
+using Pvc = corev1::PersistentVolumeClaim;
 
 // The provisioner that is built in: a directory on the node where the first pod runs.
 inline constexpr const char* kLocalPath = "skiff.io/local-path";
@@ -24,26 +29,24 @@ inline constexpr const char* kBindCompleted = "pv.kubernetes.io/bind-completed";
 inline constexpr const char* kBoundByController = "pv.kubernetes.io/bound-by-controller";
 inline constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
 
+// The key of the PVC that the PV names; empty if it names none.
+api::NamespacedName claim_key(Pv volume);
 // Returns true if the PV is pre-bound to this PVC by name and, if set, UID.
-bool prebound_to(const Value& volume, const api::Object& claim);
-
-// Whether the volume can be used on this node.
-bool reaches(const Value& volume, const api::Object& node);
+bool prebound_to(Pv volume, Pvc claim);
 
 // Returns a PV pre-bound to the PVC, else the smallest available one that satisfies it, else null.
-// Pre-bound PVs must come first in `volumes`. `node` is the pod's node, or null to ignore topology.
-ObjectPtr best_volume(const api::Object& claim, std::span<const ObjectPtr> volumes,
-                      const api::Object* node);
+// Pre-bound PVs must come first in `volumes`. `node` is the pod's node, or unset to ignore
+// topology.
+Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes, corev1::Node node);
 
-// The volume's document bound to the claim; the claim's bound to the volume.
-Value bound_volume(const api::Object& volume, const api::Object& claim);
-Value bound_claim(const api::Object& claim, const std::string& volume);
-// status of a claim that has this volume.
-Value bound_status(const api::Object& claim, const api::Object& volume);
+// The two halves of a binding, and the status of a PVC that has this volume.
+Document<Pv> bound_volume(Pv volume, Pvc claim);
+Document<Pvc> bound_claim(Pvc claim, const std::string& volume);
+Document<corev1::PersistentVolumeClaimStatus> bound_status(Pvc claim, Pv volume);
 
 // Builds a local-path PV on `node` for the PVC. Fails with unavailable if the node advertises no
 // directory.
-Result<Value> local_volume(const api::Object& claim, const api::Object& storage_class,
-                           const api::Object& node);
+Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storage_class,
+                                  corev1::Node node);
 
 }  // namespace skiff::controllers
