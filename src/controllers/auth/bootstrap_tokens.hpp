@@ -1,22 +1,21 @@
 // Bootstrap token Secrets ("Authenticating with Bootstrap Tokens").
 #pragma once
 
+#include "api_types.hpp"
 #include "controller.hpp"
-#include "skiff/api/views/core.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 
-inline Informer& bootstrap_token_informer(const Context& context) {
+inline CachedResource<corev1::Secret> bootstrap_tokens(const Context& context) {
   client::ListOptions options;
   options.field_selector = "type=bootstrap.kubernetes.io/token";
-  return context.informers->get(resources::kSecrets.in("kube-system"), options);
+  return {*context.client, context.informers->get(resources::kSecrets.in("kube-system"), options)};
 }
 
 // Returns the decoded value of `key`, or "" if there is none.
-inline std::string bootstrap_token_field(const api::Object& secret, std::string_view key) {
-  const auto text =
-      base64_decode(api::corev1::Secret(secret.root()).data().json()[key].as_string());
+inline std::string bootstrap_token_field(corev1::Secret secret, std::string_view key) {
+  const auto text = base64_decode(secret.data()[key]);
   return text ? *text : std::string();
 }
 

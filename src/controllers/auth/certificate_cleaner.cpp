@@ -1,7 +1,7 @@
 // The CertificateSigningRequest (CSR) cleaner: deletes CSRs an hour after a decision, or after a
 // day if still pending or unsigned.
+#include "auth/certificate_plan.hpp"
 #include "controller.hpp"
-#include "objects.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -9,13 +9,12 @@ namespace {
 constexpr std::chrono::hours kDecidedTtl{1};
 constexpr std::chrono::hours kPendingTtl{24};
 
-WallTime expires_at(const api::Object& request) {
-  const bool has_certificate = !request["status"]["certificate"].as_string().empty();
+WallTime expires_at(Csr request) {
   WallTime end = created_at(request) + kPendingTtl;
-  for (const Value& c : request["status"]["conditions"].items()) {
+  for (const auto c : request.status().conditions()) {
     const auto since =
-        time_of(c.has("lastUpdateTime") ? c["lastUpdateTime"] : c["lastTransitionTime"]);
-    const bool waits = c["type"].as_string() == "Approved" && !has_certificate;
+        time_of(c.last_update_time().empty() ? c.last_transition_time() : c.last_update_time());
+    const bool waits = c.type() == "Approved" && request.status().certificate().empty();
     if (since) end = *since + (waits ? kPendingTtl : kDecidedTtl);
   }
   return end;
@@ -24,32 +23,31 @@ WallTime expires_at(const api::Object& request) {
 class CertificateCleaner final : public LoopController {
  public:
   explicit CertificateCleaner(Context context)
-      : LoopController(context), requests_(informer(kSigningRequests)) {}
+      : LoopController(context), requests_(resource<Csr>()) {}
 
   std::string_view name() const override { return "csrcleaner"; }
 
   void watch(WorkQueue& queue) override {
-    requests_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+    requests_.add_handler([&queue](const auto&, const auto& current) {
       if (current) queue.add(current->key());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr request = requests_.get(key);
+    const auto request = requests_.get(key);
     if (!request || request->deleting()) co_return outcome;
     const WallTime end = expires_at(*request);
     if (now() <= end) {
       outcome.requeue_after = end - now() + 1s;
       co_return outcome;
     }
-    SKIFF_CO_CHECK(co_await remove(kSigningRequests, request));
-    outcome.removed(requests_, *request);
+    SKIFF_CO_CHECK(co_await requests_.remove(request, &outcome));
     co_return outcome;
   }
 
  private:
-  Informer& requests_;
+  CachedResource<Csr> requests_;
 };
 
 }  // namespace

@@ -16,19 +16,14 @@ constexpr Duration kLifetime = std::chrono::hours(24 * 365);
 
 using Usages = std::set<std::string, std::less<>>;
 
-Usages usages_of(const Value& request) {
+Usages usages_of(Csr request) {
   Usages out;
-  for (const Value& u : request["spec"]["usages"].items()) out.insert(u.as_string());
+  for (const auto usage : request.spec().usages()) out.insert(usage.str());
   return out;
 }
 
-bool in_group(const Value& request, std::string_view group) {
-  const auto groups = request["spec"]["groups"].items();
-  return std::ranges::any_of(groups, [&](const Value& g) { return g.as_string() == group; });
-}
-
-bool decided(const Value& request, std::string_view type) {
-  return api::find_condition(request["status"], type)["status"].as_string() == "True";
+bool is_denied_or_failed(Csr request) {
+  return api::is_condition_true(request, "Denied") || api::is_condition_true(request, "Failed");
 }
 
 bool has_no_sans(const pki::SigningRequest& r) {
@@ -36,7 +31,7 @@ bool has_no_sans(const pki::SigningRequest& r) {
          r.uris.empty();
 }
 
-// `purpose` must be there; "key encipherment" may be.
+// Requires "digital signature" and `purpose`, and allows "key encipherment".
 Result<void> check_usages(const Usages& usages, const std::string& purpose) {
   Usages rest = usages;
   rest.erase("key encipherment");
@@ -69,46 +64,47 @@ Result<void> check_node_name(const pki::Subject& subject) {
 
 }  // namespace
 
-bool undecided(const Value& request) {
-  return !decided(request, "Approved") && !decided(request, "Denied") &&
-         !decided(request, "Failed");
+bool is_pending(Csr request) {
+  return !api::is_condition_true(request, "Approved") && !is_denied_or_failed(request);
 }
 
-bool awaits_signature(const Value& request) {
-  return decided(request, "Approved") && !decided(request, "Denied") &&
-         !decided(request, "Failed") && request["status"]["certificate"].as_string().empty();
+bool awaits_signature(Csr request) {
+  return api::is_condition_true(request, "Approved") && !is_denied_or_failed(request) &&
+         request.status().certificate().empty();
 }
 
-std::optional<std::string> approval(const Value& request, const pki::SigningRequest& desired,
-                                    const std::function<bool(const std::string&)>& taken) {
+std::optional<std::string> approval_message(Csr request, const pki::SigningRequest& desired,
+                                            const std::function<bool(const std::string&)>& taken) {
   if (!certificate_for(request, desired)) return std::nullopt;
-  const std::string& signer = request["spec"]["signerName"].as_string();
+  const std::string& signer = request.spec().signer_name();
   const std::string& name = desired.subject.common_name;
-  const bool itself = in_group(request, kNodes) && request["spec"]["username"].as_string() == name;
+  const bool from_same_node =
+      request.spec().groups().contains(kNodes) && request.spec().username() == name;
   if (signer == kNodeClient) {
-    if (itself) return "Auto-approved renewal of a node client certificate";
-    if (!in_group(request, kBootstrappers)) return std::nullopt;
+    if (from_same_node) return "Auto-approved renewal of a node client certificate";
+    if (!request.spec().groups().contains(kBootstrappers)) return std::nullopt;
     return "Auto-approved node client certificate requested with a bootstrap token";
   }
-  if (signer != kNodeServer || !itself) return std::nullopt;
+  if (signer != kNodeServer || !from_same_node) return std::nullopt;
   const std::string own = name.substr(kNodePrefix.size());
-  const bool others =
+  const bool has_foreign_names =
       std::ranges::any_of(desired.dns_names, [&](const std::string& n) { return n != own; }) ||
       std::ranges::any_of(desired.ip_addresses, taken);
-  if (others) return std::nullopt;
+  if (has_foreign_names) return std::nullopt;
   return "Auto-approved serving certificate for the node's own name and addresses";
 }
 
-Result<pki::LeafOptions> certificate_for(const Value& request, const pki::SigningRequest& desired) {
-  const std::string& signer = request["spec"]["signerName"].as_string();
+Result<pki::LeafOptions> certificate_for(Csr request, const pki::SigningRequest& desired) {
+  const std::string& signer = request.spec().signer_name();
   const Usages usages = usages_of(request);
   pki::LeafOptions leaf;
   leaf.subject = desired.subject;
   leaf.dns_names = desired.dns_names;
   leaf.ip_addresses = desired.ip_addresses;
   leaf.lifetime = kLifetime;
-  if (const Value& requested = request["spec"]["expirationSeconds"]; !requested.is_null()) {
-    leaf.lifetime = std::min<Duration>(kLifetime, std::chrono::seconds(requested.as_int()));
+  if (request.spec().has_expiration_seconds()) {
+    leaf.lifetime =
+        std::min<Duration>(kLifetime, std::chrono::seconds(request.spec().expiration_seconds()));
   }
   if (signer == kClient) {
     SKIFF_CHECK(check_client_usages(usages));

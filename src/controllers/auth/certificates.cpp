@@ -8,115 +8,110 @@
 namespace skiff::controllers {
 namespace {
 
-Result<pki::SigningRequest> wanted_by(const api::Object& request) {
-  SKIFF_TRY(const std::string pem, base64_decode(request["spec"]["request"].as_string()));
+Result<pki::SigningRequest> parse_request(Csr request) {
+  SKIFF_TRY(const std::string pem, base64_decode(request.spec().request()));
   return pki::SigningRequest::from_pem(pem);
 }
 
 // Base for controllers that process CSRs in one state and update one subresource.
 class CsrController : public LoopController {
  public:
-  explicit CsrController(Context context)
-      : LoopController(context), requests_(informer(kSigningRequests)) {}
+  CsrController(Context context, const char* subresource)
+      : LoopController(context), subresource_(subresource), requests_(resource<Csr>()) {}
 
   void watch(WorkQueue& queue) override {
-    requests_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
-      if (current && concerns(current->root())) queue.add(current->key());
+    requests_.add_handler([this, &queue](const auto&, const auto& current) {
+      if (current && concerns(*current)) queue.add(current->key());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr request = requests_.get(key);
-    if (!request || !concerns(request->root())) co_return outcome;
-    Value status = (*request)["status"];
-    const char* subresource = decide(*request, status);
-    if (subresource == nullptr) co_return outcome;
-    Value next = request->root();
-    next.set("status", std::move(status));
-    Ref at = kSigningRequests.at(key).sub(subresource);
-    SKIFF_CO_TRY(const ObjectPtr written, co_await update(std::move(at), std::move(next)));
-    outcome.wrote(requests_, *written);
+    const auto request = requests_.get(key);
+    if (!request || !concerns(*request)) co_return outcome;
+    Document next(*request);
+    if (!decide(*request, next.edit().status())) co_return outcome;
+    SKIFF_CO_CHECK(co_await requests_.update(std::move(next), &outcome, subresource_));
     co_return outcome;
   }
 
  protected:
-  virtual bool concerns(const Value& request) const = 0;
-  // Changes `status`, and names the subresource that takes it; null: nothing to do.
-  virtual const char* decide(const api::Object& request, Value& status) = 0;
+  using StatusEditor = Editor<api::certificatesv1::CertificateSigningRequestStatus>;
+  virtual bool concerns(Csr request) const = 0;
+  // Returns true if it has changed `status`.
+  virtual bool decide(Csr request, StatusEditor status) = 0;
 
-  Informer& requests_;
+ private:
+  const char* subresource_;
+  CachedResource<Csr> requests_;
 };
 
 class CsrApprover final : public CsrController {
  public:
   explicit CsrApprover(Context context)
-      : CsrController(context),
-        nodes_(informer(resources::kNodes)),
-        services_(informer(resources::kServices)) {}
+      : CsrController(context, "approval"),
+        nodes_(resource<corev1::Node>()),
+        services_(resource<corev1::Service>()) {}
 
   std::string_view name() const override { return "csrapproving"; }
 
  protected:
-  bool concerns(const Value& request) const override { return undecided(request); }
+  bool concerns(Csr request) const override { return is_pending(request); }
 
-  const char* decide(const api::Object& request, Value& status) override {
-    const auto desired = wanted_by(request);
-    if (!desired) return nullptr;
-    const auto reason = approval(request.root(), *desired, [&](const std::string& address) {
+  bool decide(Csr request, StatusEditor status) override {
+    const auto desired = parse_request(request);
+    if (!desired) return false;
+    const auto message = approval_message(request, *desired, [&](const std::string& address) {
       return belongs_to_others(address, desired->subject.common_name);
     });
-    if (!reason) return nullptr;
-    set_condition(status, make_condition("Approved", "True", "AutoApproved", *reason, now()));
-    return "approval";
+    if (!message) return false;
+    set_condition(status, {"Approved", "True", "AutoApproved", *message}, now());
+    return true;
   }
 
  private:
   bool belongs_to_others(const std::string& address, const std::string& node_user) const {
-    for (const auto& [key, node] : nodes_.all()) {
-      if (node_user == "system:node:" + key.name) continue;
-      for (const Value& a : (*node)["status"]["addresses"].items()) {
-        if (a["address"].as_string() == address) return true;
+    for (const auto node : nodes_.all()) {
+      if (node_user == "system:node:" + node->name()) continue;
+      for (const corev1::NodeAddress a : node->status().addresses()) {
+        if (a.address() == address) return true;
       }
     }
-    for (const auto& [key, service] : services_.all()) {
-      for (const Value& ip : (*service)["spec"]["clusterIPs"].items()) {
-        if (ip.as_string() == address) return true;
-      }
-    }
-    return false;
+    return std::ranges::any_of(services_.all(), [&](const auto& service) {
+      return service->spec().cluster_ips().contains(address);
+    });
   }
 
-  Informer& nodes_;
-  Informer& services_;
+  CachedResource<corev1::Node> nodes_;
+  CachedResource<corev1::Service> services_;
 };
 
 class CsrSigner final : public CsrController {
  public:
   CsrSigner(Context context, pki::CertificateAuthority authority)
-      : CsrController(context), authority_(std::move(authority)) {}
+      : CsrController(context, "status"), authority_(std::move(authority)) {}
 
   std::string_view name() const override { return "csrsigning"; }
 
  protected:
-  bool concerns(const Value& request) const override { return awaits_signature(request); }
+  bool concerns(Csr request) const override { return awaits_signature(request); }
 
-  const char* decide(const api::Object& request, Value& status) override {
+  bool decide(Csr request, StatusEditor status) override {
     const auto signed_pem = sign(request);
     if (signed_pem) {
-      status.set("certificate", base64_encode(*signed_pem));
-      return "status";
+      status.set_certificate(base64_encode(*signed_pem));
+      return true;
     }
-    if (signed_pem.error().code == Code::not_found) return nullptr;  // another signer's
-    set_condition(status, make_condition("Failed", "True", "SignerValidationFailure",
-                                         signed_pem.error().message, now()));
-    return "status";
+    if (signed_pem.error().code == Code::not_found) return false;  // another signer's
+    set_condition(status, {"Failed", "True", "SignerValidationFailure", signed_pem.error().message},
+                  now());
+    return true;
   }
 
  private:
-  Result<std::string> sign(const api::Object& request) const {
-    SKIFF_TRY(const pki::SigningRequest desired, wanted_by(request));
-    SKIFF_TRY(const pki::LeafOptions leaf, certificate_for(request.root(), desired));
+  Result<std::string> sign(Csr request) const {
+    SKIFF_TRY(const pki::SigningRequest desired, parse_request(request));
+    SKIFF_TRY(const pki::LeafOptions leaf, certificate_for(request, desired));
     SKIFF_TRY(const auto key, pki::PublicKey::from_pem(desired.public_key_pem));
     return authority_.sign(*context_.env.clock, *context_.env.random, key, leaf);
   }

@@ -1,33 +1,35 @@
 // The ClusterRole aggregation controller: a ClusterRole with an aggregationRule has the rules of
 // all roles that its selectors match. This is how a custom resource becomes part of "admin", "edit"
 // and "view".
+#include "api_types.hpp"
 #include "controller.hpp"
-#include "objects.hpp"
+#include "skiff/api/editors/rbac.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-const Ref kRoles{"rbac.authorization.k8s.io", "v1", "clusterroles", "", "", ""};
+using api::rbacv1::ClusterRole;
+using api::rbacv1::PolicyRule;
 
 class RoleAggregationController final : public LoopController {
  public:
   explicit RoleAggregationController(Context context)
-      : LoopController(context), roles_(informer(kRoles)) {}
+      : LoopController(context), roles_(resource<ClusterRole>()) {}
 
   std::string_view name() const override { return "clusterrole-aggregation"; }
 
   void watch(WorkQueue& queue) override {
-    roles_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const api::Object& changed = current ? *current : *previous;
-      if (current && aggregates(*current)) {
-        combined_.insert(current->name());
+    roles_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      const ClusterRole changed = current ? *current : *previous;
+      if (current->has_aggregation_rule()) {
+        aggregated_.insert(current->name());
         queue.add(current->key());
       }
-      if (!current) combined_.erase(changed.name());
+      if (!current) aggregated_.erase(changed.name());
       // Requeue the aggregated roles whose selectors match the old or new object.
-      for (const std::string& name : combined_) {
-        const ObjectPtr role = roles_.get("", name);
+      for (const std::string& name : aggregated_) {
+        const auto role = roles_.get("", name);
         if (!role || name == changed.name()) continue;
         if ((previous && selects(*role, *previous)) || (current && selects(*role, *current))) {
           queue.add(role->key());
@@ -38,51 +40,46 @@ class RoleAggregationController final : public LoopController {
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr role = roles_.get(key);
-    if (!role || !aggregates(*role)) co_return outcome;
-    Value rules = combine(*role);
-    if (rules == (*role)["rules"] || (rules.empty() && (*role)["rules"].empty())) {
-      co_return outcome;
-    }
-    Value next = role->root();
-    next.set("rules", std::move(rules));
-    Ref at = kRoles.at(key);
-    SKIFF_CO_TRY(const ObjectPtr written, co_await update(std::move(at), std::move(next)));
-    outcome.wrote(roles_, *written);
+    const auto role = roles_.get(key);
+    if (!role->has_aggregation_rule()) co_return outcome;
+    ListDocument<PolicyRule> rules = aggregated_rules(*role);
+    if (*rules == role->rules() || (rules->empty() && role->rules().empty())) co_return outcome;
+    Document next(*role);
+    next.edit().set_rules(std::move(rules));
+    SKIFF_CO_CHECK(co_await roles_.update(std::move(next), &outcome));
     co_return outcome;
   }
 
  private:
-  static bool aggregates(const api::Object& role) { return !role["aggregationRule"].is_null(); }
-
-  static bool selects(const api::Object& role, const api::Object& other) {
-    for (const Value& text : role["aggregationRule"]["clusterRoleSelectors"].items()) {
-      const auto selector = api::LabelSelector::from(text);
-      if (selector && selector->matches(other.labels())) return true;
+  static bool selects(ClusterRole role, ClusterRole other) {
+    for (const auto text : role.aggregation_rule().cluster_role_selectors()) {
+      const auto selector = api::LabelSelector::from(text.json());
+      if (selector && selector->matches(other.labels().json())) return true;
     }
     return false;
   }
 
-  // Selector by selector and, within one, by name, each rule once: as upstream orders them.
-  Value combine(const api::Object& role) const {
-    Value rules = Value::array();
-    std::set<const api::Object*> merged{&role};
+  // Each rule once, in upstream's order: by selector, and then by the name of the role.
+  ListDocument<PolicyRule> aggregated_rules(ClusterRole role) const {
+    std::vector<Document<PolicyRule>> rules;
+    std::set<std::string_view> merged{role.name()};
     std::set<std::string> seen;
-    for (const Value& text : role["aggregationRule"]["clusterRoleSelectors"].items()) {
-      const auto selector = api::LabelSelector::from(text);
+    for (const auto text : role.aggregation_rule().cluster_role_selectors()) {
+      const auto selector = api::LabelSelector::from(text.json());
       if (!selector) continue;
-      for (const auto& [key, other] : roles_.all()) {
-        if (!selector->matches(other->labels()) || !merged.insert(other.get()).second) continue;
-        for (const Value& rule : (*other)["rules"].items()) {
-          if (seen.insert(api::to_json(rule)).second) rules.push_back(rule);
+      for (const auto other : roles_.all()) {
+        if (!selector->matches(other->labels().json())) continue;
+        if (!merged.insert(other->name()).second) continue;
+        for (const PolicyRule rule : other->rules()) {
+          if (seen.insert(api::to_json(rule.json())).second) rules.emplace_back(rule);
         }
       }
     }
-    return rules;
+    return to_list(std::move(rules));
   }
 
-  Informer& roles_;
-  std::set<std::string> combined_;  // roles with an aggregationRule
+  CachedResource<ClusterRole> roles_;
+  std::set<std::string> aggregated_;  // roles with an aggregationRule
 };
 
 }  // namespace

@@ -1,7 +1,9 @@
 #include "auth/service_account_token.hpp"
 
+#include "api_types.hpp"
+#include "live_read.hpp"
+#include "skiff/api/editors/authentication.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/pki/keys.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -9,10 +11,13 @@ namespace {
 constexpr const char* kType = "kubernetes.io/service-account-token";
 constexpr const char* kAccount = "kubernetes.io/service-account.name";
 constexpr const char* kAccountUid = "kubernetes.io/service-account.uid";
-// The API knows no token without an end. It is bound to its Secret, and ends with it.
+constexpr const char* kNamespaceKey = "namespace";
+constexpr const char* kTokenKey = "token";
+// The TokenRequest API requires an expiration. The token is bound to its Secret, and is valid only
+// while that exists.
 constexpr std::int64_t kHundredYears = std::int64_t{100} * 365 * 24 * 3600;
 
-client::ListOptions of_type() {
+client::ListOptions select_token_secrets() {
   client::ListOptions options;
   options.field_selector = std::string("type=") + kType;
   return options;
@@ -23,23 +28,23 @@ class TokenController final : public LoopController {
   TokenController(Context context, std::string ca_pem)
       : LoopController(context),
         ca_pem_(std::move(ca_pem)),
-        secrets_(context.informers->get(resources::kSecrets, of_type())),
-        accounts_(informer(resources::kServiceAccounts)) {
-    secrets_.add_index(kAccount, [](const api::Object& secret) {
-      return std::vector<std::string>{secret.ns() + "/" +
-                                      secret.annotations()[kAccount].as_string()};
+        secrets_(*context.client,
+                 context.informers->get(resources::kSecrets, select_token_secrets())),
+        accounts_(resource<corev1::ServiceAccount>()) {
+    secrets_.add_index(kAccount, [](corev1::Secret secret) {
+      return std::vector{secret.ns() + "/" + secret.annotations()[kAccount]};
     });
   }
 
   std::string_view name() const override { return "serviceaccount-token"; }
 
   void watch(WorkQueue& queue) override {
-    secrets_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+    secrets_.add_handler([&queue](const auto&, const auto& current) {
       if (current) queue.add(current->key());
     });
-    accounts_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    accounts_.add_handler([this, &queue](const auto& previous, const auto& current) {
       if (current) return;
-      for (const ObjectPtr& secret : secrets_.by_index(kAccount, previous->key().to_string())) {
+      for (const auto& secret : secrets_.by_index(kAccount, previous->key().to_string())) {
         queue.add(secret->key());
       }
     });
@@ -47,61 +52,61 @@ class TokenController final : public LoopController {
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr secret = secrets_.get(key);
+    const auto secret = secrets_.get(key);
     if (!secret || secret->deleting()) co_return outcome;
-    const std::string& uid = secret->annotations()[kAccountUid].as_string();
-    SKIFF_CO_TRY(const ObjectPtr account, co_await account_of(secret));
+    const std::string& uid = secret->annotations()[kAccountUid];
+    SKIFF_CO_TRY(const auto account, co_await account_of(secret));
     if (!account || (!uid.empty() && uid != account->uid())) {
-      const auto removed = co_await remove(resources::kSecrets, secret);
-      if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-      outcome.removed(secrets_, *secret);
+      SKIFF_CO_CHECK(co_await secrets_.remove(secret, &outcome));
       co_return outcome;
     }
-    Value next = secret->root();
-    next.member("metadata").member("annotations").set(kAccountUid, account->uid());
-    Value& data = next.member("data");
+    Document next(*secret);
+    next.edit().metadata().annotations().set(kAccountUid, account->uid());
+    const auto data = next.edit().data();
     data.set("ca.crt", base64_encode(ca_pem_));
-    data.set("namespace", base64_encode(key.ns));
-    if (data["token"].as_string().empty()) {
-      SKIFF_CO_TRY(const std::string token, co_await make_token(account, secret));
-      data.set("token", base64_encode(token));
+    data.set(kNamespaceKey, base64_encode(key.ns));
+    if (secret->data()[kTokenKey].empty()) {
+      SKIFF_CO_TRY(const std::string token, co_await request_token(account, secret));
+      data.set(kTokenKey, base64_encode(token));
     }
-    if (next == secret->root()) co_return outcome;
-    Ref at = resources::kSecrets.at(key);
-    SKIFF_CO_TRY(const ObjectPtr written, co_await update(std::move(at), std::move(next)));
-    outcome.wrote(secrets_, *written);
+    if (*next == *secret) co_return outcome;
+    SKIFF_CO_CHECK(co_await secrets_.update(std::move(next), &outcome));
     co_return outcome;
   }
 
  private:
   // Returns null if the ServiceAccount does not exist. A cache miss is confirmed with a live read,
   // because it causes the Secret to be deleted.
-  Task<Result<ObjectPtr>> account_of(ObjectPtr secret) {
-    const std::string& name = secret->annotations()[kAccount].as_string();
-    ObjectPtr known = accounts_.get(secret->ns(), name);
-    if (known || name.empty()) co_return known;
-    Ref at = resources::kServiceAccounts.at(secret->ns(), name);
-    auto found = co_await context_.client->get(std::move(at));
-    if (!found && found.error().code == Code::not_found) co_return ObjectPtr();
-    co_return found;
+  Task<Result<Ptr<corev1::ServiceAccount>>> account_of(Ptr<corev1::Secret> secret) {
+    const NamespacedName key{secret->ns(), secret->annotations()[kAccount]};
+    const auto cached = accounts_.get(key);
+    if (cached || key.name.empty()) co_return cached;
+    co_return co_await get_live(accounts_, key);
   }
 
-  Task<Result<std::string>> make_token(ObjectPtr account, ObjectPtr secret) {
-    Value bound = Value::object({{"apiVersion", "v1"}, {"kind", "Secret"}});
-    bound.set("name", secret->name());
-    bound.set("uid", secret->uid());
-    Value request =
-        Value::object({{"apiVersion", "authentication.k8s.io/v1"}, {"kind", "TokenRequest"}});
-    request.member("spec").set("expirationSeconds", kHundredYears);
-    request.member("spec").set("boundObjectRef", std::move(bound));
-    Ref at = resources::kServiceAccounts.at(account->key()).sub("token");
-    SKIFF_CO_TRY(const ObjectPtr response, co_await create(std::move(at), std::move(request)));
-    co_return (*response)["status"]["token"].as_string();
+  Task<Result<std::string>> request_token(Ptr<corev1::ServiceAccount> account,
+                                          Ptr<corev1::Secret> secret) {
+    using api::authenticationv1::TokenRequest;
+    Document<TokenRequest> request;
+    request.edit()
+        .set_api_version("authentication.k8s.io/v1")
+        .set_kind("TokenRequest")
+        .spec()
+        .set_expiration_seconds(kHundredYears)
+        .bound_object_ref()
+        .set_api_version("v1")
+        .set_kind("Secret")
+        .set_name(secret->name())
+        .set_uid(secret->uid());
+    auto create = context_.client->create(accounts_.ref().at(account->key()).sub("token"),
+                                          std::move(request).release());
+    SKIFF_CO_TRY(const ObjectPtr response, co_await std::move(create));
+    co_return TokenRequest(response->root()).status().token();
   }
 
   std::string ca_pem_;
-  Informer& secrets_;
-  Informer& accounts_;
+  CachedResource<corev1::Secret> secrets_;
+  CachedResource<corev1::ServiceAccount> accounts_;
 };
 
 }  // namespace

@@ -10,19 +10,19 @@ namespace {
 class TokenCleaner final : public LoopController {
  public:
   explicit TokenCleaner(Context context)
-      : LoopController(context), tokens_(bootstrap_token_informer(context)) {}
+      : LoopController(context), tokens_(bootstrap_tokens(context)) {}
 
   std::string_view name() const override { return "tokencleaner"; }
 
   void watch(WorkQueue& queue) override {
-    tokens_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+    tokens_.add_handler([&queue](const auto&, const auto& current) {
       if (current) queue.add(current->key());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr token = tokens_.get(key);
+    const auto token = tokens_.get(key);
     if (!token || token->deleting()) co_return outcome;
     const std::string expiration = bootstrap_token_field(*token, "expiration");
     if (expiration.empty()) co_return outcome;
@@ -32,13 +32,12 @@ class TokenCleaner final : public LoopController {
       outcome.requeue_after = *end - now();
       co_return outcome;
     }
-    SKIFF_CO_CHECK(co_await remove(resources::kSecrets, token));
-    outcome.removed(tokens_, *token);
+    SKIFF_CO_CHECK(co_await tokens_.remove(token, &outcome));
     co_return outcome;
   }
 
  private:
-  Informer& tokens_;
+  CachedResource<corev1::Secret> tokens_;
 };
 
 }  // namespace

@@ -13,12 +13,12 @@ constexpr const char* kServeUsages = "digital signature,key encipherment,server 
 
 struct Row {
   const char* signer;
-  const char* who;  // username, then groups
+  const char* requester;  // username, then groups
   const char* common_name;
   const char* usages;
   const char* names;  // DNS names and addresses
-  bool may_sign;      // the signer takes it
-  bool approved;      // and nobody needs to look
+  bool may_sign;      // the signer accepts it
+  bool approved;      // automatically
 };
 
 Value list_of(const std::string& text) {
@@ -29,18 +29,18 @@ Value list_of(const std::string& text) {
 }
 
 Value request_of(const Row& row) {
-  std::string who = row.who;
-  const auto comma = std::min(who.find(','), who.size());
+  std::string requester = row.requester;
+  const auto comma = std::min(requester.find(','), requester.size());
   Value spec = Value::object({{"signerName", std::string("kubernetes.io/") + row.signer}});
-  spec.set("username", who.substr(0, comma));
-  spec.set("groups", list_of(comma == who.size() ? "" : who.substr(comma + 1)));
+  spec.set("username", requester.substr(0, comma));
+  spec.set("groups", list_of(comma == requester.size() ? "" : requester.substr(comma + 1)));
   spec.set("usages", list_of(row.usages));
   Value doc = Value::object();
   doc.set("spec", std::move(spec));
   return doc;
 }
 
-pki::SigningRequest wanted_of(const Row& row) {
+pki::SigningRequest content_of(const Row& row) {
   pki::SigningRequest out;
   out.subject = {row.common_name, {"system:nodes"}};
   std::istringstream in(row.names);
@@ -77,28 +77,28 @@ TEST_CASE("which CSRs are approved automatically") {
       {"legacy-unknown", kNode, "system:node:w", kNodeUsages, "", false, false},
   };
   for (const Row& row : rows) {
-    INFO(row.signer << " " << row.who << " " << row.common_name << " " << row.names);
-    const Value request = request_of(row);
-    const pki::SigningRequest desired = wanted_of(row);
+    INFO(row.signer << " " << row.requester << " " << row.common_name << " " << row.names);
+    const Document<Csr> request(request_of(row));
+    const pki::SigningRequest desired = content_of(row);
     const auto taken = [](const std::string& ip) { return ip == "10.43.0.1"; };
-    CHECK(certificate_for(request, desired).has_value() == row.may_sign);
-    CHECK(approval(request, desired, taken).has_value() == row.approved);
+    CHECK(certificate_for(*request, desired).has_value() == row.may_sign);
+    CHECK(approval_message(*request, desired, taken).has_value() == row.approved);
   }
 }
 
 TEST_CASE("a CSR is reconciled until it is decided, and signed once") {
-  Value request = Value::object();
-  CHECK(undecided(request));
-  CHECK_FALSE(awaits_signature(request));
-  const auto say = [&](const char* type) {
-    set_condition(request.member("status"), make_condition(type, "True", "r", "m", WallTime{}));
+  Document<Csr> request;
+  CHECK(is_pending(*request));
+  CHECK_FALSE(awaits_signature(*request));
+  const auto add_condition = [&](const char* type) {
+    set_condition(request.edit().status(), {type, "True", "r", "m"}, WallTime{});
   };
-  say("Approved");
-  CHECK_FALSE(undecided(request));
-  CHECK(awaits_signature(request));
-  request.member("status").set("certificate", "LS0=");
-  CHECK_FALSE(awaits_signature(request));
-  request.member("status").erase("certificate");
-  say("Denied");
-  CHECK_FALSE(awaits_signature(request));
+  add_condition("Approved");
+  CHECK_FALSE(is_pending(*request));
+  CHECK(awaits_signature(*request));
+  request.edit().status().set_certificate("LS0=");
+  CHECK_FALSE(awaits_signature(*request));
+  request.edit().status().clear_certificate();
+  add_condition("Denied");
+  CHECK_FALSE(awaits_signature(*request));
 }
