@@ -2,151 +2,133 @@
 
 #include <algorithm>
 
-#include "controller.hpp"
-#include "node/node_plan.hpp"
+#include "dra/resource_claim.hpp"
+#include "node/taint_eviction.hpp"
 #include "skiff/api/helpers/scheduling.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-const Ref kSlices{"resource.k8s.io", "v1", "resourceslices"};
-constexpr const char* kByPool = "driver and pool";
-constexpr const char* kNoExecute = "NoExecute";
+using resourcev1::DeviceRequestAllocationResult;
+using resourcev1::DeviceTaint;
+using resourcev1::DeviceTaintEffect;
+using resourcev1::ResourceSlice;
 
-std::string pool_key(const std::string& driver, const std::string& pool) {
-  return driver + " " + pool;
+constexpr const char* kByPool = "driver and pool";
+
+std::string pool_key(DeviceRequestAllocationResult device) {
+  return device.driver() + " " + device.pool();
 }
 
-std::vector<std::string> pools_of(const api::Object& claim) {
+std::string pool_key(ResourceSlice slice) {
+  return slice.spec().driver() + " " + slice.spec().pool().name();
+}
+
+std::vector<std::string> pools_of(ResourceClaim claim) {
   std::set<std::string> out;
-  for (const Value& result : claim["status"]["allocation"]["devices"]["results"].items()) {
-    out.insert(pool_key(result["driver"].as_string(), result["pool"].as_string()));
+  for (const auto device : claim.status().allocation().devices().results()) {
+    out.insert(pool_key(device));
   }
   return {out.begin(), out.end()};
 }
 
-Value executing(const api::Object* slice) {
-  Value out = Value::object();
-  if (slice == nullptr) return out;
-  for (const Value& device : (*slice)["spec"]["devices"].items()) {
-    for (const Value& taint : device["taints"].items()) {
-      if (taint["effect"].as_string() != kNoExecute) continue;
-      out.member(device["name"].as_string()).push_back(taint);
+// The NoExecute taints by device. They point into `slice`.
+std::map<std::string_view, std::vector<DeviceTaint>> evicting_taints(ResourceSlice slice) {
+  std::map<std::string_view, std::vector<DeviceTaint>> out;
+  for (const resourcev1::Device device : slice.spec().devices()) {
+    for (const DeviceTaint taint : device.taints()) {
+      if (taint.effect() == DeviceTaintEffect::kNoExecute) out[device.name()].push_back(taint);
     }
   }
   return out;
 }
 
-}  // namespace
-
-std::optional<WallTime> claim_eviction(const api::Object& claim, const DeviceTaints& taints_of) {
-  std::optional<WallTime> first;
-  for (const Value& result : claim["status"]["allocation"]["devices"]["results"].items()) {
-    for (const Value& taint : taints_of(result["driver"].as_string(), result["pool"].as_string(),
-                                        result["device"].as_string())) {
-      if (taint["effect"].as_string() != kNoExecute) continue;
-      std::optional<std::int64_t> seconds;  // the shortest toleration applies
-      bool always = false;
-      for (const Value& toleration : result["tolerations"].items()) {
-        const bool meant =
-            toleration["effect"].as_string() == kNoExecute && api::tolerates(toleration, taint);
-        if (!meant) continue;
-        const Value& limit = toleration["tolerationSeconds"];
-        always = always || !limit.is_int();
-        const std::int64_t timeout = std::max<std::int64_t>(limit.as_int(), 0);
-        seconds = std::min(seconds.value_or(timeout), timeout);
-      }
-      if (always) continue;
-      const WallTime when =
-          time_of(taint["timeAdded"]).value_or(WallTime{}) + clamped_seconds(seconds.value_or(0));
-      first = std::min(first.value_or(when), when);
-    }
+// When the pods that use `device` must leave because of `taint`; nullopt for never.
+std::optional<WallTime> eviction_time(DeviceRequestAllocationResult device, DeviceTaint taint) {
+  if (taint.effect() != DeviceTaintEffect::kNoExecute) return std::nullopt;
+  std::optional<std::int64_t> seconds;  // the shortest toleration applies
+  for (const resourcev1::DeviceToleration toleration : device.tolerations()) {
+    if (toleration.effect() != DeviceTaintEffect::kNoExecute) continue;
+    if (!api::tolerates(toleration.json(), taint.json())) continue;
+    if (!toleration.has_toleration_seconds()) return std::nullopt;
+    const std::int64_t timeout = std::max<std::int64_t>(toleration.toleration_seconds(), 0);
+    seconds = std::min(seconds.value_or(timeout), timeout);
   }
-  return first;
+  return time_of(taint.time_added()).value_or(WallTime{}) + clamped_seconds(seconds.value_or(0));
 }
-
-namespace {
 
 class DeviceTaintEviction final : public LoopController {
  public:
   explicit DeviceTaintEviction(Context context)
       : LoopController(context),
-        pods_(informer(resources::kPods)),
-        claims_(informer(kResourceClaims)),
-        slices_(informer(kSlices)) {
+        pods_(resource<corev1::Pod>()),
+        claims_(resource<ResourceClaim>()),
+        slices_(resource<ResourceSlice>()) {
     claims_.add_index(kByPool, pools_of);
-    slices_.add_index(kByPool, [](const api::Object& slice) {
-      const Value& spec = slice["spec"];
-      return std::vector<std::string>{
-          pool_key(spec["driver"].as_string(), spec["pool"]["name"].as_string())};
-    });
+    slices_.add_index(kByPool, [](ResourceSlice slice) { return std::vector{pool_key(slice)}; });
   }
 
   std::string_view name() const override { return "device-taint-eviction"; }
 
   void watch(WorkQueue& queue) override {
-    slices_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (executing(previous.get()) == executing(current.get())) return;
-      const Value& spec = (current ? *current : *previous)["spec"];
-      const std::string key =
-          pool_key(spec["driver"].as_string(), spec["pool"]["name"].as_string());
-      for (const ObjectPtr& claim : claims_.by_index(kByPool, key)) add_pods(queue, *claim);
+    slices_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      if (evicting_taints(*previous) == evicting_taints(*current)) return;
+      const std::string key = pool_key(current ? *current : *previous);
+      for (const auto& claim : claims_.by_index(kByPool, key)) add_pods(queue, *claim);
     });
-    claims_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    claims_.add_handler([this, &queue](const auto& previous, const auto& current) {
       if (previous) add_pods(queue, *previous);
       if (current && eviction_of(*current)) add_pods(queue, *current);
     });
-    // It may have been reserved for before it was seen.
-    pods_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const bool bound = current && !(*current)["spec"]["resourceClaims"].empty() &&
-                         !(*current)["spec"]["nodeName"].as_string().empty();
-      const bool was = previous && !(*previous)["spec"]["nodeName"].as_string().empty();
-      if (bound && !was) queue.add(current->key());
+    // A claim may be reserved for a pod before the cache shows the pod's node.
+    pods_.add_handler([&queue](const auto& previous, const auto& current) {
+      const bool newly_bound =
+          previous->spec().node_name().empty() && !current->spec().node_name().empty();
+      if (newly_bound && !current->spec().resource_claims().empty()) queue.add(current->key());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  void add_pods(WorkQueue& queue, const api::Object& claim) const {
-    for (const Value& consumer : claim["status"]["reservedFor"].items()) {
-      if (consumer["resource"].as_string() != "pods") continue;
-      queue.add({claim.ns(), consumer["name"].as_string()});
+  static void add_pods(WorkQueue& queue, ResourceClaim claim) {
+    for (const auto consumer : claim.status().reserved_for()) {
+      if (consumer.resource() == "pods") queue.add({claim.ns(), consumer.name()});
     }
   }
 
-  // Returns a device's taints from the latest generation of its pool.
-  std::vector<Value> taints_of(const std::string& driver, const std::string& pool,
-                               const std::string& name) const {
-    const auto slices = slices_.by_index(kByPool, pool_key(driver, pool));
+  // Returns a device's taints from the latest generation of its pool. They point into the cache.
+  ListView<DeviceTaint> taints_of(DeviceRequestAllocationResult allocated) const {
+    const auto slices = slices_.by_index(kByPool, pool_key(allocated));
     std::int64_t newest = 0;
-    for (const ObjectPtr& slice : slices) {
-      newest = std::max(newest, (*slice)["spec"]["pool"]["generation"].as_int());
-    }
-    for (const ObjectPtr& slice : slices) {
-      if ((*slice)["spec"]["pool"]["generation"].as_int() != newest) continue;
-      for (const Value& device : (*slice)["spec"]["devices"].items()) {
-        if (device["name"].as_string() != name) continue;
-        const auto taints = device["taints"].items();
-        return {taints.begin(), taints.end()};
+    for (const auto& slice : slices) newest = std::max(newest, slice->spec().pool().generation());
+    for (const auto& slice : slices) {
+      if (slice->spec().pool().generation() != newest) continue;
+      for (const resourcev1::Device device : slice->spec().devices()) {
+        if (device.name() == allocated.device()) return device.taints();
       }
     }
-    return {};
+    return api::absent<ListView<DeviceTaint>>();
   }
 
-  std::optional<WallTime> eviction_of(const api::Object& claim) const {
-    return claim_eviction(
-        claim, [this](const std::string& driver, const std::string& pool,
-                      const std::string& device) { return taints_of(driver, pool, device); });
+  // Returns the earliest eviction time due to the taints of the claim's devices.
+  std::optional<WallTime> eviction_of(ResourceClaim claim) const {
+    std::optional<WallTime> first;
+    for (const auto device : claim.status().allocation().devices().results()) {
+      for (const DeviceTaint taint : taints_of(device)) {
+        const auto when = eviction_time(device, taint);
+        if (when) first = std::min(first.value_or(*when), *when);
+      }
+    }
+    return first;
   }
 
   // Returns the earliest eviction time of the pod's claims.
-  std::optional<WallTime> eviction_of_pod(const api::Object& pod) const {
+  std::optional<WallTime> eviction_of_pod(corev1::Pod pod) const {
     std::optional<WallTime> first;
-    if (pod["spec"]["nodeName"].as_string().empty()) return first;
-    for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
-      const auto name = resource_claim_name(pod, entry);
-      const ObjectPtr claim = name && !name->empty() ? claims_.get(pod.ns(), *name) : nullptr;
+    if (pod.spec().node_name().empty()) return first;
+    for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
+      const auto claim = claims_.get(pod.ns(), resource_claim_name(pod, entry).value_or(""));
       if (!claim || !reserved_for(*claim, pod.uid())) continue;
       const auto when = eviction_of(*claim);
       if (when) first = std::min(first.value_or(*when), *when);
@@ -154,16 +136,16 @@ class DeviceTaintEviction final : public LoopController {
     return first;
   }
 
-  Informer& pods_;
-  Informer& claims_;
-  Informer& slices_;
-  std::set<NamespacedName> waiting_;  // pods that will have to go
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<ResourceClaim> claims_;
+  CachedResource<ResourceSlice> slices_;
+  std::set<NamespacedName> waiting_;  // pods with a scheduled eviction
 };
 
 Task<Result<Outcome>> DeviceTaintEviction::reconcile(NamespacedName key) {
   Outcome outcome;
-  const ObjectPtr pod = pods_.get(key);
-  if (!pod || pod->deleting() || api::is_pod_terminal(pod->root())) {
+  const auto pod = pods_.get(key);
+  if (!pod || pod->deleting() || api::is_pod_terminal(*pod)) {
     waiting_.erase(key);
     co_return outcome;
   }
@@ -182,15 +164,9 @@ Task<Result<Outcome>> DeviceTaintEviction::reconcile(NamespacedName key) {
   }
   waiting_.erase(key);
   event(*pod, "Normal", "DeviceTaintManagerEviction", "Marking for deletion");
-  Value status =
-      disrupted_status(pod->root(), "DeletionByDeviceTaintManager",
-                       "Device Taint manager: deleting due to NoExecute taint", false, now());
-  const auto marked = co_await update_status(resources::kPods, pod, std::move(status));
-  if (!marked && marked.error().code != Code::not_found) co_return marked.error();
-  const auto removed = co_await remove(resources::kPods, pod);
-  if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-  outcome.removed(pods_, *pod);
-  co_return outcome;
+  co_return co_await evict_tainted_pod(pods_, pod, "DeletionByDeviceTaintManager",
+                                       "Device Taint manager: deleting due to NoExecute taint",
+                                       now());
 }
 
 }  // namespace

@@ -3,32 +3,33 @@
 #include "dra/resource_claim.hpp"
 
 #include <algorithm>
-#include "controller.hpp"
+
+#include "live_read.hpp"
 #include "skiff/base/budget.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-const Ref kTemplates{"resource.k8s.io", "v1", "resourceclaimtemplates"};
+using resourcev1::ResourceClaimTemplate;
+
 constexpr const char* kEntryAnnotation = "resource.kubernetes.io/pod-claim-name";
 constexpr const char* kPodsByClaim = "device claim";
 constexpr const char* kPodsByTemplate = "device claim template";
 constexpr const char* kClaimsByConsumer = "uid of a consumer";
 constexpr const char* kClaimsByPod = "uid of the pod it was made for";
 
-bool has_claims(const api::Object& pod) {
-  return !pod["spec"]["resourceClaims"].empty() ||
-         pod["status"]["extendedResourceClaimStatus"].is_object();
+bool has_claims(corev1::Pod pod) {
+  return !pod.spec().resource_claims().empty() || pod.status().has_extended_resource_claim_status();
 }
 
-std::vector<std::string> claims_of(const api::Object& pod) {
+std::vector<std::string> claims_of(corev1::Pod pod) {
   std::vector<std::string> out;
-  for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
+  for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
     const auto name = resource_claim_name(pod, entry);
     if (name && !name->empty()) out.push_back(*name);
   }
-  const Value& extended = pod["status"]["extendedResourceClaimStatus"]["resourceClaimName"];
-  if (!extended.as_string().empty()) out.push_back(extended.as_string());
+  const std::string& extended = pod.status().extended_resource_claim_status().resource_claim_name();
+  if (!extended.empty()) out.push_back(extended);
   return out;
 }
 
@@ -37,25 +38,25 @@ std::vector<std::string> keys_in(const std::string& ns, std::vector<std::string>
   return names;
 }
 
-std::vector<std::string> templates_of(const api::Object& pod) {
+std::vector<std::string> templates_of(corev1::Pod pod) {
   std::vector<std::string> out;
-  for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
-    const std::string& name = entry["resourceClaimTemplateName"].as_string();
+  for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
+    const std::string& name = entry.resource_claim_template_name();
     if (!name.empty()) out.push_back(name);
   }
   return out;
 }
 
-const Value* owning_pod(const api::Object& claim) {
-  const Value* owner = api::controller_of(claim.root());
-  const bool pod = owner != nullptr && (*owner)["kind"].as_string() == "Pod" &&
-                   (*owner)["apiVersion"].as_string() == "v1";
-  return pod ? owner : nullptr;
+// Unset if the claim's controller is not a pod.
+metav1::OwnerReference owning_pod(ResourceClaim claim) {
+  const metav1::OwnerReference owner = api::controller_of(claim);
+  const bool is_pod = owner.kind() == "Pod" && owner.api_version() == "v1";
+  return is_pod ? owner : api::absent<metav1::OwnerReference>();
 }
 
-// "web-gpu-" for the server to finish. Of long names each gives up its share, so that both can
-// still be read.
-std::string generated_name(const std::string& pod, const std::string& entry) {
+// The claim's generateName, such as "web-gpu-". If it is too long, both parts are shortened in
+// proportion.
+std::string name_prefix(const std::string& pod, const std::string& entry) {
   constexpr std::size_t kMax = 57;
   std::string out = pod + "-" + entry + "-";
   const std::size_t size = out.size();
@@ -64,181 +65,148 @@ std::string generated_name(const std::string& pod, const std::string& entry) {
          entry.substr(0, entry.size() * kMax / size);
 }
 
-Value claim_from(const api::Object& pod, const std::string& entry, const api::Object& pattern) {
-  const Value& spec = pattern["spec"];
-  Value claim = Value::object({{"apiVersion", "resource.k8s.io/v1"}, {"kind", "ResourceClaim"}});
-  Value& metadata = claim.member("metadata");
-  metadata.set("generateName", generated_name(pod.name(), entry));
-  metadata.set("namespace", pod.ns());
-  if (!spec["metadata"]["labels"].empty()) metadata.set("labels", spec["metadata"]["labels"]);
-  if (!spec["metadata"]["annotations"].empty()) {
-    metadata.set("annotations", spec["metadata"]["annotations"]);
-  }
-  metadata.member("annotations").set(kEntryAnnotation, entry);
-  Value owner = Value::object({{"apiVersion", "v1"}, {"kind", "Pod"}});
-  owner.set("name", pod.name());
-  owner.set("uid", pod.uid());
-  owner.set("controller", true);
-  metadata.set("ownerReferences", Value::array({std::move(owner)}));
-  claim.set("spec", spec["spec"]);
+Document<ResourceClaim> claim_from(corev1::Pod pod, const std::string& entry,
+                                   resourcev1::ResourceClaimTemplateSpec source) {
+  Document<ResourceClaim> claim;
+  const auto metadata = claim.edit().metadata();
+  metadata.set_generate_name(name_prefix(pod.name(), entry)).set_namespace(pod.ns());
+  if (!source.labels().empty()) metadata.set_labels(source.labels());
+  if (!source.annotations().empty()) metadata.set_annotations(source.annotations());
+  metadata.annotations().set(kEntryAnnotation, entry);
+  Document owner = controller_reference(pod);
+  owner.edit().clear_block_owner_deletion();
+  metadata.owner_references().add(std::move(owner));
+  claim.edit().set_spec(source.spec());
   return claim;
-}
-
-bool is_protected(const api::Object& claim) {
-  return std::ranges::any_of(claim["metadata"]["finalizers"].items(), [](const Value& f) {
-    return f.as_string() == kResourceClaimFinalizer;
-  });
-}
-
-Value consumer(const api::Object& pod) {
-  Value out = Value::object({{"resource", "pods"}});
-  out.set("name", pod.name());
-  out.set("uid", pod.uid());
-  return out;
 }
 
 }  // namespace
 
-std::optional<std::string> resource_claim_name(const api::Object& pod, const Value& entry) {
-  if (entry["resourceClaimName"].is_string()) return entry["resourceClaimName"].as_string();
-  for (const Value& status : pod["status"]["resourceClaimStatuses"].items()) {
-    if (status["name"] != entry["name"]) continue;
-    if (!status["resourceClaimName"].is_string()) return std::nullopt;
-    return status["resourceClaimName"].as_string();
+std::optional<std::string> resource_claim_name(corev1::Pod pod, corev1::PodResourceClaim entry) {
+  if (entry.has_resource_claim_name()) return entry.resource_claim_name();
+  for (const auto status : pod.status().resource_claim_statuses()) {
+    if (status.name() != entry.name()) continue;
+    if (!status.has_resource_claim_name()) return std::nullopt;
+    return status.resource_claim_name();
   }
   return "";
 }
 
-bool resource_claim_fits(const api::Object& pod, const Value& entry, const api::Object& claim) {
-  return entry["resourceClaimName"].is_string() || controlled_by(claim.root(), pod.uid());
+bool reserved_for(ResourceClaim claim, const std::string& pod_uid) {
+  return std::ranges::any_of(claim.status().reserved_for(),
+                             [&](auto consumer) { return consumer.uid() == pod_uid; });
 }
 
-bool reserved_for(const api::Object& claim, const std::string& pod_uid) {
-  return std::ranges::any_of(claim["status"]["reservedFor"].items(), [&](const Value& consumer) {
-    return consumer["uid"].as_string() == pod_uid;
-  });
+bool pod_done(corev1::Pod pod) {
+  return api::is_pod_terminal(pod) || (pod.deleting() && pod.spec().node_name().empty());
 }
 
-bool pod_done(const api::Object& pod) {
-  return api::is_pod_terminal(pod.root()) ||
-         (pod.deleting() && pod["spec"]["nodeName"].as_string().empty());
-}
-
-PodClaimsPlan plan_pod_claims(const api::Object& pod, const FindByName& find_claim,
-                              const FindByName& find_template,
-                              const std::vector<ObjectPtr>& owned) {
+PodClaimsPlan plan_pod_claims(corev1::Pod pod, const FindByName<ResourceClaim>& find_claim,
+                              const FindByName<ResourceClaimTemplate>& find_template,
+                              const std::vector<Ptr<ResourceClaim>>& owned) {
   PodClaimsPlan plan;
-  if (pod.deleting() || api::is_pod_terminal(pod.root())) return plan;
-  const bool bound = !pod["spec"]["nodeName"].as_string().empty();
+  if (pod.deleting() || api::is_pod_terminal(pod)) return plan;
+  const bool bound = !pod.spec().node_name().empty();
   // Recording the new claims in the pod's status leads to the next plan, which creates the rest.
   constexpr std::size_t kMaxNewClaimBytes = 2U << 20U;
   Budget memory(kMaxNewClaimBytes);
-  for (const Value& entry : pod["spec"]["resourceClaims"].items()) {
+  for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
     const auto name = resource_claim_name(pod, entry);
     if (!name) continue;
-    const std::string& entry_name = entry["name"].as_string();
-    const auto is_for_entry = [&](const ObjectPtr& c) {
-      return c->annotations()[kEntryAnnotation].as_string() == entry_name && !c->deleting();
+    const std::string& entry_name = entry.name();
+    const auto is_for_entry = [&](const auto& c) {
+      return c->annotations()[kEntryAnnotation] == entry_name && !c->deleting();
     };
-    const ObjectPtr claim = name->empty() ? nullptr : find_claim(*name);
-    if (claim && resource_claim_fits(pod, entry, *claim)) {
-      const bool allocated = (*claim)["status"]["allocation"].is_object();
+    const auto claim = name->empty() ? nullptr : find_claim(*name);
+    // A claim that was made from a template must belong to the pod.
+    if (claim && (entry.has_resource_claim_name() || controlled_by(*claim, pod.uid()))) {
+      const bool allocated = claim->status().has_allocation();
       const bool planned = std::ranges::find(plan.reserve, claim) != plan.reserve.end();
       if (bound && allocated && !planned && !reserved_for(*claim, pod.uid())) {
         plan.reserve.push_back(claim);
       }
-      for (const ObjectPtr& other : owned) {
+      for (const auto& other : owned) {
         if (other->uid() != claim->uid() && is_for_entry(other)) plan.duplicates.push_back(other);
       }
       continue;
     }
-    const std::string& pattern_name = entry["resourceClaimTemplateName"].as_string();
-    if (pattern_name.empty()) continue;  // its user makes it
+    const std::string& template_name = entry.resource_claim_template_name();
+    if (template_name.empty()) continue;  // the user creates the claim
     // The claim may already exist without being recorded in the pod's status.
     const auto created = std::ranges::find_if(owned, is_for_entry);
     if (created != owned.end()) {
       plan.found.emplace_back(entry_name, (*created)->name());
-    } else if (const ObjectPtr pattern = find_template(pattern_name)) {
+    } else if (const auto claim_template = find_template(template_name)) {
       if (memory.exceeded()) continue;
-      plan.create.push_back({entry_name, claim_from(pod, entry_name, *pattern), *name});
-      memory.spend(plan.create.back().claim.footprint());
+      plan.create.push_back(
+          {entry_name, claim_from(pod, entry_name, claim_template->spec()), *name});
+      memory.spend(plan.create.back().claim.json().footprint());
     } else {
-      plan.no_template.emplace_back(entry_name, pattern_name);
+      plan.no_template.emplace_back(entry_name, template_name);
     }
   }
   return plan;
 }
 
-ResourceClaimPlan plan_claim(const api::Object& claim, const std::set<std::string>& done,
-                             const ObjectPtr& owner) {
+ResourceClaimPlan plan_claim(ResourceClaim claim, const std::set<std::string>& done,
+                             corev1::Pod owner) {
   ResourceClaimPlan plan;
-  const Value& consumers = claim["status"]["reservedFor"];
-  Value left = Value::array();
-  for (const Value& consumer : consumers.items()) {
-    if (!done.contains(consumer["uid"].as_string())) left.push_back(consumer);
-  }
-  const bool unused = left.empty();
-  const bool is_allocated = claim["status"]["allocation"].is_object();
+  const auto is_done = [&](auto consumer) { return done.contains(consumer.uid()); };
+  const bool any_done = std::ranges::any_of(claim.status().reserved_for(), is_done);
+  const bool unused = std::ranges::all_of(claim.status().reserved_for(), is_done);
   // Deallocate when the last consumer is removed, so that the next can run on any node. An
   // allocation that has not been used yet is kept.
-  const bool released = left.size() < consumers.size() || claim.deleting();
-  if (left.size() < consumers.size() || (unused && claim.deleting() && is_allocated)) {
-    plan.status = claim["status"];
-    if (unused) {
-      plan.status->erase("reservedFor");
-      plan.status->erase("allocation");
-    } else {
-      plan.status->set("reservedFor", std::move(left));
-    }
+  if (any_done || (unused && claim.deleting() && claim.status().has_allocation())) {
+    const auto status = plan.status.emplace(claim.status()).edit();
+    status.reserved_for().erase_if(is_done);
+    if (unused) status.clear_allocation();
   }
-  plan.remove_finalizer = unused && released && is_protected(claim);
-  const Value* reference = owning_pod(claim);
-  plan.remove = unused && !claim.deleting() && owner != nullptr && reference != nullptr &&
-                (owner->uid() != (*reference)["uid"].as_string() || pod_done(*owner));
+  plan.remove_finalizer = unused && (any_done || claim.deleting());
+  const metav1::OwnerReference reference = owning_pod(claim);
+  plan.remove = unused && !claim.deleting() && owner.is_set() && reference.is_set() &&
+                (owner.uid() != reference.uid() || pod_done(owner));
   return plan;
 }
 
 namespace {
 
-// Pods get the claims they need.
+// Creates the claims of pods from templates, and reserves claims for pods that are already bound.
 class PodClaimController final : public LoopController {
  public:
   explicit PodClaimController(Context context)
       : LoopController(context),
-        pods_(informer(resources::kPods)),
-        claims_(informer(kResourceClaims)),
-        templates_(informer(kTemplates)) {
-    pods_.add_index(kPodsByClaim, [](const api::Object& pod) {
-      return has_claims(pod) ? keys_in(pod.ns(), claims_of(pod)) : std::vector<std::string>();
-    });
-    pods_.add_index(kPodsByTemplate, [](const api::Object& pod) {
-      return has_claims(pod) ? keys_in(pod.ns(), templates_of(pod)) : std::vector<std::string>();
-    });
-    claims_.add_index(kClaimsByPod, [](const api::Object& claim) {
-      const Value* owner = owning_pod(claim);
-      return owner != nullptr ? std::vector<std::string>{(*owner)["uid"].as_string()}
-                              : std::vector<std::string>();
+        pods_(resource<corev1::Pod>()),
+        claims_(resource<ResourceClaim>()),
+        templates_(resource<ResourceClaimTemplate>()) {
+    pods_.add_index(kPodsByClaim,
+                    [](corev1::Pod pod) { return keys_in(pod.ns(), claims_of(pod)); });
+    pods_.add_index(kPodsByTemplate,
+                    [](corev1::Pod pod) { return keys_in(pod.ns(), templates_of(pod)); });
+    claims_.add_index(kClaimsByPod, [](ResourceClaim claim) -> std::vector<std::string> {
+      const metav1::OwnerReference owner = owning_pod(claim);
+      if (!owner.is_set()) return {};
+      return {owner.uid()};
     });
   }
 
   std::string_view name() const override { return "resourceclaim"; }
 
   void watch(WorkQueue& queue) override {
-    pods_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+    pods_.add_handler([&queue](const auto&, const auto& current) {
       if (current && has_claims(*current)) queue.add(current->key());
     });
     // A claim that is deleted while its pod exists is recreated.
-    claims_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const api::Object& claim = current ? *current : *previous;
-      for (const ObjectPtr& pod : pods_.by_index(kPodsByClaim, claim.key().to_string())) {
+    claims_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      ResourceClaim claim = current ? *current : *previous;
+      for (const auto& pod : pods_.by_index(kPodsByClaim, claim.key().to_string())) {
         queue.add(pod->key());
       }
-      const Value* owner = previous ? nullptr : owning_pod(claim);
-      if (owner != nullptr) queue.add({claim.ns(), (*owner)["name"].as_string()});
+      const metav1::OwnerReference owner = owning_pod(claim);
+      if (!previous && owner.is_set()) queue.add({claim.ns(), owner.name()});
     });
-    templates_.add_handler([this, &queue](const ObjectPtr&, const ObjectPtr& current) {
+    templates_.add_handler([this, &queue](const auto&, const auto& current) {
       if (!current) return;
-      for (const ObjectPtr& pod : pods_.by_index(kPodsByTemplate, current->key().to_string())) {
+      for (const auto& pod : pods_.by_index(kPodsByTemplate, current->key().to_string())) {
         queue.add(pod->key());
       }
     });
@@ -247,53 +215,49 @@ class PodClaimController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  Task<Result<void>> report(ObjectPtr pod, std::vector<std::pair<std::string, std::string>> claims,
-                            Outcome* outcome) const;
-  void report_error(const api::Object& pod, const std::string& entry,
-                    const std::string& reason) const {
+  Task<Result<void>> record_claims(Ptr<corev1::Pod> pod, const PodClaimsPlan* plan,
+                                   Outcome* outcome) const;
+  void report_error(corev1::Pod pod, const std::string& entry, const std::string& reason) const {
     event(pod, "Warning", "FailedResourceClaimCreation",
           "PodResourceClaim " + entry + ": " + reason);
   }
 
-  Informer& pods_;
-  Informer& claims_;
-  Informer& templates_;
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<ResourceClaim> claims_;
+  CachedResource<ResourceClaimTemplate> templates_;
 };
 
 Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
   Outcome outcome;
-  const ObjectPtr pod = pods_.get(key);
+  const auto pod = pods_.get(key);
   if (!pod) co_return outcome;
   PodClaimsPlan plan = plan_pod_claims(
       *pod, [&](const std::string& name) { return claims_.get(key.ns, name); },
       [&](const std::string& name) { return templates_.get(key.ns, name); },
       claims_.by_index(kClaimsByPod, pod->uid()));
   // The pod is requeued when the template is created.
-  for (const auto& [entry, pattern] : plan.no_template) {
+  for (const auto& [entry, claim_template] : plan.no_template) {
     report_error(*pod, entry,
-                 "resource claim template \"" + pattern +
-                     "\": resourceclaimtemplate.resource.k8s.io \"" + pattern + "\" not found");
+                 "resource claim template \"" + claim_template +
+                     "\": resourceclaimtemplate.resource.k8s.io \"" + claim_template +
+                     "\" not found");
   }
   for (const PodClaimsPlan::Missing& missing : plan.create) {
     if (missing.replaces.empty()) continue;
     // The pod may be using a claim that the cache does not have yet.
-    const Ref at = kResourceClaims.at(key.ns, missing.replaces);
-    const Result<ObjectPtr> live = co_await context_.client->get(at);
-    if (!live && live.error().code != Code::not_found) co_return live.error();
-    if (live && controlled_by((*live)->root(), pod->uid())) {
+    const NamespacedName replaced{key.ns, missing.replaces};
+    SKIFF_CO_TRY(const auto live, co_await get_live(claims_, replaced));
+    if (controlled_by(*live, pod->uid())) {
       co_return Error{Code::conflict, "the cache lacks the ResourceClaim " + missing.replaces};
     }
   }
-  for (const ObjectPtr& claim : plan.duplicates) {
-    const Result<ObjectPtr> removed = co_await remove(kResourceClaims, claim);
-    if (removed) outcome.removed(claims_, *claim);
-    if (!removed && removed.error().code != Code::not_found) outcome.retry = removed.error();
+  for (const auto& claim : plan.duplicates) {
+    const auto removed = co_await claims_.remove(claim, &outcome);
+    if (!removed) outcome.retry = removed.error();
   }
   for (PodClaimsPlan::Missing& missing : plan.create) {
-    Ref at = kResourceClaims.in(key.ns);
-    const auto created = co_await create(std::move(at), std::move(missing.claim));
+    const auto created = co_await claims_.create(std::move(missing.claim), &outcome);
     if (created) {
-      outcome.wrote(claims_, **created);
       plan.found.emplace_back(missing.entry, (*created)->name());
     } else if (!namespace_terminating(created.error())) {
       report_error(*pod, missing.entry, "create ResourceClaim : " + created.error().message);
@@ -301,55 +265,52 @@ Task<Result<Outcome>> PodClaimController::reconcile(NamespacedName key) {
     }
   }
   if (!plan.found.empty()) {
-    std::vector<std::pair<std::string, std::string>> found = std::move(plan.found);
-    const auto reported = co_await report(pod, std::move(found), &outcome);
-    if (!reported) outcome.retry = reported.error();
+    const auto recorded = co_await record_claims(pod, &plan, &outcome);
+    if (!recorded) outcome.retry = recorded.error();
   }
-  for (const ObjectPtr& claim : plan.reserve) {
-    Value status = (*claim)["status"];
-    status.member("reservedFor").push_back(consumer(*pod));
-    const auto stored = co_await store_status(claims_, claim, std::move(status), &outcome);
+  for (const auto& claim : plan.reserve) {
+    Document status(claim->status());
+    status.edit()
+        .reserved_for()
+        .add()
+        .set_resource("pods")
+        .set_name(pod->name())
+        .set_uid(pod->uid());
+    const auto stored = co_await claims_.store_status(claim, std::move(status), &outcome);
     if (!stored) outcome.retry = stored.error();
   }
   co_return outcome;
 }
 
-Task<Result<void>> PodClaimController::report(
-    ObjectPtr pod, std::vector<std::pair<std::string, std::string>> claims,
-    Outcome* outcome) const {
-  Value patch = Value::object();
-  patch.member("metadata").set("uid", pod->uid());
+// Adds the claims in `plan->found` to the pod's status.
+Task<Result<void>> PodClaimController::record_claims(Ptr<corev1::Pod> pod,
+                                                     const PodClaimsPlan* plan,
+                                                     Outcome* outcome) const {
+  Document<corev1::Pod> patch(Value::object());
   // With an outdated pod, this could replace a claim that is already in use.
-  patch.member("metadata").set("resourceVersion", pod->resource_version());
-  Value& statuses = patch.member("status").member("resourceClaimStatuses");
-  for (const auto& [entry, claim] : claims) {
-    statuses.push_back(
-        Value::object({{"name", Value(entry)}, {"resourceClaimName", Value(claim)}}));
+  patch.edit().metadata().set_uid(pod->uid()).set_resource_version(pod->resource_version());
+  const auto statuses = patch.edit().status().resource_claim_statuses();
+  for (const auto& [entry, claim] : plan->found) {
+    statuses.add().set_name(entry).set_resource_claim_name(claim);
   }
-  Ref at = resources::kPods.at(pod->key()).sub("status");
-  client::WriteOptions options;
-  const auto reported = co_await context_.client->patch(std::move(at), api::PatchType::strategic,
-                                                        std::move(patch), options);
-  if (reported) {
-    outcome->wrote(pods_, **reported);
-  } else if (reported.error().code != Code::not_found) {
-    co_return reported.error();
-  }
-  co_return Result<void>{};
+  auto request =
+      pods_.uncached().patch(pod->key(), api::PatchType::strategic, std::move(patch), "status");
+  const auto written = co_await std::move(request);
+  if (written) outcome->wrote(pods_.untyped(), *written->object());
+  if (!written && written.error().code != Code::not_found) co_return written.error();
+  co_return Result<void>();
 }
 
-// Claims are given back when their last pod is done.
+// Deallocates a claim when its last pod has finished, and deletes it if it was made for that pod.
 class ResourceClaimController final : public LoopController {
  public:
   explicit ResourceClaimController(Context context)
       : LoopController(context),
-        pods_(informer(resources::kPods)),
-        claims_(informer(kResourceClaims)) {
-    claims_.add_index(kClaimsByConsumer, [](const api::Object& claim) {
+        pods_(resource<corev1::Pod>()),
+        claims_(resource<ResourceClaim>()) {
+    claims_.add_index(kClaimsByConsumer, [](ResourceClaim claim) {
       std::vector<std::string> uids;
-      for (const Value& one : claim["status"]["reservedFor"].items()) {
-        uids.push_back(one["uid"].as_string());
-      }
+      for (const auto consumer : claim.status().reserved_for()) uids.push_back(consumer.uid());
       return uids;
     });
   }
@@ -357,15 +318,15 @@ class ResourceClaimController final : public LoopController {
   std::string_view name() const override { return "resourceclaim-lifecycle"; }
 
   void watch(WorkQueue& queue) override {
-    claims_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& current) {
+    claims_.add_handler([&queue](const auto&, const auto& current) {
       if (current) queue.add(current->key());
     });
-    pods_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const api::Object& pod = current ? *current : *previous;
+    pods_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      corev1::Pod pod = current ? *current : *previous;
       if (!has_claims(pod) || (current && !pod_done(pod))) return;
       for (const std::string& claim : claims_of(pod)) queue.add({pod.ns(), claim});
       // The pod's status may name another claim by now than the one that is reserved for it.
-      for (const ObjectPtr& claim : claims_.by_index(kClaimsByConsumer, pod.uid())) {
+      for (const auto& claim : claims_.by_index(kClaimsByConsumer, pod.uid())) {
         queue.add(claim->key());
       }
     });
@@ -374,85 +335,40 @@ class ResourceClaimController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  Task<Result<bool>> is_done(std::string ns, std::string name, std::string uid) const;
-  Task<Result<void>> remove_finalizer(ObjectPtr claim, Outcome* outcome) const;
-
-  Informer& pods_;
-  Informer& claims_;
+  CachedResource<corev1::Pod> pods_;
+  CachedResource<ResourceClaim> claims_;
 };
-
-// A pod that the cache does not know may be too new for it.
-Task<Result<bool>> ResourceClaimController::is_done(std::string ns, std::string name,
-                                                    std::string uid) const {
-  ObjectPtr pod = pods_.get(ns, name);
-  if (!pod) {
-    Ref at = resources::kPods.at(ns, name);
-    const auto found = co_await context_.client->get(std::move(at));
-    if (!found && found.error().code != Code::not_found) co_return found.error();
-    if (found) pod = *found;
-  }
-  co_return !pod || pod->uid() != uid || pod_done(*pod);
-}
 
 Task<Result<Outcome>> ResourceClaimController::reconcile(NamespacedName key) {
   Outcome outcome;
-  ObjectPtr claim = claims_.get(key);
+  Ptr<ResourceClaim> claim = claims_.get(key);
   if (!claim) co_return outcome;
   std::set<std::string> done;
-  for (const Value& consumer : (*claim)["status"]["reservedFor"].items()) {
-    if (consumer["resource"].as_string() != "pods" || !consumer["apiGroup"].as_string().empty()) {
-      continue;
+  for (const auto consumer : claim->status().reserved_for()) {
+    if (consumer.resource() != "pods" || !consumer.api_group().empty()) continue;
+    const NamespacedName pod_key{key.ns, consumer.name()};
+    Ptr<corev1::Pod> pod = pods_.get(pod_key);
+    if (!pod) {  // it may be too new for the cache
+      SKIFF_CO_TRY(pod, co_await get_live(pods_, pod_key));
     }
-    std::string name = consumer["name"].as_string();
-    std::string uid = consumer["uid"].as_string();
-    SKIFF_CO_TRY(const bool ended, co_await is_done(key.ns, std::move(name), uid));
-    if (ended) done.insert(uid);
+    if (!pod || pod->uid() != consumer.uid() || pod_done(*pod)) done.insert(consumer.uid());
   }
-  const Value* owner = owning_pod(*claim);
-  ResourceClaimPlan plan = plan_claim(
-      *claim, done, owner != nullptr ? pods_.get(key.ns, (*owner)["name"].as_string()) : nullptr);
+  ResourceClaimPlan plan = plan_claim(*claim, done, *pods_.get(key.ns, owning_pod(*claim).name()));
   if (plan.status) {
-    const auto written = co_await update_status(kResourceClaims, claim, std::move(*plan.status));
+    Document next(*claim);
+    next.edit().set_status(std::move(*plan.status));
+    const auto written = co_await claims_.update(std::move(next), &outcome, "status");
     if (!written && written.error().code == Code::not_found) co_return outcome;
     if (!written) co_return written.error();
     claim = *written;
-    outcome.wrote(claims_, *claim);
   }
   if (plan.remove_finalizer) {
-    SKIFF_CO_CHECK(co_await remove_finalizer(claim, &outcome));
+    SKIFF_CO_CHECK(co_await claims_.remove_finalizer(claim, kResourceClaimFinalizer, &outcome));
   }
   if (plan.remove) {
-    const auto removed = co_await remove(kResourceClaims, claim);
-    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
-    outcome.removed(claims_, *claim);
+    SKIFF_CO_CHECK(co_await claims_.remove(claim, &outcome));
   }
   co_return outcome;
-}
-
-Task<Result<void>> ResourceClaimController::remove_finalizer(ObjectPtr claim,
-                                                             Outcome* outcome) const {
-  Value document = claim->root();
-  Value left = Value::array();
-  for (const Value& f : document["metadata"]["finalizers"].items()) {
-    if (f.as_string() != kResourceClaimFinalizer) left.push_back(f);
-  }
-  const bool can_delete = left.empty() && claim->deleting();
-  Value& metadata = document.member("metadata");
-  if (left.empty()) {
-    metadata.erase("finalizers");
-  } else {
-    metadata.set("finalizers", std::move(left));
-  }
-  Ref at = kResourceClaims.at(claim->key());
-  const auto written = co_await update(std::move(at), std::move(document));
-  if (!written) {
-    if (written.error().code != Code::not_found) co_return written.error();
-  } else if (can_delete) {
-    outcome->removed(claims_, *claim);
-  } else {
-    outcome->wrote(claims_, **written);
-  }
-  co_return Result<void>{};
 }
 
 }  // namespace
