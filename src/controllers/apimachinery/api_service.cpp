@@ -2,12 +2,12 @@
 // CRDs, and check the availability of aggregated API servers periodically and when their pods
 // change. APIServices of built-in kinds are written at server startup.
 #include "apimachinery/api_service_plan.hpp"
-#include "controller.hpp"
+#include "apimachinery/crd.hpp"
 #include "network/endpoint_plan.hpp"
 #include "skiff/api/group_priority.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/client.hpp"
-#include "skiff/pki/keys.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -20,13 +20,10 @@ bool is_built_in(const std::string& name) {
 }
 
 // "v1.example.com" of every version that the definition serves.
-std::vector<std::string> served_by(const api::Object& definition) {
+std::vector<std::string> served_by(Crd definition) {
   std::vector<std::string> out;
-  const Value& spec = definition["spec"];
-  for (const Value& v : spec["versions"].items()) {
-    if (v["served"].as_bool()) {
-      out.push_back(v["name"].as_string() + "." + spec["group"].as_string());
-    }
+  for (const auto version : definition.spec().versions()) {
+    if (version.served()) out.push_back(version.name() + "." + definition.spec().group());
   }
   return out;
 }
@@ -35,20 +32,19 @@ class ApiServiceRegistration final : public LoopController {
  public:
   explicit ApiServiceRegistration(Context context)
       : LoopController(context),
-        services_(informer(kApiServices)),
-        definitions_(informer(resources::kCustomResourceDefinitions)) {
+        api_services_(resource<APIService>()),
+        definitions_(resource<Crd>()) {
     definitions_.add_index(kByGroupVersion, served_by);
   }
 
   std::string_view name() const override { return "apiservice-registration"; }
 
   void watch(WorkQueue& queue) override {
-    services_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    api_services_.add_handler([&queue](const auto& previous, const auto& current) {
       queue.add((current ? current : previous)->key());
     });
-    definitions_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      for (const ObjectPtr& definition : {previous, current}) {
-        if (!definition) continue;
+    definitions_.add_handler([&queue](const auto& previous, const auto& current) {
+      for (const auto& definition : {previous, current}) {
         for (std::string& service : served_by(*definition)) queue.add({"", std::move(service)});
       }
     });
@@ -57,41 +53,33 @@ class ApiServiceRegistration final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     if (is_built_in(key.name)) co_return outcome;
-    const ObjectPtr present = services_.get(key);
-    const bool served = !definitions_.by_index(kByGroupVersion, key.name).empty();
-    Value desired = custom_api_service(key.name);
-    const Value* root = present ? &present->root() : nullptr;
-    Result<ObjectPtr> written{Error{}};
-    switch (plan_registration(root, desired, served)) {
+    const auto present = api_services_.get(key);
+    const bool served = definitions_.count_by_index(kByGroupVersion, key.name) > 0;
+    Document desired = custom_api_service(key.name);
+    switch (plan_registration(*present, *desired, served)) {
       case Registration::leave:
-        co_return outcome;
-      case Registration::create:
-        written = co_await create(kApiServices, std::move(desired));
         break;
+      case Registration::create: {
+        const auto created = co_await api_services_.create(std::move(desired), &outcome);
+        if (!created && created.error().code != Code::already_exists) co_return created.error();
+        break;
+      }
       case Registration::update: {
-        Value next = *root;
-        next.set("spec", desired["spec"]);
-        Ref at = kApiServices.at(key);
-        written = co_await update(std::move(at), std::move(next));
+        Document next(*present);
+        next.edit().set_spec(desired->spec());
+        SKIFF_CO_CHECK(co_await api_services_.update(std::move(next), &outcome));
         break;
       }
       case Registration::remove:
-        written = co_await remove(kApiServices, present);
-        if (!written && written.error().code != Code::not_found) co_return written.error();
-        outcome.removed(services_, *present);
-        co_return outcome;
-    }
-    if (written) {
-      outcome.wrote(services_, **written);
-    } else if (written.error().code != Code::already_exists) {
-      co_return written.error();
+        SKIFF_CO_CHECK(co_await api_services_.remove(present, &outcome));
+        break;
     }
     co_return outcome;
   }
 
  private:
-  Informer& services_;
-  Informer& definitions_;
+  CachedResource<APIService> api_services_;
+  CachedResource<Crd> definitions_;
 };
 
 // Available services are rechecked periodically, because network failures produce no event.
@@ -105,52 +93,45 @@ class ApiServiceAvailability final : public LoopController {
   ApiServiceAvailability(Context context, std::function<http::TlsIdentity()> front_proxy)
       : LoopController(context),
         front_proxy_(std::move(front_proxy)),
-        api_services_(informer(kApiServices)),
-        services_(informer(resources::kServices)),
-        slices_(informer(resources::kEndpointSlices)) {
+        api_services_(resource<APIService>()),
+        services_(resource<corev1::Service>()),
+        slices_(resource<api::discoveryv1::EndpointSlice>()) {
     slices_.add_index(kByService, service_of_slice);
+    api_services_.add_index(kByService, [](APIService api_service) {
+      return std::vector{backing_service(api_service).to_string()};
+    });
   }
 
   std::string_view name() const override { return "apiservice-availability"; }
 
   void watch(WorkQueue& queue) override {
-    api_services_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (previous) forget(*previous);
+    api_services_.add_handler([&queue](const auto& previous, const auto& current) {
       if (!current) return;
-      if (const std::string behind = backing_service(current->root()); !behind.empty()) {
-        behind_[behind].insert(current->name());
-      }
       // Ignore this controller's own status updates.
-      const bool same = previous && (*previous)["spec"] == (*current)["spec"] &&
-                        !api::find_condition((*current)["status"], "Available").is_null();
+      const bool same = previous && previous->spec() == current->spec() &&
+                        api::find_condition(current->status(), "Available").is_set();
       if (!same) queue.add(current->key());
     });
-    services_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      inspect(queue, (current ? current : previous)->key().to_string());
+    services_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      enqueue_backed_by(queue, (current ? current : previous)->key().to_string());
     });
-    slices_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      inspect(queue, service_of_slice(current ? *current : *previous).front());
+    slices_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      enqueue_backed_by(queue, service_of_slice(current ? *current : *previous).front());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  static std::string backing_service(const Value& api_service) {
-    const Value& reference = api_service["spec"]["service"];
-    if (reference.is_null()) return "";
-    return reference["namespace"].as_string() + "/" + reference["name"].as_string();
+  // Empty for a local APIService.
+  static NamespacedName backing_service(APIService api_service) {
+    const auto reference = api_service.spec().service();
+    return {reference.namespace_(), reference.name()};
   }
-  void forget(const api::Object& api_service) {
-    const auto at = behind_.find(backing_service(api_service.root()));
-    if (at == behind_.end()) return;
-    at->second.erase(api_service.name());
-    if (at->second.empty()) behind_.erase(at);
-  }
-  void inspect(WorkQueue& queue, const std::string& service) {
-    const auto at = behind_.find(service);
-    if (at == behind_.end()) return;
-    for (const std::string& name : at->second) queue.add({"", name});
+  void enqueue_backed_by(WorkQueue& queue, const std::string& service) const {
+    for (const auto& api_service : api_services_.by_index(kByService, service)) {
+      queue.add(api_service->key());
+    }
   }
   // `reason` is why the APIService is unavailable, or "" if it is available or deleted.
   void record_availability(const std::string& name, const std::string& reason) const {
@@ -168,72 +149,66 @@ class ApiServiceAvailability final : public LoopController {
     }
     unavailable.set(reason.empty() ? 0 : 1);
   }
-  Task<Result<void>> probe(ObjectPtr api_service, std::vector<std::string> endpoints);
+  Task<Result<void>> probe(Ptr<APIService> api_service, std::vector<std::string> endpoints);
 
   std::function<http::TlsIdentity()> front_proxy_;
-  Informer& api_services_;
-  Informer& services_;
-  Informer& slices_;
-  std::map<std::string, std::set<std::string>> behind_;  // Service -> its APIServices
-  std::map<std::string, Duration> retries_;              // backoff per unavailable service
+  CachedResource<APIService> api_services_;
+  CachedResource<corev1::Service> services_;
+  CachedResource<api::discoveryv1::EndpointSlice> slices_;
+  std::map<std::string, Backoff> retries_;  // by unavailable APIService
 };
 
 Task<Result<Outcome>> ApiServiceAvailability::reconcile(NamespacedName key) {
   Outcome outcome;
-  const ObjectPtr api_service = api_services_.get(key);
+  const auto api_service = api_services_.get(key);
   if (!api_service) {
     if (retries_.erase(key.name) != 0) record_availability(key.name, "");
     co_return outcome;
   }
-  const Value& reference = (*api_service)["spec"]["service"];
-  const NamespacedName behind{reference["namespace"].as_string(), reference["name"].as_string()};
-  const ObjectPtr service = services_.get(behind);
-  const auto slices = slices_.by_index(kByService, behind.to_string());
-  Availability reach =
-      plan_availability(api_service->root(), service ? &service->root() : nullptr, slices, now());
-  if (!reach.endpoints.empty()) {
-    const Result<void> responses = co_await probe(api_service, std::move(reach.endpoints));
-    if (!responses) {
-      reach.condition = make_condition("Available", "False", "FailedDiscoveryCheck",
-                                       responses.error().message, now());
-    }
+  const bool is_local = !api_service->spec().has_service();
+  const NamespacedName service = backing_service(*api_service);
+  Availability result = plan_availability(*api_service, *services_.get(service),
+                                          slices_.by_index(kByService, service.to_string()));
+  if (!result.endpoints.empty()) {
+    const Result<void> probed = co_await probe(api_service, std::move(result.endpoints));
+    if (!probed) result = {false, "FailedDiscoveryCheck", probed.error().message};
   }
-  const bool available = reach.condition["status"].as_string() == "True";
-  if (!reference.is_null() || retries_.erase(key.name) != 0) {
-    record_availability(key.name, available ? "" : reach.condition["reason"].as_string());
+  if (!is_local || retries_.erase(key.name) != 0) {
+    record_availability(key.name, result.available ? "" : result.reason);
   }
-  Value status = (*api_service)["status"];
-  set_condition(status, std::move(reach.condition));
-  SKIFF_CO_CHECK(co_await store_status(api_services_, api_service, std::move(status), &outcome));
-  if (reference.is_null()) co_return outcome;
-  if (available) {
+  Document status(api_service->status());
+  set_condition(status.edit(),
+                {"Available", result.available ? "True" : "False", result.reason, result.message},
+                now());
+  SKIFF_CO_CHECK(co_await api_services_.store_status(api_service, std::move(status), &outcome));
+  if (is_local) co_return outcome;
+  if (result.available) {
     retries_.erase(key.name);
     outcome.requeue_after = kAvailabilityCheckPeriod;
   } else {
-    Duration& retry = retries_[key.name];
-    retry = retry == Duration{} ? kInitialRetry : std::min(retry * 2, kAvailabilityCheckPeriod);
-    outcome.requeue_after = retry;
+    const auto retry =
+        retries_.try_emplace(key.name, kInitialRetry, kAvailabilityCheckPeriod).first;
+    outcome.requeue_after = retry->second.next();
   }
   co_return outcome;
 }
 
 // A response from any endpoint makes the APIService available.
-Task<Result<void>> ApiServiceAvailability::probe(ObjectPtr api_service,
+Task<Result<void>> ApiServiceAvailability::probe(Ptr<APIService> api_service,
                                                  std::vector<std::string> endpoints) {
-  const Value& spec = (*api_service)["spec"];
+  const auto spec = api_service->spec();
   http::ClientOptions options;
   options.connect_timeout = kTimeout;
   options.tls.identity = front_proxy_();
-  options.tls.insecure_skip_verify = spec["insecureSkipTLSVerify"].as_bool();
-  options.tls.server_name =
-      spec["service"]["name"].as_string() + "." + spec["service"]["namespace"].as_string() + ".svc";
-  SKIFF_CO_TRY(options.tls.ca_pem, base64_decode(spec["caBundle"].as_string()));
+  options.tls.insecure_skip_verify = spec.insecure_skip_tls_verify();
+  options.tls.server_name = spec.service().name() + "." + spec.service().namespace_() + ".svc";
+  SKIFF_CO_TRY(options.tls.ca_pem, base64_decode(spec.ca_bundle()));
   http::Client client(context_.env, std::move(options));
   const std::size_t first = context_.env.random->below(endpoints.size());
   Result<void> last;
   for (std::size_t i = 0; i < std::min(kAttempts, endpoints.size()); ++i) {
     http::ClientRequest request;
-    request.url = probe_url(api_service->root(), endpoints[(first + i) % endpoints.size()]);
+    request.url = probe_url(*api_service, endpoints[(first + i) % endpoints.size()]);
     request.timeout = kTimeout;
     request.headers.add("X-Remote-User", "system:kube-aggregator");
     request.headers.add("X-Remote-Group", "system:masters");

@@ -1,35 +1,40 @@
 // The pure part of the APIService controllers.
 #pragma once
 
-#include <map>
-#include <set>
 #include <span>
 #include <string>
 #include <vector>
 
+#include "api_types.hpp"
 #include "objects.hpp"
+#include "skiff/api/editors/apiregistration.hpp"
+#include "skiff/api/views/discovery.hpp"
 
 namespace skiff::controllers {
+
+using api::apiregistrationv1::APIService;
 
 // The action for the APIService of a group-version that CRDs may serve.
 enum class Registration { leave, create, update, remove };
 
 // Builds the APIService `name` ("v1.example.com") for a served CRD version.
-Value custom_api_service(const std::string& name);
-// `present` may be null. `served` is true if a CRD serves this group-version. APIServices without
+Document<APIService> custom_api_service(const std::string& name);
+// `present` may be unset. `served` is true if a CRD serves this group-version. APIServices without
 // the automanaged label are left alone.
-Registration plan_registration(const Value* present, const Value& desired, bool served);
+Registration plan_registration(APIService present, APIService desired, bool served);
 
-// Whether an APIService's backend can be probed.
+// The Available condition of an APIService, as far as the cluster's objects tell.
 struct Availability {
-  Value condition;                     // Available, as far as the cluster's objects tell
+  bool available = false;
+  std::string reason;
+  std::string message;
   std::vector<std::string> endpoints;  // "10.42.0.7:8443"; at least one must respond
 };
-// `service` may be null: it does not exist. `slices` are its EndpointSlices.
-Availability plan_availability(const Value& api_service, const Value* service,
-                               std::span<const ObjectPtr> slices, WallTime now);
+// `service` is unset if it does not exist. `slices` are its EndpointSlices.
+Availability plan_availability(APIService api_service, corev1::Service service,
+                               std::span<const Ptr<api::discoveryv1::EndpointSlice>> slices);
 
 // Returns the discovery URL to probe: "https://10.42.0.7:8443/apis/example.com/v1".
-std::string probe_url(const Value& api_service, const std::string& endpoint);
+std::string probe_url(APIService api_service, const std::string& endpoint);
 
 }  // namespace skiff::controllers

@@ -1,40 +1,101 @@
 // The CustomResourceDefinition (CRD) controller: accepts names, establishes CRDs, and deletes all
 // custom resources before their CRD is removed ("Extend the Kubernetes API with
 // CustomResourceDefinitions").
-#include "controller.hpp"
-#include "custom_resources.hpp"
-#include "skiff/api/helpers/conditions.hpp"
+#include "apimachinery/crd.hpp"
 
 namespace skiff::controllers {
 namespace {
 
-constexpr std::string_view kCleanup = "customresourcecleanup.apiextensions.k8s.io";
-constexpr std::int64_t kPage = 500;
-constexpr Duration kFinalizerPollPeriod = 500ms;  // at objects that their own finalizers hold
+constexpr std::string_view kCleanupFinalizer = "customresourcecleanup.apiextensions.k8s.io";
+constexpr std::int64_t kCleanupPageSize = 500;
+constexpr Duration kFinalizerPollPeriod = 500ms;  // while objects wait for their finalizers
 
-bool has_condition(const Value& definition, std::string_view type, std::string_view status) {
-  return api::find_condition(definition["status"], type)["status"].as_string() == status;
-}
+using CrdNames = apiextensionsv1::CustomResourceDefinitionNames;
 
-bool is_cleaned_up_by_us(const api::Object& definition) {
-  const auto finalizers = definition.metadata()["finalizers"].items();
-  return std::find(finalizers.begin(), finalizers.end(), Value(kCleanup)) != finalizers.end();
+// The names already accepted for other CRDs of a group.
+struct NamesInUse {
+  using Names = std::set<std::string, std::less<>>;
+
+  void add(CrdNames names) {
+    resources.insert({names.plural(), names.singular()});
+    for (const std::string& name : names.short_names()) resources.insert(name);
+    kinds.insert({names.kind(), names.list_kind()});
+    resources.erase("");
+    kinds.erase("");
+  }
+
+  Names resources;  // plural, singular and short names
+  Names kinds;      // kinds and list kinds
+};
+
+// Computes a CRD's accepted names and whether it is established.
+Document<apiextensionsv1::CustomResourceDefinitionStatus> naming_status(Crd definition,
+                                                                        const NamesInUse& taken,
+                                                                        WallTime now) {
+  const CrdNames desired = definition.spec().names();
+  const CrdNames previous = definition.status().accepted_names();
+  std::string_view conflict;  // the reason of the last one
+  std::string message = "no conflicts found";
+  const auto is_free = [&](const std::string& name, bool already_accepted,
+                           const NamesInUse::Names& used, std::string_view reason) {
+    if (already_accepted || !used.contains(name)) return true;
+    conflict = reason;
+    message = '"' + name + "\" is already in use";
+    return false;
+  };
+  const auto may_accept = [&](auto field, const NamesInUse::Names& used, std::string_view reason) {
+    return is_free((desired.*field)(), (desired.*field)() == (previous.*field)(), used, reason);
+  };
+  Document status(definition.status());
+  const auto accepted = status.edit().accepted_names();
+  if (may_accept(&CrdNames::plural, taken.resources, "PluralConflict")) {
+    accepted.set_plural(desired.plural());
+  }
+  if (may_accept(&CrdNames::singular, taken.resources, "SingularConflict")) {
+    accepted.set_singular(desired.singular());
+  }
+  if (may_accept(&CrdNames::kind, taken.kinds, "KindConflict")) accepted.set_kind(desired.kind());
+  if (may_accept(&CrdNames::list_kind, taken.kinds, "ListKindConflict")) {
+    accepted.set_list_kind(desired.list_kind());
+  }
+  bool short_names_free = true;
+  for (const std::string& name : desired.short_names()) {
+    short_names_free &=
+        is_free(name, previous.short_names().contains(name), taken.resources, "ShortNamesConflict");
+  }
+  if (short_names_free) accepted.set_short_names(if_set(desired.short_names()));
+  accepted.set_categories(if_set(desired.categories()));
+  if (conflict.empty()) {
+    set_condition(status.edit(), {"NamesAccepted", "True", "NoConflicts", message}, now);
+    set_condition(
+        status.edit(),
+        {"Established", "True", "InitialNamesAccepted", "the initial names have been accepted"},
+        now);
+    return status;
+  }
+  set_condition(status.edit(), {"NamesAccepted", "False", conflict, message}, now);
+  if (!api::is_condition_true(definition, "Established")) {
+    set_condition(status.edit(),
+                  {"Established", "False", "NotAccepted", "not all names are accepted"}, now);
+  }
+  return status;
 }
 
 class CrdController final : public LoopController {
  public:
   explicit CrdController(Context context)
-      : LoopController(context), definitions_(informer(resources::kCustomResourceDefinitions)) {}
+      : LoopController(context), definitions_(resource<Crd>()) {}
 
   std::string_view name() const override { return "customresourcedefinition"; }
 
   void watch(WorkQueue& queue) override {
-    definitions_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    definitions_.add_handler([this, &queue](const auto& previous, const auto& current) {
       if (current) return queue.add(current->key());
       // Its names are free now, so requeue CRDs that had a name conflict.
-      for (const auto& [key, other] : definitions_.all()) {
-        const bool waits = has_condition(other->root(), "NamesAccepted", "False");
-        if (waits && (*other)["spec"]["group"] == (*previous)["spec"]["group"]) queue.add(key);
+      for (const auto other : definitions_.all()) {
+        const bool waits =
+            api::find_condition(other->status(), "NamesAccepted").status() == "False";
+        if (waits && other->spec().group() == previous->spec().group()) queue.add(other->key());
       }
     });
   }
@@ -42,45 +103,41 @@ class CrdController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  UsedNames names_in_use(const api::Object& definition) const;
-  Task<Result<Outcome>> clean_up(ObjectPtr definition);
+  NamesInUse names_in_use(Crd definition) const;
+  Task<Result<Outcome>> clean_up(Ptr<Crd> definition);
   Task<Result<std::size_t>> remove_objects(CustomResource custom);
 
-  Informer& definitions_;
+  CachedResource<Crd> definitions_;
 };
 
-UsedNames CrdController::names_in_use(const api::Object& definition) const {
-  UsedNames taken;
-  for (const auto& [key, other] : definitions_.all()) {
-    const bool same = other->uid() == definition.uid();
-    if (!same && (*other)["spec"]["group"] == definition["spec"]["group"]) taken.add(other->root());
+NamesInUse CrdController::names_in_use(Crd definition) const {
+  NamesInUse taken;
+  for (const auto other : definitions_.all()) {
+    if (other->uid() != definition.uid() && other->spec().group() == definition.spec().group()) {
+      taken.add(other->status().accepted_names());
+    }
   }
   return taken;
 }
 
 Task<Result<Outcome>> CrdController::reconcile(NamespacedName key) {
   Outcome outcome;
-  const ObjectPtr definition = definitions_.get(key);
+  const auto definition = definitions_.get(key);
   if (!definition) co_return outcome;
   if (definition->deleting()) co_return co_await clean_up(definition);
-  const Value& root = definition->root();
-  const bool settled = root["spec"]["names"] == root["status"]["acceptedNames"] &&
-                       has_condition(root, "Established", "True");
+  const bool settled = definition->spec().names() == definition->status().accepted_names() &&
+                       api::is_condition_true(*definition, "Established");
   if (settled) co_return outcome;
-  Value status = crd_status(root, names_in_use(*definition), now());
-  if (status == root["status"]) co_return outcome;
-  SKIFF_CO_TRY(
-      const ObjectPtr written,
-      co_await update_status(resources::kCustomResourceDefinitions, definition, std::move(status)));
-  outcome.wrote(definitions_, *written);
+  Document status = naming_status(*definition, names_in_use(*definition), now());
+  SKIFF_CO_CHECK(co_await definitions_.store_status(definition, std::move(status), &outcome));
   co_return outcome;
 }
 
-// Deletes what there is; returns how many objects remain.
+// Deletes all objects of the resource, and returns how many remain.
 Task<Result<std::size_t>> CrdController::remove_objects(CustomResource custom) {
   std::size_t remain = 0;
   client::ListOptions options;
-  options.limit = kPage;
+  options.limit = kCleanupPageSize;
   do {
     SKIFF_CO_TRY(client::List page, co_await context_.client->list(custom.ref, options));
     options.continue_token = std::move(page.continue_token);
@@ -94,111 +151,42 @@ Task<Result<std::size_t>> CrdController::remove_objects(CustomResource custom) {
     }
     const auto removed = co_await context_.client->batch(std::move(writes));
     for (std::size_t i = 0; i < removed.size(); ++i) {
-      const bool held = removed[i] && !(*removed[i])->metadata()["finalizers"].empty();
+      const bool finalizing =
+          removed[i] && !api::object_meta((*removed[i])->root()).finalizers().empty();
       const bool failed = !removed[i] && removed[i].error().code != Code::not_found;
-      if (held || failed) ++remain;
+      if (finalizing || failed) ++remain;
     }
   } while (!options.continue_token.empty());
   co_return remain;
 }
 
-Task<Result<Outcome>> CrdController::clean_up(ObjectPtr definition) {
+Task<Result<Outcome>> CrdController::clean_up(Ptr<Crd> definition) {
   Outcome outcome;
-  if (!is_cleaned_up_by_us(*definition)) co_return outcome;
-  if (const auto custom = custom_resource(definition->root())) {
+  if (!definition->has_finalizer(kCleanupFinalizer)) co_return outcome;
+  if (const auto custom = custom_resource(definition->json())) {
     SKIFF_CO_TRY(const std::size_t remain, co_await remove_objects(*custom));
     if (remain != 0) {
       outcome.requeue_after = kFinalizerPollPeriod;
       co_return outcome;
     }
   }
-  Value next = definition->root();
-  Value& finalizers = next.member("metadata").member("finalizers");
-  std::erase(finalizers.mutable_items(), Value(kCleanup));
-  Ref at = resources::kCustomResourceDefinitions.at("", definition->name());
-  const auto written = co_await update(std::move(at), std::move(next));
-  if (!written && written.error().code != Code::not_found) co_return written.error();
-  outcome.removed(definitions_, *definition);
+  SKIFF_CO_CHECK(co_await definitions_.remove_finalizer(definition, kCleanupFinalizer, &outcome));
   co_return outcome;
 }
 
 }  // namespace
 
 std::optional<CustomResource> custom_resource(const Value& definition) {
-  if (!has_condition(definition, "Established", "True")) return std::nullopt;
-  const Value& spec = definition["spec"];
-  const Value* chosen = nullptr;
-  for (const Value& v : spec["versions"].items()) {
-    if (v["served"].as_bool() && (!chosen || v["storage"].as_bool())) chosen = &v;
+  if (!api::is_condition_true(definition, "Established")) return std::nullopt;
+  const auto spec = Crd(definition).spec();
+  const std::string* version = nullptr;
+  for (const auto v : spec.versions()) {
+    if (v.served() && (!version || v.storage())) version = &v.name();
   }
-  if (!chosen) return std::nullopt;
-  CustomResource out;
-  out.ref.group = spec["group"].as_string();
-  out.ref.version = (*chosen)["name"].as_string();
-  out.ref.resource = spec["names"]["plural"].as_string();
-  out.kind = spec["names"]["kind"].as_string();
-  out.namespaced = spec["scope"].as_string() == "Namespaced";
-  return out;
-}
-
-void UsedNames::add(const Value& definition) {
-  const Value& names = definition["status"]["acceptedNames"];
-  for (const char* name : {"plural", "singular"}) resources.insert(names[name].as_string());
-  for (const Value& name : names["shortNames"].items()) resources.insert(name.as_string());
-  for (const char* name : {"kind", "listKind"}) kinds.insert(names[name].as_string());
-  resources.erase("");
-  kinds.erase("");
-}
-
-Value crd_status(const Value& definition, const UsedNames& taken, WallTime now) {
-  const Value& desired = definition["spec"]["names"];
-  Value status = definition["status"];
-  if (!status.is_object()) status = Value::object();
-  Value accepted = status["acceptedNames"];
-  std::string reason = "NoConflicts";
-  std::string message = "no conflicts found";
-  const auto refuse = [&](std::string_view cause, const std::string& name) {
-    reason = cause;
-    message = '"' + name + "\" is already in use";
-  };
-  const auto take = [&](std::string_view field, const auto& used, std::string_view conflict) {
-    const std::string& name = desired[field].as_string();
-    const bool mine = accepted[field].as_string() == name;
-    if (!mine && used.contains(name)) return refuse(conflict, name);
-    accepted.set(field, name);
-  };
-  take("plural", taken.resources, "PluralConflict");
-  take("singular", taken.resources, "SingularConflict");
-  take("kind", taken.kinds, "KindConflict");
-  take("listKind", taken.kinds, "ListKindConflict");
-  bool short_names_free = true;
-  for (const Value& name : desired["shortNames"].items()) {
-    const auto mine = accepted["shortNames"].items();
-    if (std::find(mine.begin(), mine.end(), name) != mine.end()) continue;
-    if (!taken.resources.contains(name.as_string())) continue;
-    short_names_free = false;
-    refuse("ShortNamesConflict", name.as_string());
-  }
-  for (const char* list : {"shortNames", "categories"}) {
-    if (std::string_view(list) == "shortNames" && !short_names_free) continue;
-    if (desired.has(list)) {
-      accepted.set(list, desired[list]);
-    } else {
-      accepted.erase(list);
-    }
-  }
-  status.set("acceptedNames", std::move(accepted));
-  const bool good = reason == "NoConflicts";
-  set_condition(status,
-                make_condition("NamesAccepted", good ? "True" : "False", reason, message, now));
-  if (good) {
-    set_condition(status, make_condition("Established", "True", "InitialNamesAccepted",
-                                         "the initial names have been accepted", now));
-  } else if (!has_condition(definition, "Established", "True")) {
-    set_condition(status, make_condition("Established", "False", "NotAccepted",
-                                         "not all names are accepted", now));
-  }
-  return status;
+  if (!version) return std::nullopt;
+  return CustomResource{{spec.group(), *version, spec.names().plural()},
+                        spec.names().kind(),
+                        spec.scope() == apiextensionsv1::ResourceScope::kNamespaced};
 }
 
 std::unique_ptr<Controller> make_custom_resource_definition(Context context, const Options&) {

@@ -6,34 +6,31 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kGroup = "flowcontrol.apiserver.k8s.io";
-const Ref kSchemas{kGroup, "v1", "flowschemas", "", "", ""};
-const Ref kLevels{kGroup, "v1", "prioritylevelconfigurations", "", "", ""};
 constexpr const char* kByLevel = "priority-level";
 
 class FlowControlController final : public LoopController {
  public:
   explicit FlowControlController(Context context)
-      : LoopController(context), schemas_(informer(kSchemas)), levels_(informer(kLevels)) {
-    schemas_.add_index(kByLevel, [](const api::Object& schema) {
-      return std::vector<std::string>{
-          schema["spec"]["priorityLevelConfiguration"]["name"].as_string()};
-    });
+      : LoopController(context),
+        schemas_(resource<FlowSchema>()),
+        levels_(resource<PriorityLevel>()) {
+    schemas_.add_index(kByLevel, [](FlowSchema schema) { return std::vector{level_of(schema)}; });
   }
 
   std::string_view name() const override { return "flowcontrol"; }
 
   // Keys are "schema/NAME" and "level/NAME", written as namespace and name.
   void watch(WorkQueue& queue) override {
-    for (const FlowDefault& d : flow_defaults()) queue.add(key_of(d.document));
-    schemas_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    for (const auto& entry : default_levels_) queue.add({kLevel, entry.first});
+    for (const auto& entry : default_schemas_) queue.add({kSchema, entry.first});
+    schemas_.add_handler([&queue](const auto& previous, const auto& current) {
       queue.add({kSchema, (current ? current : previous)->name()});
     });
-    levels_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    levels_.add_handler([this, &queue](const auto& previous, const auto& current) {
       const std::string& level = (current ? current : previous)->name();
       queue.add({kLevel, level});
       if (previous && current) return;
-      for (const ObjectPtr& schema : schemas_.by_index(kByLevel, level)) {
+      for (const auto& schema : schemas_.by_index(kByLevel, level)) {
         queue.add({kSchema, schema->name()});
       }
     });
@@ -41,41 +38,52 @@ class FlowControlController final : public LoopController {
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const bool is_schema = key.ns == kSchema;
-    Informer& cache = is_schema ? schemas_ : levels_;
-    const ObjectPtr present = cache.get("", key.name);
-    for (const FlowDefault& d : flow_defaults()) {
-      if (key_of(d.document) != key) continue;
-      Value next = revised(d, present ? &present->root() : nullptr);
-      if (next.is_null()) break;
-      Result<ObjectPtr> written{Error{}};
-      if (present) {
-        Ref at = cache.ref().at("", key.name);
-        written = co_await update(std::move(at), std::move(next));
-      } else {
-        written = co_await create(cache.ref(), std::move(next));
-      }
-      if (!written) co_return written.error();
-      outcome.wrote(cache, **written);
-      co_return outcome;  // the change itself brings the key back
+    if (key.ns == kLevel) {
+      SKIFF_CO_CHECK(co_await restore(levels_, find_default(default_levels_, key.name), &outcome));
+      co_return outcome;
     }
-    if (!is_schema || !present) co_return outcome;
-    const std::string level = (*present)["spec"]["priorityLevelConfiguration"]["name"].as_string();
-    Value status = flow_schema_status(present->root(), levels_.get("", level) != nullptr, now());
-    SKIFF_CO_CHECK(co_await store_status(schemas_, present, std::move(status), &outcome));
+    SKIFF_CO_CHECK(co_await restore(schemas_, find_default(default_schemas_, key.name), &outcome));
+    const auto schema = schemas_.get("", key.name);
+    if (!schema || !outcome.empty()) co_return outcome;  // a write requeues the key
+    const bool level_exists = levels_.get("", level_of(*schema)) != nullptr;
+    Document status = flow_schema_status(*schema, level_exists, now());
+    SKIFF_CO_CHECK(co_await schemas_.store_status(schema, std::move(status), &outcome));
     co_return outcome;
   }
 
  private:
   static constexpr const char* kSchema = "schema";
   static constexpr const char* kLevel = "level";
-  static NamespacedName key_of(const Value& document) {
-    const bool is_schema = document["kind"].as_string() == "FlowSchema";
-    return {is_schema ? kSchema : kLevel, document["metadata"]["name"].as_string()};
+
+  static const std::string& level_of(FlowSchema schema) {
+    return schema.spec().priority_level_configuration().name();
   }
 
-  Informer& schemas_;
-  Informer& levels_;
+  template <class T>
+  static const FlowDefault<T>* find_default(const FlowDefaults<T>& defaults,
+                                            const std::string& name) {
+    const auto found = defaults.find(name);
+    return found != defaults.end() ? &found->second : nullptr;
+  }
+
+  // Creates or resets a default object. Does nothing if `desired` is null.
+  template <class T>
+  static Task<Result<void>> restore(CachedResource<T> objects, const FlowDefault<T>* desired,
+                                    Outcome* outcome) {
+    if (desired == nullptr) co_return Result<void>();
+    const Ptr<T> present = objects.get(desired->object->key());
+    std::optional<Document<T>> next = restore_default(*desired, *present);
+    if (!next) co_return Result<void>();
+    auto write = present ? objects.update(std::move(*next), outcome)
+                         : objects.create(std::move(*next), outcome);
+    SKIFF_CO_CHECK(co_await std::move(write));
+    co_return Result<void>();
+  }
+
+  const FlowDefaults<FlowSchema> default_schemas_ = default_flow_schemas();
+  const FlowDefaults<PriorityLevel> default_levels_ = default_priority_levels();
+  CachedResource<FlowSchema> schemas_;
+  CachedResource<PriorityLevel> levels_;
 };
 
 }  // namespace

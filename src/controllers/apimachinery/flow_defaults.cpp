@@ -5,7 +5,6 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kApi = "flowcontrol.apiserver.k8s.io/v1";
 // Controls whether a default object is updated automatically or managed by the user.
 constexpr const char* kAutoUpdate = "apf.kubernetes.io/autoupdate-spec";
 
@@ -29,8 +28,8 @@ struct Schema {
   std::string_view name;
   std::string_view level;
   int precedence;
-  std::string_view by;        // distinguisherMethod, "" for none
-  std::string_view subjects;  // "Group:a,User:b,Account:namespace/name"
+  std::string_view distinguisher;  // "" for none
+  std::string_view subjects;       // "Group:a,User:b,Account:namespace/name"
   // Resource rules "verbs groups resources scopes", with ";" between; "" for none. "-" is the core
   // group, "c" in scopes stands for cluster scope.
   std::string_view resources;
@@ -63,122 +62,137 @@ constexpr Schema kDefaultSchemas[] = {
     {"global-default", "global-default", 9900, "ByUser", kAllSubjects, kAll, kAnyPath},
 };
 
-Value list(std::string_view text) {
-  Value out = Value::array();
-  for (const std::string_view one : split_nonempty(text, ",")) out.push_back(one == "-" ? "" : one);
-  return out;
+// Splits at commas. "-" stands for "".
+std::vector<std::string> split_names(std::string_view text) {
+  std::vector<std::string> names = split_nonempty<std::string>(text, ",");
+  std::ranges::replace(names, std::string("-"), std::string());
+  return names;
 }
 
-Value frame(std::string_view kind, std::string_view name, Value spec) {
-  Value metadata =
-      Value::object({{"name", name}, {"annotations", Value::object({{kAutoUpdate, "true"}})}});
-  Value out = Value::object({{"kind", kind}, {"apiVersion", kApi}});
-  out.set("metadata", std::move(metadata));
-  out.set("spec", std::move(spec));
-  return out;
+// Returns the editor of the new object's spec.
+template <class T>
+auto add_default(FlowDefaults<T>& defaults, std::string_view name, bool mandatory) {
+  FlowDefault<T>& entry = defaults[std::string(name)];
+  entry.mandatory = mandatory;
+  entry.object.edit().metadata().set_name(name).annotations().set(kAutoUpdate, "true");
+  return entry.object.edit().spec();
 }
 
-Value level(const Level& l) {
-  Value response = Value::object({{"type", l.queues == 0 ? "Reject" : "Queue"}});
-  if (l.queues != 0) {
-    response.set(
-        "queuing",
-        Value::object({{"queues", l.queues}, {"handSize", l.hand_size}, {"queueLengthLimit", 50}}));
-  }
-  Value limited = Value::object({{"nominalConcurrencyShares", l.shares}});
-  limited.set("limitResponse", std::move(response));
-  limited.set("lendablePercent", l.lendable_percent);
-  Value spec = Value::object({{"type", "Limited"}, {"limited", std::move(limited)}});
-  return frame("PriorityLevelConfiguration", l.name, std::move(spec));
-}
-
-Value exempt_level() {
-  Value spec = Value::object({{"type", "Exempt"}});
-  spec.set("exempt", Value::object({{"nominalConcurrencyShares", 0}, {"lendablePercent", 0}}));
-  return frame("PriorityLevelConfiguration", "exempt", std::move(spec));
-}
-
-Value subject(std::string_view text) {
-  const std::string_view kind = text.substr(0, text.find(':'));
-  const std::string_view name = text.substr(kind.size() + 1);
+void set_subject(Editor<flowcontrolv1::Subject> subject, std::string_view text) {
+  using flowcontrolv1::SubjectKind;
+  const std::string_view kind = next_token(text, ':');
   if (kind == "User") {
-    return Value::object({{"kind", kind}, {"user", Value::object({{"name", name}})}});
+    subject.set_kind(SubjectKind::kUser).user().set_name(text);
+  } else if (kind == "Group") {
+    subject.set_kind(SubjectKind::kGroup).group().set_name(text);
+  } else {
+    const std::string_view ns = next_token(text, '/');
+    subject.set_kind(SubjectKind::kServiceAccount)
+        .service_account()
+        .set_namespace(ns)
+        .set_name(text);
   }
-  if (kind == "Group") {
-    return Value::object({{"kind", kind}, {"group", Value::object({{"name", name}})}});
-  }
-  const std::string_view ns = name.substr(0, name.find('/'));
-  Value account = Value::object({{"namespace", ns}, {"name", name.substr(ns.size() + 1)}});
-  return Value::object({{"kind", "ServiceAccount"}, {"serviceAccount", std::move(account)}});
 }
 
-Value schema(const Schema& s) {
-  Value rule = Value::object();
-  for (const std::string_view one : split_nonempty(s.subjects, ",")) {
-    rule.member("subjects").push_back(subject(one));
+void set_rules(Editor<flowcontrolv1::PolicyRulesWithSubjects> rules, const Schema& schema) {
+  for (const std::string_view text : split_nonempty(schema.subjects, ",")) {
+    set_subject(rules.subjects().add(), text);
   }
-  for (const std::string_view text : split_nonempty(s.resources, ";")) {
+  for (const std::string_view text : split_nonempty(schema.resources, ";")) {
     const auto words = split_nonempty(text, " ");
-    Value resource = Value::object(
-        {{"verbs", list(words[0])}, {"apiGroups", list(words[1])}, {"resources", list(words[2])}});
-    if (words[3] == "c") resource.set("clusterScope", true);
-    resource.set("namespaces", Value::array({"*"}));
-    rule.member("resourceRules").push_back(std::move(resource));
+    rules.resource_rules()
+        .add()
+        .set_verbs(split_names(words[0]))
+        .set_api_groups(split_names(words[1]))
+        .set_resources(split_names(words[2]))
+        .set_cluster_scope(omit_empty(words[3] == "c"))
+        .namespaces()
+        .add("*");
   }
-  if (!s.paths.empty()) {
-    const auto words = split_nonempty(s.paths, " ");
-    rule.member("nonResourceRules")
-        .push_back(Value::object({{"verbs", list(words[0])}, {"nonResourceURLs", list(words[1])}}));
-  }
-  Value spec = Value::object({{"matchingPrecedence", s.precedence}});
-  spec.set("priorityLevelConfiguration", Value::object({{"name", s.level}}));
-  if (!s.by.empty()) spec.set("distinguisherMethod", Value::object({{"type", s.by}}));
-  spec.set("rules", Value::array({std::move(rule)}));
-  return frame("FlowSchema", s.name, std::move(spec));
+  if (schema.paths.empty()) return;
+  const auto words = split_nonempty(schema.paths, " ");
+  rules.non_resource_rules()
+      .add()
+      .set_verbs(split_names(words[0]))
+      .set_non_resource_urls(split_names(words[1]));
 }
 
 // Without the annotation, an object that a user has modified is not updated automatically.
-bool follows(const Value& present) {
-  const std::string& annotation = present["metadata"]["annotations"][kAutoUpdate].as_string();
+bool is_auto_updated(api::ObjectView present) {
+  const std::string& annotation = present.annotations()[kAutoUpdate];
   if (annotation == "true" || annotation == "false") return annotation == "true";
-  return present["metadata"]["generation"].as_int() == 1;
+  return present.generation() == 1;
 }
 
 }  // namespace
 
-const std::vector<FlowDefault>& flow_defaults() {
-  static const std::vector<FlowDefault> all = [] {
-    std::vector<FlowDefault> out;
-    out.push_back({exempt_level(), true});
-    for (const Level& l : kDefaultLevels) out.push_back({level(l), l.mandatory});
-    for (const Schema& s : kDefaultSchemas) out.push_back({schema(s), s.mandatory});
-    return out;
-  }();
-  return all;
-}
-
-Value revised(const FlowDefault& desired, const Value* present) {
-  if (!present) return desired.document;
-  const bool follow = desired.mandatory || follows(*present);
-  const char* annotation = follow ? "true" : "false";
-  const bool annotated =
-      (*present)["metadata"]["annotations"][kAutoUpdate].as_string() == annotation;
-  const bool same = !follow || (*present)["spec"] == desired.document["spec"];
-  if (annotated && same) return {};
-  Value out = *present;
-  out.member("metadata").member("annotations").set(kAutoUpdate, annotation);
-  if (!same) out.set("spec", desired.document["spec"]);
+FlowDefaults<PriorityLevel> default_priority_levels() {
+  using flowcontrolv1::LimitResponseType;
+  using flowcontrolv1::PriorityLevelEnablement;
+  FlowDefaults<PriorityLevel> out;
+  const auto exempt = add_default(out, "exempt", true).set_type(PriorityLevelEnablement::kExempt);
+  exempt.exempt().set_nominal_concurrency_shares(0).set_lendable_percent(0);
+  for (const Level& level : kDefaultLevels) {
+    const auto response = add_default(out, level.name, level.mandatory)
+                              .set_type(PriorityLevelEnablement::kLimited)
+                              .limited()
+                              .set_nominal_concurrency_shares(level.shares)
+                              .set_lendable_percent(level.lendable_percent)
+                              .limit_response();
+    response.set_type(level.queues == 0 ? LimitResponseType::kReject : LimitResponseType::kQueue);
+    if (level.queues == 0) continue;
+    response.queuing()
+        .set_queues(level.queues)
+        .set_hand_size(level.hand_size)
+        .set_queue_length_limit(50);
+  }
   return out;
 }
 
-Value flow_schema_status(const Value& schema, bool level_exists, WallTime now) {
-  const std::string& level = schema["spec"]["priorityLevelConfiguration"]["name"].as_string();
+FlowDefaults<FlowSchema> default_flow_schemas() {
+  FlowDefaults<FlowSchema> out;
+  for (const Schema& schema : kDefaultSchemas) {
+    const auto spec = add_default(out, schema.name, schema.mandatory);
+    spec.set_matching_precedence(schema.precedence);
+    spec.priority_level_configuration().set_name(schema.level);
+    if (!schema.distinguisher.empty()) {
+      spec.distinguisher_method().set_type(
+          flowcontrolv1::FlowDistinguisherMethodType::Constant{schema.distinguisher});
+    }
+    set_rules(spec.rules().add(), schema);
+  }
+  return out;
+}
+
+template <class T>
+std::optional<Document<T>> restore_default(const FlowDefault<T>& desired, T present) {
+  if (!present.is_set()) return desired.object;
+  const bool auto_update = desired.mandatory || is_auto_updated(present);
+  const char* annotation = auto_update ? "true" : "false";
+  const bool outdated = auto_update && present.spec() != desired.object->spec();
+  if (!outdated && present.annotations()[kAutoUpdate] == annotation) return std::nullopt;
+  Document<T> out(present);
+  out.edit().metadata().annotations().set(kAutoUpdate, annotation);
+  if (outdated) out.edit().set_spec(desired.object->spec());
+  return out;
+}
+
+template std::optional<Document<FlowSchema>> restore_default(const FlowDefault<FlowSchema>&,
+                                                             FlowSchema);
+template std::optional<Document<PriorityLevel>> restore_default(const FlowDefault<PriorityLevel>&,
+                                                                PriorityLevel);
+
+Document<flowcontrolv1::FlowSchemaStatus> flow_schema_status(FlowSchema schema, bool level_exists,
+                                                             WallTime now) {
   const std::string message =
-      "This FlowSchema references the PriorityLevelConfiguration object named \"" + level +
+      "This FlowSchema references the PriorityLevelConfiguration object named \"" +
+      schema.spec().priority_level_configuration().name() +
       (level_exists ? "\" and it exists" : "\" but there is no such object");
-  Value status = schema["status"].is_object() ? schema["status"] : Value::object();
-  set_condition(status, make_condition("Dangling", level_exists ? "False" : "True",
-                                       level_exists ? "Found" : "NotFound", message, now));
+  Document status(schema.status());
+  set_condition(
+      status.edit(),
+      {"Dangling", level_exists ? "False" : "True", level_exists ? "Found" : "NotFound", message},
+      now);
   return status;
 }
 

@@ -17,7 +17,7 @@ constexpr std::size_t kMaxTypes = 10;
 constexpr std::size_t kMaxTypeLookups = 2000;
 constexpr std::size_t kMaxCheckedBytes = 256 * 1024;  // of expressions, times their types
 
-TypePtr object(std::string_view name, std::map<std::string, TypePtr, std::less<>> fields) {
+TypePtr object_type(std::string_view name, std::map<std::string, TypePtr, std::less<>> fields) {
   auto out = std::make_shared<Type>();
   out->kind = Type::Kind::object;
   out->name = name;
@@ -25,7 +25,7 @@ TypePtr object(std::string_view name, std::map<std::string, TypePtr, std::less<>
   return out;
 }
 
-TypePtr holding(Type::Kind kind, std::vector<TypePtr> inner) {
+TypePtr container_type(Type::Kind kind, std::vector<TypePtr> inner) {
   auto out = std::make_shared<Type>();
   out->kind = kind;
   out->inner = std::move(inner);
@@ -34,33 +34,32 @@ TypePtr holding(Type::Kind kind, std::vector<TypePtr> inner) {
 
 TypePtr request_type() {
   const TypePtr text = plain_type(Type::Kind::string);
-  const TypePtr texts = holding(Type::Kind::list, {text});
-  const TypePtr kind =
-      object("kubernetes.GroupVersionKind", {{"group", text}, {"version", text}, {"kind", text}});
-  const TypePtr resource = object("kubernetes.GroupVersionResource",
-                                  {{"group", text}, {"version", text}, {"resource", text}});
-  const TypePtr user =
-      object("kubernetes.UserInfo", {{"username", text},
-                                     {"uid", text},
-                                     {"groups", texts},
-                                     {"extra", holding(Type::Kind::map, {text, texts})}});
-  return object("kubernetes.AdmissionRequest", {{"kind", kind},
-                                                {"resource", resource},
-                                                {"subResource", text},
-                                                {"requestKind", kind},
-                                                {"requestResource", resource},
-                                                {"requestSubResource", text},
-                                                {"name", text},
-                                                {"namespace", text},
-                                                {"operation", text},
-                                                {"userInfo", user},
-                                                {"dryRun", plain_type(Type::Kind::boolean)},
-                                                {"options", plain_type(Type::Kind::dyn)}});
+  const TypePtr texts = container_type(Type::Kind::list, {text});
+  const TypePtr kind = object_type("kubernetes.GroupVersionKind",
+                                   {{"group", text}, {"version", text}, {"kind", text}});
+  const TypePtr resource = object_type("kubernetes.GroupVersionResource",
+                                       {{"group", text}, {"version", text}, {"resource", text}});
+  const TypePtr user = object_type("kubernetes.UserInfo",
+                                   {{"username", text},
+                                    {"uid", text},
+                                    {"groups", texts},
+                                    {"extra", container_type(Type::Kind::map, {text, texts})}});
+  return object_type("kubernetes.AdmissionRequest", {{"kind", kind},
+                                                     {"resource", resource},
+                                                     {"subResource", text},
+                                                     {"requestKind", kind},
+                                                     {"requestResource", resource},
+                                                     {"requestSubResource", text},
+                                                     {"name", text},
+                                                     {"namespace", text},
+                                                     {"operation", text},
+                                                     {"userInfo", user},
+                                                     {"dryRun", plain_type(Type::Kind::boolean)},
+                                                     {"options", plain_type(Type::Kind::dyn)}});
 }
 
-std::vector<std::string> sorted(const Value& list) {
-  std::vector<std::string> out;
-  for (const Value& v : list.items()) out.push_back(v.as_string());
+std::vector<std::string> sorted(ListView<std::string> list) {
+  std::vector<std::string> out = api::to_vector(list);
   std::sort(out.begin(), out.end());
   return out;
 }
@@ -71,13 +70,13 @@ bool has_wildcard(const std::vector<std::string>& names) {
 }
 
 // Only explicitly named resources are checked, not wildcards.
-std::vector<NamedType> types_of(const Value& policy, const FindType& find) {
+std::vector<NamedType> types_of(ValidatingAdmissionPolicy policy, const FindType& find) {
   std::vector<NamedType> out;
   Budget lookups(kMaxTypeLookups);
-  for (const Value& rule : policy["spec"]["matchConstraints"]["resourceRules"].items()) {
-    const auto groups = sorted(rule["apiGroups"]);
-    const auto versions = sorted(rule["apiVersions"]);
-    const auto resources = sorted(rule["resources"]);
+  for (const auto rule : policy.spec().match_constraints().resource_rules()) {
+    const auto groups = sorted(rule.api_groups());
+    const auto versions = sorted(rule.api_versions());
+    const auto resources = sorted(rule.resources());
     if (has_wildcard(groups) || has_wildcard(versions)) continue;
     if (!lookups.spend(groups.size() * versions.size() * (resources.size() + 1))) break;
     for (const std::string& group : groups) {
@@ -107,7 +106,7 @@ Result<TypePtr> type_of_expression(const std::string& text, const Variables& var
 }
 
 // Returns the CEL variables of a policy that matches `type`.
-Variables variables_for(const Value& policy, const TypePtr& type, const FindType& find,
+Variables variables_for(ValidatingAdmissionPolicy policy, const TypePtr& type, const FindType& find,
                         Budget& bytes) {
   static const TypePtr request = request_type();
   static const TypePtr ns = api::cel::type_of(*api::find_kind("", "v1", "Namespace")->type);
@@ -115,32 +114,32 @@ Variables variables_for(const Value& policy, const TypePtr& type, const FindType
                 {"oldObject", type},
                 {"request", request},
                 {"namespaceObject", ns},
-                {"authorizer", object("kubernetes.authorization.Authorizer", {})}};
-  const Value& param_kind = policy["spec"]["paramKind"];
-  if (param_kind.is_object()) {
-    const auto version = api::GroupVersion::parse(param_kind["apiVersion"].as_string());
+                {"authorizer", object_type("kubernetes.authorization.Authorizer", {})}};
+  const auto param_kind = policy.spec().param_kind();
+  if (param_kind.is_set()) {
+    const auto version = api::GroupVersion::parse(param_kind.api_version());
     TypePtr params;
     if (version) {
-      params = find(version->group, version->version, "", param_kind["kind"].as_string()).type;
+      params = find(version->group, version->version, "", param_kind.kind()).type;
     }
     out.emplace("params", params ? params : plain_type(Type::Kind::dyn));
   }
   // Each may use those before it.
-  out.emplace("variables", object("kubernetes.variables", {}));
+  out.emplace("variables", object_type("kubernetes.variables", {}));
   std::map<std::string, TypePtr, std::less<>> fields;
-  for (const Value& v : policy["spec"]["variables"].items()) {
-    const std::string& text = v["expression"].as_string();
+  for (const auto variable : policy.spec().variables()) {
+    const std::string& text = variable.expression();
     if (!bytes.spend(text.size() + fields.size() / 8)) break;  // the fields are copied each time
     const auto known = type_of_expression(text, out);
-    fields.insert_or_assign(v["name"].as_string(), known ? *known : plain_type(Type::Kind::dyn));
-    out.insert_or_assign("variables", object("kubernetes.variables", fields));
+    fields.insert_or_assign(variable.name(), known ? *known : plain_type(Type::Kind::dyn));
+    out.insert_or_assign("variables", object_type("kubernetes.variables", fields));
   }
   return out;
 }
 
 }  // namespace
 
-Value expression_warnings(const Value& policy, const FindType& find) {
+Document<TypeChecking> check_types(ValidatingAdmissionPolicy policy, const FindType& find) {
   std::vector<std::pair<std::string, Variables>> subjects;
   Budget bytes(kMaxCheckedBytes);
   for (const NamedType& t : types_of(policy, find)) {
@@ -148,12 +147,11 @@ Value expression_warnings(const Value& policy, const FindType& find) {
     subjects.emplace_back((t.group.empty() ? "/" : "") + version + ", Kind=" + t.kind,
                           variables_for(policy, t.type, find, bytes));
   }
-  Value out = Value::array();
+  Document<TypeChecking> out;
   std::size_t index = 0;
-  for (const Value& v : policy["spec"]["validations"].items()) {
-    const std::string here = "spec.validations[" + std::to_string(index++) + "].";
-    for (const char* field : {"expression", "messageExpression"}) {
-      const std::string& text = v[field].as_string();
+  for (const auto validation : policy.spec().validations()) {
+    const std::string path = "spec.validations[" + std::to_string(index++) + "].";
+    const auto check = [&](const char* field, const std::string& text) {
       std::string warning;
       for (const auto& [subject, variables] : subjects) {
         if (text.empty() || !bytes.spend(text.size())) break;
@@ -162,9 +160,11 @@ Value expression_warnings(const Value& policy, const FindType& find) {
         if (!warning.empty()) warning += "\n";
         warning += subject + ": " + known.error().message + "\n";
       }
-      if (warning.empty()) continue;
-      out.push_back(Value::object({{"fieldRef", here + field}, {"warning", std::move(warning)}}));
-    }
+      if (warning.empty()) return;
+      out.edit().expression_warnings().add().set_field_ref(path + field).set_warning(warning);
+    };
+    check("expression", validation.expression());
+    check("messageExpression", validation.message_expression());
   }
   return out;
 }

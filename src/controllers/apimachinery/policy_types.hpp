@@ -5,11 +5,16 @@
 #include <functional>
 #include <string>
 
+#include "api_types.hpp"
 #include "controller.hpp"
 #include "objects.hpp"
 #include "skiff/api/cel_types.hpp"
+#include "skiff/api/editors/admissionregistration.hpp"
 
 namespace skiff::controllers {
+
+using api::admissionregistrationv1::TypeChecking;
+using api::admissionregistrationv1::ValidatingAdmissionPolicy;
 
 struct NamedType {
   std::string group;
@@ -21,8 +26,8 @@ struct NamedType {
 using FindType = std::function<NamedType(const std::string& group, const std::string& version,
                                          const std::string& resource, const std::string& kind)>;
 
-// status.typeChecking.expressionWarnings of the policy; an empty array: nothing is wrong.
-Value expression_warnings(const Value& policy, const FindType& find);
+// Returns status.typeChecking of the policy, which is empty if nothing is wrong.
+Document<TypeChecking> check_types(ValidatingAdmissionPolicy policy, const FindType& find);
 
 std::unique_ptr<Controller> make_policy_status(Context context, const Options& options);
 

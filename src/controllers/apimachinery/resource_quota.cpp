@@ -2,11 +2,10 @@
 // admission enforces quotas with its own counts.
 //
 // Usage is updated incrementally, so the cost of a change does not depend on the number of objects.
-#include "controller.hpp"
-#include "custom_resources.hpp"
-#include "objects.hpp"
+#include "apimachinery/crd.hpp"
 #include "skiff/api/quota.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/api/views/resource.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -18,11 +17,11 @@ class ResourceQuotaController final : public LoopController {
  public:
   explicit ResourceQuotaController(Context context)
       : LoopController(context),
-        quotas_(informer(resources::kResourceQuotas)),
-        definitions_(informer(resources::kCustomResourceDefinitions)),
-        claims_(informer(kResourceClaims)),
-        device_classes_(informer({"resource.k8s.io", "v1", "deviceclasses"})) {
-    // Others have a cache of these anyway. Those of further kinds start when a quota names them.
+        quotas_(resource<corev1::ResourceQuota>()),
+        definitions_(resource<Crd>()),
+        claims_(resource<api::resourcev1::ResourceClaim>()),
+        device_classes_(resource<api::resourcev1::DeviceClass>()) {
+    // Other controllers watch these anyway. Further kinds are watched once a quota names them.
     for (const Ref& ref : {resources::kPods, resources::kServices, resources::kResourceQuotas}) {
       follow(informer(ref));
     }
@@ -37,17 +36,17 @@ class ResourceQuotaController final : public LoopController {
 
   void watch(WorkQueue& queue) override {
     queue_ = &queue;
-    quotas_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    quotas_.add_handler([&queue](const auto& previous, const auto& current) {
       queue.add((current ? current : previous)->key());
     });
-    definitions_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
-      crd_changed(previous, current);
+    definitions_.add_handler([this](const auto& previous, const auto& current) {
+      crd_changed(current ? *current : *previous, !current);
     });
-    claims_.add_handler([this](const ObjectPtr& previous, const ObjectPtr& current) {
+    claims_.add_handler([this](const auto& previous, const auto& current) {
       const std::string& ns = (current ? current : previous)->ns();
-      for (const ObjectPtr& quota : quotas_.in_namespace(ns)) queue_->add(quota->key());
+      for (const auto& quota : quotas_.in_namespace(ns)) queue_->add(quota->key());
     });
-    device_classes_.add_handler([this](const ObjectPtr&, const ObjectPtr&) {
+    device_classes_.add_handler([this](const auto&, const auto&) {
       for (const auto& [key, tally] : tallies_) queue_->add(key);
     });
   }
@@ -58,12 +57,12 @@ class ResourceQuotaController final : public LoopController {
   // Updates the usage totals from the informer's events.
   void follow(Informer& source);
   void changed(const GroupResource& kind, const ObjectPtr& previous, const ObjectPtr& current);
-  void crd_changed(const ObjectPtr& previous, const ObjectPtr& current);
+  void crd_changed(Crd definition, bool deleted);
   std::optional<Ref> ref_of(const GroupResource& kind) const;
   Task<void> open_sources(std::set<GroupResource> kinds);
   void close_source(const GroupResource& kind);
   void close_unused_sources();
-  QuotaTally count(const std::string& ns, const Value& spec) const;
+  QuotaTally count(const std::string& ns, corev1::ResourceQuotaSpec spec) const;
   void add_claimed_devices(const std::string& ns, api::ResourceList& used) const;
 
   // The cache of a kind that no other controller watches. It is closed with the last quota that
@@ -80,10 +79,10 @@ class ResourceQuotaController final : public LoopController {
   };
   static Task<void> run(std::shared_ptr<OwnSource> source);
 
-  Informer& quotas_;
-  Informer& definitions_;
-  Informer& claims_;
-  Informer& device_classes_;
+  CachedResource<corev1::ResourceQuota> quotas_;
+  CachedResource<Crd> definitions_;
+  CachedResource<api::resourcev1::ResourceClaim> claims_;
+  CachedResource<api::resourcev1::DeviceClass> device_classes_;
   TaskGroup* group_ = nullptr;
   WorkQueue* queue_ = nullptr;
   std::map<GroupResource, Informer*> sources_;
@@ -111,11 +110,11 @@ void ResourceQuotaController::changed(const GroupResource& kind, const ObjectPtr
 }
 
 // A CRD was added or removed, so recount the quotas that refer to it.
-void ResourceQuotaController::crd_changed(const ObjectPtr& previous, const ObjectPtr& current) {
-  const auto custom = custom_resource((current ? current : previous)->root());
+void ResourceQuotaController::crd_changed(Crd definition, bool deleted) {
+  const auto custom = custom_resource(definition.json());
   if (!custom) return;
   const GroupResource kind{custom->ref.group, custom->ref.resource};
-  if (current && sources_.contains(kind)) return;
+  if (!deleted && sources_.contains(kind)) return;
   close_source(kind);
 }
 
@@ -137,9 +136,9 @@ void ResourceQuotaController::close_source(const GroupResource& kind) {
 void ResourceQuotaController::close_unused_sources() {
   std::set<GroupResource> unused;
   for (const auto& [kind, source] : own_sources_) unused.insert(kind);
-  for (const auto& [key, quota] : quotas_.all()) {
+  for (const auto quota : quotas_.all()) {
     if (unused.empty()) break;
-    const QuotaTally tally((*quota)["spec"]);
+    const QuotaTally tally(quota->spec().json());
     for (const GroupResource& kind : tally.kinds()) unused.erase(kind);
   }
   for (const GroupResource& kind : unused) close_source(kind);
@@ -150,23 +149,23 @@ std::optional<Ref> ResourceQuotaController::ref_of(const GroupResource& kind) co
     if (!r->namespaced) return std::nullopt;
     return Ref{kind.group, std::string(r->version), kind.resource, "", "", ""};
   }
-  const ObjectPtr definition = definitions_.get("", kind.resource + "." + kind.group);
-  const auto custom = definition ? custom_resource(definition->root()) : std::nullopt;
+  const auto definition = definitions_.get("", kind.resource + "." + kind.group);
+  const auto custom = custom_resource(definition->json());
   if (!custom || !custom->namespaced) return std::nullopt;
   return custom->ref;
 }
 
 Task<void> ResourceQuotaController::run(std::shared_ptr<OwnSource> source) {
-  TaskGroup following(co_await asio::this_coro::executor);
-  source->informer.start(following);
+  TaskGroup tasks(co_await asio::this_coro::executor);
+  source->informer.start(tasks);
   try {
     co_await source->wait_closed();
   } catch (const boost::system::system_error&) {
     // Cancelled: stop the informers before returning.
   }
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-  following.cancel();
-  co_await following.join();
+  tasks.cancel();
+  co_await tasks.join();
 }
 
 // Waits until there is a cache of each kind that exists.
@@ -190,8 +189,9 @@ Task<void> ResourceQuotaController::open_sources(std::set<GroupResource> kinds) 
   }
 }
 
-QuotaTally ResourceQuotaController::count(const std::string& ns, const Value& spec) const {
-  QuotaTally tally(spec);
+QuotaTally ResourceQuotaController::count(const std::string& ns,
+                                          corev1::ResourceQuotaSpec spec) const {
+  QuotaTally tally(spec.json());
   for (const GroupResource& kind : tally.kinds()) {
     const auto source = sources_.find(kind);
     if (source == sources_.end()) continue;
@@ -210,23 +210,24 @@ void ResourceQuotaController::add_claimed_devices(const std::string& ns,
   const auto find_pod = [&](const std::string& name) {
     return sources_.at({"", "pods"})->get(ns, name);
   };
-  for (const auto& [name, count] : api::claimed_extended_resources(
-           claims_.in_namespace(ns), device_classes_.in_namespace(""), find_pod)) {
+  for (const auto& [name, count] :
+       api::claimed_extended_resources(claims_.untyped().in_namespace(ns),
+                                       device_classes_.untyped().in_namespace(""), find_pod)) {
     if (const auto at = used.find(name); at != used.end()) at->second += count;
   }
 }
 
 Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   Outcome outcome;
-  ObjectPtr quota = quotas_.get(key);
+  auto quota = quotas_.get(key);
   auto at = tallies_.find(key);
-  if (quota && (at == tallies_.end() || !(at->second.spec() == (*quota)["spec"]))) {
-    std::set<GroupResource> kinds = QuotaTally((*quota)["spec"]).kinds();
+  if (quota && (at == tallies_.end() || !(at->second.spec() == quota->spec().json()))) {
+    std::set<GroupResource> kinds = QuotaTally(quota->spec().json()).kinds();
     co_await open_sources(std::move(kinds));
     // Count from the caches without yielding; events keep the totals current afterwards.
     quota = quotas_.get(key);
     if (quota) {
-      at = tallies_.insert_or_assign(key, count(key.ns, (*quota)["spec"])).first;
+      at = tallies_.insert_or_assign(key, count(key.ns, quota->spec())).first;
     }
   }
   if (!quota) {
@@ -243,13 +244,10 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
     return !sources_.contains(api::quota_kind(entry.first).value_or(GroupResource()));
   });
   add_claimed_devices(key.ns, used);
-  Value status = Value::object();
-  if (!(*quota)["spec"]["hard"].empty()) status.set("hard", (*quota)["spec"]["hard"]);
-  if (!used.empty()) status.set("used", api::to_value(used));
-  if (status == (*quota)["status"]) co_return outcome;
-  SKIFF_CO_TRY(const ObjectPtr written,
-               co_await update_status(resources::kResourceQuotas, quota, std::move(status)));
-  outcome.wrote(quotas_, *written);
+  Document<corev1::ResourceQuotaStatus> status;
+  if (!quota->spec().hard().empty()) status.edit().set_hard(quota->spec().hard());
+  if (!used.empty()) status.edit().set_used(Document<api::MapView<Value>>(api::to_value(used)));
+  SKIFF_CO_CHECK(co_await quotas_.store_status(quota, std::move(status), &outcome));
   co_return outcome;
 }
 

@@ -1,7 +1,8 @@
 #include "apimachinery/storage_migration.hpp"
 
-#include "custom_resources.hpp"
-#include "skiff/api/helpers/conditions.hpp"
+#include "apimachinery/crd.hpp"
+#include "live_read.hpp"
+#include "skiff/api/editors/common.hpp"
 #include "skiff/api/schema.hpp"
 
 namespace skiff::controllers {
@@ -10,11 +11,20 @@ namespace {
 constexpr std::int64_t kMigrationPageSize = 200;
 const Ref kMigrations{"storagemigration.k8s.io", "v1beta1", "storageversionmigrations", "", "", ""};
 
+// The kind is defined by a CRD, so it has no generated view.
+struct Migration : api::commonv1::Object {
+  using Object::Object;
+  api::GroupResource resource() const {
+    const Value& resource = json()["spec"]["resource"];
+    return {resource["group"].as_string(), resource["resource"].as_string()};
+  }
+};
+
 // The status of a definition whose objects are all in its storage version.
-Value migrated_status(const api::Object& definition) {
-  Value status = definition["status"];
-  for (const Value& version : definition["spec"]["versions"].items()) {
-    if (version["storage"].as_bool()) status.set("storedVersions", Value::array({version["name"]}));
+Document<apiextensionsv1::CustomResourceDefinitionStatus> migrated_status(Crd definition) {
+  Document status(definition.status());
+  for (const auto version : definition.spec().versions()) {
+    if (version.storage()) status.edit().set_stored_versions(std::vector{version.name()});
   }
   return status;
 }
@@ -23,85 +33,82 @@ class MigrationController final : public LoopController {
  public:
   explicit MigrationController(Context context)
       : LoopController(context),
-        definitions_(informer(resources::kCustomResourceDefinitions)),
+        definitions_(resource<Crd>()),
         informers_(context.env, *context.client),
-        migrations_(informers_.get(kMigrations)) {}
+        migrations_(*context.client, informers_.get(kMigrations)) {}
 
   std::string_view name() const override { return "storage-version-migrator"; }
 
   void start(TaskGroup& group) override {
-    definitions_.add_handler([this, &group](const ObjectPtr&, const ObjectPtr& now) {
-      const bool served = now && now->name() == kMigrations.resource + "." + kMigrations.group &&
-                          custom_resource(now->root());
-      if (!served || std::exchange(begun_, true)) return;
+    definitions_.add_handler([this, &group](const auto&, const auto& current) {
+      const bool served = current->name() == kMigrations.resource + "." + kMigrations.group &&
+                          custom_resource(current->json());
+      if (!served || std::exchange(started_, true)) return;
       client::run_reconciler(context_.env, group, *this, informers_);
       informers_.start(group);
     });
   }
 
   void watch(WorkQueue& queue) override {
-    migrations_.add_handler([&queue](const ObjectPtr&, const ObjectPtr& now) {
-      if (now) queue.add(now->key());
+    migrations_.add_handler([&queue](const auto&, const auto& current) {
+      if (current) queue.add(current->key());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  Task<Result<void>> migrate(std::string group, std::string plural);
+  Task<Result<void>> migrate(api::GroupResource target);
   Task<Result<void>> rewrite_all(Ref all);
 
-  Informer& definitions_;
+  CachedResource<Crd> definitions_;
   client::InformerFactory informers_;  // separate: the CRD may not be installed
-  Informer& migrations_;
-  bool begun_ = false;
+  CachedResource<Migration> migrations_;
+  bool started_ = false;
 };
 
 Task<Result<Outcome>> MigrationController::reconcile(NamespacedName key) {
   Outcome outcome;
-  const ObjectPtr migration = migrations_.get(key);
-  if (!migration || api::is_condition_true(migration->root(), "Succeeded") ||
-      api::is_condition_true(migration->root(), "Failed"))
+  const auto migration = migrations_.get(key);
+  if (!migration || api::is_condition_true(*migration, "Succeeded") ||
+      api::is_condition_true(*migration, "Failed"))
     co_return outcome;
-  Value status = (*migration)["status"];
-  const bool running = api::is_condition_true(migration->root(), "Running");
+  Document status(migration->status());
+  const bool running = api::is_condition_true(*migration, "Running");
   if (running) {
-    const Value& which = (*migration)["spec"]["resource"];
-    const Result<void> done =
-        co_await migrate(which["group"].as_string(), which["resource"].as_string());
+    auto run = migrate(migration->resource());
+    const Result<void> done = co_await std::move(run);
     const Code code = done ? Code::invalid : done.error().code;
-    const bool over = code == Code::invalid || code == Code::forbidden || code == Code::bad_request;
-    if (!over) {
+    const bool finished =
+        code == Code::invalid || code == Code::forbidden || code == Code::bad_request;
+    if (!finished) {
       event(*migration, "Warning", "Retrying", done.error().message);
       co_return done.error();
     }
     const std::string end = done ? "Succeeded" : "Failed";
-    set_condition(status, make_condition(end, "True", "StorageVersionMigration" + end,
-                                         done ? "" : done.error().message, now()));
+    const std::string message = done ? "" : done.error().message;
+    set_condition(status.edit(), {end, "True", "StorageVersionMigration" + end, message}, now());
   }
-  set_condition(status, make_condition("Running", running ? "False" : "True",
-                                       "StorageVersionMigrationInProgress", "", now()));
-  SKIFF_CO_TRY(const ObjectPtr written,
-               co_await update_status(kMigrations, migration, std::move(status)));
-  outcome.wrote(migrations_, *written);
+  set_condition(status.edit(),
+                {"Running", running ? "False" : "True", "StorageVersionMigrationInProgress", ""},
+                now());
+  SKIFF_CO_CHECK(co_await migrations_.store_status(migration, std::move(status), &outcome));
   co_return outcome;
 }
 
-Task<Result<void>> MigrationController::migrate(std::string group, std::string plural) {
+Task<Result<void>> MigrationController::migrate(api::GroupResource target) {
   // Built-in resources have only one storage version, and key rotation re-encrypts them itself.
-  if (api::storage_resource(group, plural) != nullptr) co_return Result<void>();
-  const Ref at = resources::kCustomResourceDefinitions.at("", plural + "." + group);
-  const auto definition = co_await context_.client->get(at);
-  if (!definition && definition.error().code != Code::not_found) co_return definition.error();
-  const auto served = definition ? custom_resource((*definition)->root()) : std::nullopt;
-  if (!served)
-    co_return Error{Code::invalid, "this cluster does not store the resource " + at.name};
+  if (api::storage_resource(target.group, target.resource) != nullptr) co_return Result<void>();
+  const NamespacedName key{"", target.resource + "." + target.group};
+  SKIFF_CO_TRY(const Ptr<Crd> definition, co_await get_live(definitions_, key));
+  const auto served = custom_resource(definition->json());
+  if (!served) {
+    co_return Error{Code::invalid, "this cluster does not store the resource " + key.name};
+  }
   SKIFF_CO_CHECK(co_await rewrite_all(served->ref));
   // A conflict, and so another round, if the definition has changed meanwhile.
-  Value status = migrated_status(**definition);
-  const auto written =
-      co_await update_status(resources::kCustomResourceDefinitions, *definition, std::move(status));
-  if (!written) co_return written.error();
+  Document status = migrated_status(*definition);
+  SKIFF_CO_CHECK(co_await definitions_.uncached().update_status(definition, std::move(status)));
   co_return Result<void>();
 }
 

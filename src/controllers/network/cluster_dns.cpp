@@ -3,75 +3,66 @@
 // address and does not change with the set of nodes.
 //
 // If the Service has a selector, it belongs to a user's own DNS server and is left alone.
-#include <sstream>
-
 #include "controller.hpp"
 #include "network/endpoint_plan.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 constexpr const char* kNamespace = "kube-system";
 constexpr const char* kName = "kube-dns";
-constexpr const char* kDnsFieldManager = "cluster-dns-controller.skiff";
+constexpr const char* kDnsSliceManager = "cluster-dns-controller.skiff";
 
-Value port_of(const char* name, const char* protocol) {
-  return Value::object({{"name", name}, {"port", 53}, {"protocol", protocol}});
+template <class Port>
+void add_dns_ports(api::ListEditor<Port> ports) {
+  ports.add().set_name("dns").set_port(53).set_protocol(corev1::Protocol::kUDP);
+  ports.add().set_name("dns-tcp").set_port(53).set_protocol(corev1::Protocol::kTCP);
 }
 
-Value list_of(const std::vector<std::string>& texts) {
-  Value out = Value::array();
-  for (const std::string& text : texts) out.push_back(text);
-  return out;
+// A cluster can become dual-stack later.
+void set_addresses(Editor<corev1::ServiceSpec> spec, const std::vector<std::string>& addresses) {
+  spec.set_cluster_ip(addresses.front());
+  if (addresses.size() == 1) {
+    spec.set_ip_family_policy(corev1::IPFamilyPolicy::kSingleStack);
+    return;
+  }
+  spec.set_cluster_ips(addresses).set_ip_family_policy(corev1::IPFamilyPolicy::kPreferDualStack);
+  spec.clear_ip_families();
+  for (const std::string& address : addresses) spec.ip_families().add(family_of(address));
 }
 
-// Returns the Service's address fields. A cluster can become dual-stack later.
-Value addresses_spec(const std::vector<std::string>& addresses) {
-  Value spec = Value::object({{"clusterIP", addresses.front()}});
-  if (addresses.size() == 1) return spec;
-  Value families = Value::array();
-  for (const std::string& a : addresses) families.push_back(family_of(a));
-  spec.set("clusterIPs", list_of(addresses));
-  spec.set("ipFamilies", std::move(families));
-  spec.set("ipFamilyPolicy", "PreferDualStack");
-  return spec;
+Document<corev1::Service> dns_service(const std::vector<std::string>& addresses) {
+  Document<corev1::Service> service;
+  const auto labels = service.edit().metadata().set_name(kName).set_namespace(kNamespace).labels();
+  labels.set("k8s-app", kName);
+  labels.set("kubernetes.io/cluster-service", "true");
+  labels.set("kubernetes.io/name", "CoreDNS");
+  set_addresses(service.edit().spec(), addresses);
+  add_dns_ports(service.edit().spec().ports());
+  return service;
 }
 
-Value service_document(const std::vector<std::string>& addresses) {
-  Value meta = Value::object({{"name", kName}, {"namespace", kNamespace}});
-  meta.set("labels", Value::object({{"k8s-app", kName},
-                                    {"kubernetes.io/cluster-service", "true"},
-                                    {"kubernetes.io/name", "CoreDNS"}}));
-  Value spec = addresses_spec(addresses);
-  spec.set("ports", Value::array({port_of("dns", "UDP"), port_of("dns-tcp", "TCP")}));
-  return Value::object({{"apiVersion", "v1"},
-                        {"kind", "Service"},
-                        {"metadata", std::move(meta)},
-                        {"spec", std::move(spec)}});
+// The first address's slice has the name of the Service.
+std::string dns_slice_name(corev1::Service service, const std::string& address) {
+  if (service.spec().cluster_ip() == address) return kName;
+  return family_of(address) == "IPv6" ? "kube-dns-ipv6" : "kube-dns-ipv4";
 }
 
-// The first address's slice is called as the Service is.
-std::string slice_name(const api::Object& service, const std::string& address) {
-  const bool first = service["spec"]["clusterIP"].as_string() == address;
-  return first ? kName : family_of(address) == "IPv6" ? "kube-dns-ipv6" : "kube-dns-ipv4";
-}
-
-Value slice_document(const api::Object& service, const std::string& address) {
-  Value owner = Value::object({{"apiVersion", "v1"},
-                               {"kind", "Service"},
-                               {"name", service.name()},
-                               {"uid", service.uid()},
-                               {"controller", true}});
-  Value meta = Value::object({{"name", slice_name(service, address)}, {"namespace", kNamespace}});
-  meta.set("labels", Value::object({{kServiceName, kName}, {kManagedBy, kDnsFieldManager}}));
-  meta.set("ownerReferences", Value::array({std::move(owner)}));
-  Value endpoint = Value::object(
-      {{"addresses", Value::array({address})}, {"conditions", Value::object({{"ready", true}})}});
-  Value slice = Value::object({{"apiVersion", "discovery.k8s.io/v1"}, {"kind", "EndpointSlice"}});
-  slice.set("metadata", std::move(meta));
-  slice.set("addressType", family_of(address));
-  slice.set("endpoints", Value::array({std::move(endpoint)}));
-  slice.set("ports", Value::array({port_of("dns", "UDP"), port_of("dns-tcp", "TCP")}));
+Document<EndpointSlice> dns_slice(corev1::Service service, const std::string& address) {
+  Document<EndpointSlice> slice;
+  const auto metadata = slice.edit().metadata();
+  metadata.set_name(dns_slice_name(service, address)).set_namespace(kNamespace);
+  metadata.labels().set(kServiceName, kName);
+  metadata.labels().set(kManagedBy, kDnsSliceManager);
+  Document owner = controller_reference(service);
+  owner.edit().clear_block_owner_deletion();
+  metadata.owner_references().add(std::move(owner));
+  slice.edit().set_address_type(discoveryv1::AddressType::Constant{family_of(address)});
+  const auto endpoint = slice.edit().endpoints().add();
+  endpoint.addresses().add(address);
+  endpoint.conditions().set_ready(true);
+  add_dns_ports(slice.edit().ports());
   return slice;
 }
 
@@ -80,14 +71,14 @@ class ClusterDnsController final : public LoopController {
   ClusterDnsController(Context context, std::vector<std::string> addresses)
       : LoopController(context),
         addresses_(std::move(addresses)),
-        services_(informer(resources::kServices)),
-        slices_(informer(resources::kEndpointSlices)) {}
+        services_(resource<corev1::Service>()),
+        slices_(resource<EndpointSlice>()) {}
 
   std::string_view name() const override { return "cluster-dns"; }
 
   void watch(WorkQueue& queue) override {
-    const auto enqueue = [&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const api::Object& object = current ? *current : *previous;
+    const auto enqueue = [&queue](const auto& previous, const auto& current) {
+      const api::ObjectView object = current ? *current : *previous;
       if (object.ns() == kNamespace && object.name().starts_with(kName)) {
         queue.add({kNamespace, kName});
       }
@@ -99,52 +90,37 @@ class ClusterDnsController final : public LoopController {
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr service = services_.get(key);
+    const auto service = services_.get(key);
     if (!service) {
-      Value document = service_document(addresses_);
-      const Ref at = resources::kServices.in(key.ns);
-      const Result<ObjectPtr> created = co_await create(at, std::move(document));
-      if (!created) co_return created.error();
-      outcome.wrote(services_, **created);
+      SKIFF_CO_CHECK(co_await services_.create(dns_service(addresses_), &outcome));
       co_return outcome;
     }
-    const bool ours = (*service)["spec"]["selector"].empty() &&
-                      (*service)["spec"]["clusterIP"].as_string() == addresses_.front();
-    if (!ours || service->deleting()) co_return outcome;
-    if ((*service)["spec"]["clusterIPs"] != list_of(addresses_)) {
-      Value changed = service->root();
-      const Value spec = addresses_spec(addresses_);
-      for (const api::Member& m : spec.members()) changed.member("spec").set(m.name, m.value);
-      if (addresses_.size() == 1) changed.member("spec").set("ipFamilyPolicy", "SingleStack");
-      const Ref at = resources::kServices.at(key.ns, key.name);
-      const Result<ObjectPtr> written = co_await update(at, std::move(changed));
-      if (!written) co_return written.error();
-      outcome.wrote(services_, **written);
+    const corev1::ServiceSpec spec = service->spec();
+    const bool managed = spec.selector().empty() && spec.cluster_ip() == addresses_.front();
+    if (!managed || service->deleting()) co_return outcome;
+    if (!std::ranges::equal(spec.cluster_ips(), addresses_)) {
+      Document next(*service);
+      set_addresses(next.edit().spec(), addresses_);
+      SKIFF_CO_CHECK(co_await services_.update(std::move(next), &outcome));
       co_return outcome;
     }
     for (const std::string& address : addresses_) {
-      if (slices_.get(key.ns, slice_name(*service, address))) continue;
-      Value document = slice_document(*service, address);
-      const Ref at = resources::kEndpointSlices.in(key.ns);
-      const Result<ObjectPtr> created = co_await create(at, std::move(document));
-      if (!created) co_return created.error();
-      outcome.wrote(slices_, **created);
+      if (slices_.get(key.ns, dns_slice_name(*service, address))) continue;
+      SKIFF_CO_CHECK(co_await slices_.create(dns_slice(*service, address), &outcome));
     }
     co_return outcome;
   }
 
  private:
   std::vector<std::string> addresses_;
-  Informer& services_;
-  Informer& slices_;
+  CachedResource<corev1::Service> services_;
+  CachedResource<EndpointSlice> slices_;
 };
 
 }  // namespace
 
 std::unique_ptr<Controller> make_cluster_dns(Context context, const Options& options) {
-  std::vector<std::string> addresses;
-  std::istringstream list(options.cluster_dns);
-  for (std::string text; std::getline(list, text, ',');) addresses.push_back(text);
+  auto addresses = split_nonempty<std::string>(options.cluster_dns, ",");
   if (addresses.empty()) return nullptr;
   return std::make_unique<ClusterDnsController>(context, std::move(addresses));
 }

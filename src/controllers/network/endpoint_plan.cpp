@@ -6,58 +6,55 @@
 namespace skiff::controllers {
 namespace {
 
-std::string group_key(std::string_view address_type, const Value& ports) {
+using discoveryv1::Endpoint;
+using PortsView = ListView<discoveryv1::EndpointPort>;
+// They point into an existing slice or to the desired endpoints, so that unchanged slices are not
+// copied.
+using EndpointRefs = std::vector<Endpoint>;
+
+std::string group_key(std::string_view address_type, PortsView ports) {
   std::string key = std::string(address_type) + " ";
-  append_canonical_json(key, ports.is_array() ? ports : Value::array());
+  if (ports.empty()) return key + "[]";
+  append_canonical_json(key, ports.json());
   return key;
 }
 
 // Identifies an endpoint independently of its conditions.
-std::string identity(const Value& endpoint) {
+std::string identity(Endpoint endpoint) {
   std::string id;
-  append_canonical_json(id, endpoint["addresses"]);
-  id += endpoint["targetRef"]["uid"].as_string();
+  append_canonical_json(id, endpoint.addresses().json());
+  id += endpoint.target_ref().uid();
   id += '/';
-  id += endpoint["targetRef"]["name"].as_string();
+  id += endpoint.target_ref().name();
   return id;
 }
 
-// An existing slice on its way to its new state.
+// The planned state of an existing slice.
 struct Draft {
   std::size_t size() const { return kept.size() + added.size(); }
 
-  ObjectPtr slice;
+  Ptr<EndpointSlice> slice;
   bool changed = false;
-  // They point into `slice` or to the desired endpoints, so that unchanged slices are not copied.
-  std::vector<const Value*> added;
-  std::span<const Value> kept;  // precede `added`
+  EndpointRefs added;
+  ListView<Endpoint> kept = api::absent<ListView<Endpoint>>();  // precede `added`
 };
 
-using EndpointRefs = std::vector<const Value*>;
-
-bool same_frame(const api::Object& slice, const Value& frame) {
-  const Value& meta = frame["metadata"];
-  return slice.labels() == meta["labels"] &&
-         slice.metadata()["ownerReferences"] == meta["ownerReferences"];
+bool has_same_metadata(EndpointSlice slice, EndpointSlice prototype) {
+  return slice.labels() == prototype.labels() &&
+         slice.metadata().owner_references() == prototype.metadata().owner_references();
 }
 
-Value array_of(std::span<const Value> kept, const EndpointRefs& added) {
-  std::vector<Value> items(kept.begin(), kept.end());
-  for (const Value* endpoint : added) items.push_back(*endpoint);
-  return Value::array(std::move(items));
-}
-
-Value updated(const Draft& draft, const Value& frame, Value endpoints, const Value& ports) {
-  Value next = Value::object();
-  for (const api::Member& m : draft.slice->root().members()) {
-    next.set(m.name, m.name == "endpoints" ? Value() : m.value);
-  }
-  Value& meta = next.member("metadata");
-  meta.set("labels", frame["metadata"]["labels"]);
-  meta.set("ownerReferences", frame["metadata"]["ownerReferences"]);
-  next.set("endpoints", std::move(endpoints));
-  next.set("ports", ports);
-  return next;
+// Returns a slice without metadata.
+Document<EndpointSlice> make_slice(const EndpointGroup& group, ListView<Endpoint> kept,
+                                   std::span<const Endpoint> added) {
+  Document<EndpointSlice> slice;
+  slice.edit().set_address_type(discoveryv1::AddressType::Constant{group.address_type});
+  const auto endpoints = slice.edit().endpoints();
+  endpoints.reset();
+  for (const Endpoint endpoint : kept) endpoints.add(endpoint);
+  for (const Endpoint endpoint : added) endpoints.add(endpoint);
+  slice.edit().set_ports(group.ports);
+  return slice;
 }
 
 // Moves endpoints into a draft slice until it is full or none are left.
@@ -72,11 +69,11 @@ void fill(Draft& draft, EndpointRefs& left) {
 class EndpointPlanner {
  public:
   EndpointPlanner(const SliceInput& input, ScanPacer* pacer)
-      : frame_(input.frame), changed_(input.changed), pacer_(pacer) {
-    for (const ObjectPtr& slice : input.existing) {
+      : prototype_(*input.prototype), changed_(input.changed), pacer_(pacer) {
+    for (const Ptr<EndpointSlice>& slice : input.existing) {
       if (slice->deleting()) continue;
-      const std::string key = group_key((*slice)["addressType"].as_string(), (*slice)["ports"]);
-      drafts_[key].push_back({slice, !same_frame(*slice, frame_), {}, {}});
+      const std::string key = group_key(slice->address_type().str(), slice->ports());
+      drafts_[key].push_back({slice, !has_same_metadata(*slice, prototype_)});
     }
   }
 
@@ -84,33 +81,34 @@ class EndpointPlanner {
   void add_unchanged_groups(std::vector<EndpointGroup>& desired) const {
     std::map<std::string, EndpointGroup> groups;
     for (EndpointGroup& group : desired) {
-      std::string key = group_key(group.address_type, group.ports);
+      std::string key = group_key(group.address_type, *group.ports);
       groups.emplace(std::move(key), std::move(group));
     }
     for (const auto& [key, drafts] : drafts_) {
-      const api::Object& slice = *drafts.front().slice;
-      const auto has_endpoints = [](const Draft& d) { return !(*d.slice)["endpoints"].empty(); };
+      const EndpointSlice slice = *drafts.front().slice;
+      const auto has_endpoints = [](const Draft& d) { return !d.slice->endpoints().empty(); };
       if (groups.contains(key) || std::ranges::none_of(drafts, has_endpoints)) continue;
-      const Value ports = slice["ports"].is_array() ? slice["ports"] : Value::array();
-      groups.emplace(key, EndpointGroup{slice["addressType"].as_string(), ports, {}});
+      EndpointGroup& group = groups[key];
+      group.address_type = slice.address_type().str();
+      if (!slice.ports().empty()) group.ports = SlicePorts(slice.ports());
     }
     desired.clear();
     for (auto& [key, group] : groups) desired.push_back(std::move(group));
   }
 
   // `desired` must outlive the planner.
-  Task<void> group(const EndpointGroup* desired) {
+  Task<void> plan_group(const EndpointGroup* desired) {
     std::vector<Draft> drafts;
-    if (auto found = drafts_.extract(group_key(desired->address_type, desired->ports))) {
+    if (auto found = drafts_.extract(group_key(desired->address_type, *desired->ports))) {
       drafts = std::move(found.mapped());
     }
-    std::map<std::string, const Value*> by_identity;
-    for (const Value& endpoint : desired->endpoints) {
-      by_identity.insert_or_assign(identity(endpoint), &endpoint);
+    std::map<std::string, Endpoint> by_identity;
+    for (const Document<Endpoint>& endpoint : desired->endpoints) {
+      by_identity.insert_or_assign(identity(*endpoint), *endpoint);
       if (pacer_->examine()) co_await yield();
     }
     for (Draft& draft : drafts) {
-      if (pacer_->examine(keep_known(draft, by_identity))) co_await yield();
+      if (pacer_->examine(refresh_endpoints(draft, by_identity))) co_await yield();
     }
     EndpointRefs left;
     for (const auto& [id, endpoint] : by_identity) left.push_back(endpoint);
@@ -121,16 +119,14 @@ class EndpointPlanner {
         continue;
       }
       ++families_[desired->address_type];
-      if (!draft.changed || !has_capacity(desired->ports)) continue;
-      out_.update.push_back(
-          updated(draft, frame_, array_of(draft.kept, draft.added), desired->ports));
+      if (!draft.changed || !reserve_copy(desired->ports)) continue;
+      update(*draft.slice, make_slice(*desired, draft.kept, draft.added));
       if (pacer_->examine(draft.size())) co_await yield();
     }
     while (!left.empty()) {
       const std::size_t count = std::min(left.size(), kMaxPerSlice);
-      const EndpointRefs part(left.end() - static_cast<long>(count), left.end());
-      left.resize(left.size() - count);
-      add(desired->address_type, desired->ports, array_of({}, part));
+      add(*desired, std::span(left).last(count));
+      left.erase(left.end() - static_cast<long>(count), left.end());
       if (pacer_->examine(count)) co_await yield();
     }
   }
@@ -138,14 +134,15 @@ class EndpointPlanner {
   SliceChanges finish(std::span<const std::string> placeholders) {
     for (const std::string& family : placeholders) {
       if (families_.contains(family)) continue;
-      const auto empty = drafts_.find(group_key(family, Value::array()));
-      const bool there = empty != drafts_.end() && !empty->second.empty() &&
-                         !empty->second.front().changed &&
-                         (*empty->second.front().slice)["endpoints"].empty();
-      if (there) {
+      const EndpointGroup placeholder{family};
+      const auto empty = drafts_.find(group_key(family, *placeholder.ports));
+      const bool exists = empty != drafts_.end() && !empty->second.empty() &&
+                          !empty->second.front().changed &&
+                          empty->second.front().slice->endpoints().empty();
+      if (exists) {
         empty->second.erase(empty->second.begin());
       } else {
-        add(family, Value::array(), Value::array());
+        add(placeholder, {});
       }
     }
     for (auto& [key, drafts] : drafts_) {
@@ -156,27 +153,21 @@ class EndpointPlanner {
   }
 
  private:
-  struct Added {
-    std::string address_type;
-    Value ports;
-    Value endpoints;
-  };
-
   // Updates the draft's desired endpoints, which it takes from `desired`, and drops the others.
   // Returns how many it examined.
-  std::size_t keep_known(Draft& draft, std::map<std::string, const Value*>& desired) const {
-    const std::span<const Value> endpoints = (*draft.slice)["endpoints"].items();
+  std::size_t refresh_endpoints(Draft& draft, std::map<std::string, Endpoint>& desired) const {
+    const ListView<Endpoint> endpoints = draft.slice->endpoints();
     if (changed_ && !changed_->slices.contains(draft.slice->name())) {
       draft.kept = endpoints;
       return 0;
     }
-    for (const Value& present : endpoints) {
-      if (changed_ && !changed_->names.contains(present["targetRef"]["name"].as_string())) {
-        draft.added.push_back(&present);
+    for (const Endpoint present : endpoints) {
+      if (changed_ && !changed_->names.contains(present.target_ref().name())) {
+        draft.added.push_back(present);
         continue;
       }
       const auto wanted = desired.extract(identity(present));
-      if (!wanted || !(*wanted.mapped() == present)) draft.changed = true;
+      if (!wanted || wanted.mapped() != present) draft.changed = true;
       if (wanted) draft.added.push_back(wanted.mapped());
     }
     return endpoints.size();
@@ -198,60 +189,70 @@ class EndpointPlanner {
 
   // Each slice has a copy of the labels and the ports. What does not fit follows in the next plan,
   // which the written slices trigger.
-  bool has_capacity(const Value& ports) {
+  bool reserve_copy(const SlicePorts& ports) {
     out_.truncated = copies_.exceeded();
     if (out_.truncated) return false;
-    copies_.spend(frame_.footprint() + ports.footprint());
+    copies_.spend(prototype_.json().footprint() + ports.json().footprint());
     return true;
   }
 
-  void add(const std::string& address_type, const Value& ports, Value endpoints) {
-    ++families_[address_type];
-    if (has_capacity(ports)) added_.push_back({address_type, ports, std::move(endpoints)});
+  void add(const EndpointGroup& group, std::span<const Endpoint> endpoints) {
+    ++families_[group.address_type];
+    if (!reserve_copy(group.ports)) return;
+    added_.push_back(make_slice(group, api::absent<ListView<Endpoint>>(), endpoints));
+  }
+
+  // Plans to replace the content of `present` by that of `next`.
+  void update(EndpointSlice present, Document<EndpointSlice> next) {
+    next.edit()
+        .set_metadata(present.metadata())
+        .metadata()
+        .set_labels(prototype_.labels())
+        .set_owner_references(prototype_.metadata().owner_references());
+    out_.update.push_back(std::move(next));
   }
 
   // A slice to delete and one to create, of one family, are one update.
   void recycle() {
-    for (Added& added : added_) {
-      const auto spare = std::ranges::find_if(spare_, [&](const Draft& d) {
-        return (*d.slice)["addressType"].as_string() == added.address_type;
-      });
+    for (Document<EndpointSlice>& added : added_) {
+      const auto spare = std::ranges::find_if(
+          spare_, [&](const Draft& d) { return d.slice->address_type() == added->address_type(); });
       if (spare != spare_.end()) {
-        out_.update.push_back(updated(*spare, frame_, std::move(added.endpoints), added.ports));
+        update(*spare->slice, std::move(added));
         spare_.erase(spare);
         continue;
       }
-      Value slice = frame_;
-      slice.set("addressType", added.address_type);
-      slice.set("endpoints", std::move(added.endpoints));
-      slice.set("ports", std::move(added.ports));
-      out_.create.push_back(std::move(slice));
+      added.edit().set_metadata(prototype_.metadata());
+      out_.create.push_back(std::move(added));
     }
     for (Draft& draft : spare_) out_.remove.push_back(std::move(draft.slice));
   }
 
-  const Value& frame_;
+  EndpointSlice prototype_;
   const std::optional<ChangedPods>& changed_;
   ScanPacer* pacer_;
   std::map<std::string, std::vector<Draft>> drafts_;
-  std::map<std::string, int> families_;  // kept and new slices, by address family
-  std::vector<Added> added_;
-  std::vector<Draft> spare_;  // slices that are no longer needed
+  std::map<std::string, int> families_;         // kept and new slices, by address family
+  std::vector<Document<EndpointSlice>> added_;  // without metadata
+  std::vector<Draft> spare_;                    // slices that are no longer needed
   SliceChanges out_;
   Budget copies_{kBurstBytes};
 };
 
 }  // namespace
 
-std::vector<std::string> service_of_slice(const api::Object& slice) {
-  const api::NamespacedName key{slice.ns(), slice.labels()[kServiceName].as_string()};
-  return {key.to_string()};
+api::NamespacedName service_key(EndpointSlice slice) {
+  return {slice.ns(), slice.labels()[kServiceName]};
+}
+
+std::vector<std::string> service_of_slice(EndpointSlice slice) {
+  return {service_key(slice).to_string()};
 }
 
 Task<SliceChanges> plan_slices(SliceInput input, ScanPacer* pacer) {
   EndpointPlanner planner(input, pacer);
   if (input.changed) planner.add_unchanged_groups(input.desired);
-  for (const EndpointGroup& group : input.desired) co_await planner.group(&group);
+  for (const EndpointGroup& group : input.desired) co_await planner.plan_group(&group);
   co_return planner.finish(input.placeholders);
 }
 

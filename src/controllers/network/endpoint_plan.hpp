@@ -9,11 +9,16 @@
 #include <string>
 #include <vector>
 
+#include "api_types.hpp"
 #include "objects.hpp"
 #include "pod_tally.hpp"
+#include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::controllers {
+
+namespace discoveryv1 = api::discoveryv1;
+using discoveryv1::EndpointSlice;
 
 inline constexpr const char* kServiceName = "kubernetes.io/service-name";
 inline constexpr const char* kManagedBy = "endpointslice.kubernetes.io/managed-by";
@@ -21,39 +26,44 @@ inline constexpr const char* kHeadless = "service.kubernetes.io/headless";
 inline constexpr const char* kZone = "topology.kubernetes.io/zone";
 inline constexpr std::size_t kMaxPerSlice = 100;
 
-// An index of EndpointSlices: "NAMESPACE/NAME" of the Service each belongs to.
+// The key of the Service that a slice belongs to.
+api::NamespacedName service_key(EndpointSlice slice);
+// An index of EndpointSlices by service_key().
 inline constexpr const char* kByService = "service-name";
-std::vector<std::string> service_of_slice(const api::Object& slice);
+std::vector<std::string> service_of_slice(EndpointSlice slice);
 
-// Endpoints that share a slice: one address family, one list of ports.
+using SlicePorts = ListDocument<discoveryv1::EndpointPort>;
+
+// Endpoints that can share a slice: one address family, one list of ports.
 struct EndpointGroup {
   std::string address_type;  // IPv4, IPv6
-  Value ports;               // array of EndpointPort
-  std::vector<Value> endpoints;
+  SlicePorts ports = to_list<discoveryv1::EndpointPort>({});
+  std::vector<Document<discoveryv1::Endpoint>> endpoints;
 };
 
-bool headless(const Value& service);
+bool is_headless(corev1::Service service);
+// Whether the endpoint controllers compute the Service's endpoints from its selector.
+bool has_managed_endpoints(corev1::Service service);
 // "IPv4" or "IPv6" for an address.
 std::string family_of(std::string_view ip);
-// The pod's address of a family; "" when it has none.
-std::string pod_ip(const Value& pod, std::string_view family);
+// The protocol's name, with the default for an absent one.
+std::string_view protocol_or_tcp(corev1::Protocol protocol);
 
 // Resolves a Service's target ports on this pod, omitting those that the pod lacks.
-Value resolve_ports(const Value& service, const Value& pod);
-// Whether the pod's address is worth publishing. `terminating_too`: also while it is being deleted.
-bool belongs_in_endpoints(const Value& pod, bool terminating_too);
+SlicePorts resolve_ports(corev1::Service service, corev1::Pod pod);
 
 using ZoneOf = std::function<std::string(const std::string& node)>;
-// The endpoints of those `pods` that the Service `object` selects.
-Task<std::vector<EndpointGroup>> service_groups(ObjectPtr object, std::vector<ObjectPtr> pods,
-                                                ZoneOf zone_of, ScanPacer* pacer);
-// Slices that mirror a custom Endpoints object.
-std::vector<EndpointGroup> mirrored_groups(const Value& endpoints);
+// The endpoints of those `pods` that `service` selects.
+Task<std::vector<EndpointGroup>> service_groups(Ptr<corev1::Service> service,
+                                                std::vector<Ptr<corev1::Pod>> pods, ZoneOf zone_of,
+                                                ScanPacer* pacer);
+// The endpoints of the slices that mirror a custom Endpoints object.
+std::vector<EndpointGroup> mirrored_groups(corev1::Endpoints endpoints);
 
 struct SliceChanges {
-  std::vector<Value> create;
-  std::vector<Value> update;  // whole objects
-  std::vector<ObjectPtr> remove;
+  std::vector<Document<EndpointSlice>> create;
+  std::vector<Document<EndpointSlice>> update;
+  std::vector<Ptr<EndpointSlice>> remove;
   bool truncated = false;  // further changes did not fit into one plan
   bool empty() const { return create.empty() && update.empty() && remove.empty(); }
 };
@@ -66,9 +76,9 @@ struct ChangedPods {
 
 struct SliceInput {
   std::vector<EndpointGroup> desired;  // with `changed`, only the endpoints of those pods
-  std::vector<ObjectPtr> existing;
-  // A slice without endpoints: its generateName, namespace, labels, annotations and owner.
-  Value frame;
+  std::vector<Ptr<EndpointSlice>> existing;
+  // A slice without endpoints: its generateName, namespace, labels and owner.
+  Document<EndpointSlice> prototype;
   // Address families that get an empty slice when they would have none.
   std::vector<std::string> placeholders;
   std::optional<ChangedPods> changed;
@@ -79,8 +89,9 @@ Task<SliceChanges> plan_slices(SliceInput input, ScanPacer* pacer);
 inline constexpr std::size_t kMaxAddresses = 1000;  // per Endpoints object
 
 // The pod's address in the Service's legacy Endpoints object; "" if it does not belong there.
-std::string subset_address(const Value& service, const Value& pod);
+std::string subset_address(corev1::Service service, corev1::Pod pod);
 // The subsets of that object, from the pods that the Service selects.
-Value endpoint_subsets(const Value& service, std::span<const ObjectPtr> pods);
+ListDocument<corev1::EndpointSubset> endpoint_subsets(corev1::Service service,
+                                                      std::span<const Ptr<corev1::Pod>> pods);
 
 }  // namespace skiff::controllers

@@ -9,176 +9,193 @@ namespace {
 
 // The numbers of a pod's ports by name and protocol. Containers take precedence over sidecars.
 using NamedPorts = std::map<std::pair<std::string_view, std::string_view>, std::int64_t>;
-NamedPorts named_ports_of(const Value& pod) {
+NamedPorts named_ports_of(corev1::Pod pod) {
   NamedPorts out;
-  const auto add = [&](const Value& container) {
-    for (const Value& p : container["ports"].items()) {
-      if (p["name"].as_string().empty()) continue;
-      out.try_emplace({p["name"].as_string(), p["protocol"].as_string_or("TCP")},
-                      p["containerPort"].as_int());
+  const auto add = [&](corev1::Container container) {
+    for (const corev1::ContainerPort port : container.ports()) {
+      if (port.name().empty()) continue;
+      out.try_emplace({port.name(), protocol_or_tcp(port.protocol())}, port.container_port());
     }
   };
-  for (const Value& c : pod["spec"]["containers"].items()) add(c);
-  for (const Value& c : pod["spec"]["initContainers"].items()) {
+  for (const corev1::Container c : pod.spec().containers()) add(c);
+  for (const corev1::Container c : pod.spec().init_containers()) {
     if (api::is_sidecar(c)) add(c);
   }
   return out;
 }
 
-// The port that a service's target is on a pod; 0 for none.
-std::int64_t target_port(const Value& port, const NamedPorts& named) {
-  const Value& target = port["targetPort"];
-  if (target.is_int() && target.as_int() != 0) return target.as_int();
-  if (!target.is_string() || target.as_string().empty()) return port["port"].as_int();
-  const auto found = named.find({target.as_string(), port["protocol"].as_string_or("TCP")});
+// The number of a Service port's target on a pod; 0 for none.
+std::int64_t target_port(corev1::ServicePort port, const NamedPorts& named) {
+  const Value& target = port.target_port();
+  if (target.as_int() != 0) return target.as_int();
+  if (target.as_string().empty()) return port.port();
+  const auto found = named.find({target.as_string(), protocol_or_tcp(port.protocol())});
   return found != named.end() ? found->second : 0;
 }
 
-Value reference_to_pod(const api::Object& pod) {
-  return Value::object(
-      {{"kind", "Pod"}, {"namespace", pod.ns()}, {"name", pod.name()}, {"uid", pod.uid()}});
+// The pod's address of a family; "" if it has none.
+std::string pod_ip(corev1::Pod pod, std::string_view family) {
+  for (const corev1::PodIP entry : pod.status().pod_ips()) {
+    if (!entry.ip().empty() && family_of(entry.ip()) == family) return entry.ip();
+  }
+  const std::string& primary = pod.status().pod_ip();
+  return family_of(primary) == family ? primary : "";
 }
 
-// The host name DNS serves for the pod under this service; "" for none.
-std::string endpoint_hostname(const Value& service, const Value& pod) {
-  const std::string& hostname = pod["spec"]["hostname"].as_string();
-  if (hostname.empty() || pod["spec"]["subdomain"] != service["metadata"]["name"]) return "";
-  return hostname;
+// The host name that DNS serves for the pod under this Service.
+std::optional<std::string> endpoint_hostname(corev1::Service service, corev1::Pod pod) {
+  if (pod.spec().subdomain() != service.name()) return std::nullopt;
+  return omit_empty(pod.spec().hostname());
 }
 
-void add_hints(Value& endpoint, const std::string& distribution) {
-  const std::string zone = endpoint["zone"].as_string();
-  const std::string node = endpoint["nodeName"].as_string();
-  const bool same_node = distribution == "PreferSameNode";
-  const bool same_zone =
-      same_node || distribution == "PreferClose" || distribution == "PreferSameZone";
-  if (!endpoint["conditions"]["ready"].as_bool()) return;
-  if (same_zone && !zone.empty()) {
-    endpoint.member("hints").member("forZones").push_back(Value::object({{"name", zone}}));
+void refer_to_pod(Editor<corev1::ObjectReference> reference, corev1::Pod pod) {
+  reference.set_kind("Pod").set_namespace(pod.ns()).set_name(pod.name()).set_uid(pod.uid());
+}
+
+void add_hints(Editor<discoveryv1::Endpoint> endpoint, corev1::TrafficDistribution distribution) {
+  using corev1::TrafficDistribution;
+  const bool same_node = distribution == TrafficDistribution::kPreferSameNode;
+  const bool same_zone = same_node || distribution == TrafficDistribution::kPreferClose ||
+                         distribution == TrafficDistribution::kPreferSameZone;
+  if (const std::string zone = endpoint.view().zone(); same_zone && !zone.empty()) {
+    endpoint.hints().for_zones().add().set_name(zone);
   }
-  if (same_node && !node.empty()) {
-    endpoint.member("hints").member("forNodes").push_back(Value::object({{"name", node}}));
+  if (const std::string node = endpoint.view().node_name(); same_node && !node.empty()) {
+    endpoint.hints().for_nodes().add().set_name(node);
   }
 }
 
-Value endpoint_of(const Value& service, const api::Object& pod, const std::string& ip,
-                  const ZoneOf& zone_of) {
-  const Value& root = pod.root();
-  const bool serving = api::is_ready(root);
-  const bool terminating = pod.deleting();
-  const bool anyway = service["spec"]["publishNotReadyAddresses"].as_bool();
-  Value endpoint = Value::object();
-  endpoint.member("addresses").push_back(ip);
-  endpoint.set("conditions", Value::object({{"ready", anyway || (serving && !terminating)},
-                                            {"serving", serving},
-                                            {"terminating", terminating}}));
-  const std::string hostname = endpoint_hostname(service, root);
-  if (!hostname.empty()) endpoint.set("hostname", hostname);
-  endpoint.set("targetRef", reference_to_pod(pod));
-  const std::string& node = root["spec"]["nodeName"].as_string();
-  if (!node.empty()) {
-    endpoint.set("nodeName", node);
-    const std::string zone = zone_of(node);
-    if (!zone.empty()) endpoint.set("zone", zone);
+Document<discoveryv1::Endpoint> endpoint_of(corev1::Service service, corev1::Pod pod,
+                                            const std::string& ip, const ZoneOf& zone_of) {
+  const bool serving = api::is_ready(pod);
+  const bool ready = service.spec().publish_not_ready_addresses() || (serving && !pod.deleting());
+  Document<discoveryv1::Endpoint> out;
+  const auto endpoint = out.edit();
+  endpoint.addresses().add(ip);
+  endpoint.conditions().set_ready(ready).set_serving(serving).set_terminating(pod.deleting());
+  refer_to_pod(endpoint.set_hostname(endpoint_hostname(service, pod)).target_ref(), pod);
+  if (const std::string& node = pod.spec().node_name(); !node.empty()) {
+    endpoint.set_node_name(node).set_zone(omit_empty(zone_of(node)));
   }
-  add_hints(endpoint, service["spec"]["trafficDistribution"].as_string());
-  return endpoint;
+  if (ready) add_hints(endpoint, service.spec().traffic_distribution());
+  return out;
+}
+
+// The distinct results of resolve_ports() for a Service's pods. It is called once for pods with
+// the same named ports, so the cost is not the product of ports and pods. The pods must outlive it.
+class PortLists {
+ public:
+  explicit PortLists(corev1::Service service)
+      : service_(service),
+        depends_on_pod_(std::ranges::any_of(service.spec().ports(), [](corev1::ServicePort port) {
+          return port.target_port().is_string();
+        })) {}
+
+  // The list's canonical JSON and the list. Equal lists have the same address.
+  using List = std::pair<const std::string, SlicePorts>;
+  const List* of(corev1::Pod pod) {
+    const List*& known = by_names_[depends_on_pod_ ? named_ports_of(pod) : NamedPorts()];
+    if (known != nullptr) return known;
+    SlicePorts ports = resolve_ports(service_, pod);
+    std::string key;
+    append_canonical_json(key, ports.json());
+    return known = &*lists_.try_emplace(std::move(key), std::move(ports)).first;
+  }
+
+ private:
+  corev1::Service service_;
+  bool depends_on_pod_;
+  std::map<std::string, SlicePorts> lists_;
+  std::map<NamedPorts, const List*> by_names_;
+};
+
+// Converts to EndpointSlice ports, where an unnamed port has an empty name.
+SlicePorts mirrored_ports(corev1::EndpointSubset subset) {
+  std::vector<Document<discoveryv1::EndpointPort>> out;
+  for (const corev1::EndpointPort port : subset.ports()) {
+    out.emplace_back(port.json()).edit().set_name(port.name());
+  }
+  return to_list(std::move(out));
+}
+
+// Adds the ready or the unready addresses of `subset` to `groups`.
+void mirror(corev1::EndpointSubset subset, bool ready,
+            std::map<std::string, EndpointGroup>& groups) {
+  std::map<std::string, EndpointGroup*> by_family;
+  for (const auto address : ready ? subset.addresses() : subset.not_ready_addresses()) {
+    const std::string family = family_of(address.ip());
+    EndpointGroup*& group = by_family[family];
+    if (group == nullptr) {
+      SlicePorts ports = mirrored_ports(subset);
+      std::string key = family + " ";
+      append_canonical_json(key, ports.json());
+      group = &groups[key];
+      group->address_type = family;
+      group->ports = std::move(ports);
+    }
+    const auto endpoint = group->endpoints.emplace_back().edit();
+    endpoint.addresses().add(address.ip());
+    endpoint.conditions().set_ready(ready);
+    endpoint.set_hostname(omit_empty(address.hostname()));
+    if (address.has_node_name()) endpoint.set_node_name(address.node_name());
+    endpoint.set_target_ref(if_set(address.target_ref()));
+  }
 }
 
 }  // namespace
 
-bool headless(const Value& service) {
-  const std::string& ip = service["spec"]["clusterIP"].as_string();
+bool is_headless(corev1::Service service) {
+  const std::string& ip = service.spec().cluster_ip();
   return ip.empty() || ip == "None";
+}
+
+bool has_managed_endpoints(corev1::Service service) {
+  return !service.deleting() && !service.spec().selector().empty() &&
+         service.spec().type() != corev1::ServiceType::kExternalName;
 }
 
 std::string family_of(std::string_view ip) {
   return ip.find(':') == std::string_view::npos ? "IPv4" : "IPv6";
 }
 
-std::string pod_ip(const Value& pod, std::string_view family) {
-  for (const Value& ip : pod["status"]["podIPs"].items()) {
-    const std::string& text = ip["ip"].as_string();
-    if (!text.empty() && family_of(text) == family) return text;
-  }
-  const std::string& only = pod["status"]["podIP"].as_string();
-  return !only.empty() && family_of(only) == family ? only : "";
+std::string_view protocol_or_tcp(corev1::Protocol protocol) {
+  return protocol.empty() ? corev1::Protocol::kTCP.text : std::string_view(protocol.str());
 }
 
-bool belongs_in_endpoints(const Value& pod, bool terminating_too) {
-  if (api::is_pod_terminal(pod)) return false;
-  if (pod["status"]["podIP"].as_string().empty() && pod["status"]["podIPs"].empty()) return false;
-  return terminating_too || pod["metadata"]["deletionTimestamp"].is_null();
-}
-
-Value resolve_ports(const Value& service, const Value& pod) {
+SlicePorts resolve_ports(corev1::Service service, corev1::Pod pod) {
   const NamedPorts named = named_ports_of(pod);
-  Value out = Value::array();
-  for (const Value& port : service["spec"]["ports"].items()) {
+  std::vector<Document<discoveryv1::EndpointPort>> out;
+  for (const corev1::ServicePort port : service.spec().ports()) {
     const std::int64_t number = target_port(port, named);
     if (number == 0) continue;
-    Value resolved = Value::object({{"name", port["name"].as_string()},
-                                    {"port", number},
-                                    {"protocol", port["protocol"].as_string_or("TCP")}});
-    if (port.has("appProtocol")) resolved.set("appProtocol", port["appProtocol"]);
-    out.push_back(std::move(resolved));
+    const auto resolved = out.emplace_back().edit().set_name(port.name()).set_port(number);
+    resolved.set_protocol(corev1::Protocol::Constant{protocol_or_tcp(port.protocol())});
+    if (port.has_app_protocol()) resolved.set_app_protocol(port.app_protocol());
   }
-  return out;
+  return to_list(std::move(out));
 }
 
-namespace {
-
-// The distinct results of resolve_ports() for a Service's pods. It is called once for pods with
-// the same named ports, so the cost is not the product of ports and pods. The pods must outlive it.
-class PortLists {
- public:
-  explicit PortLists(const Value& service)
-      : service_(service),
-        by_pod_(std::ranges::any_of(service["spec"]["ports"].items(),
-                                    [](const Value& p) { return p["targetPort"].is_string(); })) {}
-
-  // The list's canonical JSON and the list. Equal lists have the same address.
-  using List = std::pair<const std::string, Value>;
-  const List* of(const Value& pod) {
-    const List*& known = by_names_[by_pod_ ? named_ports_of(pod) : NamedPorts()];
-    if (known != nullptr) return known;
-    Value ports = resolve_ports(service_, pod);
-    std::string key;
-    append_canonical_json(key, ports);
-    return known = &*lists_.try_emplace(std::move(key), std::move(ports)).first;
-  }
-
- private:
-  const Value& service_;
-  bool by_pod_;
-  std::map<std::string, Value> lists_;
-  std::map<NamedPorts, const List*> by_names_;
-};
-
-}  // namespace
-
-Task<std::vector<EndpointGroup>> service_groups(ObjectPtr object, std::vector<ObjectPtr> pods,
-                                                ZoneOf zone_of, ScanPacer* pacer) {
-  const Value& service = object->root();
-  const auto selector = api::LabelSelector::from_map(service["spec"]["selector"]);
+Task<std::vector<EndpointGroup>> service_groups(Ptr<corev1::Service> service,
+                                                std::vector<Ptr<corev1::Pod>> pods, ZoneOf zone_of,
+                                                ScanPacer* pacer) {
+  const auto selector = api::LabelSelector::from_map(service->spec().selector().json());
   std::map<std::string, EndpointGroup> groups;
-  PortLists lists(service);
-  for (const Value& family : service["spec"]["ipFamilies"].items()) {
+  PortLists lists(*service);
+  for (const std::string& family : service->spec().ip_families()) {
     std::map<const PortLists::List*, EndpointGroup*> by_list;
-    for (const ObjectPtr& pod : pods) {
+    for (const Ptr<corev1::Pod>& pod : pods) {
       if (pacer->examine()) co_await yield();
-      if (!selector.matches(pod->labels())) continue;
-      if (!belongs_in_endpoints(pod->root(), true)) continue;
-      const std::string ip = pod_ip(pod->root(), family.as_string());
+      if (!selector.matches(pod->labels().json()) || api::is_pod_terminal(*pod)) continue;
+      const std::string ip = pod_ip(*pod, family);
       if (ip.empty()) continue;
-      const PortLists::List* list = lists.of(pod->root());
+      const PortLists::List* list = lists.of(*pod);
       EndpointGroup*& group = by_list[list];
       if (group == nullptr) {
-        group = &groups[family.as_string() + " " + list->first];
-        group->address_type = family.as_string();
+        group = &groups[family + " " + list->first];
+        group->address_type = family;
         group->ports = list->second;
       }
-      group->endpoints.push_back(endpoint_of(service, *pod, ip, zone_of));
+      group->endpoints.push_back(endpoint_of(*service, *pod, ip, zone_of));
     }
   }
   std::vector<EndpointGroup> out;
@@ -186,129 +203,76 @@ Task<std::vector<EndpointGroup>> service_groups(ObjectPtr object, std::vector<Ob
   co_return out;
 }
 
-namespace {
-
-// Converts to EndpointSlice ports, where an unnamed port has an empty name.
-Value mirrored_ports(const Value& subset) {
-  Value out = Value::array();
-  for (Value port : subset["ports"].items()) {
-    if (!port.has("name")) port.set("name", "");
-    out.push_back(std::move(port));
-  }
-  return out;
-}
-
-void mirror(const Value& subset, const char* field, bool ready,
-            std::map<std::string, EndpointGroup>& groups) {
-  std::map<std::string, EndpointGroup*> by_family;
-  for (const Value& address : subset[field].items()) {
-    const std::string family = family_of(address["ip"].as_string());
-    EndpointGroup*& group = by_family[family];
-    if (group == nullptr) {
-      Value ports = mirrored_ports(subset);
-      std::string key = family + " ";
-      append_canonical_json(key, ports);
-      group = &groups[key];
-      group->address_type = family;
-      group->ports = std::move(ports);
-    }
-    Value endpoint = Value::object();
-    endpoint.member("addresses").push_back(address["ip"]);
-    endpoint.set("conditions", Value::object({{"ready", ready}}));
-    for (const char* copied : {"hostname", "nodeName", "targetRef"}) {
-      if (address.has(copied)) endpoint.set(copied, address[copied]);
-    }
-    group->endpoints.push_back(std::move(endpoint));
-  }
-}
-
-}  // namespace
-
-std::vector<EndpointGroup> mirrored_groups(const Value& endpoints) {
+std::vector<EndpointGroup> mirrored_groups(corev1::Endpoints endpoints) {
   std::map<std::string, EndpointGroup> groups;
-  for (const Value& subset : endpoints["subsets"].items()) {
-    mirror(subset, "addresses", true, groups);
-    mirror(subset, "notReadyAddresses", false, groups);
+  for (const corev1::EndpointSubset subset : endpoints.subsets()) {
+    for (const bool ready : {true, false}) mirror(subset, ready, groups);
   }
   std::vector<EndpointGroup> out;
   for (auto& [key, group] : groups) out.push_back(std::move(group));
   return out;
 }
 
-namespace {
-
-// An address of an Endpoints object with where it belongs.
-struct Address {
-  Value value;
-  bool ready;
-};
-
-Value address_of(const Value& service, const api::Object& pod, const std::string& ip) {
-  Value address = Value::object({{"ip", ip}});
-  const std::string hostname = endpoint_hostname(service, pod.root());
-  if (!hostname.empty()) address.set("hostname", hostname);
-  const std::string& node = pod["spec"]["nodeName"].as_string();
-  if (!node.empty()) address.set("nodeName", node);
-  address.set("targetRef", reference_to_pod(pod));
-  return address;
-}
-
-}  // namespace
-
-std::string subset_address(const Value& service, const Value& pod) {
-  const Value& spec = service["spec"];
-  if (!belongs_in_endpoints(pod, spec["publishNotReadyAddresses"].as_bool())) return "";
-  return pod_ip(pod, spec["ipFamilies"][std::size_t{0}].as_string_or("IPv4"));
+std::string subset_address(corev1::Service service, corev1::Pod pod) {
+  const corev1::ServiceSpec spec = service.spec();
+  if (api::is_pod_terminal(pod) || (pod.deleting() && !spec.publish_not_ready_addresses()))
+    return "";
+  return spec.ip_families().empty() ? pod_ip(pod, "IPv4") : pod_ip(pod, spec.ip_families()[0]);
 }
 
 // Ports that the same addresses serve make one subset.
-Value endpoint_subsets(const Value& service, std::span<const ObjectPtr> pods) {
-  const bool anyway = service["spec"]["publishNotReadyAddresses"].as_bool();
-  std::map<std::string, Address> addresses;  // by IP and pod
+ListDocument<corev1::EndpointSubset> endpoint_subsets(corev1::Service service,
+                                                      std::span<const Ptr<corev1::Pod>> pods) {
+  using Port = Document<corev1::EndpointPort>;
+  using Ids = std::set<std::string>;  // "IP UID" of pods
+  std::map<std::string, corev1::Pod> pods_by_id;
   PortLists lists(service);
-  using Ids = std::set<std::string>;
   std::map<const PortLists::List*, Ids> ids_by_list;
-  for (const ObjectPtr& pod : pods) {
-    const std::string ip = subset_address(service, pod->root());
+  for (const Ptr<corev1::Pod>& pod : pods) {
+    const std::string ip = subset_address(service, *pod);
     if (ip.empty()) continue;
     const std::string id = ip + " " + pod->uid();
-    addresses[id] = {address_of(service, *pod, ip), anyway || api::is_ready(pod->root())};
-    ids_by_list[lists.of(pod->root())].insert(id);
+    pods_by_id.emplace(id, *pod);
+    ids_by_list[lists.of(*pod)].insert(id);
   }
-  std::map<std::string, std::pair<Value, std::vector<const Ids*>>> ports;  // endpoints by port
+  std::map<std::string, std::pair<Port, std::vector<const Ids*>>> ports;  // endpoints by port
   for (const auto& [list, ids] : ids_by_list) {
-    Value resolved = list->second;
-    if (service["spec"]["ports"].empty()) resolved.push_back(Value());  // headless without ports
-    for (Value& port : resolved.mutable_items()) {
-      if (port["name"].as_string().empty()) port.erase("name");
+    if (service.spec().ports().empty()) ports[""].second.push_back(&ids);  // headless without ports
+    for (const discoveryv1::EndpointPort resolved : *list->second) {
+      Port port(resolved.json());
+      port.edit().set_name(omit_empty(resolved.name()));
       std::string key;
-      append_canonical_json(key, port);
+      append_canonical_json(key, port.json());
       auto& entry = ports[key];
       entry.first = std::move(port);
       entry.second.push_back(&ids);
     }
   }
-  std::map<std::vector<const Ids*>, std::vector<Value>> by_lists;
+  std::map<std::vector<const Ids*>, std::vector<Port>> by_lists;
   for (auto& [key, entry] : ports) by_lists[entry.second].push_back(std::move(entry.first));
-  std::map<Ids, std::vector<Value>> grouped;  // the order does not depend on addresses in memory
+  std::map<Ids, std::vector<Port>> grouped;  // the order does not depend on addresses in memory
   for (auto& [parts, served] : by_lists) {
     Ids all;
     for (const Ids* ids : parts) all.insert(ids->begin(), ids->end());
     grouped[std::move(all)] = std::move(served);
   }
-  Value subsets = Value::array();
+  std::vector<Document<corev1::EndpointSubset>> subsets;
   for (auto& [ids, served] : grouped) {
-    Value subset = Value::object();
+    const auto subset = subsets.emplace_back().edit();
     for (const std::string& id : ids) {
-      const Address& address = addresses[id];
-      subset.member(address.ready ? "addresses" : "notReadyAddresses").push_back(address.value);
+      const corev1::Pod pod = pods_by_id.at(id);
+      const bool ready = service.spec().publish_not_ready_addresses() || api::is_ready(pod);
+      const auto address = (ready ? subset.addresses() : subset.not_ready_addresses()).add();
+      address.set_ip(subset_address(service, pod))
+          .set_hostname(endpoint_hostname(service, pod))
+          .set_node_name(omit_empty(pod.spec().node_name()));
+      refer_to_pod(address.target_ref(), pod);
     }
-    for (Value& port : served) {
-      if (!port.is_null()) subset.member("ports").push_back(std::move(port));
+    for (Port& port : served) {
+      if (port->port() != 0) subset.ports().add(std::move(port));
     }
-    subsets.push_back(std::move(subset));
   }
-  return subsets;
+  return to_list(std::move(subsets));
 }
 
 }  // namespace skiff::controllers

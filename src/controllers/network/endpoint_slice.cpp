@@ -5,7 +5,6 @@
 #include "network/service_pods.hpp"
 #include "network/topology_hints.hpp"
 #include "node/node_plan.hpp"
-#include "skiff/api/helpers/conditions.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -24,57 +23,50 @@ std::string slices_key(const std::string& ns, const std::string& service,
   return ns + "/" + service + " " + manager;
 }
 
-std::vector<std::string> slices_keys(const api::Object& slice) {
-  const Value& labels = slice.labels();
-  const std::string& service = labels[kServiceName].as_string();
+std::vector<std::string> slices_keys(EndpointSlice slice) {
+  const std::string& service = slice.labels()[kServiceName];
   if (service.empty()) return {};
-  return {slices_key(slice.ns(), service, labels[kManagedBy].as_string())};
+  return {slices_key(slice.ns(), service, slice.labels()[kManagedBy])};
 }
 
-std::vector<std::string> pods_of_slice(const api::Object& slice) {
+std::vector<std::string> pods_of_slice(EndpointSlice slice) {
   std::vector<std::string> keys;
-  for (const Value& endpoint : slice["endpoints"].items()) {
-    keys.push_back(slice.ns() + "/" + endpoint["targetRef"]["name"].as_string());
+  for (const discoveryv1::Endpoint endpoint : slice.endpoints()) {
+    keys.push_back(slice.ns() + "/" + endpoint.target_ref().name());
   }
   return keys;
 }
 
 // Identifies a write of a slice, in its response and in its watch event.
-std::string write_id(const api::Object& slice, bool deleted) {
+std::string write_id(EndpointSlice slice, bool deleted) {
   return slice.uid() + " " + (deleted ? "deleted" : slice.resource_version());
 }
 
-// A slice of `owner` without endpoints. Labels that slices use themselves are not taken over.
-Value slice_frame(const api::Object& owner, const char* manager, bool is_headless) {
-  Value labels = Value::object();
-  for (const api::Member& m : owner.labels().members()) {
-    if (m.name != kServiceName && m.name != kManagedBy && m.name != kHeadless &&
-        m.name != "endpoints.kubernetes.io/managed-by") {
-      labels.set(m.name, m.value);
-    }
-  }
+// A slice of `owner` without endpoints. It has the owner's labels, except the reserved ones.
+Document<EndpointSlice> slice_prototype(api::ObjectView owner, const char* manager, bool headless) {
+  Document<EndpointSlice> slice;
+  const auto metadata = slice.edit().metadata();
+  metadata.set_generate_name(owner.name() + "-").set_namespace(owner.ns());
+  metadata.owner_references().add(controller_reference(owner));
+  const auto labels = metadata.set_labels(if_set(owner.labels())).labels();
+  labels.erase(kHeadless);
+  labels.erase("endpoints.kubernetes.io/managed-by");
   labels.set(kServiceName, owner.name());
   labels.set(kManagedBy, manager);
-  if (is_headless) labels.set(kHeadless, "");
-  Value meta = Value::object({{"generateName", owner.name() + "-"},
-                              {"namespace", owner.ns()},
-                              {"labels", std::move(labels)}});
-  meta.member("ownerReferences").push_back(controller_reference(owner));
-  return Value::object({{"apiVersion", "discovery.k8s.io/v1"},
-                        {"kind", "EndpointSlice"},
-                        {"metadata", std::move(meta)}});
+  if (headless) labels.set(kHeadless, "");
+  return slice;
 }
 
 // Service proxies measure the network programming latency from this annotation. A write that no pod
 // or Service caused removes it.
 void set_trigger_time(SliceChanges& changes, std::optional<WallTime> time) {
-  for (std::vector<Value>* slices : {&changes.create, &changes.update}) {
-    for (Value& slice : *slices) {
-      Value& meta = slice.member("metadata");
+  for (auto* slices : {&changes.create, &changes.update}) {
+    for (Document<EndpointSlice>& slice : *slices) {
+      const auto annotations = slice.edit().metadata().annotations();
       if (time) {
-        meta.member("annotations").set(kTriggerTime, format_micro_time(*time));
-      } else if (Value* annotations = meta.find("annotations")) {
-        annotations->erase(kTriggerTime);
+        annotations.set(kTriggerTime, format_micro_time(*time));
+      } else {
+        annotations.erase(kTriggerTime);
       }
     }
   }
@@ -87,7 +79,7 @@ class SliceWriter : public LoopController {
       : LoopController(context),
         name_(name),
         manager_(manager),
-        slices_(informer(resources::kEndpointSlices)),
+        slices_(resource<EndpointSlice>()),
         pacer_(context.env, name) {
     slices_.add_index(kSlicesOf, slices_keys);
   }
@@ -97,16 +89,15 @@ class SliceWriter : public LoopController {
  protected:
   // Reports each write of a managed slice, so that those of other clients can be reverted.
   void watch_slices(std::function<void(const NamespacedName& service, std::string id)> written) {
-    slices_.add_handler([this, written](const ObjectPtr& previous, const ObjectPtr& current) {
-      for (const ObjectPtr& slice : {previous, current}) {
-        if (!slice || slice->labels()[kManagedBy].as_string() != manager_) continue;
-        written({slice->ns(), slice->labels()[kServiceName].as_string()},
-                write_id(current ? *current : *previous, !current));
+    slices_.add_handler([this, written](const auto& previous, const auto& current) {
+      for (const auto& slice : {previous, current}) {
+        if (!slice || slice->labels()[kManagedBy] != manager_) continue;
+        written(service_key(*slice), write_id(current ? *current : *previous, !current));
       }
     });
   }
 
-  std::vector<ObjectPtr> existing(const NamespacedName& key) const {
+  std::vector<Ptr<EndpointSlice>> existing(const NamespacedName& key) const {
     return slices_.by_index(kSlicesOf, slices_key(key.ns, key.name, manager_));
   }
 
@@ -118,24 +109,24 @@ class SliceWriter : public LoopController {
 
   Task<Applied> apply(NamespacedName key, SliceChanges changes) {
     std::vector<Write> writes;
-    for (Value& slice : changes.create) {
+    for (Document<EndpointSlice>& slice : changes.create) {
       Write write;
-      write.ref = resources::kEndpointSlices.in(key.ns);
-      write.object = std::move(slice);
+      write.ref = slices_.ref().in(key.ns);
+      write.object = std::move(slice).release();
       writes.push_back(std::move(write));
     }
-    for (Value& slice : changes.update) {
+    for (Document<EndpointSlice>& slice : changes.update) {
       Write write;
       write.type = Write::Type::update;
-      write.ref = resources::kEndpointSlices.at(key.ns, slice["metadata"]["name"].as_string());
-      write.object = std::move(slice);
+      write.ref = slices_.ref().at(key.ns, slice->name());
+      write.object = std::move(slice).release();
       writes.push_back(std::move(write));
     }
     const std::size_t removals_from = writes.size();
-    for (const ObjectPtr& slice : changes.remove) {
+    for (const auto& slice : changes.remove) {
       Write write;
       write.type = Write::Type::remove;
-      write.ref = resources::kEndpointSlices.at(slice->key());
+      write.ref = slices_.ref().at(slice->key());
       write.delete_options.uid = slice->uid();
       writes.push_back(std::move(write));
     }
@@ -154,7 +145,7 @@ class SliceWriter : public LoopController {
 
   const char* name_;
   const char* manager_;
-  Informer& slices_;
+  CachedResource<EndpointSlice> slices_;
   ScanPacer pacer_;
 
  private:
@@ -163,13 +154,14 @@ class SliceWriter : public LoopController {
     constexpr std::size_t kEndpointsPerBatch = 1000;
     std::vector<Write> batch;
     for (std::size_t i = first, size = 0; i < writes.size() && size < kEndpointsPerBatch; ++i) {
-      size += 1 + writes[i].object["endpoints"].size();
+      size += 1 + EndpointSlice(writes[i].object).endpoints().size();
       batch.push_back(std::move(writes[i]));
     }
     return batch;
   }
 
-  void record(const Result<ObjectPtr>& result, const ObjectPtr& removed, Applied& applied) const {
+  void record(const Result<ObjectPtr>& result, const Ptr<EndpointSlice>& removed,
+              Applied& applied) const {
     if (!result) {
       const Error& error = result.error();
       applied.complete = false;
@@ -177,11 +169,11 @@ class SliceWriter : public LoopController {
         applied.outcome.retry = error;
       }
     } else if (removed) {
-      applied.outcome.removed(slices_, *removed);
+      applied.outcome.removed(slices_.untyped(), *removed.object());
       applied.write_ids.insert(write_id(*removed, true));
     } else {
-      applied.outcome.wrote(slices_, **result);
-      applied.write_ids.insert(write_id(**result, false));
+      applied.outcome.wrote(slices_.untyped(), **result);
+      applied.write_ids.insert(write_id(EndpointSlice((*result)->root()), false));
     }
   }
 };
@@ -193,17 +185,17 @@ class EndpointSliceController final : public SliceWriter {
   explicit EndpointSliceController(Context context)
       : SliceWriter(context, "endpointslice", kManager),
         pods_(context),
-        nodes_(informer(resources::kNodes)) {
+        nodes_(resource<corev1::Node>()) {
     slices_.add_index(kSlicesByPod, pods_of_slice);
-    pods_.informer().add_index(kPodsByNode, node_of_pod);
-    pods_.services().add_index(kTopologyMode, [](const api::Object& service) {
+    pods_.pods().untyped().add_index(kPodsByNode, node_of_pod);
+    pods_.services().add_index(kTopologyMode, [](corev1::Service service) {
       return std::vector<std::string>(uses_topology_mode(service) ? 1 : 0, kTopologyMode);
     });
   }
 
   void watch(WorkQueue& queue) override {
-    pods_.watch(queue, [this](const NamespacedName& service, const api::Object* pod) {
-      triggers_.try_emplace(service, context_.env.clock->wall());
+    pods_.watch(queue, [this](const NamespacedName& service, corev1::Pod pod) {
+      triggers_.try_emplace(service, now());
       record_change(service, pod);
     });
     watch_slices([this](const NamespacedName& service, std::string id) {
@@ -211,7 +203,7 @@ class EndpointSliceController final : public SliceWriter {
       if (known != pending_.end()) known->second.seen_writes.insert(std::move(id));
       pods_.enqueue(service);
     });
-    nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
       node_changed(previous, current, queue);
     });
   }
@@ -220,26 +212,22 @@ class EndpointSliceController final : public SliceWriter {
     std::optional<WallTime> trigger;
     if (const auto entry = triggers_.extract(key)) trigger = entry.mapped();
     auto before = pending_.extract(key);
-    const ObjectPtr service = pods_.services().get(key);
-    // The slices of a deleted service are the garbage collector's business.
-    if (!service || service->deleting()) co_return Outcome{};
-    const Value& spec = (*service)["spec"];
-    if (spec["selector"].empty() || spec["type"].as_string() == "ExternalName") {
-      co_return Outcome{};
-    }
+    const auto service = pods_.services().get(key);
+    // The garbage collector deletes the slices of a deleted Service.
+    if (!has_managed_endpoints(*service)) co_return Outcome{};
     // Everything is read before the first suspension, and later changes go into a new entry.
     pending_.try_emplace(key);
     SliceInput input;
     input.existing = existing(key);
-    input.frame = slice_frame(*service, kManager, headless(service->root()));
-    for (const Value& f : spec["ipFamilies"].items()) input.placeholders.push_back(f.as_string());
-    std::vector<ObjectPtr> pods;
+    input.prototype = slice_prototype(*service, kManager, is_headless(*service));
+    input.placeholders = api::to_vector(service->spec().ip_families());
+    std::vector<Ptr<corev1::Pod>> pods;
     // Zone hints depend on all endpoints.
     if (incremental_ && before && before.mapped().only_pods_changed() &&
         !uses_topology_mode(*service)) {
       input.changed = changed_pods(key.ns, std::move(before.mapped().pods), pods);
     } else {
-      pods = pods_.candidates(key);
+      for (ObjectPtr& pod : pods_.candidates(key)) pods.emplace_back(std::move(pod));
     }
     ZoneOf zone_of = [this](const std::string& node) { return zone_in(nodes_.get("", node)); };
     input.desired = co_await service_groups(service, std::move(pods), std::move(zone_of), &pacer_);
@@ -267,15 +255,13 @@ class EndpointSliceController final : public SliceWriter {
     std::set<std::string> seen_writes;
   };
 
-  static std::string zone_in(const ObjectPtr& node) {
-    return node ? node->labels()[kZone].as_string() : std::string();
-  }
+  static std::string zone_in(const Ptr<corev1::Node>& node) { return node->labels()[kZone]; }
 
-  void record_change(const NamespacedName& service, const api::Object* pod) {
+  void record_change(const NamespacedName& service, corev1::Pod pod) {
     const auto known = pending_.find(service);
     if (known == pending_.end()) return;
-    if (pod != nullptr) {
-      known->second.pods.insert(pod->name());
+    if (pod.is_set()) {
+      known->second.pods.insert(pod.name());
     } else {
       pending_.erase(known);
     }
@@ -283,49 +269,48 @@ class EndpointSliceController final : public SliceWriter {
 
   // Adds those of the pods that still exist to `pods`.
   ChangedPods changed_pods(const std::string& ns, std::set<std::string> names,
-                           std::vector<ObjectPtr>& pods) const {
+                           std::vector<Ptr<corev1::Pod>>& pods) const {
     ChangedPods changed{std::move(names), {}};
     for (const std::string& name : changed.names) {
-      if (ObjectPtr pod = pods_.informer().get(ns, name)) pods.push_back(std::move(pod));
-      for (const ObjectPtr& slice : slices_.by_index(kSlicesByPod, ns + "/" + name)) {
+      if (auto pod = pods_.pods().get(ns, name)) pods.push_back(std::move(pod));
+      for (const auto& slice : slices_.by_index(kSlicesByPod, ns + "/" + name)) {
         changed.slices.insert(slice->name());
       }
     }
     return changed;
   }
 
-  void node_changed(const ObjectPtr& previous, const ObjectPtr& current, WorkQueue& queue) {
-    if (changes_capacity(previous, current)) {
-      for (const ObjectPtr& service : pods_.services().by_index(kTopologyMode, kTopologyMode)) {
-        queue.add_after(service->key(), batch_period(nodes_.all().size()));
+  void node_changed(const Ptr<corev1::Node>& previous, const Ptr<corev1::Node>& current,
+                    WorkQueue& queue) {
+    if (changes_capacity(*previous, *current)) {
+      for (const auto& service : pods_.services().by_index(kTopologyMode, kTopologyMode)) {
+        queue.add_after(service->key(), batch_period(nodes_.size()));
       }
     }
     if (zone_in(previous) == zone_in(current)) return;
     const std::string& node = (current ? current : previous)->name();
-    for (const ObjectPtr& pod : pods_.informer().by_index(kPodsByNode, node)) {
+    for (const auto& pod : pods_.pods().by_index(kPodsByNode, node)) {
       for (const NamespacedName& service : pods_.services_of(*pod)) {
-        record_change(service, pod.get());
+        record_change(service, *pod);
         pods_.enqueue(service);
       }
     }
   }
 
-  static bool changes_capacity(const ObjectPtr& previous, const ObjectPtr& current) {
-    if (!previous || !current) return true;
-    return api::is_ready(previous->root()) != api::is_ready(current->root()) ||
-           previous->labels() != current->labels() ||
-           (*previous)["status"]["allocatable"] != (*current)["status"]["allocatable"];
+  static bool changes_capacity(corev1::Node previous, corev1::Node current) {
+    if (!previous.is_set() || !current.is_set()) return true;
+    return api::is_ready(previous) != api::is_ready(current) ||
+           previous.labels() != current.labels() ||
+           previous.status().allocatable() != current.status().allocatable();
   }
 
-  void add_zone_hints(const api::Object& service, std::vector<EndpointGroup>& groups) const {
-    std::vector<ObjectPtr> nodes;
-    for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
-    const std::string reason = assign_zone_hints(groups, cpu_by_zone(nodes));
+  void add_zone_hints(corev1::Service service, std::vector<EndpointGroup>& groups) const {
+    const std::string reason = assign_zone_hints(groups, cpu_by_zone(nodes_.list()));
     if (!reason.empty()) event(service, "Warning", "TopologyAwareHintsDisabled", reason);
   }
 
   ServicePods pods_;
-  Informer& nodes_;
+  CachedResource<corev1::Node> nodes_;
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, WallTime> triggers_;  // each queued Service's oldest unwritten change
   std::map<NamespacedName, Pending> pending_;
@@ -335,11 +320,11 @@ class MirroringController final : public SliceWriter {
  public:
   explicit MirroringController(Context context)
       : SliceWriter(context, "endpointslicemirroring", kMirror),
-        endpoints_(informer(resources::kEndpoints)),
-        services_(informer(resources::kServices)) {}
+        endpoints_(resource<corev1::Endpoints>()),
+        services_(resource<corev1::Service>()) {}
 
   void watch(WorkQueue& queue) override {
-    const auto enqueue = [&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    const auto enqueue = [&queue](const auto& previous, const auto& current) {
       queue.add((current ? current : previous)->key());
     };
     endpoints_.add_handler(enqueue);
@@ -348,16 +333,16 @@ class MirroringController final : public SliceWriter {
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
-    const ObjectPtr endpoints = endpoints_.get(key);
+    const auto endpoints = endpoints_.get(key);
     SliceChanges changes;
-    if (endpoints && wanted(*endpoints)) {
+    if (endpoints && should_mirror(*endpoints)) {
       SliceInput input;
-      input.desired = mirrored_groups(endpoints->root());
+      input.desired = mirrored_groups(*endpoints);
       input.existing = existing(key);
-      input.frame = slice_frame(*endpoints, kMirror, false);
+      input.prototype = slice_prototype(*endpoints, kMirror, false);
       changes = co_await plan_slices(std::move(input), &pacer_);
     } else {
-      for (ObjectPtr& slice : existing(key)) {
+      for (auto& slice : existing(key)) {
         if (!slice->deleting()) changes.remove.push_back(std::move(slice));
       }
     }
@@ -366,17 +351,17 @@ class MirroringController final : public SliceWriter {
   }
 
  private:
-  bool wanted(const api::Object& endpoints) const {
-    if (endpoints.deleting() || endpoints.labels()[kSkipMirror].as_string() == "true" ||
-        endpoints.annotations().has(kLeader)) {
+  bool should_mirror(corev1::Endpoints endpoints) const {
+    if (endpoints.deleting() || endpoints.labels()[kSkipMirror] == "true" ||
+        endpoints.annotations().contains(kLeader)) {
       return false;
     }
-    const ObjectPtr service = services_.get(endpoints.key());
-    return service && (*service)["spec"]["selector"].empty();
+    const auto service = services_.get(endpoints.key());
+    return service && service->spec().selector().empty();
   }
 
-  Informer& endpoints_;
-  Informer& services_;
+  CachedResource<corev1::Endpoints> endpoints_;
+  CachedResource<corev1::Service> services_;
 };
 
 }  // namespace

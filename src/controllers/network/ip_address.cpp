@@ -13,22 +13,21 @@ class IpAddressController final : public LoopController {
  public:
   explicit IpAddressController(Context context)
       : LoopController(context),
-        services_(informer(resources::kServices)),
-        addresses_(informer(kIpAddresses)) {
-    addresses_.add_index(kAddressesByService, [](const api::Object& address) {
-      return std::vector<std::string>{service_of(address).to_string()};
+        services_(resource<corev1::Service>()),
+        addresses_(resource<IPAddress>()) {
+    addresses_.add_index(kAddressesByService, [](IPAddress address) {
+      return std::vector{service_of(address).to_string()};
     });
   }
 
   std::string_view name() const override { return "service-ip-address"; }
 
   void watch(WorkQueue& queue) override {
-    services_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const bool same =
-          previous && current && cluster_ips(previous->root()) == cluster_ips(current->root());
+    services_.add_handler([&queue](const auto& previous, const auto& current) {
+      const bool same = previous && current && cluster_ips(*previous) == cluster_ips(*current);
       if (!same) queue.add((current ? current : previous)->key());
     });
-    addresses_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    addresses_.add_handler([&queue](const auto& previous, const auto& current) {
       const NamespacedName service = service_of(current ? *current : *previous);
       if (!service.name.empty()) queue.add(service);
     });
@@ -36,11 +35,10 @@ class IpAddressController final : public LoopController {
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr service = services_.get(key);
-    std::vector<std::string> desired;
-    if (service) desired = cluster_ips(service->root());
+    const auto service = services_.get(key);
+    std::vector<std::string> desired = cluster_ips(*service);
     std::vector<Write> writes;
-    for (const ObjectPtr& known : addresses_.by_index(kAddressesByService, key.to_string())) {
+    for (const auto& known : addresses_.by_index(kAddressesByService, key.to_string())) {
       const auto it = std::find(desired.begin(), desired.end(), known->name());
       if (it != desired.end()) {
         desired.erase(it);
@@ -48,15 +46,15 @@ class IpAddressController final : public LoopController {
       }
       Write write;
       write.type = Write::Type::remove;
-      write.ref = kIpAddresses.at("", known->name());
+      write.ref = addresses_.ref().at("", known->name());
       write.delete_options.uid = known->uid();
       writes.push_back(std::move(write));
-      outcome.removed(addresses_, *known);
+      outcome.removed(addresses_.untyped(), *known.object());
     }
     for (const std::string& address : desired) {
       Write write;
-      write.ref = kIpAddresses;
-      write.object = address_document(address, *service);
+      write.ref = addresses_.ref();
+      write.object = make_ip_address(address, *service).release();
       writes.push_back(std::move(write));
     }
     if (writes.empty()) co_return outcome;
@@ -65,7 +63,7 @@ class IpAddressController final : public LoopController {
     const auto done = co_await context_.client->batch(std::move(writes));
     for (std::size_t i = 0; i < done.size(); ++i) {
       const bool create = types[i] == Write::Type::create;
-      if (done[i] && create) outcome.wrote(addresses_, **done[i]);
+      if (done[i] && create) outcome.wrote(addresses_.untyped(), **done[i]);
       const bool settled = done[i] || (!create && done[i].error().code == Code::not_found);
       if (!settled) outcome.retry = done[i].error();
     }
@@ -73,8 +71,8 @@ class IpAddressController final : public LoopController {
   }
 
  private:
-  Informer& services_;
-  Informer& addresses_;
+  CachedResource<corev1::Service> services_;
+  CachedResource<IPAddress> addresses_;
 };
 
 }  // namespace

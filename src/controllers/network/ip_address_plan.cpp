@@ -11,43 +11,41 @@ namespace {
 using netlink::IpAddress;
 using netlink::Prefix;
 
-bool covers(const api::Object& range, std::string_view address) {
-  return std::ranges::any_of(range["spec"]["cidrs"].items(), [&](const Value& cidr) {
-    return range_contains(cidr.as_string(), address);
-  });
+bool covers(ServiceCIDR range, std::string_view address) {
+  return std::ranges::any_of(
+      range.spec().cidrs(), [&](const std::string& cidr) { return range_contains(cidr, address); });
+}
+
+bool is_allocated_by_api_server(IPAddress address) {
+  return address.labels()[kAddressManagedBy] == kAddressManager;
 }
 
 }  // namespace
 
-std::vector<std::string> cluster_ips(const Value& service) {
-  std::vector<std::string> out;
-  if (service["spec"]["type"].as_string() == "ExternalName") return out;
-  for (const Value& ip : service["spec"]["clusterIPs"].items()) {
-    if (ip.as_string() != "None") out.push_back(ip.as_string());
-  }
+std::vector<std::string> cluster_ips(corev1::Service service) {
+  if (service.spec().type() == corev1::ServiceType::kExternalName) return {};
+  std::vector<std::string> out = api::to_vector(service.spec().cluster_ips());
+  std::erase(out, "None");
   return out;
 }
 
-Value address_document(const std::string& address, const api::Object& service) {
-  Value meta = Value::object({{"name", address}});
-  meta.set("labels", Value::object({{kAddressFamily, family_of(address)},
-                                    {kAddressManagedBy, kAddressManager}}));
-  Value parent = Value::object({{"group", ""},
-                                {"resource", "services"},
-                                {"namespace", service.ns()},
-                                {"name", service.name()}});
-  Value out = Value::object({{"apiVersion", "networking.k8s.io/v1"}, {"kind", "IPAddress"}});
-  out.set("metadata", std::move(meta));
-  out.set("spec", Value::object({{"parentRef", std::move(parent)}}));
+Document<IPAddress> make_ip_address(const std::string& address, corev1::Service service) {
+  Document<IPAddress> out;
+  const auto labels = out.edit().metadata().set_name(address).labels();
+  labels.set(kAddressFamily, family_of(address));
+  labels.set(kAddressManagedBy, kAddressManager);
+  const auto parent = out.edit().spec().parent_ref();
+  parent.set_group("")
+      .set_resource("services")
+      .set_namespace(service.ns())
+      .set_name(service.name());
   return out;
 }
 
-api::NamespacedName service_of(const api::Object& address) {
-  const Value& parent = address["spec"]["parentRef"];
-  const bool ours = address.labels()[kAddressManagedBy].as_string() == kAddressManager &&
-                    parent["resource"].as_string() == "services";
-  if (!ours) return {};
-  return {parent["namespace"].as_string(), parent["name"].as_string()};
+api::NamespacedName service_of(IPAddress address) {
+  const auto parent = address.spec().parent_ref();
+  if (!is_allocated_by_api_server(address) || parent.resource() != "services") return {};
+  return {parent.namespace_(), parent.name()};
 }
 
 bool range_contains(std::string_view cidr, std::string_view address) {
@@ -62,25 +60,22 @@ bool range_contains_range(std::string_view outer, std::string_view inner) {
   return a && b && b->length >= a->length && a->contains(b->address);
 }
 
-bool can_delete(const api::Object& range, std::span<const ObjectPtr> ranges,
-                std::span<const ObjectPtr> addresses) {
-  std::vector<ObjectPtr> others;
-  for (const ObjectPtr& r : ranges) {
-    if (r->uid() != range.uid()) others.push_back(r);
+bool can_delete(ServiceCIDR range, std::span<const Ptr<ServiceCIDR>> ranges,
+                std::span<const Ptr<IPAddress>> addresses) {
+  std::vector<std::string_view> other_cidrs;
+  for (const Ptr<ServiceCIDR>& other : ranges) {
+    if (other->uid() == range.uid()) continue;
+    for (const std::string& cidr : other->spec().cidrs()) other_cidrs.push_back(cidr);
   }
-  const auto covered_whole = [&](const Value& cidr) {
-    return std::ranges::any_of(others, [&](const ObjectPtr& other) {
-      return std::ranges::any_of((*other)["spec"]["cidrs"].items(), [&](const Value& outer) {
-        return range_contains_range(outer.as_string(), cidr.as_string());
-      });
-    });
+  const auto is_covered = [&](const std::string& cidr) {
+    return std::ranges::any_of(other_cidrs,
+                               [&](auto outer) { return range_contains_range(outer, cidr); });
   };
-  if (std::ranges::all_of(range["spec"]["cidrs"].items(), covered_whole)) return true;
-  return std::ranges::none_of(addresses, [&](const ObjectPtr& address) {
-    const bool ours = address->labels()[kAddressManagedBy].as_string() == kAddressManager;
-    return ours && covers(range, address->name()) &&
-           std::ranges::none_of(
-               others, [&](const ObjectPtr& other) { return covers(*other, address->name()); });
+  if (std::ranges::all_of(range.spec().cidrs(), is_covered)) return true;
+  return std::ranges::none_of(addresses, [&](const Ptr<IPAddress>& address) {
+    return is_allocated_by_api_server(*address) && covers(range, address->name()) &&
+           std::ranges::none_of(other_cidrs,
+                                [&](auto cidr) { return range_contains(cidr, address->name()); });
   });
 }
 

@@ -15,12 +15,11 @@ class LoadBalancerController final : public LoopController {
   LoadBalancerController(Context context, std::set<std::string> reserved)
       : LoopController(context),
         reserved_(std::move(reserved)),
-        services_(informer(resources::kServices)),
-        slices_(informer(resources::kEndpointSlices)),
-        nodes_(informer(resources::kNodes)) {
-    services_.add_index(kByPort, [](const api::Object& service) {
-      return wants_balancer(service.root()) ? balancer_ports(service.root())
-                                            : std::vector<std::string>();
+        services_(resource<corev1::Service>()),
+        slices_(resource<EndpointSlice>()),
+        nodes_(resource<corev1::Node>()) {
+    services_.add_index(kByPort, [](corev1::Service service) {
+      return wants_balancer(service) ? balancer_ports(service) : std::vector<std::string>();
     });
     slices_.add_index(kByService, service_of_slice);
   }
@@ -28,98 +27,90 @@ class LoadBalancerController final : public LoopController {
   std::string_view name() const override { return "service-lb"; }
 
   void watch(WorkQueue& queue) override {
-    services_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
+    services_.add_handler([this, &queue](const auto& previous, const auto& current) {
       queue.add((current ? current : previous)->key());
-      // Those that wait for one of its ports.
-      if (previous && wants_balancer(previous->root())) add_rivals(queue, previous->root());
+      // Other Services may be waiting for one of its ports.
+      if (wants_balancer(*previous)) enqueue_port_users(queue, *previous);
     });
-    slices_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      const api::Object& slice = current ? *current : *previous;
-      const NamespacedName key{slice.ns(), slice.labels()[kServiceName].as_string()};
-      const ObjectPtr service = services_.get(key);
-      const bool matters =
-          service && (*service)["spec"]["externalTrafficPolicy"].as_string() == "Local";
-      if (matters) queue.add(key);
+    slices_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      const NamespacedName key = service_key(current ? *current : *previous);
+      const auto policy = services_.get(key)->spec().external_traffic_policy();
+      if (policy == corev1::ServiceExternalTrafficPolicy::kLocal) queue.add(key);
     });
-    nodes_.add_handler([this, &queue](const ObjectPtr& previous, const ObjectPtr& current) {
-      if (!moves_addresses(previous, current)) return;
-      for (const auto& [key, service] : services_.all()) {
-        if (wants_balancer(service->root()))
-          queue.add_after(key, batch_period(nodes_.all().size()));
+    nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      if (!moves_addresses(*previous, *current)) return;
+      for (const auto service : services_.all()) {
+        if (wants_balancer(*service)) queue.add_after(service->key(), batch_period(nodes_.size()));
       }
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
-    const ObjectPtr service = services_.get(key);
+    const auto service = services_.get(key);
     if (!service || service->deleting()) co_return outcome;
-    const Value& spec = (*service)["spec"];
-    const Value& before = (*service)["status"]["loadBalancer"];
-    const bool ours = wants_balancer(service->root());
+    const auto before = service->status().load_balancer().ingress();
+    Document<corev1::LoadBalancerStatus> desired;
     // Leave the status of another load balancer class alone, but clear it if the type changed.
-    if (!ours && (spec["type"].as_string() == "LoadBalancer" || before["ingress"].empty())) {
+    if (wants_balancer(*service)) {
+      desired = desired_status(*service);
+    } else if (service->spec().type() == corev1::ServiceType::kLoadBalancer || before.empty()) {
       co_return outcome;
     }
-    Value desired = ours ? desired_status(*service) : Value::object();
-    if (desired["ingress"] == before["ingress"]) co_return outcome;
-    Value status = (*service)["status"];
-    status.set("loadBalancer", std::move(desired));
-    const Ref at = resources::kServices.at(key);
-    const Result<ObjectPtr> written = co_await update_status(at, service, std::move(status));
-    if (!written) co_return written.error();
-    outcome.wrote(services_, **written);
+    if (desired->ingress() == before) co_return outcome;
+    Document status(service->status());
+    status.edit().set_load_balancer(std::move(desired));
+    SKIFF_CO_CHECK(co_await services_.store_status(service, std::move(status), &outcome));
     co_return outcome;
   }
 
  private:
-  void add_rivals(WorkQueue& queue, const Value& service) const {
+  void enqueue_port_users(WorkQueue& queue, corev1::Service service) const {
     for (const std::string& port : balancer_ports(service)) {
-      for (const ObjectPtr& rival : services_.by_index(kByPort, port)) queue.add(rival->key());
+      for (const auto& other : services_.by_index(kByPort, port)) queue.add(other->key());
     }
   }
 
-  // Returns the current owner of one of this Service's ports, or "" if all are free.
-  std::string port_owner(const api::Object& service) const {
-    for (const std::string& port : balancer_ports(service.root())) {
+  // Describes a port of this Service that is taken, or "" if all are free.
+  std::string port_conflict(corev1::Service service) const {
+    for (const std::string& port : balancer_ports(service)) {
       if (reserved_.contains(port)) return port + " is reserved by the nodes";
-      for (const ObjectPtr& rival : services_.by_index(kByPort, port)) {
-        if (rival->uid() != service.uid() && is_older(*rival, service)) {
-          return port + " belongs to Service " + rival->key().to_string();
+      for (const auto& other : services_.by_index(kByPort, port)) {
+        if (other->uid() != service.uid() && is_older(*other, service)) {
+          return port + " belongs to Service " + other->key().to_string();
         }
       }
     }
     return "";
   }
 
-  Value desired_status(const api::Object& service) const {
-    const std::string holder = port_owner(service);
-    if (!holder.empty()) {
+  Document<corev1::LoadBalancerStatus> desired_status(corev1::Service service) const {
+    const std::string conflict = port_conflict(service);
+    if (!conflict.empty()) {
       event(service, "Warning", "PortNotAvailable",
-            "no address for this load balancer: port " + holder);
-      return Value::object();
+            "no address for this load balancer: port " + conflict);
+      return {};
     }
     std::set<std::string> with_endpoints;
-    for (const ObjectPtr& slice : slices_.by_index(kByService, service.key().to_string())) {
-      for (const Value& endpoint : (*slice)["endpoints"].items()) {
-        if (!endpoint["conditions"]["ready"].as_bool(true)) continue;
-        with_endpoints.insert(endpoint["nodeName"].as_string());
+    for (const auto& slice : slices_.by_index(kByService, service.key().to_string())) {
+      for (const discoveryv1::Endpoint endpoint : slice->endpoints()) {
+        if (endpoint.conditions().has_ready() && !endpoint.conditions().ready()) continue;
+        with_endpoints.insert(endpoint.node_name());
       }
     }
-    std::vector<ObjectPtr> nodes;
-    for (const auto& [key, node] : nodes_.all()) nodes.push_back(node);
+    const auto nodes = nodes_.list();
     if (const auto ignored = ignored_balancer_settings(service, nodes); !ignored.empty()) {
       event(service, "Warning", "SettingsIgnored",
             "the built-in load balancer uses the addresses of all nodes, and ignores " +
                 join(ignored, ", "));
     }
-    return balancer_status(service.root(), nodes, with_endpoints);
+    return balancer_status(service, nodes, with_endpoints);
   }
 
   std::set<std::string> reserved_;
-  Informer& services_;
-  Informer& slices_;
-  Informer& nodes_;
+  CachedResource<corev1::Service> services_;
+  CachedResource<EndpointSlice> slices_;
+  CachedResource<corev1::Node> nodes_;
 };
 
 }  // namespace

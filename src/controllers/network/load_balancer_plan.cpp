@@ -12,121 +12,133 @@ constexpr const char* kExcluded = "node.kubernetes.io/exclude-from-external-load
 constexpr const char* kK3sEnabled = "svccontroller.k3s.cattle.io/enablelb";
 constexpr const char* kK3sPool = "svccontroller.k3s.cattle.io/lbpool";
 
-bool has_k3s_label(const ObjectPtr& node) { return node && node->labels().has(kK3sEnabled); }
+bool has_k3s_label(corev1::Node node) { return node.labels().contains(kK3sEnabled); }
 
-bool accepts_traffic(const ObjectPtr& node) {
-  return node && !node->labels().has(kExcluded) && !node->deleting() && api::is_ready(node->root());
+bool accepts_traffic(corev1::Node node) {
+  return !node.labels().contains(kExcluded) && !node.deleting() && api::is_ready(node);
 }
 
-// The address people outside reach it by, of a family.
-std::string address_of(const Value& node, std::string_view family) {
+// The node's address of a family for clients outside the cluster; "" for none.
+std::string external_address(corev1::Node node, std::string_view family) {
   for (const char* type : {"ExternalIP", "InternalIP"}) {
-    for (const Value& a : node["status"]["addresses"].items()) {
-      const std::string& address = a["address"].as_string();
-      if (a["type"].as_string() == type && family_of(address) == family) return address;
+    for (const corev1::NodeAddress a : node.status().addresses()) {
+      if (a.type() == type && family_of(a.address()) == family) return a.address();
     }
   }
   return "";
 }
 
-std::string port_key(const Value& port) {
-  return std::string(port["protocol"].as_string_or("TCP")) + "/" +
-         std::to_string(port["port"].as_int());
+std::string port_key(corev1::ServicePort port) {
+  return std::string(protocol_or_tcp(port.protocol())) + "/" + std::to_string(port.port());
 }
 
 // Only the server's node counts: other nodes can write their own annotations.
-std::string_view forwarded_ports(const ObjectPtr& node) {
-  if (!node || !node->labels().has("node-role.kubernetes.io/control-plane")) return "";
-  return node->annotations()[api::kForwardedPorts].as_string();
+std::string_view forwarded_ports(corev1::Node node) {
+  if (!node.labels().contains("node-role.kubernetes.io/control-plane")) return "";
+  return node.annotations()[api::kForwardedPorts];
 }
 
 }  // namespace
 
-void add_host_ports(Value& entry, std::span<const ExposedPort> ports,
-                    std::span<const ObjectPtr> nodes) {
+void add_host_ports(Editor<corev1::LoadBalancerIngress> entry, std::span<const ExposedPort> ports,
+                    std::span<const Ptr<corev1::Node>> nodes) {
   const auto node =
-      std::ranges::find_if(nodes, [](const ObjectPtr& n) { return !forwarded_ports(n).empty(); });
+      std::ranges::find_if(nodes, [](const auto& n) { return !forwarded_ports(*n).empty(); });
   if (node == nodes.end()) return;
-  const Result<Value> on_host = api::parse_json(forwarded_ports(*node));
+  const Result<Value> on_host = api::parse_json(forwarded_ports(**node));
   if (!on_host) return;
-  Value list = Value::array();
-  bool differs = false;
+  const auto host_port = [&](const ExposedPort& p) { return (*on_host)[p.key].as_int(p.number); };
+  if (std::ranges::all_of(ports, [&](const auto& p) { return host_port(p) == p.number; })) return;
+  entry.clear_ports();
   for (const ExposedPort& port : ports) {
-    const std::int64_t number = (*on_host)[port.key].as_int(port.number);
-    differs |= number != port.number;
-    list.push_back(Value::object({{"port", number}, {"protocol", port.protocol}}));
+    entry.ports()
+        .add()
+        .set_port(host_port(port))
+        .set_protocol(corev1::Protocol::Constant{port.protocol});
   }
-  if (differs) entry.set("ports", std::move(list));
 }
 
-bool wants_balancer(const Value& service) {
-  const Value& spec = service["spec"];
-  return spec["type"].as_string() == "LoadBalancer" && spec["loadBalancerClass"].is_null();
+bool wants_balancer(corev1::Service service) {
+  return service.spec().type() == corev1::ServiceType::kLoadBalancer &&
+         !service.spec().has_load_balancer_class();
 }
 
-std::vector<std::string> balancer_ports(const Value& service) {
+std::vector<std::string> balancer_ports(corev1::Service service) {
   std::vector<std::string> ports;
-  for (const Value& port : service["spec"]["ports"].items()) {
-    ports.push_back(port_key(port));
-  }
+  for (const corev1::ServicePort port : service.spec().ports()) ports.push_back(port_key(port));
   return ports;
 }
 
-bool is_older(const api::Object& a, const api::Object& b) {
-  const std::string& at_a = a.metadata()["creationTimestamp"].as_string();
-  const std::string& at_b = b.metadata()["creationTimestamp"].as_string();
-  return at_a != at_b ? at_a < at_b : a.uid() < b.uid();
+bool is_older(corev1::Service a, corev1::Service b) {
+  return std::tie(a.metadata().creation_timestamp(), a.uid()) <
+         std::tie(b.metadata().creation_timestamp(), b.uid());
 }
 
-std::vector<std::string> ignored_balancer_settings(const api::Object& service,
-                                                   std::span<const ObjectPtr> nodes) {
+std::vector<std::string> ignored_balancer_settings(corev1::Service service,
+                                                   std::span<const Ptr<corev1::Node>> nodes) {
   std::vector<std::string> out;
-  if (!service["spec"]["loadBalancerIP"].as_string().empty())
-    out.emplace_back("spec.loadBalancerIP");
-  if (service.labels().has(kK3sPool)) out.push_back(std::string("the label ") + kK3sPool);
-  if (std::ranges::any_of(nodes, has_k3s_label))
+  if (!service.spec().load_balancer_ip().empty()) out.emplace_back("spec.loadBalancerIP");
+  if (service.labels().contains(kK3sPool)) out.push_back(std::string("the label ") + kK3sPool);
+  if (std::ranges::any_of(nodes, [](const auto& node) { return has_k3s_label(*node); })) {
     out.push_back(std::string("the node label ") + kK3sEnabled);
+  }
   return out;
 }
 
-bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current) {
+bool moves_addresses(corev1::Node previous, corev1::Node current) {
   if (has_k3s_label(previous) != has_k3s_label(current)) return true;  // for the warning
   if (forwarded_ports(previous) != forwarded_ports(current)) return true;
-  const bool takes = accepts_traffic(current);
-  if (takes != accepts_traffic(previous)) return true;
-  return takes &&
-         ((*previous)["status"]["addresses"] != (*current)["status"]["addresses"] ||
-          previous->labels()[api::kForwardedFrom] != current->labels()[api::kForwardedFrom]);
+  if (accepts_traffic(previous) != accepts_traffic(current)) return true;
+  return accepts_traffic(current) &&
+         (previous.status().addresses() != current.status().addresses() ||
+          previous.labels()[api::kForwardedFrom] != current.labels()[api::kForwardedFrom]);
+}
+
+Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
+                                                     std::span<const Ptr<corev1::Node>> nodes,
+                                                     const std::set<std::string>& with_endpoints) {
+  using corev1::LoadBalancerIPMode;
+  Document<corev1::LoadBalancerStatus> status;
+  const auto ingress = status.edit().ingress();
+  for (const auto& node : nodes) {
+    const std::string& host = node->labels()[api::kForwardedFrom];
+    if (host.empty() || !accepts_traffic(*node)) continue;
+    std::vector<ExposedPort> ports;
+    for (const corev1::ServicePort port : service.spec().ports()) {
+      ports.push_back({port_key(port), port.protocol().str(), port.port()});
+    }
+    add_host_ports(ingress.add().set_ip(host).set_ip_mode(LoadBalancerIPMode::kProxy), ports,
+                   nodes);
+    return status;
+  }
+  const bool local =
+      service.spec().external_traffic_policy() == corev1::ServiceExternalTrafficPolicy::kLocal;
+  for (const auto& node : nodes) {
+    if (!accepts_traffic(*node) || (local && !with_endpoints.contains(node->name()))) continue;
+    for (const std::string& family : service.spec().ip_families()) {
+      const std::string address = external_address(*node, family);
+      if (address.empty()) continue;
+      ingress.add().set_ip(address).set_ip_mode(LoadBalancerIPMode::kVIP);
+      if (ingress.view().size() == kMaxBalancers) return status;
+    }
+  }
+  return status;
+}
+
+bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current) {
+  return moves_addresses(*Ptr<corev1::Node>(previous), *Ptr<corev1::Node>(current));
+}
+
+void add_host_ports(Value& entry, std::span<const ExposedPort> ports,
+                    std::span<const ObjectPtr> nodes) {
+  add_host_ports(api::edit<corev1::LoadBalancerIngress>(entry), ports,
+                 std::vector<Ptr<corev1::Node>>(nodes.begin(), nodes.end()));
 }
 
 Value balancer_status(const Value& service, std::span<const ObjectPtr> nodes,
                       const std::set<std::string>& with_endpoints) {
-  const bool local = service["spec"]["externalTrafficPolicy"].as_string() == "Local";
-  Value ingress = Value::array();
-  for (const ObjectPtr& node : nodes) {
-    const std::string& host = node->labels()[api::kForwardedFrom].as_string();
-    if (host.empty() || !accepts_traffic(node)) continue;
-    Value entry = Value::object({{"ip", host}, {"ipMode", "Proxy"}});
-    std::vector<ExposedPort> ports;
-    for (const Value& port : service["spec"]["ports"].items()) {
-      ports.push_back({port_key(port), port["protocol"].as_string(), port["port"].as_int()});
-    }
-    add_host_ports(entry, ports, nodes);
-    ingress.push_back(std::move(entry));
-    return Value::object({{"ingress", std::move(ingress)}});
-  }
-  for (const ObjectPtr& node : nodes) {
-    if (ingress.size() == kMaxBalancers) break;
-    if (!accepts_traffic(node)) continue;
-    if (local && !with_endpoints.contains(node->name())) continue;
-    for (const Value& family : service["spec"]["ipFamilies"].items()) {
-      const std::string address = address_of(node->root(), family.as_string());
-      if (address.empty() || ingress.size() == kMaxBalancers) continue;
-      ingress.push_back(Value::object({{"ip", address}, {"ipMode", "VIP"}}));
-    }
-  }
-  if (ingress.empty()) return Value::object();
-  return Value::object({{"ingress", std::move(ingress)}});
+  const std::vector<Ptr<corev1::Node>> typed(nodes.begin(), nodes.end());
+  return balancer_status(corev1::Service(service), typed, with_endpoints).release();
 }
 
 }  // namespace skiff::controllers

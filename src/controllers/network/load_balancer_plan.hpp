@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "api_types.hpp"
 #include "objects.hpp"
 
 namespace skiff::controllers {
@@ -15,21 +16,21 @@ namespace skiff::controllers {
 inline constexpr std::size_t kMaxBalancers = 32;
 
 // Returns true if this controller handles the Service, i.e. its class names no other.
-bool wants_balancer(const Value& service);
+bool wants_balancer(corev1::Service service);
 
 // Returns the ports ("TCP/80", ...), which must be unique because load balancers share the node
 // addresses.
-std::vector<std::string> balancer_ports(const Value& service);
+std::vector<std::string> balancer_ports(corev1::Service service);
 
 // Returns true if `a` is older than `b` and so wins a port conflict.
-bool is_older(const api::Object& a, const api::Object& b);
+bool is_older(corev1::Service a, corev1::Service b);
 
 // Names the settings that would select the Service's addresses elsewhere, but have no effect here.
-std::vector<std::string> ignored_balancer_settings(const api::Object& service,
-                                                   std::span<const ObjectPtr> nodes);
+std::vector<std::string> ignored_balancer_settings(corev1::Service service,
+                                                   std::span<const Ptr<corev1::Node>> nodes);
 
-// Whether a change of a node may change such a status. Either may be null.
-bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current);
+// Whether a change of a node may change the addresses of load balancers. Either may be unset.
+bool moves_addresses(corev1::Node previous, corev1::Node current);
 
 struct ExposedPort {
   std::string key;  // in the annotation api::kForwardedPorts
@@ -38,10 +39,18 @@ struct ExposedPort {
 };
 // If a local cluster forwards any of `ports` from another number, lists the host's numbers for all
 // of them, in order, in this element of status.loadBalancer.ingress.
-void add_host_ports(Value& entry, std::span<const ExposedPort> ports,
-                    std::span<const ObjectPtr> nodes);
+void add_host_ports(Editor<corev1::LoadBalancerIngress> entry, std::span<const ExposedPort> ports,
+                    std::span<const Ptr<corev1::Node>> nodes);
 
 // status.loadBalancer. Under externalTrafficPolicy Local only nodes in `with_endpoints` count.
+Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
+                                                     std::span<const Ptr<corev1::Node>> nodes,
+                                                     const std::set<std::string>& with_endpoints);
+
+// The same for untyped objects.
+bool moves_addresses(const ObjectPtr& previous, const ObjectPtr& current);
+void add_host_ports(Value& entry, std::span<const ExposedPort> ports,
+                    std::span<const ObjectPtr> nodes);
 Value balancer_status(const Value& service, std::span<const ObjectPtr> nodes,
                       const std::set<std::string>& with_endpoints);
 

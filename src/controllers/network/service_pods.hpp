@@ -5,6 +5,7 @@
 #include <map>
 #include <set>
 
+#include "api_types.hpp"
 #include "controller.hpp"
 #include "skiff/api/selector.hpp"
 
@@ -17,29 +18,29 @@ class ServicePods {
   explicit ServicePods(Context context);
 
   // Called with a Service's key when a change is seen, before any batching delay. `pod` is the
-  // changed pod, or null if the Service changed.
-  using Changed = std::function<void(const NamespacedName& service, const api::Object* pod)>;
+  // changed pod, or unset if the Service changed.
+  using Changed = std::function<void(const NamespacedName& service, corev1::Pod pod)>;
   void watch(WorkQueue& queue, Changed changed);
   // Enqueues a Service after a delay that grows with its pods, to batch their changes.
   void enqueue(const NamespacedName& service) const;
 
   // The Services that select `pod`.
-  std::vector<NamespacedName> services_of(const api::Object& pod) const;
-  // A superset of the pods that a Service selects, ordered by name.
+  std::vector<NamespacedName> services_of(corev1::Pod pod) const;
+  // A superset of the pods that a Service selects.
   std::vector<ObjectPtr> candidates(const NamespacedName& service) const;
 
-  Informer& informer() const noexcept { return *pods_; }
-  Informer& services() const noexcept { return *services_; }
+  const CachedResource<corev1::Pod>& pods() const noexcept { return pods_; }
+  const CachedResource<corev1::Service>& services() const noexcept { return services_; }
 
  private:
   // Null for a Service without a selector.
   const api::LabelSelector* selector_of(const NamespacedName& service) const;
-  void service_changed(const ObjectPtr& previous, const ObjectPtr& current);
-  void pod_changed(const ObjectPtr& previous, const ObjectPtr& current);
-  void enqueue_services_of(const api::Object& pod);
+  void service_changed(corev1::Service previous, corev1::Service current);
+  void pod_changed(corev1::Pod previous, corev1::Pod current);
+  void enqueue_services_of(corev1::Pod pod);
 
-  Informer* services_;
-  Informer* pods_;
+  CachedResource<corev1::Service> services_;
+  CachedResource<corev1::Pod> pods_;
   WorkQueue* queue_ = nullptr;
   Changed changed_;
   // Selectors parsed once.

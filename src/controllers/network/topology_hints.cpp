@@ -9,15 +9,17 @@
 namespace skiff::controllers {
 namespace {
 
+using EndpointEditor = Editor<discoveryv1::Endpoint>;
+
 struct ZoneShare {
   double desired = 0;  // number of endpoints in proportion to the CPU
   std::size_t minimum = 0;
-  std::vector<Value*> endpoints;
+  std::vector<EndpointEditor> endpoints;
 
   double surplus() const { return static_cast<double>(endpoints.size()) - desired; }
 };
 
-std::string assign_family(const std::vector<Value*>& ready,
+std::string assign_family(const std::vector<EndpointEditor>& ready,
                           const std::map<std::string, std::int64_t>& cpu) {
   constexpr double kMaxOverload = 1.2;
   if (cpu.size() < 2) return "the ready nodes are not in at least two zones, or one has no zone";
@@ -32,25 +34,25 @@ std::string assign_family(const std::vector<Value*>& ready,
     required += share.minimum;
   }
   if (required > ready.size()) return "there are too few endpoints to serve each zone's share";
-  for (Value* endpoint : ready) {
-    const std::string& zone = (*endpoint)["zone"].as_string();
+  for (const EndpointEditor endpoint : ready) {
+    const std::string& zone = endpoint.view().zone();
     if (zone.empty()) return "an endpoint has no zone";
     zones[zone].endpoints.push_back(endpoint);
   }
-  for (auto& [name, needy] : zones) {
-    while (needy.endpoints.size() < needy.minimum) {
+  for (auto& [name, receiver] : zones) {
+    while (receiver.endpoints.size() < receiver.minimum) {
       ZoneShare* donor = nullptr;  // one exists, because the minimums fit
       for (auto& [other, share] : zones) {
         if (share.endpoints.size() <= share.minimum) continue;
         if (donor == nullptr || share.surplus() > donor->surplus()) donor = &share;
       }
-      needy.endpoints.push_back(donor->endpoints.back());
+      receiver.endpoints.push_back(donor->endpoints.back());
       donor->endpoints.pop_back();
     }
   }
   for (const auto& [zone, share] : zones) {
-    for (Value* endpoint : share.endpoints) {
-      endpoint->member("hints").member("forZones").push_back(Value::object({{"name", zone}}));
+    for (const EndpointEditor endpoint : share.endpoints) {
+      endpoint.hints().for_zones().add().set_name(zone);
     }
   }
   return "";
@@ -58,43 +60,43 @@ std::string assign_family(const std::vector<Value*>& ready,
 
 }  // namespace
 
-bool uses_topology_mode(const api::Object& service) {
-  const Value& annotations = service.annotations();
+bool uses_topology_mode(corev1::Service service) {
+  const auto annotations = service.annotations();
   const char* deprecated = "service.kubernetes.io/topology-aware-hints";
   const char* key =
-      annotations.has(deprecated) ? deprecated : "service.kubernetes.io/topology-mode";
-  return annotations[key].as_string() == "Auto" || annotations[key].as_string() == "auto";
+      annotations.contains(deprecated) ? deprecated : "service.kubernetes.io/topology-mode";
+  return annotations[key] == "Auto" || annotations[key] == "auto";
 }
 
-std::map<std::string, std::int64_t> cpu_by_zone(std::span<const ObjectPtr> nodes) {
+std::map<std::string, std::int64_t> cpu_by_zone(std::span<const Ptr<corev1::Node>> nodes) {
   std::map<std::string, std::int64_t> cpu;
-  for (const ObjectPtr& node : nodes) {
-    const Value& labels = node->labels();
-    if (labels.has("node-role.kubernetes.io/control-plane") ||
-        labels.has("node-role.kubernetes.io/master") || !api::is_ready(node->root())) {
+  for (const auto& node : nodes) {
+    const auto labels = node->labels();
+    if (labels.contains("node-role.kubernetes.io/control-plane") ||
+        labels.contains("node-role.kubernetes.io/master") || !api::is_ready(*node)) {
       continue;
     }
-    const auto amount = api::Quantity::parse((*node)["status"]["allocatable"]["cpu"].as_string());
-    if (labels[kZone].as_string().empty() || !amount || amount->milli_value() <= 0) return {};
-    cpu[labels[kZone].as_string()] += std::min<std::int64_t>(amount->milli_value(), INT32_MAX);
+    const auto amount = api::Quantity::parse(node->status().allocatable()["cpu"].as_string());
+    if (labels[kZone].empty() || !amount || amount->milli_value() <= 0) return {};
+    cpu[labels[kZone]] += std::min<std::int64_t>(amount->milli_value(), INT32_MAX);
   }
   return cpu;
 }
 
 std::string assign_zone_hints(std::vector<EndpointGroup>& groups,
                               const std::map<std::string, std::int64_t>& cpu) {
-  std::map<std::string, std::vector<Value*>> ready;  // by address type
+  std::map<std::string, std::vector<EndpointEditor>> ready;  // by address type
   for (EndpointGroup& group : groups) {
-    for (Value& endpoint : group.endpoints) {
-      endpoint.erase("hints");
-      if (endpoint["conditions"]["ready"].as_bool()) ready[group.address_type].push_back(&endpoint);
+    for (auto& endpoint : group.endpoints) {
+      endpoint.edit().clear_hints();
+      if (endpoint->conditions().ready()) ready[group.address_type].push_back(endpoint.edit());
     }
   }
   std::string reason;
   for (auto& [type, endpoints] : ready) {
     // A fixed order keeps the assignment stable between reconciles.
-    std::ranges::sort(endpoints, [](const Value* a, const Value* b) {
-      return (*a)["targetRef"]["name"].as_string() < (*b)["targetRef"]["name"].as_string();
+    std::ranges::sort(endpoints, [](EndpointEditor a, EndpointEditor b) {
+      return a.view().target_ref().name() < b.view().target_ref().name();
     });
     if (std::string why = assign_family(endpoints, cpu); !why.empty()) reason = std::move(why);
   }

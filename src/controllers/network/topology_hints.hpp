@@ -10,11 +10,11 @@
 namespace skiff::controllers {
 
 // Whether the Service's topology-mode annotation is "Auto". It overrides spec.trafficDistribution.
-bool uses_topology_mode(const api::Object& service);
+bool uses_topology_mode(corev1::Service service);
 
 // Returns the allocatable millicores of the ready worker nodes by zone. Empty if one of them lacks
 // a zone or CPU.
-std::map<std::string, std::int64_t> cpu_by_zone(std::span<const ObjectPtr> nodes);
+std::map<std::string, std::int64_t> cpu_by_zone(std::span<const Ptr<corev1::Node>> nodes);
 
 // Replaces the endpoints' hints. If no safe assignment exists, an IP family gets none, and the
 // reason is returned; otherwise "".

@@ -31,16 +31,16 @@ spec:
   - expression: object.replicas > 1
     messageExpression: "'no ' + request.userInfo.name"
 )");
-  const Value found = expression_warnings(*policy, find);
-  const auto warnings = found.items();
+  const Document found = check_types(ValidatingAdmissionPolicy(*policy), find);
+  const auto warnings = found->expression_warnings();
   REQUIRE(warnings.size() == 3);
-  CHECK(warnings[0]["fieldRef"].as_string() == "spec.validations[2].expression");
-  CHECK(warnings[0]["warning"].as_string().starts_with(
+  CHECK(warnings[0].field_ref() == "spec.validations[2].expression");
+  CHECK(warnings[0].warning().starts_with(
       "apps/v1, Kind=ReplicaSet: ERROR: <input>:1:12: undefined field 'strategy'\n"));
-  CHECK(warnings[1]["warning"].as_string() ==
+  CHECK(warnings[1].warning() ==
         "apps/v1, Kind=Deployment: ERROR: <input>:1:7: undefined field 'replicas'\n"
         " | object.replicas > 1\n | ......^\n\n"
         "apps/v1, Kind=ReplicaSet: ERROR: <input>:1:7: undefined field 'replicas'\n"
         " | object.replicas > 1\n | ......^\n");
-  CHECK(warnings[2]["fieldRef"].as_string() == "spec.validations[3].messageExpression");
+  CHECK(warnings[2].field_ref() == "spec.validations[3].messageExpression");
 }

@@ -11,35 +11,35 @@ namespace {
 
 const std::vector<std::string> kV4{"IPv4"};
 
-Value endpoint(int n, bool ready = true) {
+Document<discoveryv1::Endpoint> endpoint(int n, bool ready = true) {
   Value e = Value::object({{"conditions", Value::object({{"ready", ready}})}});
   e.member("addresses")
       .push_back("10.0." + std::to_string(n / 250) + "." + std::to_string(n % 250));
-  return e;
+  return Document<discoveryv1::Endpoint>(std::move(e));
 }
 
 EndpointGroup group(int from, int to, int port = 80) {
-  EndpointGroup g{"IPv4", Value::array({Value::object({{"port", port}})}), {}};
+  EndpointGroup g{"IPv4", SlicePorts(Value::array({Value::object({{"port", port}})})), {}};
   for (int i = from; i < to; ++i) g.endpoints.push_back(endpoint(i));
   return g;
 }
 
-Value frame() {
+Value prototype() {
   Value f;
   f.member("metadata").set("labels", Value::object({{"a", "b"}}));
   f.member("metadata").set("ownerReferences", Value::array());
   return f;
 }
 
-ObjectPtr slice(const char* name, const EndpointGroup& g) {
-  Value s = frame();
+Ptr<EndpointSlice> slice(const char* name, const EndpointGroup& g) {
+  Value s = prototype();
   s.member("metadata").set("name", name);
   s.set("addressType", g.address_type);
-  s.set("ports", g.ports);
+  s.set("ports", g.ports.json());
   Value endpoints = Value::array();
-  for (const Value& e : g.endpoints) endpoints.push_back(e);
+  for (const auto& e : g.endpoints) endpoints.push_back(e.json());
   s.set("endpoints", std::move(endpoints));
-  return api::Object::make(std::move(s));
+  return Ptr<EndpointSlice>(api::Object::make(std::move(s)));
 }
 
 std::vector<EndpointGroup> one(EndpointGroup g) {
@@ -52,12 +52,16 @@ Task<void> store_plan(SliceInput input, ScanPacer* pacer, std::optional<SliceCha
   *out = co_await plan_slices(std::move(input), pacer);
 }
 
-SliceChanges plan(std::vector<EndpointGroup> desired, std::vector<ObjectPtr> existing,
-                  const Value& frame, std::vector<std::string> placeholders) {
+SliceChanges plan(std::vector<EndpointGroup> desired, std::vector<Ptr<EndpointSlice>> existing,
+                  const Value& prototype, std::vector<std::string> placeholders) {
   test::Loop loop;
   ScanPacer pacer(loop.env, "test");
   std::optional<SliceChanges> changes;
-  SliceInput input{std::move(desired), std::move(existing), frame, std::move(placeholders), {}};
+  SliceInput input{std::move(desired),
+                   std::move(existing),
+                   Document<EndpointSlice>(prototype),
+                   std::move(placeholders),
+                   {}};
   test::Tasks tasks(loop);
   tasks.group.spawn("plan", store_plan(std::move(input), &pacer, &changes));
   loop.run();
@@ -67,79 +71,83 @@ SliceChanges plan(std::vector<EndpointGroup> desired, std::vector<ObjectPtr> exi
 }  // namespace
 
 TEST_CASE("a service without endpoints has one empty slice per family") {
-  const Value f = frame();
+  const Value f = prototype();
   SliceChanges c = plan({}, {}, f, kV4);
   REQUIRE(c.create.size() == 1);
-  CHECK(c.create[0]["endpoints"].is_array());
-  const std::vector<ObjectPtr> there{slice("s", {"IPv4", Value::array(), {}})};
-  CHECK(plan({}, there, f, kV4).empty());
+  CHECK(c.create[0]->endpoints().json().is_array());
+  const std::vector<Ptr<EndpointSlice>> present{slice("s", {"IPv4"})};
+  CHECK(plan({}, present, f, kV4).empty());
 }
 
 TEST_CASE("endpoints are split over slices of a hundred") {
-  const Value f = frame();
+  const Value f = prototype();
   const SliceChanges c = plan(one(group(0, 250)), {}, f, kV4);
   REQUIRE(c.create.size() == 3);
   std::size_t total = 0;
-  for (const Value& s : c.create) {
-    CHECK(s["endpoints"].size() <= kMaxPerSlice);
-    total += s["endpoints"].size();
+  for (const auto& s : c.create) {
+    CHECK(s->endpoints().size() <= kMaxPerSlice);
+    total += s->endpoints().size();
   }
   CHECK(total == 250);
 }
 
 TEST_CASE("up-to-date EndpointSlices are not modified") {
-  const Value f = frame();
-  const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120))};
-  CHECK(plan(one(group(0, 120)), there, f, kV4).empty());
+  const Value f = prototype();
+  const std::vector<Ptr<EndpointSlice>> present{slice("s1", group(0, 100)),
+                                                slice("s2", group(100, 120))};
+  CHECK(plan(one(group(0, 120)), present, f, kV4).empty());
 }
 
 TEST_CASE("a new endpoint modifies one slice that has capacity") {
-  const Value f = frame();
-  const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120)),
-                                     slice("s3", group(120, 130))};
-  const SliceChanges c = plan(one(group(0, 131)), there, f, kV4);
+  const Value f = prototype();
+  const std::vector<Ptr<EndpointSlice>> present{
+      slice("s1", group(0, 100)), slice("s2", group(100, 120)), slice("s3", group(120, 130))};
+  const SliceChanges c = plan(one(group(0, 131)), present, f, kV4);
   CHECK(c.create.empty());
   REQUIRE(c.update.size() == 1);
-  CHECK(c.update[0]["metadata"]["name"].as_string() == "s2");
-  CHECK(c.update[0]["endpoints"].size() == 21);
+  CHECK(c.update[0]->name() == "s2");
+  CHECK(c.update[0]->endpoints().size() == 21);
 }
 
 TEST_CASE("a slice that changes anyway takes new endpoints first") {
-  const Value f = frame();
-  const std::vector<ObjectPtr> there{slice("s1", group(0, 50)), slice("s2", group(50, 110))};
+  const Value f = prototype();
+  const std::vector<Ptr<EndpointSlice>> present{slice("s1", group(0, 50)),
+                                                slice("s2", group(50, 110))};
   EndpointGroup desired = group(0, 111);
   desired.endpoints[0] = endpoint(0, false);
-  const SliceChanges c = plan(one(std::move(desired)), there, f, kV4);
+  const SliceChanges c = plan(one(std::move(desired)), present, f, kV4);
   REQUIRE(c.update.size() == 1);
-  CHECK(c.update[0]["metadata"]["name"].as_string() == "s1");
-  CHECK(c.update[0]["endpoints"].size() == 51);
+  CHECK(c.update[0]->name() == "s1");
+  CHECK(c.update[0]->endpoints().size() == 51);
 }
 
 TEST_CASE("empty slices are deleted, except one placeholder") {
-  const Value f = frame();
-  const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120))};
-  const SliceChanges c = plan({}, there, f, kV4);
+  const Value f = prototype();
+  const std::vector<Ptr<EndpointSlice>> present{slice("s1", group(0, 100)),
+                                                slice("s2", group(100, 120))};
+  const SliceChanges c = plan({}, present, f, kV4);
   CHECK(c.create.empty());
   REQUIRE(c.update.size() == 1);
-  CHECK(c.update[0]["endpoints"].empty());
+  CHECK(c.update[0]->endpoints().empty());
   CHECK(c.remove.size() == 1);
 }
 
 TEST_CASE("a change of ports rewrites the slice instead of replacing it") {
-  const Value f = frame();
-  const std::vector<ObjectPtr> there{slice("s1", group(0, 5, 80))};
-  const SliceChanges c = plan(one(group(0, 5, 81)), there, f, kV4);
+  const Value f = prototype();
+  const std::vector<Ptr<EndpointSlice>> present{slice("s1", group(0, 5, 80))};
+  const SliceChanges c = plan(one(group(0, 5, 81)), present, f, kV4);
   CHECK(c.create.empty());
   CHECK(c.remove.empty());
   REQUIRE(c.update.size() == 1);
-  CHECK(c.update[0]["ports"][std::size_t{0}]["port"].as_int() == 81);
+  CHECK(c.update[0]->ports()[0].port() == 81);
 }
 
 TEST_CASE("changed labels reach every slice") {
-  Value f = frame();
-  const std::vector<ObjectPtr> there{slice("s1", group(0, 100)), slice("s2", group(100, 120))};
+  Value f = prototype();
+  const std::vector<Ptr<EndpointSlice>> present{slice("s1", group(0, 100)),
+                                                slice("s2", group(100, 120))};
   f.member("metadata").member("labels").set("new", "label");
-  CHECK(plan(one(group(0, 120)), there, f, kV4).update.size() == 2);
+  CHECK(plan(one(group(0, 120)), present, f, kV4).update.size() == 2);
 }
 
 TEST_CASE("ports are looked up by name and protocol, in sidecars too") {
@@ -155,9 +163,9 @@ TEST_CASE("ports are looked up by name and protocol, in sidecars too") {
       "containers":[{"ports":[{"name":"web","containerPort":8080},
                               {"name":"dns","containerPort":54},
                               {"name":"dns","containerPort":53,"protocol":"UDP"}]}]}})");
-  const Value ports = resolve_ports(service, pod);
+  const SlicePorts ports = resolve_ports(corev1::Service(service), corev1::Pod(pod));
   std::map<std::string, std::int64_t> found;
-  for (const Value& p : ports.items()) found[p["name"].as_string()] = p["port"].as_int();
+  for (const auto p : *ports) found[p.name()] = p.port();
   const std::map<std::string, std::int64_t> want{
       {"http", 8080}, {"dns", 53}, {"side", 9}, {"same", 7}};
   CHECK(found == want);

@@ -7,12 +7,12 @@ using namespace skiff::controllers;
 
 namespace {
 
-ObjectPtr range(std::string name, std::vector<std::string> cidrs) {
+Ptr<ServiceCIDR> range(std::string name, std::vector<std::string> cidrs) {
   Value list = Value::array();
   for (std::string& c : cidrs) list.push_back(std::move(c));
   Value out = Value::object({{"metadata", Value::object({{"name", name}, {"uid", name}})}});
   out.set("spec", Value::object({{"cidrs", std::move(list)}}));
-  return api::Object::make(std::move(out));
+  return Ptr<ServiceCIDR>(api::Object::make(std::move(out)));
 }
 
 }  // namespace
@@ -20,16 +20,17 @@ ObjectPtr range(std::string name, std::vector<std::string> cidrs) {
 TEST_CASE("a ServiceCIDR is deleted once no address depends on it") {
   Value meta = Value::object({{"name", "web"}, {"namespace", "default"}});
   const auto service = api::Object::make(Value::object({{"metadata", std::move(meta)}}));
-  const auto address = api::Object::make(address_document("10.2.0.7", *service));
+  const auto address = Ptr<IPAddress>(
+      api::Object::make(make_ip_address("10.2.0.7", corev1::Service(service->root())).release()));
   CHECK(service_of(*address) == api::NamespacedName{"default", "web"});
-  const ObjectPtr first = range("first", {"10.1.0.0/16"});
-  const ObjectPtr small = range("small", {"10.2.0.0/24", "fd00::/112"});
-  const ObjectPtr large = range("large", {"10.2.0.0/16", "fd00::/108"});
-  const std::vector<ObjectPtr> addresses = {address};
+  const Ptr<ServiceCIDR> first = range("first", {"10.1.0.0/16"});
+  const Ptr<ServiceCIDR> small = range("small", {"10.2.0.0/24", "fd00::/112"});
+  const Ptr<ServiceCIDR> large = range("large", {"10.2.0.0/16", "fd00::/108"});
+  const std::vector<Ptr<IPAddress>> addresses = {address};
   struct Row {
-    ObjectPtr leaving;
-    std::vector<ObjectPtr> ranges;
-    bool may;
+    Ptr<ServiceCIDR> deleted;
+    std::vector<Ptr<ServiceCIDR>> ranges;
+    bool allowed;
   };
   const std::vector<Row> rows = {
       {first, {first, small}, true},   // nothing in it
@@ -38,8 +39,8 @@ TEST_CASE("a ServiceCIDR is deleted once no address depends on it") {
       {large, {small, large}, true},   // the address is in the other, too
   };
   for (const Row& row : rows) {
-    CAPTURE(row.leaving->name(), row.ranges.front()->name());
-    CHECK(can_delete(*row.leaving, row.ranges, addresses) == row.may);
+    CAPTURE(row.deleted->name(), row.ranges.front()->name());
+    CHECK(can_delete(*row.deleted, row.ranges, addresses) == row.allowed);
   }
 }
 
