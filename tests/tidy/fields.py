@@ -91,6 +91,21 @@ TYPED_ONLY = (
     "kubelet/plugin_watcher.",
     "kubelet/pod/",
     "kubelet/prober/",
+    "controllers/apimachinery/api_service",
+    "controllers/apimachinery/custom_resource_definition.",
+    "controllers/apimachinery/flow_",
+    "controllers/apimachinery/policy_",
+    "controllers/apimachinery/resource_quota.",
+    "controllers/auth/",
+    "controllers/dra/",
+    "controllers/network/cluster_dns.",
+    "controllers/network/endpoint",
+    "controllers/network/ip_address",
+    "controllers/network/load_balancer",
+    "controllers/network/service_",
+    "controllers/network/topology_hints.",
+    "controllers/node/",
+    "controllers/storage/",
 )
 # Keys of labels, annotations and resource lists contain "." or "/", or are listed here.
 FIELD = r'"(?!(?:cpu|memory|storage)")[a-z][A-Za-z0-9]*"'
