@@ -1,9 +1,10 @@
-// The common interface and context of all controllers.
+// The factories of the built-in controllers, and the names that all of them use.
 #pragma once
 
 #include <memory>
 
 #include "skiff/client/cached_resource.hpp"
+#include "skiff/controllers/controller.hpp"
 #include "skiff/controllers/controllers.hpp"
 
 namespace skiff::controllers {
@@ -22,14 +23,6 @@ using client::Write;
 
 namespace resources = client::resources;
 
-// Shared by all; the pointees outlive every controller.
-struct Context {
-  Env env;
-  client::Client* client = nullptr;
-  client::InformerFactory* informers = nullptr;
-  client::EventRecorder* events = nullptr;
-};
-
 // Returns the batching delay for an object whose reconcile visits `parts` others, such as its pods.
 // It is about ten times the reconcile's cost, so that the event loop is never saturated.
 inline Duration batch_period(std::size_t parts) {
@@ -37,52 +30,6 @@ inline Duration batch_period(std::size_t parts) {
   return parts < kFew ? Duration{}
                       : std::chrono::microseconds(40) * static_cast<std::int64_t>(parts);
 }
-
-class Controller {
- public:
-  virtual ~Controller() = default;
-  virtual void start(TaskGroup& group) = 0;
-};
-
-// A controller that is one reconcile loop.
-class LoopController : public Controller, public client::Reconciler {
- public:
-  explicit LoopController(Context context) : context_(context) {}
-  void start(TaskGroup& group) override {
-    client::run_reconciler(context_.env, group, *this, *context_.informers);
-  }
-
- protected:
-  Informer& informer(const Ref& ref) const { return context_.informers->get(ref); }
-  // The shared informer of a built-in kind, with its writes.
-  template <class T>
-  CachedResource<T> resource() const {
-    return CachedResource<T>(*context_.client, *context_.informers);
-  }
-  WallTime now() const { return context_.env.clock->wall(); }
-  void event(const api::Object& about, std::string_view type, std::string_view reason,
-             std::string message) const {
-    context_.events->event(about, type, reason, std::move(message));
-  }
-  void event(api::ObjectView about, std::string_view type, std::string_view reason,
-             std::string message) const {
-    context_.events->event(about, type, reason, std::move(message));
-  }
-
-  // The client's calls with their options spelled out.
-  Task<Result<ObjectPtr>> create(Ref ref, Value object) const;
-  Task<Result<ObjectPtr>> update(Ref ref, Value object) const;
-  // Replaces `object`'s status; a conflict when it has changed since it was read.
-  Task<Result<ObjectPtr>> update_status(Ref ref, ObjectPtr object, Value status) const;
-  // Updates the status only if it changed. `cache` is the informer for `object`. Succeeds if the
-  // object is gone.
-  Task<Result<void>> store_status(Informer& cache, ObjectPtr object, Value status,
-                                  Outcome* outcome) const;
-  // Deletes in the background, provided it still is the same object.
-  Task<Result<ObjectPtr>> remove(Ref ref, ObjectPtr object) const;
-
-  Context context_;
-};
 
 std::unique_ptr<Controller> make_api_service_registration(Context context, const Options& options);
 std::unique_ptr<Controller> make_api_service_availability(Context context, const Options& options);

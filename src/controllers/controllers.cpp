@@ -16,14 +16,14 @@ namespace {
 
 using Factory = std::unique_ptr<Controller> (*)(Context, const Options&);
 
-struct ControllerDescriptor {
+struct BuiltinController {
   std::string_view name;
   std::string_view account;  // in kube-system; has the role system:controller:ACCOUNT
   Factory make;
 };
 
 // Sorted by name.
-constexpr ControllerDescriptor kControllers[] = {
+constexpr BuiltinController kControllers[] = {
     {"apiservice-availability", "apiservice-controller", make_api_service_availability},
     {"apiservice-registration", "apiservice-controller", make_api_service_registration},
     {"attachdetach", "attachdetach-controller", make_attach_detach},
@@ -84,10 +84,10 @@ constexpr ControllerDescriptor kControllers[] = {
 
 // One controller as a supervised component.
 struct ControllerInstance {
-  ControllerInstance(const ControllerDescriptor& known, Context context, const Options& options)
-      : events(context.env, *context.client, std::string(known.name) + "-controller") {
+  ControllerInstance(const ControllerDescriptor& descriptor, Context context)
+      : events(context.env, *context.client, descriptor.name) {
     context.events = &events;
-    controller = known.make(context, options);
+    controller = descriptor.make(context);
   }
 
   void start(TaskGroup& group) {
@@ -103,14 +103,14 @@ struct ControllerInstance {
 
 struct Controllers::State {
   struct Entry {
-    const ControllerDescriptor* known;
+    ControllerDescriptor descriptor;
     Context context;
     std::unique_ptr<ControllerInstance> instance;
   };
 
   void create(Entry& entry) const {
     const ComponentScope scope(entry.context.env);
-    entry.instance = std::make_unique<ControllerInstance>(*entry.known, entry.context, options);
+    entry.instance = std::make_unique<ControllerInstance>(entry.descriptor, entry.context);
   }
 
   Options options;
@@ -120,12 +120,18 @@ struct Controllers::State {
 Controllers::Controllers(Env env, const ClientOf& client_of, client::InformerFactory& informers,
                          Options options)
     : state_(std::make_unique<State>(State{std::move(options), {}})) {
-  for (const ControllerDescriptor& known : kControllers) {
+  const auto add = [&](ControllerDescriptor descriptor) {
+    const Context context{component_env(env, descriptor.name), &client_of(descriptor.account),
+                          &informers};
+    state_->create(
+        state_->entries.emplace_back(State::Entry{std::move(descriptor), context, nullptr}));
+  };
+  for (const BuiltinController& known : kControllers) {
     if (state_->options.disabled.contains(known.name)) continue;
-    const Context context{component_env(env, std::string(known.name) + "-controller"),
-                          &client_of(std::string(known.account)), &informers};
-    state_->create(state_->entries.emplace_back(State::Entry{&known, context, nullptr}));
+    add({std::string(known.name) + "-controller", std::string(known.account),
+         [this, &known](Context context) { return known.make(context, state_->options); }});
   }
+  for (const ControllerDescriptor& descriptor : state_->options.additional) add(descriptor);
 }
 
 Controllers::~Controllers() = default;
@@ -141,7 +147,7 @@ void Controllers::start(TaskGroup& group) {
 
 std::vector<std::string_view> Controllers::names() {
   std::vector<std::string_view> out;
-  for (const ControllerDescriptor& known : kControllers) out.push_back(known.name);
+  for (const BuiltinController& known : kControllers) out.push_back(known.name);
   return out;
 }
 

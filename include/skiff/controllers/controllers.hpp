@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "skiff/client/reconcile.hpp"
+#include "skiff/controllers/controller.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/pki/certificate.hpp"
 
@@ -55,6 +56,8 @@ struct Options {
   // unset, HPAs report that no metrics are available.
   ReadApi read_api;
   Duration autoscaler_period = std::chrono::seconds(15);
+  // Controllers to run besides the built-in ones. `disabled` does not apply to them.
+  std::vector<ControllerDescriptor> additional;
 };
 
 // Returns the client for a controller's ServiceAccount in kube-system, such as

@@ -1,0 +1,79 @@
+// The common interface and context of all controllers, built in or added by a feature.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "skiff/client/cached_resource.hpp"
+#include "skiff/client/reconcile.hpp"
+
+namespace skiff::controllers {
+
+// Shared by all; the pointees outlive every controller.
+struct Context {
+  Env env;
+  client::Client* client = nullptr;
+  client::InformerFactory* informers = nullptr;
+  client::EventRecorder* events = nullptr;
+};
+
+class Controller {
+ public:
+  virtual ~Controller() = default;
+  virtual void start(TaskGroup& group) = 0;
+};
+
+// A controller that is one reconcile loop.
+class LoopController : public Controller, public client::Reconciler {
+ public:
+  explicit LoopController(Context context) : context_(context) {}
+  void start(TaskGroup& group) override {
+    client::run_reconciler(context_.env, group, *this, *context_.informers);
+  }
+
+ protected:
+  client::Informer& informer(const client::Ref& ref) const { return context_.informers->get(ref); }
+  // The shared informer of a built-in kind, with its writes.
+  template <class T>
+  client::CachedResource<T> resource() const {
+    return client::CachedResource<T>(*context_.client, *context_.informers);
+  }
+  WallTime now() const { return context_.env.clock->wall(); }
+  void event(const api::Object& about, std::string_view type, std::string_view reason,
+             std::string message) const {
+    context_.events->event(about, type, reason, std::move(message));
+  }
+  void event(api::ObjectView about, std::string_view type, std::string_view reason,
+             std::string message) const {
+    context_.events->event(about, type, reason, std::move(message));
+  }
+
+  // The client's calls with their options spelled out.
+  Task<Result<api::ObjectPtr>> create(client::Ref ref, api::Value object) const;
+  Task<Result<api::ObjectPtr>> update(client::Ref ref, api::Value object) const;
+  // Replaces `object`'s status; a conflict when it has changed since it was read.
+  Task<Result<api::ObjectPtr>> update_status(client::Ref ref, api::ObjectPtr object,
+                                             api::Value status) const;
+  // Updates the status only if it changed. `cache` is the informer for `object`. Succeeds if the
+  // object is gone.
+  Task<Result<void>> store_status(client::Informer& cache, api::ObjectPtr object, api::Value status,
+                                  client::Outcome* outcome) const;
+  // Deletes in the background, provided it still is the same object.
+  Task<Result<api::ObjectPtr>> remove(client::Ref ref, api::ObjectPtr object) const;
+
+  Context context_;
+};
+
+// A controller that is not built in.
+struct ControllerDescriptor {
+  std::string name;  // of its supervised component, and the source of its Events
+  // Its ServiceAccount in kube-system, which has only the permissions that RBAC grants to it.
+  std::string account;
+  // Called in the component's scope. Gets its informers, which have not started yet.
+  std::function<std::unique_ptr<Controller>(Context)> make;
+  // Acts as the user system:ACCOUNT, with all permissions, instead of as the ServiceAccount.
+  bool privileged = false;
+};
+
+}  // namespace skiff::controllers
