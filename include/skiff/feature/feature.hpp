@@ -1,0 +1,130 @@
+// The interface through which everything that is not Kubernetes itself is added to the program
+// (docs/decisions/0060-features.md). A feature overrides the hooks that it needs, and includes the
+// headers of the types that those use. This header only declares them.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "skiff/base/env.hpp"
+
+namespace skiff {
+
+// clang-format off
+namespace api { class Value; }
+namespace apiserver { struct Options; }
+namespace cli { class Flags; }
+namespace controllers { struct ControllerDescriptor; }
+namespace membership { class Encryption; struct Identity; }
+namespace process { struct ServerOptions; }
+namespace registry { class Registry; struct Options; }
+namespace scheduler { struct Options; }
+// clang-format on
+
+// An instance holds the values of its flags, so each ServerOptions has instances of its own. All
+// hooks run on the main thread, feature by feature in the order of registration, and may block
+// unless they say otherwise. An error is one line for the user, and ends the start.
+class Feature {
+ public:
+  struct Command {
+    // The headings of `skiff --help`, in order.
+    enum class Section : std::uint8_t {
+      local_clusters,
+      nodes,
+      management,
+      troubleshooting,
+      development,
+      hidden,  // neither listed nor suggested
+    };
+    enum class Invocation : std::uint8_t {
+      subcommand,       // skiff NAME ARGS...
+      executable_name,  // NAME ARGS..., through a link to the program
+      helper_process,   // skiff NAME, started by skiff itself; its standard streams are unfiltered
+    };
+
+    std::string name;
+    int (*run)(std::vector<std::string> args);  // returns the exit code
+    Section section = Section::hidden;
+    std::string summary = {};
+    Invocation invocation = Invocation::subcommand;
+  };
+
+  enum class Role : std::uint8_t { server, agent };
+
+  // The parts of a server. They are valid until stop_server() has returned.
+  struct ServerContext {
+    Env env;
+    const process::ServerOptions& options;
+    const membership::Identity& identity;
+    const membership::Encryption& encryption;
+    registry::Registry& registry;
+  };
+
+  using Controllers = std::vector<controllers::ControllerDescriptor>;
+
+  virtual ~Feature() = default;
+
+  // The command line.
+
+  virtual std::vector<Command> commands() const { return {}; }
+  // Adds flags of `skiff server` or `skiff agent`, after choosing their heading with group(). They
+  // can also be set in the configuration file and the environment.
+  virtual void add_flags(cli::Flags& /*flags*/, Role /*role*/) {}
+  // Validates their values. Not called for options that were built without parsing.
+  virtual Result<void> check_flags() { return {}; }
+
+  // A server's startup, in this order.
+
+  // Adds plugins that a KubeSchedulerConfiguration can enable. `skiff why` calls this too.
+  virtual void add_scheduler_plugins(scheduler::Options& /*scheduler*/) const {}
+  // Adds controllers that run on the leader. They are created again for each term and after each
+  // failure. Nothing has been written to the data directory yet.
+  virtual Result<void> add_controllers(const process::ServerOptions& /*options*/,
+                                       Controllers& /*controllers*/) const {
+    return {};
+  }
+  virtual void add_admission_plugins(const process::ServerOptions& /*options*/,
+                                     registry::Options& /*registry*/) {}
+  // The registry is running. What the API server is given must live until stop_server().
+  virtual Result<void> add_routes(const ServerContext& /*server*/, apiserver::Options& /*api*/) {
+    return {};
+  }
+  // Starts, through supervise(), tasks that run on every server. The API is being served.
+  virtual Result<void> start_server(const ServerContext& /*server*/, TaskGroup& /*group*/) {
+    return {};
+  }
+  // Destroys what add_routes() and start_server() have created. Their tasks and all requests have
+  // ended. Also called after a failed start.
+  virtual void stop_server() {}
+
+  // Servers and agents.
+
+  // Adds controllers that run on every node, with the node's credentials. Their `account` is
+  // unused, and their Context has no EventRecorder.
+  virtual void add_node_controllers(const process::ServerOptions& /*options*/,
+                                    Controllers& /*controllers*/) const {}
+  // The process has completed its startup.
+  virtual void on_ready(const process::ServerOptions& /*options*/) const {}
+
+  // Reports.
+
+  // Adds members to a server's /skiff/v1/status. Must not block.
+  virtual void add_status(api::Value& /*status*/) const {}
+  // How to recover a server whose state is lost or corrupt, or "".
+  virtual std::string recovery_advice(const process::ServerOptions& /*options*/) const {
+    return {};
+  }
+};
+
+using FeatureFactory = std::unique_ptr<Feature> (*)();
+using Features = std::vector<std::shared_ptr<Feature>>;
+
+// Sets the features of this program. commands::run_main() calls it, before any thread starts.
+void register_features(std::span<const FeatureFactory> factories);
+// Returns a new instance of each registered feature.
+Features make_features();
+
+}  // namespace skiff
