@@ -15,6 +15,7 @@
 #include "skiff/api/object.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/base/seconds.hpp"
+#include "skiff/controllers/helpers.hpp"
 
 namespace skiff::controllers {
 
@@ -39,8 +40,6 @@ std::optional<WallTime> pod_ready_since(const Value& pod);
 bool pod_available(const Value& pod, Duration min_ready, WallTime now,
                    std::optional<Duration>* wait = nullptr);
 
-// An owner reference with controller and blockOwnerDeletion set.
-Value controller_reference(const api::Object& owner);
 bool controlled_by(const Value& object, std::string_view uid);
 
 // An IntOrString of which percentages are of `total`; null gives `fallback`. Text that is neither a
@@ -51,8 +50,6 @@ std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_u
 // A stable hash of a pod template, in the alphabet of generated names: FNV-1a over its canonical
 // JSON, and over `collisions` where a name was already taken.
 std::string template_hash(const Value& pod_template, std::optional<std::int64_t> collisions);
-// JSON with members sorted and nulls left out.
-void append_canonical_json(std::string& out, const Value& value);
 
 // The same for views.
 std::optional<WallTime> time_of(const std::string& text);

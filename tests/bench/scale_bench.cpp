@@ -13,8 +13,8 @@
 #include <fstream>
 
 #include "scale_plot.hpp"
-#include "skiff/app/cluster.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/simulated/cluster.hpp"
 
 namespace skiff::bench {
 namespace {
@@ -48,7 +48,7 @@ double processor_seconds() { return static_cast<double>(std::clock()) / CLOCKS_P
 
 // Readiness counts, maintained incrementally.
 struct Counts {
-  explicit Counts(app::Cluster& of)
+  explicit Counts(simulated::Cluster& of)
       : cluster(of), informers(of.env(), of.client()), tasks(of.env().executor) {
     count(client::resources::kNodes, &nodes);
     count(client::resources::kPods, &pods);
@@ -69,7 +69,7 @@ struct Counts {
     }
     return false;
   }
-  app::Cluster& cluster;
+  simulated::Cluster& cluster;
   client::InformerFactory informers;
   TaskGroup tasks;
   Duration longest{};  // that an answer took
@@ -78,7 +78,7 @@ struct Counts {
 };
 
 // Asks the API for something small a hundred times a second; the longest that it had to wait.
-Task<void> send_request(app::Cluster* cluster, Duration* longest) {
+Task<void> send_request(simulated::Cluster* cluster, Duration* longest) {
   Clock& clock = *cluster->env().clock;
   for (TimePoint next = clock.now();;) {
     next = std::max(next + 10ms, clock.now());
@@ -98,7 +98,7 @@ struct Measured {
 };
 
 // All nodes at once, as when a switch dies.
-void fall_silent(app::Cluster& cluster, Counts& counts, std::int64_t nodes, Measured& out) {
+void fall_silent(simulated::Cluster& cluster, Counts& counts, std::int64_t nodes, Measured& out) {
   const double start = processor_seconds();
   std::vector<client::Write> writes(static_cast<std::size_t>(nodes));
   for (std::int64_t i = 0; i < nodes; ++i) {
@@ -119,11 +119,11 @@ void fall_silent(app::Cluster& cluster, Counts& counts, std::int64_t nodes, Meas
 Measured measure(std::int64_t nodes, std::int64_t pods, const Kind& kind) {
   Measured out;
   const double begin = processor_seconds();
-  app::ClusterOptions options;
+  simulated::ClusterOptions options;
   options.nodes = nodes;
   options.real_time = true;
   options.controllers.node_grace = 1s;  // detect failed nodes quickly
-  app::Cluster cluster(std::move(options));
+  simulated::Cluster cluster(std::move(options));
   Counts counts(cluster);
   cluster.run_until([&] { return counts.nodes == nodes; }, kTimeout);
   const double there = processor_seconds();

@@ -34,6 +34,9 @@ endfunction()
 
 # skiff_fuzz_inside(NAME MODULE): a target that uses the module's private headers.
 function(skiff_fuzz_inside name module)
+  if(NOT TARGET skiff_${module})  # a feature that has been removed
+    return()
+  endif()
   skiff_fuzz(${name} skiff_${module})
   get_target_property(folder skiff_${module} SKIFF_FOLDER)
   target_include_directories(fuzz_${name} PRIVATE ${CMAKE_SOURCE_DIR}/src/${folder})
@@ -74,6 +77,6 @@ skiff_fuzz_inside(jwt apiserver)
 skiff_fuzz(csr skiff_pki)
 skiff_fuzz(h2c skiff_http)
 skiff_fuzz_inside(registry runtime)
-skiff_fuzz_inside(skiff_api app)
+skiff_fuzz(skiff_api skiff_server)
 skiff_fuzz_inside(etcd etcd)
 skiff_fuzz_inside(raft raft)

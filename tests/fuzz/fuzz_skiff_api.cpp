@@ -1,26 +1,27 @@
 // Fuzzes the endpoints below /skiff/v1: joining, node certificates, encryption keys and history.
 #include <filesystem>
 
-#include "cluster/join.hpp"
-#include "cluster/shared_tokens.hpp"
 #include "fuzz.hpp"
-#include "server/cluster_api.hpp"
 #include "shared_cluster.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/membership/join.hpp"
+#include "skiff/membership/shared_tokens.hpp"
+#include "skiff/server/cluster_api.hpp"
 
 using namespace skiff;
-using namespace skiff::app;
+using namespace skiff::server;
 
 namespace {
 
 // Accepts every server, so that a join request is parsed to its end. fuzz_raft covers the rest.
-struct OpenMembership final : ClusterMembership {
+struct OpenMembership final : membership::ClusterMembership {
   Result<std::unique_ptr<store::Log>> open_log(std::shared_ptr<const store::Encryptor>) override {
     return store::make_memory_log();
   }
   bool shared() const override { return true; }
-  Task<Result<void>> admit(ServerRecord record) override {
-    SKIFF_ASSERT(ServerRecord::parse(record.to_json()), "an admitted record can be read again");
+  Task<Result<void>> admit(membership::ServerRecord record) override {
+    SKIFF_ASSERT(membership::ServerRecord::parse(record.to_json()),
+                 "an admitted record can be read again");
     co_return Result<void>();
   }
   Task<Result<void>> remove(std::string) override { co_return Result<void>(); }
@@ -32,18 +33,16 @@ struct Server {
     SKIFF_ASSERT(::mkdtemp(directory.data()) != nullptr, "a data directory");
     const std::vector<std::string> flags = {"--data-dir", directory,   "--node-name",
                                             "server",     "--node-ip", "192.0.2.10"};
-    options = parse_server_options(flags, {}).value();
+    options = process::parse_server_options(flags, {}).value();
     Env& env = cluster.env();
-    identity = load_or_create_identity(env, options, "10.43.0.1").value();
-    encryption = std::move(Encryption::open(env, options).value());
-    snapshots = std::move(
-        ServerSnapshots::make(env, options, identity, *encryption, cluster.store()).value());
-    api.emplace(env, options, identity, cluster.registry(), *encryption, *snapshots, membership);
-    for (const std::string_view path : ClusterApi::kAuthorizedPaths) mount(path);
-    for (const std::string_view path : ClusterApi::kBootstrapPaths) mount(path);
-    const JoinToken token{"", "abcdef", "0123456789abcdef"};
+    identity = membership::load_or_create_identity(env, options, "10.43.0.1").value();
+    encryption = std::move(membership::Encryption::open(env, options).value());
+    api.emplace(env, options, identity, cluster.registry(), *encryption, membership);
+    for (const std::string_view path : server::ClusterApi::kAuthorizedPaths) mount(path);
+    for (const std::string_view path : server::ClusterApi::kBootstrapPaths) mount(path);
+    const membership::JoinToken token{"", "abcdef", "0123456789abcdef"};
     cluster.send("POST", "/api/v1/namespaces/kube-system/secrets",
-                 api::to_json(token_secret(token, env.clock->wall() + 24h, "")));
+                 api::to_json(membership::token_secret(token, env.clock->wall() + 24h, "")));
     cluster.send("POST", "/api/v1/nodes", R"({"metadata":{"name":"a"}})");
   }
   ~Server() { std::filesystem::remove_all(directory); }
@@ -52,7 +51,7 @@ struct Server {
   std::string join_request() {
     return api::to_json(api::Value::object({{"token", "abcdef.0123456789abcdef"},
                                             {"time", format_time(cluster.clock().wall())},
-                                            {"settings", cluster_settings(options)},
+                                            {"settings", membership::cluster_settings(options)},
                                             {"name", "b"},
                                             {"id", "2"},
                                             {"address", "https://192.0.2.11:6443"},
@@ -71,15 +70,14 @@ struct Server {
 
   std::string directory = "/tmp/skiff-fuzz-XXXXXX";
   test::Cluster cluster;
-  ServerOptions options;
-  Identity identity;
-  std::unique_ptr<Encryption> encryption;
-  std::unique_ptr<ServerSnapshots> snapshots;
+  process::ServerOptions options;
+  membership::Identity identity;
+  std::unique_ptr<membership::Encryption> encryption;
   OpenMembership membership;
-  std::optional<ClusterApi> api;
+  std::optional<server::ClusterApi> api;
 };
 
-Server& server() {
+Server& the_server() {
   static Server instance;
   return instance;
 }
@@ -93,7 +91,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const std::string method(next_token(path, ' '));
   const std::string target = "/skiff/v1/" + std::string(path);
   if (!test::is_valid_target(target)) return 0;
-  const test::Recorder response = server().cluster.send(method, target, std::string(body));
+  const test::Recorder response = the_server().cluster.send(method, target, std::string(body));
   test::check_response(response);
   // An error message may quote the request.
   const auto decoded = http::percent_decode(target);
@@ -106,8 +104,8 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
 }
 
 std::span<const std::string_view> fuzz_seeds() {
-  static const std::string join = "POST join\n" + server().join_request();
-  static const std::string renewal = "POST node-certificate\n" + server().renewal_request();
+  static const std::string join = "POST join\n" + the_server().join_request();
+  static const std::string renewal = "POST node-certificate\n" + the_server().renewal_request();
   static const std::string_view kSeeds[] = {
       join,
       renewal,

@@ -30,8 +30,7 @@ sim_plant(snapshot-hole 1 1)
 # and an unoptimized copy from here would slow down the code under test.
 file(GLOB control_sources CONFIGURE_DEPENDS control/*.cpp)
 add_executable(control ${control_sources})
-target_include_directories(control PRIVATE ${CMAKE_SOURCE_DIR}/src/app)
-target_link_libraries(control PRIVATE skiff_app)
+target_link_libraries(control PRIVATE skiff_server skiff_simulated)
 target_compile_options(control PRIVATE ${SKIFF_COLD_OPTIONS})
 target_precompile_headers(control REUSE_FROM skiff_cold_pch)
 foreach(symbol mkdir rename symlink chmod remove mount _ZN5skiff12BlockingPoolC1Em

@@ -8,7 +8,14 @@ FILES = re.compile(
     r"(?<!void )(?<!> )(?<!Impl::)\b(remove_tree|remove_all|remove_cluster_files)\(|\bbucket\w*(\.|->)remove\("
 )
 OBJECTS = re.compile(r"\bclient\w*(\.|->)remove\(|co_await remove\(")
-BEYOND_UPSTREAM = ("src/app/", "src/controllers/addons/", "src/controllers/storage/local_path.cpp")
+BEYOND_UPSTREAM = (
+    *(f"src/{module}/" for module in ("cli", "process", "membership", "agent", "server", "commands", "feature")),
+    *(
+        f"src/features/{feature}/"
+        for feature in ("backup", "diagnostics", "envtest", "helm", "install", "localcluster", "manifests")
+    ),
+    "src/controllers/storage/local_path.cpp",
+)
 LIST = "tests/tidy/deletions.txt"
 PAGE = "docs/reference/deletion.md"
 

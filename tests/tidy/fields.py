@@ -23,7 +23,6 @@ PLACES = (
 OTHERS = (
     "kubelet/stats/stats.cpp",  # the kubelet's summary
     "kubelet/server/configz.cpp",  # KubeletConfiguration
-    "controllers/addons/helm_",  # k3s' HelmChart
     "kubelet/images/credential_",  # credential provider configuration, requests and responses
     "kubelet/devices/cdi.cpp",  # specifications of the Container Device Interface
     "kubelet/volumes/csi_checkpoint.cpp",
@@ -33,6 +32,7 @@ OTHERS = (
     "registry/write/ingress_warnings.",  # the Gateway API
     "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
     "simulated/rules.cpp",  # rules for simulated pods
+    "simulated/scenario.cpp",  # the scenario of skiff sim
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
     "scheduler/extender.cpp",  # scheduler extender requests and responses
     "network/cni",  # the Container Network Interface

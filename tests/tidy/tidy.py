@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""Checks project conventions: includes follow the module dependencies in CMakeLists.txt, files and
-lines are short, only base reads clocks or takes locks, and API field names exist (fields.py).
+"""Checks project conventions: includes follow the module dependencies in CMakeLists.txt, no two
+folders include each other (folders.py), files and lines are short, only base reads clocks or takes
+locks, and API field names exist (fields.py).
 Prints every violation and exits with 1 if there is any."""
 import pathlib
 import re
@@ -9,6 +10,7 @@ import sys
 import definitions
 import deletions
 import fields
+import folders
 import terms
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -20,7 +22,7 @@ MAX_LINE = 100
 
 def module_dependencies():
     """module -> modules it may see, directly or through others."""
-    text = (ROOT / "CMakeLists.txt").read_text()
+    text = "".join(path.read_text() for path in [ROOT / "CMakeLists.txt", *ROOT.glob("src/features/*/feature.cmake")])
     direct = {}
     for match in re.finditer(r"skiff_module\((\w+)\s+([^)]*)\)", text):
         words = match.group(2).split()
@@ -39,6 +41,8 @@ def module_dependencies():
                     seen.add(below)
                     todo.append(below)
         reach[module] = seen | {module, "base"}
+    reach["cmd"] = reach["commands"]  # main.cpp also includes the generated skiff/features.hpp
+    reach["ingress"].add("controllers")  # for its types only, while controllers depends on ingress
     return reach
 
 
@@ -63,6 +67,8 @@ def check_includes(path, module, text, reach, out):
         match = re.match(r'#include "skiff/(\w+)/', line)
         if match and match.group(1) not in reach.get(module, set()):
             out.append(f"{path}:{number}: module {module} may not see {match.group(1)}")
+        if line == '#include "skiff/features.hpp"' and module != "cmd":
+            out.append(f"{path}:{number}: only src/cmd/main.cpp names features")
 
 
 FORBIDDEN = [
@@ -120,6 +126,7 @@ def main():
     reach = module_dependencies()
     schema = fields.Schema(ROOT / "src/api/schema")
     breaches = definitions.twice_defined(ROOT) + list(missing_descriptions()) + list(deletions.problems(ROOT))
+    breaches += folders.problems(ROOT)
     count = 0
     for path in sources():
         count += 1

@@ -86,7 +86,7 @@ export async function getJson<T>(path: string, accept?: string, signal?: AbortSi
   return (await request(path, { accept, signal })).json() as Promise<T>;
 }
 
-// Calls an endpoint that `skiff open` implements itself (src/app/cmd/open.cpp), such as diagnosis or undo.
+// Calls an endpoint that `skiff open` implements itself (src/features/dashboard/open.cpp), such as diagnosis or undo.
 export async function callDashboard<T>(name: string, params: object): Promise<T> {
   const response = await request("/page/" + name, { method: "POST", body: JSON.stringify(params) });
   return response.json() as Promise<T>;

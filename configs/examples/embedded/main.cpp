@@ -1,8 +1,7 @@
 // Embeds a three-node cluster with a custom scheduler plugin and a custom controller.
 #include <cstdio>
-#include <skiff/app/cluster.hpp>
 #include <skiff/client/reconcile.hpp>
-
+#include <skiff/simulated/cluster.hpp>
 using namespace skiff;
 using client::resources::kConfigMaps;
 using client::resources::kPods;
@@ -64,14 +63,14 @@ spec:
 )";
 
 int main() {
-  app::ClusterOptions options;
+  simulated::ClusterOptions options;
   options.nodes = 3;
   options.scheduler.configuration =
       scheduler::Configuration::parse(api::parse_yaml(kProfile).value()).value();
   options.scheduler.plugins["Even"] = [](const api::Value&) -> Result<scheduler::PluginPtr> {
     return scheduler::PluginPtr(std::make_unique<Even>());
   };
-  app::Cluster cluster(std::move(options));
+  simulated::Cluster cluster(std::move(options));
 
   client::InformerFactory informers(cluster.env(), cluster.client());
   Diary diary(cluster.client(), informers);

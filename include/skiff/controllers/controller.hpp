@@ -65,6 +65,17 @@ class LoopController : public Controller, public client::Reconciler {
   Context context_;
 };
 
+// Constructs a T, which has start(TaskGroup&), as a Controller.
+template <class T, class... Args>
+std::unique_ptr<Controller> make_controller(Args&&... args) {
+  struct Adapter final : Controller {
+    explicit Adapter(Args&&... given) : adapted(std::forward<Args>(given)...) {}
+    void start(TaskGroup& group) override { adapted.start(group); }
+    T adapted;
+  };
+  return std::make_unique<Adapter>(std::forward<Args>(args)...);
+}
+
 // A controller that is not built in.
 struct ControllerDescriptor {
   std::string name;  // of its supervised component, and the source of its Events

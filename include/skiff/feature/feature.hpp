@@ -81,7 +81,7 @@ class Feature {
   // Adds plugins that a KubeSchedulerConfiguration can enable. `skiff why` calls this too.
   virtual void add_scheduler_plugins(scheduler::Options& /*scheduler*/) const {}
   // Adds controllers that run on the leader. They are created again for each term and after each
-  // failure. Nothing has been written to the data directory yet.
+  // failure. `options` and the feature outlive them. The data directory has not been changed yet.
   virtual Result<void> add_controllers(const process::ServerOptions& /*options*/,
                                        Controllers& /*controllers*/) const {
     return {};

@@ -85,7 +85,7 @@ Error guess(Error error) {
   if (open == std::string::npos) return error;
   const std::size_t begin = error.message.find('"', open) + 1;
   const std::string word = error.message.substr(begin, error.message.rfind('"') - begin);
-  const std::string meant = nearest(word, known_words());
+  const std::string meant = cli::nearest(word, known_words());
   if (!meant.empty()) error.message += "\n\nDid you mean this?\n\t" + meant;
   return error;
 }

@@ -12,7 +12,8 @@
 #include "output.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/base/terminal.hpp"
-#include "skiff/kubectl/flags.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/kubeconfig_file.hpp"
 #include "verbs.hpp"
 
 namespace skiff::kubectl {
@@ -27,7 +28,7 @@ std::vector<std::string>::iterator find_verb(std::vector<std::string>& args) {
   });
 }
 
-std::string help(const Flags& flags) {
+std::string help(const cli::Flags& flags) {
   std::string out = "usage: skiff kubectl VERB [ARGUMENTS] [FLAGS]\n\n";
   for (const Entry& e : verbs()) out += std::string("  ") + e.usage + "\n";
   return out + "\nFlags:\n" + flags.help();
@@ -42,7 +43,7 @@ int unknown_verb(const std::string& verb) {
   }
   std::vector<std::string> known;
   for (const Entry& e : verbs()) known.emplace_back(e.name);
-  const std::string meant = nearest(verb, known);
+  const std::string meant = cli::nearest(verb, known);
   std::fprintf(stderr, "error: unknown command \"%s\" for \"kubectl\"\n", verb.c_str());
   if (!meant.empty()) {
     std::fprintf(stderr, "\nDid you mean this?\n\t%s\n", meant.c_str());
@@ -165,13 +166,13 @@ int print_failure(const Error& error) {
 }
 
 Task<Result<client::ClusterAccess>> find_access(Env env, const Request* r) {
-  ClusterFlags flags{r->cluster, r->data_dir.empty() ? r->kubeconfig : r->data_dir + "/kubeconfig",
-                     r->context};
+  cli::ClusterFlags flags{
+      r->cluster, r->data_dir.empty() ? r->kubeconfig : r->data_dir + "/kubeconfig", r->context};
   const bool works_offline = r->dry_run == "client" || r->verb == "version" || r->verb == "explain";
   if (r->resolver != nullptr && !works_offline) {
     SKIFF_CO_TRY(flags, r->resolver(flags));
   }
-  const std::string path = find_kubeconfig(flags.kubeconfig);
+  const std::string path = cli::find_kubeconfig(flags.kubeconfig);
   co_return co_await client::load_kubeconfig(env, path, flags.context);
 }
 
@@ -221,7 +222,7 @@ int kubectl_main(std::vector<std::string> args, ClusterResolver resolver) {
   if (entry == nullptr && !request.verb.empty() && !request.verb.starts_with('-')) {
     return unknown_verb(request.verb);
   }
-  Flags flags;
+  cli::Flags flags;
   add_flags(flags, request, &show_help);
   auto words = flags.parse(args);
   if (!words) return print_failure(words.error());

@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "skiff/api/schema.hpp"
+#include "skiff/cli/flags.hpp"
 #include "skiff/client/http_client.hpp"
-#include "skiff/kubectl/flags.hpp"
 #include "skiff/kubectl/kubectl.hpp"
 
 namespace skiff::kubectl {
@@ -25,7 +25,7 @@ class Options {
   std::int64_t* add_number(std::string name, std::int64_t value) {
     return &(numbers_[std::move(name)] = value);
   }
-  Repeated* add_list(std::string name) { return &lists_[std::move(name)]; }
+  cli::Repeated* add_list(std::string name) { return &lists_[std::move(name)]; }
 
   const std::string& text(std::string_view name) const;  // "" when the verb has no such flag
   bool on(std::string_view name) const;
@@ -36,7 +36,7 @@ class Options {
   std::map<std::string, std::string, std::less<>> texts_;
   std::map<std::string, bool, std::less<>> switches_;
   std::map<std::string, std::int64_t, std::less<>> numbers_;
-  std::map<std::string, Repeated, std::less<>> lists_;
+  std::map<std::string, cli::Repeated, std::less<>> lists_;
 };
 
 struct Request {
@@ -106,9 +106,6 @@ class Session {
   Task<Result<http::ClientResponse>> get(std::string path, std::string accept);
 };
 
-// The file that --kubeconfig names, else $KUBECONFIG, else skiff's own if it can be read, else
-// ~/.kube/config.
-std::string find_kubeconfig(const std::string& given);
 // "deploy", "deployments.apps", "deployment/web", "po,svc", "all". bad_request worded as kubectl
 // words it.
 Result<std::vector<Named>> parse_names(const std::vector<std::string>& words);

@@ -244,10 +244,10 @@ bool has(const char* verbs, const std::string& verb) {
   return all.find(" " + verb + " ") != std::string::npos;
 }
 
-void add_rows(Flags& f, Request& r) {
+void add_rows(cli::Flags& f, Request& r) {
   for (const VerbEntry& row : kRows) {
     if (!has(row.verbs, r.verb)) continue;
-    Flags::Target target;
+    cli::Flags::Target target;
     if (row.kind == Kind::text) target = r.options.add_text(row.name, row.standard);
     if (row.kind == Kind::list) target = r.options.add_list(row.name);
     if (row.kind == Kind::on) target = r.options.add_switch(row.name, *row.standard != '\0');
@@ -260,7 +260,7 @@ void add_rows(Flags& f, Request& r) {
 
 std::span<const Entry> verbs() { return kVerbs; }
 
-void add_flags(Flags& f, Request& r, bool* show_help) {
+void add_flags(cli::Flags& f, Request& r, bool* show_help) {
   const auto is = [&](const char* verbs) { return has(verbs, r.verb); };
   if (is("kustomize ")) {
     add_rows(f, r);

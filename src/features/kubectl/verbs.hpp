@@ -15,7 +15,7 @@ struct Entry {
 std::span<const Entry> verbs();
 
 // Registers the flags of request.verb, with kubectl's names and defaults.
-void add_flags(Flags& flags, Request& request, bool* show_help);
+void add_flags(cli::Flags& flags, Request& request, bool* show_help);
 
 // A script for `shell` (bash, zsh, fish) that completes verbs, kinds and names; "" for another.
 std::string completion_script(const std::string& shell);

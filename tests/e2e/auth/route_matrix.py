@@ -143,7 +143,7 @@ def every_route_is_listed():
 
     servers = [
         file
-        for folder in ("src/apiserver", "src/app", "src/raft", "include")
+        for folder in ("src/apiserver", "src/membership", "src/server", "src/features/backup", "src/raft", "include")
         for file in (ROOT / folder).rglob("*.?pp")
     ]
     kubelet = [

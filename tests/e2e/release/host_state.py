@@ -19,7 +19,12 @@ from private_host import HOME, PrivateHost
 
 harness.enter_namespace()
 
-SOURCES = {path.name: path.read_text() for path in (harness.ROOT / "src/app").rglob("*.?pp")}
+FOLDERS = "cli process membership agent server commands features".split()
+SOURCES = {
+    str(path.relative_to(harness.ROOT)): path.read_text()
+    for folder in [*(f"src/{name}" for name in FOLDERS), *(f"include/skiff/{name}" for name in FOLDERS)]
+    for path in (harness.ROOT / folder).rglob("*.?pp")
+}
 with open(SKIFF, "rb") as program:  # the mounts may hide it
     host = PrivateHost()
     (HOME / "bin").mkdir()
@@ -253,7 +258,9 @@ def uninstall_without_a_service_manager_keeps_foreign_files():
 
 
 def uninstall_knows_every_entry_of_the_data_directory():
-    known = set(re.findall(r'"([^"]+)"', SOURCES["data_ownership.cpp"].split("kDataEntries[] = {")[1].split("}")[0]))
+    known = set(
+        re.findall(r'"([^"]+)"', SOURCES["src/process/data_ownership.cpp"].split("kDataEntries[] = {")[1].split("}")[0])
+    )
     used = {name for text in SOURCES.values() for name in re.findall(r'data_dir_? \+\s+"/([\w.-]+)', text)}
     check(len(used) > 20 and used <= known, f"add {used - known} to kDataEntries in data_ownership.cpp")
 

@@ -11,13 +11,13 @@
 namespace skiff::sim {
 
 void AccessChecker::check_credentials() {
-  const app::Identity& server = cluster_.identity;
+  const membership::Identity& server = cluster_.identity;
   check_certificate("the API server's serving certificate", server.server);
   check_certificate("the API server's client certificate", server.node_api_user);
   check_certificate("the administrator's certificate", server.admin);
   for (const auto& machine : cluster_.machines) {
     const std::string& name = machine->clock.name();
-    const app::NodeIdentity* identity = machine->identity();
+    const agent::NodeIdentity* identity = machine->identity();
     if (identity == nullptr) abandon_run("credentials: " + name + " has not started");
     check_certificate("the client certificate of " + name, identity->client);
     check_certificate("the serving certificate of " + name, identity->serving);
@@ -60,7 +60,7 @@ void AccessChecker::check_tokens(Machine& machine) {
 }
 
 Task<Result<http::ClientResponse>> AccessChecker::get(std::string url) {
-  const app::Identity& identity = cluster_.identity;
+  const membership::Identity& identity = cluster_.identity;
   if (std::exchange(admin_pem_, identity.admin.certificate_pem) != admin_pem_) {
     client::ClusterAccess access;
     access.server = fmt::format("https://{}:{}", kServerAddress, kServerPort);

@@ -1,9 +1,9 @@
 #include "cluster.hpp"
 
-#include "cluster/join.hpp"
 #include "https_server.hpp"
-#include "process/process.hpp"
 #include "skiff/controllers/controllers.hpp"
+#include "skiff/membership/join.hpp"
+#include "skiff/process/process.hpp"
 #include "skiff/registry/direct_client.hpp"
 #include "skiff/scheduler/scheduler.hpp"
 #include "skiff/simulated/nodes.hpp"
@@ -68,7 +68,7 @@ class ApiServerProcess final : public Process {
   Task<void> stop() override {
     cluster_.https = nullptr;
     co_await server_->stop();
-    co_await app::stop_all(&tasks_, cluster_.env.clock);
+    co_await process::stop_all(&tasks_, cluster_.env.clock);
     nodes_.reset();
     informers_.reset();
     cluster_.admin.reset();
@@ -121,7 +121,7 @@ class ControllerProcess final : public Process {
   }
 
   Task<void> stop() override {
-    co_await app::stop_all(&tasks_, cluster_.env.clock);
+    co_await process::stop_all(&tasks_, cluster_.env.clock);
     scheduler_.reset();
     controllers_.reset();
     informers_.reset();
@@ -137,10 +137,10 @@ class ControllerProcess final : public Process {
 
 }  // namespace
 
-http::TlsClientOptions client_tls(const app::Identity& identity, const pki::KeyPair& pair) {
+http::TlsClientOptions client_tls(const membership::Identity& identity, const pki::KeyPair& pair) {
   http::TlsClientOptions tls;
   tls.ca_pem = identity.ca_pem;
-  tls.identity = app::tls_identity(pair);
+  tls.identity = membership::tls_identity(pair);
   return tls;
 }
 
@@ -158,7 +158,8 @@ client::Client& Process::connect(registry::Registry& registry, registry::User us
                             std::make_unique<registry::DirectClient>(registry, std::move(user)));
 }
 
-SimCluster::SimCluster(std::uint64_t seed, std::string root, app::Identity initial, bool trace)
+SimCluster::SimCluster(std::uint64_t seed, std::string root, membership::Identity initial,
+                       bool trace)
     : random(seed),
       env{io.get_executor(), &timeline.clock(), &random, &metrics, &blocking},
       monitor(timeline.clock(), trace),
@@ -176,9 +177,10 @@ SimCluster::SimCluster(std::uint64_t seed, std::string root, app::Identity initi
     machines.push_back(std::make_unique<Machine>(*this, i));
   }
   start(*api_server);
-  const app::JoinToken token = app::make_join_token(random, identity.cluster_id);
+  const membership::JoinToken token = membership::make_join_token(random, identity.cluster_id);
   join_token = token.to_string();
-  const Value secret = app::token_secret(token, env.clock->wall() + 30s, "", app::JoinRole::agent);
+  const Value secret =
+      membership::token_secret(token, env.clock->wall() + 30s, "", membership::JoinRole::agent);
   run(admin->create(client::resources::kSecrets.in("kube-system"), secret)).value();
   start_all();
 }

@@ -6,13 +6,13 @@
 #include <string>
 #include <vector>
 
-#include "agent/identity.hpp"
-#include "cluster/certificates.hpp"
 #include "csi.hpp"
 #include "faults.hpp"
 #include "host.hpp"
 #include "monitor.hpp"
+#include "skiff/agent/identity.hpp"
 #include "skiff/apiserver/apiserver.hpp"
+#include "skiff/membership/certificates.hpp"
 #include "skiff/runtime/images.hpp"
 
 namespace skiff::sim {
@@ -26,10 +26,10 @@ inline constexpr std::uint16_t kServerPort = 6443;
 inline constexpr std::uint16_t kPodPort = 8080;
 
 // Creates the server's certificates in `directory`. That is slow, so all seeds start from a copy.
-app::Identity make_identity(const std::string& directory);
+membership::Identity make_identity(const std::string& directory);
 
 // For a client that trusts the cluster's CA and presents `pair`.
-http::TlsClientOptions client_tls(const app::Identity& identity, const pki::KeyPair& pair);
+http::TlsClientOptions client_tls(const membership::Identity& identity, const pki::KeyPair& pair);
 
 // A part of the cluster that can be stopped and started.
 class Process {
@@ -72,7 +72,7 @@ class Machine final : public Process {
   // Applies `link`. If that or `partitioned` changes, the node's TCP connections are reset.
   void set_routes(bool partitioned);
   // Null until the agent has joined the cluster or loaded its certificates.
-  const app::NodeIdentity* identity() const;
+  const agent::NodeIdentity* identity() const;
 
   const std::string directory;
   const std::string number;
@@ -101,7 +101,7 @@ class Machine final : public Process {
 class SimCluster {
  public:
   // `directory` holds a copy of the directory of `identity`.
-  SimCluster(std::uint64_t seed, std::string directory, app::Identity identity, bool trace);
+  SimCluster(std::uint64_t seed, std::string directory, membership::Identity identity, bool trace);
 
   void run_for(Duration duration);
   // Time advances while the task waits. Abandons the run if it does not end.
@@ -135,7 +135,7 @@ class SimCluster {
   Env env;
   Monitor monitor;
   const std::string directory;
-  app::Identity identity;
+  membership::Identity identity;
   std::string join_token;
   Disks disks;
   std::unique_ptr<store::Store> store;

@@ -5,52 +5,49 @@ namespace {
 
 constexpr const char* kServiceIp = "10.96.0.1";
 
-app::ServerOptions server_options(const std::string& directory) {
-  app::ServerOptions options;
+process::ServerOptions server_options(const std::string& directory) {
+  process::ServerOptions options;
   options.data_dir = directory;
   options.node_name = "server";
   options.node_ip = kServerAddress;
   return options;
 }
 
-http::TlsServerOptions serving_tls(const app::Identity& identity) {
+http::TlsServerOptions serving_tls(const membership::Identity& identity) {
   http::TlsServerOptions tls;
-  tls.identity = app::tls_identity(identity.server);
+  tls.identity = membership::tls_identity(identity.server);
   tls.client_ca_pem = identity.client_ca_pem;
   return tls;
 }
 
 }  // namespace
 
-app::Identity make_identity(const std::string& directory) {
+membership::Identity make_identity(const std::string& directory) {
   VirtualClock clock;
   SeededRandom random(1);
   const Env env{Executor(), &clock, &random};
-  return app::load_or_create_identity(env, server_options(directory), kServiceIp).value();
+  return membership::load_or_create_identity(env, server_options(directory), kServiceIp).value();
 }
 
 HttpsServer::HttpsServer(Env env, SimCluster& cluster, TaskGroup& tasks)
     : identity_(cluster.identity),
       options_(server_options(cluster.directory)),
-      encryption_(std::move(app::Encryption::open(env, options_).value())),
-      snapshots_(std::move(
-          app::ServerSnapshots::make(env, options_, identity_, *encryption_, *cluster.store)
-              .value())),
-      membership_(app::make_membership(env, options_)),
-      cluster_api_(env, options_, identity_, *cluster.registry, *encryption_, *snapshots_,
-                   *membership_),
+      encryption_(std::move(membership::Encryption::open(env, options_).value())),
+      membership_(membership::make_membership(env, options_)),
+      cluster_api_(env, options_, identity_, *cluster.registry, *encryption_, *membership_),
       tunnels_(env, *cluster.registry),
       api_(env, *cluster.registry, cluster.tokens.get(), api_options()),
       server_(env, mux_, http_options()) {
-  for (const std::string_view path : app::ClusterApi::kBootstrapPaths) {
+  for (const std::string_view path : server::ClusterApi::kBootstrapPaths) {
     mux_.mount(std::string(path), &cluster_api_);
   }
-  api_.mount(app::kTunnelPath, &tunnels_);
+  api_.mount(membership::kTunnelPath, &tunnels_);
   mux_.mount("/", &api_);
   api_.start(tasks);
   server_.listen().value();
-  tasks.spawn("certificates", app::rotate_identity(env, options_, kServiceIp, identity_.renew_at,
-                                                   [this](const auto& fresh) { adopt(fresh); }));
+  tasks.spawn("certificates",
+              membership::rotate_identity(env, options_, kServiceIp, identity_.renew_at,
+                                          [this](const auto& fresh) { adopt(fresh); }));
 }
 
 Task<void> HttpsServer::stop() {
@@ -75,7 +72,7 @@ http::ServerOptions HttpsServer::http_options() const {
   return options;
 }
 
-void HttpsServer::adopt(const app::Identity& fresh) {
+void HttpsServer::adopt(const membership::Identity& fresh) {
   identity_ = fresh;
   server_.set_tls(serving_tls(fresh)).value();
   api_.set_kubelet_tls(client_tls(fresh, fresh.node_api_user));

@@ -3,9 +3,9 @@
 #pragma once
 
 #include "cluster.hpp"
-#include "server/cluster_api.hpp"
-#include "server/mux.hpp"
-#include "tunnel/server.hpp"
+#include "skiff/membership/tunnel_server.hpp"
+#include "skiff/server/cluster_api.hpp"
+#include "skiff/server/mux.hpp"
 
 namespace skiff::sim {
 
@@ -16,22 +16,21 @@ class HttpsServer {
   // Call before `tasks` is cancelled.
   Task<void> stop();
 
-  app::TunnelServer& tunnels() noexcept { return tunnels_; }
+  membership::TunnelServer& tunnels() noexcept { return tunnels_; }
 
  private:
   apiserver::Options api_options();
   http::ServerOptions http_options() const;
-  void adopt(const app::Identity& fresh);
+  void adopt(const membership::Identity& fresh);
 
-  app::Identity& identity_;
-  app::ServerOptions options_;
-  std::unique_ptr<app::Encryption> encryption_;
-  std::unique_ptr<app::ServerSnapshots> snapshots_;
-  std::unique_ptr<app::ClusterMembership> membership_;
-  app::ClusterApi cluster_api_;
-  app::TunnelServer tunnels_;
+  membership::Identity& identity_;
+  process::ServerOptions options_;
+  std::unique_ptr<membership::Encryption> encryption_;
+  std::unique_ptr<membership::ClusterMembership> membership_;
+  server::ClusterApi cluster_api_;
+  membership::TunnelServer tunnels_;
   apiserver::ApiServer api_;
-  app::Mux mux_;
+  server::Mux mux_;
   http::Server server_;
 };
 

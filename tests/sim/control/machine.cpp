@@ -4,11 +4,11 @@
 #include <filesystem>
 #include <fstream>
 
-#include "agent/server_connection.hpp"
 #include "cluster.hpp"
-#include "process/process.hpp"
+#include "skiff/agent/server_connection.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/kubelet/kubelet.hpp"
+#include "skiff/process/process.hpp"
 #include "skiff/registry/direct_client.hpp"
 #include "sockets.hpp"
 
@@ -23,8 +23,8 @@ runtime::ImageOptions image_options(const std::string& directory) {
   return options;
 }
 
-app::ServerOptions agent_options(const Machine& machine, const std::string& token) {
-  app::ServerOptions options;
+process::ServerOptions agent_options(const Machine& machine, const std::string& token) {
+  process::ServerOptions options;
   options.agent = true;
   options.data_dir = machine.directory;
   options.node_name = machine.clock.name();
@@ -36,9 +36,9 @@ app::ServerOptions agent_options(const Machine& machine, const std::string& toke
   return options;
 }
 
-http::TlsServerOptions kubelet_tls(const app::NodeIdentity& identity) {
+http::TlsServerOptions kubelet_tls(const agent::NodeIdentity& identity) {
   http::TlsServerOptions tls;
-  tls.identity = app::tls_identity(identity.serving);
+  tls.identity = membership::tls_identity(identity.serving);
   tls.client_ca_pem = identity.ca_pem;
   return tls;
 }
@@ -66,8 +66,8 @@ struct Machine::Components {
   }
   OffsetClock clock;
   Env env;
-  app::ServerOptions options;
-  std::unique_ptr<app::ServerConnection> connection;
+  process::ServerOptions options;
+  std::unique_ptr<agent::ServerConnection> connection;
   std::unique_ptr<client::InformerFactory> informers;
   std::unique_ptr<kubelet::Kubelet> kubelet;
 };
@@ -108,7 +108,7 @@ void Machine::set_routes(bool partitioned) {
   set_route(node_ip, {reachable ? "127.0.1.1" + number : "", kServerAddress});
 }
 
-const app::NodeIdentity* Machine::identity() const {
+const agent::NodeIdentity* Machine::identity() const {
   return components_ && components_->kubelet ? &components_->connection->identity() : nullptr;
 }
 
@@ -122,7 +122,7 @@ Task<void> Machine::start_agent() {
   for (;;) {
     components_ = std::make_unique<Components>(*this, cluster_.join_token);
     Components& c = *components_;
-    c.connection = std::make_unique<app::ServerConnection>(c.env, c.clock, c.options);
+    c.connection = std::make_unique<agent::ServerConnection>(c.env, c.clock, c.options);
     const Result<void> opened = co_await c.connection->open();
     if (opened) break;
     // The process would exit, and the service manager would start it again.
@@ -164,9 +164,9 @@ Task<void> Machine::start_kubelet() {
 }
 
 Task<void> Machine::stop() {
-  co_await app::stop_all(&starting_, cluster_.env.clock);
+  co_await process::stop_all(&starting_, cluster_.env.clock);
   if (components_ && components_->kubelet) co_await components_->kubelet->stop();
-  co_await app::stop_all(&tasks_, cluster_.env.clock);
+  co_await process::stop_all(&tasks_, cluster_.env.clock);
   components_.reset();
 }
 

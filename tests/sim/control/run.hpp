@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "cluster/certificates.hpp"
+#include "skiff/membership/certificates.hpp"
 
 namespace skiff::sim {
 
@@ -14,7 +14,7 @@ struct RunOptions {
   bool year = false;
   bool trace = false;
   std::string directory;  // holds a copy of the identity's directory
-  app::Identity identity;
+  membership::Identity identity;
 };
 
 struct RunResult {

@@ -6,7 +6,7 @@
 #include <sstream>
 
 #include "output.hpp"
-#include "skiff/kubectl/kubeconfig_file.hpp"
+#include "skiff/cli/kubeconfig_file.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -100,7 +100,7 @@ int set_context(const std::string& path, const Value& config, const Request& r,
   if (find_named(config["contexts"], name) == nullptr) {
     return fail("no context exists with the name: \"" + name + "\"");
   }
-  const auto done = change_kubeconfig(path, [&](Value& c) {
+  const auto done = cli::change_kubeconfig(path, [&](Value& c) {
     if (!namespace_given) return false;
     for (Value& one : c.member("contexts").mutable_items()) {
       if (one["name"].as_string() == name) one.member("context").set("namespace", r.ns);
@@ -115,7 +115,7 @@ int set_context(const std::string& path, const Value& config, const Request& r,
 }  // namespace
 
 int config_main(const Request& request, bool namespace_given) {
-  const std::string path = find_kubeconfig(request.kubeconfig);
+  const std::string path = cli::find_kubeconfig(request.kubeconfig);
   std::ifstream in(path);
   if (!in) return fail("stat " + path + ": no such file or directory");
   std::stringstream text;
@@ -146,7 +146,7 @@ int config_main(const Request& request, bool namespace_given) {
     if (find_named((*config)["contexts"], name) == nullptr) {
       return fail("no context exists with the name: \"" + name + "\"");
     }
-    const auto done = change_kubeconfig(path, [&](Value& c) {
+    const auto done = cli::change_kubeconfig(path, [&](Value& c) {
       c.set("current-context", name);
       return true;
     });

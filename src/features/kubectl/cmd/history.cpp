@@ -5,7 +5,7 @@
 
 #include "diff.hpp"
 #include "session.hpp"
-#include "skiff/kubectl/flags.hpp"
+#include "skiff/cli/flags.hpp"
 
 namespace skiff::kubectl {
 namespace {
@@ -35,7 +35,7 @@ int own_main(const std::string& verb, std::vector<std::string> args, ClusterReso
   request.resolver = resolver;
   request.verb = verb;
   bool help = false;
-  Flags f;
+  cli::Flags f;
   f.add("kubeconfig", &request.kubeconfig, "FILE",
         "kubeconfig file (default: $KUBECONFIG, then skiff's own, then ~/.kube/config)");
   f.add("data-dir", &request.data_dir, "DIR", "use the kubeconfig in this server data directory",

@@ -4,6 +4,7 @@
 #include <fstream>
 
 #include "session.hpp"
+#include "skiff/cli/kubeconfig_file.hpp"
 
 using namespace skiff;
 using namespace skiff::kubectl;
@@ -83,10 +84,10 @@ TEST_CASE("which kubeconfig is used") {
   ::unsetenv("XDG_DATA_HOME");
   const std::string own = "/var/lib/skiff/kubeconfig";  // of root, if skiff was ever run here
   const bool has_own = ::geteuid() == 0 && fs::exists(own);
-  CHECK(find_kubeconfig("") == (has_own ? own : "/nowhere/.kube/config"));
+  CHECK(cli::find_kubeconfig("") == (has_own ? own : "/nowhere/.kube/config"));
   ::setenv("KUBECONFIG", "/set", 1);
-  CHECK(find_kubeconfig("") == "/set");
-  CHECK(find_kubeconfig("/given") == "/given");
+  CHECK(cli::find_kubeconfig("") == "/set");
+  CHECK(cli::find_kubeconfig("/given") == "/given");
   ::unsetenv("KUBECONFIG");
 }
 

@@ -1,0 +1,20 @@
+// Checks that the host firewall lets other nodes reach the API server, the kubelet and WireGuard.
+#pragma once
+
+#include <memory>
+
+#include "skiff/agent/problems.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::agent {
+
+// Checks for a machine on this host's network, before any node is known. Blocks.
+sys::Finding check_node_ports(const process::ServerOptions& options);
+
+// Keeps `out` up to date for the other nodes in `nodes`. A single node may keep its ports closed.
+// Runs until cancelled.
+Task<void> watch_blocked_ports(Env env, const process::ServerOptions* options,
+                               const client::Informer* nodes,
+                               std::shared_ptr<NodeProblems::Problem> out);
+
+}  // namespace skiff::agent

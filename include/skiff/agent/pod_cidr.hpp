@@ -1,0 +1,50 @@
+// This node's pod CIDRs, from its Node's spec.podCIDRs (set by the nodeipam controller). They are
+// cached in a file, so that a server can start while the cluster is unreachable.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "skiff/base/env.hpp"
+#include "skiff/client/informer.hpp"
+#include "skiff/linux/ranges.hpp"
+
+namespace skiff::agent {
+
+class PodCidr {
+ public:
+  // Sets up the pod network with one CIDR per family. Called again if the CIDRs change.
+  using Open = std::function<Task<Result<void>>(netlink::Ranges)>;
+
+  // Takes the nodes informer from the factory: before the factory's start(). All references outlive
+  // this.
+  PodCidr(Env env, client::Client& client, client::InformerFactory& informers,
+          std::string node_name, std::string file, Open open);
+
+  // Calls `open` with the cached CIDRs, if any, so that pods need not wait after a restart. Returns
+  // its error.
+  Task<Result<void>> begin();
+  // Follows the Node in `group`, which *this outlives.
+  void start(TaskGroup& group);
+
+ private:
+  netlink::Ranges remembered() const;  // empty: nothing
+  Task<void> remember(netlink::Ranges ranges);
+  void inspect(const api::Object& node);
+  Task<void> follow();
+
+  Env env_;
+  client::Client& client_;
+  client::Informer& nodes_;
+  std::string node_name_;
+  std::string file_;
+  Open open_;
+  Signal changed_;
+  netlink::Ranges wanted_;
+  netlink::Ranges current_;
+};
+
+// Returns a Node's pod CIDRs.
+netlink::Ranges pod_cidrs_of(const api::Object& node);
+
+}  // namespace skiff::agent

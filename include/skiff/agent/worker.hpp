@@ -1,0 +1,98 @@
+// The node components of a server or agent: images, sandboxes, pod network, kubelet, service proxy.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "skiff/agent/pod_cidr.hpp"
+#include "skiff/agent/problems.hpp"
+#include "skiff/controllers/controller.hpp"
+#include "skiff/dns/dns.hpp"
+#include "skiff/kubelet/kubelet.hpp"
+#include "skiff/linux/ranges.hpp"
+#include "skiff/membership/certificates.hpp"
+#include "skiff/network/cni.hpp"
+#include "skiff/network/host_firewall.hpp"
+#include "skiff/network/network.hpp"
+#include "skiff/network/policies.hpp"
+#include "skiff/network/routes.hpp"
+#include "skiff/process/options.hpp"
+#include "skiff/proxy/proxy.hpp"
+
+namespace skiff::agent {
+
+struct WorkerCidrs {
+  netlink::Ranges cluster;
+  netlink::Ranges service;
+  // Held by the pods' bridge: the node's addresses where it has no other link.
+  std::vector<netlink::IpAddress> node_addresses;
+};
+
+class Worker {
+ public:
+  // `client` writes as this node. `informer_client`, if given, replaces it for the informers that
+  // the components share: Services, EndpointSlices, Nodes and NetworkPolicies. All outlive this.
+  Worker(Env env, const process::ServerOptions& options, WorkerCidrs ranges, client::Client& client,
+         client::Client* informer_client = nullptr);
+  ~Worker();
+
+  // Creates the enabled components that the host supports, and logs those it does not.
+  Task<Result<void>> make(const membership::Identity& identity);
+  Task<Result<void>> start(TaskGroup& group);
+  // Gracefully terminates pods if the host is shutting down. Call before stop_kubelet().
+  Task<void> kill_pods();
+  // Stops managing pods, which keep running. Call before the group is cancelled.
+  Task<void> stop_kubelet();
+  // After the group was joined.
+  Task<void> stop();
+  void set_identity(const membership::Identity& identity);
+  NodeProblems& problems() noexcept { return problems_; }
+
+ private:
+  struct FeatureController {
+    void create();
+    controllers::ControllerDescriptor descriptor;
+    controllers::Context context;
+    std::unique_ptr<controllers::Controller> instance;
+  };
+
+  Result<void> detect_nftables();
+  bool uses_userspace_proxy() const;  // whether the userspace proxy is used
+  void make_proxy();
+  Result<void> make_dns();
+  void make_feature_controllers();
+  Task<Result<void>> make_network();
+  Task<void> make_cni_network();
+  network::PodNetwork* pod_network() const;  // null: there is none
+  std::set<std::string> sandbox_ids() const;
+  Task<Result<void>> open_network(netlink::Ranges ranges);
+  Task<Result<void>> make_kubelet(const membership::Identity& identity);
+  Task<Result<void>> open_images();
+  void create_kubelet();
+  void collect_problems();
+  Task<Result<void>> start_kubelet(TaskGroup* parent);
+
+  Env env_;
+  const process::ServerOptions& options_;
+  WorkerCidrs ranges_;
+  client::Client& client_;
+  client::InformerFactory informers_;
+  NodeProblems problems_;
+  bool nftables_ = true;  // the host supports nftables
+  bool images_open_ = false;
+  std::unique_ptr<proxy::Proxy> proxy_;
+  std::unique_ptr<dns::Server> dns_;
+  std::vector<FeatureController> feature_controllers_;
+  std::unique_ptr<runtime::ImageStore> images_;
+  std::unique_ptr<runtime::Runtime> runtime_;
+  std::unique_ptr<network::Network> network_;
+  std::unique_ptr<network::CniNetwork> cni_;  // replaces the built-in network, routes and policies
+  std::unique_ptr<network::RouteController> routes_;
+  std::unique_ptr<network::PolicyController> policies_;
+  std::unique_ptr<network::HostFirewall> firewall_;
+  std::unique_ptr<PodCidr> pod_cidr_;
+  kubelet::Options kubelet_options_;
+  std::unique_ptr<kubelet::Kubelet> kubelet_;
+};
+
+}  // namespace skiff::agent

@@ -1,0 +1,14 @@
+// The question that every command asks before it deletes data.
+#pragma once
+
+#include <string>
+
+#include "skiff/base/result.hpp"
+
+namespace skiff::cli {
+
+// On a terminal, asks whether to delete `target` and fails unless the answer is yes. Elsewhere, as
+// in a script, succeeds. Blocks.
+Result<void> confirm_deletion(const std::string& target);
+
+}  // namespace skiff::cli

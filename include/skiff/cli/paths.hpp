@@ -1,0 +1,19 @@
+// Where a machine's server or agent keeps its configuration and its data.
+#pragma once
+
+#include <string>
+
+namespace skiff::cli {
+
+inline constexpr const char* kInstalledConfig = "/etc/skiff.yaml";
+
+// The data directory used when none is given.
+std::string default_data_dir();
+// The data directory in the installed configuration, or the default if there is none or it cannot
+// be read. Blocks.
+std::string installed_data_dir();
+
+// Returns the absolute path without "." and ".." parts or a trailing slash.
+std::string normal_path(const std::string& path);
+
+}  // namespace skiff::cli

@@ -1,0 +1,15 @@
+// Identifies the local user behind a TCP connection.
+#pragma once
+
+#include <sys/types.h>
+
+#include <optional>
+
+#include "skiff/http/message.hpp"
+
+namespace skiff::cli {
+
+// The UID that owns the client's end of an IPv4 loopback connection; see proc_net(5). Blocks.
+std::optional<uid_t> peer_uid(const http::ConnectionInfo& connection);
+
+}  // namespace skiff::cli

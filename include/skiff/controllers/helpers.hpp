@@ -1,0 +1,16 @@
+// Pure functions that the built-in controllers share with those of features.
+#pragma once
+
+#include <string>
+
+#include "skiff/api/object.hpp"
+
+namespace skiff::controllers {
+
+// An owner reference with controller and blockOwnerDeletion set.
+api::Value controller_reference(const api::Object& owner);
+
+// JSON with members sorted and nulls left out.
+void append_canonical_json(std::string& out, const api::Value& value);
+
+}  // namespace skiff::controllers

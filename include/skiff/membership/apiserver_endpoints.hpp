@@ -1,0 +1,45 @@
+// The endpoints of the Service default/kubernetes in a high-availability cluster, which the leader
+// sets to the servers that are ready.
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "skiff/http/client.hpp"
+#include "skiff/registry/registry.hpp"
+
+namespace skiff::membership {
+
+// Returns, sorted, the `addresses` (https://HOST:PORT) usable as endpoints of default/kubernetes.
+// An Endpoints subset has one port, so only those with the port of `own` qualify.
+std::vector<std::string> usable_endpoints(std::vector<std::string> addresses,
+                                          const std::string& own);
+
+// Returns the servers in an EndpointSlice of default/kubernetes as https://HOST:PORT.
+std::vector<std::string> endpoint_urls(const api::Object& slice);
+
+// Use on the event loop, for one term of leadership.
+class ApiServerEndpoints {
+ public:
+  static constexpr Duration kSyncPeriod = std::chrono::seconds(1);
+
+  // `registry` and `peers`, which reaches the other servers, outlive this. `own` is this server.
+  ApiServerEndpoints(registry::Registry& registry, http::Client& peers, std::string own)
+      : registry_(registry), peers_(peers), own_(std::move(own)) {}
+
+  // Probes `members` (https://HOST:PORT) and updates the endpoints. Removing one closes its
+  // clients' connections, so that takes two consecutive failures. Call every kSyncPeriod.
+  Task<Result<void>> sync(std::vector<std::string> members);
+
+ private:
+  std::vector<std::string> published() const;
+
+  registry::Registry& registry_;
+  http::Client& peers_;
+  std::string own_;
+  std::set<std::string> failed_;  // in the previous probe
+  bool written_ = false;
+};
+
+}  // namespace skiff::membership

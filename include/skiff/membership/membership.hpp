@@ -1,0 +1,80 @@
+// How a server relates to the other servers of its cluster: single server, Raft or external etcd.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "skiff/etcd/etcd.hpp"
+#include "skiff/http/server.hpp"
+#include "skiff/membership/certificates.hpp"
+#include "skiff/process/options.hpp"
+#include "skiff/registry/registry.hpp"
+
+namespace skiff::membership {
+
+// Under "/skiff/servers/NAME" in the store.
+struct ServerRecord {
+  std::string name;
+  std::string id;  // decimal
+  std::string address;
+  std::string version;
+
+  static Result<ServerRecord> parse(std::string_view json);
+  std::string to_json() const;
+};
+
+// For connections from one server to another.
+http::TlsClientOptions peer_tls(const Identity& identity);
+
+// Used on the event loop only. Outlives the store. Steps do nothing unless overridden.
+class ClusterMembership {
+ public:
+  virtual ~ClusterMembership() = default;
+
+  // Startup, in this order.
+
+  // Before the identity is loaded: a joining server receives the cluster's CA here.
+  virtual Task<Result<void>> prepare();
+  // Returns the handler to serve at raft::kRaftPath before the store is opened, or null.
+  virtual Result<http::Handler*> connect(const Identity& /*identity*/) { return nullptr; }
+  virtual Result<std::unique_ptr<store::Log>> open_log(
+      std::shared_ptr<const store::Encryptor> encryptor) = 0;
+  // Returns once a joining server has received the cluster's state.
+  virtual Task<void> wait_for_state(store::Store* store);
+  // `registry` outlives the tasks of start() and all requests.
+  void know(registry::Registry& registry) noexcept { registry_ = &registry; }
+  // `removed` is called once if this server is removed from the cluster.
+  virtual void start(TaskGroup& /*group*/, std::function<void()> /*removed*/) {}
+
+  // Shutdown, in this order, also after a failed startup.
+
+  virtual Task<void> leave_election();       // after the controllers have stopped
+  virtual Task<void> transfer_leadership();  // before the port is closed, if the store is open
+  virtual Task<void> stop();                 // after the store is closed
+
+  // Whether other servers can join and write to the datastore.
+  virtual bool shared() const = 0;
+  // Selects the server that runs the controllers. Null: the store's leader does.
+  virtual etcd::Election* election() { return nullptr; }
+  // Applies renewed certificates to connections between servers.
+  virtual Result<void> set_identity(const Identity& /*identity*/) { return {}; }
+  // Whether log entries written before the first call are gone, so that old keys are not needed.
+  virtual bool settled() { return true; }
+  virtual Task<Result<void>> admit(ServerRecord role) = 0;
+  virtual Task<Result<void>> remove(std::string name) = 0;
+  // {"quorum": BOOL, "servers": [...], "datastore": TEXT}, as seen by this server.
+  virtual Task<api::Value> report() = 0;
+  // URL of the server whose report() is more complete, or "".
+  virtual std::string leader_address() const { return ""; }
+  // Fails if this member cannot do its part, even though it may still serve reads.
+  virtual Result<void> check() const { return {}; }
+
+ protected:
+  registry::Registry* registry_ = nullptr;
+};
+
+// The implementation that the flags and the data directory select.
+std::unique_ptr<ClusterMembership> make_membership(Env env, const process::ServerOptions& options);
+
+}  // namespace skiff::membership

@@ -1,0 +1,70 @@
+// Pre-shared tokens: secrets for joining that are chosen before the cluster exists.
+//
+// Such a secret cannot contain the CA's hash, so the server proves that it knows the secret
+// instead:
+//
+//   key    = PBKDF2(secret, salt: the SHA-256 of the CA certificate)
+//   proof  = HMAC(key, "proof for ROLE")
+//   token  = an ordinary join token (join.hpp) whose SECRET comes from HMAC(key, "token for ROLE")
+//
+//   GET /skiff/v1/token-proofs -> {"ca": PEM, "server": PROOF, "agents": PROOF}  unauthenticated
+//
+// A joining machine computes the proof for the CA that it was shown and sends nothing unless it
+// matches, so an on-path attacker cannot substitute a CA. The proofs allow offline guessing, which
+// the minimum length and the slow derivation make expensive. Each derived token is stored as a
+// bootstrap token Secret, so every server accepts it.
+//
+// Everyone who knows the secret can compute a proof for a CA of their own. A joining machine is
+// safe from that with the form "skiff10::HASH::shared:SECRET", which accepts only the CA with that
+// hash.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "skiff/http/server.hpp"
+#include "skiff/membership/join.hpp"
+#include "skiff/process/start_error.hpp"
+
+namespace skiff::registry {
+class Registry;
+}
+
+namespace skiff::membership {
+
+// Returns the form of `secret` that accepts only the CA with the SHA-256 `cluster_id`.
+std::string pin_shared_token(const std::string& secret, const std::string& cluster_id);
+
+// Returns `token` unchanged unless it is pre-shared, in either form. Otherwise waits until one of
+// `servers` responds, because the machines of a fleet boot in any order, and returns the join token
+// derived for its cluster. Fails with unauthorized if the server does not prove that it knows the
+// token. Failed attempts are reported to `wait`.
+Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> servers,
+                                             std::string token, JoinRole role,
+                                             process::JoinWait* wait);
+
+class SharedTokens final : public http::Handler {
+ public:
+  static constexpr const char* kPath = "/skiff/v1/token-proofs";
+
+  // `options` and `registry` outlive this.
+  SharedTokens(Env env, const process::ServerOptions& options, registry::Registry& registry,
+               std::string ca_pem, std::string cluster_id);
+
+  // Makes the stored tokens match --token and --agent-token, retrying until it succeeds. Does
+  // nothing on a server with --server, whose outdated settings must not restore a revoked token.
+  Task<void> reconcile();
+  Task<void> handle(http::Request request, http::Exchange& exchange) override;
+
+ private:
+  Task<Result<void>> store_token(JoinRole role, std::string secret);
+
+  Env env_;
+  const process::ServerOptions& options_;
+  registry::Registry& registry_;
+  std::string ca_pem_;
+  std::string cluster_id_;
+  bool reconciled_ = false;
+};
+
+}  // namespace skiff::membership

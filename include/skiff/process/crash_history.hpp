@@ -1,0 +1,37 @@
+// DATA_DIR/crashes: the reports of recent crashes, and how often each object was involved in one.
+// All functions block.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/base/activity.hpp"
+#include "skiff/base/clock.hpp"
+
+namespace skiff::process {
+
+// `subject` without its name and UID, which stands for all such objects in its namespace.
+Subject whole_namespace(Subject subject);
+
+class CrashHistory {
+ public:
+  explicit CrashHistory(const std::string& data_dir) : directory_(data_dir + "/crashes") {}
+
+  // Where the crash handler writes.
+  std::string latest_report() const { return directory_ + "/latest.txt"; }
+  // Removing this file lifts every quarantine at the next start.
+  std::string counts_file() const { return directory_ + "/quarantine.json"; }
+
+  // Counts the previous process's crash, if it left a report, and renames the report after `now`.
+  // Returns the report's path, or "". Call once at startup.
+  std::string archive_latest(WallTime now) const;
+  // Returns the subjects that have crashed this build repeatedly. They are followed by the
+  // whole_namespace() of those that have several others beside them.
+  std::vector<Subject> quarantined() const;
+  Result<void> forget(const Subject& subject) const;
+
+ private:
+  std::string directory_;
+};
+
+}  // namespace skiff::process

@@ -1,0 +1,34 @@
+// The flags of `skiff server` as data, for commands that start servers and agents.
+#pragma once
+
+#include <map>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "skiff/cli/flags.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::process {
+
+// Adds all flags of `skiff server` or `skiff agent`.
+void add_role_flags(cli::Flags& flags, ServerOptions& options, bool agent);
+
+// The flags that `args` set, directly or through --config. Values are not validated beyond their
+// type; parse_server_options() does that.
+Result<std::vector<cli::Flags::Setting>> list_server_flags(std::span<const std::string> args);
+
+// The value in `options` of every flag of `skiff server` or `skiff agent`, for /flagz. Values that
+// may contain a credential are redacted.
+std::map<std::string, std::string> public_flag_values(ServerOptions options, bool agent);
+
+// The value in `options` of the server flag `name`, with the elements of a list joined by commas.
+// Returns "" if there is no such flag, so one feature can read another's without depending on it.
+std::string server_flag_value(ServerOptions options, std::string_view name);
+
+// Whether `skiff agent` has the flag `name`, and accepts `component` in --disable.
+bool is_agent_flag(std::string_view name);
+bool is_agent_component(std::string_view component);
+
+}  // namespace skiff::process

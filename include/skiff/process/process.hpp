@@ -1,0 +1,82 @@
+// Process setup shared by `skiff server` and `skiff agent`.
+#pragma once
+
+#include <sys/stat.h>
+
+#include <functional>
+#include <string>
+
+#include "skiff/base/env.hpp"
+#include "skiff/base/memory.hpp"
+#include "skiff/base/offload.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/linux/memory_limit.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::process {
+
+// Raises the open file limit to the allowed maximum, but at most 1048576.
+void raise_file_limit();
+
+// Creates the data directory if needed, readable only by its owner. Errors are one user-facing
+// line.
+Result<void> make_data_dir(const std::string& path);
+
+// If skiff is killed while spawning a child, the child holds its sockets and locks until exec.
+// Waits up to two seconds for that, and lets the next skiff on this data directory do the same.
+// Call before opening sockets or locks. Returns false if another skiff is running on it.
+Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir);
+
+// Shortly after startup, releases the executable pages and memory that only startup needed. Then
+// returns free heap memory to the kernel about once a minute, until it is cancelled.
+Task<void> trim_memory(Clock* clock);
+
+// Keeps the heap in huge pages while it is large, until it is cancelled. Call on the main thread.
+Task<void> use_huge_pages(Env env);
+
+// The init process of a local cluster's node creates this file before it stops the node.
+inline constexpr const char* kShutdownMarker = "/run/skiff-shutdown";
+// Whether the whole machine is being shut down, according to systemd, OpenRC or kShutdownMarker.
+// Blocking.
+bool host_shutting_down();
+
+// Cancels the tasks of `group`, including ones spawned meanwhile, and waits for all to end.
+Task<void> stop_all(TaskGroup* group, Clock* clock);
+
+// A shutdown watchdog: exits after 12 s unless `timer` is cancelled, logging `waits_for`. This is
+// safe, because acknowledged writes are on disk and pods keep running.
+void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for);
+
+// Sets the log level. Reports an invalid name on stderr.
+bool set_log_level(const std::string& name);
+
+// Returned instead of an exit code to request a re-exec.
+inline constexpr int kRestartExitCode = -1;
+// Executes this program with the arguments that it had. Returns 1 when that fails.
+int reexec();
+
+// Installs the crash handler and starts the watchdog for the calling thread's event loop. Reports
+// an invalid setting on stderr and returns null.
+std::shared_ptr<void> watch_process(const std::string& data_dir);
+
+// Runs `Part` as the process's main component and returns the exit code.
+template <class Part>
+int run_process(ServerOptions options) {
+  if (!set_log_level(options.log_level)) return 1;
+  raise_file_limit();
+  ::umask(022);  // files that pods read must not depend on the parent's umask
+  const std::string data_dir = options.data_dir;
+  int exit_code = 0;
+  {
+    MemoryMonitor memory{sys::MemoryLimitReader()};
+    const OffloadPool workers(MemoryMonitor::limit() < (2ULL << 30U) ? 2 : 4);
+    asio::io_context io(1);
+    Part part(io, std::move(options));
+    const std::shared_ptr<void> watchdog = watch_process(data_dir);
+    if (!watchdog) return 1;
+    run_to_completion(io, part.run(&exit_code));
+  }
+  return exit_code == kRestartExitCode ? reexec() : exit_code;
+}
+
+}  // namespace skiff::process

@@ -1,0 +1,13 @@
+// The standard Prometheus process metrics, and the build version.
+#pragma once
+
+#include "skiff/base/clock.hpp"
+#include "skiff/base/metrics.hpp"
+
+namespace skiff::process {
+
+WallTime process_start_time();
+
+void publish_process(metrics::Registry& registry);
+
+}  // namespace skiff::process

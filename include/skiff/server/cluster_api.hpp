@@ -1,0 +1,61 @@
+// skiff's cluster management endpoints below /skiff/v1/:
+//
+//   GET    ca                  the CA certificate, time and cluster CIDRs; unauthenticated
+//   POST   join                adds a server; requires a valid token (join.hpp)
+//   POST   node-certificate    {"certificate": PEM, "request": PEM}: renews an expired node
+//                              certificate; requires its private key
+//   GET    status              servers, roles, lag and measured readiness; ?local=true: only this
+//                              server's view, without contacting the others
+//   DELETE servers/NAME        removes a server
+//   GET    encryption          key IDs and the progress of key rotation
+//   POST   encryption/keys     {"key": TEXT, "encrypt": BOOL}
+//   POST   encryption/reload   reloads the keys from their file or command
+//
+// All but the first three are authorized by the API server, as non-resource URLs.
+#pragma once
+
+#include "skiff/http/client.hpp"
+#include "skiff/membership/encryption.hpp"
+#include "skiff/membership/membership.hpp"
+
+namespace skiff::server {
+
+class ClusterApi final : public http::Handler {
+ public:
+  // Path prefixes for clients without API credentials; the handlers verify the request body.
+  static constexpr std::string_view kBootstrapPaths[] = {"/skiff/v1/ca", "/skiff/v1/join",
+                                                         "/skiff/v1/node-certificate"};
+  // Path prefixes that must only be reachable through ApiServer::mount().
+  static constexpr std::string_view kAuthorizedPaths[] = {"/skiff/v1/status", "/skiff/v1/servers/",
+                                                          "/skiff/v1/encryption"};
+
+  // All arguments outlive this.
+  ClusterApi(Env env, const process::ServerOptions& options, const membership::Identity& identity,
+             registry::Registry& registry, membership::Encryption& encryption,
+             membership::ClusterMembership& membership);
+
+  Task<void> handle(http::Request request, http::Exchange& exchange) override;
+  // Supplies "warnings" in the status: an array of {"what", "advice"}.
+  void set_warnings(std::function<api::Value()> warnings) { warnings_ = std::move(warnings); }
+
+ private:
+  using Response = Result<api::Value>;
+  Task<Response> dispatch(const http::Request* request);
+  Task<Response> join(const http::Request* request);
+  Task<Response> node_certificate(const http::Request* request);
+  Task<Response> remove_server(std::string name);
+  Task<Response> status(bool local);
+  Task<Response> servers(bool local);
+  Task<void> measure_readiness(api::Value* report);
+  Task<Response> add_encryption_key(const http::Request* request);
+
+  Env env_;
+  const process::ServerOptions& options_;
+  const membership::Identity& identity_;
+  registry::Registry& registry_;
+  membership::Encryption& encryption_;
+  membership::ClusterMembership& membership_;
+  std::function<api::Value()> warnings_;
+};
+
+}  // namespace skiff::server

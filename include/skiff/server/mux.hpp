@@ -1,0 +1,33 @@
+// Routes requests on a server's port to handlers by path. Handlers are added and removed while it
+// listens, because servers must exchange Raft messages before the store and the API can open.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/http/bodies.hpp"
+
+namespace skiff::server {
+
+class Mux final : public http::BodyHandler {
+ public:
+  // Paths that begin with `prefix` go to `handler`, which is unmounted or outlives this; the
+  // longest prefix wins. Null unmounts it, and such requests get 503.
+  void mount(std::string prefix, http::Handler* handler);
+
+  Task<void> handle(http::Request request, http::Exchange& exchange) override;
+  http::Authentication authenticate(const http::Request& header) override;
+  std::string tenant(const http::Request& header) override;
+  bool reads_body(const http::Request& header) override;  // thread-safe
+
+ private:
+  http::Handler* handler_of(const http::Request& request) const;  // null if none
+
+  struct Mount {
+    std::string prefix;
+    http::Handler* handler;
+  };
+  std::vector<Mount> mounts_;  // longest prefix first
+};
+
+}  // namespace skiff::server

@@ -1,0 +1,169 @@
+#include "skiff/agent/addresses.hpp"
+
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "skiff/network/network.hpp"
+
+namespace skiff::agent {
+namespace {
+
+using netlink::IpAddress;
+
+union SocketAddress {
+  sockaddr any;
+  sockaddr_in v4;
+  sockaddr_in6 v6;
+};
+
+IpAddress read(const sockaddr* from) {
+  IpAddress out;
+  out.v6 = from->sa_family == AF_INET6;
+  if (out.v6) {
+    const in6_addr& a = reinterpret_cast<const sockaddr_in6*>(from)->sin6_addr;
+    std::copy(std::begin(a.s6_addr), std::end(a.s6_addr), out.bytes.begin());
+    return out;
+  }
+  return IpAddress::v4(ntohl(reinterpret_cast<const sockaddr_in*>(from)->sin_addr.s_addr));
+}
+
+std::string source_for(const IpAddress& address) {
+  SocketAddress far{}, here{};
+  if (address.v6) {
+    far.v6.sin6_family = AF_INET6;
+    far.v6.sin6_port = htons(9);
+    std::copy(address.bytes.begin(), address.bytes.end(), far.v6.sin6_addr.s6_addr);
+  } else {
+    far.v4.sin_family = AF_INET;
+    far.v4.sin_port = htons(9);
+    far.v4.sin_addr.s_addr = htonl(address.v4_value());
+  }
+  const int fd = ::socket(far.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  if (fd < 0) return "";
+  socklen_t size = sizeof here;
+  std::string out;
+  if (::connect(fd, &far.any, address.v6 ? sizeof far.v6 : sizeof far.v4) == 0 &&
+      ::getsockname(fd, &here.any, &size) == 0) {
+    out = read(&here.any).to_string();
+  }
+  ::close(fd);
+  return out;
+}
+
+bool link_local(const IpAddress& a) {
+  return a.v6 && a.bytes[0] == 0xfe && (a.bytes[1] & 0xc0U) == 0x80;
+}
+
+// Links of the pod network: `bridge`, and those that skiff makes when it needs them.
+bool of_pods(std::string_view link, const std::string& bridge) {
+  return !bridge.empty() && (link == bridge || link.starts_with("skiff-"));
+}
+
+// Bridges of other container engines and of virtual machines, which no other machine can reach.
+// They often have an address before the uplink does.
+bool is_local_bridge(std::string_view link) {
+  for (const char* prefix : {"docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr"}) {
+    if (link.starts_with(prefix)) return true;
+  }
+  return link.starts_with("br-") && link.size() == 15;  // Docker appends 12 digits of an ID
+}
+
+std::string any_address(const std::string& but_not_on, bool v6) {
+  ifaddrs* list = nullptr;
+  if (::getifaddrs(&list) != 0) return "";
+  std::string out;
+  for (const ifaddrs* a = list; a != nullptr && out.empty(); a = a->ifa_next) {
+    if (a->ifa_addr == nullptr || a->ifa_addr->sa_family != (v6 ? AF_INET6 : AF_INET)) continue;
+    if ((a->ifa_flags & IFF_LOOPBACK) != 0 || of_pods(a->ifa_name, but_not_on)) continue;
+    if (is_local_bridge(a->ifa_name)) continue;
+    const IpAddress address = read(a->ifa_addr);
+    if (!link_local(address)) out = address.to_string();
+  }
+  ::freeifaddrs(list);
+  return out;
+}
+
+// Whether the machine has it, on another link than `but_not_on`.
+bool has_address(const std::string& address, const std::string& but_not_on) {
+  ifaddrs* list = nullptr;
+  if (::getifaddrs(&list) != 0) return true;  // unknown: assume no change
+  bool found = false;
+  for (const ifaddrs* a = list; a != nullptr && !found; a = a->ifa_next) {
+    if (a->ifa_addr == nullptr || of_pods(a->ifa_name, but_not_on)) continue;
+    const int family = a->ifa_addr->sa_family;
+    if (family != AF_INET && family != AF_INET6) continue;
+    found = read(a->ifa_addr).to_string() == address;
+  }
+  ::freeifaddrs(list);
+  return found;
+}
+
+}  // namespace
+
+std::string own_address(const std::string& but_not_on, bool v6) {
+  // These addresses are reserved for documentation (RFC 5737, RFC 3849).
+  const std::string routed = source_for(*IpAddress::parse(v6 ? "2001:db8::1" : "192.0.2.1"));
+  const auto found = IpAddress::parse(routed);
+  return !found || link_local(*found) ? any_address(but_not_on, v6) : routed;
+}
+
+std::string address_towards(const std::string& address) {
+  const auto parsed = IpAddress::parse(address);
+  if (!parsed || parsed->loopback()) return "";
+  return source_for(*parsed);
+}
+
+bool uses_ipv6(const process::ServerOptions& options) {
+  return (options.cluster_cidr + options.service_cidr).find(':') != std::string::npos;
+}
+
+void find_node_addresses(process::ServerOptions& options, const netlink::Ranges& cluster,
+                         const std::string& but_not_on) {
+  if (options.node_ip.empty()) {
+    const bool v6 = !cluster.empty() && cluster.list.front().address.v6;
+    options.node_ip = own_address(but_not_on, v6);
+    if (options.node_ip.empty()) return;
+  }
+  const bool v6 = options.node_ip.find(':') != std::string::npos;
+  if (options.second_node_ip.empty() && cluster.of(!v6) != nullptr) {
+    options.second_node_ip = own_address(but_not_on, !v6);
+  }
+}
+
+Result<void> check_cidrs_of_new_cluster(const process::ServerOptions& options) {
+  const bool is_new =
+      options.server.empty() && ::access((options.data_dir + "/pki").c_str(), F_OK) != 0;
+  if (!is_new || options.disabled("kubelet") || options.disabled("network")) return {};
+  if (options.pod_network == "cni") return {};  // its interfaces cannot be told from the host's
+  for (const auto& [flag, text] : {std::pair("--cluster-cidr", options.cluster_cidr),
+                                   std::pair("--service-cidr", options.service_cidr)}) {
+    SKIFF_TRY(const netlink::Ranges ranges, netlink::Ranges::parse(text));
+    const std::string address = network::find_overlap(ranges);
+    if (address.empty()) continue;
+    return Error{Code::conflict, flag + (" " + text) + " contains this machine's address " +
+                                     address + "; choose another range"};
+  }
+  return {};
+}
+
+Task<void> address_lost(Clock* clock, std::string current, std::string but_not_on, bool alone) {
+  constexpr Duration kPollPeriod = 3s;
+  const bool v6 = current.find(':') != std::string::npos;
+  std::string before = current;
+  for (;;) {
+    co_await clock->sleep_for(kPollPeriod);
+    std::string now = current;
+    if (!has_address(current, but_not_on)) now = own_address(but_not_on, v6);
+    if (now.empty() && (!alone || has_address(current, ""))) now = current;
+    // Require the same result twice, because interfaces flap during reconfiguration.
+    if (now != current && now == before) co_return;
+    before = now;
+  }
+}
+
+}  // namespace skiff::agent

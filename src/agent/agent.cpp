@@ -1,0 +1,216 @@
+#include "skiff/agent/agent.hpp"
+
+#include <boost/asio/signal_set.hpp>
+#include <filesystem>
+
+#include "offline_client.hpp"
+#include "skiff/agent/addresses.hpp"
+#include "skiff/agent/server_connection.hpp"
+#include "skiff/agent/worker.hpp"
+#include "skiff/membership/encryption.hpp"
+#include "skiff/process/data_dir.hpp"
+#include "skiff/process/data_ownership.hpp"
+#include "skiff/process/process.hpp"
+#include "skiff/process/process_metrics.hpp"
+#include "skiff/process/proxy_environment.hpp"
+#include "skiff/process/start_error.hpp"
+#include "skiff/process/supervision.hpp"
+
+namespace skiff::agent {
+namespace {
+
+using netlink::Ranges;
+
+class Agent {
+ public:
+  Agent(asio::io_context& io, process::ServerOptions options)
+      : options_(std::move(options)),
+        blocking_(3),
+        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+                     options_.data_dir, options_.node_name),
+        env_(supervision_.env()),
+        parts_(env_.executor) {
+    process::publish_process(metrics_);
+  }
+
+  Task<void> run(int* exit_code) {
+    asio::signal_set signals(env_.executor, SIGINT, SIGTERM);
+    // Joining may take as long as the server is away.
+    const auto started = co_await race_for(start(), wait_for(&signals));
+    if (started) process::report_start(options_.data_dir, *started);
+    if (started && !*started) {
+      *exit_code = 1;
+    } else if (started) {
+      for (const auto& feature : options_.features) feature->on_ready(options_);
+      log::info("app", "node joined the cluster",
+                {{"node", options_.node_name}, {"server", options_.server}});
+      auto signaled = wait_for(&signals);
+      if (chose_address_) {
+        auto moved = watch_address(exit_code);
+        co_await race(std::move(moved), std::move(signaled));
+        if (*exit_code == process::kRestartExitCode)
+          signals.clear();  // one now ends the process instead
+      } else {
+        co_await std::move(signaled);
+      }
+      log::info("app", "stopping; pods keep running");
+    }
+    supervision_.stop_restarting();
+    if (worker_) co_await worker_->kill_pods();
+    asio::steady_timer timeout(env_.executor);
+    process::exit_if_stuck(&timeout, [this] {
+      std::string out;
+      for (const std::string& name : parts_.names()) out += (out.empty() ? "" : ", ") + name;
+      return out;
+    });
+    co_await stop();
+    timeout.cancel();
+  }
+
+ private:
+  static Task<void> wait_for(asio::signal_set* signals) {
+    co_await signals->async_wait(asio::use_awaitable);
+  }
+
+  // Watches for a node IP change, which invalidates the certificate, routes and statuses.
+  Task<void> watch_address(int* exit_code) {
+    if (options_.node_ip == "127.0.0.1") {  // the machine had no link at startup
+      while (own_address("skiff0").empty()) co_await clock_.sleep_for(3s);
+    } else {
+      co_await address_lost(&clock_, options_.node_ip, "skiff0", false);
+    }
+    log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
+    *exit_code = process::kRestartExitCode;
+  }
+
+  Task<Result<void>> start() {
+    SKIFF_CO_CHECK(process::claim_data_dir(options_.data_dir));
+    // If the previous process keeps running, a later step fails with a specific error.
+    co_await process::wait_for_predecessor(env_.clock, options_.data_dir);
+    process::free_space_if_full(options_.data_dir);
+    choose_node_ip();
+    connection_ = std::make_unique<ServerConnection>(env_, clock_, options_);
+    SKIFF_CO_CHECK(co_await connection_->open());
+    SKIFF_CO_CHECK(apply_settings());
+    supervision_.start(parts_, connection_->client(), true);
+    SKIFF_CO_CHECK(open_offline_cache());
+    // Every agent caches what the pod network needs, so that static pods start without a server.
+    client::Client* pods_client = &connection_->client();
+    if (options_.autonomous) pods_client = offline_client_.get();
+    worker_ =
+        std::make_unique<Worker>(env_, options_, ranges_, *pods_client, offline_client_.get());
+    SKIFF_CO_CHECK(co_await worker_->make(worker_identity()));
+    // A server reports its own failed components directly.
+    worker_->problems().add_source([this]() -> NodeProblems::Problem {
+      const Result<void> running = supervision_.check();
+      return {running ? "" : running.error().message, "that node's log names the cause"};
+    });
+    worker_->problems().add_source([this]() -> NodeProblems::Problem {
+      if (!offline_store_->failing()) return {};
+      return {"failed to write the offline cache, so pods may not start without a server",
+              "free disk space in " + options_.data_dir + ", and see the log"};
+    });
+    SKIFF_CO_CHECK(co_await worker_->start(parts_));
+    supervise(env_, "disk-reserve", parts_, [this](TaskGroup& group) {
+      group.spawn("disk reserve", process::restore_reserve(env_, options_.data_dir));
+    });
+    connection_->start(parts_, ranges_.cluster,
+                       [this] { worker_->set_identity(worker_identity()); });
+    supervise(env_, "memory-trimming", parts_, [this](TaskGroup& group) {
+      group.spawn("trim memory", process::trim_memory(&clock_));
+    });
+    co_return Result<void>();
+  }
+
+  Result<void> open_offline_cache() {
+    auto encryption = membership::Encryption::open(env_, options_);
+    if (!encryption && options_.encryption_keys_command.empty()) {
+      log::warn("app", "replacing the key of the offline cache", {{"error", encryption.error()}});
+      std::error_code ec;
+      std::filesystem::remove(options_.data_dir + "/pki/encryption.keys", ec);
+      encryption = membership::Encryption::open(env_, options_);
+    }
+    if (!encryption) return encryption.error();
+    offline_store_ = std::make_unique<OfflineStore>(
+        env_, options_.data_dir + "/offline", (*encryption)->encryptor(), options_.autonomous);
+    offline_store_->load();
+    offline_client_ = std::make_unique<OfflineClient>(env_, connection_->client(), *offline_store_,
+                                                      options_.node_name);
+    supervise(env_, "offline-cache", parts_,
+              [this](TaskGroup& group) { offline_client_->start(group); });
+    return {};
+  }
+
+  void choose_node_ip() {
+    chose_address_ = options_.node_ip.empty();
+    const auto server = http::Url::parse(options_.server);
+    if (options_.node_ip.empty() && server) options_.node_ip = address_towards(server->host);
+    if (options_.node_ip.empty()) options_.node_ip = own_address("skiff0");
+    if (options_.node_ip.empty()) options_.node_ip = "127.0.0.1";
+    // Whether the cluster has both families is known after joining; the certificate has to name all
+    // addresses before.
+    const bool v6 = options_.node_ip.find(':') != std::string::npos;
+    if (options_.second_node_ip.empty()) {
+      options_.second_node_ip = own_address("skiff0", !v6);
+    }
+  }
+
+  // Adopts the servers' network settings.
+  Result<void> apply_settings() {
+    const api::Value& s = connection_->identity().settings;
+    options_.cluster_cidr = s["cluster-cidr"].as_string();
+    options_.service_cidr = s["service-cidr"].as_string();
+    options_.cluster_domain = s["cluster-domain"].as_string();
+    if (options_.nameservers.empty()) options_.nameservers = s["cluster-dns"].as_string();
+    if (s.has("disable")) options_.disable.push_back(s["disable"].as_string());
+    if (options_.pod_network.empty()) options_.pod_network = s["pod-network"].as_string_or("plain");
+    process::exempt_cluster_from_proxy(options_);
+    SKIFF_TRY(ranges_.cluster, Ranges::parse(options_.cluster_cidr));
+    SKIFF_TRY(ranges_.service, Ranges::parse(options_.service_cidr));
+    const auto second = netlink::IpAddress::parse(options_.second_node_ip);
+    if (second && ranges_.cluster.of(second->v6) == nullptr) options_.second_node_ip.clear();
+    if (uses_ipv6(options_) && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
+    return {};
+  }
+
+  membership::Identity worker_identity() const {
+    membership::Identity out;
+    out.ca_pem = connection_->identity().ca_pem;
+    out.kubelet = connection_->identity().serving;
+    out.node_api_user = connection_->identity().client;
+    return out;
+  }
+
+  Task<void> stop() {
+    if (worker_) co_await worker_->stop_kubelet();
+    co_await process::stop_all(&parts_, &clock_);
+    if (worker_) co_await worker_->stop();
+    worker_.reset();
+    if (offline_store_) co_await offline_store_->flush();
+    connection_.reset();
+  }
+
+  process::ServerOptions options_;
+  bool chose_address_ = false;  // the node IP was autodetected
+  RealClock machine_clock_;
+  OffsetClock clock_{machine_clock_};
+  SystemRandom random_;
+  metrics::Registry metrics_;
+  BlockingPool blocking_;
+  process::Supervision supervision_;
+  Env env_;
+  TaskGroup parts_;
+  WorkerCidrs ranges_;
+  std::unique_ptr<ServerConnection> connection_;
+  std::unique_ptr<OfflineStore> offline_store_;
+  std::unique_ptr<OfflineClient> offline_client_;
+  std::unique_ptr<Worker> worker_;
+};
+
+}  // namespace
+
+int run_agent(process::ServerOptions options) {
+  return process::run_process<Agent>(std::move(options));
+}
+
+}  // namespace skiff::agent

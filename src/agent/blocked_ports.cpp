@@ -1,0 +1,78 @@
+#include "skiff/agent/blocked_ports.hpp"
+
+#include "skiff/agent/addresses.hpp"
+#include "skiff/api/simulated_node.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/linux/firewall_ports.hpp"
+
+namespace skiff::agent {
+namespace {
+
+std::vector<firewall::Port> ports_for_nodes(const process::ServerOptions& options) {
+  constexpr std::uint16_t kWireGuardPort = 51820;
+  std::vector<firewall::Port> ports;
+  if (!options.agent) ports.push_back({static_cast<std::uint16_t>(options.https_port), false});
+  if (!options.disabled("kubelet")) {
+    ports.push_back({static_cast<std::uint16_t>(options.kubelet_port), false});
+  }
+  if (options.pod_network == "wireguard") ports.push_back({kWireGuardPort, true});
+  return ports;
+}
+
+// The first internal IP of each other node, up to a fixed number.
+std::vector<netlink::IpAddress> other_node_ips(const client::Informer& nodes,
+                                               const std::string& own_name) {
+  constexpr std::size_t kMaxNodes = 16;
+  std::vector<netlink::IpAddress> out;
+  for (const auto& [key, node] : nodes.all()) {
+    if (out.size() == kMaxNodes) break;
+    if (node->name() == own_name || api::is_simulated(node->root())) continue;
+    for (const auto entry : api::corev1::Node(node->root()).status().addresses()) {
+      const auto address = netlink::IpAddress::parse(entry.address());
+      if (entry.type() != "InternalIP" || !address) continue;
+      out.push_back(*address);
+      break;
+    }
+  }
+  return out;
+}
+
+}  // namespace
+
+sys::Finding check_node_ports(const process::ServerOptions& options) {
+  // The host's own address stands for the others in its subnet.
+  const auto address =
+      netlink::IpAddress::parse(options.node_ip.empty() ? own_address("skiff0") : options.node_ip);
+  firewall::NodeTraffic traffic{{}, ports_for_nodes(options), true};
+  if (address) traffic.sources.push_back(*address);
+  const auto report = firewall::inspect_ports(traffic);
+  if (!report || report->problem.empty()) return {"ports", true, "", ""};
+  return {"ports", false, report->problem,
+          "for a cluster of several nodes, run: " + report->command};
+}
+
+Task<void> watch_blocked_ports(Env env, const process::ServerOptions* options,
+                               const client::Informer* nodes,
+                               std::shared_ptr<NodeProblems::Problem> out) {
+  constexpr Duration kPeriod = 10s, kPausePerRule = 5ms;
+  for (;;) {
+    const firewall::NodeTraffic traffic{other_node_ips(*nodes, options->node_name),
+                                        ports_for_nodes(*options), false};
+    Result<firewall::Report> report = firewall::Report();
+    auto inspect = [traffic] { return firewall::inspect_ports(traffic); };
+    if (!traffic.sources.empty()) report = co_await env.blocking->run(std::move(inspect));
+    Duration pause = kPeriod;
+    if (report) {
+      if (!report->problem.empty() && report->problem != out->what) {
+        log::warn("app", report->problem, {{"run", report->command}});
+      }
+      *out = {report->problem, "on that node, run: " + report->command};
+      pause += kPausePerRule * static_cast<std::int64_t>(report->rules);
+    } else {
+      log::debug("app", "failed to inspect the host firewall", {{"error", report.error()}});
+    }
+    co_await env.clock->sleep_for(pause);
+  }
+}
+
+}  // namespace skiff::agent

@@ -1,0 +1,191 @@
+#include "skiff/agent/cleanup.hpp"
+
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+
+#include "skiff/kubelet/pod_logs.hpp"
+#include "skiff/linux/cgroup.hpp"
+#include "skiff/linux/firewall.hpp"
+#include "skiff/linux/host_changes.hpp"
+#include "skiff/linux/netlink.hpp"
+#include "skiff/linux/nft_drift.hpp"
+#include "skiff/linux/nftables.hpp"
+#include "skiff/network/routes.hpp"
+#include "skiff/process/data_dir.hpp"
+#include "skiff/process/data_ownership.hpp"
+#include "skiff/process/options.hpp"
+#include "skiff/process/start_error.hpp"
+#include "skiff/proxy/proxy.hpp"
+#include "skiff/runtime/runtime.hpp"
+
+namespace skiff::agent {
+namespace {
+
+namespace fs = std::filesystem;
+
+// A reboot clears it together with the kernel's state.
+sys::HostRecord kernel_record(const std::string& data_dir) {
+  return sys::HostRecord(process::runtime_state_dir(data_dir) + "/host-changes");
+}
+
+sys::HostRecord file_record(const std::string& data_dir) {
+  return sys::HostRecord(data_dir + "/host-changes");
+}
+
+bool runtime_ran_since_boot(const std::string& data_dir) {
+  return ::access((process::runtime_state_dir(data_dir) + "/sandboxes").c_str(), F_OK) == 0;
+}
+
+bool has_proxy_table() {
+  const auto socket = netlink::open_socket(netlink::Protocol::netfilter);
+  if (!socket) return false;
+  nft::Batch batch(nft::Family::ipv4, "skiff-proxy");
+  batch.add_table();
+  nft::ExpectedTables expected;
+  expected.record(batch);
+  const Result<std::string> difference = expected.compare(**socket, nft::Check::existence);
+  return difference && difference->empty();
+}
+
+Task<Result<void>> kill_pods(Env env, std::string data_dir) {
+  if (!runtime_ran_since_boot(data_dir)) co_return Result<void>();
+  // The runtime creates its directories again if they were deleted.
+  if (::access(data_dir.c_str(), F_OK) != 0) SKIFF_CO_CHECK(process::claim_data_dir(data_dir));
+  runtime::RuntimeOptions options;
+  options.state_dir = process::runtime_state_dir(data_dir);
+  options.data_dir = data_dir + "/runtime";
+  options.netns_dir = runtime::kStandardNetnsDirectory;
+  auto created = runtime::make_runtime(env, std::move(options));
+  if (!created) co_return created.error();
+  const std::unique_ptr<runtime::Runtime> runtime = std::move(*created);
+  Result<void> outcome = co_await runtime->recover();
+  for (const runtime::SandboxStatus& sandbox : runtime->list_sandboxes()) {
+    const Result<void> removed = co_await runtime->remove_sandbox(sandbox.id);
+    if (outcome && !removed) outcome = removed;
+  }
+  co_await runtime->close();
+  co_return outcome;
+}
+
+// The host's end of a pod's veth pair names its owner in its alias.
+bool is_ours(const netlink::Link& link) {
+  constexpr std::string_view kNames[] = {"skiff0", "skiff-vxlan", "skiff-wg", "skiff-services"};
+  return std::ranges::count(kNames, link.name) != 0 ||
+         (link.name.starts_with("skf") && link.alias.starts_with("skiff "));
+}
+
+Result<void> remove_links(std::vector<std::string>& report) {
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::route));
+  netlink::Route route(std::move(socket));
+  SKIFF_TRY(const auto routes, route.routes());
+  for (const netlink::RouteEntry& entry : routes) {
+    if (entry.protocol == network::kRouteProtocol) SKIFF_CHECK(route.delete_route(entry));
+  }
+  SKIFF_TRY(const auto links, route.links());
+  for (const netlink::Link& link : links) {
+    if (!is_ours(link)) continue;
+    SKIFF_CHECK(route.delete_link(link.index));
+    if (link.master == 0) report.push_back("Removed the network interface " + link.name);
+  }
+  return {};
+}
+
+Result<void> remove_table(nft::Family family, const std::string& name) {
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  nft::Batch batch(family, name);
+  batch.add_table();  // makes the deletion succeed if it is missing
+  batch.delete_table();
+  return nft::commit(*socket, std::move(batch));
+}
+
+Result<void> remove_tables() {
+  // The rules stay if the sysctl that they guard cannot be turned off.
+  SKIFF_CHECK(sys::restore_host_sysctl(sys::kRouteLocalnet));
+  Result<void> removed = remove_table(nft::Family::bridge, "skiff-guard");
+  for (const char* name : {"skiff-proxy", "skiff-policy", "skiff-network", "skiff-dns"}) {
+    const Result<void> one = remove_ip_tables(name);
+    if (removed) removed = one;
+  }
+  // A kernel without nftables, or without one of its families, has no such table to remove.
+  if (!removed && (removed.error().code == Code::unavailable || !proxy::check())) return {};
+  return removed;
+}
+
+Task<Result<void>> undo_kernel_changes(Env env, std::string data_dir,
+                                       std::vector<std::string>* report) {
+  const std::string state = process::runtime_state_dir(data_dir);
+  begin_host_record(data_dir);
+  Result<void> outcome = co_await kill_pods(env, data_dir);
+  for (const Result<void>& step :
+       {remove_tables(), remove_links(*report), firewall::remove_rules(),
+        kernel_record(data_dir).undo(*report), process::unmount_below(state)}) {
+    if (outcome) outcome = step;
+  }
+  if (!outcome) co_return outcome;
+  report->push_back("Removed all pods, and skiff's routes and firewall rules");
+  ::umount2(state.c_str(), MNT_DETACH);
+  std::error_code ec;
+  fs::remove_all(state, ec);
+  co_return outcome;
+}
+
+void remove_alias(const std::string& data_dir) {
+  std::error_code ec;
+  const fs::path alias = "/var/lib/kubelet";
+  if (fs::is_symlink(alias, ec) && fs::equivalent(alias, data_dir + "/kubelet", ec)) {
+    fs::remove(alias, ec);
+  }
+}
+
+}  // namespace
+
+Result<void> remove_ip_tables(const std::string& name) {
+  SKIFF_CHECK(remove_table(nft::Family::ipv4, name));
+  return remove_table(nft::Family::ipv6, name);
+}
+
+void begin_host_record(const std::string& data_dir) {
+  const sys::HostRecord kernel = kernel_record(data_dir);
+  const bool earlier_run_has_no_record = runtime_ran_since_boot(data_dir) && !kernel.exists();
+  ::mkdir(process::runtime_state_dir(data_dir).c_str(), 0711);  // create() reports a failure
+  sys::record_host_changes_in(kernel, file_record(data_dir));
+  if (const Result<void> created = kernel.create(); !created) {
+    log::warn("app", "failed to record changes to the host", {{"error", created.error()}});
+  }
+  // Leaving it on by mistake would expose the host's loopback addresses.
+  if (earlier_run_has_no_record && has_proxy_table()) {
+    sys::HostChange change{sys::HostChange::Kind::sysctl, sys::kRouteLocalnet, "1"};
+    change.previous.push_back({sys::kRouteLocalnet, "0"});
+    sys::record_host_change(change);
+  }
+}
+
+void disable_route_localnet() {
+  const Result<void> restored = sys::restore_host_sysctl(sys::kRouteLocalnet);
+  if (restored) return;
+  log::error("app", "failed to turn off route_localnet", {{"error", restored.error()}});
+}
+
+Task<Result<void>> clean_up_node(Env env, std::string data_dir, std::vector<std::string>* report) {
+  Result<void> outcome;
+  // Unless this node has run since the last boot, such links and rules are another node's.
+  if (kernel_record(data_dir).exists() || runtime_ran_since_boot(data_dir)) {
+    outcome = co_await undo_kernel_changes(env, data_dir, report);
+  }
+  remove_alias(data_dir);
+  process::report_start(data_dir, {});
+  kubelet::remove_pod_logs(data_dir + "/kubelet", [](const std::string&) { return true; });
+  // Other mounts in the data directory are the administrator's.
+  for (const Result<void>& step :
+       {process::unmount_below(data_dir + "/kubelet"),
+        process::unmount_below(data_dir + "/runtime"), file_record(data_dir).undo(*report)}) {
+    if (outcome) outcome = step;
+  }
+  co_return outcome;
+}
+
+}  // namespace skiff::agent

@@ -1,0 +1,354 @@
+#include "skiff/agent/identity.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/yaml_file.hpp"
+#include "skiff/http/proxy.hpp"
+#include "skiff/membership/join.hpp"
+#include "skiff/membership/shared_tokens.hpp"
+#include "skiff/pki/keys.hpp"
+#include "skiff/process/tokens.hpp"
+
+namespace skiff::agent {
+namespace {
+
+using api::Value;
+
+const client::Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
+constexpr const char* kNodeClient = "kubernetes.io/kube-apiserver-client-kubelet";
+constexpr const char* kNodeServer = "kubernetes.io/kubelet-serving";
+constexpr Duration kTimeout = 20s;  // the wait is logged after this time
+
+std::string pki_dir(const process::ServerOptions& options) { return options.data_dir + "/pki"; }
+std::string settings_file(const process::ServerOptions& options) {
+  return options.data_dir + "/agent.json";
+}
+std::string user_name(const process::ServerOptions& options) {
+  return "system:node:" + options.node_name;
+}
+
+// The contents and signer of a CSR.
+struct CsrSpec {
+  const char* signer;
+  const char* purpose;
+  std::vector<std::string> dns_names;
+  std::vector<std::string> addresses;
+};
+
+Value request_for(const CsrSpec& csr_spec, const std::string& csr_pem) {
+  Value spec =
+      Value::object({{"request", base64_encode(csr_pem)}, {"signerName", csr_spec.signer}});
+  spec.set("usages", Value::array({"digital signature", csr_spec.purpose}));
+  Value doc = Value::object(
+      {{"apiVersion", "certificates.k8s.io/v1"}, {"kind", "CertificateSigningRequest"}});
+  doc.set("metadata", Value::object({{"generateName", "node-csr-"}}));
+  doc.set("spec", std::move(spec));
+  return doc;
+}
+
+// Returns the issued certificate, or "" while the CSR is pending.
+Result<std::string> certificate_in(const api::Object& request) {
+  const Value& status = request["status"];
+  for (const Value& c : status["conditions"].items()) {
+    const std::string& type = c["type"].as_string();
+    if (type != "Denied" && type != "Failed") continue;
+    return Error{Code::forbidden, "the node's CertificateSigningRequest was rejected (" + type +
+                                      ", " + request.name() + "): " + c["message"].as_string()};
+  }
+  return base64_decode(status["certificate"].as_string());
+}
+
+Task<Result<std::string>> await_certificate(Env env, client::Client* client, std::string name) {
+  constexpr Duration kFirst = 50ms;
+  constexpr Duration kMax = 5s;
+  const TimePoint begin = env.clock->now();
+  bool warned = false;
+  for (Duration pause = kFirst;; pause = std::min(pause * 2, kMax)) {
+    co_await env.clock->sleep_for(pause);
+    const Result<client::ObjectPtr> request = co_await client->get(kRequests.at("", name));
+    // Old requests are garbage-collected, and a clock step can make any request look old.
+    if (!request && request.error().code == Code::not_found) {
+      co_return unavailable("the node's CertificateSigningRequest " + name + " was deleted");
+    }
+    if (!request) co_return request.error();
+    SKIFF_CO_TRY(std::string certificate, certificate_in(**request));
+    if (!certificate.empty()) co_return certificate;
+    if (warned || env.clock->now() - begin < kTimeout) continue;
+    warned = true;
+    log::warn("app", "waiting for approval of the node's CertificateSigningRequest",
+              {{"command", "kubectl certificate approve " + name}});
+  }
+}
+
+// Requests a certificate for `key`.
+Task<Result<pki::KeyPair>> obtain(Env env, client::Client* client, std::string user,
+                                  pki::PrivateKey key, CsrSpec csr_spec) {
+  const pki::Subject subject{std::move(user), {"system:nodes"}};
+  Value request = request_for(
+      csr_spec, pki::make_signing_request(key, subject, csr_spec.dns_names, csr_spec.addresses));
+  SKIFF_CO_TRY(const client::ObjectPtr created,
+               co_await client->create(kRequests, std::move(request)));
+  const std::string name = created->name();
+  SKIFF_CO_TRY(std::string certificate, co_await await_certificate(env, client, name));
+  co_return pki::KeyPair{std::move(certificate), key.to_pem()};
+}
+
+// Never a loopback address, for which the certificate would pass for a server's.
+std::vector<std::string> addresses_of(const process::ServerOptions& options) {
+  if (options.node_ip == "127.0.0.1") return {};
+  std::vector<std::string> out{options.node_ip};
+  if (!options.second_node_ip.empty()) out.push_back(options.second_node_ip);
+  return out;
+}
+
+// The node's name is bound to this key, so the key is saved before its first use and never changes.
+Result<pki::PrivateKey> load_or_create_node_key(const Env& env,
+                                                const process::ServerOptions& options) {
+  const std::string path = pki_dir(options) + "/node.key";
+  const Result<std::string> pem = files::read(path);
+  if (!pem && pem.error().code != Code::not_found) return pem.error();
+  if (pem) {
+    Result<pki::PrivateKey> kept = pki::PrivateKey::from_pem(*pem);
+    if (kept) return kept;
+    log::warn("app", "replacing the unusable node key", {{"error", kept.error()}});
+  }
+  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
+  SKIFF_CHECK(files::write_private(path, key.to_pem()));
+  return key;
+}
+
+Task<Result<pki::KeyPair>> obtain_client(Env env, client::Client* client,
+                                         process::ServerOptions options) {
+  SKIFF_CO_TRY(const pki::PrivateKey key, load_or_create_node_key(env, options));
+  const std::string user = user_name(options);
+  const CsrSpec spec{kNodeClient, "client auth", {}, {}};
+  co_return co_await obtain(env, client, user, key, spec);
+}
+
+// An address may be refused because another machine has it too, as happens behind NAT. The API
+// server verifies kubelets by name, so a certificate without addresses still works.
+Task<Result<pki::KeyPair>> obtain_serving(Env env, client::Client* client,
+                                          process::ServerOptions options) {
+  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
+  const std::string user = user_name(options);
+  CsrSpec spec{kNodeServer, "server auth", {options.node_name}, addresses_of(options)};
+  auto pair = co_await obtain(env, client, user, key, spec);
+  if (pair || pair.error().code != Code::forbidden || spec.addresses.empty()) co_return pair;
+  log::warn("app", "requesting a kubelet serving certificate without IP addresses",
+            {{"reason", pair.error()}});
+  spec.addresses.clear();
+  co_return co_await obtain(env, client, user, key, spec);
+}
+
+// A certificate is due at once if it is unreadable or not from the signing CA, the first in
+// `ca_pem`.
+WallTime renewal_time(const pki::KeyPair& pair, const std::string& ca_pem) {
+  const auto certificate = pki::Certificate::from_pem(pair.certificate_pem);
+  const auto signer = pki::Certificate::from_pem(ca_pem);
+  const bool current =
+      certificate && signer &&
+      pki::verify_chain(pair.certificate_pem, signer->to_pem(), certificate->not_after() - 1s);
+  return current ? certificate->renew_at() : WallTime{};
+}
+
+bool serves(const pki::KeyPair& pair, const process::ServerOptions& options) {
+  const auto certificate = pki::Certificate::from_pem(pair.certificate_pem);
+  return certificate && certificate->ip_addresses() == addresses_of(options);
+}
+
+Result<void> read_credentials(const std::string& directory, NodeIdentity& out) {
+  SKIFF_TRY(out.client, pki::load_key_pair(directory, "node"));
+  SKIFF_TRY(out.ca_pem, files::read(directory + "/ca.crt"));
+  const auto ca = pki::Certificate::from_pem(out.ca_pem);
+  return ca ? Result<void>() : annotate(ca.error(), directory + "/ca.crt");
+}
+
+Result<std::string> ca_in_kubeconfig(const process::ServerOptions& options) {
+  SKIFF_TRY(const Value config, cli::read_yaml_file(options.kubeconfig()));
+  const Value& cluster = config["clusters"][std::size_t{0}]["cluster"];
+  return base64_decode(cluster["certificate-authority-data"].as_string());
+}
+
+// The kubeconfig is replaced atomically, so it is whole even after an interrupted renewal.
+Result<void> restore_credentials(const process::ServerOptions& options) {
+  SKIFF_TRY(const Value config, cli::read_yaml_file(options.kubeconfig()));
+  const Value& user = config["users"][std::size_t{0}]["user"];
+  pki::KeyPair pair;
+  SKIFF_TRY(pair.certificate_pem, base64_decode(user["client-certificate-data"].as_string()));
+  SKIFF_TRY(pair.key_pem, base64_decode(user["client-key-data"].as_string()));
+  SKIFF_TRY(const std::string ca, ca_in_kubeconfig(options));
+  SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(pair.certificate_pem));
+  SKIFF_CHECK(pki::PrivateKey::from_pem(pair.key_pem));
+  if (certificate.subject().common_name != user_name(options)) return invalid("not this node's");
+  SKIFF_CHECK(files::write_public(pki_dir(options) + "/ca.crt", ca));
+  return pki::save_key_pair(pki_dir(options), "node", pair);
+}
+
+// For a node whose certificate expired while it was offline. Its private key still proves its
+// identity and obtains a one-hour certificate, which is used for normal renewal.
+Task<Result<pki::KeyPair>> renew_expired(Env env, std::string server, NodeIdentity old) {
+  SKIFF_CO_TRY(const auto key, pki::PrivateKey::from_pem(old.client.key_pem));
+  SKIFF_CO_TRY(const auto certificate, pki::Certificate::from_pem(old.client.certificate_pem));
+  http::ClientOptions options;
+  options.tls.ca_pem = old.ca_pem;
+  options.tls.server_name = kServerName;
+  http::Client client(env, std::move(options));
+  http::ClientRequest request;
+  http::allow_proxy(request);
+  request.method = http::Method::post;
+  request.url = server + "/skiff/v1/node-certificate";
+  request.headers.add("Content-Type", "application/json");
+  request.body = api::to_json(
+      Value::object({{"certificate", old.client.certificate_pem},
+                     {"request", pki::make_signing_request(key, certificate.subject())}}));
+  SKIFF_CO_TRY(const auto response, co_await client.request(std::move(request)));
+  if (response.status != 200) {
+    co_return annotate(client::error_from_response(response.status, response.body),
+                       "failed to renew the expired node certificate");
+  }
+  SKIFF_CO_TRY(const Value document, api::parse_json(response.body));
+  log::info("app", "renewed the expired node certificate");
+  co_return pki::KeyPair{document["certificate"].as_string(), old.client.key_pem};
+}
+
+}  // namespace
+
+WallTime NodeIdentity::renew_at() const {
+  return std::min(renewal_time(client, ca_pem), renewal_time(serving, ca_pem));
+}
+
+bool NodeIdentity::valid_at(WallTime when) const {
+  const auto certificate = pki::Certificate::from_pem(client.certificate_pem);
+  return certificate && certificate->not_before() <= when && when < certificate->not_after();
+}
+
+bool NodeIdentity::has_addresses(const process::ServerOptions& options) const {
+  return serves(serving, options);
+}
+
+client::ClusterAccess NodeIdentity::access(const std::string& server) const {
+  client::ClusterAccess out;
+  out.server = server;
+  out.tls.ca_pem = ca_pem;
+  out.tls.server_name = kServerName;
+  out.tls.identity = {client.certificate_pem, client.key_pem};
+  return out;
+}
+
+Result<NodeIdentity> load_node_identity(const process::ServerOptions& options) {
+  const std::string directory = pki_dir(options);
+  std::error_code ec;
+  if (std::filesystem::exists(directory + "/ca.key", ec)) {
+    return Error{Code::conflict, options.data_dir +
+                                     " is the data directory of a server: start the agent with "
+                                     "another --data-dir"};
+  }
+  NodeIdentity out;
+  Result<void> read = read_credentials(directory, out);
+  // Removing the whole directory is how an administrator resets the node's identity.
+  if (!read && std::filesystem::exists(directory, ec) && restore_credentials(options)) {
+    log::warn("app", "restored the node's credentials from its kubeconfig",
+              {{"error", read.error()}});
+    read = read_credentials(directory, out);
+  }
+  if (!read && !std::filesystem::exists(directory + "/node.crt", ec)) {  // node.key may exist
+    return Error{Code::not_found, "this node has not joined a cluster"};
+  }
+  if (!read && read.error().code == Code::not_found) return read.error();
+  if (!read) return invalid(read.error().message + "; set --token to join again");
+  if (const auto text = files::read(settings_file(options))) {
+    if (auto settings = api::parse_json(*text)) out.settings = std::move(*settings);
+  }
+  SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(out.client.certificate_pem));
+  if (certificate.subject().common_name != user_name(options)) {
+    return Error{Code::conflict, options.data_dir + " belongs to the node " +
+                                     certificate.subject().common_name.substr(12) +
+                                     "; use that name as --node-name, or use another --data-dir"};
+  }
+  // A missing certificate is requested again.
+  if (auto serving = pki::load_key_pair(directory, "kubelet")) out.serving = std::move(*serving);
+  return out;
+}
+
+Result<std::string> token_for_joining(const process::ServerOptions& options) {
+  const std::string directory = pki_dir(options);
+  std::error_code ec;
+  const bool joined = std::filesystem::exists(directory + "/ca.crt", ec) ||
+                      std::filesystem::exists(directory + "/node.crt", ec);
+  if (!joined || !process::is_shared_token(options.token)) return options.token;
+  for (const Result<std::string>& pem :
+       {files::read(directory + "/ca.crt"), ca_in_kubeconfig(options)}) {
+    const auto ca = pem ? pki::Certificate::from_pem(*pem) : pem.error();
+    if (ca) return membership::pin_shared_token(options.token, ca->fingerprint());
+  }
+  return invalid(directory +
+                 "/ca.crt is unusable, and a pre-shared secret alone does not identify the "
+                 "cluster that this node has joined; use a token that starts with skiff10::, or "
+                 "remove " +
+                 directory);
+}
+
+void save_node_certificates(const process::ServerOptions& options, NodeIdentity& identity) {
+  Result<void> saved = pki::save_key_pair(pki_dir(options), "node", identity.client);
+  if (saved) saved = pki::save_key_pair(pki_dir(options), "kubelet", identity.serving);
+  if (!saved && identity.saved) {
+    log::error("app", "failed to save the node's certificates; retrying",
+               {{"error", saved.error()}});
+  }
+  identity.saved = saved.has_value();
+}
+
+Result<void> save_node_settings(const process::ServerOptions& options, const Value& settings) {
+  return files::write_private(settings_file(options), api::to_json(settings));
+}
+
+Task<Result<NodeIdentity>> renew_node_identity(Env env, process::ServerOptions options,
+                                               NodeIdentity old, bool all) {
+  const WallTime now = env.clock->wall();
+  if (!old.valid_at(now)) {
+    SKIFF_CO_TRY(old.client, co_await renew_expired(env, options.server, old));
+    all = true;
+  }
+  client::HttpClient client(env, old.access(options.server));
+  NodeIdentity out = old;
+  if (all || renewal_time(old.client, old.ca_pem) <= now) {
+    SKIFF_CO_TRY(out.client, co_await obtain_client(env, &client, options));
+    // In case the next request fails. An error is reported below.
+    (void)pki::save_key_pair(pki_dir(options), "node", out.client);
+  }
+  if (all || renewal_time(old.serving, old.ca_pem) <= now || !serves(old.serving, options)) {
+    SKIFF_CO_TRY(out.serving, co_await obtain_serving(env, &client, options));
+  }
+  // A full or read-only disk must not let the certificates expire.
+  save_node_certificates(options, out);
+  co_return out;
+}
+
+Task<Result<NodeIdentity>> join_as_node(Env env, process::ServerOptions options, Value words) {
+  SKIFF_CO_TRY(const membership::JoinToken token, membership::JoinToken::parse(options.token));
+  NodeIdentity out;
+  out.ca_pem = words["ca"].as_string();
+  out.settings = words["settings"];
+  client::ClusterAccess access = out.access(options.server);
+  access.tls.identity = {};
+  access.token = token.id + "." + token.secret;
+  client::HttpClient client(env, std::move(access));
+  auto pair = co_await obtain_client(env, &client, options);
+  if (!pair && pair.error().code == Code::unauthorized) {
+    co_return Error{Code::unauthorized,
+                    "cannot join: the token is unknown or has expired; create a new one with skiff "
+                    "token create --agent"};
+  }
+  if (!pair) co_return annotate(pair.error(), "cannot join");
+  out.client = std::move(*pair);
+  const std::string directory = pki_dir(options);
+  SKIFF_CO_CHECK(files::write_public(directory + "/ca.crt", out.ca_pem));
+  SKIFF_CO_CHECK(save_node_settings(options, out.settings));
+  SKIFF_CO_CHECK(pki::save_key_pair(directory, "node", out.client));
+  co_return co_await renew_node_identity(env, options, std::move(out), false);
+}
+
+}  // namespace skiff::agent

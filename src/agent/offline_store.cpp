@@ -1,0 +1,190 @@
+#include "offline_store.hpp"
+
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::agent {
+namespace {
+
+constexpr std::size_t kMaxResponses = 4096;
+constexpr std::size_t kMaxResponseBytes = 32U << 20U;
+constexpr std::size_t kWriteBytesPerSecond = 4096;  // for each response
+constexpr Duration kWriteBurst = 1min;              // unused time that may be spent at once
+constexpr Duration kWriteDelay = 50ms;
+constexpr Duration kWriteRetryDelay = 30s;
+constexpr const char* kEncryptionContext = "offline cache";
+
+}  // namespace
+
+OfflineStore::OfflineStore(Env env, std::string directory,
+                           std::shared_ptr<const store::Encryptor> encryptor, bool autonomous)
+    : env_(env),
+      directory_(std::move(directory)),
+      encryptor_(std::move(encryptor)),
+      autonomous_(autonomous),
+      changed_(env.executor) {}
+
+std::string OfflineStore::path_of(const std::string& key) const {
+  return directory_ + "/" + pki::sha256_hex(key);
+}
+
+std::string OfflineStore::encode(const CachedResponse& response) const {
+  const client::Ref& ref = response.ref;
+  api::Value out = api::Value::object({{"key", response.key}, {"autonomous", autonomous_}});
+  out.set("verb", static_cast<int>(response.verb));
+  out.set("ref", api::Value::array({ref.group, ref.version, ref.resource, ref.ns, ref.name}));
+  api::Value& objects = out.member("objects");
+  for (const auto& [name, object] : response.objects) {
+    api::Value& copy = objects.push_back(object->root());
+    copy.member("metadata").erase("managedFields");
+  }
+  return api::to_json(out);
+}
+
+Result<CachedResponsePtr> OfflineStore::read_file(const std::string& path) const {
+  std::stringstream encrypted;
+  encrypted << std::ifstream(path, std::ios::binary).rdbuf();
+  SKIFF_TRY(const std::string text, encryptor_->open(kEncryptionContext, encrypted.str()));
+  const api::ParseLimits limits{.max_bytes = kMaxResponseBytes, .max_depth = 1000};
+  SKIFF_TRY(api::Value in, api::parse_json(text, limits));
+  auto out = std::make_shared<CachedResponse>();
+  out->key = in["key"].as_string();
+  if (path != path_of(out->key)) return invalid("the write was interrupted");
+  if (in["autonomous"].as_bool() != autonomous_) return CachedResponsePtr();
+  out->verb = static_cast<CachedResponse::Verb>(in["verb"].as_int());
+  const auto part = [&](std::size_t i) { return in["ref"][i].as_string(); };
+  out->ref = {part(0), part(1), part(2), part(3), part(4), ""};
+  for (api::Value& item : in.member("objects").mutable_items()) {
+    const api::ObjectPtr object = api::Object::make(std::move(item));
+    out->objects[object->key()] = object;
+  }
+  return out;
+}
+
+void OfflineStore::load() {
+  std::error_code ec;
+  for (const auto& file : std::filesystem::directory_iterator(directory_, ec)) {
+    const Result<CachedResponsePtr> response = read_file(file.path());
+    if (response && *response) {
+      responses_[(*response)->key] = *response;
+      continue;
+    }
+    if (!response) {
+      log::warn("app", "discarding an unusable file of the offline cache",
+                {{"file", file.path().string()}, {"error", response.error()}});
+    }
+    std::filesystem::remove(file.path(), ec);
+  }
+}
+
+CachedResponsePtr OfflineStore::find(const std::string& key) const {
+  const auto it = responses_.find(key);
+  return it == responses_.end() ? nullptr : it->second;
+}
+
+CachedResponsePtr OfflineStore::find_or_add(const std::string& key, CachedResponse::Verb verb,
+                                            client::Ref ref) {
+  if (CachedResponsePtr known = find(key)) return known;
+  auto response = std::make_shared<CachedResponse>();
+  response->key = key;
+  response->verb = verb;
+  response->ref = std::move(ref);
+  if (!full()) return responses_[key] = response;
+  log::warn("app", "the offline cache is full", {{"request", key}});
+  response->removed = true;
+  return response;
+}
+
+bool OfflineStore::full() const noexcept { return responses_.size() >= kMaxResponses; }
+
+bool OfflineStore::protects(const CachedResponse& list) const {
+  return autonomous_ && list.key.find(" spec.nodeName=") != std::string::npos;
+}
+
+void OfflineStore::changed(const CachedResponsePtr& response) {
+  if (!std::exchange(response->dirty, true)) changed_.notify_all();
+}
+
+Task<void> OfflineStore::save(CachedResponsePtr response) {
+  while (writing_) co_await changed_.wait();
+  if (!response->dirty) co_return;
+  const std::string path = path_of(response->key);
+  const std::string text = response->removed ? "" : encode(*response);
+  if (response->removed && find(response->key)) co_return;  // the file belongs to its successor
+  const auto write = [&]() -> Result<void> {
+    Result<void> written;
+    if (text.size() > kMaxResponseBytes) {
+      written = Error{Code::too_large, "the response exceeds 32 MiB"};
+    } else if (!text.empty()) {
+      written = files::write_private(path, encryptor_->encrypt(kEncryptionContext, text));
+    }
+    // An outdated file could restart a pod that has been replaced.
+    std::error_code ec;
+    if (text.empty() || !written) std::filesystem::remove(path, ec);
+    return written;
+  };
+  writing_ = true;
+  const std::shared_ptr<void> unlock(nullptr, [this](void*) {
+    writing_ = false;
+    changed_.notify_all();
+  });
+  // Changes made during the write mark the response again. A cancelled write leaves it marked.
+  response->dirty = false;
+  Result<void> written;
+  try {
+    written = co_await env_.blocking->run(write);
+  } catch (...) {
+    response->dirty = true;
+    throw;
+  }
+  const TimePoint now = env_.clock->now();
+  const Duration cost = std::chrono::milliseconds(text.size() * 1000 / kWriteBytesPerSecond);
+  response->next_write = std::clamp<TimePoint>(response->next_write, now - kWriteBurst, now) + cost;
+  if (!written) response->next_write = std::max(response->next_write, now + kWriteRetryDelay);
+  if (!written) response->dirty = true;
+  if (!written && !failing_) {
+    log::error("app", "failed to write the offline cache",
+               {{"request", response->key}, {"error", written.error()}});
+  }
+  failing_ = !written;
+}
+
+Task<void> OfflineStore::remove(CachedResponsePtr response) {
+  if (find(response->key) != response) co_return;
+  responses_.erase(response->key);
+  response->removed = response->dirty = true;
+  co_await save(std::move(response));
+}
+
+Task<void> OfflineStore::save_due(TimePoint now) {
+  std::vector<CachedResponsePtr> due;
+  for (const auto& [key, response] : responses_) {
+    if (response->dirty && response->next_write <= now) due.push_back(response);
+  }
+  for (const CachedResponsePtr& response : due) co_await save(response);
+}
+
+Task<void> OfflineStore::run() {
+  for (;;) {
+    TimePoint next = TimePoint::max();
+    for (const auto& [key, response] : responses_) {
+      if (response->dirty) next = std::min(next, response->next_write);
+    }
+    if (next == TimePoint::max()) {
+      co_await changed_.wait();
+    } else if (next > env_.clock->now()) {
+      co_await race(changed_.wait(), env_.clock->sleep_until(next));
+    }
+    co_await env_.clock->sleep_for(kWriteDelay);
+    co_await save_due(env_.clock->now());
+  }
+}
+
+Task<void> OfflineStore::flush() { return save_due(TimePoint::max()); }
+
+}  // namespace skiff::agent

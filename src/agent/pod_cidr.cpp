@@ -1,0 +1,106 @@
+#include "skiff/agent/pod_cidr.hpp"
+
+#include <fstream>
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/log.hpp"
+
+namespace skiff::agent {
+
+using client::resources::kNodes;
+using netlink::Ranges;
+
+namespace {
+
+constexpr Duration kPodCidrRetry = 5s;
+
+}  // namespace
+
+Ranges pod_cidrs_of(const api::Object& node) {
+  Ranges out;
+  for (const api::Value& text : node["spec"]["podCIDRs"].items()) {
+    const auto range = netlink::Prefix::parse(text.as_string());
+    if (range && out.of(range->address.v6) == nullptr) out.list.push_back(*range);
+  }
+  return out;
+}
+
+PodCidr::PodCidr(Env env, client::Client& client, client::InformerFactory& informers,
+                 std::string node_name, std::string file, Open open)
+    : env_(env),
+      client_(client),
+      nodes_(informers.get(kNodes)),
+      node_name_(std::move(node_name)),
+      file_(std::move(file)),
+      open_(std::move(open)),
+      changed_(env.executor) {
+  nodes_.add_handler([this](const client::ObjectPtr&, const client::ObjectPtr& now) {
+    if (now && now->name() == node_name_) inspect(*now);
+  });
+}
+
+// "NODE RANGES": under another name this is another node.
+Ranges PodCidr::remembered() const {
+  std::ifstream in(file_);
+  std::string node;
+  std::string text;
+  in >> node >> text;
+  auto ranges = Ranges::parse(text);
+  if (node != node_name_ || !ranges) return {};
+  return std::move(*ranges);
+}
+
+Task<void> PodCidr::remember(Ranges ranges) {
+  if (remembered() == ranges) co_return;
+  const std::string file = file_;
+  const std::string text = node_name_ + " " + ranges.to_string() + "\n";
+  auto write = [file, text] { return files::write_private(file, text); };
+  const Result<void> written = co_await env_.blocking->run(std::move(write));
+  if (!written) {
+    log::warn("app", "failed to save the pod CIDR", {{"error", written.error()}});
+  }
+}
+
+Task<Result<void>> PodCidr::begin() {
+  Ranges known = remembered();
+  if (known.empty()) {
+    const client::Ref own = kNodes.at("", node_name_);
+    const auto node = co_await client_.get(own);
+    if (node) known = pod_cidrs_of(**node);
+  }
+  if (known.empty()) co_return Result<void>();
+  SKIFF_CO_CHECK(co_await open_(known));
+  current_ = known;
+  co_await remember(known);
+  co_return Result<void>();
+}
+
+void PodCidr::inspect(const api::Object& node) {
+  Ranges ranges = pod_cidrs_of(node);
+  if (ranges.empty() || ranges == wanted_) return;
+  wanted_ = std::move(ranges);
+  changed_.notify_all();
+}
+
+void PodCidr::start(TaskGroup& group) { group.spawn("pod range", follow()); }
+
+Task<void> PodCidr::follow() {
+  for (;;) {
+    while (wanted_.empty() || wanted_ == current_) co_await changed_.wait();
+    const Ranges ranges = wanted_;
+    if (!current_.empty()) {
+      log::warn("app", "the node's pod CIDR changed",
+                {{"old", current_.to_string()}, {"new", ranges.to_string()}});
+    }
+    const Result<void> opened = co_await open_(ranges);
+    if (!opened) {
+      log::error("app", "failed to set up the pod network", {{"error", opened.error()}});
+      co_await env_.clock->sleep_for(kPodCidrRetry);
+      continue;
+    }
+    current_ = ranges;
+    co_await remember(ranges);
+  }
+}
+
+}  // namespace skiff::agent

@@ -1,0 +1,117 @@
+#include "skiff/agent/problems.hpp"
+
+#include "skiff/agent/addresses.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/linux/cgroup.hpp"
+#include "skiff/network/network.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::agent {
+namespace {
+
+constexpr Duration kProblemsPeriod = 10s;
+
+api::Value problem_value(std::string what, std::string advice) {
+  return api::Value::object({{"what", std::move(what)}, {"advice", std::move(advice)}});
+}
+
+}  // namespace
+
+void NodeProblems::add(Problem problem) {
+  add_source([problem = std::move(problem)] { return problem; });
+}
+
+api::Value NodeProblems::current() const {
+  api::Value out = api::Value::array();
+  const std::string prefix = "node " + node_name_ + ": ";
+  for (const auto& source : sources_) {
+    Problem problem = source();
+    if (!problem.what.empty()) out.push_back(problem_value(prefix + problem.what, problem.advice));
+  }
+  if (!overlap_.empty()) {
+    out.push_back(problem_value(
+        prefix + "the address " + overlap_ + " is in the cluster's pod or Service CIDR",
+        "move that interface to another network; traffic to it may go to pods instead"));
+  }
+  return out;
+}
+
+Task<void> NodeProblems::run() {
+  if (nodes_ == nullptr) co_return;
+  const client::Ref ref = client::resources::kNodes.at("", node_name_);
+  const TimePoint registered_by = env_.clock->now() + kProblemsPeriod;
+  for (;;) {
+    auto find = [this] {
+      std::string found;
+      for (const netlink::Ranges& ranges : reserved_) {
+        if (found.empty()) found = network::find_overlap(ranges);
+      }
+      return found;
+    };
+    const std::string overlap = co_await env_.blocking->run(std::move(find));
+    if (!overlap.empty() && overlap != overlap_) {
+      log::error("app", "an address of the host is in the pod or Service CIDR",
+                 {{"address", overlap}});
+    }
+    overlap_ = overlap;
+    const api::ObjectPtr node = nodes_->get("", node_name_);
+    node_due_ = node_due_ || node || env_.clock->now() >= registered_by;
+    const api::Value problems = current();
+    api::Value text;
+    if (!problems.empty()) text = api::to_json(problems);
+    if (node && node->annotations()[kProblemsAnnotation] != text) {
+      api::Value patch;
+      patch.member("metadata").member("annotations").set(kProblemsAnnotation, std::move(text));
+      const auto done = co_await client_.patch(ref, api::PatchType::merge, std::move(patch));
+      if (!done) log::debug("app", "failed to annotate the Node", {{"error", done.error()}});
+    }
+    const Duration pause = node_due_ ? kProblemsPeriod : 1s;
+    co_await env_.clock->sleep_for(pause);
+  }
+}
+
+void NodeProblems::append_unpublished(api::Value& warnings) const {
+  if (nodes_ != nullptr && (!node_due_ || nodes_->get("", node_name_))) return;
+  const api::Value problems = current();
+  for (const api::Value& problem : problems.items()) warnings.push_back(problem);
+  if (nodes_ == nullptr) return;
+  warnings.push_back(problem_value(
+      "node " + node_name_ + " is not registered, so no pods run on it",
+      "if the Node was deleted, restart skiff there; otherwise its log has the cause"));
+}
+
+sys::Finding check_controllers() {
+  const auto layout = sys::detect_cgroup_layout(sys::real_system());
+  std::vector<std::string> missing;
+  for (const char* controller : {"cpu", "memory", "pids"}) {
+    if (layout && !layout->has(controller)) missing.emplace_back(controller);
+  }
+  if (missing.empty()) return {"cgroups", true, "", ""};
+  return {
+      "cgroups", false,
+      "limits on " + join(missing, ", ") + " are not enforced: the cgroup controller is missing",
+      "enable it and reboot; a Raspberry Pi needs cgroup_enable=memory on the kernel command "
+      "line"};
+}
+
+NodeProblems::Problem check_route_to_pods(const netlink::IpAddress& gateway,
+                                          const netlink::Ranges& cluster) {
+  const netlink::Prefix* range = cluster.of(gateway.v6);
+  const netlink::Prefix first_four{gateway, static_cast<std::uint8_t>(gateway.v6 ? 126 : 30)};
+  const netlink::IpAddress pod = netlink::nth_address(netlink::network_of(first_four), 2);
+  const std::string source = address_towards(pod.to_string());
+  if (range == nullptr || source.empty() || source == gateway.to_string()) return {};
+  return {"a routing rule, such as a VPN's, sends traffic for pods to the interface with " + source,
+          std::string("on that node, run: ip ") + (gateway.v6 ? "-6 " : "") + "rule add to " +
+              range->to_string() + " lookup main priority 100"};
+}
+
+void append_ca_expiry(const std::string& ca_pem, WallTime now, api::Value& warnings) {
+  const auto ca = pki::Certificate::from_pem(ca_pem);
+  if (!ca || now + 90 * 24h < ca->not_after()) return;
+  warnings.push_back(
+      problem_value("the cluster's CA certificate expires at " + format_time(ca->not_after()),
+                    "if the clock is right, rotate the CA: see docs/guides/certificates.md"));
+}
+
+}  // namespace skiff::agent

@@ -1,0 +1,590 @@
+#include "skiff/agent/worker.hpp"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <set>
+#include <sstream>
+
+#include "image_preload.hpp"
+#include "skiff/agent/blocked_ports.hpp"
+#include "skiff/agent/check_firewall.hpp"
+#include "skiff/agent/cleanup.hpp"
+#include "skiff/agent/images_lock.hpp"
+#include "skiff/api/autonomous_node.hpp"
+#include "skiff/api/network_policy_support.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/supervisor.hpp"
+#include "skiff/cli/local_cluster.hpp"
+#include "skiff/cli/paths.hpp"
+#include "skiff/linux/host_changes.hpp"
+#include "skiff/linux/users.hpp"
+#include "skiff/network/policy_metrics.hpp"
+#include "skiff/pki/keys.hpp"
+#include "skiff/process/data_dir.hpp"
+#include "skiff/process/process.hpp"
+#include "skiff/process/runtime_handlers.hpp"
+#include "skiff/process/version.hpp"
+#include "skiff/process/zpages.hpp"
+
+namespace skiff::agent {
+namespace {
+
+constexpr const char* kRestartAdvice =
+    "run skiff check on that node, remove the cause and restart skiff";
+constexpr const char* kDemoImage = "skiff/demo:latest";
+
+std::string demo_executable() {
+  std::error_code ec;
+#ifdef SKIFF_DEMO_EXECUTABLE
+  // The node of a local cluster has its own root directory.
+  const std::string path = SKIFF_DEMO_EXECUTABLE;
+  return std::filesystem::exists(path, ec) ? path : cli::kHostRoot + path;
+#else
+  return std::filesystem::read_symlink("/proc/self/exe", ec);
+#endif
+}
+
+runtime::ImageConfig demo_image() {
+  runtime::ImageConfig config;
+  config.entrypoint = {"/skiff", "demo"};
+  config.working_dir = "/";
+  config.exposed_ports = {"8080/tcp"};
+  return config;
+}
+
+http::TlsServerOptions kubelet_tls(const membership::Identity& identity) {
+  http::TlsServerOptions tls;
+  tls.identity = {identity.kubelet.certificate_pem, identity.kubelet.key_pem};
+  tls.client_ca_pem = identity.ca_pem;
+  return tls;
+}
+
+// CSI driver manifests mount /var/lib/kubelet, so alias `root` there unless another kubelet uses
+// that path.
+std::string kubelet_alias(const std::string& root, bool only_one) {
+  constexpr const char* kKnown = "/var/lib/kubelet";
+  std::error_code ec;
+  if (only_one && !std::filesystem::exists(std::filesystem::symlink_status(kKnown, ec))) {
+    // Relative, so that it also resolves in a pod that mounts the host's root at /host.
+    const auto target = std::filesystem::relative(root, "/var/lib", ec);
+    std::filesystem::create_directory_symlink(target, kKnown, ec);
+  }
+  return std::filesystem::equivalent(root, kKnown, ec) ? kKnown : "";
+}
+
+// Log collectors expect /var/log/pods, which is not writable on every host.
+std::string pod_log_dir(const std::string& data_dir) {
+  constexpr const char* kStandard = "/var/log/pods";
+  (void)sys::create_host_directories(kStandard);
+  if (::access(kStandard, W_OK) == 0) return kStandard;
+  std::string fallback = data_dir + "/logs/pods";
+  log::warn("app", "/var/log/pods is not writable; log collectors need a custom path",
+            {{"path", fallback}});
+  return fallback;
+}
+
+// Applies the KubeletConfiguration file, then the flags.
+Result<void> configure(const process::ServerOptions& options, kubelet::Options& o) {
+  o.eviction_hard =
+      kubelet::default_eviction_hard(::sysconf(_SC_PHYS_PAGES) * ::sysconf(_SC_PAGESIZE));
+  if (!options.kubelet_config.empty()) {
+    const auto text = files::read(options.kubelet_config);
+    if (!text) return annotate(text.error(), "--kubelet-config");
+    const auto ignored = kubelet::read_configuration(*text, o);
+    if (!ignored) return annotate(ignored.error(), options.kubelet_config);
+    std::string names;
+    for (const std::string& name : *ignored) names += (names.empty() ? "" : ", ") + name;
+    if (!names.empty()) {
+      log::warn("app", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
+    }
+  }
+  if (!options.nameservers.empty()) o.cluster_dns = options.nameservers;
+  if (o.log_dir.empty()) o.log_dir = pod_log_dir(options.data_dir);
+  // The kubelet would create them without a record. It reports a failure for each pod.
+  (void)sys::create_host_directories(o.log_dir);
+  (void)sys::create_host_directories(std::filesystem::path(o.log_dir).parent_path() / "containers");
+  if (!options.credential_providers.empty()) {
+    auto read = kubelet::read_credential_providers(options.credential_providers,
+                                                   options.credential_provider_dir);
+    if (!read) return annotate(read.error(), "--image-credential-provider-config");
+    o.credential_providers = std::move(*read);
+  }
+  for (const std::string& label : options.node_labels) {
+    const std::size_t equals = label.find('=');
+    o.node_labels[label.substr(0, equals)] = label.substr(equals + 1);
+  }
+  o.node_taints.insert(o.node_taints.end(), options.node_taints.begin(), options.node_taints.end());
+  return {};
+}
+
+Result<void> add_registries(const std::string& given, runtime::ImageOptions& options) {
+  const std::string path = given.empty() ? "/etc/skiff/registries.yaml" : given;
+  const auto text = files::read(path);
+  if (!text && given.empty() && text.error().code == Code::not_found) return {};
+  if (!text) return annotate(text.error(), "--registries");
+  const Result<void> read = runtime::read_registries(*text, options);
+  return read ? read : Result<void>(annotate(read.error(), path));
+}
+
+std::vector<netlink::IpAddress> addresses_in(const std::string& list) {
+  std::vector<netlink::IpAddress> out;
+  std::istringstream in(list);
+  for (std::string text; std::getline(in, text, ',');) {
+    if (const auto address = netlink::IpAddress::parse(text)) out.push_back(*address);
+  }
+  return out;
+}
+
+// With --disable network-policy, the administrator has already chosen not to rely on skiff.
+bool leaves_policies_to_plugin(const process::ServerOptions& options) {
+  return options.pod_network == "cni" && !options.disabled("network") &&
+         !options.disabled("network-policy");
+}
+
+bool changes_host(const process::ServerOptions& options) {
+  return ::geteuid() == 0 && !(options.disabled("kubelet") && options.disabled("proxy"));
+}
+
+Task<void> restart_kubelet(kubelet::Kubelet* kubelet, TaskGroup* group) {
+  const Result<void> started = co_await kubelet->start(*group);
+  if (!started) throw std::runtime_error(started.error().message);
+}
+
+}  // namespace
+
+Worker::Worker(Env env, const process::ServerOptions& options, WorkerCidrs ranges,
+               client::Client& client, client::Client* informer_client)
+    : env_(env),
+      options_(options),
+      ranges_(std::move(ranges)),
+      client_(client),
+      informers_(component_env(env, "node-informers"),
+                 informer_client != nullptr ? *informer_client : client),
+      problems_(env, client, options.node_name) {}
+Worker::~Worker() = default;
+
+Task<Result<void>> Worker::make(const membership::Identity& identity) {
+  if (options_.disabled("kubelet") && ::geteuid() != 0) {
+    log::info("app", "running without root: the service proxy and the Ingress proxy are off");
+    co_return Result<void>();
+  }
+  if (changes_host(options_)) {
+    begin_host_record(options_.data_dir);
+    disable_route_localnet();  // until the proxy has written its rules
+  }
+  const bool pods = !options_.disabled("kubelet") && !options_.disabled("network");
+  if (pods || !options_.disabled("proxy")) SKIFF_CO_CHECK(detect_nftables());
+  if (!options_.disabled("proxy")) make_proxy();
+  make_feature_controllers();
+  if (!options_.disabled("kubelet")) {
+    if (const Result<void> open = make_dns(); !open) {
+      log::warn("app", "failed to start cluster DNS; pods on this node cannot resolve Services",
+                {{"error", open.error()}});
+      problems_.add({"cluster DNS is not running: " + open.error().message, kRestartAdvice});
+    }
+    SKIFF_CO_CHECK(co_await make_kubelet(identity));
+    if (kubelet_) collect_problems();
+  }
+  // The rules of a component that an earlier run had enabled would become stale. A server without
+  // pods may share its host with another node, so it leaves them alone.
+  if (pod_network() == nullptr || !nftables_) co_return Result<void>();
+  for (const auto& [enabled, table] :
+       {std::pair(proxy_ != nullptr, "skiff-proxy"),
+        std::pair(policies_ != nullptr, "skiff-policy"), std::pair(dns_ != nullptr, "skiff-dns")}) {
+    const Result<void> removed = enabled ? Result<void>() : remove_ip_tables(table);
+    if (!removed) log::warn("app", "failed to delete stale rules", {{"error", removed.error()}});
+  }
+  co_return Result<void>();
+}
+
+void Worker::collect_problems() {
+  problems_.expect_node(informers_.get(client::resources::kNodes));
+  // A rootless node has no cgroups at all, which `skiff up` says.
+  if (const sys::Finding cgroups = check_controllers();
+      !cgroups.ok && sys::user_range().everybody) {
+    log::warn("app", cgroups.detail, {{"advice", cgroups.advice}});
+    problems_.add({cgroups.detail, cgroups.advice});
+  }
+  const auto retried = [](const char* what, const std::string& error) {
+    return NodeProblems::Problem{error.empty() ? "" : what + error,
+                                 "remove the cause; skiff retries"};
+  };
+  problems_.add_source([this, retried] {
+    return retried("failed to write the rules for Services: ", proxy_ ? proxy_->failure() : "");
+  });
+  if (!network_) return;
+  problems_.add_source([this]() -> NodeProblems::Problem {
+    if (env_.metrics == nullptr || network::policy_sync_failing(*env_.metrics).value() == 0)
+      return {};
+    return {"failed to write the rules for NetworkPolicies, so they may not be enforced",
+            "remove the cause, which that node's log names; skiff retries"};
+  });
+  problems_.reserve(ranges_.cluster);
+  problems_.reserve(ranges_.service);
+  problems_.add_source([this] {
+    if (!network_->ready() || !network_->failure().empty()) return NodeProblems::Problem();
+    return check_route_to_pods(network_->gateway(), ranges_.cluster);
+  });
+  problems_.add_source([this, retried] {
+    return retried("failed to restore the pod network: ", network_->failure());
+  });
+  problems_.add_source([this, retried] {
+    return retried("failed to add routes to other nodes: ", routes_ ? routes_->failure() : "");
+  });
+}
+
+Result<void> Worker::detect_nftables() {
+  const Result<void> able = proxy::check();
+  nftables_ = able.has_value();
+  if (nftables_) return able;
+  if (options_.proxy_mode == "nftables") {
+    return annotate(able.error(), "--proxy-mode nftables");
+  }
+  log::warn("app",
+            "nftables is unavailable, using the userspace proxy: pod egress is not masqueraded, "
+            "and pods selected by a NetworkPolicy cannot run on this node",
+            {{"error", able.error()}});
+  return {};
+}
+
+bool Worker::uses_userspace_proxy() const {
+  return !nftables_ || options_.proxy_mode == "userspace";
+}
+
+Task<Result<void>> Worker::start(TaskGroup& group) {
+  supervise(env_, "node-informers", group, [this](TaskGroup& tasks) { informers_.start(tasks); });
+  supervise(component_env(env_, "proxy"), group, &proxy_, [this] {
+    make_proxy();
+    return Result<void>();
+  });
+  supervise(component_env(env_, "dns"), group, &dns_, [this] { return make_dns(); });
+  for (FeatureController& entry : feature_controllers_) {
+    supervise(entry.context.env, group, &entry.instance, [&entry] {
+      entry.create();
+      return Result<void>();
+    });
+  }
+  // These keep their state, which the kubelet uses.
+  supervise(env_, "pod-network", group, [this](TaskGroup& tasks) {
+    if (pod_cidr_) pod_cidr_->start(tasks);
+    if (cni_) cni_->start(tasks);
+    if (network_) network_->watch(tasks);
+    if (firewall_) firewall_->start(tasks);
+    if (routes_) routes_->start(tasks);
+  });
+  supervise(env_, "network-policy", group, [this](TaskGroup& tasks) {
+    if (policies_) policies_->start(tasks);
+  });
+  if (runtime_) {
+    supervise(env_, "runtime", group, [this, first = true](TaskGroup& tasks) mutable {
+      if (!std::exchange(first, false)) tasks.spawn("resync", runtime_->resync());
+    });
+  }
+  if (kubelet_) SKIFF_CO_CHECK(co_await start_kubelet(&group));
+  const auto blocked = std::make_shared<NodeProblems::Problem>();
+  problems_.add_source([blocked] { return *blocked; });
+  supervise(env_, "node-problems", group, [this, blocked](TaskGroup& tasks) {
+    tasks.spawn("node problems", problems_.run());
+    if (!runtime_ || !nftables_) return;
+    const client::Informer& nodes = informers_.get(client::resources::kNodes);
+    tasks.spawn("blocked ports", watch_blocked_ports(env_, &options_, &nodes, blocked));
+  });
+  if (images_open_) {
+    supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {
+      tasks.spawn("preload images",
+                  preload_images(env_, images_.get(), &problems_, options_.data_dir + "/preload"));
+    });
+  }
+  co_return Result<void>();
+}
+
+// A new kubelet adopts the running pods, as after a restart of the process.
+Task<Result<void>> Worker::start_kubelet(TaskGroup* parent) {
+  Lifecycle lifecycle;
+  // The first start is awaited below, so that its error fails the process.
+  lifecycle.start = [this, first = true](TaskGroup& tasks) mutable {
+    if (!std::exchange(first, false)) tasks.spawn("start", restart_kubelet(kubelet_.get(), &tasks));
+  };
+  lifecycle.stop = [this] { return stop_kubelet(); };
+  lifecycle.destroy = [this] { kubelet_.reset(); };
+  lifecycle.create = [this] {
+    create_kubelet();
+    return Result<void>();
+  };
+  return kubelet_->start(supervise(component_env(env_, "kubelet"), *parent, std::move(lifecycle)));
+}
+
+void Worker::create_kubelet() {
+  const Env env = component_env(env_, "kubelet");
+  const ComponentScope scope(env);
+  kubelet_ = std::make_unique<kubelet::Kubelet>(env, client_, informers_, *runtime_, *images_,
+                                                pod_network(), kubelet_options_);
+}
+
+Task<void> Worker::kill_pods() {
+  if (!kubelet_) co_return;
+  auto check_shutdown = [] { return process::host_shutting_down(); };
+  const bool down = co_await env_.blocking->run(std::move(check_shutdown));
+  if (down) co_await kubelet_->kill_pods();
+}
+
+Task<void> Worker::stop_kubelet() {
+  if (kubelet_) co_await kubelet_->stop();
+}
+
+Task<void> Worker::stop() {
+  kubelet_.reset();
+  proxy_.reset();
+  if (changes_host(options_)) disable_route_localnet();
+  dns_.reset();
+  feature_controllers_.clear();
+  routes_.reset();
+  policies_.reset();
+  firewall_.reset();
+  pod_cidr_.reset();
+  if (runtime_) co_await runtime_->close();
+  if (images_open_) co_await images_->stop();
+}
+
+void Worker::set_identity(const membership::Identity& identity) {
+  kubelet_options_.tls = kubelet_tls(identity);
+  kubelet_options_.as_client = membership::tls_identity(identity.node_api_user);
+  if (!kubelet_) return;
+  if (const auto ok = kubelet_->set_tls(kubelet_tls(identity),
+                                        membership::tls_identity(identity.node_api_user));
+      !ok) {
+    log::error("app", "failed to reload the kubelet serving certificate", {{"error", ok.error()}});
+  }
+}
+
+void Worker::make_proxy() {
+  const Env env = component_env(env_, "proxy");
+  const ComponentScope scope(env);
+  proxy::Options o;
+  o.userspace = uses_userspace_proxy();
+  o.node_name = options_.node_name;
+  o.cluster_cidr = ranges_.cluster;
+  o.health_address = options_.bind_address;
+  o.health_port = proxy::kHealthPort;
+  proxy_ = std::make_unique<proxy::Proxy>(env, informers_, std::move(o));
+}
+
+void Worker::FeatureController::create() {
+  const ComponentScope scope(context.env);
+  instance = descriptor.make(context);
+}
+
+void Worker::make_feature_controllers() {
+  Feature::Controllers descriptors;
+  for (const auto& feature : options_.features)
+    feature->add_node_controllers(options_, descriptors);
+  for (const controllers::ControllerDescriptor& descriptor : descriptors) {
+    const controllers::Context context{component_env(env_, descriptor.name), &client_, &informers_};
+    feature_controllers_.push_back({descriptor, context, nullptr});
+    feature_controllers_.back().create();
+  }
+}
+
+Result<void> Worker::make_dns() {
+  const Env env = component_env(env_, "dns");
+  const ComponentScope scope(env);
+  dns::Options o;
+  o.addresses = addresses_in(options_.cluster_dns());
+  if (o.addresses.empty()) return {};
+  o.domain = options_.cluster_domain;
+  o.cluster_cidr = ranges_.cluster;
+  o.service_cidr = ranges_.service;
+  auto server = std::make_unique<dns::Server>(env, informers_, std::move(o));
+  if (const Result<void> open = server->listen(); !open) {
+    ComponentInstance::current().abandon();
+    return open;
+  }
+  dns_ = std::move(server);
+  return {};
+}
+
+Task<Result<void>> Worker::make_network() {
+  const Result<void> able = network::check();
+  if (!able) {
+    log::warn("app",
+              "pod networking is unavailable; only pods with hostNetwork will run on this node",
+              {{"error", able.error()}});
+    problems_.add({"only pods with hostNetwork run: " + able.error().message, kRestartAdvice});
+    co_return Result<void>();
+  }
+  if (options_.pod_network == "cni") {
+    co_await make_cni_network();
+    co_return Result<void>();
+  }
+  const bool wireguard = options_.pod_network == "wireguard";
+  network::Options o;
+  o.cluster_cidr = ranges_.cluster;
+  o.service_cidr = ranges_.service;
+  o.node_addresses = ranges_.node_addresses;
+  o.nftables = nftables_;
+  o.wireguard = wireguard;
+  network_ = std::make_unique<network::Network>(env_, std::move(o));
+  network::RouteOptions to_others;
+  to_others.node_name = options_.node_name;
+  to_others.cluster_cidr = ranges_.cluster;
+  to_others.wireguard = wireguard;
+  routes_ =
+      std::make_unique<network::RouteController>(env_, client_, informers_, std::move(to_others));
+  const Result<void> opened = co_await routes_->open();
+  if (!opened) co_return annotate(opened.error(), "--pod-network " + options_.pod_network);
+  network::PolicyOptions rules;
+  rules.node_name = options_.node_name;
+  rules.cluster_dns = addresses_in(options_.cluster_dns());
+  rules.cluster_cidr = ranges_.cluster;
+  rules.nftables = nftables_;
+  if (!options_.disabled("network-policy")) {
+    const Env env = component_env(env_, "network-policy");
+    const ComponentScope scope(env);
+    policies_ = std::make_unique<network::PolicyController>(env, informers_, std::move(rules));
+  }
+  const firewall::PodTraffic traffic{
+      ranges_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
+  save_pod_traffic(options_.data_dir, traffic);
+  firewall_ = std::make_unique<network::HostFirewall>(env_, client_, informers_, options_.node_name,
+                                                      traffic, nftables_);
+  pod_cidr_ = std::make_unique<PodCidr>(
+      env_, client_, informers_, options_.node_name, options_.data_dir + "/pod-range",
+      [this](netlink::Ranges ranges) { return open_network(std::move(ranges)); });
+  co_return co_await pod_cidr_->begin();
+}
+
+Task<void> Worker::make_cni_network() {
+  if (leaves_policies_to_plugin(options_)) {
+    log::warn("app",
+              "skiff does not enforce NetworkPolicies with --pod-network cni; if the CNI plugin "
+              "does, add --disable network-policy to turn off this warning");
+  }
+  network::CniOptions o;
+  o.config_dir = options_.cni_config_dir;
+  o.plugin_dirs = options_.cni_plugin_dirs;
+  o.state_dir = options_.data_dir + "/cni";
+  o.host_ports = options_.disabled("proxy");
+  o.v6_first = ranges_.cluster.list.front().address.v6;
+  cni_ = std::make_unique<network::CniNetwork>(env_, std::move(o));
+  return cni_->open(sandbox_ids());
+}
+
+network::PodNetwork* Worker::pod_network() const {
+  if (cni_) return cni_.get();
+  return network_.get();
+}
+
+std::set<std::string> Worker::sandbox_ids() const {
+  std::set<std::string> ids;
+  for (const runtime::SandboxStatus& s : runtime_->list_sandboxes()) ids.insert(s.id);
+  return ids;
+}
+
+Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
+  const bool inside = std::ranges::all_of(
+      ranges.list, [this](const auto& range) { return ranges_.cluster.contains(range.address); });
+  if (!inside || ranges.list.size() != ranges_.cluster.list.size()) {
+    log::warn("app",
+              "the node's pod CIDRs do not match --cluster-cidr; delete the Node and restart to "
+              "allocate new ones",
+              {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", ranges_.cluster.to_string()}});
+  }
+  SKIFF_CO_CHECK(co_await network_->start(std::move(ranges)));
+  std::set<std::string> live = sandbox_ids();
+  SKIFF_CO_CHECK(co_await network_->recover(std::move(live)));
+  co_return Result<void>();
+}
+
+Task<Result<void>> Worker::open_images() {
+  for (bool reported = false;; reported = true) {
+    SKIFF_CO_TRY(const bool ours, try_lock_images(options_.data_dir));
+    if (ours) break;
+    if (!reported)
+      log::info("app", "waiting for another skiff process to release the image store lock");
+    co_await env_.clock->sleep_for(100ms);
+  }
+  runtime::ImageOptions image_options;
+  image_options.root = options_.data_dir + "/images";
+  image_options.default_registry = options_.default_registry;
+  SKIFF_CO_CHECK(add_registries(options_.registries, image_options));
+  images_ = std::make_unique<runtime::ImageStore>(component_env(env_, "images"),
+                                                  std::move(image_options));
+  runtime::ImageConfig demo = demo_image();
+  images_->register_builtin(kDemoImage, demo_executable(), std::move(demo));
+  SKIFF_CO_CHECK(co_await images_->open());
+  images_open_ = true;
+  co_return Result<void>();
+}
+
+Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
+  SKIFF_CO_CHECK(co_await open_images());
+  runtime::RuntimeOptions runtime_options;
+  runtime_options.state_dir = process::runtime_state_dir(options_.data_dir);
+  runtime_options.data_dir = options_.data_dir + "/runtime";
+  runtime_options.netns_dir = runtime::kStandardNetnsDirectory;
+  SKIFF_CO_TRY(runtime_options.handlers,
+               process::parse_runtime_handlers(options_.runtime_handlers));
+  runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
+  auto created = runtime::make_runtime(component_env(env_, "runtime"), std::move(runtime_options));
+  if (!created) {
+    log::warn(
+        "app",
+        "failed to start the container runtime; no pods will run on this node; run skiff check",
+        {{"error", created.error()}});
+    problems_.add(
+        {"the container runtime failed to start: " + created.error().message, kRestartAdvice});
+    co_return Result<void>();
+  }
+  runtime_ = std::move(*created);
+  SKIFF_CO_CHECK(co_await runtime_->recover());
+  runtime::Runtime* runtime = runtime_.get();
+  images_->set_in_use([runtime](const std::string& image_id) {
+    for (const runtime::ContainerStatus& c : runtime->list_containers()) {
+      const auto& mounted = c.config.volume_images;
+      if (c.config.image_id == image_id ||
+          std::find(mounted.begin(), mounted.end(), image_id) != mounted.end()) {
+        return true;
+      }
+    }
+    return false;
+  });
+  if (!options_.disabled("network")) SKIFF_CO_CHECK(co_await make_network());
+
+  kubelet::Options o;
+  o.node_name = options_.node_name;
+  o.node_ip = options_.node_ip;
+  o.second_node_ip = options_.second_node_ip;
+  o.root_dir = options_.data_dir + "/kubelet";
+  o.storage_dir = options_.data_dir + "/storage";
+  o.memory_dir = process::runtime_state_dir(options_.data_dir) + "/volumes";
+  o.node_log_dir = "/var/log";
+  o.deleted_volume_retention = options_.deleted_volume_age;
+  o.cluster_dns = options_.cluster_dns();
+  o.policies = policies_.get();
+  o.static_pods = options_.data_dir + "/static-pods";
+  o.cluster_domain = options_.cluster_domain;
+  o.version = process::kubernetes_version();
+  o.default_registry = options_.default_registry;
+  o.node_annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
+  o.node_annotations[api::kNetworkPolicyByPlugin] =
+      leaves_policies_to_plugin(options_) ? "true" : "";
+  o.zpages = process::kubelet_zpages(env_.clock, &options_);
+  o.autonomous = options_.autonomous;
+  o.node_annotations[api::kAutonomousNode] = options_.autonomous ? "true" : "";
+  if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
+  o.port = static_cast<std::uint16_t>(options_.kubelet_port);
+  o.bind_address = options_.bind_address;
+  o.tls = kubelet_tls(identity);
+  o.as_client = membership::tls_identity(identity.node_api_user);
+  std::error_code ec;
+  std::filesystem::create_directories(o.root_dir, ec);
+  o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == cli::default_data_dir());
+  SKIFF_CO_CHECK(configure(options_, o));
+  kubelet_options_ = std::move(o);
+  create_kubelet();
+  co_return Result<void>();
+}
+
+}  // namespace skiff::agent

@@ -1,5 +1,0 @@
-target_compile_definitions(skiff_app PRIVATE SKIFF_VERSION="${PROJECT_VERSION}")
-if(SKIFF_SANITIZER)
-  # Sanitizers need dynamic linking, and the skiff/demo image contains no libraries, so it runs the release binary.
-  target_compile_definitions(skiff_app PRIVATE SKIFF_DEMO_EXECUTABLE="${CMAKE_SOURCE_DIR}/build/skiff")
-endif()

@@ -1,0 +1,202 @@
+#include "skiff/cli/cluster_selector.hpp"
+
+#include <unistd.h>
+
+#include <filesystem>
+
+#include "skiff/base/text.hpp"
+#include "skiff/cli/kubeconfig_file.hpp"
+#include "skiff/cli/local_user.hpp"
+#include "skiff/cli/paths.hpp"
+
+namespace skiff::cli {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+bool holds_node(const std::string& data_dir) {
+  std::error_code ec;
+  return fs::exists(data_dir + "/state.db", ec) || fs::exists(data_dir + "/agent.json", ec) ||
+         fs::exists(data_dir + "/pki/ca.crt", ec);
+}
+
+// The data directory of this machine's server or agent.
+std::string own_data_dir() {
+  const std::string given = variable("SKIFF_DATA_DIR");
+  if (!given.empty()) return normal_path(given);
+  return ::geteuid() == 0 ? installed_data_dir() : default_data_dir();
+}
+
+bool has_context(const Value& config, const std::string& name) {
+  return std::ranges::any_of(config["contexts"].items(),
+                             [&](const Value& c) { return c["name"].as_string() == name; });
+}
+
+ClusterTarget target_of(const LocalCluster& cluster) {
+  return {cluster.kubeconfig(), "", cluster.file("node-1"), cluster, std::nullopt};
+}
+
+ClusterTarget target_in(const std::string& data_dir) {
+  for (const LocalCluster& cluster : LocalCluster::all()) {
+    std::error_code ec;
+    if (fs::equivalent(cluster.file("node-1"), data_dir, ec)) return target_of(cluster);
+  }
+  return {data_dir + "/kubeconfig", "", data_dir, std::nullopt, std::nullopt};
+}
+
+// `paths` is a list like $KUBECONFIG. An empty `context` is the current one.
+Result<ClusterTarget> target_of_context(const std::string& paths, const std::string& context) {
+  SKIFF_TRY(Value config, read_kubeconfigs(paths));
+  if (!context.empty() && !has_context(config, context)) {
+    return Error{Code::not_found, "there is no context \"" + context + "\" in " + paths};
+  }
+  if (!context.empty()) config.set("current-context", context);
+  ClusterTarget target;
+  target.kubeconfig = paths;
+  target.context = config["current-context"].as_string();
+  for (const std::string& path : split_nonempty<std::string>(paths, ":")) {
+    const auto one = read_kubeconfigs(path);
+    if (!one || !has_context(*one, target.context)) continue;
+    target.kubeconfig = path;
+    break;
+  }
+  target.local = LocalCluster::current(config);
+  const fs::path file = target.kubeconfig;
+  if (target.local) {
+    target.data_dir = target.local->file("node-1");
+  } else if (file.filename() == "kubeconfig" && config["clusters"].size() == 1 &&
+             holds_node(fs::absolute(file).parent_path())) {
+    target.data_dir = fs::absolute(file).parent_path();
+  }
+  for (const RootCluster& cluster : root_clusters(config)) {
+    if (cluster.context == target.context) target.of_root = cluster;
+  }
+  return target;
+}
+
+Result<ClusterTarget> target_named(const std::string& name) {
+  SKIFF_TRY(const LocalCluster cluster, LocalCluster::named(name));
+  const auto config = cluster.exists() ? Result<Value>(Value()) : user_kubeconfig();
+  for (const RootCluster& other : root_clusters(config ? *config : Value())) {
+    if (other.name == name) return target_of_context(user_kubeconfig_paths(), other.context);
+  }
+  SKIFF_CHECK(cluster.settings());
+  return target_of(cluster);
+}
+
+// Rules 2 and 4.
+Result<ClusterTarget> current_target() {
+  SKIFF_TRY(ClusterTarget target, target_of_context(user_kubeconfig_paths(), ""));
+  if (!target.context.empty()) return target;
+  if (const auto all = LocalCluster::all(); all.size() == 1) return target_of(all.front());
+  // Under sudo, root may have a kubeconfig too.
+  return target_of_context(find_kubeconfig(""), "");
+}
+
+}  // namespace
+
+void ClusterSelector::add_flags(Flags& flags) {
+  flags.add("cluster", &cluster, "NAME",
+            "local cluster to use (default: this machine's server, or the current context)");
+  flags.add("context", &context, "NAME", "kubeconfig context to use");
+  flags.add("kubeconfig", &kubeconfig, "FILE",
+            "kubeconfig file (default: $KUBECONFIG, then ~/.kube/config)");
+  flags.add("data-dir", &data_dir, "DIR", "data directory of the server to use", 'd');
+}
+
+Result<void> ClusterSelector::set_name(const std::string& name) {
+  if (!cluster.empty()) return bad_request("NAME cannot be combined with --cluster");
+  SKIFF_CHECK(LocalCluster::named(name));
+  cluster = name;
+  return {};
+}
+
+Result<ClusterTarget> ClusterSelector::select() const {
+  const bool by_context = !context.empty() || !kubeconfig.empty();
+  if (int{by_context} + int{!cluster.empty()} + int{!data_dir.empty()} > 1) {
+    return bad_request(
+        "a cluster name, --data-dir, and --kubeconfig or --context are mutually exclusive");
+  }
+  if (!cluster.empty()) return target_named(cluster);
+  if (!data_dir.empty()) return target_in(data_dir);
+  if (by_context) {
+    return target_of_context(kubeconfig.empty() ? user_kubeconfig_paths() : kubeconfig, context);
+  }
+  const auto current = current_target();
+  if (!holds_node(own_data_dir())) return current;
+  if (!current || current->context.empty() || (!current->local && !current->of_root)) {
+    return target_in(own_data_dir());
+  }
+  if (!variable("KUBECONFIG").empty()) return current;
+  return bad_request("failed to choose a cluster: there is a node in " + own_data_dir() +
+                     ", but the current context is a local cluster; use --data-dir " +
+                     own_data_dir() + " or --context " + current->context);
+}
+
+Result<ClusterTarget> ClusterSelector::select_data_dir() const {
+  SKIFF_TRY(ClusterTarget target, select());
+  if (target.of_root) return target.of_root->needs_sudo();
+  if (!target.data_dir.empty()) return target;
+  if (context.empty() && kubeconfig.empty()) return target_in(own_data_dir());
+  return bad_request(
+      "this command needs the server's data directory; run it on the server, without --kubeconfig "
+      "or --context");
+}
+
+Result<LocalCluster> ClusterSelector::select_local() const {
+  const bool named = !(cluster + context + kubeconfig + data_dir).empty();
+  SKIFF_TRY(const ClusterTarget target, named ? select() : current_target());
+  if (target.local) return *target.local;
+  if (target.of_root) return target.of_root->needs_sudo();
+  const std::vector<LocalCluster> all = LocalCluster::all();
+  if (all.empty()) return Error{Code::not_found, "there is no cluster; skiff up creates one"};
+  std::string message = "failed to choose a cluster: ";
+  message += target.context.empty()
+                 ? "there is no current context"
+                 : "the context \"" + target.context + "\" is not a cluster of skiff up";
+  message += "; name one of:";
+  for (const LocalCluster& one : all) message += " " + one.name();
+  return bad_request(message);
+}
+
+std::string ClusterSelector::as_flags() const {
+  std::string name = context;
+  if (const auto target = select(); target && !cluster.empty()) {
+    const auto config = user_kubeconfig();
+    const auto settings = target->local ? target->local->settings()
+                                        : Result<LocalClusterSettings>(LocalClusterSettings());
+    name =
+        settings && !settings->contexts.empty() ? settings->contexts.back().name : target->context;
+    if (!config || !has_context(*config, name)) return "--kubeconfig " + target->kubeconfig;
+  }
+  std::vector<std::string> words;
+  if (!kubeconfig.empty()) words.push_back("--kubeconfig " + kubeconfig);
+  if (!name.empty()) words.push_back("--context " + name);
+  return join(words, " ");
+}
+
+Result<ClusterFlags> resolve_cluster(ClusterFlags given) {
+  const bool named = !given.cluster.empty();
+  const bool in_users_file = sudo_user() && given.kubeconfig.empty() && !given.context.empty();
+  const auto target =
+      named || in_users_file
+          ? ClusterSelector{given.cluster, given.context, given.kubeconfig, ""}.select()
+          : target_of_context(find_kubeconfig(given.kubeconfig), given.context);
+  if (!target && named) return target.error();
+  if (!target) return given;  // the caller reports a bad kubeconfig
+  if (target->local) SKIFF_CHECK(target->local->require_running());
+  if (!named && !(in_users_file && target->local)) return given;
+  return ClusterFlags{"", target->kubeconfig, target->context};
+}
+
+void use_invoking_users_cluster() {
+  if (!variable("KUBECONFIG").empty()) return;
+  const bool custom = own_data_dir() != default_data_dir();  // kubectl knows only the default
+  if (!sudo_user() && !custom) return;
+  const auto target = ClusterSelector().select();
+  if (!target || !(target->local || (custom && target->data_dir == own_data_dir()))) return;
+  ::setenv("KUBECONFIG", target->kubeconfig.c_str(), 1);
+}
+
+}  // namespace skiff::cli

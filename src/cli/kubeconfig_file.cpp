@@ -1,0 +1,309 @@
+// Edits the user's kubeconfig.
+#include "skiff/cli/kubeconfig_file.hpp"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+#include <utility>
+
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/local_user.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::cli {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+// Sets an entry by name in the clusters, users or contexts list.
+void put_named(Value& config, const char* list, const std::string& name, const char* key,
+               const Value& body) {
+  Value entry = Value::object({{"name", name}, {key, body}});
+  for (Value& there : config.member(list).mutable_items()) {
+    if (there["name"].as_string() != name) continue;
+    there = std::move(entry);
+    return;
+  }
+  config.member(list).push_back(std::move(entry));
+}
+
+bool drop_named(Value& config, const char* list, const std::string& name) {
+  Value* all = config.find(list);
+  if (all == nullptr || !all->is_array()) return false;
+  return std::erase_if(all->mutable_items(),
+                       [&](const Value& v) { return v["name"].as_string() == name; }) > 0;
+}
+
+// The first entry called `name` in the list of `kind` ("cluster", "user", "context"), or null.
+Value named_entry(const Value& config, const std::string& kind, const std::string& name) {
+  for (const Value& entry : config[kind + "s"].items()) {
+    if (entry["name"].as_string() == name)
+      return entry[kind].is_object() ? entry[kind] : Value::object();
+  }
+  return {};
+}
+
+const Value& first_entry(const Value& config, const std::string& kind) {
+  return config[kind + "s"][std::size_t{0}][kind];
+}
+
+bool owns_cluster(const Value& own, const Value& cluster) {
+  // The port can change at a restart. The CA alone is not enough: a restored snapshot shares it.
+  const auto host = [](const Value& c) {
+    const std::string& server = c["server"].as_string();
+    return server.substr(0, server.rfind(':'));
+  };
+  const Value& ours = first_entry(own, "cluster");
+  return !ours.is_null() && host(cluster) == host(ours) &&
+         cluster["certificate-authority-data"] == ours["certificate-authority-data"];
+}
+
+bool owns_user(const Value& own, const Value& user) {
+  const Value& ours = first_entry(own, "user");
+  if (user == ours) return true;
+  // The certificate may have been renewed since the entry was written.
+  const auto pem = base64_decode(user["client-certificate-data"].as_string());
+  const auto ca =
+      base64_decode(first_entry(own, "cluster")["certificate-authority-data"].as_string());
+  if (!pem || !ca || user.size() != ours.size()) return false;
+  const auto certificate = pki::Certificate::from_pem(*pem);
+  return certificate &&
+         pki::verify_chain(*pem, *ca, certificate->not_before(), pki::Purpose::client).has_value();
+}
+
+// Which of the entries for the context `name` exist and do not belong to `own`.
+struct ForeignEntries {
+  ForeignEntries(const Value& config, const Value& own, const std::string& name) : user_name(name) {
+    const Value context_entry = named_entry(config, "context", name);
+    // A file that began as a copy of `own` has that file's user name.
+    const std::string& copied = first_entry(own, "context")["user"].as_string();
+    if (context_entry["user"].as_string() == copied) user_name = copied;
+    const Value cluster_entry = named_entry(config, "cluster", name);
+    const Value user_entry = named_entry(config, "user", user_name);
+    cluster = !cluster_entry.is_null() && !owns_cluster(own, cluster_entry);
+    user = !user_entry.is_null() && !owns_user(own, user_entry);
+    context = !context_entry.is_null() &&
+              (cluster_entry.is_null() || context_entry["cluster"].as_string() != name ||
+               context_entry["user"].as_string() != user_name);
+  }
+  bool any() const { return cluster || user || context; }
+
+  std::string user_name;
+  bool cluster = false;
+  bool user = false;
+  bool context = false;
+};
+
+// Whether `config` holds nothing but an earlier kubeconfig of the server at the address of `own`.
+bool is_earlier_copy(const Value& config, const Value& own) {
+  for (const char* list : {"clusters", "users", "contexts"}) {
+    if (config[list].size() != 1) return false;
+    if (config[list][std::size_t{0}]["name"] != own[list][std::size_t{0}]["name"]) return false;
+  }
+  return first_entry(config, "cluster")["server"] == first_entry(own, "cluster")["server"];
+}
+
+// kubectl's lock file. The process that creates it holds the lock.
+class Lock {
+ public:
+  explicit Lock(std::string path) : path_(std::move(path)) {}
+  ~Lock() {
+    if (held_) ::unlink(path_.c_str());
+  }
+  Lock(const Lock&) = delete;
+  Lock& operator=(const Lock&) = delete;
+
+  // Waits for any number of other programs, but only so long for each.
+  Result<void> acquire() {
+    constexpr int kTries = 500;
+    constexpr useconds_t kPause = 20'000;
+    const fs::path directory = fs::path(path_).parent_path();
+    fs::file_time_type holder;
+    for (int i = 0; i < kTries; ++i) {
+      std::error_code ec;  // `skiff down` may remove the directory meanwhile
+      if (fs::create_directories(directory, ec))
+        fs::permissions(directory, fs::perms::owner_all, ec);
+      const int fd = ::open(path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+      if (fd >= 0) {
+        ::close(fd);
+        held_ = true;
+        return {};
+      }
+      if (errno == ENOENT && !ec) continue;
+      if (errno != EEXIST) return errno_error(errno, "failed to create " + path_);
+      const fs::file_time_type taken = fs::last_write_time(path_, ec);
+      if (std::exchange(holder, taken) != taken) i = 0;
+      ::usleep(kPause);
+    }
+    return Error{Code::conflict, "the kubeconfig is locked by another program; remove " + path_ +
+                                     " if the lock is stale"};
+  }
+
+ private:
+  std::string path_;
+  bool held_ = false;
+};
+
+Result<void> replace_file(const std::string& path, std::string_view text) {
+  struct stat was {};
+  // A new file gets its directory's owner, because `sudo skiff up` may write a user's kubeconfig.
+  const bool exists = ::stat(path.c_str(), &was) == 0;
+  if (!exists && ::stat(fs::path(path).parent_path().c_str(), &was) != 0) was = {};
+  files::AtomicFile file(path, ".skiff-new");
+  SKIFF_CHECK(file.open());
+  if (::fchown(file.fd(), was.st_uid, was.st_gid) != 0) errno = 0;  // best effort: needs privilege
+  if (exists) ::fchmod(file.fd(), was.st_mode & 07777U);
+  SKIFF_CHECK(file.write(text));
+  SKIFF_CHECK(file.sync());
+  return file.commit();
+}
+
+Result<Value> read_config(const std::string& path) {
+  std::error_code ec;
+  std::ifstream in(path, std::ios::binary);
+  if (!in && !fs::exists(path, ec)) return Value::object();
+  if (!in) in.open(path, std::ios::binary);  // it may have been created just now
+  std::stringstream text;
+  text << in.rdbuf();
+  if (!in) return Error{Code::forbidden, "failed to read the file"};
+  SKIFF_TRY(auto documents, api::parse_yaml_stream(text.str()));
+  if (documents.empty()) return Value::object();
+  if (documents.size() > 1 || !documents[0].is_object()) {
+    return Error{Code::bad_request, "not a valid kubeconfig"};
+  }
+  return std::move(documents[0]);
+}
+
+Result<void> change_locked(const std::string& path,
+                           const std::function<bool(Value& config)>& change) {
+  SKIFF_TRY(Value config, read_config(path));
+  if (!change(config)) return {};
+  const std::string text = api::to_yaml(config);
+  const auto again = api::parse_yaml(text);
+  if (!again || !(*again == config)) {
+    return Error{Code::internal, "rewriting the file would lose some of its content"};
+  }
+  return replace_file(path, text);
+}
+
+}  // namespace
+
+std::string kubeconfig_to_change(const std::string& variable, const std::string& home) {
+  std::stringstream list(variable);
+  std::string last;
+  std::error_code ec;
+  for (std::string path; std::getline(list, path, ':');) {
+    if (path.empty()) continue;
+    if (fs::exists(path, ec)) return path;
+    last = path;
+  }
+  return last.empty() ? home + "/.kube/config" : last;
+}
+
+Result<Value> read_kubeconfigs(const std::string& paths) {
+  Value merged = Value::object();
+  std::stringstream in(paths);
+  for (std::string path; std::getline(in, path, ':');) {
+    const auto config = read_config(path);
+    if (!config) return annotate(config.error(), "failed to read " + path);
+    for (const char* list : {"clusters", "users", "contexts"}) {
+      for (const Value& entry : (*config)[list].items()) merged.member(list).push_back(entry);
+    }
+    if (merged["current-context"].as_string().empty()) {
+      merged.set("current-context", (*config)["current-context"].as_string());
+    }
+  }
+  return merged;
+}
+
+bool is_current_cluster(const Value& config, const Value& own) {
+  const Value context = named_entry(config, "context", config["current-context"].as_string());
+  return owns_cluster(own, named_entry(config, "cluster", context["cluster"].as_string()));
+}
+
+std::string add_context(Value& config, const Value& own, const std::string& name,
+                        const Value& others) {
+  std::string chosen = name;
+  for (int n = 2;
+       ForeignEntries(config, own, chosen).any() || ForeignEntries(others, own, chosen).any();
+       ++n) {
+    chosen = name + "_" + std::to_string(n);
+  }
+  const std::string user = ForeignEntries(config, own, chosen).user_name;
+  if (config["apiVersion"].is_null()) config.set("apiVersion", "v1");
+  if (config["kind"].is_null()) config.set("kind", "Config");
+  put_named(config, "clusters", chosen, "cluster", first_entry(own, "cluster"));
+  put_named(config, "users", user, "user", first_entry(own, "user"));
+  if (named_entry(config, "context", chosen).is_null()) {
+    put_named(config, "contexts", chosen, "context",
+              Value::object({{"cluster", chosen}, {"user", user}}));
+  }
+  return chosen;
+}
+
+bool remove_context(Value& config, const Value& own, const std::string& name,
+                    const std::string& previous, const Value& others) {
+  const ForeignEntries foreign(config, own, name);
+  if (foreign.cluster) return false;  // the context and its user now serve that cluster
+  bool changed = drop_named(config, "clusters", name);
+  if (!foreign.user) changed |= drop_named(config, "users", foreign.user_name);
+  if (foreign.context || !drop_named(config, "contexts", name)) return changed;
+  if (config["current-context"].as_string() == name) {
+    const bool exists = !named_entry(config, "context", previous).is_null() ||
+                        !named_entry(others, "context", previous).is_null();
+    config.set("current-context", exists && previous != name ? previous : "");
+  }
+  return true;
+}
+
+Result<void> export_kubeconfig(const std::string& path, const std::string& text) {
+  SKIFF_TRY(const Value own, api::parse_yaml(text));
+  const auto existing = read_config(path);
+  if (!existing) return annotate(existing.error(), "failed to update " + path);
+  const bool same_cluster = owns_cluster(own, first_entry(*existing, "cluster"));
+  if (existing->empty() || (!same_cluster && is_earlier_copy(*existing, own))) {
+    return files::write_private(path, text);
+  }
+  if (::chmod(path.c_str(), 0600) != 0)
+    return errno_error(errno, "failed to set the mode of " + path);
+  return change_kubeconfig(path, [&](Value& config) {
+    const Value before = config;
+    const std::string name = add_context(config, own, own["current-context"].as_string());
+    if (config["current-context"].as_string().empty()) config.set("current-context", name);
+    return config != before;
+  });
+}
+
+Result<void> change_kubeconfig(const std::string& path,
+                               const std::function<bool(Value& config)>& change) {
+  std::error_code ec;
+  fs::path real = fs::canonical(path, ec);
+  if (ec) real = fs::absolute(path, ec);
+  Lock lock(real.string() + ".lock");
+  Result<void> done = lock.acquire();
+  if (done) done = change_locked(real.string(), change);
+  return done ? done : Result<void>(annotate(done.error(), path + " was not modified"));
+}
+
+std::string find_kubeconfig(const std::string& given) {
+  if (!given.empty()) return given;
+  if (const std::string set = variable("KUBECONFIG"); !set.empty()) return set;
+  const std::string home = variable("HOME").empty() ? "." : variable("HOME");
+  // The default data directory of `skiff server`.
+  const std::string xdg = variable("XDG_DATA_HOME");
+  const std::string data = xdg.empty() ? home + "/.local/share" : xdg;
+  const std::string own = (::geteuid() == 0 ? std::string("/var/lib") : data) + "/skiff/kubeconfig";
+  if (::access(own.c_str(), R_OK) == 0) return own;
+  return home + "/.kube/config";
+}
+
+}  // namespace skiff::cli

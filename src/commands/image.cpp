@@ -1,0 +1,384 @@
+// `skiff image`: imports, pulls, lists, tags and removes images.
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+#include <set>
+
+#include "image_spool.hpp"
+#include "pull_bar.hpp"
+#include "skiff/agent/images_lock.hpp"
+#include "skiff/api/forwarded_ports.hpp"
+#include "skiff/api/value.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/local_cluster.hpp"
+#include "skiff/cli/output_flag.hpp"
+#include "skiff/client/http_client.hpp"
+#include "skiff/commands/commands.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "skiff/process/data_ownership.hpp"
+#include "skiff/process/options.hpp"
+#include "skiff/process/process.hpp"
+#include "skiff/runtime/images.hpp"
+
+namespace skiff::commands {
+namespace {
+
+constexpr const char* kImageUsage =
+    "usage: skiff image import FILE|- [--name NAME]   import a Docker or OCI archive\n"
+    "       skiff image load NAME                     copy an image from Docker or Podman\n"
+    "       skiff image pull NAME                     pull an image from its registry\n"
+    "       skiff image ls                            list images\n"
+    "       skiff image tag NAME NEW-NAME             add a name to an image\n"
+    "       skiff image rm NAME                       remove an image\n\n"
+    "Acts on all nodes of a local cluster, or on this machine's server or agent.\n\n"
+    "Flags:\n";
+
+struct Arguments {
+  cli::ClusterSelector cluster;
+  std::string data_dir;  // of the selected node, unless it is a local cluster's
+  std::int64_t kubelet_port = 10250;
+  std::string name;
+  cli::OutputFlag output;
+  bool help = false;
+  std::vector<std::string> words;
+};
+
+// The name to verify the local kubelet by; an agent's certificate is not valid for 127.0.0.1.
+std::string kubelet_name(const std::string& data_dir) {
+  const auto pem = files::read(data_dir + "/pki/kubelet.crt");
+  const auto certificate = pem ? pki::Certificate::from_pem(*pem) : pem.error();
+  return certificate && !certificate->dns_names().empty() ? certificate->dns_names().front() : "";
+}
+
+std::string format_image_size(std::int64_t bytes) {
+  if (bytes < 1'000'000) return fmt::format("{:.1f}kB", static_cast<double>(bytes) / 1e3);
+  return fmt::format("{:.1f}MB", static_cast<double>(bytes) / 1e6);
+}
+
+void print_images(const api::Value& list) {
+  std::printf("%-50s %-14s %s\n", "NAME", "ID", "SIZE");
+  for (const api::Value& image : list["items"].items()) {
+    const std::string& id = image["id"].as_string();
+    const std::string short_id = id.substr(id.find(':') + 1, 12);
+    auto names = image["tags"].items();
+    if (names.empty()) names = image["digests"].items();
+    if (names.empty())
+      std::printf("%-50s %-14s %s\n", "<none>", short_id.c_str(),
+                  format_image_size(image["size"].as_int()).c_str());
+    for (const api::Value& name : names) {
+      std::printf("%-50s %-14s %s\n", name.as_string().c_str(), short_id.c_str(),
+                  format_image_size(image["size"].as_int()).c_str());
+    }
+  }
+}
+
+constexpr int kNodeAttempts = 100;
+constexpr Duration kNodeWait = 100ms;
+
+Task<bool> is_reachable(Env env, const client::ClusterAccess* access) {
+  http::ClientOptions options;
+  options.tls = access->tls;
+  http::Client http(env, std::move(options));
+  http::ClientRequest request;
+  request.url = access->server + "/livez";
+  request.timeout = 5s;
+  const auto response = co_await http.request(std::move(request));
+  co_return response.has_value();
+}
+
+// The node API's answer, or empty when no server runs here.
+Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, http::Method method,
+                                                     std::string path, http::Query query) {
+  const std::string kubeconfig = args.data_dir + "/kubeconfig";
+  std::error_code ec;
+  if (!std::filesystem::exists(kubeconfig, ec)) co_return std::optional<api::Value>();
+  SKIFF_CO_TRY(const auto access, co_await client::load_kubeconfig(env, kubeconfig, ""));
+  http::ClientOptions options;
+  options.tls = access.tls;
+  options.tls.server_name = kubelet_name(args.data_dir);
+  http::Client http(env, std::move(options));
+  http::ClientRequest request;
+  request.method = method;
+  const std::string images = "https://127.0.0.1:" + std::to_string(args.kubelet_port) + "/images";
+  request.url = images + path;
+  if (!query.empty()) request.url += "?" + query.to_string();
+  request.timeout = 1h;  // a large image takes its time
+  http::ClientRequest pulls;
+  pulls.url = images + "/pulls";
+  std::string pulled = path == "/pull" ? args.words[1] : "";
+  auto pending_call = http.request(request);
+  auto showing = show_pull(env, &http, std::move(pulls), std::move(pulled));
+  auto ended = co_await race_for(std::move(pending_call), std::move(showing));
+  Result<http::ClientResponse> response = std::move(*ended);
+  const auto node_unavailable = [&] {
+    return !response && response.error().message.find("refused") != std::string::npos;
+  };
+  // Right after a start the API answers a moment before the node does.
+  for (int i = 0; node_unavailable() && i < kNodeAttempts && co_await is_reachable(env, &access);
+       ++i) {
+    co_await env.clock->sleep_for(kNodeWait);
+    response = co_await http.request(request);
+  }
+  if (node_unavailable()) co_return std::optional<api::Value>();
+  if (!response) co_return response.error();
+  if (response->status != 200) {
+    std::string text = response->body;
+    while (!text.empty() && text.back() == '\n') text.pop_back();
+    co_return Error{Code::internal, text};
+  }
+  SKIFF_CO_TRY(auto document, api::parse_json(response->body));
+  co_return std::optional<api::Value>(std::move(document));
+}
+
+api::Value describe(const std::vector<runtime::Image>& images) {
+  api::Value items = api::Value::array();
+  for (const runtime::Image& image : images) items.push_back(runtime::to_value(image));
+  api::Value list = api::Value::object();
+  list.set("items", std::move(items));
+  return list;
+}
+
+struct NodeCall {
+  http::Method method = http::Method::post;
+  std::string path;  // below /images
+  http::Query query;
+};
+
+Task<Result<api::Value>> call_node(client::HttpClient* client, std::string node, NodeCall call) {
+  http::ClientRequest request;
+  request.method = call.method;
+  request.url = "/api/v1/nodes/" + node + "/proxy/images" + call.path;
+  if (!call.query.empty()) request.url += "?" + call.query.to_string();
+  request.timeout = 1h;  // a large image takes its time
+  SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
+  if (response.status == 200) co_return api::parse_json(response.body);
+  if (response.body.starts_with('{')) {
+    co_return unavailable(node + ": " +
+                          client::error_from_response(response.status, response.body).message);
+  }
+  co_return Error{response.status == 404 ? Code::not_found : Code::internal,
+                  std::string(trim(response.body, "\n"))};
+}
+
+// The names of a local cluster's nodes, with the server last. The API is the only source, because a
+// cluster of root's can be used without access to its files.
+Task<Result<std::vector<std::string>>> local_nodes(client::HttpClient* client) {
+  client::ListOptions options;
+  options.label_selector = api::kLocalCluster;
+  SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kNodes, options));
+  std::vector<std::string> nodes;
+  for (const client::ObjectPtr& node : list.items) nodes.push_back(node->name());
+  std::ranges::sort(nodes, std::greater(), cli::node_number);
+  if (!nodes.empty()) co_return nodes;
+  co_return bad_request("the context \"" + client->access().context +
+                        "\" is not a local cluster; use --cluster NAME, or run this command on "
+                        "each node with --data-dir");
+}
+
+// Podman calls its own images localhost/NAME, but manifests say NAME.
+Task<Result<void>> add_short_names(client::HttpClient* client, api::Value* images) {
+  constexpr std::string_view kPrefix = "localhost/";
+  for (api::Value& image : images->member("items").mutable_items()) {
+    const api::Value tags = image["tags"];
+    for (const api::Value& tag : tags.items()) {
+      if (!tag.as_string().starts_with(kPrefix)) continue;
+      const std::string name = tag.as_string().substr(kPrefix.size());
+      NodeCall call;
+      call.path = "/tag";
+      call.query.add("ref", tag.as_string());
+      call.query.add("to", name);
+      auto tagging = call_node(client, cli::node_name(1), call);
+      SKIFF_CO_CHECK(co_await std::move(tagging));
+      image.member("tags").push_back(name);
+    }
+  }
+  co_return Result<void>();
+}
+
+// Imports go to the server's store, which the other nodes share. Pulled images are per node.
+Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall call) {
+  SKIFF_CO_TRY(const auto client, co_await cli::connect_remote(env, args.cluster));
+  SKIFF_CO_TRY(std::vector<std::string> nodes, co_await local_nodes(client.get()));
+  if (call.path == "/import") nodes.assign(1, cli::node_name(1));
+  const bool any_node = call.path == "/tag" || call.path == "/rm";
+  Result<api::Value> merged = Error{Code::not_found, ""};
+  std::set<std::string> seen;
+  for (const std::string& node : nodes) {
+    const Result<api::Value> response = co_await call_node(client.get(), node, call);
+    if (!response && (!any_node || response.error().code != Code::not_found)) co_return response;
+    if (!merged) merged = response ? Result<api::Value>(api::Value::object()) : response;
+    if (!response) continue;
+    for (const api::Value& image : (*response)["items"].items()) {
+      const api::Value& names = image["tags"].empty() ? image["id"] : image["tags"];
+      if (seen.insert(api::to_json(names)).second) merged->member("items").push_back(image);
+    }
+  }
+  if (merged && call.path == "/import" && args.name.empty()) {
+    SKIFF_CO_CHECK(co_await add_short_names(client.get(), &*merged));
+  }
+  co_return merged;
+}
+
+// The same without a server.
+Task<Result<api::Value>> run_offline(Env env, std::string data_dir, std::string verb,
+                                     std::vector<std::string> words, std::string name) {
+  runtime::ImageOptions options;
+  options.root = data_dir + "/images";
+  std::error_code ec;
+  std::filesystem::create_directories(options.root, ec);
+  runtime::ImageStore store(env, std::move(options));
+  SKIFF_CO_CHECK(co_await store.open());
+  Result<std::vector<runtime::Image>> images = std::vector<runtime::Image>();
+  Result<void> done;
+  if (verb == "import") {
+    images = co_await store.import_archive(words[0], name);
+  } else if (verb == "pull") {
+    auto pulling = store.pull(words[0], {}, runtime::LayerCheck::content);
+    auto showing = show_pull(env, &store);
+    auto ended = co_await race_for(std::move(pulling), std::move(showing));
+    Result<runtime::Image>& image = *ended;
+    if (image) {
+      images->push_back(std::move(*image));
+    } else {
+      images = image.error();
+    }
+  } else if (verb == "ls") {
+    images = co_await store.list();
+  } else if (verb == "tag") {
+    done = co_await store.tag(words[0], words[1]);
+  } else {
+    done = co_await store.remove(words[0]);
+  }
+  co_await store.stop();
+  if (!images) co_return images.error();
+  if (!done) co_return done.error();
+  co_return describe(*images);
+}
+
+// Returns the path of the archive to import. `directory` is where a temporary one may be created.
+Result<std::string> find_archive(Arguments& args, ImageSpool& spool, const std::string& directory) {
+  const std::string& source = args.words[1];
+  if (args.words[0] == "load") {
+    const auto reference = runtime::ImageReference::parse(source);
+    if (!reference) return reference.error();
+    // Podman would call the image localhost/NAME.
+    if (args.name.empty() && reference->digest.empty()) args.name = source;
+    return spool.save_from_engine(source, directory);
+  }
+  if (source == "-") return spool.copy(STDIN_FILENO, directory);
+  const UniqueFd file(::open(source.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return errno_error(errno, "failed to read " + source);
+  std::error_code ec;
+  const std::string path = std::filesystem::canonical(source, ec);
+  if (std::filesystem::is_regular_file(path, ec)) return path;
+  return spool.copy(file.get(), directory);  // such as <(docker save NAME)
+}
+
+Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
+  const std::string verb = args.words[0] == "load" ? "import" : args.words[0];
+  std::vector<std::string> words(args.words.begin() + 1, args.words.end());
+  if (verb != "import" && !args.name.empty()) {
+    co_return bad_request("--name can only be used with import and load");
+  }
+  SKIFF_CO_CHECK(args.output.check(verb, "ls"));
+  SKIFF_CO_TRY(const cli::ClusterTarget target, args.cluster.select());
+  if (!target.local) args.data_dir = target.data_dir;
+  const bool by_api = args.data_dir.empty();
+  ImageSpool spool;
+  if (verb == "import") {
+    SKIFF_CO_TRY(words[0], find_archive(args, spool, target.data_dir));
+  }
+  http::Query query;
+  if (verb == "import") query.add("path", by_api ? cli::path_on_node(words[0]) : words[0]);
+  if (!args.name.empty()) query.add("name", args.name);
+  if (verb != "import" && !words.empty()) query.add("ref", words[0]);
+  if (verb == "tag") query.add("to", words[1]);
+  const http::Method method = verb == "ls" ? http::Method::get : http::Method::post;
+  const std::string path = verb == "ls" ? "" : "/" + verb;
+  const NodeCall call{method, path, query};
+  if (by_api) co_return co_await call_local_cluster(env, args, call);
+  // A node that starts has its images a moment before it listens.
+  const TimePoint deadline = env.clock->now() + kNodeAttempts * kNodeWait;
+  while (env.clock->now() < deadline) {
+    SKIFF_CO_TRY(auto response, co_await query_server(env, args, method, path, query));
+    if (response) co_return std::move(*response);
+    if (verb == "import" || verb == "pull") SKIFF_CO_CHECK(process::claim_data_dir(args.data_dir));
+    SKIFF_CO_TRY(const bool alone, agent::try_lock_images(args.data_dir));
+    if (alone) co_return co_await run_offline(env, args.data_dir, verb, words, args.name);
+    co_await env.clock->sleep_for(kNodeWait);
+  }
+  co_return Error{Code::unavailable,
+                  "another skiff process has locked the image store in " + args.data_dir +
+                      " and does not respond on port " + std::to_string(args.kubelet_port) +
+                      "; set --kubelet-port, or run this command in its network namespace"};
+}
+
+// Returns all tags of an imported image, but only the requested tag of a pulled one.
+std::vector<std::string> names_to_report(const Arguments& args, const api::Value& image) {
+  std::vector<std::string> names;
+  for (const api::Value& tag : image["tags"].items()) names.push_back(tag.as_string());
+  if (names.empty()) return {image["id"].as_string()};
+  if (args.words[0] != "pull") return names;
+  const auto wanted = runtime::ImageReference::parse(args.words[1]);
+  const auto requested = std::find_if(names.begin(), names.end(), [&](const std::string& name) {
+    return wanted && (name == wanted->to_string() || name.ends_with("/" + wanted->to_string()));
+  });
+  return {requested != names.end() ? *requested : names.front()};
+}
+
+Task<void> run(Env env, Arguments args, int* exit_code) {
+  const Result<api::Value> result = co_await execute_image_command(env, args);
+  const std::string& verb = args.words[0];
+  if (!result) {
+    std::fprintf(stderr, "skiff image %s: %s\n", verb.c_str(), result.error().message.c_str());
+    *exit_code = 1;
+    co_return;
+  }
+  if (verb == "ls") {
+    if (!args.output.json()) print_images(*result);
+    if (args.output.json()) cli::print_json(*result);
+    co_return;
+  }
+  for (const api::Value& image : (*result)["items"].items()) {
+    for (const std::string& name : names_to_report(args, image)) std::printf("%s\n", name.c_str());
+  }
+}
+
+}  // namespace
+
+int image_main(std::vector<std::string> args) {
+  Arguments parsed;
+  cli::Flags flags;
+  parsed.cluster.add_flags(flags);
+  flags.add("kubelet-port", &parsed.kubelet_port, "PORT", "kubelet API port (default 10250)");
+  flags.add("name", &parsed.name, "NAME",
+            "name for the imported image (default: the name in the archive)");
+  parsed.output.add_to(flags);
+  flags.add("help", &parsed.help, "", "show this help", 'h');
+  auto rest = flags.parse(args);
+  if (!rest) {
+    std::fprintf(stderr, "skiff image: %s\n", rest.error().message.c_str());
+    return 1;
+  }
+  parsed.words = std::move(*rest);
+  const std::map<std::string, std::size_t> wanted = {{"import", 2}, {"load", 2}, {"pull", 2},
+                                                     {"ls", 1},     {"tag", 3},  {"rm", 2}};
+  const auto it = parsed.words.empty() ? wanted.end() : wanted.find(parsed.words[0]);
+  if (parsed.help || it == wanted.end() || it->second != parsed.words.size()) {
+    std::fprintf(parsed.help ? stdout : stderr, "%s%s", kImageUsage, flags.help().c_str());
+    return parsed.help ? 0 : 1;
+  }
+  int exit_code = 0;
+  run_standalone([&](Env env) { return run(env, std::move(parsed), &exit_code); });
+  return exit_code;
+}
+
+}  // namespace skiff::commands

@@ -1,0 +1,272 @@
+// `skiff user add|rm|ls`: manages users, each with a client certificate and a role.
+#include <algorithm>
+#include <cstdio>
+
+#include "skiff/base/text.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/output_flag.hpp"
+#include "skiff/commands/commands.hpp"
+#include "skiff/membership/certificates.hpp"
+#include "skiff/pki/keys.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::commands {
+namespace {
+
+using api::Value;
+using client::Ref;
+
+const Ref kRequests{"certificates.k8s.io", "v1", "certificatesigningrequests"};
+const Ref kClusterRoles{"rbac.authorization.k8s.io", "v1", "clusterroles"};
+const Ref kRoles{"rbac.authorization.k8s.io", "v1", "roles"};
+const Ref kClusterBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
+const Ref kBindings{"rbac.authorization.k8s.io", "v1", "rolebindings"};
+
+constexpr const char* kUserUsage =
+    "usage: skiff user add NAME --role ROLE [--namespace NS]   grant a role and print a "
+    "kubeconfig\n"
+    "       skiff user rm NAME                                 remove a user's role bindings\n"
+    "       skiff user ls                                      list users and their roles\n\n"
+    "ROLE is view, edit, admin, cluster-admin, any other ClusterRole, or a Role in --namespace.\n";
+
+struct UserArguments {
+  cli::ClusterSelector cluster;
+  std::string server;
+  std::string role;
+  std::string ns;
+  std::vector<std::string> groups;
+  std::string span = "365d";
+  cli::OutputFlag output;
+  bool help = false;
+  std::vector<std::string> words;
+};
+
+using ClientPtr = std::shared_ptr<client::HttpClient>;
+
+// All that `skiff user add` gives a user begins with it; names of RBAC may hold colons.
+std::string prefix_of(const std::string& user) { return "skiff:user:" + user + ":"; }
+
+Task<Result<ClientPtr>> connect(Env env, UserArguments requested) {
+  return cli::connect_remote(env, std::move(requested.cluster));
+}
+
+// The role, as bindings refer to it.
+Task<Result<Value>> find_role(client::HttpClient* client, UserArguments requested) {
+  Value ref = Value::object({{"apiGroup", "rbac.authorization.k8s.io"}});
+  if (!requested.ns.empty()) {
+    const auto own = co_await client->get(kRoles.at(requested.ns, requested.role));
+    if (own) {
+      ref.set("kind", "Role");
+      ref.set("name", requested.role);
+      co_return ref;
+    }
+  }
+  const auto found = co_await client->get(kClusterRoles.at("", requested.role));
+  if (!found && found.error().code == Code::not_found) {
+    co_return Error{Code::not_found,
+                    "unknown role " + requested.role +
+                        "; the built-in roles are view, edit, admin and cluster-admin"};
+  }
+  if (!found) co_return found.error();
+  ref.set("kind", "ClusterRole");
+  ref.set("name", requested.role);
+  co_return ref;
+}
+
+Task<Result<void>> bind(client::HttpClient* client, UserArguments requested, Value role) {
+  const std::string& user = requested.words[1];
+  const bool everywhere = requested.ns.empty();
+  Value subject =
+      Value::object({{"apiGroup", "rbac.authorization.k8s.io"}, {"kind", "User"}, {"name", user}});
+  Value binding = Value::object({{"apiVersion", "rbac.authorization.k8s.io/v1"}});
+  binding.set("kind", everywhere ? "ClusterRoleBinding" : "RoleBinding");
+  binding.set("metadata", Value::object({{"name", prefix_of(user) + requested.role}}));
+  binding.set("subjects", Value::array({std::move(subject)}));
+  binding.set("roleRef", std::move(role));
+  const Ref at = everywhere ? kClusterBindings : kBindings.in(requested.ns);
+  const auto created = co_await client->create(at, std::move(binding));
+  if (!created && created.error().code != Code::already_exists) co_return created.error();
+  co_return Result<void>();
+}
+
+// Has the cluster CA sign through the API, which works from any machine.
+Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client,
+                                             UserArguments requested, Duration life) {
+  const pki::PrivateKey key = pki::PrivateKey::generate(*env.random);
+  const pki::Subject subject{requested.words[1], requested.groups};
+  const std::string csr = pki::make_signing_request(key, subject);
+  Value spec = Value::object({{"request", base64_encode(csr)}});
+  spec.set("signerName", "kubernetes.io/kube-apiserver-client");
+  spec.set("usages", Value::array({"client auth"}));
+  spec.set("expirationSeconds", std::chrono::duration_cast<std::chrono::seconds>(life).count());
+  Value request = Value::object(
+      {{"apiVersion", "certificates.k8s.io/v1"}, {"kind", "CertificateSigningRequest"}});
+  request.set("metadata", Value::object({{"generateName", "skiff-user-"}}));
+  request.set("spec", std::move(spec));
+  SKIFF_CO_TRY(client::ObjectPtr created, co_await client->create(kRequests, std::move(request)));
+  const Ref at = kRequests.at("", created->name());
+  Value approved = created->root();
+  Value condition = Value::object({{"type", "Approved"}, {"status", "True"}});
+  condition.set("reason", "SkiffUserAdd");
+  condition.set("message", "skiff user add was run by an administrator");
+  approved.member("status").set("conditions", Value::array({std::move(condition)}));
+  const Ref approval = at.sub("approval");
+  SKIFF_CO_CHECK(co_await client->update(approval, std::move(approved)));
+  constexpr Duration kTimeout = 30s;
+  const TimePoint end = env.clock->now() + kTimeout;
+  for (Duration pause = 20ms;; pause *= 2) {
+    SKIFF_CO_TRY(created, co_await client->get(at));
+    for (const Value& c : (*created)["status"]["conditions"].items()) {
+      if (c["type"].as_string() == "Failed") {
+        co_return Error{Code::forbidden, c["message"].as_string()};
+      }
+    }
+    const std::string& signed_one = (*created)["status"]["certificate"].as_string();
+    if (!signed_one.empty()) {
+      SKIFF_CO_TRY(std::string pem, base64_decode(signed_one));
+      co_return pki::KeyPair{std::move(pem), key.to_pem()};
+    }
+    if (env.clock->now() > end) {
+      co_return Error{
+          Code::timeout,
+          "timed out waiting for the certificate to be signed; check that controllers are enabled"};
+    }
+    co_await env.clock->sleep_for(pause);
+  }
+}
+
+Task<Result<void>> add(Env env, UserArguments requested) {
+  const auto life = process::parse_span(requested.span);
+  if (!life || *life < 10min) {
+    co_return Error{Code::bad_request,
+                    "--ttl " + requested.span + ": expected a duration such as 12h or 30d"};
+  }
+  const bool reserved = requested.words[1].starts_with("system:") ||
+                        std::any_of(requested.groups.begin(), requested.groups.end(),
+                                    [](const std::string& g) { return g.starts_with("system:"); });
+  if (reserved) {
+    co_return Error{Code::bad_request, "names that begin with system: are reserved"};
+  }
+  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
+  SKIFF_CO_TRY(Value role, co_await find_role(client.get(), requested));
+  SKIFF_CO_TRY(const pki::KeyPair pair,
+               co_await issue_certificate(env, client.get(), requested, *life));
+  SKIFF_CO_CHECK(co_await bind(client.get(), requested, std::move(role)));
+  const std::string server = requested.server.empty() ? client->access().server : requested.server;
+  std::string text =
+      membership::make_kubeconfig(client->access().tls.ca_pem, requested.words[1], pair, server);
+  if (!requested.ns.empty()) {
+    const std::string before = "  context:\n";
+    text.insert(text.find(before) + before.size(), "    namespace: " + requested.ns + "\n");
+  }
+  std::fputs(text.c_str(), stdout);
+  if (server.find("//127.0.0.1") != std::string::npos) {
+    std::fputs(
+        "skiff user add: this kubeconfig only works on this machine; use --server "
+        "https://ADDRESS:6443 for remote access\n",
+        stderr);
+  }
+  co_return Result<void>();
+}
+
+// Bindings that `skiff user add` has made, of one user or of all.
+Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> bindings(client::HttpClient* client,
+                                                                      std::string prefix) {
+  std::vector<std::pair<Ref, client::ObjectPtr>> out;
+  const client::ListOptions all;
+  for (const Ref* kind : {&kClusterBindings, &kBindings}) {
+    SKIFF_CO_TRY(const client::List list_users, co_await client->list(*kind, all));
+    for (const client::ObjectPtr& binding : list_users.items) {
+      if (binding->name().starts_with(prefix)) out.emplace_back(*kind, binding);
+    }
+  }
+  co_return out;
+}
+
+Task<Result<void>> remove(Env env, UserArguments requested) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
+  std::string prefix = prefix_of(requested.words[1]);
+  SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
+  if (found.empty()) {
+    co_return Error{Code::not_found,
+                    requested.words[1] + " has no role bindings created by skiff user add"};
+  }
+  for (const auto& [kind, binding] : found) {
+    const Ref at = kind.at(binding->key());
+    SKIFF_CO_CHECK(co_await client->remove(at));
+  }
+  std::printf(
+      "removed the role bindings that skiff user add created for %s; the certificate still "
+      "authenticates until it expires\n",
+      requested.words[1].c_str());
+  co_return Result<void>();
+}
+
+Task<Result<void>> list_users(Env env, UserArguments requested) {
+  SKIFF_CO_TRY(const ClientPtr client, co_await connect(env, requested));
+  std::string prefix = "skiff:user:";
+  SKIFF_CO_TRY(const auto found, co_await bindings(client.get(), std::move(prefix)));
+  Value items = Value::array();
+  for (const auto& [kind, binding] : found) {
+    items.push_back(Value::object({{"user", (*binding)["subjects"][std::size_t{0}]["name"]},
+                                   {"role", (*binding)["roleRef"]["name"]},
+                                   {"namespace", binding->ns()}}));
+  }
+  if (requested.output.json()) {
+    cli::print_json(Value::object({{"items", items}}));
+    co_return Result<void>();
+  }
+  std::printf("%-24s %-20s %s\n", "USER", "ROLE", "NAMESPACE");
+  for (const Value& item : items.items()) {
+    const std::string& ns = item["namespace"].as_string();
+    std::printf("%-24s %-20s %s\n", item["user"].as_string().c_str(),
+                item["role"].as_string().c_str(), ns.empty() ? "(all)" : ns.c_str());
+  }
+  co_return Result<void>();
+}
+
+bool fits(const UserArguments& a) {
+  if (a.words.empty()) return false;
+  if (a.words[0] == "add") return a.words.size() == 2 && !a.role.empty();
+  if (a.words[0] == "rm") return a.words.size() == 2;
+  return a.words[0] == "ls" && a.words.size() == 1;
+}
+
+}  // namespace
+
+int user_main(std::vector<std::string> args) {
+  UserArguments requested;
+  cli::Flags flags;
+  flags.add("role", &requested.role, "ROLE", "ClusterRole or Role to grant");
+  flags.add("namespace", &requested.ns, "NS",
+            "namespace in which to grant the role (default: cluster-wide)", 'n');
+  flags.add("group", &requested.groups, "NAME,...", "groups that the user belongs to");
+  flags.add("ttl", &requested.span, "DURATION", "client certificate lifetime (default 365d)");
+  flags.add("server", &requested.server, "URL", "API server URL to write into the kubeconfig");
+  requested.cluster.add_flags(flags);
+  requested.output.add_to(flags);
+  flags.add("help", &requested.help, "", "show this help", 'h');
+  auto rest = flags.parse(args);
+  if (rest && !rest->empty()) {
+    if (const auto known = requested.output.check(rest->front(), "ls"); !known)
+      rest = known.error();
+  }
+  if (!rest) {
+    std::fprintf(stderr, "skiff user: %s\n", rest.error().message.c_str());
+    return 1;
+  }
+  requested.words = std::move(*rest);
+  if (requested.help || !fits(requested)) {
+    std::fprintf(requested.help ? stdout : stderr, "%s\nFlags:\n%s", kUserUsage,
+                 flags.help().c_str());
+    return requested.help ? 0 : 1;
+  }
+  const std::string verb = requested.words[0];
+  return cli::run_command("user " + verb, [&](Env env) {
+    if (verb == "add") return add(env, requested);
+    return verb == "rm" ? remove(env, requested) : list_users(env, requested);
+  });
+}
+
+}  // namespace skiff::commands

@@ -1,0 +1,325 @@
+#include "encrypted_snapshot.hpp"
+
+#include <archive.h>
+#include <archive_entry.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+#include <memory>
+
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/pki/age.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::backup {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+using store::SnapshotInfo;
+
+constexpr int kFormat = 1;
+constexpr std::size_t kChunkBytes = 256 * 1024;
+constexpr std::uint64_t kMaxKey = 1U << 20U;
+constexpr const char* kMetadataEntry = "about.json";
+constexpr const char* kSnapshot = "state.snapshot";
+constexpr std::string_view kKeys = "pki/";
+constexpr std::string_view kEncryptionKeys = "encryption.keys";
+
+struct FreeEntry {
+  void operator()(archive_entry* e) const noexcept { archive_entry_free(e); }
+};
+
+// Encrypts the archive while writing it to the file.
+class Writer {
+ public:
+  Writer(Random& random, const std::string& passphrase, const std::string& path)
+      : encrypt_(random, passphrase), file_(path), archive_(archive_write_new()) {}
+  ~Writer() { archive_write_free(archive_); }
+  Writer(const Writer&) = delete;
+  Writer& operator=(const Writer&) = delete;
+
+  Result<void> open() {
+    SKIFF_CHECK(file_.open());
+    archive_write_set_format_pax_restricted(archive_);
+    archive_write_set_bytes_in_last_block(archive_, 1);
+    return check(archive_write_open(archive_, this, nullptr, take, nullptr));
+  }
+  Result<void> begin(const std::string& name, std::uint64_t size, WallTime time) {
+    const std::unique_ptr<archive_entry, FreeEntry> entry(archive_entry_new());
+    archive_entry_set_pathname(entry.get(), name.c_str());
+    archive_entry_set_size(entry.get(), static_cast<la_int64_t>(size));
+    archive_entry_set_filetype(entry.get(), AE_IFREG);
+    archive_entry_set_perm(entry.get(), 0600);
+    archive_entry_set_mtime(entry.get(), std::chrono::system_clock::to_time_t(time), 0);
+    return check(archive_write_header(archive_, entry.get()));
+  }
+  Result<void> data(std::string_view bytes) {
+    const la_ssize_t n = archive_write_data(archive_, bytes.data(), bytes.size());
+    return check(n == static_cast<la_ssize_t>(bytes.size()) ? ARCHIVE_OK : ARCHIVE_FATAL);
+  }
+  Result<void> add(const std::string& name, const std::string& text, WallTime time) {
+    SKIFF_CHECK(begin(name, text.size(), time));
+    return data(text);
+  }
+  // Whole and on the disk, but not under its name yet.
+  Result<void> close() {
+    SKIFF_CHECK(check(archive_write_close(archive_)));
+    SKIFF_CHECK(file_.write(encrypt_.finish()));
+    return file_.sync();
+  }
+  files::AtomicFile& file() noexcept { return file_; }
+
+ private:
+  static la_ssize_t take(archive* /*archive*/, void* self, const void* bytes, std::size_t size) {
+    auto* writer = static_cast<Writer*>(self);
+    const std::string_view text(static_cast<const char*>(bytes), size);
+    writer->written_ = writer->file_.write(writer->encrypt_.add(text));
+    return writer->written_ ? static_cast<la_ssize_t>(size) : -1;
+  }
+  Result<void> check(int code) const {
+    if (!written_) return written_;  // a full disk
+    if (code == ARCHIVE_OK) return {};
+    const char* reason = archive_error_string(archive_);
+    return Error{Code::internal,
+                 reason != nullptr ? reason : "failed to write the snapshot archive"};
+  }
+
+  pki::AgeEncryptor encrypt_;
+  files::AtomicFile file_;
+  archive* archive_;
+  Result<void> written_;
+};
+
+Result<void> add_keys(Writer& writer, const ClusterKeys& keys, WallTime time) {
+  std::error_code ec;
+  std::vector<std::string> names;
+  for (const auto& entry : fs::directory_iterator(keys.directory, ec)) {
+    const std::string name = entry.path().filename();
+    // Left by an interrupted write.
+    const bool half = name.ends_with(".new") || name.starts_with('.');
+    if (entry.is_regular_file() && !half && name != kEncryptionKeys) names.push_back(name);
+  }
+  if (ec) return errno_error(ec.value(), "failed to read the cluster's keys in " + keys.directory);
+  if (std::find(names.begin(), names.end(), "ca.key") == names.end()) {
+    return Error{
+        Code::not_found,
+        keys.directory + " does not contain the cluster's keys; run this command on the server"};
+  }
+  std::sort(names.begin(), names.end());
+  for (const std::string& name : names) {
+    SKIFF_TRY(const std::string text, files::read(keys.directory + "/" + name));
+    SKIFF_CHECK(writer.add(std::string(kKeys) + name, text, time));
+  }
+  if (keys.encryption.empty()) return {};
+  return writer.add(std::string(kKeys) + std::string(kEncryptionKeys), keys.encryption, time);
+}
+
+Result<void> add_snapshot(Writer& writer, const SnapshotInfo& info) {
+  SKIFF_CHECK(writer.begin(kSnapshot, info.bytes, info.time));
+  std::ifstream in(info.path, std::ios::binary);
+  std::string piece(kChunkBytes, '\0');
+  std::uint64_t left = info.bytes;
+  while (left > 0) {
+    in.read(piece.data(), static_cast<std::streamsize>(std::min<std::uint64_t>(left, kChunkBytes)));
+    const auto n = static_cast<std::size_t>(in.gcount());
+    if (n == 0) return Error{Code::internal, "failed to read " + info.path};
+    SKIFF_CHECK(writer.data(std::string_view(piece).substr(0, n)));
+    left -= n;
+  }
+  return {};
+}
+
+// Supplies decrypted data to libarchive.
+class Source {
+ public:
+  Source(const std::string& path, const std::string& passphrase)
+      : path_(path),
+        file_(path, std::ios::binary),
+        encrypt_(passphrase),
+        piece_(kChunkBytes, '\0') {}
+
+  Result<void> check_open() const {
+    return file_.is_open() ? Result<void>() : errno_error(errno, "failed to read " + path_);
+  }
+  // The next plain bytes; empty at the proper end.
+  Result<std::string_view> next() {
+    while (!ended_ && !failure_) {
+      file_.read(piece_.data(), static_cast<std::streamsize>(piece_.size()));
+      const auto n = static_cast<std::size_t>(file_.gcount());
+      ended_ = n == 0;
+      bytes_ += n;
+      auto plain = ended_ ? encrypt_.finish() : encrypt_.add(std::string_view(piece_).substr(0, n));
+      if (!plain) {
+        failure_ = annotate(plain.error(), path_);
+        break;
+      }
+      plain_ = std::move(*plain);
+      if (!plain_.empty()) return std::string_view(plain_);
+    }
+    if (failure_) return *failure_;
+    return std::string_view();
+  }
+  const std::optional<Error>& failure() const noexcept { return failure_; }
+  std::uint64_t bytes() const noexcept { return bytes_; }
+
+  static la_ssize_t read_callback(archive* /*archive*/, void* self, const void** bytes) {
+    const auto part = static_cast<Source*>(self)->next();
+    if (!part) return -1;
+    *bytes = part->data();
+    return static_cast<la_ssize_t>(part->size());
+  }
+
+ private:
+  std::string path_;
+  std::ifstream file_;
+  pki::AgeDecryptor encrypt_;
+  std::string piece_;
+  std::string plain_;
+  std::optional<Error> failure_;
+  std::uint64_t bytes_ = 0;
+  bool ended_ = false;
+};
+
+bool is_key_name(std::string_view name) {
+  if (!name.starts_with(kKeys)) return false;
+  name.remove_prefix(kKeys.size());
+  return !name.empty() && !name.starts_with('.') && name.find('/') == std::string_view::npos;
+}
+
+class Reader {
+ public:
+  Reader(const std::string& path, const std::string& passphrase, std::string directory)
+      : path_(path),
+        source_(path, passphrase),
+        directory_(std::move(directory)),
+        archive_(archive_read_new()) {}
+  ~Reader() { archive_read_free(archive_); }
+  Reader(const Reader&) = delete;
+  Reader& operator=(const Reader&) = delete;
+
+  Result<EncryptedSnapshot> run() {
+    SKIFF_CHECK(source_.check_open());
+    archive_read_support_format_tar(archive_);
+    if (archive_read_open(archive_, &source_, nullptr, Source::read_callback, nullptr) !=
+        ARCHIVE_OK) {
+      return problem();
+    }
+    for (;;) {
+      archive_entry* entry = nullptr;
+      const int code = archive_read_next_header(archive_, &entry);
+      if (code == ARCHIVE_EOF) break;
+      if (code != ARCHIVE_OK) return problem();
+      SKIFF_CHECK(take(entry));
+    }
+    // Read past the end of the archive to authenticate the final encrypted chunk.
+    for (;;) {
+      SKIFF_TRY(const std::string_view rest, source_.next());
+      if (rest.empty()) break;
+    }
+    if (out_.info.format != kFormat || !has_snapshot_) return malformed_error();
+    out_.info.path = path_;
+    out_.info.bytes = source_.bytes();
+    return std::move(out_);
+  }
+
+ private:
+  Error malformed_error() const {
+    return {Code::invalid,
+            path_ + " was decrypted, but is not a snapshot that this version can read"};
+  }
+  Error problem() const { return source_.failure() ? *source_.failure() : malformed_error(); }
+
+  Result<void> take(archive_entry* entry) {
+    const char* raw = archive_entry_pathname(entry);
+    const std::string name = raw == nullptr ? "" : raw;
+    if (archive_entry_filetype(entry) != AE_IFREG) return malformed_error();
+    if (name == kSnapshot) return take_snapshot();
+    const auto size = static_cast<std::uint64_t>(archive_entry_size(entry));
+    if ((name != kMetadataEntry && !is_key_name(name)) || size > kMaxKey) return malformed_error();
+    std::string text(size, '\0');
+    if (archive_read_data(archive_, text.data(), size) != static_cast<la_ssize_t>(size)) {
+      return problem();
+    }
+    if (name == kMetadataEntry) return read_metadata(text);
+    return directory_.empty() ? Result<void>()
+                              : files::write_private(directory_ + "/" + name, text);
+  }
+
+  Result<void> read_metadata(const std::string& text) {
+    const auto about = api::parse_json(text);
+    if (!about) return malformed_error();
+    out_.info.format = static_cast<int>((*about)["format"].as_int());
+    out_.info.cluster = (*about)["cluster"].as_string();
+    out_.info.revision = (*about)["revision"].as_int();
+    out_.info.keys = static_cast<std::uint64_t>((*about)["keys"].as_int());
+    if (const auto time = parse_time((*about)["time"].as_string())) out_.info.time = *time;
+    out_.settings = (*about)["settings"];
+    return {};
+  }
+
+  Result<void> take_snapshot() {
+    has_snapshot_ = true;
+    if (directory_.empty()) {
+      return archive_read_data_skip(archive_) == ARCHIVE_OK ? Result<void>() : problem();
+    }
+    files::AtomicFile file(directory_ + "/" + kSnapshot);
+    SKIFF_CHECK(file.open());
+    std::string piece(kChunkBytes, '\0');
+    for (;;) {
+      const la_ssize_t n = archive_read_data(archive_, piece.data(), piece.size());
+      if (n < 0) return problem();
+      if (n == 0) break;
+      SKIFF_CHECK(file.write(std::string_view(piece).substr(0, static_cast<std::size_t>(n))));
+    }
+    return file.commit();
+  }
+
+  std::string path_;
+  Source source_;
+  std::string directory_;
+  archive* archive_;
+  EncryptedSnapshot out_;
+  bool has_snapshot_ = false;
+};
+
+}  // namespace
+
+bool is_encrypted(const std::string& path) {
+  std::ifstream in(path, std::ios::binary);
+  std::string begin(pki::kAgeMagic.size(), '\0');
+  in.read(begin.data(), static_cast<std::streamsize>(begin.size()));
+  return in.gcount() == static_cast<std::streamsize>(begin.size()) && begin == pki::kAgeMagic;
+}
+
+Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,
+                              const ClusterKeys& keys, const std::string& snapshot,
+                              const std::string& path) {
+  SKIFF_TRY(const SnapshotInfo info, store::check_snapshot(snapshot));
+  Value about = Value::object({{"format", kFormat}, {"cluster", info.cluster}});
+  about.set("revision", info.revision);
+  about.set("time", format_time(info.time));
+  about.set("keys", static_cast<std::int64_t>(info.keys));
+  if (keys.settings.is_object()) about.set("settings", keys.settings);
+  Writer writer(random, passphrase, path);
+  SKIFF_CHECK(writer.open());
+  SKIFF_CHECK(writer.add(kMetadataEntry, api::to_json(about) + "\n", info.time));
+  SKIFF_CHECK(add_keys(writer, keys, info.time));
+  SKIFF_CHECK(add_snapshot(writer, info));
+  SKIFF_CHECK(writer.close());
+  SKIFF_CHECK(check_encrypted(writer.file().temporary_path(), passphrase));
+  return writer.file().commit();
+}
+
+Result<EncryptedSnapshot> check_encrypted(const std::string& path, const std::string& passphrase) {
+  return Reader(path, passphrase, "").run();
+}
+
+Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const std::string& passphrase,
+                                           const std::string& directory) {
+  return Reader(path, passphrase, directory).run();
+}
+
+}  // namespace skiff::backup

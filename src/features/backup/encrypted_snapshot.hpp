@@ -1,0 +1,47 @@
+// Encrypted backups: a cluster's state and keys in one passphrase-protected file. It is a tar
+// archive encrypted with age (pki/age.hpp), so that `age -d FILE | tar x` extracts it without
+// skiff:
+//
+//   about.json       {"format": 1, "cluster", "revision", "time", "keys", "settings"}
+//   pki/NAME         the files of DATA_DIR/pki
+//   state.snapshot   see skiff/store/snapshot.hpp
+#pragma once
+
+#include <string>
+
+#include "skiff/api/value.hpp"
+#include "skiff/base/random.hpp"
+#include "skiff/store/snapshot.hpp"
+
+namespace skiff::backup {
+
+struct ClusterKeys {
+  std::string directory;  // DATA_DIR/pki
+  // The encryption-at-rest keys, as in pki/encryption.keys; "" if they are deliberately kept
+  // elsewhere.
+  std::string encryption;
+  api::Value settings;  // cluster CIDR flags needed after a restore; may be null
+};
+
+// Returns true if the file is readable and looks like an encrypted snapshot. All functions here
+// block.
+bool is_encrypted(const std::string& path);
+
+// Encrypts `snapshot` together with `keys` into `path`, which appears only after it was read back
+// and verified.
+Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,
+                              const ClusterKeys& keys, const std::string& snapshot,
+                              const std::string& path);
+
+struct EncryptedSnapshot {
+  store::SnapshotInfo info;  // `bytes` is the size of the encrypted file
+  api::Value settings;
+};
+// Verifies the whole file. Fails with unauthorized for a wrong passphrase, and with invalid if it
+// is truncated, modified or not a snapshot.
+Result<EncryptedSnapshot> check_encrypted(const std::string& path, const std::string& passphrase);
+// Verifies and extracts the file into `directory`, which may hold partial output after a failure.
+Result<EncryptedSnapshot> decrypt_snapshot(const std::string& path, const std::string& passphrase,
+                                           const std::string& directory);
+
+}  // namespace skiff::backup

@@ -1,0 +1,1 @@
+skiff_module(backup FEATURE COLD MODULES s3 server LIBS skiff::archive)

@@ -1,0 +1,81 @@
+// The backup feature: a server's snapshots, and the commands that save, restore and copy its state.
+#include "skiff/backup/feature.hpp"
+
+#include "commands.hpp"
+#include "fork_nodes.hpp"
+#include "server_snapshots.hpp"
+#include "skiff/base/supervisor.hpp"
+
+namespace skiff::backup {
+namespace {
+
+class BackupFeature final : public Feature {
+ public:
+  std::vector<Command> commands() const override {
+    return {{"fork", fork_main, Command::Section::management,
+             "run a temporary copy of the cluster on another port"},
+            {"snapshot", snapshot_main, Command::Section::management,
+             "back up and restore cluster state, using files or S3"}};
+  }
+
+  void add_flags(cli::Flags& flags, Role role) override {
+    if (role == Role::server) add_snapshot_flags(flags, settings_);
+  }
+
+  Result<void> check_flags() override { return check_snapshot_flags(settings_); }
+
+  Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {
+    SKIFF_TRY(snapshots_, ServerSnapshots::make(server, settings_));
+    api.backups = snapshots_.get();
+    return {};
+  }
+
+  Result<void> start_server(const ServerContext& server, TaskGroup& group) override {
+    supervise(server.env, "snapshots", group,
+              [this, server](TaskGroup& tasks) { snapshots_->start(tasks, server.registry); });
+    if (!server.options.fork) return {};
+    fork_client_ = std::make_unique<registry::DirectClient>(server.registry,
+                                                            registry::master_user("skiff:fork"));
+    supervise(server.env, "fork-kubelets", group, [this, env = server.env](TaskGroup& tasks) {
+      tasks.spawn("pods of a fork", simulate_kubelets(env, fork_client_.get()));
+    });
+    return {};
+  }
+
+  void stop_server() override {
+    fork_client_.reset();
+    snapshots_.reset();
+  }
+
+  void add_status(api::Value& status) const override {
+    if (!snapshots_) return;
+    for (std::string& failure : snapshots_->failures()) {
+      status.member("snapshotTroubles").push_back(std::move(failure));
+    }
+  }
+
+  std::string recovery_advice(const process::ServerOptions& server) const override {
+    const std::string directory = settings_.directory_for(server.data_dir);
+    const std::vector<std::string> snapshots = list_snapshots(directory);
+    if (snapshots.empty()) {
+      return "there is no snapshot in " + directory +
+             ": restore a backup, or start a new cluster with an empty data directory";
+    }
+    const std::string advice = "to restore the newest snapshot, run: skiff snapshot restore " +
+                               directory + "/" + snapshots.back() + " --data-dir " +
+                               server.data_dir;
+    if (snapshots.back().ends_with(kEncryptedSuffix)) return advice;
+    return advice + " (it does not contain the keys in " + server.data_dir + "/pki)";
+  }
+
+ private:
+  SnapshotSettings settings_;
+  std::unique_ptr<ServerSnapshots> snapshots_;
+  std::unique_ptr<registry::DirectClient> fork_client_;  // reports the status of a fork's pods
+};
+
+}  // namespace
+
+std::unique_ptr<Feature> make_feature() { return std::make_unique<BackupFeature>(); }
+
+}  // namespace skiff::backup

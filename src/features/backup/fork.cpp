@@ -1,0 +1,189 @@
+// `skiff fork`: runs a temporary control plane on a copy of a cluster's state.
+#include <unistd.h>
+
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+
+#include "commands.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/membership/encryption.hpp"
+#include "skiff/server/server.hpp"
+#include "snapshot.hpp"
+
+namespace skiff::backup {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+constexpr const char* kForkUsage =
+    "usage: skiff fork      run a temporary copy of the cluster on another port\n\n"
+    "Controllers and the scheduler run on the copy. No containers are started: scheduled pods are\n"
+    "reported as running. Ctrl-C stops and discards the copy.\n\n"
+    "Flags:\n";
+// A line holds one object, and those are bounded.
+constexpr std::size_t kMaxLineLength = 16U << 20U;
+
+struct ForkArguments {
+  cli::ClusterSelector cluster;
+  std::int64_t https_port = 7443;
+  std::int64_t revision = 0;
+  std::string log_level = "warn";
+  bool help = false;
+};
+
+// The response of /skiff/v1/state.
+struct State {
+  store::Revision revision = 0;
+  std::string service_cidr;
+  std::vector<store::Record> records;
+  bool whole = false;
+};
+
+bool is_volatile(std::string_view key) {
+  return key.starts_with("/core/events/") || key.starts_with("/coordination.k8s.io/leases/");
+}
+
+Result<void> take_line(const std::string& line, State* state) {
+  SKIFF_TRY(const Value doc, api::parse_json(line, {.max_bytes = SIZE_MAX, .max_depth = 1000}));
+  if (doc.has("keys")) {
+    state->whole = doc["keys"].as_int() == static_cast<std::int64_t>(state->records.size());
+    if (const std::int64_t corrupt = doc["corrupt"].as_int(); corrupt > 0) {
+      std::fprintf(stderr,
+                   "skiff fork: warning: corrupt records left out of the copy: %lld; the server's "
+                   "log lists their keys\n",
+                   static_cast<long long>(corrupt));
+    }
+    return {};
+  }
+  if (!doc.has("key")) {
+    state->revision = doc["revision"].as_int();
+    state->service_cidr = doc["serviceCIDR"].as_string();
+    return {};
+  }
+  auto item = std::make_shared<store::Item>();
+  item->key = doc["key"].as_string();
+  item->created = doc["created"].as_int();
+  item->modified = doc["modified"].as_int();
+  const auto attributes = doc["attributes"].items();
+  for (std::size_t i = 0; i + 1 < attributes.size(); i += 2) {
+    item->attributes.emplace_back(attributes[i].as_string(), attributes[i + 1].as_string());
+  }
+  // Use the original bytes instead of re-encoding. They are the line's last member.
+  const std::size_t at = line.find(",\"value\":");
+  item->value = line.substr(at + 9, line.size() - at - 10);
+  store::Record record;
+  record.is_volatile = is_volatile(item->key);
+  record.item = std::move(item);
+  state->records.push_back(std::move(record));
+  return {};
+}
+
+Task<Result<void>> read_state(Env env, ForkArguments requested, State* state) {
+  SKIFF_CO_TRY(const auto client, co_await cli::connect_remote(env, requested.cluster));
+  http::ClientRequest request;
+  request.url = "/skiff/v1/state";
+  if (requested.revision > 0) request.url += "?revision=" + std::to_string(requested.revision);
+  SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
+  if (stream->status() != 200) {
+    SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
+    co_return client::error_from_response(stream->status(), text);
+  }
+  std::string rest;
+  for (;;) {
+    SKIFF_CO_TRY(const std::string piece, co_await stream->read());
+    if (piece.empty()) break;
+    rest += piece;
+    std::size_t from = 0;
+    for (std::size_t end = rest.find('\n'); end != std::string::npos; end = rest.find('\n', from)) {
+      SKIFF_CO_CHECK(take_line(rest.substr(from, end - from), state));
+      from = end + 1;
+    }
+    rest.erase(0, from);
+    if (rest.size() > kMaxLineLength) {
+      co_return Error{Code::too_large,
+                      "failed to download cluster state: invalid response from the server"};
+    }
+  }
+  if (state->whole) co_return Result<void>();
+  co_return Error{Code::unavailable,
+                  "failed to download cluster state: incomplete response; try again"};
+}
+
+Task<Result<void>> build(Env env, ForkArguments requested, process::ServerOptions options,
+                         State* state, std::string* service_cidr) {
+  SKIFF_CO_CHECK(co_await read_state(env, requested, state));
+  *service_cidr = state->service_cidr;
+  SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
+  store::SqliteOptions sqlite;
+  sqlite.path = options.data_dir + "/state.db";
+  sqlite.durability = store::Durability::relaxed;
+  sqlite.encryptor = encryption->encryptor();
+  std::vector<store::Record> records = std::move(state->records);
+  co_return co_await build_database(env, std::move(sqlite), std::move(records), state->revision);
+}
+
+int run_fork(const ForkArguments& requested, const std::string& directory) {
+  // A fork runs no node lifecycle controller, which would remove the taint from new nodes.
+  const std::vector<std::string> flags{"--data-dir=" + directory,
+                                       "--bind-address=127.0.0.1",
+                                       "--https-port=" + std::to_string(requested.https_port),
+                                       "--durability=relaxed",
+                                       "--log-level=" + requested.log_level,
+                                       "--node-ip=127.0.0.1",
+                                       "--disable=kubelet,network,proxy",
+                                       "--disable-admission-plugins=TaintNodesByCondition"};
+  auto options = process::parse_server_options(flags);
+  if (!options) {
+    std::fprintf(stderr, "skiff fork: %s\n", options.error().message.c_str());
+    return 1;
+  }
+  options->fork = true;
+  State state;
+  std::string service_cidr;
+  const int code = cli::run_command(
+      "fork", [&](Env env) { return build(env, requested, *options, &state, &service_cidr); });
+  if (code != 0) return code;
+  options->service_cidr = service_cidr;
+  std::printf(
+      "running a copy of revision %lld; press Ctrl-C to stop\n"
+      "  kubectl --kubeconfig %s/kubeconfig get all -A\n",
+      static_cast<long long>(state.revision), directory.c_str());
+  std::fflush(stdout);
+  return server::run_server(std::move(*options));
+}
+
+}  // namespace
+
+int fork_main(std::vector<std::string> args) {
+  ForkArguments requested;
+  cli::Flags flags;
+  requested.cluster.add_flags(flags);
+  flags.add("https-port", &requested.https_port, "PORT",
+            "API server port of the copy (default 7443)");
+  flags.add("revision", &requested.revision, "N", "revision to copy (default: the latest)");
+  flags.add("log-level", &requested.log_level, "LEVEL", "log level of the copy (default warn)");
+  flags.add("help", &requested.help, "", "show this help", 'h');
+  const auto words = flags.parse(args);
+  if (!words) {
+    std::fprintf(stderr, "skiff fork: %s\n", words.error().message.c_str());
+    return 1;
+  }
+  if (requested.help || !words->empty() || requested.revision < 0) {
+    std::fputs((kForkUsage + flags.help()).c_str(), requested.help ? stdout : stderr);
+    return requested.help ? 0 : 1;
+  }
+  std::string directory = (fs::temp_directory_path() / "skiff-fork-XXXXXX").string();
+  if (::mkdtemp(directory.data()) == nullptr) {
+    std::perror("skiff fork: failed to create a temporary directory");
+    return 1;
+  }
+  const int code = run_fork(requested, directory);
+  std::error_code ec;
+  fs::remove_all(directory, ec);
+  return code;
+}
+
+}  // namespace skiff::backup

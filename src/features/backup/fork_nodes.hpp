@@ -1,0 +1,15 @@
+// Fake kubelets for `skiff fork`, which report pods as running without running them.
+#pragma once
+
+#include "skiff/client/client.hpp"
+
+namespace skiff::backup {
+
+// Until cancelled, marks bound pods Running and Ready and removes terminating pods immediately. No
+// other node behavior is simulated. `client` must outlive this.
+Task<void> simulate_kubelets(Env env, client::Client* client);
+
+// Returns a merge patch with the status that a kubelet would report for `pod` once it is running.
+api::Value running_status(const api::Value& pod, WallTime now);
+
+}  // namespace skiff::backup

@@ -1,0 +1,346 @@
+#include "restore.hpp"
+
+#include <termios.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <filesystem>
+
+#include "encrypted_snapshot.hpp"
+#include "s3_upload.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/membership/certificates.hpp"
+#include "skiff/membership/encryption.hpp"
+#include "skiff/membership/join.hpp"
+#include "skiff/membership/trust.hpp"
+#include "skiff/process/data_dir.hpp"
+#include "snapshot.hpp"
+#include "snapshot_options.hpp"
+
+namespace skiff::backup {
+namespace {
+
+namespace fs = std::filesystem;
+using store::Revision;
+using store::SnapshotInfo;
+
+// Assumed upper bound on the revisions written after a snapshot, if the real number is unknown.
+constexpr Revision kRevisionBump = 1'000'000'000;
+
+// The staging directory. Cleanup removes it, and the data directory if that was created only for
+// it.
+class Stage {
+ public:
+  explicit Stage(const std::string& data_dir)
+      : data_dir_(data_dir), path_(data_dir + "/restoring") {}
+  ~Stage() {
+    std::error_code ec;
+    fs::remove_all(path_, ec);
+    if (made_) fs::remove(data_dir_, ec);  // only when it is empty
+  }
+  Stage(const Stage&) = delete;
+  Stage& operator=(const Stage&) = delete;
+
+  Result<void> make() {
+    std::error_code ec;
+    made_ = fs::create_directories(data_dir_, ec);
+    if (ec) return errno_error(ec.value(), data_dir_);
+    fs::permissions(data_dir_, fs::perms::owner_all, ec);
+    fs::remove_all(path_, ec);  // left by a killed restore
+    fs::create_directory(path_, ec);
+    if (ec) return errno_error(ec.value(), path_);
+    fs::permissions(path_, fs::perms::owner_all, ec);
+    return {};
+  }
+  const std::string& path() const noexcept { return path_; }
+
+ private:
+  std::string data_dir_;
+  std::string path_;
+  bool made_ = false;
+};
+
+// A snapshot that was found whole, ready to be used.
+struct Found {
+  SnapshotInfo info;
+  std::string snapshot;  // the file with its records
+  std::string pki;       // cluster keys from the snapshot; "" if it has none
+  api::Value settings;
+};
+
+Result<process::ServerOptions> options_of(const RestoreRequest& r, const std::string& data_dir) {
+  std::vector<std::string> flags{"--data-dir", data_dir};
+  if (!r.encryption_keys.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys", r.encryption_keys});
+  }
+  if (!r.encryption_keys_command.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys-command", r.encryption_keys_command});
+  }
+  return process::parse_server_options(flags);
+}
+
+// Checks whether keys exist, because loading missing keys would generate new ones.
+bool has_keys(const RestoreRequest& r, const std::string& pki) {
+  std::error_code ec;
+  return !r.encryption_keys.empty() || !r.encryption_keys_command.empty() ||
+         fs::exists(pki + "/encryption.keys", ec);
+}
+
+// Returns the existing database's last revision, and checks that no server is using it.
+Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
+  const std::string path = r.data_dir + "/state.db";
+  std::error_code ec;
+  // An empty file would open as a new database, whose revision is unrelated to the lost one.
+  if (fs::file_size(path, ec) == 0 || ec) co_return kRevisionBump;
+  SKIFF_CO_TRY(const process::ServerOptions options, options_of(r, r.data_dir));
+  store::SqliteOptions sqlite;
+  sqlite.path = path;
+  if (has_keys(r, r.data_dir + "/pki")) {
+    const auto encryption = membership::Encryption::open(env, options);
+    if (encryption) sqlite.encryptor = (*encryption)->encryptor();
+  }
+  auto log = store::open_sqlite_log(env, std::move(sqlite));
+  if (!log) {
+    if (log.error().code == Code::conflict || log.error().code == Code::unavailable) {
+      co_return annotate(log.error(), "stop the server first");
+    }
+    std::printf("failed to read the existing database (%s); keeping it as a backup\n",
+                log.error().message.c_str());
+    co_return kRevisionBump;
+  }
+  std::function<void(store::Record)> nothing = [](const store::Record&) {};
+  const auto recovered = co_await (*log)->replay(nothing);
+  SKIFF_CO_CHECK(co_await (*log)->close());
+  co_return recovered ? recovered->revision : kRevisionBump;
+}
+
+Result<void> check_fits(const SnapshotInfo& info, const RestoreRequest& r) {
+  std::error_code ec;
+  if (fs::exists(r.data_dir + "/server.json", ec)) {
+    return bad_request(r.data_dir +
+                       " belongs to a high-availability cluster; restore into an empty data "
+                       "directory, then rejoin the other servers");
+  }
+  const auto own = membership::read_permanent_id(r.data_dir + "/pki");
+  const bool other = own && !info.cluster.empty() && *own != info.cluster;
+  if (other && !r.force) {
+    return bad_request(r.from + " belongs to a different cluster than " + r.data_dir +
+                       "; use --force to restore it anyway");
+  }
+  return {};
+}
+
+// The newest of `names`, which may not be of several clusters.
+Result<std::string> newest(std::vector<std::string> names, const std::string& where) {
+  std::erase_if(names, [](const std::string& name) { return !SnapshotName::parse(name); });
+  std::sort(names.begin(), names.end());
+  if (names.empty()) return Error{Code::not_found, "no snapshot found in " + where};
+  const auto cluster = [](const std::string& name) {
+    const std::string owner = SnapshotName::parse(name)->owner;
+    return owner.substr(owner.rfind('-') + 1);
+  };
+  for (const std::string& name : names) {
+    if (cluster(name) == cluster(names.back()) || cluster(name).empty()) continue;
+    return bad_request(where + " contains snapshots of several clusters; specify one (" + name +
+                       ", " + names.back() + ", ...)");
+  }
+  return names.back();
+}
+
+// A file of this machine, fetched into `stage` when it was none.
+Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
+  std::error_code ec;
+  if (!s3::ServiceRef::is_one(r.from)) {
+    if (!fs::is_directory(r.from, ec)) co_return r.from;
+    SKIFF_CO_TRY(const std::string name, newest(list_snapshots(r.from), r.from));
+    co_return r.from + "/" + name;
+  }
+  SKIFF_CO_TRY(s3::ServiceRef place, s3::ServiceRef::parse(r.from));
+  SKIFF_CO_CHECK(r.s3.complete(s3::process_environment()));
+  s3::Bucket bucket(env, place.bucket, r.s3);
+  if (!names_file(place)) {
+    const std::string prefix = folder_prefix(place);
+    std::string requested = prefix;
+    SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(requested)));
+    std::vector<std::string> names;
+    for (const s3::Object& o : objects) names.push_back(o.key.substr(prefix.size()));
+    SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.from));
+    place.key = prefix + name;
+  }
+  std::printf("fetching %s\n", place.to_string().c_str());
+  const std::string file = stage + "/fetched";
+  std::string key = place.key;
+  std::string to = file;
+  SKIFF_CO_CHECK(co_await bucket.get(std::move(key), std::move(to)));
+  co_return file;
+}
+
+// Reads a passphrase without echo. Ctrl-C is read as a character, because a signal would leave echo
+// off and staged files on disk.
+Result<std::string> prompt_passphrase() {
+  termios before{};
+  if (::tcgetattr(STDIN_FILENO, &before) != 0) {
+    return bad_request("the snapshot is encrypted; set --passphrase-file FILE");
+  }
+  std::fputs("passphrase: ", stderr);
+  termios silent = before;
+  silent.c_lflag &= ~static_cast<tcflag_t>(ECHO | ICANON | ISIG);
+  ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent);
+  std::string out;
+  char c = 0;
+  while (::read(STDIN_FILENO, &c, 1) == 1 && c != '\n') {
+    const auto is = [&](int which) { return static_cast<cc_t>(c) == before.c_cc[which]; };
+    if (is(VINTR) || is(VKILL)) out.clear();
+    if (is(VINTR) || is(VEOF)) break;
+    if (is(VERASE) && !out.empty()) out.pop_back();
+    if (!is(VKILL) && !is(VERASE)) out += c;
+  }
+  ::tcsetattr(STDIN_FILENO, TCSAFLUSH, &before);
+  std::fputs("\n", stderr);
+  if (out.empty()) return bad_request("no passphrase was given");
+  return out;
+}
+
+Result<Found> open_file(const RestoreRequest& r, const std::string& file,
+                        const std::string& stage) {
+  Found out;
+  out.snapshot = file;
+  if (!is_encrypted(file)) {
+    SKIFF_TRY(out.info, store::check_snapshot(file));
+    return out;
+  }
+  SKIFF_TRY(const std::string passphrase, r.passphrase_file.empty()
+                                              ? prompt_passphrase()
+                                              : read_passphrase(r.passphrase_file, false));
+  SKIFF_TRY(EncryptedSnapshot encrypted, decrypt_snapshot(file, passphrase, stage));
+  out.snapshot = stage + "/state.snapshot";
+  out.pki = stage + "/pki";
+  SKIFF_TRY(out.info, store::check_snapshot(out.snapshot));
+  out.settings = std::move(encrypted.settings);
+  return out;
+}
+
+struct Encryptors {
+  std::shared_ptr<const store::Encryptor> opens;            // the snapshot's values
+  std::shared_ptr<const store::Encryptor> value_encryptor;  // the database's
+};
+
+Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r, const Found& found,
+                                   const std::string& stage) {
+  Encryptors out;
+  const bool given = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
+  const std::string pki = found.pki.empty() ? r.data_dir + "/pki" : found.pki;
+  if (!has_keys(r, pki)) {
+    // The server encrypts the configured resources on its first start.
+    if (found.pki.empty()) return out;
+    return bad_request(
+        "the snapshot does not include the encryption keys; set --encryption-keys-command as on "
+        "the original server");
+  }
+  const std::string came = found.pki + "/encryption.keys";
+  std::error_code ec;
+  if (!found.pki.empty() && fs::exists(came, ec)) {
+    SKIFF_TRY(const std::string text, files::read(came));
+    SKIFF_TRY(pki::EncryptionKeys keys, pki::EncryptionKeys::parse(text));
+    out.opens =
+        std::make_shared<membership::KeyEncryptor>(*env.random, std::vector<std::string>(), keys);
+    if (given) fs::remove(came, ec);  // the keys are now stored elsewhere
+  }
+  SKIFF_TRY(const process::ServerOptions options,
+            options_of(r, found.pki.empty() ? r.data_dir : stage));
+  SKIFF_TRY(const auto encryption, membership::Encryption::open(env, options));
+  out.value_encryptor = encryption->encryptor();
+  if (!out.opens) out.opens = out.value_encryptor;
+  return out;
+}
+
+// Returns the cluster's non-default network flags.
+std::string flags_of(const api::Value& settings) {
+  const api::Value usual = membership::cluster_settings(process::ServerOptions());
+  std::string out;
+  for (const api::Member& m : settings.members()) {
+    const std::string flag{std::string_view(m.name)};
+    if (usual[flag].as_string() == m.value.as_string()) continue;
+    out += " --" + flag + " " + m.value.as_string();
+  }
+  return out;
+}
+
+// The last step: renames the existing files and moves the staged ones into place.
+Result<std::string> install_files(const Found& found, const RestoreRequest& r,
+                                  const std::string& fresh, WallTime now) {
+  std::error_code ec;
+  const std::string pki = r.data_dir + "/pki";
+  const std::string database = r.data_dir + "/state.db";
+  std::string kept;
+  if (!found.pki.empty()) {
+    if (fs::exists(pki, ec)) {
+      SKIFF_TRY(kept, move_to_backup(pki, now));
+    }
+    SKIFF_CHECK(files::rename_durably(found.pki, pki));
+  }
+  // Without this file, the server rechecks encryption at rest on its next start.
+  fs::remove(pki + "/encryption.json", ec);
+  // Auxiliary files of a lost database must not be applied to the restored one.
+  const bool had_database = fs::exists(database, ec);
+  SKIFF_TRY(const std::string old, move_to_backup(database, now));
+  if (had_database) {
+    kept = old + (kept.empty() ? "" : " and " + kept);
+  }
+  for (const char* part : {"-mark", "-wal", ""}) {
+    if (!fs::exists(fresh + part, ec)) continue;
+    SKIFF_CHECK(files::rename_durably(fresh + part, database + part));
+  }
+  SKIFF_CHECK(process::forget_datastore(r.data_dir));
+  return kept;
+}
+
+}  // namespace
+
+bool names_file(const s3::ServiceRef& place) { return place.key.ends_with(".age"); }
+
+Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
+  if (r.from.empty())
+    co_return bad_request("no snapshot specified; usage: skiff snapshot restore FILE");
+  SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
+  Stage stage(r.data_dir);
+  SKIFF_CO_CHECK(stage.make());
+  std::string staged = stage.path();
+  SKIFF_CO_TRY(const std::string file, co_await fetch(env, r, std::move(staged)));
+  SKIFF_CO_TRY(const Found found, open_file(r, file, stage.path()));
+  SKIFF_CO_CHECK(check_fits(found.info, r));
+  SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, found, stage.path()));
+  store::SnapshotOptions how;
+  how.encryptor = encryptors.opens;
+  std::vector<store::Record> records;
+  std::function<void(store::Record)> each = [&](store::Record record) {
+    records.push_back(std::move(record));
+  };
+  const auto loaded = store::load_snapshot(found.snapshot, how, each);
+  if (!loaded && !encryptors.opens) {
+    co_return bad_request(
+        loaded.error().message + ". The keys are in the original server's pki directory; copy " +
+        "it into " + r.data_dir + ", or restore an encrypted snapshot, which includes them");
+  }
+  if (!loaded) co_return loaded.error();
+  const std::string fresh = stage.path() + "/state.db";
+  store::SqliteOptions sqlite;
+  sqlite.path = fresh;
+  sqlite.encryptor = encryptors.value_encryptor;
+  const Revision above = last == kRevisionBump ? found.info.revision + kRevisionBump : last;
+  SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), above));
+  SKIFF_CO_TRY(const std::string kept, install_files(found, r, fresh, env.clock->wall()));
+  std::printf("restored %s: revision %lld, %llu keys%s\n", r.from.c_str(),
+              static_cast<long long>(found.info.revision),
+              static_cast<unsigned long long>(found.info.keys),
+              found.pki.empty() ? "" : ", and the cluster's keys");
+  if (!kept.empty()) std::printf("the previous data is kept as %s\n", kept.c_str());
+  std::printf("start the server to use it%s%s\n", flags_of(found.settings).empty() ? "" : ", with",
+              flags_of(found.settings).c_str());
+  co_return Result<void>();
+}
+
+}  // namespace skiff::backup

@@ -1,0 +1,28 @@
+// `skiff snapshot restore`: disaster recovery of a data directory from a snapshot.
+#pragma once
+
+#include <string>
+
+#include "skiff/base/env.hpp"
+#include "skiff/s3/bucket.hpp"
+
+namespace skiff::backup {
+
+struct RestoreRequest {
+  std::string from;  // a file; a directory or s3://BUCKET/FOLDER: the newest in it
+  std::string data_dir;
+  bool force = false;           // allow a snapshot of a different cluster
+  std::string passphrase_file;  // "": prompt on the terminal
+  std::string encryption_keys;  // flags of the server, where it has them
+  std::string encryption_keys_command;
+  s3::Settings s3;
+};
+
+// Stages the restore in DATA_DIR/restoring and renames it into place, so an unusable snapshot
+// changes nothing. Existing data is kept as NAME.replaced-TIME. Prints a summary.
+Task<Result<void>> restore_snapshot(Env env, RestoreRequest request);
+
+// Returns true if an S3 location names a file rather than a folder.
+bool names_file(const s3::ServiceRef& place);
+
+}  // namespace skiff::backup

@@ -1,0 +1,63 @@
+// Uploads encrypted snapshots to S3. Each attempt compares the bucket with the local snapshots, and
+// so makes up for earlier failures.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "skiff/api/value.hpp"
+#include "skiff/s3/bucket.hpp"
+
+namespace skiff::backup {
+
+struct UploadPlan {
+  std::vector<std::string> send;    // local files to upload, oldest first
+  std::vector<std::string> remove;  // objects to delete
+};
+// Plans to have the newest `keep` snapshots in the bucket. Ignores other owners' snapshots and
+// other files. Pure.
+UploadPlan plan_uploads(const std::vector<std::string>& here, const std::vector<std::string>& there,
+                        const std::string& owner, std::size_t keep);
+
+// Returns a folder's key prefix: "" or "FOLDER/".
+std::string folder_prefix(const s3::ServiceRef& place);
+
+class SnapshotUploader {
+ public:
+  struct Options {
+    s3::ServiceRef place;  // its key is the folder
+    std::string directory;
+    // Files that list what this server created in the directory and in the bucket
+    // (created_files.hpp). Nothing else is uploaded or deleted.
+    std::string created;
+    std::string uploaded;
+    std::string owner;
+    std::size_t keep = 5;
+  };
+  // `notified` receives each attempt's error, or "" on success.
+  SnapshotUploader(Env env, s3::Settings settings, Options options,
+                   std::function<void(const std::string& failure)> on_failure);
+
+  // Syncs immediately, after each trigger(), and with a delay after a failure. Runs until
+  // cancelled.
+  Task<void> run();
+  void trigger();
+  api::Value report() const;
+  const std::string& failure() const noexcept { return failure_; }  // last error, or ""
+
+ private:
+  Task<Result<void>> reconcile();
+  Task<void> pause(Duration limit);
+
+  Env env_;
+  Options options_;
+  s3::Bucket bucket_;
+  std::function<void(const std::string&)> on_result_;
+  Signal changed_;
+  bool due_ = true;
+  std::string failure_;
+  std::string last_;  // the newest uploaded snapshot
+};
+
+}  // namespace skiff::backup

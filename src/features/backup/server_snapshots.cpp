@@ -1,0 +1,131 @@
+#include "server_snapshots.hpp"
+
+#include "encrypted_snapshot.hpp"
+#include "skiff/membership/join.hpp"
+
+namespace skiff::backup {
+namespace {
+
+constexpr const char* kLocal = "directory";
+constexpr const char* kRemote = "s3";
+
+Result<SnapshotSchedulerOptions> snapshot_scheduler_options(
+    Env env, const process::ServerOptions& options, const SnapshotSettings& settings,
+    const membership::Identity& identity, const membership::Encryption& encryption) {
+  SnapshotSchedulerOptions o;
+  o.directory = settings.directory_for(options.data_dir);
+  o.created = options.data_dir + "/created-snapshots";
+  o.every = settings.interval;
+  o.keep = static_cast<std::size_t>(settings.retention);
+  const std::string& file = settings.targets.passphrase_file;
+  if (file.empty()) return o;
+  SKIFF_CHECK(read_passphrase(file, true));
+  o.owner = snapshot_owner(options.node_name, identity.permanent_id);
+  ClusterKeys keys;
+  keys.directory = options.data_dir + "/pki";
+  keys.settings = membership::cluster_settings(options);
+  // The file is read each time: a new passphrase counts from the next snapshot on.
+  o.encrypt = [env, file, keys, &encryption](const std::string& snapshot,
+                                             const std::string& encrypted) -> Result<void> {
+    SKIFF_TRY(const std::string passphrase, read_passphrase(file, true));
+    ClusterKeys now = keys;
+    now.encryption = encryption.keys_to_keep();
+    return encrypt_snapshot(*env.random, passphrase, now, snapshot, encrypted);
+  };
+  return o;
+}
+
+}  // namespace
+
+ServerSnapshots::ServerSnapshots(Env env, const process::ServerOptions& options,
+                                 SnapshotSchedulerOptions snapshotter, SnapshotScheduler::Save save,
+                                 store::Store& store)
+    : env_(env),
+      node_(options.node_name),
+      snapshotter_(env, std::move(snapshotter), std::move(save),
+                   [&store] { return store.revision(); }) {}
+
+Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::ServerContext& server,
+                                                               const SnapshotSettings& settings) {
+  const Env env = server.env;
+  const process::ServerOptions& options = server.options;
+  store::Store& store = server.registry.store();
+  SKIFF_TRY(SnapshotSchedulerOptions snapshotter,
+            snapshot_scheduler_options(env, options, settings, server.identity, server.encryption));
+  store::SnapshotOptions how;
+  how.cluster = server.identity.permanent_id;
+  how.encryptor = server.encryption.encryptor();
+  auto save = [env, &store, how](std::string path) {
+    return store::save_snapshot(env, store, std::move(path), how);
+  };
+  SnapshotUploader::Options copies;
+  copies.directory = snapshotter.directory;
+  copies.created = snapshotter.created;
+  copies.uploaded = options.data_dir + "/uploaded-snapshots";
+  copies.owner = snapshotter.owner;
+  std::unique_ptr<ServerSnapshots> out(
+      new ServerSnapshots(env, options, std::move(snapshotter), std::move(save), store));
+  ServerSnapshots* self = out.get();
+  const SnapshotTargets& places = settings.targets;
+  if (!places.bucket.empty()) {
+    SKIFF_TRY(copies.place, s3::ServiceRef::parse(places.bucket));
+    copies.keep = static_cast<std::size_t>(places.s3_retention > 0 ? places.s3_retention
+                                                                   : settings.retention);
+    s3::Settings s3_settings = places.s3;
+    SKIFF_CHECK(s3_settings.complete(s3::process_environment()));
+    out->copies_ = std::make_unique<SnapshotUploader>(
+        env, std::move(s3_settings), std::move(copies),
+        [self](const std::string& failure) { self->notify(kRemote, failure); });
+  }
+  out->snapshotter_.on_result = [self](const std::string& failure) {
+    self->notify(kLocal, failure);
+    if (failure.empty() && self->copies_) self->copies_->trigger();
+  };
+  return out;
+}
+
+void ServerSnapshots::start(TaskGroup& group, registry::Registry& registry) {
+  client_ =
+      std::make_unique<registry::DirectClient>(registry, registry::master_user("skiff:snapshots"));
+  events_ = std::make_unique<client::EventRecorder>(env_, *client_, "snapshots", node_);
+  events_->start(group);
+  group.spawn("snapshots", snapshotter_.run());
+  if (copies_) group.spawn("copies of snapshots", copies_->run());
+}
+
+void ServerSnapshots::notify(const char* place, const std::string& failure) {
+  if (failure.empty()) {
+    const auto since = env_.clock->wall().time_since_epoch();
+    env_.metrics
+        ->gauge("skiff_snapshot_last_success_timestamp_seconds",
+                "Unix time of the last successful snapshot save or upload.", {"place"}, {place})
+        .set(std::chrono::duration<double>(since).count());
+    return;
+  }
+  env_.metrics
+      ->counter("skiff_snapshot_failures_total", "Number of failed snapshot saves and uploads.",
+                {"place"}, {place})
+      .add();
+  if (!events_) return;
+  api::Value node = api::Value::object({{"apiVersion", "v1"}, {"kind", "Node"}});
+  node.set("metadata", api::Value::object({{"name", node_}, {"uid", node_}}));
+  events_->event(node, "Warning", "SnapshotFailed", failure);
+}
+
+std::vector<std::string> ServerSnapshots::failures() const {
+  std::vector<std::string> out;
+  if (!snapshotter_.failure().empty())
+    out.push_back("failed to save snapshot: " + snapshotter_.failure());
+  if (copies_ && !copies_->failure().empty()) {
+    out.push_back("failed to upload snapshot: " + copies_->failure());
+  }
+  return out;
+}
+
+Task<Result<api::Value>> ServerSnapshots::report() {
+  SKIFF_CO_TRY(api::Value doc, co_await snapshotter_.report());
+  if (copies_) doc.set("copies", copies_->report());
+  co_return doc;
+}
+
+}  // namespace skiff::backup

@@ -1,0 +1,47 @@
+// A server's backups: takes scheduled snapshots, encrypts them, uploads them to S3 and reports
+// failures.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "s3_upload.hpp"
+#include "skiff/client/reconcile.hpp"
+#include "skiff/membership/certificates.hpp"
+#include "skiff/membership/encryption.hpp"
+#include "skiff/registry/direct_client.hpp"
+#include "snapshot.hpp"
+#include "snapshot_options.hpp"
+
+namespace skiff::backup {
+
+class ServerSnapshots final : public apiserver::Backups {
+ public:
+  // Reads the passphrase and S3 settings. Blocks. All arguments must outlive the result.
+  static Result<std::unique_ptr<ServerSnapshots>> make(const Feature::ServerContext& server,
+                                                       const SnapshotSettings& settings);
+
+  Task<Result<store::SnapshotInfo>> take(bool temporary) override {
+    return snapshotter_.take(temporary);
+  }
+  Task<Result<api::Value>> report() override;
+  // Returns the current snapshot and upload errors, for `skiff status`.
+  std::vector<std::string> failures() const;
+
+  void start(TaskGroup& group, registry::Registry& registry);
+
+ private:
+  ServerSnapshots(Env env, const process::ServerOptions& options,
+                  SnapshotSchedulerOptions snapshotter, SnapshotScheduler::Save save,
+                  store::Store& store);
+  void notify(const char* place, const std::string& failure);
+
+  Env env_;
+  std::string node_;
+  SnapshotScheduler snapshotter_;
+  std::unique_ptr<SnapshotUploader> copies_;  // null: no bucket
+  std::unique_ptr<registry::DirectClient> client_;
+  std::unique_ptr<client::EventRecorder> events_;
+};
+
+}  // namespace skiff::backup

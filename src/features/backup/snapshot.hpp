@@ -1,0 +1,81 @@
+// Scheduled and on-demand snapshots of a server's store, and restoring a database from one.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "skiff/apiserver/apiserver.hpp"
+#include "skiff/base/isolated_calls.hpp"
+#include "skiff/store/snapshot.hpp"
+#include "skiff/store/store.hpp"
+#include "snapshot_names.hpp"
+
+namespace skiff::backup {
+
+struct SnapshotSchedulerOptions {
+  std::string directory;
+  std::string created;   // file outside it that lists what was created there (created_files.hpp)
+  Duration every{};      // 0: only on demand
+  std::size_t keep = 5;  // number to retain; pruned after a newer one is verified
+  // Encrypts a snapshot and verifies the result (encrypted_snapshot.hpp). Blocks. If unset,
+  // snapshots are not encrypted.
+  std::function<Result<void>(const std::string& snapshot, const std::string& encrypted)> encrypt;
+  std::string owner;  // SnapshotName::owner of encrypted snapshots
+};
+
+// Takes a server's snapshots, one at a time, into files named by their time (snapshot_names.hpp).
+// Touches no other files of the directory.
+class SnapshotScheduler final : public apiserver::Backups {
+ public:
+  // Writes the newest state to `path` (store::save_snapshot).
+  using Save = std::function<Task<Result<store::SnapshotInfo>>(std::string path)>;
+  using Newest = std::function<store::Revision()>;
+  SnapshotScheduler(Env env, SnapshotSchedulerOptions options, Save save, Newest newest);
+
+  Task<Result<store::SnapshotInfo>> take(bool temporary) override;
+  Task<Result<api::Value>> report() override;
+  const std::string& failure() const noexcept { return failure_; }  // last error, or ""
+
+  // Called on the event loop with the error of each attempt at a retained snapshot; "" on success.
+  std::function<void(const std::string& failure)> on_result;
+
+  // Runs the schedule until cancelled, resuming from the times of existing files. Skips snapshots
+  // while nothing changes. Retries after a failure (a full disk), keeping all older snapshots.
+  Task<void> run();
+
+ private:
+  Task<Result<store::SnapshotInfo>> take_snapshot(std::string path, bool kept);
+  std::string path_of(const SnapshotName& name) const;
+  Task<Duration> initial_delay();
+
+  Env env_;
+  SnapshotSchedulerOptions options_;
+  Save save_;
+  Newest newest_;
+  bool first_ = true;  // none was taken yet
+  bool busy_ = false;
+  Signal idle_;
+  IsolatedCalls listings_{env_};  // the directory may be a network mount
+  store::Revision last_ = 0;      // of the last that was kept
+  WallTime last_time_{};
+  std::string failure_;  // why the last attempt failed
+};
+
+// Files in `directory` with the name of a scheduled snapshot, of any server, oldest first. Blocks.
+std::vector<std::string> list_snapshots(const std::string& directory);
+// Returns a `skiff snapshot ls` row for every *.snapshot and *.snapshot.age, verifying each.
+// Without the passphrase, encrypted ones are described from their names only. Blocks.
+Result<api::Value> describe_snapshots(const std::string& directory, const std::string& passphrase);
+
+// Creates and closes a database at options.path, which must not exist, with `records` (in any
+// order). Revisions continue above `above`, so that watches and continue tokens from another
+// history expire.
+Task<Result<void>> build_database(Env env, store::SqliteOptions options,
+                                  std::vector<store::Record> records, store::Revision above);
+
+// Renames a database with its companion files, or a directory, to NAME.replaced-TIME and returns
+// that name. Blocks.
+Result<std::string> move_to_backup(const std::string& database, WallTime now);
+
+}  // namespace skiff::backup

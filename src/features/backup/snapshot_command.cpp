@@ -1,0 +1,406 @@
+// skiff snapshot save|restore|ls.
+#include <signal.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <cstdlib>
+#include <cstring>
+#include <filesystem>
+
+#include "commands.hpp"
+#include "encrypted_snapshot.hpp"
+#include "restore.hpp"
+#include "s3_upload.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/local_cluster.hpp"
+#include "skiff/cli/output_flag.hpp"
+#include "skiff/membership/certificates.hpp"
+#include "skiff/membership/encryption.hpp"
+#include "skiff/membership/trust.hpp"
+#include "snapshot.hpp"
+#include "snapshot_options.hpp"
+
+namespace skiff::backup {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+using store::SnapshotInfo;
+
+constexpr const char* kSnapshotUsage =
+    "usage: skiff snapshot save [FILE]     back up the state of a running or stopped cluster\n"
+    "       skiff snapshot restore FILE    restore a data directory; stop the server first\n"
+    "       skiff snapshot ls [DIR]        list and verify the snapshots in a directory\n\n"
+    "With --passphrase-file, save includes the cluster's keys and encrypts the snapshot, so that "
+    "it\n"
+    "can be restored on a new machine. FILE and DIR may be s3://BUCKET/FOLDER.\n\n"
+    "Flags:\n";
+
+struct SnapshotArguments {
+  std::string verb;
+  std::string path;
+  cli::ClusterSelector cluster;
+  std::string data_dir;  // of the selected cluster; "" if it is remote
+  std::string passphrase_file;
+  std::string encryption_keys;
+  std::string encryption_keys_command;
+  s3::Settings s3;
+  cli::OutputFlag output;
+  bool force = false;
+  bool local = false;  // a cluster of skiff up
+};
+
+void print_saved(const SnapshotInfo& info, const std::string& path) {
+  std::printf("%s: revision %lld, %llu keys, %llu bytes\n", path.c_str(),
+              static_cast<long long>(info.revision), static_cast<unsigned long long>(info.keys),
+              static_cast<unsigned long long>(info.bytes));
+}
+
+Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
+  SKIFF_CO_TRY(const auto client, co_await cli::connect_remote(env, requested.cluster));
+  http::ClientRequest request;
+  request.url = "/skiff/v1/snapshot";
+  request.timeout = 10min;  // until the first byte: the server writes its file first
+  SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
+  if (stream->status() != 200) {
+    SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
+    co_return client::error_from_response(stream->status(), text);
+  }
+  files::AtomicFile file(requested.path);
+  SKIFF_CO_CHECK(file.open());
+  for (;;) {
+    SKIFF_CO_TRY(const std::string piece, co_await stream->read());
+    if (piece.empty()) break;
+    SKIFF_CO_CHECK(file.write(piece));
+  }
+  SKIFF_CO_CHECK(file.sync());
+  SKIFF_CO_TRY(SnapshotInfo info, store::check_snapshot(file.temporary_path()));
+  SKIFF_CO_CHECK(file.commit());
+  info.path = requested.path;
+  co_return info;
+}
+
+Result<std::string> cluster_of(const std::string& data_dir) {
+  return membership::read_permanent_id(data_dir + "/pki");
+}
+
+Result<process::ServerOptions> options_of(const SnapshotArguments& requested) {
+  std::vector<std::string> flags{"--data-dir", requested.data_dir};
+  if (!requested.encryption_keys.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys", requested.encryption_keys});
+  }
+  if (!requested.encryption_keys_command.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys-command", requested.encryption_keys_command});
+  }
+  return process::parse_server_options(flags);
+}
+
+// No server runs: from its database.
+Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments requested) {
+  SKIFF_CO_TRY(const process::ServerOptions options, options_of(requested));
+  SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
+  store::SqliteOptions sqlite;
+  sqlite.path = requested.data_dir + "/state.db";
+  sqlite.encryptor = encryption->encryptor();
+  SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(sqlite)));
+  store::StoreOptions store_options;
+  SKIFF_CO_TRY(const auto store, co_await store::Store::open(env, std::move(log), store_options));
+  store::SnapshotOptions how;
+  how.encryptor = encryption->encryptor();
+  if (const auto cluster = cluster_of(requested.data_dir)) how.cluster = *cluster;
+  auto saved = co_await store::save_snapshot(env, *store, requested.path, how);
+  const Result<void> closed = co_await store->close();
+  if (saved && !closed) co_return closed.error();
+  co_return saved;
+}
+
+// Saves a snapshot through the running server, or from its database if it is stopped.
+Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments requested) {
+  Result<SnapshotInfo> saved = co_await save_online(env, requested);
+  std::error_code ec;
+  const bool local =
+      !requested.data_dir.empty() && fs::exists(requested.data_dir + "/state.db", ec);
+  if (!saved && saved.error().code == Code::unavailable && local) {
+    saved = co_await save_offline(env, requested);
+  }
+  co_return saved;
+}
+
+// Finds the keys for an encrypted snapshot. They are read from the server's files and never sent
+// through the API.
+Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
+  ClusterKeys out;
+  out.directory = requested.data_dir + "/pki";
+  const auto client = co_await cli::connect_remote(env, requested.cluster);
+  Result<Value> encryption = Error{Code::unavailable, ""};
+  if (client) encryption = co_await cli::call_remote(client->get(), "/skiff/v1/encryption");
+  if (!encryption && encryption.error().code == Code::unavailable) {
+    SKIFF_CO_TRY(const process::ServerOptions options, options_of(requested));
+    SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, options));
+    out.encryption = opened->keys_to_keep();
+    co_return out;
+  }
+  if (!encryption) co_return encryption.error();
+  if ((*encryption)["source"].as_string() != "command") {
+    std::string path = (*encryption)["from"].as_string();
+    if (requested.local && path.starts_with(cli::kHostRoot + std::string("/"))) {
+      path.erase(0, std::strlen(cli::kHostRoot));
+    }
+    SKIFF_CO_TRY(out.encryption, files::read(path));
+  }
+  const auto about = co_await cli::call_remote(client->get(), "/skiff/v1/ca");
+  if (about) out.settings = (*about)["settings"];
+  co_return out;
+}
+
+// Returns the path for the unencrypted temporary snapshot. It is in the data directory, because the
+// destination may be an untrusted disk. Removes leftovers of an interrupted command.
+std::string temp_state_path(const std::string& data_dir) {
+  constexpr std::string_view kBegin = "saving-";  // followed by the process ID
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(data_dir, ec)) {
+    const std::string name = entry.path().filename();
+    if (!name.starts_with(kBegin)) continue;
+    const int process =
+        parse_integer<int>(name.substr(kBegin.size(), name.find('.') - kBegin.size())).value_or(0);
+    if (process > 0 && ::kill(process, 0) != 0 && errno == ESRCH) fs::remove(entry.path(), ec);
+  }
+  return data_dir + "/" + std::string(kBegin) + std::to_string(::getpid());
+}
+
+// Removes a file that is only needed on the way.
+struct TempFile {
+  std::string path;
+  ~TempFile() { ::unlink(path.c_str()); }
+};
+
+std::string encrypted_name(Env env, const SnapshotInfo& info) {
+  SnapshotName name;
+  name.time = env.clock->wall();
+  name.revision = info.revision;
+  name.owner = snapshot_owner("by-hand", info.cluster);
+  return name.to_string();
+}
+
+Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
+  SKIFF_CO_TRY(const std::string passphrase, read_passphrase(requested.passphrase_file, true));
+  const bool is_remote = s3::ServiceRef::is_one(requested.path);
+  s3::ServiceRef place;
+  if (is_remote) {
+    SKIFF_CO_TRY(place, s3::ServiceRef::parse(requested.path));
+    SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
+  }
+  SnapshotArguments plain = requested;
+  const TempFile state{temp_state_path(requested.data_dir)};
+  plain.path = state.path;
+  SKIFF_CO_TRY(SnapshotInfo info, co_await save_state(env, plain));
+  SKIFF_CO_TRY(const ClusterKeys keys, co_await find_keys(env, requested));
+  const TempFile encrypted{is_remote ? state.path + ".age" : ""};
+  std::string path = requested.path.empty() ? encrypted_name(env, info) : requested.path;
+  if (is_remote) path = encrypted.path;
+  SKIFF_CO_CHECK(encrypt_snapshot(*env.random, passphrase, keys, state.path, path));
+  info.bytes = fs::file_size(path);
+  if (is_remote) {
+    if (!names_file(place)) place.key = folder_prefix(place) + encrypted_name(env, info);
+    s3::Bucket bucket(env, place.bucket, requested.s3);
+    std::string key = place.key;
+    SKIFF_CO_CHECK(co_await bucket.put(std::move(key), std::move(path)));
+    path = place.to_string();
+  }
+  print_saved(info, path);
+  if (keys.encryption.empty()) {
+    std::printf(
+        "the encryption keys come from a command and are not included; restore with "
+        "--encryption-keys-command\n");
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> save(Env env, SnapshotArguments requested) {
+  if (!requested.passphrase_file.empty())
+    co_return co_await save_encrypted(env, std::move(requested));
+  if (s3::ServiceRef::is_one(requested.path)) {
+    co_return bad_request("snapshots uploaded to S3 must be encrypted; set --passphrase-file FILE");
+  }
+  if (requested.path.empty()) {
+    std::string now = format_time(env.clock->wall());
+    std::erase_if(now, [](char c) { return c == ':' || c == '-'; });
+    requested.path = "skiff-" + now + ".snapshot";
+  }
+  SKIFF_CO_TRY(const SnapshotInfo saved, co_await save_state(env, requested));
+  print_saved(saved, requested.path);
+  std::printf(
+      "saved without the cluster's keys, so it can only be restored into this data directory; use "
+      "--passphrase-file FILE to include them\n");
+  co_return Result<void>();
+}
+
+void print_list(const Value& items, const cli::OutputFlag& output) {
+  if (output.json()) return cli::print_json(Value::object({{"items", items}}));
+  std::size_t width = 30;
+  for (const Value& i : items.items()) width = std::max(width, i["file"].as_string().size());
+  const int w = static_cast<int>(width);
+  std::printf("%-*s %-12s %-21s %-8s %-10s %s\n", w, "FILE", "REVISION", "TIME", "KEYS", "BYTES",
+              "VERIFIED");
+  for (const Value& i : items.items()) {
+    const std::string& file = i["file"].as_string();
+    if (const Value* problem = i.find("problem")) {
+      std::printf("%-*s %-54s no: %s\n", w, file.c_str(), "", problem->as_string().c_str());
+      continue;
+    }
+    const std::string keys = i.has("keys") ? std::to_string(i["keys"].as_int()) : "-";
+    std::printf("%-*s %-12lld %-21s %-8s %-10lld %s\n", w, file.c_str(),
+                static_cast<long long>(i["revision"].as_int()), i["time"].as_string().c_str(),
+                keys.c_str(), static_cast<long long>(i["bytes"].as_int()),
+                i["whole"].as_bool() ? "yes" : "encrypted");
+  }
+}
+
+Task<Result<void>> list_bucket(Env env, SnapshotArguments requested) {
+  SKIFF_CO_TRY(const s3::ServiceRef place, s3::ServiceRef::parse(requested.path));
+  SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
+  s3::Bucket bucket(env, place.bucket, requested.s3);
+  const std::string prefix = folder_prefix(place);
+  std::string wanted = prefix;
+  SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(wanted)));
+  Value items = Value::array();
+  for (const s3::Object& o : objects) {
+    const std::string name = o.key.substr(prefix.size());
+    if (!name.ends_with(kEncryptedSuffix)) continue;
+    Value one = Value::object({{"file", name}});
+    one.set("bytes", static_cast<std::int64_t>(o.size));
+    if (const auto parsed = SnapshotName::parse(name)) {
+      one.set("revision", parsed->revision);
+      one.set("time", format_time(parsed->time));
+    }
+    items.push_back(std::move(one));
+  }
+  print_list(items, requested.output);
+  co_return Result<void>();
+}
+
+void print_failure(const char* what, const Value& about) {
+  const Value* failure = about.find("error");
+  if (failure) std::printf("%s: %s\n", what, failure->as_string().c_str());
+}
+
+Task<Result<void>> ls(Env env, SnapshotArguments requested) {
+  if (s3::ServiceRef::is_one(requested.path))
+    co_return co_await list_bucket(env, std::move(requested));
+  if (!requested.path.empty()) {
+    std::string passphrase;
+    if (!requested.passphrase_file.empty()) {
+      SKIFF_CO_TRY(passphrase, read_passphrase(requested.passphrase_file, false));
+    }
+    SKIFF_CO_TRY(const Value items, describe_snapshots(requested.path, passphrase));
+    print_list(items, requested.output);
+    co_return Result<void>();
+  }
+  SKIFF_CO_TRY(const auto client, co_await cli::connect_remote(env, requested.cluster));
+  SKIFF_CO_TRY(const Value report, co_await cli::call_remote(client.get(), "/skiff/v1/snapshots"));
+  if (requested.output.json()) {
+    cli::print_json(report);
+    co_return Result<void>();
+  }
+  const std::int64_t every = report["everySeconds"].as_int();
+  std::printf("%s", report["directory"].as_string().c_str());
+  if (every > 0) {
+    std::printf(": one every %s s, %lld are kept\n", std::to_string(every).c_str(),
+                static_cast<long long>(report["keep"].as_int()));
+  } else {
+    std::printf(": no schedule (skiff server --snapshot-schedule)\n");
+  }
+  print_failure("the last snapshot failed", report);
+  if (const Value* copies = report.find("copies")) {
+    const std::string& last = (*copies)["last"].as_string();
+    std::printf("copies in %s, %lld are kept%s%s\n", (*copies)["place"].as_string().c_str(),
+                static_cast<long long>((*copies)["keep"].as_int()), last.empty() ? "" : "; last ",
+                last.c_str());
+    print_failure("the last upload failed", *copies);
+  }
+  print_list(report["items"], requested.output);
+  co_return Result<void>();
+}
+
+Task<Result<void>> restore(Env env, SnapshotArguments requested) {
+  RestoreRequest r;
+  r.from = requested.path;
+  r.data_dir = requested.data_dir;
+  r.force = requested.force;
+  r.passphrase_file = requested.passphrase_file;
+  r.encryption_keys = requested.encryption_keys;
+  r.encryption_keys_command = requested.encryption_keys_command;
+  r.s3 = requested.s3;
+  return restore_snapshot(env, std::move(r));
+}
+
+Result<void> find_data_dir(SnapshotArguments& requested) {
+  if (requested.verb == "ls") return {};
+  const bool restores = requested.verb == "restore";
+  const bool needs_files = restores || !requested.passphrase_file.empty();
+  SKIFF_TRY(const cli::ClusterTarget target,
+            needs_files ? requested.cluster.select_data_dir() : requested.cluster.select());
+  requested.data_dir = target.data_dir;
+  if (needs_files) requested.cluster = {"", "", "", target.data_dir};
+  requested.local = target.local.has_value();
+  if (!target.local) return {};
+  const bool runs = target.local->supervisor() != 0;
+  if (runs && !restores) return target.local->require_running();
+  if (runs) {
+    const std::string& name = target.local->name();
+    return Error{Code::conflict, "the cluster \"" + name + "\" is running; run skiff stop " + name +
+                                     ", restore, and run skiff start " + name};
+  }
+  return target.local->become_owner();  // the database is about to be opened
+}
+
+Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments requested) {
+  SKIFF_CO_CHECK(requested.output.check(requested.verb, "ls"));
+  SKIFF_CO_CHECK(find_data_dir(requested));
+  if (requested.verb == "save") co_return co_await save(env, requested);
+  if (requested.verb == "restore") co_return co_await restore(env, requested);
+  co_return co_await ls(env, requested);
+}
+
+}  // namespace
+
+int snapshot_main(std::vector<std::string> args) {
+  SnapshotArguments requested;
+  bool help = false;
+  cli::Flags flags;
+  requested.cluster.add_flags(flags);
+  flags.add("passphrase-file", &requested.passphrase_file, "FILE",
+            "file whose first line is the passphrase that encrypts or decrypts the snapshot");
+  flags.add("force", &requested.force, "",
+            "restore even if the snapshot belongs to a different cluster");
+  flags.add("encryption-keys", &requested.encryption_keys, "FILE",
+            "encryption key file, if the server runs with --encryption-keys");
+  flags.add("encryption-keys-command", &requested.encryption_keys_command, "CMD",
+            "command that prints the encryption keys, if the server uses one");
+  add_s3_flags(flags, requested.s3);
+  requested.output.add_to(flags);
+  flags.add("help", &help, "", "show this help", 'h');
+  auto words = flags.parse(args);
+  if (!words) {
+    std::fprintf(stderr, "skiff snapshot: %s\n", words.error().message.c_str());
+    return 1;
+  }
+  if (!words->empty()) requested.verb = words->front();
+  if (words->size() > 1) requested.path = (*words)[1];
+  const bool known =
+      requested.verb == "save" || requested.verb == "restore" || requested.verb == "ls";
+  if (help || !known || words->size() > 2) {
+    std::fputs((kSnapshotUsage + flags.help()).c_str(), help ? stdout : stderr);
+    return help ? 0 : 1;
+  }
+  SnapshotArguments copy = requested;
+  return cli::run_command("snapshot " + requested.verb,
+                          [copy](Env env) { return execute_snapshot_command(env, copy); });
+}
+
+}  // namespace skiff::backup

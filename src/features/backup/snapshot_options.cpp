@@ -1,0 +1,81 @@
+#include "snapshot_options.hpp"
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::backup {
+namespace {
+
+constexpr std::size_t kMinPassphrase = 12;
+
+}  // namespace
+
+void add_s3_flags(cli::Flags& f, s3::Settings& s) {
+  f.add("s3-endpoint", &s.endpoint, "URL",
+        "S3 endpoint, such as https://minio.example:9000 (default: Amazon S3)");
+  f.add("s3-endpoint-ca", &s.ca_file, "FILE",
+        "CA bundle that verifies the S3 endpoint (default: system CAs)");
+  f.add("s3-region", &s.region, "NAME", "S3 region (default us-east-1)");
+  f.add("s3-bucket-lookup", &s.lookup, "KIND",
+        "S3 addressing style: dns (BUCKET.ENDPOINT), path (ENDPOINT/BUCKET) or auto (default: dns "
+        "for Amazon S3, otherwise path)");
+  f.add("s3-credentials", &s.credentials_file, "FILE",
+        "S3 credentials file in AWS format (default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
+        "then ~/.aws/credentials)");
+}
+
+void add_snapshot_flags(cli::Flags& f, SnapshotSettings& settings) {
+  f.group("Snapshots and backup");
+  f.add("snapshot-schedule", &settings.schedule, "DURATION",
+        "interval between automatic snapshots, such as 6h (default: disabled)");
+  f.add("snapshot-retention", &settings.retention, "N",
+        "number of automatic snapshots to keep (default 5)");
+  f.add("snapshot-dir", &settings.directory, "DIR",
+        "directory for automatic snapshots (default DATA_DIR/snapshots)");
+  SnapshotTargets& p = settings.targets;
+  f.add("snapshot-passphrase-file", &p.passphrase_file, "FILE",
+        "encrypt snapshots with the passphrase in this file and include the cluster's keys, so "
+        "that they can be restored on a new machine");
+  f.add("snapshot-s3", &p.bucket, "s3://BUCKET/FOLDER",
+        "S3 location to upload automatic snapshots to");
+  f.add("snapshot-s3-retention", &p.s3_retention, "N",
+        "number of snapshots to keep in S3 (default: --snapshot-retention)");
+  add_s3_flags(f, p.s3);
+}
+
+Result<void> check_snapshot_flags(SnapshotSettings& settings) {
+  const auto every = process::parse_span(settings.schedule);
+  if (!every) return annotate(every.error(), "--snapshot-schedule");
+  settings.interval = *every;
+  if (settings.retention < 1) return bad_request("--snapshot-retention: expected 1 or more");
+  const SnapshotTargets& p = settings.targets;
+  if (p.s3_retention < 0) return bad_request("--snapshot-s3-retention: expected 1 or more");
+  if (p.bucket.empty()) return {};
+  const auto place = s3::ServiceRef::parse(p.bucket);
+  if (!place) return annotate(place.error(), "--snapshot-s3");
+  if (p.passphrase_file.empty()) {
+    return bad_request(
+        "--snapshot-s3 requires --snapshot-passphrase-file: uploaded snapshots must be encrypted");
+  }
+  if (settings.interval == Duration::zero()) {
+    return bad_request("--snapshot-s3 needs --snapshot-schedule, such as 6h");
+  }
+  return {};
+}
+
+Result<std::string> read_passphrase(const std::string& file, bool for_encryption) {
+  const auto text = files::read(file);
+  if (!text) return annotate(text.error(), "failed to read passphrase");
+  std::string out(trim(std::string_view(*text).substr(0, text->find('\n')), "\r"));
+  if (out.empty())
+    return bad_request("invalid passphrase: the first line of " + file + " is empty");
+  if (for_encryption && out.size() < kMinPassphrase) {
+    return bad_request("the passphrase in " + file + " is too short: expected " +
+                       std::to_string(kMinPassphrase) +
+                       " characters or more; generate one with \"openssl rand -base64 24\"");
+  }
+  return out;
+}
+
+}  // namespace skiff::backup

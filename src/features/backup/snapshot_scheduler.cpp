@@ -1,0 +1,269 @@
+// Takes scheduled and on-demand snapshots.
+#include <algorithm>
+#include <filesystem>
+#include <set>
+
+#include "encrypted_snapshot.hpp"
+#include "skiff/base/created_files.hpp"
+#include "snapshot.hpp"
+
+namespace skiff::backup {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+using store::SnapshotInfo;
+
+constexpr std::string_view kTemporaryPrefix = ".aside-";
+constexpr Duration kRetry = 10min;
+
+// Lists `names` before they are created. With `first`, also removes the temporary files that a
+// killed process left.
+Result<void> prepare_directory(const SnapshotSchedulerOptions& options,
+                               const std::vector<std::string>& names, bool first) {
+  const fs::path directory = options.directory;
+  std::error_code ec;
+  fs::create_directories(directory, ec);
+  if (ec) {
+    return errno_error(ec.value(), "failed to create the snapshot directory " + options.directory);
+  }
+  fs::permissions(directory, fs::perms::owner_all, ec);
+  SKIFF_TRY(std::vector<std::string> created, files::read_created(options.created));
+  std::set<std::string> present;
+  for (const auto& entry : fs::directory_iterator(directory, ec)) {
+    const std::string name = entry.path().filename();
+    for (const std::string& own : created) {
+      // A temporary name is random, and a file that is being written has a suffix after it.
+      const bool temporary = own.starts_with(kTemporaryPrefix) && name.starts_with(own);
+      if (temporary && first) fs::remove(entry.path(), ec);
+      if (temporary || name == own) present.insert(own);
+    }
+  }
+  present.insert(names.begin(), names.end());
+  return files::write_created(options.created, {present.begin(), present.end()});
+}
+
+// Deletes this server's snapshots beyond `keep`, now that the newest is verified.
+Result<void> retire(const SnapshotSchedulerOptions& options, const std::string& newest) {
+  SKIFF_TRY(const std::vector<std::string> created, files::read_created(options.created));
+  std::vector<std::string> own;
+  std::vector<std::string> kept;
+  for (const std::string& name : created) {
+    (SnapshotName::parse(name) && name != newest ? own : kept).push_back(name);
+  }
+  std::ranges::sort(own);
+  for (std::size_t i = 0; i < own.size(); ++i) {
+    std::error_code ec;
+    const bool old = i + options.keep <= own.size();
+    if (!old || !fs::remove(fs::path(options.directory) / own[i], ec)) kept.push_back(own[i]);
+  }
+  return files::write_created(options.created, kept);
+}
+
+void describe(Value& one, const SnapshotInfo& info) {
+  one.set("revision", info.revision);
+  one.set("time", format_time(info.time));
+  one.set("keys", static_cast<std::int64_t>(info.keys));
+  one.set("bytes", static_cast<std::int64_t>(info.bytes));
+  one.set("cluster", info.cluster);
+}
+
+Value describe_file(const fs::path& path, const std::string& passphrase) {
+  const std::string name = path.filename();
+  const bool encrypted = name.ends_with(kEncryptedSuffix);
+  Value one = Value::object({{"file", name}, {"encrypted", encrypted}});
+  if (encrypted && passphrase.empty()) {
+    std::error_code ec;
+    const auto parsed = SnapshotName::parse(name);
+    one.set("bytes", static_cast<std::int64_t>(fs::file_size(path, ec)));
+    if (parsed) one.set("revision", parsed->revision);
+    if (parsed) one.set("time", format_time(parsed->time));
+    return one;
+  }
+  Result<SnapshotInfo> info;
+  if (encrypted) {
+    const auto opened = check_encrypted(path, passphrase);
+    info = opened ? Result<SnapshotInfo>(opened->info) : opened.error();
+  } else {
+    info = store::check_snapshot(path);
+  }
+  one.set("whole", info.has_value());
+  if (info) {
+    describe(one, *info);
+  } else {
+    one.set("problem", info.error().message);
+  }
+  return one;
+}
+
+}  // namespace
+
+std::vector<std::string> list_snapshots(const std::string& directory) {
+  std::vector<std::string> out;
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator(directory, ec)) {
+    const std::string name = entry.path().filename();
+    if (SnapshotName::parse(name)) out.push_back(name);
+  }
+  std::sort(out.begin(), out.end());
+  return out;
+}
+
+Result<Value> describe_snapshots(const std::string& directory, const std::string& passphrase) {
+  std::error_code ec;
+  std::vector<std::string> names;
+  for (const auto& entry : fs::directory_iterator(directory, ec)) {
+    const std::string name = entry.path().filename();
+    const bool is_one = name.ends_with(kSnapshotSuffix) || name.ends_with(kEncryptedSuffix);
+    if (is_one && !name.starts_with('.')) names.push_back(name);
+  }
+  if (ec) return errno_error(ec.value(), directory);
+  std::sort(names.begin(), names.end());
+  Value list = Value::array();
+  for (const std::string& name : names) {
+    list.push_back(describe_file(fs::path(directory) / name, passphrase));
+  }
+  return list;
+}
+
+SnapshotScheduler::SnapshotScheduler(Env env, SnapshotSchedulerOptions options, Save save,
+                                     Newest newest)
+    : env_(env),
+      options_(std::move(options)),
+      save_(std::move(save)),
+      newest_(std::move(newest)),
+      idle_(env.executor) {
+  options_.keep = std::max<std::size_t>(options_.keep, 1);
+}
+
+std::string SnapshotScheduler::path_of(const SnapshotName& name) const {
+  return options_.directory + "/" + name.to_string();
+}
+
+Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bool kept) {
+  const bool first = std::exchange(first_, false);
+  const bool encrypted = kept && options_.encrypt;
+  std::string plain = path;
+  if (encrypted) {
+    plain = options_.directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid();
+  }
+  std::function<Result<void>()> prepare = [options = options_, plain, path, first] {
+    const std::vector<std::string> names = {fs::path(plain).filename().string(),
+                                            fs::path(path).filename().string()};
+    return prepare_directory(options, names, first);
+  };
+  const Result<void> prepared = co_await env_.blocking->run(prepare);
+  // A download must be possible while the data directory, which holds the list, is full.
+  if (!prepared && kept) co_return prepared.error();
+  SKIFF_CO_TRY(SnapshotInfo info, co_await save_(plain));
+  if (!kept) co_return info;
+  std::function<Result<void>()> finish = [options = options_, plain, path,
+                                          encrypted]() -> Result<void> {
+    std::error_code ec;
+    if (encrypted) {
+      const Result<void> done = options.encrypt(plain, path);
+      fs::remove(plain, ec);
+      if (!done) return done.error();
+    } else {
+      SKIFF_CHECK(store::check_snapshot(path));
+    }
+    return retire(options, fs::path(path).filename());
+  };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(finish));
+  info.path = path;
+  last_ = info.revision;
+  last_time_ = info.time;
+  co_return info;
+}
+
+Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool temporary) {
+  while (busy_) co_await idle_.wait();
+  busy_ = true;
+  // Freed however this ends, also by cancellation.
+  const auto release = [this](void*) {
+    busy_ = false;
+    idle_.notify_all();
+  };
+  const std::unique_ptr<void, decltype(release)> held(this, release);
+  std::string path =
+      options_.directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid() + ".snapshot";
+  if (!temporary) {
+    SnapshotName name;
+    // Retention and restore order snapshots by name, which must hold with a clock in 1970 too.
+    std::function<std::vector<std::string>()> list_files = [directory = options_.directory] {
+      return list_snapshots(directory);
+    };
+    const std::vector<std::string> files = co_await env_.blocking->run(list_files);
+    name.time = env_.clock->wall();
+    if (!files.empty()) {
+      const WallTime newest = SnapshotName::parse(files.back())->time;
+      if (name.time < newest) name.time = newest + 1s;
+    }
+    name.revision = newest_();
+    if (options_.encrypt) name.owner = options_.owner;
+    path = path_of(name);
+  }
+  Result<SnapshotInfo> done = co_await take_snapshot(std::move(path), !temporary);
+  if (temporary) co_return done;
+  failure_ = done ? "" : done.error().message;
+  if (on_result) on_result(failure_);
+  co_return done;
+}
+
+Task<Result<Value>> SnapshotScheduler::report() {
+  const std::string directory = options_.directory;
+  std::function<Result<Value>()> list_files = [directory]() -> Result<Value> {
+    std::error_code ec;
+    if (!fs::exists(directory, ec)) return Value::array();
+    return describe_snapshots(directory, "");
+  };
+  auto listing = listings_.run(directory, 1min, std::move(list_files));
+  SKIFF_CO_TRY(Value items, co_await std::move(listing));
+  const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.every).count();
+  Value doc = Value::object({{"directory", options_.directory}, {"everySeconds", seconds}});
+  doc.set("keep", static_cast<std::int64_t>(options_.keep));
+  if (last_time_ != WallTime{}) doc.set("last", format_time(last_time_));
+  if (!failure_.empty()) doc.set("error", failure_);
+  doc.set("items", std::move(items));
+  co_return doc;
+}
+
+Task<Duration> SnapshotScheduler::initial_delay() {
+  const std::string directory = options_.directory;
+  std::function<std::vector<std::string>()> list_files = [directory] {
+    return list_snapshots(directory);
+  };
+  std::vector<std::string> files = co_await env_.blocking->run(list_files);
+  // After a configuration change, take the first snapshot immediately.
+  std::erase_if(files, [this](const std::string& file) {
+    return SnapshotName::parse(file)->owner != options_.owner;
+  });
+  if (files.empty()) co_return Duration::zero();
+  last_time_ = SnapshotName::parse(files.back())->time;
+  // A wrong clock must not postpone the snapshot indefinitely.
+  const Duration age = env_.clock->wall() - last_time_;
+  co_return std::clamp(options_.every - age, Duration::zero(), options_.every);
+}
+
+Task<void> SnapshotScheduler::run() {
+  if (options_.every <= Duration::zero()) co_return;
+  Duration wait = co_await initial_delay();
+  while (true) {
+    // The wall clock counts a suspend, and the monotonic clock is unaffected by a step backwards.
+    const WallTime due =
+        env_.clock->wall() + std::chrono::duration_cast<std::chrono::microseconds>(wait);
+    co_await race(env_.clock->sleep_for(wait), env_.clock->sleep_until_wall(due));
+    wait = options_.every;
+    if (newest_() == last_) continue;
+    const Result<SnapshotInfo> done = co_await take(false);
+    if (done) {
+      log::info("app", "snapshot taken",
+                {{"file", done->path}, {"revision", done->revision}, {"bytes", done->bytes}});
+    } else {
+      wait = std::min(options_.every, kRetry);
+      log::error("app", "failed to save snapshot; retrying", {{"error", done.error()}});
+    }
+  }
+}
+
+}  // namespace skiff::backup

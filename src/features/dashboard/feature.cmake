@@ -1,0 +1,1 @@
+skiff_module(dashboard FEATURE COLD MODULES diagnostics kubectl)

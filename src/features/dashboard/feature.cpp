@@ -1,0 +1,20 @@
+// The dashboard feature.
+#include "skiff/dashboard/feature.hpp"
+
+#include "commands.hpp"
+
+namespace skiff::dashboard {
+namespace {
+
+class DashboardFeature final : public Feature {
+ public:
+  std::vector<Command> commands() const override {
+    return {{"open", open_main, Command::Section::management, "open the dashboard in a browser"}};
+  }
+};
+
+}  // namespace
+
+std::unique_ptr<Feature> make_feature() { return std::make_unique<DashboardFeature>(); }
+
+}  // namespace skiff::dashboard

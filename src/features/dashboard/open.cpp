@@ -1,0 +1,344 @@
+// `skiff open`: opens the dashboard in a browser, with the kubeconfig user's credentials.
+#include <spawn.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <boost/asio/signal_set.hpp>
+#include <csignal>
+#include <cstdio>
+#include <list>
+
+#include "commands.hpp"
+#include "open_forwards.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/kubeconfig_file.hpp"
+#include "skiff/dashboard/dashboard.hpp"
+#include "skiff/diagnostics/health.hpp"
+#include "skiff/diagnostics/why.hpp"
+#include "skiff/kubectl/history.hpp"
+
+namespace skiff::dashboard {
+namespace {
+
+using api::Value;
+
+struct OpenArguments {
+  cli::ClusterSelector cluster;
+  std::string scheduler_config;
+  std::string address = "127.0.0.1";
+  std::int64_t port = 0;
+  bool no_browser = false;
+};
+
+// Serves the dashboard requests that the API server does not handle.
+class DashboardBackend {
+ public:
+  DashboardBackend(Env env, client::HttpClient* client, const OpenArguments& requested)
+      : env_(env),
+        client_(client),
+        scheduler_config_(requested.scheduler_config),
+        cluster_flags_(requested.cluster.as_flags()),
+        forwards_(env, client) {}
+
+  Task<void> stop() { return forwards_.stop(); }
+
+  Task<Result<Value>> handle_call(std::string name, Value request) {
+    if (name == "why") co_return co_await explain_scheduling(std::move(request));
+    if (name == "diagnosis") co_return co_await diagnosis(std::move(request));
+    if (name == "undo") co_return co_await undo(std::move(request));
+    if (name == "forwards") co_return forwards_.list();
+    if (name == "forward") co_return co_await forward(std::move(request));
+    co_return Error{Code::not_found, "dashboard path not found"};
+  }
+
+ private:
+  // Opens a port forward, or with "stop" closes it.
+  Task<Result<Value>> forward(Value request) {
+    kubectl::ForwardTarget target;
+    target.ns = request["namespace"].as_string();
+    target.name = request["name"].as_string();
+    target.service = request["service"].as_bool();
+    const std::int64_t port = request["port"].as_int();
+    if (target.ns.empty() || target.name.empty() || port < 1 || port > UINT16_MAX) {
+      co_return bad_request("expected a namespace, a name, and a port from 1 to 65535");
+    }
+    target.port = static_cast<std::uint16_t>(port);
+    if (request["stop"].as_bool()) {
+      co_await forwards_.close(target);
+    } else {
+      SKIFF_CO_CHECK(co_await forwards_.open(target));
+    }
+    co_return forwards_.list();
+  }
+
+  Task<Result<Value>> explain_scheduling(Value request) {
+    const api::NamespacedName pod{request["namespace"].as_string(), request["name"].as_string()};
+    SKIFF_CO_TRY(scheduler::Options options, process::load_scheduler_options(scheduler_config_));
+    SKIFF_CO_TRY(const scheduler::Explanation e,
+                 co_await diagnostics::explain_pod(env_, client_, std::move(options), pod));
+    co_return diagnostics::document_of(e, pod);
+  }
+
+  Task<Result<Value>> diagnosis(Value request) {
+    const std::string ns = request["namespace"].as_string();
+    const std::int64_t revision = request["revision"].as_int();
+    SKIFF_CO_TRY(diagnostics::Workloads workloads,
+                 co_await diagnostics::read_workloads(env_, client_, ns, revision));
+    std::string path = "/api/v1/nodes";
+    if (revision != 0)
+      path += "?resourceVersionMatch=Exact&resourceVersion=" + std::to_string(revision);
+    const Result<Value> nodes = co_await diagnostics::read_list(client_, path);
+    if (!nodes)
+      workloads.unreadable.push_back("the state of nodes is unknown: " + nodes.error().message);
+    // Other distributions have no such status, and it has no history.
+    Result<Value> server = Value();
+    path = "/skiff/v1/status";
+    if (revision == 0) server = co_await cli::call_remote(client_, path);
+    std::vector<diagnostics::WorkloadProblem> found;
+    for (const auto& w :
+         diagnostics::machine_warnings(server ? *server : Value(), nodes ? *nodes : Value())) {
+      found.push_back(
+          {"", "nodes", "", w.node, w.node.empty() ? "Server" : "Node", w.what, w.advice});
+    }
+    std::ranges::move(diagnostics::diagnose(workloads), std::back_inserter(found));
+    Value problems = Value::array();
+    for (const diagnostics::WorkloadProblem& p : found) {
+      problems.push_back(
+          Value::object({{"group", p.group},
+                         {"plural", p.resource},
+                         {"namespace", p.ns},
+                         {"name", p.name},
+                         {"reason", p.reason},
+                         {"what", p.what},
+                         {"advice", diagnostics::with_cluster_flags(p.advice, cluster_flags_)}}));
+    }
+    Value unreadable = Value::array();
+    for (const std::string& message : workloads.unreadable) unreadable.push_back(message);
+    Value out = Value::object();
+    out.set("problems", std::move(problems));
+    out.set("unreadable", std::move(unreadable));
+    co_return out;
+  }
+
+  Task<Result<Value>> undo(Value request) {
+    kubectl::UndoRequest q;
+    q.resource = request["resource"].as_string();
+    q.name = request["name"].as_string();
+    q.ns = request["namespace"].as_string();
+    q.to_revision = request["revision"].as_int();
+    q.dry_run = request["dryRun"].as_bool();
+    SKIFF_CO_TRY(const kubectl::UndoReport report,
+                 co_await kubectl::undo(env_, client_->access(), std::move(q)));
+    Value rejections = Value::array();
+    for (const std::string& rejection : report.rejections) rejections.push_back(rejection);
+    Value out = Value::object({{"text", report.text}, {"changes", report.changes}});
+    out.set("refusals", std::move(rejections));
+    co_return out;
+  }
+
+  Env env_;
+  client::HttpClient* client_;
+  std::string scheduler_config_;
+  std::string cluster_flags_;
+  PortForwards forwards_;
+};
+
+// The running local clusters that have a context in `kubeconfig` ("": the user's), so that a switch
+// uses no credentials beyond that file. Root's clusters may be stopped.
+Value switchable_clusters(const std::string& kubeconfig) {
+  Value out = Value::array();
+  auto config = kubeconfig.empty() ? cli::user_kubeconfig() : cli::read_kubeconfigs(kubeconfig);
+  if (!config) return out;
+  for (const cli::LocalCluster& cluster : cli::LocalCluster::all()) {
+    const auto settings = cluster.settings();
+    if (!settings || !cluster.require_running()) continue;
+    for (const cli::AddedContext& added : settings->contexts) {
+      config->set("current-context", added.name);
+      const auto selected = cli::LocalCluster::current(*config);
+      if (!selected || selected->directory() != cluster.directory()) continue;
+      const std::string server = "https://127.0.0.1:" + std::to_string(settings->port);
+      out.push_back(
+          Value::object({{"name", cluster.name()}, {"context", added.name}, {"server", server}}));
+      break;
+    }
+  }
+  for (const cli::RootCluster& c : cli::root_clusters(*config)) {
+    out.push_back(Value::object({{"name", c.name}, {"context", c.context}, {"server", c.server}}));
+  }
+  return out;
+}
+
+// One dashboard for each cluster that was opened. Each has its own port and thus its own origin, so
+// a switch in one tab never changes the cluster that another tab acts on.
+class Dashboards {
+ public:
+  Dashboards(Env env, OpenArguments first) : env_(env), first_(std::move(first)) {}
+
+  struct Instance {
+    Instance(Env env, client::ClusterAccess access, const OpenArguments& requested)
+        : client(env, std::move(access), "skiff-page"), backend(env, &client, requested) {}
+    client::HttpClient client;
+    DashboardBackend backend;
+    std::string version;
+    std::unique_ptr<dashboard::Dashboard> page;
+  };
+
+  Task<Result<Instance*>> open(OpenArguments requested) {
+    SKIFF_CO_TRY(auto access, co_await cli::load_access(env_, requested.cluster));
+    auto fresh = std::make_unique<Instance>(env_, std::move(access), requested);
+    SKIFF_CO_TRY(const Value version, co_await cli::call_remote(&fresh->client, "/version"));
+    fresh->version = version["gitVersion"].as_string();
+    const client::ClusterAccess& wanted = fresh->client.access();
+    for (const auto& known : instances_) {
+      const client::ClusterAccess& has = known->client.access();
+      if (has.server == wanted.server && has.tls.ca_pem == wanted.tls.ca_pem) co_return known.get();
+    }
+    if (stopping_ || instances_.size() >= kMaxInstances) {
+      co_return unavailable("failed to open another cluster; restart skiff open");
+    }
+    dashboard::DashboardOptions options;
+    options.address = requested.address;
+    options.port = static_cast<std::uint16_t>(requested.port);
+    options.cluster = &fresh->client;
+    options.handle_call = [this, backend = &fresh->backend](std::string name, Value request) {
+      return handle_call(backend, std::move(name), std::move(request));
+    };
+    fresh->page = std::make_unique<dashboard::Dashboard>(env_, std::move(options));
+    SKIFF_CO_CHECK(fresh->page->listen());
+    co_return instances_.emplace_back(std::move(fresh)).get();
+  }
+
+  Task<void> stop() {
+    stopping_ = true;
+    for (const auto& instance : instances_) {
+      co_await instance->page->stop();
+      co_await instance->backend.stop();
+    }
+  }
+
+ private:
+  static constexpr std::size_t kMaxInstances = 32;
+
+  Task<Result<Value>> handle_call(DashboardBackend* backend, std::string name, Value request) {
+    if (name == "clusters") co_return switchable_clusters(first_.cluster.kubeconfig);
+    if (name == "switch") co_return co_await link_to(std::move(request));
+    auto calling = backend->handle_call(std::move(name), std::move(request));
+    co_return co_await std::move(calling);
+  }
+
+  Task<Result<Value>> link_to(Value request) {
+    OpenArguments other = first_;
+    other.cluster = cli::ClusterSelector();
+    other.cluster.context = request["context"].as_string();
+    other.cluster.kubeconfig = first_.cluster.kubeconfig;
+    other.port = 0;
+    other.scheduler_config.clear();
+    const Value clusters = switchable_clusters(other.cluster.kubeconfig);
+    const auto chosen = [&](const Value& c) { return c["context"] == request["context"]; };
+    if (std::ranges::none_of(clusters.items(), chosen)) {
+      co_return Error{Code::not_found, "the context \"" + other.cluster.context +
+                                           "\" is not a running local cluster"};
+    }
+    SKIFF_CO_TRY(Instance* const instance, co_await open(other));
+    co_return Value::object({{"link", instance->page->new_link()}});
+  }
+
+  Env env_;
+  OpenArguments first_;
+  bool stopping_ = false;
+  std::list<std::unique_ptr<Instance>> instances_;
+};
+
+// Opens the link in the default browser. Does nothing without a graphical session.
+void start_browser(std::string link) {
+  if (std::getenv("DISPLAY") == nullptr && std::getenv("WAYLAND_DISPLAY") == nullptr) return;
+  char program[] = "xdg-open";
+  char* argv[] = {program, link.data(), nullptr};
+  posix_spawn_file_actions_t files;
+  posix_spawn_file_actions_init(&files);
+  posix_spawn_file_actions_addopen(&files, 1, "/dev/null", O_WRONLY, 0);
+  posix_spawn_file_actions_adddup2(&files, 1, 2);
+  pid_t pid = 0;
+  ::posix_spawnp(&pid, program, &files, nullptr, argv, environ);
+  posix_spawn_file_actions_destroy(&files);
+}
+
+// Each Enter makes another link: for a second browser, or when the first was used up.
+Task<void> more_links(Env env, dashboard::Dashboard* page) {
+  asio::posix::stream_descriptor in(env.executor, ::dup(STDIN_FILENO));
+  std::array<char, 256> line{};
+  boost::system::error_code ec;
+  for (;;) {
+    co_await in.async_read_some(asio::buffer(line), asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) co_return;
+    std::printf("%s\n", page->new_link().c_str());
+    std::fflush(stdout);
+  }
+}
+
+Task<Result<void>> serve(Env env, OpenArguments requested) {
+  Dashboards dashboards(env, requested);
+  SKIFF_CO_TRY(Dashboards::Instance* const first, co_await dashboards.open(requested));
+  const std::string link = first->page->new_link();
+  std::printf("Dashboard for %s (%s); this link works once:\n\n  %s\n\n",
+              first->client.access().server.c_str(), first->version.c_str(), link.c_str());
+  const bool terminal = ::isatty(STDIN_FILENO) != 0;
+  std::printf("%sCtrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
+  std::fflush(stdout);
+  if (!requested.no_browser) start_browser(link);
+  TaskGroup tasks(env.executor);
+  if (terminal) tasks.spawn("more links", more_links(env, first->page.get()));
+  asio::signal_set signals(env.executor, SIGINT, SIGTERM);
+  co_await signals.async_wait(asio::use_awaitable);
+  tasks.cancel();
+  co_await tasks.join();
+  co_await dashboards.stop();
+  co_return Result<void>();
+}
+
+int fail_open(const std::string& message) {
+  std::fprintf(stderr, "skiff open: %s\n", message.c_str());
+  return 1;
+}
+
+}  // namespace
+
+int open_main(std::vector<std::string> args) {
+  OpenArguments requested;
+  bool help = false;
+  cli::Flags flags;
+  requested.cluster.add_flags(flags);
+  flags.add("address", &requested.address, "ADDR",
+            "loopback address to listen on (default 127.0.0.1)");
+  flags.add("port", &requested.port, "PORT", "port to listen on (default: any free port)");
+  flags.add("no-browser", &requested.no_browser, "", "print the link without opening a browser");
+  flags.add("scheduler-config", &requested.scheduler_config, "FILE",
+            "KubeSchedulerConfiguration file that the server uses, if any");
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto words = flags.parse(args);
+  if (!words) return fail_open(words.error().message);
+  if (help || words->size() > 1) {
+    std::fprintf(
+        help ? stdout : stderr,
+        "usage: skiff open [NAME]      open the dashboard in a browser, with your own "
+        "permissions\n\n"
+        "NAME is a local cluster (see skiff ls); the default is the current kubectl context.\n\n"
+        "Flags:\n%s",
+        flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  if (!dashboard::has_dashboard())
+    return fail_open("this binary was built without the dashboard; install npm and rebuild");
+  constexpr std::int64_t kLastPort = 65535;
+  if (requested.port < 0 || requested.port > kLastPort)
+    return fail_open("--port: expected 0 to 65535");
+  if (!words->empty()) {
+    const auto named = requested.cluster.set_name(words->front());
+    if (!named) return fail_open(named.error().message);
+  }
+  return cli::run_command("open", [requested](Env env) { return serve(env, requested); });
+}
+
+}  // namespace skiff::dashboard

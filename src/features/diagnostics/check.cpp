@@ -1,0 +1,240 @@
+// `skiff check`: host preflight checks.
+#include <fmt/format.h>
+#include <sched.h>
+#include <unistd.h>
+
+#include <cstdio>
+
+#include "check_security.hpp"
+#include "commands.hpp"
+#include "skiff/agent/check_firewall.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/cli/cluster_selector.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/local_user.hpp"
+#include "skiff/cli/output_flag.hpp"
+#include "skiff/client/http_client.hpp"
+#include "skiff/linux/check.hpp"
+#include "skiff/localcluster/delegation.hpp"
+#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/network/network.hpp"
+#include "skiff/process/options.hpp"
+#include "skiff/proxy/proxy.hpp"
+#include "skiff/store/log.hpp"
+
+namespace skiff::diagnostics {
+namespace {
+
+sys::Finding finding(const char* what, const Result<void>& result, const char* lost) {
+  sys::Finding f;
+  f.what = what;
+  f.ok = result.has_value();
+  f.detail = result ? "works" : result.error().message;
+  if (!result) f.advice = lost;
+  return f;
+}
+
+std::string format_bytes(std::uint64_t bytes) {
+  const auto n = static_cast<double>(bytes);
+  if (n < 1e6) return fmt::format("{:.1f} kB", n / 1e3);
+  return n < 1e9 ? fmt::format("{:.1f} MB", n / 1e6) : fmt::format("{:.1f} GB", n / 1e9);
+}
+
+// Fetches the metrics of this data directory's server; empty if it is not running.
+Task<void> read_metrics(Env env, std::string data_dir, std::string* out) {
+  auto access = co_await client::load_kubeconfig(env, data_dir + "/kubeconfig", "");
+  if (!access) co_return;
+  client::HttpClient client(env, std::move(*access));
+  http::ClientRequest request;
+  request.url = "/metrics";
+  request.timeout = 5s;
+  auto response = co_await client.request(std::move(request));
+  if (response && response->status == 200) *out = std::move(response->body);
+}
+
+std::optional<store::WriteSummary> read_writes(const std::string& data_dir) {
+  std::string text;
+  run_standalone([&](Env env) { return read_metrics(env, data_dir, &text); });
+  if (text.empty()) return std::nullopt;
+  return store::summarize_writes(text, RealClock().wall());
+}
+
+// Startup writes a burst of data, so an early daily estimate would be misleading.
+bool has_daily_estimate(const store::WriteSummary& writes) {
+  constexpr std::uint64_t kHoursOfADay = 24;
+  return writes.per_day > 0 && writes.per_day <= kHoursOfADay * writes.bytes;
+}
+
+api::Value describe_writes(const store::WriteSummary& writes) {
+  api::Value out = api::Value::object({{"bytes", static_cast<std::int64_t>(writes.bytes)}});
+  if (has_daily_estimate(writes)) out.set("bytesPerDay", static_cast<std::int64_t>(writes.per_day));
+  api::Value& records = out.set("records", api::Value::object());
+  for (const auto& [what, bytes] : writes.records)
+    records.set(what, static_cast<std::int64_t>(bytes));
+  return out;
+}
+
+void print_writes(const std::string& data_dir) {
+  const auto summary = read_writes(data_dir);
+  if (!summary) {
+    std::printf("\nNo server is running on %s, so disk write statistics are unavailable.\n",
+                data_dir.c_str());
+    return;
+  }
+  constexpr std::size_t kShown = 8;
+  const store::WriteSummary& writes = *summary;
+  std::printf("\nThe server has written %s to its database since it started",
+              format_bytes(writes.bytes).c_str());
+  if (has_daily_estimate(writes)) {
+    std::printf("; at this rate %s a day.\n", format_bytes(writes.per_day).c_str());
+  } else {
+    std::printf(". A daily estimate is available after one hour.\n");
+  }
+  std::uint64_t rest = 0;
+  for (std::size_t i = 0; i < writes.records.size(); ++i) {
+    const auto& [what, bytes] = writes.records[i];
+    if (i < kShown) std::printf("  %-40s %s\n", what.c_str(), format_bytes(bytes).c_str());
+    if (i >= kShown) rest += bytes;
+  }
+  if (rest > 0) std::printf("  %-40s %s\n", "other", format_bytes(rest).c_str());
+}
+
+// Prints `checks` as text or, if `document` is not null, as a part of it. Returns the exit code.
+int report_requirements(const api::Value& checks, api::Value document) {
+  const auto missing = std::ranges::count_if(
+      checks.items(), [](const api::Value& c) { return c["result"].as_string() == "fail"; });
+  if (!document.is_null()) {
+    document.set("ok", missing == 0);
+    document.set("checks", checks);
+    cli::print_json(document);
+    return missing == 0 ? 0 : 1;
+  }
+  for (const api::Value& c : checks.items()) {
+    const std::string& result = c["result"].as_string();
+    fmt::print("{:<5} {}: {}\n",
+               result == "pass"   ? "ok"
+               : result == "fail" ? "MISS"
+                                  : "note",
+               c["name"].as_string(), c["detail"].as_string());
+    if (c.has("advice")) fmt::print("      {}\n", c["advice"].as_string());
+  }
+  if (missing == 0) {
+    fmt::print("\nThis machine meets all requirements.\n");
+  } else {
+    fmt::print("\n{} of {} requirements are not met; the impact of each is shown above.\n", missing,
+               checks.size());
+  }
+  std::fflush(stdout);
+  return missing == 0 ? 0 : 1;
+}
+
+api::Value describe_finding(const sys::Finding& f) {
+  api::Value out = api::Value::object(
+      {{"name", f.what}, {"result", f.ok ? "pass" : "fail"}, {"detail", f.detail}});
+  if (!f.ok) out.set("advice", f.advice);
+  return out;
+}
+
+// `rootless` is the scope that a rootless cluster would get, or null for a node that runs as root.
+api::Value check_requirements(const std::string& data_dir,
+                              const localcluster::DelegatedScope* rootless) {
+  std::vector<sys::Finding> findings = sys::check_host();
+  findings.push_back(
+      finding("pod network", network::check(), "only pods with hostNetwork will run"));
+  findings.push_back(
+      finding("services", proxy::check(),
+              "the userspace proxy is used: client IPs are not preserved, pod egress is not "
+              "masqueraded, and pods selected by a NetworkPolicy cannot run on this node"));
+  findings.push_back(agent::check_firewall(data_dir));
+  api::Value checks = api::Value::array();
+  for (const sys::Finding& f : findings) {
+    api::Value one = describe_finding(f);
+    if (rootless && f.what == "cgroups") {
+      const std::string limits = localcluster::unenforced_limits(*rootless);
+      one = describe_finding(
+          {f.what, true, limits.empty() ? "version 2, delegated by systemd" : limits, ""});
+      if (!limits.empty()) one.set("result", "note");
+    }
+    checks.push_back(std::move(one));
+  }
+  return checks;
+}
+
+// Runs the checks in namespaces like those of a local cluster's nodes.
+int check_for_local_clusters(const std::string& data_dir, const api::Value& document) {
+  const localcluster::IdMappings users = localcluster::find_id_mappings();
+  if (document.is_null()) {
+    std::printf("Requirements for %slocal clusters (skiff up):\n", users.own ? "rootless " : "");
+    std::fflush(stdout);
+  }
+  const localcluster::DelegatedScope scope =
+      localcluster::find_delegated_scope();  // not possible inside the user namespace
+  const auto code = localcluster::run_as_namespace_root(users, CLONE_NEWNS | CLONE_NEWNET, [&] {
+    return report_requirements(check_requirements(data_dir, users.own ? &scope : nullptr),
+                               document);
+  });
+  if (code) return *code;
+  const std::string reason = cli::userns_blocker();
+  const sys::Finding blocked{"namespaces", false, reason.empty() ? code.error().message : reason,
+                             "local clusters cannot start"};
+  return report_requirements(api::Value::array({describe_finding(blocked)}), document);
+}
+
+}  // namespace
+
+int check_main(std::vector<std::string> args) {
+  if (!args.empty() && args.front() == "network") {
+    args.erase(args.begin());
+    return check_network_main(std::move(args));
+  }
+  cli::ClusterSelector selector;
+  bool help = false;
+  cli::Flags flags;
+  selector.add_flags(flags);
+  cli::OutputFlag output;
+  output.add_to(flags);
+  flags.add("help", &help, "", "show this help", 'h');
+  auto rest = flags.parse(args);
+  if (const auto known = output.check(); !known) rest = known.error();
+  const bool security = rest && *rest == std::vector<std::string>{"security"};
+  if (!rest || (!rest->empty() && !security)) {
+    std::fprintf(stderr, "skiff check: %s\n",
+                 rest ? "unexpected argument; the subcommands are network and security"
+                      : rest.error().message.c_str());
+    return 1;
+  }
+  if (help) {
+    std::printf(
+        "usage: skiff check              check host requirements and report the server's disk "
+        "writes\n"
+        "       skiff check network      diagnose connectivity in a cluster\n"
+        "       skiff check security     check the server against the CIS Kubernetes "
+        "Benchmark\n\n%s",
+        flags.help().c_str());
+    return 0;
+  }
+  const auto target = selector.select_data_dir();
+  Result<void> usable = target ? Result<void>() : target.error();
+  if (usable && security && target->local) usable = target->local->require_running();
+  if (usable && target->local) usable = target->local->become_owner();
+  if (!usable) {
+    std::fprintf(stderr, "skiff check: %s\n", usable.error().message.c_str());
+    return 1;
+  }
+  if (security) return check_security(target->data_dir, output.json());
+  // Without root, pods can run only in a local cluster.
+  const bool local = target->local || (::geteuid() != 0 && selector.data_dir.empty());
+  const bool may_run = !target->local || target->local->require_running();
+  api::Value document = output.json() ? api::Value::object() : api::Value();
+  if (output.json() && may_run) {
+    if (const auto writes = read_writes(target->data_dir))
+      document.set("writes", describe_writes(*writes));
+  }
+  const int code =
+      local ? check_for_local_clusters(target->data_dir, document)
+            : report_requirements(check_requirements(target->data_dir, nullptr), document);
+  if (may_run && !output.json()) print_writes(target->data_dir);
+  return code;
+}
+
+}  // namespace skiff::diagnostics

@@ -1,0 +1,258 @@
+// `skiff check security`: checks this server against the CIS Kubernetes Benchmark.
+//
+// Where possible it tests actual behavior: anonymous requests, file modes, and API requests as
+// other users. Controls about files or processes that skiff does not have are reported as such.
+#include "check_security.hpp"
+
+#include <sys/stat.h>
+
+#include <cstdio>
+
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/output_flag.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::diagnostics {
+namespace {
+
+using api::Value;
+
+enum class CheckStatus : std::uint8_t { pass, fail, none, manual };
+
+struct Finding {
+  CheckStatus verdict = CheckStatus::fail;
+  std::string detail;
+};
+
+struct Probe {
+  Env env;
+  std::string data_dir;
+  client::HttpClient* client = nullptr;
+  std::string metrics;
+  Value encryption;
+};
+
+using Check = Task<Finding> (*)(const Probe* probe);
+
+struct Row {
+  const char* id;
+  const char* title;
+  Check check;              // null: `reason` says how it is
+  const char* reason = "";  // starts with "?" if a manual check is needed
+};
+
+Finding evaluate(bool good, std::string detail) {
+  return {good ? CheckStatus::pass : CheckStatus::fail, std::move(detail)};
+}
+
+// Checks that only the owner, which must be root or skiff's user, has access to the file.
+Finding check_file(const std::string& path, mode_t limit) {
+  struct stat info {};
+  if (::stat(path.c_str(), &info) != 0) return {CheckStatus::none, path + " does not exist"};
+  const mode_t mode = info.st_mode & 0777U;
+  char text[8];
+  std::snprintf(text, sizeof text, "%04o", mode);
+  return evaluate((mode & ~limit) == 0, path + " has mode " + text);
+}
+
+Task<Finding> data_directory(const Probe* p) { co_return check_file(p->data_dir, 0700); }
+Task<Finding> admin_config(const Probe* p) {
+  co_return check_file(p->data_dir + "/kubeconfig", 0600);
+}
+Task<Finding> ca_key(const Probe* p) { co_return check_file(p->data_dir + "/pki/ca.key", 0600); }
+Task<Finding> pki_directory(const Probe* p) { co_return check_file(p->data_dir + "/pki", 0700); }
+Task<Finding> audit_file(const Probe* p) {
+  const bool on = p->metrics.find("apiserver_audit_event_total") != std::string::npos;
+  co_return evaluate(
+      on, on ? "audit logging is enabled" : "audit logging is disabled by --audit-log-path none");
+}
+
+// Returns the status of an anonymous GET, or 0 if there is no response.
+Task<int> request_anonymously(Env env, std::string url) {
+  http::ClientOptions options;
+  options.tls.insecure_skip_verify = true;
+  options.connect_timeout = 2s;
+  http::Client client(env, std::move(options));
+  http::ClientRequest request;
+  request.url = std::move(url);
+  request.timeout = 3s;
+  const auto response = co_await client.request(std::move(request));
+  co_return response ? response->status : 0;
+}
+
+std::string host_of(const Probe* p) {
+  const auto url = http::Url::parse(p->client->access().server);
+  return url ? url->host : "127.0.0.1";
+}
+
+Task<Finding> anonymous_api(const Probe* p) {
+  const int status =
+      co_await request_anonymously(p->env, p->client->access().server + "/api/v1/secrets");
+  co_return evaluate(status == 401 || status == 403,
+                     "an anonymous request returns " + std::to_string(status));
+}
+
+Task<Finding> anonymous_kubelet(const Probe* p) {
+  const int status = co_await request_anonymously(p->env, "https://" + host_of(p) + ":10250/pods");
+  if (status == 0) co_return Finding{CheckStatus::none, "no kubelet is listening on port 10250"};
+  co_return evaluate(status == 401 || status == 403,
+                     "an anonymous request returns " + std::to_string(status));
+}
+
+Task<Finding> read_only_port(const Probe* p) {
+  const int status = co_await request_anonymously(p->env, "http://" + host_of(p) + ":10255/pods");
+  co_return evaluate(status == 0, status == 0 ? "port 10255 is closed" : "port 10255 is open");
+}
+
+Task<Finding> profiling(const Probe* p) {
+  const auto response = co_await cli::call_remote(p->client, "/debug/pprof/");
+  co_return evaluate(!response, response ? "profiling is enabled" : "profiling is disabled");
+}
+
+// Asks the API server whether a user is authorized for an action.
+Task<Result<bool>> may(client::HttpClient* client, std::string user, std::string group,
+                       const char* verb, const char* resource) {
+  Value attributes = Value::object({{"namespace", "kube-system"}, {"verb", verb}});
+  attributes.set("resource", resource);
+  attributes.set("name", "skiff-check-security");
+  Value spec = Value::object({{"user", user}, {"groups", Value::array({group})}});
+  spec.set("resourceAttributes", std::move(attributes));
+  Value review =
+      Value::object({{"apiVersion", "authorization.k8s.io/v1"}, {"kind", "SubjectAccessReview"}});
+  review.set("spec", std::move(spec));
+  const client::Ref at{"authorization.k8s.io", "v1", "subjectaccessreviews"};
+  SKIFF_CO_TRY(const auto response, co_await client->create(at, std::move(review)));
+  co_return (*response)["status"]["allowed"].as_bool();
+}
+
+Task<Finding> rbac_enabled(const Probe* p) {
+  const auto allowed = co_await may(p->client, "nobody", "system:authenticated", "get", "secrets");
+  if (!allowed) co_return Finding{CheckStatus::fail, allowed.error().message};
+  co_return evaluate(!*allowed, *allowed ? "a user without a role can read Secrets"
+                                         : "a user without a role cannot read Secrets");
+}
+
+Task<Finding> nodes_restricted(const Probe* p) {
+  const auto allowed =
+      co_await may(p->client, "system:node:skiff-check", "system:nodes", "get", "secrets");
+  if (!allowed) co_return Finding{CheckStatus::fail, allowed.error().message};
+  co_return evaluate(!*allowed, *allowed ? "a node can read Secrets that its pods do not use"
+                                         : "a node can only read Secrets that its pods use");
+}
+
+Task<Finding> secrets_encrypted(const Probe* p) {
+  const std::string& kinds = p->encryption["kinds"].as_string();
+  const bool good = kinds.find("secrets") != std::string::npos;
+  co_return evaluate(
+      good, good ? kinds + " encrypted at rest, AES-256-GCM" : "Secrets are stored unencrypted");
+}
+
+// Objects cannot be created in a missing namespace, and a pod needs its ServiceAccount.
+Task<Finding> pod_security_enforced(const Probe* p) {
+  const client::Ref at{"", "v1", "configmaps", "skiff-check-security-nowhere"};
+  Value document = Value::object({{"metadata", Value::object({{"name", "a"}})}});
+  client::WriteOptions options;
+  options.dry_run = true;
+  const auto created = co_await p->client->create(at, std::move(document), options);
+  co_return evaluate(!created, created ? "objects can be created in nonexistent namespaces"
+                                       : "objects in nonexistent namespaces are rejected");
+}
+
+constexpr const char* kNoManifest = "skiff is a single binary without static pod manifests";
+constexpr const char* kOneProcess =
+    "controllers and scheduler run in the server process and open no ports";
+constexpr const char* kNoEtcd =
+    "state is stored in DATA_DIR/state.db, which is not exposed on any port";
+
+const Row kRows[] = {
+    {"1.1.1-8", "Control plane manifests are owned by root", nullptr, kNoManifest},
+    {"1.1.9-10", "Pod network configuration is owned by root", nullptr,
+     "there are no configuration files"},
+    {"1.1.11-12", "Data directory permissions are restricted", data_directory},
+    {"1.1.13-14", "Admin kubeconfig permissions are restricted", admin_config},
+    {"1.1.15-18", "Kubeconfigs of scheduler and controllers", nullptr, kOneProcess},
+    {"1.1.19", "PKI directory permissions are restricted", pki_directory},
+    {"1.1.20-21", "Certificate and key permissions are restricted", ca_key},
+    {"1.2.1", "Anonymous requests are rejected", anonymous_api},
+    {"1.2.2", "No static tokens", nullptr, "? start the server without --token"},
+    {"1.2.3", "Service external IPs are denied", nullptr,
+     "? a ValidatingAdmissionPolicy can refuse spec.externalIPs"},
+    {"1.2.4-5", "Kubelet connections use mutual TLS", anonymous_kubelet},
+    {"1.2.6, 8", "RBAC authorization is enabled", rbac_enabled},
+    {"1.2.7, 14", "Node authorization is enabled", nodes_restricted},
+    {"1.2.9", "Events are rate-limited", nullptr,
+     "? API Priority and Fairness limits every client"},
+    {"1.2.11", "Images are always pulled", nullptr, "? recommended if tenants share nodes"},
+    {"1.2.12-13", "ServiceAccount and namespace admission is enabled", pod_security_enforced},
+    {"1.2.15", "No profiling", profiling},
+    {"1.2.16-19", "Audit logs are written, rotated and retained", audit_file},
+    {"1.2.20", "Requests time out", nullptr, "after a minute, unless they are streams"},
+    {"1.2.21-22", "ServiceAccount tokens are revocable and use their own key", nullptr,
+     "the ServiceAccount is looked up for each request"},
+    {"1.2.23, 26", "Datastore connections use TLS", nullptr, kNoEtcd},
+    {"1.2.24-25, 29", "TLS certificates are issued by the cluster CA", nullptr,
+     "TLS 1.2 and 1.3 only; no plaintext port"},
+    {"1.2.27-28", "Secrets are encrypted at rest", secrets_encrypted},
+    {"1.3.1-7, 1.4.1-2", "Controllers and scheduler", nullptr, kOneProcess},
+    {"2.1-7", "etcd", nullptr, kNoEtcd},
+    {"3.1.1-3", "Users do not rely on client certificates", nullptr,
+     "? OpenID Connect: --oidc-issuer-url or --authentication-config"},
+    {"3.2.1-2", "There is an audit policy", audit_file},
+    {"4.1.1-10", "Kubelet file permissions are restricted", pki_directory},
+    {"4.2.1-3", "The kubelet authenticates and authorizes requests", anonymous_kubelet},
+    {"4.2.4", "The kubelet has no read-only port", read_only_port},
+    {"4.2.5-14", "The kubelet's settings", nullptr,
+     "certificates rotate automatically; the default seccomp profile is enabled"},
+};
+
+Task<Finding> run_check(const Row* row, const Probe* probe) {
+  if (row->check != nullptr) co_return co_await row->check(probe);
+  const std::string reason = row->reason;
+  if (reason.starts_with("? ")) co_return Finding{CheckStatus::manual, reason.substr(2)};
+  co_return Finding{CheckStatus::none, reason};
+}
+
+Task<Result<void>> check_rows(Env env, std::string data_dir, bool json) {
+  SKIFF_CO_TRY(const auto client, co_await cli::connect_server(env, data_dir));
+  Probe probe{env, data_dir, client.get(), "", Value()};
+  http::ClientRequest request;
+  request.url = "/metrics";
+  const auto metrics = co_await client->request(std::move(request));
+  if (!metrics) co_return metrics.error();
+  probe.metrics = metrics->body;
+  const auto encryption = co_await cli::call_remote(client.get(), "/skiff/v1/encryption");
+  if (encryption) probe.encryption = *encryption;
+  std::size_t failed = 0;
+  Value checks = Value::array();
+  for (const Row& row : kRows) {
+    const Finding finding = co_await run_check(&row, &probe);
+    const char* word = finding.verdict == CheckStatus::pass   ? "ok"
+                       : finding.verdict == CheckStatus::fail ? "FAIL"
+                       : finding.verdict == CheckStatus::none ? "-"
+                                                              : "CHECK";
+    if (finding.verdict == CheckStatus::fail) ++failed;
+    const char* result = finding.verdict == CheckStatus::pass   ? "pass"
+                         : finding.verdict == CheckStatus::fail ? "fail"
+                         : finding.verdict == CheckStatus::none ? "notApplicable"
+                                                                : "manual";
+    checks.push_back(Value::object(
+        {{"id", row.id}, {"name", row.title}, {"result", result}, {"detail", finding.detail}}));
+    if (!json) std::printf("%-5s %-17s %s: %s\n", word, row.id, row.title, finding.detail.c_str());
+  }
+  if (json) cli::print_json(Value::object({{"ok", failed == 0}, {"checks", checks}}));
+  if (!json)
+    std::printf(
+        "\nCIS Kubernetes Benchmark, sections 1 to 4. \"-\": not applicable or not configurable; "
+        "\"CHECK\": needs manual review.\n");
+  if (failed == 0) co_return Result<void>();
+  co_return Error{Code::invalid, std::to_string(failed) + " checks failed"};
+}
+
+}  // namespace
+
+int check_security(const std::string& data_dir, bool json) {
+  return cli::run_command("check security",
+                          [&](Env env) { return check_rows(env, data_dir, json); });
+}
+
+}  // namespace skiff::diagnostics

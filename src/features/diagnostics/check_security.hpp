@@ -1,0 +1,11 @@
+// CIS Kubernetes Benchmark checks.
+#pragma once
+
+#include <string>
+
+namespace skiff::diagnostics {
+
+// `skiff check security`: runs the CIS Kubernetes Benchmark checks on the server of `data_dir`.
+int check_security(const std::string& data_dir, bool json);
+
+}  // namespace skiff::diagnostics

@@ -1,0 +1,1 @@
+skiff_module(diagnostics FEATURE COLD MODULES agent localcluster LIBS skiff::archive)

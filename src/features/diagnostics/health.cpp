@@ -1,0 +1,192 @@
+#include "skiff/diagnostics/health.hpp"
+
+#include <map>
+
+#include "skiff/agent/problems.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/api/forwarded_ports.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/network/host_firewall.hpp"
+
+namespace skiff::diagnostics {
+namespace {
+
+using api::Value;
+
+const Value& condition(const Value& object, std::string_view type) {
+  return api::find_condition(object["status"], type);
+}
+
+void add_reported_warnings(const Value& warnings, Health& out) {
+  for (const Value& warning : warnings.items()) {
+    Health::Warning shown{warning["what"].as_string(), warning["advice"].as_string()};
+    // A node writes its own text, which must not control the terminal.
+    for (std::string* text : {&shown.what, &shown.advice}) {
+      std::erase_if(*text, [](char c) { return c < ' ' || c == '\x7f'; });
+    }
+    out.warnings.push_back(std::move(shown));
+  }
+}
+
+constexpr std::pair<const char*, const char*> kPressureAdvice[] = {
+    {"MemoryPressure", "skiff kubectl top pod -A --sort-by=memory shows usage per pod"},
+    {"DiskPressure",
+     "free space on that node; skiff never removes imported images (skiff image ls) or volumes"},
+    {"PIDPressure", "find the pod that starts too many processes, or raise kernel.pid_max"}};
+
+void check_node(const Value& node, Health& out) {
+  for (const char* key : {"skiff.io/quarantine", agent::kProblemsAnnotation}) {
+    const auto listed = api::parse_json(node["metadata"]["annotations"][key].as_string());
+    if (listed) add_reported_warnings(*listed, out);
+  }
+  const std::string& name = node["metadata"]["name"].as_string();
+  const Value& ready = condition(node, "Ready");
+  const std::string& local_cluster = node["metadata"]["labels"][api::kLocalCluster].as_string();
+  if (ready["status"].as_string() != "True" && !local_cluster.empty()) {
+    out.warnings.push_back({"node " + name + " is not ready: " + ready["message"].as_string(),
+                            "skiff up " + local_cluster + " starts nodes that have stopped"});
+  } else if (ready["status"].as_string() != "True") {
+    out.warnings.push_back({"node " + name + " is not ready: " + ready["message"].as_string(),
+                            "restart skiff on that node; if the machine is permanently lost: skiff "
+                            "kubectl delete node " +
+                                name});
+  } else if (node["spec"]["unschedulable"].as_bool()) {
+    out.warnings.push_back({"node " + name + " is cordoned", "skiff kubectl uncordon " + name});
+  }
+  const Value& annotations = node["metadata"]["annotations"];
+  if (annotations.has(network::kFirewallProblemAnnotation)) {
+    out.warnings.push_back(
+        {"node " + name + ": " + annotations[network::kFirewallProblemAnnotation].as_string(),
+         "on that node, run: " + annotations[network::kFirewallCommandAnnotation].as_string()});
+  }
+  for (const auto& [type, advice] : kPressureAdvice) {
+    const Value& pressure = condition(node, type);
+    if (pressure["status"].as_string() != "True") continue;
+    out.warnings.push_back(
+        {"node " + name + " has " + type + ": " + pressure["message"].as_string(), advice});
+  }
+}
+
+// Removing a member takes a quorum, and a server that uses etcd must have stopped.
+void check_members(const Value& server, Health& out) {
+  const bool removable = server["datastore"].as_string() == "raft" && server["quorum"].as_bool();
+  const auto removal = [](const std::string& name) {
+    return "; if it is permanently lost: skiff server remove " + name;
+  };
+  for (const Value& member : server["servers"].items()) {
+    if (member["healthy"].as_bool()) continue;
+    const std::string& name = member["name"].as_string();
+    out.warnings.push_back({"server " + name + " is unhealthy: " +
+                                std::string(member["error"].as_string_or("unknown cause")),
+                            "check that skiff runs on that machine, and its log, disk and network" +
+                                (removable ? removal(name) : "")});
+  }
+  for (const Value& absent : server["absentServers"].items()) {
+    const std::string& name = absent.as_string();
+    out.warnings.push_back({"server " + name + " has stopped or cannot reach etcd",
+                            "start skiff on that machine, or see its log" + removal(name)});
+  }
+}
+
+void check_server(const Value& server, Health& out) {
+  if (server.has("quorum") && !server["quorum"].as_bool()) {
+    const bool raft = server["datastore"].as_string() == "raft";
+    out.warnings.push_back({"server " + server["servedBy"].as_string() +
+                                " cannot write, so the state of nodes and pods may be outdated",
+                            raft ? "restart the failed servers, or restore the connection to them"
+                                 : "restart etcd, or restore the connection to it"});
+  }
+  check_members(server, out);
+  add_reported_warnings(server["warnings"], out);
+  for (const Value& failure : server["snapshotTroubles"].items()) {
+    out.warnings.push_back(
+        {failure.as_string(),
+         "the server retries automatically; skiff snapshot ls lists existing snapshots"});
+  }
+  constexpr std::int64_t kNoticed = 250;
+  // A long event loop iteration delays all requests.
+  const std::int64_t turn = server["longestTurnMs"].as_int();
+  if (turn < kNoticed) return;
+  out.warnings.push_back({"server " + server["servedBy"].as_string() +
+                              " blocked its event loop for " + std::to_string(turn) +
+                              " ms within the last minute, delaying responses",
+                          "check the machine's load: the server needs up to one full CPU"});
+}
+
+// Only the server's node counts: other nodes can write their own annotations.
+void add_moved_ports(const Value& node, Health& out) {
+  const auto metadata = api::object_meta(node);
+  if (!metadata.labels().contains("node-role.kubernetes.io/control-plane")) return;
+  const auto ports = api::parse_json(metadata.annotations()[api::kForwardedPorts]);
+  const auto targets = api::parse_json(metadata.annotations()[api::kForwardedTargets]);
+  if (!ports || !targets) return;
+  for (const auto& [port, target] : targets->members()) {
+    const std::string number = std::to_string((*ports)[port].as_int());
+    out.moved_ports.push_back({std::string(port),
+                               metadata.labels()[api::kForwardedFrom] + ":" + number,
+                               target.as_string()});
+  }
+}
+
+std::string counted(std::size_t n, const char* what) {
+  return std::to_string(n) + " " + what + (n == 1 ? "" : "s");
+}
+
+}  // namespace
+
+std::vector<Health::Warning> machine_warnings(const Value& server, const Value& nodes) {
+  Health out;
+  check_server(server, out);
+  for (const Value& node : nodes["items"].items()) {
+    std::size_t next = out.warnings.size();
+    check_node(node, out);
+    while (next < out.warnings.size())
+      out.warnings[next++].node = node["metadata"]["name"].as_string();
+  }
+  return std::move(out.warnings);
+}
+
+std::string with_cluster_flags(std::string advice, const std::string& flags) {
+  for (const std::string_view command : {"skiff kubectl ", "skiff why ", "skiff image load "}) {
+    const std::size_t at = advice.find(command);
+    if (at != std::string::npos && !flags.empty()) advice.insert(at + command.size(), flags + " ");
+  }
+  return advice;
+}
+
+Health cluster_health(const Value& server, const Value& nodes, const Workloads& workloads) {
+  const Value& pods = workloads.pods;
+  Health out;
+  out.warnings = machine_warnings(server, nodes);
+  std::size_t ready = 0;
+  for (const Value& node : nodes["items"].items()) {
+    ready += condition(node, "Ready")["status"].as_string() == "True" ? 1U : 0U;
+    add_moved_ports(node, out);
+  }
+  out.nodes = counted(nodes["items"].size(), "node") + ", " + std::to_string(ready) + " ready";
+  std::map<std::string, std::size_t> phases;
+  for (const Value& pod : pods["items"].items()) {
+    ++phases[lower(pod["status"]["phase"].as_string())];
+  }
+  for (WorkloadProblem& problem : diagnose(workloads)) {
+    out.warnings.push_back({std::move(problem.what), std::move(problem.advice)});
+  }
+  for (const std::string& message : workloads.unreadable) {
+    out.warnings.push_back({message, "use credentials that can list them"});
+  }
+  out.pods = counted(pods["items"].size(), "pod");
+  const char* separator = ": ";
+  for (const auto& [phase, count] : phases) {
+    out.pods += std::exchange(separator, ", ") + std::to_string(count) + " " + phase;
+  }
+  if (out.warnings.size() > kMaxWarnings) {
+    const std::size_t more = out.warnings.size() - kMaxWarnings + 1;
+    out.warnings.resize(kMaxWarnings - 1);
+    out.warnings.push_back({"and " + std::to_string(more) + " more", "skiff kubectl get pods -A"});
+  }
+  return out;
+}
+
+}  // namespace skiff::diagnostics

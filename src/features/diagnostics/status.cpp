@@ -1,0 +1,235 @@
+// `skiff status`: the health of a cluster and of its servers.
+#include <fmt/format.h>
+
+#include <cstdio>
+#include <filesystem>
+
+#include "commands.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/output_flag.hpp"
+#include "skiff/client/http_client.hpp"
+#include "skiff/diagnostics/health.hpp"
+#include "skiff/process/data_dir.hpp"
+#include "skiff/process/start_error.hpp"
+
+namespace skiff::diagnostics {
+namespace {
+
+struct StatusArguments {
+  cli::ClusterSelector cluster;
+  cli::OutputFlag output;
+  std::vector<std::string> words;
+};
+
+std::string lag_of(const api::Value& server) {
+  if (server["receivingSnapshot"].as_bool()) return "receiving a snapshot";
+  if (server["role"].as_string() == "leader" || !server.has("lag")) return "-";
+  if (server["role"].as_string() == "alone") return "-";
+  if (!server.has("lastContactMs") && server["lag"].as_int() == 0) return "?";
+  return std::to_string(server["lag"].as_int());
+}
+
+std::string health_of(const api::Value& server) {
+  const std::string& failure = server["error"].as_string();
+  if (server["healthy"].as_bool()) return failure.empty() ? "ok" : failure;
+  return failure.empty() ? "unreachable" : failure;
+}
+
+void print_table(const api::Value& status) {
+  std::printf("%-20s %-30s %-8s %-10s %s\n", "SERVER", "ADDRESS", "ROLE", "LAG", "HEALTH");
+  for (const api::Value& s : status["servers"].items()) {
+    const std::string name = s["name"].as_string() + (s["self"].as_bool() ? " *" : "");
+    std::printf("%-20s %-30s %-8s %-10s %s\n", name.c_str(), s["address"].as_string().c_str(),
+                s["role"].as_string().c_str(), lag_of(s).c_str(), health_of(s).c_str());
+  }
+  std::printf(
+      "\ndatastore %s, revision %lld, history from %lld; reported by %s (*)\n",
+      status["datastore"].as_string().c_str(), static_cast<long long>(status["revision"].as_int()),
+      static_cast<long long>(status["compacted"].as_int()), status["servedBy"].as_string().c_str());
+  if (cli::over_etcd(status) && !status["quorum"].as_bool()) {
+    std::printf("NO ETCD: writes and consistent reads fail.\n");
+  } else if (!status["quorum"].as_bool()) {
+    std::printf(
+        "NO QUORUM: writes and consistent reads fail. Restart the failed servers. If they are "
+        "permanently lost, stop one surviving server and run skiff server --cluster-reset "
+        "there.\n");
+  }
+  if (const std::string& failure = status["error"].as_string(); !failure.empty()) {
+    std::printf("error: %s\n", failure.c_str());
+  }
+}
+
+// Prints the status of auto-deployed manifests, if any.
+Task<void> print_manifests(client::HttpClient* client) {
+  const client::Ref addons{"k3s.cattle.io", "v1", "addons"};
+  const client::ListOptions all;
+  const auto list = co_await client->list(addons, all);
+  if (!list || list->items.empty()) co_return;
+  std::printf("\n%-20s %-8s %-8s %s\n", "MANIFEST", "APPLIED", "OBJECTS", "SOURCE");
+  for (const client::ObjectPtr& addon : list->items) {
+    const api::Value& status = (*addon)["status"];
+    const api::Value& applied = status["conditions"][std::size_t{0}];
+    std::printf("%-20s %-8s %-8zu %s\n", addon->name().c_str(),
+                applied["status"].as_string().c_str(), status["objects"].size(),
+                (*addon)["spec"]["source"].as_string().c_str());
+    const std::string& message = applied["message"].as_string();
+    if (!message.empty()) std::printf("  %s\n", message.c_str());
+  }
+}
+
+// `flags` select the cluster in the advised commands.
+Task<Result<Health>> read_health(Env env, client::HttpClient* client, const api::Value* server,
+                                 std::string flags) {
+  SKIFF_CO_TRY(const auto nodes,
+               co_await cli::send_request(client, http::Method::get, "/api/v1/nodes"));
+  const std::string all_namespaces;
+  SKIFF_CO_TRY(const auto workloads, co_await read_workloads(env, client, all_namespaces, 0));
+  Health health = cluster_health(*server, nodes, workloads);
+  for (Health::Warning& w : health.warnings) w.advice = with_cluster_flags(w.advice, flags);
+  co_return health;
+}
+
+void print_warnings(const std::string& summary, const std::vector<Health::Warning>& warnings) {
+  std::printf("%s. %s\n", summary.c_str(),
+              warnings.empty() ? "Nothing needs attention." : "Warnings:");
+  for (const Health::Warning& w : warnings) {
+    std::printf("! %s\n    %s\n", w.what.c_str(), w.advice.c_str());
+  }
+  std::printf("\n");
+}
+
+// Prints node, pod and server health, with a remedy for each problem.
+void print_health(const Result<Health>& health, const api::Value& status) {
+  if (health) return print_warnings(health->nodes + "; " + health->pods, health->warnings);
+  const std::string unknown = "The health of nodes and pods is unknown: " + health.error().message;
+  const std::vector<Health::Warning> warnings = machine_warnings(status, api::Value());
+  if (!warnings.empty()) return print_warnings(unknown, warnings);
+  std::printf("%s\n\n", unknown.c_str());
+}
+
+void print_moved_ports(const Health& health) {
+  if (health.moved_ports.empty()) return;
+  std::printf("\nThese ports have another number on the host:\n%-10s %-21s %s\n", "PORT", "ADDRESS",
+              "TARGET");
+  for (const Health::MovedPort& p : health.moved_ports) {
+    std::printf("%-10s %-21s %s\n", p.port.c_str(), p.address.c_str(), p.target.c_str());
+  }
+}
+
+api::Value describe_health(const Result<Health>& health) {
+  if (!health) return api::Value::object({{"unknown", health.error().message}});
+  api::Value out = api::Value::object({{"nodes", health->nodes}, {"pods", health->pods}});
+  api::Value& warnings = out.set("warnings", api::Value::array());
+  for (const Health::Warning& w : health->warnings) {
+    warnings.push_back(api::Value::object({{"what", w.what}, {"advice", w.advice}}));
+  }
+  api::Value& ports = out.set("movedPorts", api::Value::array());
+  for (const Health::MovedPort& p : health->moved_ports) {
+    ports.push_back(
+        api::Value::object({{"port", p.port}, {"address", p.address}, {"target", p.target}}));
+  }
+  return out;
+}
+
+// An agent's credentials give access only to its own Node.
+Task<Result<void>> show_agent_status(Env env, StatusArguments requested, std::string name) {
+  SKIFF_CO_TRY(const auto client, co_await cli::connect_member(env, requested.cluster));
+  const client::Ref ref = client::resources::kNodes.at("", name);
+  const auto node = co_await client->get(ref);
+  if (!node && node.error().code == Code::not_found) {
+    co_return annotate(node.error(), "this agent is not registered; restart it, or see its log");
+  }
+  if (!node) {
+    Error error = annotate(node.error(), "this agent cannot reach its cluster");
+    error.message += process::unreachable_advice(client->access().server, node.error());
+    co_return error;
+  }
+  const api::Value nodes = api::Value::object({{"items", api::Value::array({(*node)->root()})}});
+  print_warnings("This is the agent " + name,
+                 cluster_health(api::Value(), nodes, Workloads()).warnings);
+  std::printf("For the whole cluster, run skiff status on a server.\n");
+  co_return Result<void>();
+}
+
+Task<Result<void>> show_cluster_status(Env env, StatusArguments requested) {
+  SKIFF_CO_TRY(const auto client, co_await cli::connect_member(env, requested.cluster));
+  SKIFF_CO_TRY(api::Value status,
+               co_await cli::send_request(client.get(), http::Method::get, "/skiff/v1/status"));
+  // The address that a local cluster's server reports exists only inside the cluster.
+  if (const auto target = requested.cluster.select();
+      target && (target->local || target->of_root)) {
+    for (api::Value& s : status.member("servers").mutable_items()) {
+      s.set("address", client->access().server);
+    }
+  }
+  const bool json = requested.output.json();
+  Result<Health> health = unavailable("the datastore has no quorum");
+  const std::string flags = requested.cluster.as_flags();
+  const bool readable = status["quorum"].as_bool() && status["ready"].as_bool(true);
+  if (readable) {
+    health = co_await read_health(env, client.get(), &status, flags);
+  } else if (status["quorum"].as_bool()) {
+    health = unavailable("this server is not ready, so run skiff status on another one");
+  }
+  if (json) {
+    status.set("health", describe_health(health));
+    cli::print_json(status);
+  } else {
+    print_health(health, status);
+    print_table(status);
+    if (health) print_moved_ports(*health);
+    if (readable) co_await print_manifests(client.get());
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> show_status(Env env, StatusArguments requested) {
+  SKIFF_CO_CHECK(requested.output.check());
+  if (!requested.words.empty()) SKIFF_CO_CHECK(requested.cluster.set_name(requested.words[0]));
+  const Result<cli::ClusterTarget> selected = requested.cluster.select();
+  const Result<cli::ClusterTarget> own = requested.cluster.select_data_dir();
+  const std::string data_dir = own && !own->local ? own->data_dir : "";
+  std::error_code ec;
+  Result<void> shown;
+  if (selected && !selected->data_dir.empty() && !requested.output.json() &&
+      std::filesystem::exists(selected->data_dir + "/agent.json", ec)) {
+    const std::string name = process::NodeRecord::read(selected->data_dir).node_name;
+    shown = co_await show_agent_status(env, requested, name);
+  } else {
+    shown = co_await show_cluster_status(env, requested);
+  }
+  const std::string cause = data_dir.empty() ? "" : process::last_start_error(data_dir);
+  // A server that answers is running, whatever happened to another process.
+  const bool is_agent = std::filesystem::exists(data_dir + "/agent.json", ec);
+  if (cause.empty() || (shown && !is_agent)) co_return shown;
+  co_return unavailable(cause);
+}
+
+}  // namespace
+
+int status_main(std::vector<std::string> args) {
+  StatusArguments requested;
+  bool help = false;
+  cli::Flags flags;
+  requested.cluster.add_flags(flags);
+  flags.add("help", &help, "", "show this help", 'h');
+  requested.output.add_to(flags);
+  auto words = flags.parse(args);
+  if (!words) {
+    std::fprintf(stderr, "skiff status: %s\n", words.error().message.c_str());
+    return 1;
+  }
+  if (help || words->size() > 1) {
+    std::fprintf(help ? stdout : stderr,
+                 "usage: skiff status [NAME]      show cluster health, with a remedy for each "
+                 "warning\n\nFlags:\n%s",
+                 flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  requested.words = std::move(*words);
+  return cli::run_command("status",
+                          [&](Env env) { return show_status(env, std::move(requested)); });
+}
+
+}  // namespace skiff::diagnostics

@@ -1,0 +1,174 @@
+// `skiff support`: writes a support bundle.
+#include <archive.h>
+#include <archive_entry.h>
+#include <fcntl.h>
+
+#include <cstdio>
+
+#include "commands.hpp"
+#include "skiff/base/unique_fd.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/linux/check.hpp"
+#include "skiff/linux/program.hpp"
+#include "skiff/process/options.hpp"
+#include "support_bundle.hpp"
+
+namespace skiff::diagnostics {
+namespace {
+
+struct SupportArguments {
+  cli::ClusterSelector cluster;
+  std::string output;
+};
+
+// Text is included verbatim and objects are redacted. Secrets and ConfigMaps are excluded.
+constexpr const char* kTexts[] = {"/version", "/readyz?verbose", "/livez?verbose", "/metrics"};
+constexpr const char* kDocuments[] = {"/skiff/v1/status",
+                                      "/api/v1/nodes",
+                                      "/api/v1/namespaces",
+                                      "/api/v1/pods",
+                                      "/api/v1/services",
+                                      "/api/v1/events",
+                                      "/api/v1/persistentvolumes",
+                                      "/api/v1/persistentvolumeclaims",
+                                      "/apis/apps/v1/deployments",
+                                      "/apis/apps/v1/statefulsets",
+                                      "/apis/apps/v1/daemonsets",
+                                      "/apis/batch/v1/jobs",
+                                      "/apis/networking.k8s.io/v1/ingresses",
+                                      "/apis/networking.k8s.io/v1/networkpolicies",
+                                      "/apis/apiregistration.k8s.io/v1/apiservices",
+                                      "/apis/coordination.k8s.io/v1/leases"};
+
+class Bundle {
+ public:
+  explicit Bundle(int fd) : archive_(archive_write_new()) {
+    archive_write_add_filter_gzip(archive_);
+    archive_write_set_format_pax_restricted(archive_);
+    good_ = archive_write_open_fd(archive_, fd) == ARCHIVE_OK;
+  }
+  ~Bundle() { archive_write_free(archive_); }
+  Bundle(const Bundle&) = delete;
+  Bundle& operator=(const Bundle&) = delete;
+
+  void add(const std::string& name, const std::string& text) {
+    archive_entry* entry = archive_entry_new();
+    archive_entry_set_pathname(entry, ("skiff-support/" + name).c_str());
+    archive_entry_set_size(entry, static_cast<la_int64_t>(text.size()));
+    archive_entry_set_filetype(entry, AE_IFREG);
+    archive_entry_set_perm(entry, 0600);
+    good_ = good_ && archive_write_header(archive_, entry) == ARCHIVE_OK &&
+            archive_write_data(archive_, text.data(), text.size()) ==
+                static_cast<la_ssize_t>(text.size());
+    archive_entry_free(entry);
+  }
+  Result<void> close() {
+    good_ = archive_write_close(archive_) == ARCHIVE_OK && good_;
+    if (good_) return {};
+    const char* reason = archive_error_string(archive_);
+    return Error{Code::unavailable,
+                 reason != nullptr ? reason : "failed to write the support bundle"};
+  }
+
+ private:
+  archive* archive_;
+  bool good_ = true;
+};
+
+// "/apis/apps/v1/deployments" -> "apps-v1-deployments"
+std::string name_of(std::string path) {
+  path.resize(std::min(path.find('?'), path.size()));
+  for (const std::string_view prefix : {"/apis/", "/api/", "/"}) {
+    if (!path.starts_with(prefix)) continue;
+    path.erase(0, prefix.size());
+    break;
+  }
+  std::replace(path.begin(), path.end(), '/', '-');
+  return path;
+}
+
+std::string machine() {
+  std::string out;
+  for (const sys::Finding& f : sys::check_host()) {
+    out += (f.ok ? "ok    " : "MISS  ") + f.what + ": " + f.detail + '\n';
+  }
+  return out;
+}
+
+// The service's log of the last day, where systemd keeps it.
+std::string journal() {
+  sys::Program journalctl{.limit = 30s, .most = 64U << 20U};
+  journalctl.words = {"journalctl", "-u",    "skiff",      "--since", "-1d",
+                      "-n",         "50000", "--no-pager", "-o",      "short-iso"};
+  const auto result = sys::run_program(journalctl);
+  if (result) return result->output;
+  if (result.error().code == Code::not_found) return "";
+  return "unavailable: " + result.error().message + "\n";
+}
+
+Task<std::string> text_at(client::HttpClient* client, std::string path) {
+  http::ClientRequest request;
+  request.url = std::move(path);
+  request.timeout = 30s;
+  const auto response = co_await client->request(std::move(request));
+  co_return response ? response->body : "unavailable: " + response.error().message + "\n";
+}
+
+Task<Result<void>> collect(Env env, SupportArguments requested) {
+  SKIFF_CO_CHECK(requested.cluster.select());
+  // It has the cluster's objects and the service's log, which other local users may not read.
+  const UniqueFd file(
+      ::open(requested.output.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
+  if (!file) co_return errno_error(errno, "failed to create " + requested.output);
+  Bundle bundle(file.get());
+  bundle.add("machine.txt", machine());
+  bundle.add("journal.txt", journal());
+  // The bundle is most useful when the server is down, so continue without it.
+  const auto client = co_await cli::connect_remote(env, requested.cluster);
+  if (client) {
+    for (const char* path : kTexts) {
+      const std::string text = co_await text_at(client->get(), path);
+      bundle.add(name_of(path) + ".txt", text);
+    }
+    for (const char* path : kDocuments) {
+      auto document = co_await cli::call_remote(client->get(), path);
+      if (document) redact(*document);
+      bundle.add(name_of(path) + ".json", document ? api::to_json(*document, 1)
+                                                   : "unavailable: " + document.error().message);
+    }
+  } else {
+    bundle.add("server.txt", "unreachable: " + client.error().message + "\n");
+  }
+  SKIFF_CO_CHECK(bundle.close());
+  std::printf(
+      "%s\n"
+      "The bundle contains node and workload state, metrics and logs. Secrets, ConfigMaps, "
+      "environment\n"
+      "variable values, arguments and annotations are omitted. Review it before you share it.\n",
+      requested.output.c_str());
+  co_return Result<void>();
+}
+
+}  // namespace
+
+int support_main(std::vector<std::string> args) {
+  SupportArguments requested;
+  requested.output = "skiff-support.tar.gz";
+  bool help = false;
+  cli::Flags flags;
+  requested.cluster.add_flags(flags);
+  flags.add("output", &requested.output, "FILE", "output file (default skiff-support.tar.gz)", 'o');
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest || !rest->empty() || help) {
+    std::fprintf(help ? stdout : stderr,
+                 "usage: skiff support [FLAGS]\n\n"
+                 "Writes a support bundle with diagnostics and without secrets.\n\n%s",
+                 flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  return cli::run_command("support", [requested](Env env) { return collect(env, requested); });
+}
+
+}  // namespace skiff::diagnostics

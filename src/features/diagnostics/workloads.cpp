@@ -1,0 +1,328 @@
+#include "skiff/diagnostics/workloads.hpp"
+
+#include <fmt/format.h>
+
+#include <map>
+
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/local_path.hpp"
+#include "skiff/api/views/apps.hpp"
+#include "skiff/api/views/batch.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/base/seconds.hpp"
+
+namespace skiff::diagnostics {
+namespace {
+
+using api::Value;
+namespace corev1 = api::corev1;
+
+// A pod may take this long to start, to become ready or to stop before that counts as a problem.
+constexpr std::chrono::seconds kSettleTime = 30s;
+// A container that has crashed counts as broken until it has run for this long.
+constexpr std::chrono::seconds kRecoveryTime = 2min;
+
+struct Symptom {
+  std::string reason;
+  std::string text;  // follows the object's name
+  std::string advice;
+};
+
+// A pull error repeats the image's name and URL several times before it gives the cause.
+std::string pull_failure_cause(const std::string& message) {
+  std::size_t start = 0;
+  for (const char* repeated : {"reference \"", "://"}) {
+    const std::size_t end = message.find(": ", message.rfind(repeated));
+    if (end != std::string::npos) start = std::max(start, end + 2);
+  }
+  return message.substr(start);
+}
+
+class Diagnosis {
+ public:
+  explicit Diagnosis(const Workloads& workloads) : in_(workloads) {
+    for (const Value& item : in_.events["items"].items()) {
+      const corev1::Event event(item);
+      const Value*& latest = warnings_[event.involved_object().uid()];
+      if (latest == nullptr || corev1::Event(*latest).last_timestamp() <= event.last_timestamp()) {
+        latest = &item;
+      }
+      if (event.message().starts_with("Liveness probe") ||
+          event.message().starts_with("Startup probe")) {
+        failed_probes_.emplace(event.involved_object().uid(), &item);
+      }
+    }
+  }
+
+  std::vector<WorkloadProblem> run() {
+    check_pods();
+    check_controllers();
+    for (const Value& item : in_.claims["items"].items()) {
+      const corev1::PersistentVolumeClaim claim(item);
+      const corev1::PersistentVolumeClaimCondition missing(
+          api::find_condition(claim.status().json(), api::local_path::kDataMissing));
+      if (missing.is_set()) {
+        add("", "persistentvolumeclaims", "pvc", claim.metadata(),
+            {api::local_path::kDataMissing, "has no data: " + missing.message(),
+             "put the directory back, or create it to start with an empty volume"});
+      }
+      const std::string& phase = claim.status().phase();
+      const corev1::Event event = warning_of(claim.metadata());
+      if (phase != "Lost" && (phase != "Pending" || !event.is_set())) continue;
+      add("", "persistentvolumeclaims", "pvc", claim.metadata(),
+          {phase, "has no volume: " + (phase == "Lost" ? "it was deleted" : event.message())});
+    }
+    return std::move(out_);
+  }
+
+ private:
+  bool older_than(const std::string& time, std::chrono::seconds age) const {
+    const auto parsed = parse_clamped_time(time);
+    return parsed && in_.now - *parsed > age;
+  }
+
+  corev1::Event warning_of(api::metav1::ObjectMeta object) const {
+    static const Value none;
+    const auto found = warnings_.find(object.uid());
+    return corev1::Event(found == warnings_.end() ? none : *found->second);
+  }
+
+  // The message of a liveness or startup probe that has failed since `time`, or "".
+  std::string failed_probe(corev1::Pod pod, const std::string& container,
+                           const std::string& time) const {
+    const auto [first, last] = failed_probes_.equal_range(pod.metadata().uid());
+    for (auto it = first; it != last; ++it) {
+      const corev1::Event event(*it->second);
+      const bool same = event.involved_object().field_path().ends_with("{" + container + "}");
+      if (same && event.last_timestamp() >= time) return event.message();
+    }
+    return "";
+  }
+
+  static std::string address_of(api::metav1::ObjectMeta object) {
+    return "-n " + object.namespace_() + " " + object.name();
+  }
+
+  void add(const char* group, const char* resource, const std::string& kind,
+           api::metav1::ObjectMeta object, Symptom symptom) {
+    if (symptom.advice.empty()) {
+      symptom.advice = "skiff kubectl describe " + kind + " " + address_of(object);
+    }
+    out_.push_back({group, resource, object.namespace_(), object.name(), symptom.reason,
+                    kind + " " + object.namespace_() + "/" + object.name() + " " + symptom.text,
+                    symptom.advice});
+  }
+
+  std::optional<Symptom> check_container(corev1::Pod pod, corev1::ContainerStatus c,
+                                         bool init) const {
+    const auto waiting = c.state().waiting();
+    const std::string& reason = waiting.reason();
+    const bool terminated = c.state().has_terminated();
+    const auto exit = terminated ? c.state().terminated() : c.last_state().terminated();
+    // A container that ended with its node, as in `skiff stop` or a reboot, did not crash.
+    if (exit.reason() == "ContainerStatusUnknown" && reason.empty() &&
+        pod.status().phase() != "Failed") {
+      return {};
+    }
+    const bool restarted = c.state().has_running() && exit.exit_code() != 0 &&
+                           !older_than(c.state().running().started_at(), kRecoveryTime) &&
+                           (c.restart_count() > 1 || exit.reason() == "OOMKilled");
+    if (reason == "CrashLoopBackOff" || (terminated && exit.exit_code() != 0) || restarted) {
+      const std::string who = (init ? "init container " : "container ") + c.name();
+      if (exit.reason() == "OOMKilled") {
+        return Symptom{"OOMKilled", "ran out of memory: " + who + " was OOMKilled",
+                       "raise its memory limit; skiff kubectl describe pod " +
+                           address_of(pod.metadata()) + " shows the current one"};
+      }
+      const bool loops = !terminated || c.restart_count() > 0;
+      std::string text = loops ? "is in CrashLoopBackOff" : "failed";
+      if (exit.is_set()) text += fmt::format(": {} exited with code {}", who, exit.exit_code());
+      if (exit.reason() == "StartError") return Symptom{"StartError", text + ": " + exit.message()};
+      // A container that fails by itself also fails its probes, but not with these exit codes.
+      const bool stopped = exit.exit_code() == 0 || exit.exit_code() > 128;
+      const std::string probe = stopped ? failed_probe(pod, c.name(), exit.started_at()) : "";
+      if (!probe.empty()) text += " after: " + probe;
+      return Symptom{
+          loops ? "CrashLoopBackOff" : "Error", text,
+          fmt::format("skiff kubectl logs {}{}{}", restarted ? "-p " : "",
+                      address_of(pod.metadata()), c.name().empty() ? "" : " -c " + c.name())};
+    }
+    if (reason == "ErrImagePull" || reason == "ImagePullBackOff" || reason == "ErrImageNeverPull" ||
+        reason == "InvalidImageName") {
+      const std::string image = c.image().empty() ? "" : " " + c.image();
+      return Symptom{
+          "ImagePullBackOff",
+          "failed to pull its image" + image + ": " + pull_failure_cause(waiting.message()),
+          "correct the image name or, for a local build: skiff image load" + image};
+    }
+    if (reason.empty() || reason == "ContainerCreating" || reason == "PodInitializing") return {};
+    return Symptom{reason, "failed to start: " + reason + ": " + waiting.message()};
+  }
+
+  std::optional<Symptom> check_pod(corev1::Pod pod) const {
+    const auto status = pod.status();
+    const corev1::Event event = warning_of(pod.metadata());
+    const std::string cause = event.is_set() ? ": " + event.message() : "";
+    if (pod.metadata().has_deletion_timestamp()) {
+      if (!older_than(pod.metadata().deletion_timestamp(), kSettleTime)) return {};
+      return Symptom{"Terminating", "is still terminating after its grace period"};
+    }
+    if (status.phase() == "Succeeded") return {};
+    if (status.phase() == "Failed" && !status.reason().empty()) {
+      return Symptom{status.reason(), "failed: " + status.reason() + ": " + status.message()};
+    }
+    for (const auto c : status.init_container_statuses()) {
+      if (auto found = check_container(pod, c, true)) return found;
+    }
+    for (const auto c : status.container_statuses()) {
+      if (auto found = check_container(pod, c, false)) return found;
+    }
+    const corev1::PodCondition scheduled(api::find_condition(status.json(), "PodScheduled"));
+    if (scheduled.reason() == "Unschedulable") {
+      const std::string& message = scheduled.message();
+      return Symptom{"Unschedulable",
+                     "is unschedulable: " + message.substr(0, message.find(" preemption: ")),
+                     "skiff why " + address_of(pod.metadata())};
+    }
+    if (api::is_ready(pod.json())) return {};
+    const bool late = older_than(pod.metadata().creation_timestamp(), kSettleTime);
+    if (status.phase() == "Pending") {
+      const bool blocked = event.is_set() && event.reason().starts_with("Failed") &&
+                           event.reason() != "FailedScheduling";
+      if (blocked) return Symptom{event.reason(), "cannot start" + cause};
+      if (late) return Symptom{"Pending", "has not started yet"};
+    } else if (late || event.reason() == "Unhealthy") {
+      return Symptom{"NotReady", "is running but not ready" + cause};
+    }
+    return {};
+  }
+
+  void check_pods() {
+    std::map<std::string, std::pair<std::size_t, int>> groups;  // index in out_, further pods
+    for (const Value& item : in_.pods["items"].items()) {
+      const corev1::Pod pod(item);
+      const auto owner = pod.metadata().owner_references()[0];
+      // A Job retries its failed pods, and reports when it gives up.
+      if (owner.kind() == "Job" && pod.status().phase() == "Failed") continue;
+      const std::optional<Symptom> symptom = check_pod(pod);
+      if (!symptom) continue;
+      if (owner.is_set()) {
+        const auto [group, first] =
+            groups.try_emplace(owner.uid() + symptom->reason, out_.size(), 0);
+        group->second.second += first ? 0 : 1;
+        if (!first) continue;
+      }
+      add("", "pods", "pod", pod.metadata(), *symptom);
+    }
+    for (const auto& [key, group] : groups) {
+      if (group.second == 0) continue;
+      out_[group.first].what += fmt::format(" (and {} more of the same workload)", group.second);
+    }
+  }
+
+  void check_controllers() {
+    for (const Value& item : in_.replica_sets["items"].items()) {
+      const api::appsv1::ReplicaSet set(item);
+      if (!api::is_condition_true(item, "ReplicaFailure")) continue;
+      const api::appsv1::ReplicaSetCondition failure(
+          api::find_condition(set.status().json(), "ReplicaFailure"));
+      const auto owner = set.metadata().owner_references()[0];
+      const std::string of = owner.is_set() ? "of " + owner.kind() + " " + owner.name() + " " : "";
+      add("apps", "replicasets", "replicaset", set.metadata(),
+          {failure.reason(), of + "cannot create or delete pods: " + failure.message()});
+    }
+    const auto check_creation = [&](const char* group, const char* resource, const char* kind,
+                                    api::metav1::ObjectMeta object, bool lacks_pods) {
+      const corev1::Event event = warning_of(object);
+      if (!lacks_pods || event.reason() != "FailedCreate") return;
+      add(group, resource, kind, object,
+          {"FailedCreate", "cannot create pods: " + event.message()});
+    };
+    for (const Value& item : in_.stateful_sets["items"].items()) {
+      const api::appsv1::StatefulSet set(item);
+      check_creation("apps", "statefulsets", "statefulset", set.metadata(),
+                     set.status().replicas() < set.spec().replicas());
+    }
+    for (const Value& item : in_.daemon_sets["items"].items()) {
+      const api::appsv1::DaemonSet set(item);
+      const auto status = set.status();
+      check_creation("apps", "daemonsets", "daemonset", set.metadata(),
+                     status.current_number_scheduled() < status.desired_number_scheduled() ||
+                         status.observed_generation() < set.metadata().generation());
+    }
+    for (const Value& item : in_.jobs["items"].items()) {
+      const api::batchv1::Job job(item);
+      if (api::is_condition_true(item, "Failed")) {
+        const api::batchv1::JobCondition failed(api::find_condition(job.status().json(), "Failed"));
+        add("batch", "jobs", "job", job.metadata(),
+            {failed.reason(), "failed: " + failed.message(),
+             "skiff kubectl logs -n " + job.metadata().namespace_() + " job/" +
+                 job.metadata().name()});
+      } else {
+        check_creation("batch", "jobs", "job", job.metadata(),
+                       job.status().active() == 0 && !api::is_condition_true(item, "Complete"));
+      }
+    }
+  }
+
+  const Workloads& in_;
+  std::map<std::string, const Value*> warnings_;  // the latest warning Event by object UID
+  std::multimap<std::string, const Value*> failed_probes_;  // Events by pod UID
+  std::vector<WorkloadProblem> out_;
+};
+
+}  // namespace
+
+Task<Result<Value>> read_list(client::HttpClient* client, std::string url) {
+  http::ClientRequest request;
+  request.url = std::move(url);
+  request.timeout = 20s;
+  SKIFF_CO_TRY(const auto response, co_await client->request(std::move(request)));
+  if (response.status != 200) co_return client::error_from_response(response.status, response.body);
+  const api::ParseLimits limits{.max_bytes = SIZE_MAX, .max_depth = 1000};
+  co_return api::parse_json(response.body, limits);
+}
+
+Task<Result<Workloads>> read_workloads(Env env, client::HttpClient* client, std::string ns,
+                                       std::int64_t revision) {
+  struct Source {
+    const char* prefix;
+    const char* resource;
+    Value Workloads::*list;
+  };
+  static constexpr Source kSources[] = {
+      {"/api/v1", "pods", &Workloads::pods},
+      {"/api/v1", "events", &Workloads::events},
+      {"/api/v1", "persistentvolumeclaims", &Workloads::claims},
+      {"/apis/apps/v1", "replicasets", &Workloads::replica_sets},
+      {"/apis/apps/v1", "statefulsets", &Workloads::stateful_sets},
+      {"/apis/apps/v1", "daemonsets", &Workloads::daemon_sets},
+      {"/apis/batch/v1", "jobs", &Workloads::jobs}};
+  Workloads out;
+  // An earlier revision has no Events, and no time from which ages could be computed.
+  if (revision == 0) out.now = env.clock->wall();
+  const std::string scope = ns.empty() ? "/" : "/namespaces/" + http::percent_encode(ns) + "/";
+  for (const Source& source : kSources) {
+    const bool events = source.list == &Workloads::events;
+    if (events && revision != 0) continue;
+    std::string url = source.prefix + scope + source.resource;
+    if (events) url += "?fieldSelector=type%3DWarning";
+    if (revision != 0)
+      url += fmt::format("?resourceVersion={}&resourceVersionMatch=Exact", revision);
+    Result<Value> list = co_await read_list(client, url);
+    if (!list && source.list == &Workloads::pods) co_return list.error();
+    if (list) {
+      out.*source.list = std::move(*list);
+    } else {
+      out.unreadable.push_back(
+          fmt::format("the state of {} is unknown: {}", source.resource, list.error().message));
+    }
+  }
+  co_return out;
+}
+
+std::vector<WorkloadProblem> diagnose(const Workloads& workloads) {
+  return Diagnosis(workloads).run();
+}
+
+}  // namespace skiff::diagnostics

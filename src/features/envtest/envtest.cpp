@@ -1,0 +1,283 @@
+#include "envtest.hpp"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <boost/asio/signal_set.hpp>
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+
+#include "skiff/api/feature_gates.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/http/client.hpp"
+#include "skiff/http/server.hpp"
+#include "skiff/process/access_options.hpp"
+#include "skiff/server/server.hpp"
+
+namespace skiff::envtest {
+namespace {
+
+namespace fs = std::filesystem;
+
+constexpr const char* kDirectoryPath = "/skiff/data-dir";
+
+int fail_program(const char* program, const std::string& message) {
+  std::fprintf(stderr, "%s: %s\n", program, message.c_str());
+  return 1;
+}
+
+// --- etcd
+
+class Etcd final : public http::Handler {
+ public:
+  explicit Etcd(std::string directory) : directory_(std::move(directory)) {}
+
+  Task<void> handle(http::Request request, http::Exchange& exchange) override {
+    http::Response response =
+        http::Response::text(501, "skiff envtest's etcd only supports skiff's kube-apiserver\n");
+    if (request.path == "/health") {
+      response = http::Response::text(200, R"({"health":"true","reason":""})");
+    } else if (request.path == kDirectoryPath) {
+      response = http::Response::text(200, directory_);
+    }
+    exchange.respond(std::move(response));
+    co_return;
+  }
+
+ private:
+  std::string directory_;
+};
+
+Task<Result<void>> serve_etcd(Env env, std::string url, std::string directory) {
+  SKIFF_CO_TRY(const http::Url at, http::Url::parse(url));
+  Etcd etcd(std::move(directory));
+  http::ServerOptions options;
+  options.address = at.host == "localhost" ? "127.0.0.1" : at.host;
+  options.port = at.port;
+  options.port_flag = "--listen-client-urls";
+  http::Server server(env, etcd, std::move(options));
+  SKIFF_CO_CHECK(server.listen());
+  asio::signal_set signals(env.executor, SIGINT, SIGTERM);
+  co_await signals.async_wait(asio::use_awaitable);
+  co_await server.stop(100ms);
+  co_return Result<void>();
+}
+
+// --- kube-apiserver
+
+struct ApiFlags {
+  std::string etcd_servers;
+  std::string cert_dir = "/var/run/kubernetes";
+  std::string certificate;
+  std::string key;
+  std::string verify_with;  // --service-account-key-file: the public half of the signing key
+  std::string feature_gates;
+  std::string ignored;
+  bool help = false;
+};
+
+// Flags that suites pass and that change nothing a test could see here.
+constexpr const char* kIgnored[] = {"advertise-address",
+                                    "allow-privileged",
+                                    "anonymous-auth",
+                                    "api-audiences",
+                                    "default-watch-cache-size",
+                                    "enable-aggregator-routing",
+                                    "etcd-prefix",
+                                    "event-ttl",
+                                    "logging-format",
+                                    "max-mutating-requests-inflight",
+                                    "max-requests-inflight",
+                                    "profiling",
+                                    "request-timeout",
+                                    "runtime-config",
+                                    "service-account-lookup",
+                                    "shutdown-delay-duration",
+                                    "storage-backend",
+                                    "v",
+                                    "vmodule",
+                                    "watch-cache"};
+
+void add_api_flags(cli::Flags& f, ApiFlags& a, process::ServerOptions& o) {
+  f.add("etcd-servers", &a.etcd_servers, "URL,...", "etcd endpoints");
+  f.add("secure-port", &o.https_port, "PORT", "API server port");
+  f.add("bind-address", &o.bind_address, "ADDR", "IP address that the API server listens on");
+  f.add("cert-dir", &a.cert_dir, "DIR", "directory that contains apiserver.crt and apiserver.key");
+  f.add("tls-cert-file", &a.certificate, "FILE",
+        "serving certificate (default: apiserver.crt in --cert-dir)");
+  f.add("tls-private-key-file", &a.key, "FILE",
+        "serving private key (default: apiserver.key in --cert-dir)");
+  f.add("client-ca-file", &o.given.client_ca, "FILE",
+        "CA bundle that verifies client certificates");
+  f.add("service-cluster-ip-range", &o.service_cidr, "CIDR", "Service IP range");
+  f.add("service-node-port-range", &o.node_ports, "MIN-MAX", "port range for NodePort Services");
+  f.add("service-account-issuer", &o.given.service_account_issuer, "URL",
+        "issuer (iss claim) of ServiceAccount tokens");
+  f.add("service-account-signing-key-file", &o.given.service_account_key, "FILE",
+        "private key that signs ServiceAccount tokens");
+  f.add("service-account-key-file", &a.verify_with, "FILE",
+        "key that verifies ServiceAccount tokens");
+  f.add("feature-gates", &a.feature_gates, "NAME=BOOL,...",
+        "feature gates cannot be switched; a warning names those that differ from the default");
+  process::add_access_flags(f, *o.access);
+  for (const char* name : kIgnored)
+    f.add(name, &a.ignored, "VALUE", "accepted for compatibility and ignored");
+  f.add("help", &a.help, "", "show this help", 'h');
+}
+
+Result<void> check_flags(const ApiFlags& a) {
+  if (a.etcd_servers.empty()) return Error{Code::bad_request, "--etcd-servers must be specified"};
+  for (std::string_view setting : split(a.feature_gates, ',')) {
+    const std::string name(trim(next_token(setting, '=')));
+    const std::optional<bool> enabled = api::find_feature_gate(name);
+    if (!enabled || iequals(trim(setting), *enabled ? "true" : "false")) continue;
+    std::fprintf(stderr, "warning: feature gate %s cannot be switched and stays %s\n", name.c_str(),
+                 *enabled ? "enabled" : "disabled");
+  }
+  return {};
+}
+
+// The directory that our own etcd keeps for us; empty: it is a real one.
+Task<std::string> query_etcd(Env env, std::string url) {
+  http::Client client(env);
+  http::ClientRequest request;
+  request.url = url + kDirectoryPath;
+  request.timeout = 5s;
+  const auto response = co_await client.request(std::move(request));
+  co_return response && response->status == 200 ? response->body : std::string();
+}
+
+Result<void> choose_store(const ApiFlags& a, process::ServerOptions& o) {
+  const std::string first = a.etcd_servers.substr(0, a.etcd_servers.find(','));
+  std::string directory;
+  const int code = cli::run_command("kube-apiserver", [&](Env env) -> Task<Result<void>> {
+    directory = co_await query_etcd(env, first);
+    co_return Result<void>();
+  });
+  if (code != 0) return Error{Code::unavailable, "failed to query " + first};
+  if (directory.empty()) {
+    o.datastore = a.etcd_servers;
+    o.data_dir = a.cert_dir + "/skiff";
+    o.history = "1h";
+  } else {
+    o.data_dir = directory + "/kube-apiserver";
+    o.durability = "relaxed";  // the machine's crash would be the test's end anyway
+    o.history = "24h";
+  }
+  return {};
+}
+
+// --- the directory
+
+Result<void> link_to(const fs::path& target, const fs::path& link) {
+  std::error_code ec;
+  if (fs::read_symlink(link, ec) == target) return {};
+  const fs::path fresh = link.string() + ".new";  // other suites may be starting just now
+  fs::remove(fresh, ec);
+  fs::create_symlink(target, fresh, ec);
+  if (!ec) fs::rename(fresh, link, ec);
+  if (ec) return errno_error(ec.value(), "failed to create " + link.string());
+  return {};
+}
+
+}  // namespace
+
+int envtest_main(std::vector<std::string> args) {
+  bool help = false;
+  cli::Flags flags;
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest || rest->size() > 1 || help) {
+    std::fprintf(
+        help ? stdout : stderr,
+        "usage: export KUBEBUILDER_ASSETS=$(skiff envtest)\n\n"
+        "Lets tests that use controller-runtime's envtest start skiff instead of etcd and\n"
+        "kube-apiserver. Creates symlinks in DIRECTORY (skiff envtest DIRECTORY), by default in\n"
+        "~/.cache/skiff/envtest.\n");
+    return help ? 0 : 1;
+  }
+  fs::path directory;
+  if (!rest->empty()) {
+    directory = fs::absolute(rest->front());
+  } else {
+    const char* cache = std::getenv("XDG_CACHE_HOME");
+    const char* home = std::getenv("HOME");
+    directory = cache != nullptr && *cache != '\0'
+                    ? fs::path(cache)
+                    : fs::path(home != nullptr ? home : "/tmp") / ".cache";
+    directory /= "skiff/envtest";
+  }
+  std::error_code ec;
+  fs::create_directories(directory, ec);
+  const fs::path self = fs::read_symlink("/proc/self/exe", ec);
+  for (const char* name : {"etcd", "kube-apiserver", "kubectl"}) {
+    if (const auto created = link_to(self, directory / name); !created) {
+      return fail_program("skiff envtest", created.error().message);
+    }
+  }
+  std::printf("%s\n", directory.c_str());
+  return 0;
+}
+
+int etcd_main(std::vector<std::string> args) {
+  std::string listen = "http://127.0.0.1:2379";
+  std::string data_dir = "default.etcd";
+  std::string ignored;
+  bool unsafe = false;
+  bool help = false;
+  cli::Flags flags;
+  flags.add("listen-client-urls", &listen, "URL", "URL to listen on for clients");
+  flags.add("data-dir", &data_dir, "DIR", "data directory");
+  flags.add("unsafe-no-fsync", &unsafe, "", "accepted for compatibility and ignored");
+  for (const char* name : {"advertise-client-urls", "listen-peer-urls", "log-level", "name"}) {
+    flags.add(name, &ignored, "VALUE", "accepted for compatibility and ignored");
+  }
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest) return fail_program("etcd", rest.error().message);
+  if (!rest->empty()) return fail_program("etcd", "unexpected argument \"" + rest->front() + "\"");
+  if (help) {
+    std::printf("skiff envtest's etcd\n\n%s", flags.help().c_str());
+    return 0;
+  }
+  std::error_code ec;
+  fs::create_directories(data_dir, ec);
+  const std::string url = listen.substr(0, listen.find(','));
+  return cli::run_command(
+      "etcd", [&](Env env) { return serve_etcd(env, url, fs::absolute(data_dir).string()); });
+}
+
+int kube_apiserver_main(std::vector<std::string> args) {
+  ApiFlags a;
+  process::ServerOptions o;
+  o.https_port = 6443;
+  cli::Flags flags;
+  add_api_flags(flags, a, o);
+  const auto rest = flags.parse(args);
+  if (!rest) return fail_program("kube-apiserver", rest.error().message);
+  if (!rest->empty())
+    return fail_program("kube-apiserver", "unexpected argument \"" + rest->front() + "\"");
+  if (a.help) {
+    std::printf("skiff envtest's kube-apiserver\n\n%s", flags.help().c_str());
+    return 0;
+  }
+  Result<void> good = check_flags(a);
+  if (good) good = choose_store(a, o);
+  if (!good) return fail_program("kube-apiserver", good.error().message);
+  o.given.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
+  o.given.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
+  if (::access(o.given.certificate.c_str(), R_OK) != 0) o.given.certificate.clear();  // our own
+  o.api_only = true;
+  o.disable = {"scheduler", "kubelet", "network", "proxy", "dns", "helm"};
+  o.node_name = "envtest";
+  o.node_ip = o.bind_address == "0.0.0.0" ? "127.0.0.1" : o.bind_address;
+  o.encrypt = {"secrets"};
+  o.history_age = 24h;
+  o.history_size = 256U << 20U;
+  return server::run_server(std::move(o));
+}
+
+}  // namespace skiff::envtest

@@ -1,0 +1,1 @@
+skiff_module(envtest FEATURE COLD MODULES server)

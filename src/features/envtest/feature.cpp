@@ -1,0 +1,25 @@
+// The feature that replaces the binaries of controller-runtime's envtest.
+#include "skiff/envtest/feature.hpp"
+
+#include "envtest.hpp"
+
+namespace skiff::envtest {
+namespace {
+
+class EnvtestFeature final : public Feature {
+ public:
+  std::vector<Command> commands() const override {
+    return {{"envtest", envtest_main, Command::Section::development,
+             "replace etcd and kube-apiserver in controller-runtime tests"},
+            {.name = "etcd", .run = etcd_main, .invocation = Command::Invocation::executable_name},
+            {.name = "kube-apiserver",
+             .run = kube_apiserver_main,
+             .invocation = Command::Invocation::executable_name}};
+  }
+};
+
+}  // namespace
+
+std::unique_ptr<Feature> make_feature() { return std::make_unique<EnvtestFeature>(); }
+
+}  // namespace skiff::envtest

@@ -1,0 +1,1 @@
+skiff_module(helm FEATURE COLD MODULES controllers process)

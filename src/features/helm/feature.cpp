@@ -1,0 +1,66 @@
+// The Helm feature: runs the controller for HelmCharts.
+#include "skiff/helm/feature.hpp"
+
+#include <cstdlib>
+
+#include "helm.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/http/proxy.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::helm {
+namespace {
+
+HelmSettings helm_settings(const process::ServerOptions& options, const std::string& job_image) {
+  HelmSettings out;
+  out.job_image = job_image;
+  out.api_port = options.https_port;
+  out.static_dir = options.data_dir + "/static";
+  std::string no_proxy = http::proxy_exceptions();
+  for (const char* name : {"all_proxy", "ALL_PROXY", "http_proxy", "HTTP_PROXY", "https_proxy",
+                           "HTTPS_PROXY", "no_proxy", "NO_PROXY"}) {
+    const char* value = std::getenv(name);
+    if (value == nullptr || *value == '\0') continue;
+    if (iequals(name, "no_proxy")) {
+      no_proxy += std::string(",") + value;
+    } else {
+      out.environment.emplace_back(name, value);
+    }
+  }
+  if (!out.environment.empty()) out.environment.emplace_back("NO_PROXY", no_proxy);
+  return out;
+}
+
+class HelmFeature final : public Feature {
+ public:
+  void add_flags(cli::Flags& flags, Role role) override {
+    if (role != Role::server) return;
+    flags.group("Add-ons");
+    flags.add("helm-job-image", &job_image_, "IMAGE",
+              "image that installs HelmCharts that set no jobImage (default " + job_image_ + ")");
+  }
+
+  Result<void> add_controllers(const process::ServerOptions& server,
+                               Controllers& out) const override {
+    if (server.disabled("helm")) return {};
+    const auto make = [this, &server](controllers::Context context) {
+      return make_helm_controller(context, helm_settings(server, job_image_));
+    };
+    // A chart may contain anything, including roles.
+    out.push_back({.name = "helm-controller",
+                   .account = "helm-controller",
+                   .make = make,
+                   .privileged = true});
+    return {};
+  }
+
+ private:
+  std::string job_image_ = "rancher/klipper-helm:v0.9.8-build20250709";
+};
+
+}  // namespace
+
+std::unique_ptr<Feature> make_feature() { return std::make_unique<HelmFeature>(); }
+
+}  // namespace skiff::helm

@@ -1,0 +1,330 @@
+// The HelmChart controller. A Job installs, upgrades or uninstalls the release, with the image and
+// values from the HelmChart and its HelmChartConfig (k3s' documentation, "Using the Helm
+// Controller").
+//
+// The Job carries a hash of all its inputs. When the hash changes, the Job is deleted, pod first,
+// and recreated, so that two helm processes never work on one release.
+#include "helm_kinds.hpp"
+#include "helm_plan.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::helm {
+namespace {
+
+using api::NamespacedName;
+using client::Informer;
+using client::Outcome;
+using client::Ref;
+using client::WorkQueue;
+namespace resources = client::resources;
+
+const Ref kCharts{"helm.cattle.io", "v1", "helmcharts"};
+const Ref kConfigs{"helm.cattle.io", "v1", "helmchartconfigs"};
+const Ref kBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
+
+constexpr const char* kFinalizer = "helmcharts.helm.cattle.io/uninstall";
+constexpr Duration kInitialWait = 50ms;  // for the kinds to be served
+constexpr Duration kMaxWait = 10s;
+constexpr Duration kSecretPollPeriod = 60s;
+
+const Value& job_end_of(const Value& job, const char* type) {
+  return api::find_condition(job["status"], type)["status"];
+}
+
+bool is_job_of(const api::Object& job, const api::Object& chart) {
+  return job.labels()[kHelmChartLabel].as_string() == chart.name();
+}
+
+class HelmController final : public controllers::LoopController {
+ public:
+  HelmController(controllers::Context context, HelmSettings settings)
+      : LoopController(context),
+        settings_(std::move(settings)),
+        own_(context.env, *context.client),
+        charts_(own_.get(kCharts)),
+        configs_(own_.get(kConfigs)),
+        jobs_(informer(resources::kJobs)) {}
+
+  std::string_view name() const override { return "helm"; }
+
+  // Its CRDs must be established, by the CRD controller, before they can be watched.
+  void start(TaskGroup& group) override { group.spawn("helm kinds", begin(&group)); }
+
+  void watch(WorkQueue& queue) override {
+    const auto enqueue = [&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      queue.add((current ? current : previous)->key());
+    };
+    charts_.add_handler(enqueue);
+    configs_.add_handler(enqueue);
+    jobs_.add_handler([&queue](const ObjectPtr& previous, const ObjectPtr& current) {
+      const api::Object& job = current ? *current : *previous;
+      const std::string& chart = job.labels()[kHelmChartLabel].as_string();
+      if (!chart.empty()) queue.add({job.ns(), chart});
+    });
+  }
+
+  Task<Result<Outcome>> reconcile(NamespacedName key) override;
+
+ private:
+  Task<void> begin(TaskGroup* group);
+  Task<Result<void>> define();
+  Task<HelmSecrets> secrets_of(const api::Object* chart, const Value* config);
+  Task<Result<ObjectPtr>> with_static_content(ObjectPtr chart);
+  Task<Result<Outcome>> install(ObjectPtr chart);
+  Task<Result<Outcome>> uninstall(ObjectPtr chart);
+  Task<Result<bool>> is_released(const api::Object* chart);
+  Task<Result<void>> make(HelmInstall plan, Outcome* outcome);
+  Task<Result<Outcome>> set_finalizer(ObjectPtr chart, bool desired);
+  Task<Result<void>> clean_up(const api::Object* chart);
+
+  HelmSettings settings_;
+  client::InformerFactory own_;
+  Informer& charts_;
+  Informer& configs_;
+  Informer& jobs_;
+};
+
+Task<Result<void>> HelmController::define() {
+  std::vector<Value> definitions = helm_definitions();
+  for (Value& definition : definitions) {
+    const Ref& all = resources::kCustomResourceDefinitions;
+    const Ref at = all.at("", definition["metadata"]["name"].as_string());
+    const auto present = co_await context_.client->get(at);
+    if (present) continue;
+    if (present.error().code != Code::not_found) co_return present.error();
+    const auto created = co_await create(all, std::move(definition));
+    if (!created && created.error().code != Code::already_exists) co_return created.error();
+  }
+  client::ListOptions one;
+  one.limit = 1;
+  for (const Ref* kind : {&kCharts, &kConfigs}) {
+    const auto served = co_await context_.client->list(*kind, one);
+    if (!served) co_return served.error();
+  }
+  co_return Result<void>();
+}
+
+Task<void> HelmController::begin(TaskGroup* group) {
+  co_await context_.informers->wait_synced();
+  for (Duration wait = kInitialWait;; wait = std::min(wait * 2, kMaxWait)) {
+    const Result<void> defined = co_await define();
+    if (defined) break;
+    co_await context_.env.clock->sleep_for(wait);
+  }
+  if (co_await stop_requested()) co_return;
+  client::run_reconciler(context_.env, *group, *this, own_);
+  own_.start(*group);
+}
+
+Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
+  Outcome outcome;
+  const ObjectPtr chart = charts_.get(key);
+  // k3s has this HelmChart by default, and its users configure their ingress this way.
+  if (const ObjectPtr config = configs_.get(key);
+      config && !chart && key == NamespacedName{"kube-system", "traefik"}) {
+    event(*config, "Warning", "SettingsIgnored",
+          "there is no HelmChart traefik, and the built-in ingress proxy does not read Traefik's "
+          "values");
+  }
+  if (!chart || !helm_unmanaged(chart->root()).empty()) co_return outcome;
+  if (chart->deleting()) co_return co_await uninstall(chart);
+  const auto finalizers = chart->metadata()["finalizers"].items();
+  if (std::find(finalizers.begin(), finalizers.end(), Value(kFinalizer)) == finalizers.end()) {
+    co_return co_await set_finalizer(chart, true);
+  }
+  co_return co_await install(chart);
+}
+
+Task<HelmSecrets> HelmController::secrets_of(const api::Object* chart, const Value* config) {
+  HelmSecrets out;
+  const std::vector<std::string> names = helm_watched_secrets(chart->root(), *config);
+  for (const std::string& name : names) {
+    const Ref at = resources::kSecrets.at(chart->ns(), name);
+    const auto secret = co_await context_.client->get(at);
+    if (secret) out.push_back(*secret);
+  }
+  co_return out;
+}
+
+// k3s serves these charts without authentication. Here the Job gets the file as its chartContent.
+Task<Result<ObjectPtr>> HelmController::with_static_content(ObjectPtr chart) {
+  constexpr std::string_view kPrefix = "https://%{KUBERNETES_API}%/static/";
+  constexpr std::size_t kMaxBytes = 750 * 1024;  // 1 MiB in base64, the limit of a ConfigMap
+  const Value& spec = (*chart)["spec"];
+  const std::string& url = spec["chart"].as_string();
+  if (!url.starts_with(kPrefix) || !spec["chartContent"].as_string().empty()) co_return chart;
+  if (url.find("/..") != std::string::npos) co_return bad_request("the chart URL contains \"..\"");
+  const std::string path = settings_.static_dir + "/" + url.substr(kPrefix.size());
+  auto read = [path] { return files::read(path); };
+  SKIFF_CO_TRY(const std::string archive, co_await context_.env.blocking->run(std::move(read)));
+  if (archive.size() > kMaxBytes) co_return bad_request(path + " is larger than 750 KiB");
+  Value next = chart->root();
+  next.member("spec").set("chartContent", base64_encode(archive));
+  co_return api::Object::make(std::move(next));
+}
+
+Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
+  Outcome outcome;
+  const ObjectPtr config = configs_.get(chart->key());
+  const Value none;
+  const Value& more = config ? config->root() : none;
+  const HelmSecrets secrets = co_await secrets_of(chart.get(), &more);
+  const Result<ObjectPtr> complete = co_await with_static_content(chart);
+  if (!complete) {
+    event(*chart, "Warning", "ChartUnavailable", complete.error().message);
+    outcome.requeue_after = kMaxWait;
+    co_return outcome;
+  }
+  HelmInstall plan = plan_install(**complete, more, secrets, settings_);
+  const ObjectPtr job = jobs_.get(chart->ns(), install_job_name(chart->root()));
+  if (job && !is_job_of(*job, *chart)) {
+    event(*chart, "Warning", "JobConflict",
+          "the Job " + job->name() + " does not belong to this HelmChart; delete or rename it");
+    outcome.requeue_after = kMaxWait;
+    co_return outcome;
+  }
+  if (job && !job->deleting() && job->annotations()[kHelmHash].as_string() != plan.hash) {
+    client::DeleteOptions options;
+    options.propagation_policy = "Foreground";  // wait for its pod to terminate
+    options.uid = job->uid();
+    const Ref at = resources::kJobs.at(job->key());
+    const auto removed = co_await context_.client->remove(at, options);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+    outcome.removed(jobs_, *job);
+    co_return outcome;  // recreated after the deletion
+  }
+  if (job && job->deleting()) co_return outcome;
+  if (!job) {
+    SKIFF_CO_CHECK(co_await make(std::move(plan), &outcome));
+    event(*chart, "Normal", "ApplyJob",
+          "Applying HelmChart using Job " + chart->ns() + "/" + install_job_name(chart->root()));
+    if (!helm_is_privileged(chart->root())) {
+      event(*chart, "Normal", "NoDefaultPermissions",
+            "Outside kube-system, the Job has only the permissions that you grant to "
+            "ServiceAccount " +
+                chart->ns() + ":" + helm_account_name(chart->root()));
+    }
+  }
+  Value status = helm_status(chart->root(), job ? job->root() : none);
+  const std::string failed = api::find_condition(status, "Failed")["status"].as_string();
+  if (failed == "True" &&
+      api::find_condition((*chart)["status"], "Failed")["status"].as_string() != failed) {
+    event(*chart, "Warning", "JobFailed",
+          api::find_condition(status, "Failed")["message"].as_string());
+  }
+  SKIFF_CO_CHECK(co_await store_status(charts_, chart, std::move(status), &outcome));
+  if (!secrets.empty() || *complete != chart) outcome.requeue_after = kSecretPollPeriod;
+  co_return outcome;
+}
+
+Task<Result<void>> HelmController::make(HelmInstall plan, Outcome* outcome) {
+  client::WriteOptions options;
+  options.field_manager = kHelmController;
+  options.force = true;
+  for (Value& object : plan.needed) {
+    const std::string& kind = object["kind"].as_string();
+    const Ref* all = kind == "ServiceAccount" ? &resources::kServiceAccounts
+                     : kind == "Secret"       ? &resources::kSecrets
+                     : kind == "ConfigMap"    ? &resources::kConfigMaps
+                                              : &kBindings;
+    const Value& metadata = object["metadata"];
+    const Ref at = all->at(metadata["namespace"].as_string(), metadata["name"].as_string());
+    const auto applied =
+        co_await context_.client->patch(at, api::PatchType::apply, std::move(object), options);
+    if (!applied) co_return applied.error();
+  }
+  const Ref at = resources::kJobs.in(plan.job["metadata"]["namespace"].as_string());
+  const auto created = co_await create(at, std::move(plan.job));
+  if (!created) co_return created.error();
+  outcome->wrote(jobs_, **created);
+  co_return Result<void>();
+}
+
+// helm keeps a Secret (or ConfigMap) for each revision of a release.
+Task<Result<bool>> HelmController::is_released(const api::Object* chart) {
+  const bool maps = (*chart)["spec"]["driver"].as_string() == "configmap";
+  const Ref& kind = maps ? resources::kConfigMaps : resources::kSecrets;
+  const Ref at = kind.in(helm_target_namespace(chart->root()));
+  client::ListOptions options;
+  options.label_selector = "owner=helm,name=" + chart->name();
+  options.limit = 1;
+  SKIFF_CO_TRY(const client::List found, co_await context_.client->list(at, options));
+  co_return !found.items.empty();
+}
+
+Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
+  Outcome outcome;
+  const auto finalizers = chart->metadata()["finalizers"].items();
+  if (std::find(finalizers.begin(), finalizers.end(), Value(kFinalizer)) == finalizers.end()) {
+    co_return outcome;
+  }
+  const ObjectPtr installing = jobs_.get(chart->ns(), install_job_name(chart->root()));
+  if (installing && is_job_of(*installing, *chart)) {
+    if (installing->deleting()) co_return outcome;
+    client::DeleteOptions options;
+    options.propagation_policy = "Foreground";
+    const Ref at = resources::kJobs.at(installing->key());
+    const auto removed = co_await context_.client->remove(at, options);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+    outcome.removed(jobs_, *installing);
+    co_return outcome;
+  }
+  const ObjectPtr job = jobs_.get(chart->ns(), uninstall_job_name(chart->root()));
+  const bool done = job && job_end_of(job->root(), "Complete").as_string() == "True";
+  SKIFF_CO_TRY(const bool released, co_await is_released(chart.get()));
+  if (done || (!job && !released)) {
+    SKIFF_CO_CHECK(co_await clean_up(chart.get()));
+    co_return co_await set_finalizer(chart, false);
+  }
+  if (job) co_return outcome;
+  HelmInstall plan = plan_uninstall(*chart, settings_);
+  const Result<void> created = co_await make(std::move(plan), &outcome);
+  // Deleting the namespace also deletes the release's objects in it.
+  if (!created && has_cause(created.error(), "NamespaceTerminating"))
+    co_return co_await set_finalizer(chart, false);
+  if (!created) co_return created.error();
+  event(
+      *chart, "Normal", "RemoveJob",
+      "Uninstalling HelmChart using Job " + chart->ns() + "/" + uninstall_job_name(chart->root()));
+  co_return outcome;
+}
+
+Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
+  const Value& root = chart->root();
+  std::vector<Ref> all;
+  all.push_back(resources::kJobs.at(chart->ns(), uninstall_job_name(root)));
+  all.push_back(resources::kServiceAccounts.at(chart->ns(), helm_account_name(root)));
+  if (helm_is_privileged(root)) all.push_back(kBindings.at("", helm_binding_name(root)));
+  client::DeleteOptions options;
+  options.propagation_policy = "Background";
+  for (const Ref& at : all) {
+    const auto removed = co_await context_.client->remove(at, options);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+  }
+  co_return Result<void>();
+}
+
+Task<Result<Outcome>> HelmController::set_finalizer(ObjectPtr chart, bool desired) {
+  Outcome outcome;
+  Value next = chart->root();
+  auto& all = next.member("metadata").member("finalizers").mutable_items();
+  std::erase(all, Value(kFinalizer));
+  if (desired) all.emplace_back(kFinalizer);
+  const Ref at = kCharts.at(chart->key());
+  const auto written = co_await update(at, std::move(next));
+  if (!written && written.error().code != Code::not_found) co_return written.error();
+  if (desired && written) outcome.wrote(charts_, **written);
+  if (!desired) outcome.removed(charts_, *chart);
+  co_return outcome;
+}
+
+}  // namespace
+
+std::unique_ptr<controllers::Controller> make_helm_controller(controllers::Context context,
+                                                              HelmSettings settings) {
+  return std::make_unique<HelmController>(context, std::move(settings));
+}
+
+}  // namespace skiff::helm

@@ -1,0 +1,133 @@
+// The Ingress and Gateway API feature: its flags, its proxy on every node, and its cleanup.
+#include "skiff/ingress/feature.hpp"
+
+#include <charconv>
+#include <tuple>
+
+#include "skiff/api/helpers/builtins.hpp"
+#include "skiff/api/ingress_support.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/controllers/controller.hpp"
+#include "skiff/feature/builtin_objects.hpp"
+#include "skiff/ingress/gateway_informers.hpp"
+#include "skiff/ingress/ingress.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::ingress {
+namespace {
+
+Result<std::pair<std::uint16_t, std::uint16_t>> parse_ingress_ports(std::string_view text) {
+  std::pair<std::uint16_t, std::uint16_t> ports;
+  const char* end = text.data() + text.size();
+  const auto first = std::from_chars(text.data(), end, ports.first);
+  const bool comma = first.ec == std::errc() && first.ptr != end && *first.ptr == ',';
+  const auto second = std::from_chars(comma ? first.ptr + 1 : end, end, ports.second);
+  const bool good = comma && second.ec == std::errc() && second.ptr == end;
+  if (good && ports.first > 0 && ports.second > 0 && ports.first != ports.second) return ports;
+  return Error{Code::bad_request,
+               "--ingress-ports " + std::string(text) + ": expected two ports, such as 80,443"};
+}
+
+Task<Result<void>> remove_builtin_objects(client::Client* client) {
+  const client::Ref classes{"networking.k8s.io", "v1", "ingressclasses"};
+  const client::Ref ingresses{"networking.k8s.io", "v1", "ingresses"};
+  const client::Ref ingress_class = classes.at("", api::kIngressClass);
+  const client::Ref gateway_class = gateway_kind("gatewayclasses").at("", kGatewayClass);
+  const ObjectPredicate is_builtin_class = [](const api::Object& o) {
+    return o["spec"]["controller"].as_string() == api::kIngressController ||
+           o["spec"]["controllerName"].as_string() == api::kGatewayController;
+  };
+  SKIFF_CO_CHECK(co_await remove_builtin_object(client, ingress_class, is_builtin_class));
+  SKIFF_CO_CHECK(co_await remove_builtin_object(client, gateway_class, is_builtin_class));
+  SKIFF_CO_CHECK(co_await clear_load_balancer_addresses(client, ingresses));
+  // Deleting a CRD deletes its objects, so those in use stay.
+  const ObjectPredicate is_builtin_crd = [](const api::Object& o) {
+    return api::is_builtin_gateway_definition(o.root());
+  };
+  client::ListOptions one;
+  one.limit = 1;
+  const std::vector<api::Value> definitions = gateway_definitions();
+  for (const api::Value& crd : definitions) {
+    const client::Ref resource{crd["spec"]["group"].as_string(),
+                               crd["spec"]["versions"][std::size_t{0}]["name"].as_string(),
+                               crd["spec"]["names"]["plural"].as_string()};
+    const Result<client::List> list = co_await client->list(resource, one);
+    if (!list || !list->items.empty()) continue;
+    const client::Ref ref = client::resources::kCustomResourceDefinitions.of(crd);
+    SKIFF_CO_CHECK(co_await remove_builtin_object(client, ref, is_builtin_crd));
+  }
+  co_return Result<void>();
+}
+
+// Runs while the feature is disabled.
+class BuiltinCleanup final : public controllers::Controller {
+ public:
+  explicit BuiltinCleanup(controllers::Context context) : context_(context) {}
+  void start(TaskGroup& group) override {
+    const auto remove = [this] { return remove_builtin_objects(context_.client); };
+    group.spawn("ingress cleanup", retry_builtin_sync(context_.env, remove));
+  }
+
+ private:
+  controllers::Context context_;
+};
+
+class IngressFeature final : public Feature {
+ public:
+  std::vector<Command> commands() const override {
+    return {{.name = "ingress-proxy",
+             .run = [](std::vector<std::string>) { return proxy_main(); },
+             .invocation = Command::Invocation::helper_process}};
+  }
+
+  void add_flags(cli::Flags& flags, Role) override {
+    flags.group("Networking");
+    flags.add(
+        "ingress-ports", &ports_, "HTTP,HTTPS",
+        "ingress controller ports on this node, opened once an Ingress exists (default 80,443)");
+    flags.add("ingress-log", &log_file_, "FILE",
+              "ingress access log file; none to disable (default DATA_DIR/logs/ingress.log)");
+  }
+
+  Result<void> check_flags() override {
+    SKIFF_CHECK(parse_ingress_ports(ports_));
+    return {};
+  }
+
+  Result<void> add_controllers(const process::ServerOptions& server,
+                               Controllers& out) const override {
+    if (server.disabled("ingress") && !server.fork) {
+      const auto make = [](controllers::Context c) { return std::make_unique<BuiltinCleanup>(c); };
+      out.push_back({.name = "ingress-cleanup",
+                     .account = "builtin-addons",
+                     .make = make,
+                     .privileged = true});
+    }
+    return {};
+  }
+
+  void add_node_controllers(const process::ServerOptions& node, Controllers& out) const override {
+    if (node.disabled("ingress") || node.fork) return;
+    Options options;
+    options.address = node.bind_address;
+    std::tie(options.http_port, options.https_port) = parse_ingress_ports(ports_).value();
+    options.cluster_domain = node.cluster_domain;
+    if (log_file_ != "none") {
+      options.log_file = log_file_.empty() ? node.data_dir + "/logs/ingress.log" : log_file_;
+    }
+    out.push_back({"ingress", "", [options](controllers::Context c) {
+                     return controllers::make_controller<Ingress>(c.env, *c.client, *c.informers,
+                                                                  options);
+                   }});
+  }
+
+ private:
+  std::string ports_ = "80,443";
+  std::string log_file_;
+};
+
+}  // namespace
+
+std::unique_ptr<Feature> make_feature() { return std::make_unique<IngressFeature>(); }
+
+}  // namespace skiff::ingress

@@ -1,0 +1,1 @@
+skiff_module(install FEATURE COLD MODULES agent)

@@ -1,0 +1,29 @@
+// The installation feature: the system service, its upgrades and its removal.
+#include "skiff/install/feature.hpp"
+
+#include "commands.hpp"
+#include "skiff/process/options.hpp"
+#include "upgrade.hpp"
+
+namespace skiff::install {
+namespace {
+
+class InstallFeature final : public Feature {
+ public:
+  std::vector<Command> commands() const override {
+    return {
+        {"install", install_main, Command::Section::nodes,
+         "install or upgrade a server or agent as a system service"},
+        {"uninstall", uninstall_main, Command::Section::nodes, "remove the service and its data"}};
+  }
+
+  void on_ready(const process::ServerOptions& options) const override {
+    confirm_upgrade(options.data_dir);
+  }
+};
+
+}  // namespace
+
+std::unique_ptr<Feature> make_feature() { return std::make_unique<InstallFeature>(); }
+
+}  // namespace skiff::install

@@ -1,0 +1,353 @@
+// `skiff install`: installs and upgrades skiff as a system service.
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <csignal>
+#include <cstdio>
+#include <filesystem>
+
+#include "commands.hpp"
+#include "install_record.hpp"
+#include "service_manager.hpp"
+#include "skiff/agent/addresses.hpp"
+#include "skiff/agent/blocked_ports.hpp"
+#include "skiff/agent/check_firewall.hpp"
+#include "skiff/agent/problems.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/cli/config_files.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/paths.hpp"
+#include "skiff/cli/yaml_file.hpp"
+#include "skiff/process/options.hpp"
+#include "skiff/process/process.hpp"
+#include "skiff/process/proxy_environment.hpp"
+#include "upgrade.hpp"
+
+namespace skiff::install {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+constexpr const char* kOwnProgram = "/proc/self/exe";
+constexpr Duration kTimeout = 60s;
+
+Error failed(const std::string& what, const std::error_code& reason) {
+  return {Code::unavailable, "failed to " + what + ": " + reason.message()};
+}
+
+// "--https-port 7443 --cluster-init" as the file has it.
+Value as_settings(const std::vector<std::string>& flags) {
+  Value out = Value::object();
+  for (std::size_t i = 0; i < flags.size(); ++i) {
+    const std::string word =
+        flags[i].substr(std::min(flags[i].find_first_not_of('-'), flags[i].size()));
+    const std::size_t equals = word.find('=');
+    const std::string key = word == "d" ? "data-dir" : word.substr(0, equals);
+    Value value = true;
+    if (equals != std::string::npos) {
+      value = word.substr(equals + 1);
+    } else if (i + 1 < flags.size() && !flags[i + 1].starts_with('-')) {
+      value = flags[++i];
+    }
+    const bool path = key == "data-dir" || key.ends_with("token-file");
+    if (path && value.is_string() && !value.as_string().empty())
+      value = cli::normal_path(value.as_string());
+    // A repeated flag is a list.
+    if (out[key].is_string()) value = out[key].as_string() + "," + value.as_string();
+    out.set(key, std::move(value));
+  }
+  return out;
+}
+
+// The service does not inherit this command's environment, so its settings are saved like flags.
+Result<std::vector<std::string>> with_environment(std::vector<std::string> flags, bool agent) {
+  const Value given = as_settings(flags);
+  for (const auto& [name, value] :
+       process::settings_in_environment(cli::environment_variables(), agent)) {
+    if (!given.has(name)) flags.push_back("--" + name + "=" + value);
+  }
+  const Value saved = as_settings(flags);
+  if (saved.has("config")) {
+    return bad_request(std::string("the service reads ") + cli::kInstalledConfig +
+                       "; instead of --config, put the file in " + cli::kInstalledConfig + ".d");
+  }
+  SKIFF_TRY(const Value effective, cli::apply_drop_ins(cli::kInstalledConfig, saved));
+  for (const auto& [name, value] : saved.members()) {
+    if (effective[name] == value || effective[name].is_array()) continue;
+    std::fprintf(stderr, "skiff install: warning: a file in %s.d overrides --%s\n",
+                 cli::kInstalledConfig, std::string(name).c_str());
+  }
+  return flags;
+}
+
+// Keeps the settings of a previous installation unless `flags` overrides them.
+Result<void> write_config(const std::vector<std::string>& flags) {
+  std::error_code ec;
+  const bool there = fs::exists(cli::kInstalledConfig, ec);
+  if (there && flags.empty()) return {};
+  Value settings = Value::object();
+  if (there) {
+    SKIFF_TRY(settings, cli::read_yaml_file(cli::kInstalledConfig));
+  }
+  const Value reported = as_settings(flags);
+  for (const api::Member& m : reported.members()) settings.set(m.name, m.value);
+  std::string text =
+      "# Keys are the flags of `skiff server` (or `skiff agent`) without the leading dashes.\n";
+  if (!settings.empty()) text += api::to_yaml(settings);
+  // Private, because it may contain tokens. A symlink that the administrator made is kept.
+  const fs::path target = fs::canonical(cli::kInstalledConfig, ec);
+  return files::write_private(ec ? cli::kInstalledConfig : target.string(), text);
+}
+
+Result<void> record_binaries() {
+  const std::string program = kInstalledProgram;
+  for (const std::string& path : sys::missing_directories(fs::path(program).parent_path())) {
+    SKIFF_CHECK(install_record().add({sys::HostChange::Kind::directory, path}));
+  }
+  for (const std::string& path : {program, program + ".new", std::string(kPreviousProgram)}) {
+    SKIFF_CHECK(install_record().add({sys::HostChange::Kind::file, path}));
+  }
+  return {};
+}
+
+// Copies this binary next to the installed one. It replaces that with commit().
+Result<void> stage_binary(files::AtomicFile& program) {
+  std::error_code ec;
+  fs::create_directories(fs::path(kInstalledProgram).parent_path(), ec);
+  SKIFF_CHECK(program.open(0755));
+  fs::copy_file(kOwnProgram, program.temporary_path(), fs::copy_options::overwrite_existing, ec);
+  if (ec) return failed("copy the skiff binary to " + program.temporary_path(), ec);
+  ::fchmod(program.fd(), 0755);  // the copy has the mode of a download
+  return program.sync();
+}
+
+// A link instead of a rename, so that a power failure never leaves the service without a binary.
+Result<void> keep_previous_binary() {
+  std::error_code ec;
+  fs::remove(kPreviousProgram, ec);
+  fs::create_hard_link(kInstalledProgram, kPreviousProgram, ec);
+  if (ec) return failed("keep the previous binary as " + std::string(kPreviousProgram), ec);
+  return files::sync_parent_directory(kPreviousProgram);
+}
+
+// An agent that has not joined yet may wait for its server for any time, so it only has to run.
+Task<bool> wait_ready(Env env, const ServiceManager* service, process::ServerOptions options) {
+  std::error_code ec;
+  const bool joined = options.agent && fs::exists(options.data_dir + "/agent.json", ec);
+  const TimePoint end = env.clock->now() + kTimeout;
+  while (env.clock->now() < end) {
+    co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
+    if (!service->active() || (joined && Upgrade(options.data_dir).pending())) continue;
+    if (options.agent) co_return true;
+    const auto client = co_await cli::connect_server(env, options.data_dir);
+    if (!client) continue;
+    http::ClientRequest request;
+    request.url = "/readyz";
+    request.timeout = 5s;
+    const auto response = co_await (*client)->request(std::move(request));
+    if (response && response->status == 200) co_return true;
+  }
+  co_return false;
+}
+
+struct Installation {
+  std::vector<std::string> flags;
+  process::ServerOptions options;  // with `flags` applied
+};
+
+Result<process::ServerOptions> parse_options(bool agent, const std::vector<std::string>& flags) {
+  return agent ? process::parse_agent_options(flags) : process::parse_server_options(flags);
+}
+
+// Starts the service with the installed configuration and waits until it is ready.
+Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
+  const std::vector<std::string> by_file{"--config", cli::kInstalledConfig};
+  SKIFF_CO_TRY(const process::ServerOptions options, parse_options(agent, by_file));
+  process::exempt_cluster_from_proxy(options);
+  const Result<void> started = service->restart();
+  const bool ready = started && co_await wait_ready(env, service, options);
+  if (ready) co_return Result<void>();
+  co_return unavailable("the service failed to become ready; see the log (journalctl -u skiff)");
+}
+
+Result<void> write_settings(const Installation& requested) {
+  // Files that the administrator wrote are not recorded, and so outlive the installation.
+  std::vector<sys::HostChange> created;
+  for (const char* path : {cli::kInstalledConfig, kEnvironmentFile}) {
+    std::error_code ec;
+    if (fs::exists(fs::symlink_status(path, ec))) continue;
+    created.push_back({sys::HostChange::Kind::file, path});
+    SKIFF_CHECK(install_record().add(created.back()));
+  }
+  SKIFF_CHECK(write_config(requested.flags));
+  SKIFF_CHECK(process::save_proxy_environment(kEnvironmentFile));
+  for (const sys::HostChange& file : created) {
+    if (::access(file.name.c_str(), F_OK) != 0) install_record().forget(file);
+  }
+  return {};
+}
+
+ServiceSpec service_spec(const process::ServerOptions& options) {
+  ServiceSpec spec;
+  spec.command = std::string(kInstalledProgram) + (options.agent ? " agent" : " server") +
+                 " --config " + cli::kInstalledConfig;
+  std::error_code ec;
+  // The previous binary does it, because the new one may not run at all.
+  if (fs::exists(kPreviousProgram, ec)) {
+    spec.before_start = std::string(kPreviousProgram) + " install --recover";
+  }
+  spec.data_dir = options.data_dir;
+  return spec;
+}
+
+Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::AtomicFile* program,
+                                   Installation requested) {
+  const bool agent = requested.options.agent;
+  const std::string data_dir = cli::installed_data_dir();
+  SKIFF_CO_CHECK(keep_previous_binary());
+  SKIFF_CO_CHECK(service->install(service_spec(requested.options)));
+  SKIFF_CO_CHECK(service->stop());
+  // A newer version may change how the state is written. A Raft member must keep the state it has
+  // acknowledged, however, so its data is never rolled back.
+  std::error_code ec;
+  const bool alone = !agent && !fs::exists(data_dir + "/server.json", ec);
+  Upgrade upgrade(data_dir);
+  if (const Result<void> begun = upgrade.begin(alone); !begun) {
+    // On a full disk, for example. The service must not stay stopped.
+    upgrade.finish();
+    SKIFF_CO_CHECK(service->restart());
+    co_return annotate(begun.error(), "the upgrade was cancelled");
+  }
+  Result<void> done = write_settings(requested);
+  if (done) done = program->commit();
+  const std::string cause = done ? "the new version failed to become ready" : done.error().message;
+  if (done) done = co_await start_service(env, service, agent);
+  if (done) {
+    upgrade.finish();
+    co_return done;
+  }
+  SKIFF_CO_CHECK(service->stop());
+  SKIFF_CO_CHECK(upgrade.roll_back());
+  const Result<void> back = co_await start_service(env, service, agent);
+  if (back) co_return unavailable(cause + "; rolled back to the previous version");
+  co_return unavailable(
+      "both the new and the previous version failed to become ready; see the log (journalctl -u "
+      "skiff)");
+}
+
+// Rolls back an upgrade whose `skiff install` has ended before the new version started. `service`
+// is null if the service manager calls this before a start.
+Result<void> recover_upgrade(ServiceManager* service) {
+  Upgrade upgrade(cli::installed_data_dir());
+  if (!upgrade.lock()) {
+    if (service == nullptr) return {};
+    return Error{Code::conflict, "another upgrade is in progress"};
+  }
+  if (upgrade.pending() && service != nullptr) SKIFF_CHECK(service->stop());
+  if (!upgrade.pending()) return {};
+  SKIFF_CHECK(upgrade.roll_back());
+  std::fprintf(stderr, "skiff install: rolled back an interrupted upgrade; run it again\n");
+  return service != nullptr ? service->restart() : Result<void>();
+}
+
+Task<Result<void>> install(Env env, ServiceManager* service, Installation requested) {
+  const process::ServerOptions& options = requested.options;
+  std::error_code ec;
+  const bool in_place = fs::equivalent(kOwnProgram, kInstalledProgram, ec);
+  SKIFF_CO_CHECK(record_binaries());
+  files::AtomicFile program(kInstalledProgram, ".new");
+  if (!in_place) SKIFF_CO_CHECK(stage_binary(program));
+  if (!in_place && fs::exists(kInstalledProgram, ec)) {
+    SKIFF_CO_CHECK(co_await upgrade_service(env, service, &program, requested));
+  } else {
+    SKIFF_CO_CHECK(write_settings(requested));
+    if (!in_place) SKIFF_CO_CHECK(program.commit());
+    SKIFF_CO_CHECK(service->install(service_spec(options)));
+    SKIFF_CO_CHECK(co_await start_service(env, service, options.agent));
+  }
+  std::printf("skiff is running under %s and starts at boot. Configuration: %s\n",
+              std::string(service->name()).c_str(), cli::kInstalledConfig);
+  if (!options.agent) {
+    std::printf("\n  export KUBECONFIG=%s\n  kubectl get nodes\n", options.kubeconfig().c_str());
+  }
+  if (options.agent && !fs::exists(options.data_dir + "/agent.json", ec)) {
+    std::printf("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
+  }
+  for (const sys::Finding& finding :
+       {agent::check_firewall(options.data_dir), agent::check_node_ports(options),
+        agent::check_controllers()}) {
+    if (finding.ok) continue;
+    std::printf("\nWarning: %s\n  %s\n", finding.detail.c_str(), finding.advice.c_str());
+  }
+  co_return Result<void>();
+}
+
+// Validates the settings before anything is changed.
+Result<Installation> plan_installation(std::vector<std::string> flags, bool agent) {
+  Installation out;
+  SKIFF_TRY(out.flags, with_environment(std::move(flags), agent));
+  // Required settings may come from an earlier installation or a drop-in file.
+  std::vector<std::string> settings = out.flags;
+  std::error_code ec;
+  if (fs::exists(cli::kInstalledConfig, ec) ||
+      fs::exists(cli::kInstalledConfig + std::string(".d"), ec)) {
+    settings.insert(settings.end(), {"--config", cli::kInstalledConfig});
+  }
+  SKIFF_TRY(out.options, parse_options(agent, settings));
+  if (agent && fs::exists(out.options.data_dir + "/pki/ca.key", ec)) {
+    return Error{Code::conflict, "this machine is a server; run skiff uninstall first"};
+  }
+  if (!agent) SKIFF_CHECK(agent::check_cidrs_of_new_cluster(out.options));
+  return out;
+}
+
+int fail_command(const char* command, const std::string& reason) {
+  std::fprintf(stderr, "skiff %s: %s\n", command, reason.c_str());
+  return 1;
+}
+
+}  // namespace
+
+int install_main(std::vector<std::string> args) {
+  bool agent = false;
+  bool recover = false;
+  bool help = false;
+  cli::Flags flags;
+  flags.add("agent", &agent, "",
+            "install an agent node instead of a server; an upgrade keeps the role");
+  flags.add("recover", &recover, "",
+            "only roll back an interrupted upgrade, as the service does before it starts");
+  flags.add("help", &help, "", "show this help", 'h');
+  auto rest = flags.parse(args);
+  if (!rest) return fail_command("install", rest.error().message);
+  if (help) {
+    std::printf(
+        "usage: skiff install [-- SERVER FLAGS]\n"
+        "       skiff install --agent -- --server URL --token TOKEN\n\n"
+        "Installs and starts skiff as a system service. To upgrade, run it again with a newer "
+        "binary:\n"
+        "pods keep running, and the upgrade is rolled back if the new version does not become "
+        "ready.\n\n%s",
+        flags.help().c_str());
+    return 0;
+  }
+  if (::geteuid() != 0) return fail_command("install", "must be run as root");
+  if (recover) {
+    const Result<void> recovered = recover_upgrade(nullptr);
+    return recovered ? 0 : fail_command("install", recovered.error().message);
+  }
+  // A lost terminal must not leave the service stopped. Unlike SIG_IGN, a handler is not inherited.
+  ::signal(SIGHUP, [](int) {});
+  const auto service = ServiceManager::find();
+  const Result<void> recovered = service ? recover_upgrade(service->get()) : service.error();
+  if (!recovered) return fail_command("install", recovered.error().message);
+  const auto requested = plan_installation(*rest, agent || (*service)->runs_agent());
+  if (!requested) return fail_command("install", requested.error().message);
+  return cli::run_command("install",
+                          [&](Env env) { return install(env, service->get(), *requested); });
+}
+
+}  // namespace skiff::install

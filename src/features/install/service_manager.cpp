@@ -1,0 +1,183 @@
+#include "service_manager.hpp"
+
+#include <fcntl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
+
+namespace skiff::install {
+namespace {
+
+namespace fs = std::filesystem;
+
+// Commands are constant strings, so they need no quoting.
+bool succeeds(const std::string& command) {
+  const int status = std::system((command + " >/dev/null 2>&1").c_str());  // NOLINT
+  return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+}
+
+Result<void> run(const std::string& command) {
+  if (succeeds(command)) return {};
+  return Error{Code::unavailable, "command failed: " + command};
+}
+
+Result<void> write(const fs::path& path, const std::string& text, fs::perms mode) {
+  files::AtomicFile file(path.string());
+  SKIFF_CHECK(file.open(static_cast<mode_t>(mode)));
+  SKIFF_CHECK(file.write(text));
+  SKIFF_CHECK(file.sync());
+  return file.commit();
+}
+
+// Service managers do not flush the links that start a service at boot.
+Result<void> flush_file_system(const char* path) {
+  const UniqueFd file(::open(path, O_RDONLY | O_CLOEXEC));
+  if (file && ::syncfs(file.get()) == 0) return {};
+  return errno_error(errno, std::string("failed to flush the file system of ") + path);
+}
+
+bool names_agent(const char* service_file) {
+  const Result<std::string> text = files::read(service_file);
+  return text && text->find("agent --config") != std::string::npos;
+}
+
+// A directory whose disk is not mounted yet is empty, and would get a new cluster.
+std::string mount_requirement(const std::string& directory) {
+  std::error_code ec;
+  std::string line = "RequiresMountsFor=\"";
+  for (const char c : fs::weakly_canonical(directory, ec).string()) {
+    if (c == '\n') return "";
+    if (c == '%') line += '%';
+    if (c == '"' || c == '\\') line += '\\';
+    line += c;
+  }
+  return ec ? "" : line + "\"\n";
+}
+
+constexpr fs::perms kPlain =
+    fs::perms::owner_read | fs::perms::owner_write | fs::perms::group_read | fs::perms::others_read;
+constexpr fs::perms kProgram =
+    kPlain | fs::perms::owner_exec | fs::perms::group_exec | fs::perms::others_exec;
+
+class Systemd final : public ServiceManager {
+ public:
+  std::string_view name() const override { return "systemd"; }
+  bool runs_agent() const override { return names_agent(kUnit); }
+  Result<void> install(const ServiceSpec& spec) override {
+    const std::string before =
+        spec.before_start.empty() ? "" : "ExecStartPre=-" + spec.before_start + "\n";
+    // Pods belong to their shims and outlive the server: only the server itself is stopped.
+    const std::string unit = R"([Unit]
+Description=skiff: Kubernetes in a single binary
+After=network-online.target nss-lookup.target
+Wants=network-online.target
+StartLimitIntervalSec=0
+)" + mount_requirement(spec.data_dir) +
+                             R"(
+[Service]
+)" + before + "ExecStart=" + spec.command +
+                             R"(
+EnvironmentFile=-)" + kEnvironmentFile +
+                             R"(
+KillMode=process
+Delegate=yes
+Restart=always
+RestartSec=1
+WatchdogSec=120
+LimitNOFILE=1048576
+TasksMax=infinity
+
+[Install]
+WantedBy=multi-user.target
+)";
+    SKIFF_CHECK(write(kUnit, unit, kPlain));
+    SKIFF_CHECK(run("systemctl daemon-reload"));
+    SKIFF_CHECK(run("systemctl enable skiff"));
+    return flush_file_system(kUnit);
+  }
+  Result<void> restart() override { return run("systemctl restart skiff"); }
+  Result<void> stop() override { return run("systemctl stop skiff"); }
+  bool active() const override { return succeeds("systemctl is-active skiff"); }
+  Result<void> remove() override {
+    std::error_code ec;
+    if (!fs::exists(kUnit, ec)) return {};
+    SKIFF_CHECK(run("systemctl disable --now skiff"));
+    fs::remove(kUnit, ec);
+    return run("systemctl daemon-reload");
+  }
+
+ private:
+  static constexpr const char* kUnit = "/etc/systemd/system/skiff.service";
+};
+
+class OpenRc final : public ServiceManager {
+ public:
+  std::string_view name() const override { return "OpenRC"; }
+  bool runs_agent() const override { return names_agent(kScript); }
+  Result<void> install(const ServiceSpec& spec) override {
+    const std::string& command = spec.command;
+    const std::string before =
+        spec.before_start.empty() ? "" : "\nstart_pre() {\n  " + spec.before_start + " || :\n}\n";
+    const std::size_t space = command.find(' ');
+    const std::string script = R"(#!/sbin/openrc-run
+description="skiff: Kubernetes in a single binary"
+supervisor=supervise-daemon
+command=")" + command.substr(0, space) +
+                               "\"\ncommand_args=\"" + command.substr(space + 1) + R"("
+respawn_delay=1
+respawn_max=0
+# Time for pods to stop when the host shuts down.
+retry="TERM/90/KILL/5"
+rc_ulimit="-n 1048576"
+# Pods belong to their shims and outlive the server.
+rc_cgroup_cleanup="no"
+output_log=/var/log/skiff.log
+error_log=/var/log/skiff.log
+environment_file=)" + kEnvironmentFile +
+                               R"(
+if [ -f "$environment_file" ]; then set -a; . "$environment_file"; set +a; fi
+
+depend() {
+  need localmount net
+  after firewall
+}
+)" + before;
+    SKIFF_CHECK(write(kScript, script, kProgram));
+    SKIFF_CHECK(run("rc-update add skiff default"));
+    return flush_file_system(kScript);
+  }
+  Result<void> restart() override { return run("rc-service skiff restart"); }
+  Result<void> stop() override { return run("rc-service --ifstarted skiff stop"); }
+  bool active() const override { return succeeds("rc-service skiff status"); }
+  Result<void> remove() override {
+    std::error_code ec;
+    if (!fs::exists(kScript, ec)) return {};
+    succeeds("rc-service skiff stop");  // it may not run
+    SKIFF_CHECK(run("rc-update del skiff default"));
+    fs::remove(kScript, ec);
+    fs::remove("/var/log/skiff.log", ec);
+    return {};
+  }
+
+ private:
+  static constexpr const char* kScript = "/etc/init.d/skiff";
+};
+
+}  // namespace
+
+Result<std::unique_ptr<ServiceManager>> ServiceManager::find() {
+  std::error_code ec;
+  if (fs::exists("/run/systemd/system", ec)) return std::make_unique<Systemd>();
+  if (fs::exists("/run/openrc", ec)) return std::make_unique<OpenRc>();
+  return Error{
+      Code::unavailable,
+      "neither systemd nor OpenRC was found; configure your init system to run `skiff server`"};
+}
+
+}  // namespace skiff::install

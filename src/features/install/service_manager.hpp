@@ -1,0 +1,40 @@
+// Installs skiff as a systemd or OpenRC service. Blocks and requires root.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "skiff/base/result.hpp"
+
+namespace skiff::install {
+
+// The service's environment variables, if the file exists.
+inline constexpr const char* kEnvironmentFile = "/etc/skiff.env";
+
+struct ServiceSpec {
+  std::string command;       // a program and its arguments, which need no quoting
+  std::string before_start;  // likewise, or ""; its failure does not prevent the start
+  std::string data_dir;      // the service waits for this directory's file system
+};
+
+class ServiceManager {
+ public:
+  virtual ~ServiceManager() = default;
+  // Detects the host's service manager. Fails with unavailable if none is supported.
+  static Result<std::unique_ptr<ServiceManager>> find();
+
+  virtual std::string_view name() const = 0;
+  // Writes the service, to be started at boot.
+  virtual Result<void> install(const ServiceSpec& spec) = 0;
+  // Whether the installed service runs `skiff agent`.
+  virtual bool runs_agent() const = 0;
+  // Starts it, or starts it again with what is installed now.
+  virtual Result<void> restart() = 0;
+  // Success when it does not run.
+  virtual Result<void> stop() = 0;
+  virtual bool active() const = 0;
+  // Stops it, and takes away what install() wrote. Success when there is nothing.
+  virtual Result<void> remove() = 0;
+};
+
+}  // namespace skiff::install

@@ -1,0 +1,127 @@
+// `skiff uninstall`: removes the service and the node, and undoes their changes to the host.
+#include <unistd.h>
+
+#include <cstdio>
+
+#include "commands.hpp"
+#include "install_record.hpp"
+#include "service_manager.hpp"
+#include "skiff/agent/cleanup.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/config_files.hpp"
+#include "skiff/cli/confirm.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/paths.hpp"
+#include "skiff/process/data_ownership.hpp"
+#include "skiff/process/options.hpp"
+#include "skiff/process/process.hpp"
+#include "upgrade.hpp"
+
+namespace skiff::install {
+namespace {
+
+struct UninstallArguments {
+  std::string data_dir;
+  bool keep_data = false;
+  bool yes = false;
+};
+
+Result<std::string> data_dir_to_uninstall(const std::string& given) {
+  if (given.empty() && ::access(cli::kInstalledConfig, F_OK) == 0) {
+    // The default directory is not the one that an unreadable file names.
+    SKIFF_CHECK(cli::read_config_files(cli::kInstalledConfig));
+  }
+  const std::string installed = cli::installed_data_dir();
+  if (given.empty()) return installed;
+  if (install_record().exists() && cli::normal_path(given) != installed) {
+    return Error{Code::conflict, "the installed service uses " + installed +
+                                     "; run skiff uninstall without --data-dir first"};
+  }
+  return cli::normal_path(given);
+}
+
+Result<void> confirm_data_deletion(const UninstallArguments& arguments) {
+  SKIFF_TRY(const process::DataEntries entries, process::list_data(arguments.data_dir));
+  if (entries.own.empty()) return {};
+  std::printf("This deletes the cluster state and volumes in %s: %s\n", arguments.data_dir.c_str(),
+              join(entries.own, ", ").c_str());
+  std::fflush(stdout);
+  return arguments.yes ? Result<void>()
+                       : cli::confirm_deletion("the data in " + arguments.data_dir);
+}
+
+Result<void> remove_installation(const UninstallArguments& arguments,
+                                 std::vector<std::string>& report) {
+  if (arguments.keep_data) {
+    report.push_back("Kept the data in " + arguments.data_dir);
+  } else {
+    SKIFF_TRY(const process::DataEntries entries, process::list_data(arguments.data_dir));
+    SKIFF_CHECK(process::remove_data(arguments.data_dir));
+    if (!entries.own.empty()) report.push_back("Removed skiff's data in " + arguments.data_dir);
+    if (!entries.foreign.empty()) {
+      report.push_back("Kept what skiff did not create in " + arguments.data_dir + ": " +
+                       join(entries.foreign, ", "));
+    }
+  }
+  // Last, because a repeated command needs the binary and the configuration.
+  SKIFF_CHECK(install_record().undo(report));
+  for (const std::string path : {kInstalledProgram, cli::kInstalledConfig, kEnvironmentFile}) {
+    if (::access(path.c_str(), F_OK) != 0) continue;
+    report.push_back("Kept " + path + ", which skiff install did not create");
+  }
+  return {};
+}
+
+Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
+  SKIFF_CO_TRY(arguments.data_dir, data_dir_to_uninstall(arguments.data_dir));
+  const std::string data_dir = arguments.data_dir;
+  if (!arguments.keep_data) SKIFF_CO_CHECK(confirm_data_deletion(arguments));
+  // Under another init system, the administrator stops skiff.
+  if (const auto service = ServiceManager::find()) SKIFF_CO_CHECK((*service)->remove());
+  const bool stopped = co_await process::wait_for_predecessor(env.clock, data_dir);
+  if (!stopped) {
+    co_return Error{Code::conflict, "a manually started skiff process is using " + data_dir +
+                                        "; stop it and try again"};
+  }
+  std::vector<std::string> report;
+  Result<void> done = co_await agent::clean_up_node(env, data_dir, &report);
+  if (done) done = remove_installation(arguments, report);
+  for (const std::string& sentence : report) std::printf("%s.\n", sentence.c_str());
+  if (done) std::printf("Uninstalled skiff.\n");
+  co_return done;
+}
+
+int fail_uninstall(const std::string& reason) {
+  std::fprintf(stderr, "skiff uninstall: %s\n", reason.c_str());
+  return 1;
+}
+
+}  // namespace
+
+int uninstall_main(std::vector<std::string> args) {
+  UninstallArguments arguments;
+  bool help = false;
+  cli::Flags flags;
+  flags.add("data-dir", &arguments.data_dir, "DIR",
+            "data directory of a node that was started without skiff install (default: the one in "
+            "/etc/skiff.yaml, or /var/lib/skiff)");
+  flags.add("keep-data", &arguments.keep_data, "", "keep the cluster's state and volumes");
+  flags.add("yes", &arguments.yes, "", "delete the data without asking on a terminal", 'y');
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest) return fail_uninstall(rest.error().message);
+  if (!rest->empty()) return fail_uninstall("takes no arguments");
+  if (help) {
+    std::printf(
+        "usage: skiff uninstall\n\n"
+        "Stops the service and all pods, undoes skiff's changes to this machine, and deletes its "
+        "data.\n\n%s",
+        flags.help().c_str());
+    return 0;
+  }
+  if (::geteuid() != 0) return fail_uninstall("must be run as root");
+  return cli::run_command("uninstall", [&](Env env) { return uninstall(env, arguments); });
+}
+
+}  // namespace skiff::install

@@ -1,0 +1,128 @@
+#include "upgrade.hpp"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include <filesystem>
+
+#include "service_manager.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/cli/paths.hpp"
+
+namespace skiff::install {
+namespace {
+
+namespace fs = std::filesystem;
+
+// The marker is renamed between these two names, which needs no free space.
+constexpr const char* kPendingMarker = "/pending";
+constexpr const char* kConfirmedMarker = "/confirmed";
+constexpr const char* kStateFiles[] = {"/state.db", "/state.db-wal", "/state.db-mark"};
+
+std::string upgrade_directory(const std::string& data_dir) { return data_dir + "/before-upgrade"; }
+
+bool file_exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
+
+std::string saved_copy(const std::string& directory, const char* path) {
+  return fs::path(directory) / fs::path(path).filename();
+}
+
+Result<void> copy_durably(const std::string& from, const std::string& to) {
+  files::AtomicFile file(to);
+  SKIFF_CHECK(file.open());
+  std::error_code ec;
+  fs::copy_file(from, file.temporary_path(), fs::copy_options::overwrite_existing, ec);
+  if (ec) return errno_error(ec.value(), "failed to copy " + from + " to " + to);
+  SKIFF_CHECK(file.sync());
+  return file.commit();
+}
+
+// Unlike a rename, this leaves `from` for a repeated rollback. Unlike a copy, it needs no space.
+Result<void> replace_with_link(const std::string& from, const std::string& to) {
+  const std::string temporary = to + ".new";
+  ::unlink(temporary.c_str());
+  if (::link(from.c_str(), temporary.c_str()) != 0) {
+    return errno_error(errno, "failed to restore " + to);
+  }
+  SKIFF_CHECK(files::rename_durably(temporary, to));
+  ::unlink(temporary.c_str());  // a rename between links to one file does nothing
+  return {};
+}
+
+Result<void> restore_settings(const std::string& directory, const char* path) {
+  const Result<std::string> saved = files::read(saved_copy(directory, path));
+  if (!saved) return saved.error().code == Code::not_found ? Result<void>() : saved.error();
+  const Result<std::string> current = files::read(path);
+  if (current && *current == *saved) return {};
+  std::error_code ec;
+  const fs::path target = fs::canonical(path, ec);
+  return files::write_private(ec ? path : target.c_str(), *saved);
+}
+
+}  // namespace
+
+Upgrade::Upgrade(const std::string& data_dir)
+    : data_dir_(data_dir), directory_(upgrade_directory(data_dir)) {}
+
+bool Upgrade::lock() {
+  lock_.reset(::open(directory_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  return !lock_ || ::flock(lock_.get(), LOCK_EX | LOCK_NB) == 0;
+}
+
+Result<void> Upgrade::begin(bool with_state) {
+  finish();
+  SKIFF_CHECK(files::make_private_directory(directory_));
+  if (!lock()) return Error{Code::conflict, "another upgrade is in progress"};
+  for (const char* path : {cli::kInstalledConfig, kEnvironmentFile}) {
+    if (file_exists(path)) SKIFF_CHECK(copy_durably(path, saved_copy(directory_, path)));
+  }
+  for (const char* name : kStateFiles) {
+    if (!with_state || !file_exists(data_dir_ + name)) continue;
+    SKIFF_CHECK(copy_durably(data_dir_ + name, directory_ + name));
+  }
+  return files::write_private(directory_ + kPendingMarker, "");
+}
+
+bool Upgrade::pending() const { return file_exists(directory_ + kPendingMarker); }
+
+Result<void> Upgrade::roll_back() {
+  if (!pending()) {
+    SKIFF_CHECK(files::rename_durably(directory_ + kConfirmedMarker, directory_ + kPendingMarker));
+  }
+  if (file_exists(directory_ + kStateFiles[0])) {
+    for (const char* name : kStateFiles) {
+      // The new version's write-ahead log must never be applied to the old database.
+      const std::string path = data_dir_ + name;
+      if (file_exists(directory_ + name)) {
+        SKIFF_CHECK(replace_with_link(directory_ + name, path));
+      } else if (::unlink(path.c_str()) == 0) {
+        SKIFF_CHECK(files::sync_parent_directory(path));
+      }
+    }
+  }
+  SKIFF_CHECK(replace_with_link(kPreviousProgram, kInstalledProgram));
+  if (!file_exists(saved_copy(directory_, kEnvironmentFile))) ::unlink(kEnvironmentFile);
+  SKIFF_CHECK(restore_settings(directory_, kEnvironmentFile));
+  SKIFF_CHECK(restore_settings(directory_, cli::kInstalledConfig));
+  finish();
+  return {};
+}
+
+void Upgrade::finish() {
+  confirm_upgrade(data_dir_);  // first, so that a pending upgrade always has all its files
+  std::error_code ec;
+  if (!pending()) fs::remove_all(directory_, ec);
+}
+
+void confirm_upgrade(const std::string& data_dir) {
+  const std::string directory = upgrade_directory(data_dir);
+  if (!file_exists(directory + kPendingMarker)) return;
+  const Result<void> done =
+      files::rename_durably(directory + kPendingMarker, directory + kConfirmedMarker);
+  if (!done) log::error("app", "failed to confirm the upgrade", {{"error", done.error()}});
+}
+
+}  // namespace skiff::install

@@ -1,0 +1,44 @@
+// The files of an installed service, and the rollback of an upgrade, which also works after a power
+// failure. All functions block. See docs/decisions/0037-interrupted-upgrades.md.
+#pragma once
+
+#include <string>
+
+#include "skiff/base/result.hpp"
+#include "skiff/base/unique_fd.hpp"
+
+namespace skiff::install {
+
+inline constexpr const char* kInstalledProgram = "/usr/local/bin/skiff";
+inline constexpr const char* kPreviousProgram = "/usr/local/bin/skiff.previous";
+
+// DATA_DIR/before-upgrade: what is needed to undo an upgrade. Locked while this object exists, once
+// lock() or begin() has succeeded.
+class Upgrade {
+ public:
+  explicit Upgrade(const std::string& data_dir);
+
+  // Returns false if another process is upgrading.
+  bool lock();
+  // Saves the configuration and, with `with_state`, the database; the upgrade is then pending. The
+  // service must be stopped, and kPreviousProgram must be its binary.
+  Result<void> begin(bool with_state);
+  // Whether the new version has yet to complete a start.
+  bool pending() const;
+  // Restores what begin() saved, and the previous binary. The service must be stopped. If this is
+  // interrupted, the upgrade is pending and the call can be repeated.
+  Result<void> roll_back();
+  // Keeps the installed version, and removes the saved files.
+  void finish();
+
+ private:
+  std::string data_dir_;
+  std::string directory_;
+  UniqueFd lock_;
+};
+
+// Ends the pending state of an upgrade, if there is one. A server or agent calls it once it has
+// started, so that no later start discards what it writes.
+void confirm_upgrade(const std::string& data_dir);
+
+}  // namespace skiff::install

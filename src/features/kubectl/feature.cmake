@@ -1,0 +1,1 @@
+skiff_module(kubectl FEATURE COLD MODULES cli feature LIBS skiff::archive)

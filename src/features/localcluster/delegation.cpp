@@ -1,0 +1,68 @@
+#include "skiff/localcluster/delegation.hpp"
+
+#include <unistd.h>
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/linux/cgroup.hpp"
+#include "skiff/linux/program.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+constexpr const char* kSystemdRun = "/usr/bin/systemd-run";
+
+// Returns the cgroup v2 hierarchy, if there is no other.
+std::optional<sys::CgroupLayout::Hierarchy> unified_hierarchy() {
+  const auto layout = sys::detect_cgroup_layout(sys::real_system());
+  if (!layout || !layout->unified()) return std::nullopt;
+  return layout->hierarchies.front();
+}
+
+}  // namespace
+
+DelegatedScope find_delegated_scope() {
+  const auto hierarchy = unified_hierarchy();
+  if (::geteuid() == 0 || !hierarchy || ::access(kSystemdRun, X_OK) != 0) return {};
+  DelegatedScope scope;
+  scope.command = {kSystemdRun,
+                   "--user",
+                   "--scope",
+                   "--quiet",
+                   "--collect",
+                   "--description=skiff cluster",
+                   "--property=Delegate=yes",
+                   "--"};
+  // XDG_RUNTIME_DIR is another user's, or unset, after su and sudo.
+  scope.environment = {"DBUS_SESSION_BUS_ADDRESS=unix:path=/run/user/" +
+                       std::to_string(::geteuid()) + "/bus"};
+  sys::Program probe{.words = scope.command, .environment = scope.environment, .limit = 20s};
+  probe.words.insert(
+      probe.words.end(),
+      {"/bin/sh", "-c", R"(IFS=: read _ _ own </proc/self/cgroup; cat "$0$own/cgroup.controllers")",
+       hierarchy->mount_point});
+  const auto result = sys::run_program(probe);
+  if (!result || result->status != 0) return {};
+  scope.controllers = split_nonempty<std::string>(result->output, " \n");
+  return std::ranges::count(scope.controllers, "memory") != 0 ? scope : DelegatedScope();
+}
+
+std::string unenforced_limits(const DelegatedScope& scope) {
+  if (scope.command.empty()) {
+    return "CPU and memory limits are not enforced and there are no pod metrics (they need cgroups "
+           "v2 and a systemd user session)";
+  }
+  if (std::ranges::count(scope.controllers, "cpu") != 0) return "";
+  return "CPU limits are not enforced (add cpu to Delegate= of user@.service)";
+}
+
+bool has_delegated_cgroup() {
+  const auto hierarchy = unified_hierarchy();
+  if (!hierarchy || std::ranges::count(hierarchy->controllers, "memory") == 0) return false;
+  const std::string own = hierarchy->mount_point + hierarchy->own_path;
+  const auto processes = files::read(own + "/cgroup.procs");
+  return processes && trim(*processes) == std::to_string(::getpid()) &&
+         ::access((own + "/cgroup.subtree_control").c_str(), W_OK) == 0;
+}
+
+}  // namespace skiff::localcluster

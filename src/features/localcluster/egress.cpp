@@ -1,0 +1,242 @@
+#include "egress.hpp"
+
+#include <linux/netfilter_ipv4.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+
+#include "registry.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/dns/host_record.hpp"
+#include "skiff/linux/resolv_conf.hpp"
+#include "skiff/linux/system.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+using asio::ip::tcp;
+using asio::ip::udp;
+
+constexpr std::uint16_t kDnsPort = 53;
+constexpr std::size_t kMaxQueries = 1000;  // on their way at a time; more are lost, as in a flood
+constexpr std::size_t kMaxHandshakes = 4096;  // the clients of displaced ones must retransmit
+
+// Returns the host's resolvers, including loopback ones that clusters cannot reach directly.
+std::vector<asio::ip::address> resolvers() {
+  std::string text;
+  if (sys::real_system().read_file("/etc/resolv.conf", text) < 0) return {};
+  std::vector<asio::ip::address> out;
+  for (const std::string& server : sys::parse_resolv_conf(text).servers) {
+    boost::system::error_code ec;
+    const auto address = asio::ip::make_address(server, ec);
+    if (!ec) out.push_back(address);
+  }
+  return out;
+}
+
+// Returns the connection's original destination, before it was redirected here.
+std::optional<tcp::endpoint> wanted_by(TcpSocket& socket) {
+  sockaddr_in in{};
+  socklen_t size = sizeof in;
+  if (::getsockopt(socket.native_handle(), SOL_IP, SO_ORIGINAL_DST, &in, &size) != 0) {
+    return std::nullopt;
+  }
+  return tcp::endpoint(asio::ip::address_v4(ntohl(in.sin_addr.s_addr)), ntohs(in.sin_port));
+}
+
+}  // namespace
+
+EgressProxy::EgressProxy(Env env, const InitClient& inside, std::uint16_t registry_port)
+    : env_(env),
+      connections_(env.executor, tcp::v4(), inside.outbound()),
+      tcp_queries_(env.executor, tcp::v4(), inside.dns_stream()),
+      udp_queries_(env.executor, udp::v4(), inside.dns_packets()),
+      gate_(env.executor, inside.syn_socket()),
+      registry_port_(registry_port),
+      handshake_shares_(kMaxHandshakes, Shares::WhenLargest::replace_oldest),
+      query_shares_(kMaxQueries, Shares::WhenLargest::refuse),
+      admitted_(env.executor),
+      tasks_(env.executor) {}
+EgressProxy::~EgressProxy() = default;
+
+void EgressProxy::start() {
+  tasks_.spawn("handshakes", watch_handshakes());
+  tasks_.spawn("expired handshakes", expire_handshakes());
+  tasks_.spawn("connections out", accept(&connections_, false));
+  tasks_.spawn("DNS over TCP", accept(&tcp_queries_, true));
+  tasks_.spawn("DNS over UDP", serve_dns());
+}
+
+Task<void> EgressProxy::stop() {
+  stopping_ = true;
+  tasks_.cancel();
+  co_await tasks_.join();
+}
+
+void EgressProxy::allow_host_ports(const std::vector<std::string>& ports) {
+  host_ports_.clear();
+  for (const auto& port : ports) host_ports_.insert(parse_integer<std::uint16_t>(port).value_or(0));
+}
+
+Task<void> EgressProxy::watch_handshakes() {
+  for (;;) {
+    SynGate::Syn syn = co_await gate_.next();
+    if (stopping_) co_return;
+    const auto [it, fresh] = handshakes_.try_emplace({syn.from, syn.to});
+    if (fresh) {
+      Shares::Lease lease = handshake_shares_.acquire(syn.to.address().to_string());
+      tasks_.spawn("handshake", complete_handshake(std::move(syn), std::move(lease)));
+    } else if (it->second.outside) {
+      gate_.admit(syn);
+    }
+  }
+}
+
+Task<void> EgressProxy::complete_handshake(SynGate::Syn syn, Shares::Lease lease) {
+  const Flow flow(syn.from, syn.to);
+  auto connecting = connect_outside(syn.to);
+  auto outside = co_await race_for(std::move(connecting), lease.revoked());
+  if (!lease || !outside || !*outside) {
+    handshakes_.erase(flow);
+    if (lease) gate_.refuse(syn);
+    co_return;
+  }
+  lease.on_revoked([this, flow] { handshakes_.erase(flow); });
+  handshakes_[flow] = {std::move(*outside), env_.clock->now(), std::move(lease)};
+  admitted_.notify_all();
+  gate_.admit(syn);
+}
+
+// Closes the outside connections of clients that gave up before the destination answered.
+Task<void> EgressProxy::expire_handshakes() {
+  constexpr Duration kLifetime = 10s;
+  for (;;) {
+    while (handshakes_.empty()) co_await admitted_.wait();
+    const TimePoint start = env_.clock->now();
+    co_await env_.clock->sleep_for(kLifetime);
+    std::erase_if(handshakes_, [&](const auto& entry) {
+      return entry.second.outside && entry.second.admitted <= start;
+    });
+  }
+}
+
+Task<std::optional<TcpSocket>> EgressProxy::connect_outside(tcp::endpoint to) {
+  const std::string address = to.address().to_string();
+  if (address == kHostAddress && !host_ports_.contains(to.port())) {
+    if (reported_.insert(to.port()).second) {
+      log::warn("up", "refused a connection to the host; allow it with skiff up --allow-host-ports",
+                {{"port", std::to_string(to.port())}});
+    }
+    co_return std::nullopt;
+  }
+  std::vector<tcp::endpoint> candidates;
+  if (address == kHostAddress || address == kHostLoopbackAddress) {
+    candidates.emplace_back(asio::ip::address_v4::loopback(), to.port());
+    candidates.emplace_back(asio::ip::address_v6::loopback(), to.port());
+  } else if (!to.address().is_loopback() && !to.address().is_unspecified()) {
+    candidates.push_back(to);
+  }
+  for (const tcp::endpoint& candidate : candidates) {
+    TcpSocket outside(env_.executor);
+    boost::system::error_code ec;
+    if (address == kHostLoopbackAddress && to.port() == registry_port_) {
+      outside.open(candidate.protocol(), ec);
+      if (!ec) outside.bind({asio::ip::make_address(kRelayedFromNodes), 0}, ec);
+      if (ec) break;
+    }
+    co_await outside.async_connect(candidate, asio::redirect_error(asio::use_awaitable, ec));
+    if (stopping_) break;
+    if (!ec) co_return std::move(outside);
+  }
+  co_return std::nullopt;
+}
+
+Task<void> EgressProxy::accept(tcp::acceptor* listener, bool is_dns) {
+  for (;;) {
+    boost::system::error_code ec;
+    TcpSocket socket =
+        co_await listener->async_accept(asio::redirect_error(asio::use_awaitable, ec));
+    if (ec == asio::error::operation_aborted || stopping_) co_return;
+    if (ec) {  // too many open files: some will close
+      co_await env_.clock->sleep_for(100ms);
+      continue;
+    }
+    if (is_dns) {
+      tasks_.spawn("DNS connection", forward_tcp_query(std::move(socket)));
+      continue;
+    }
+    const Flow flow(socket.remote_endpoint(ec), wanted_by(socket).value_or(tcp::endpoint()));
+    auto it = handshakes_.find(flow);
+    // NAT changes the source port if a recent connection to another destination had the same one.
+    // Unused connections to one destination are interchangeable.
+    if (it == handshakes_.end() || !it->second.outside) {
+      it = std::ranges::find_if(handshakes_, [&](const auto& entry) {
+        return entry.second.outside && entry.first.second == flow.second;
+      });
+    }
+    if (it == handshakes_.end()) {
+      socket.set_option(asio::socket_base::linger(true, 0), ec);  // closes with a reset
+      continue;
+    }
+    relay(tasks_, std::move(socket), std::move(*it->second.outside));
+    handshakes_.erase(it);
+  }
+}
+
+Task<void> EgressProxy::forward_tcp_query(TcpSocket inside) {
+  const auto servers = resolvers();
+  if (servers.empty()) co_return;
+  TcpSocket outside(env_.executor);
+  boost::system::error_code ec;
+  const tcp::endpoint to(servers[0], kDnsPort);
+  co_await outside.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
+  if (!ec && !stopping_) relay(tasks_, std::move(inside), std::move(outside));
+}
+
+Task<void> EgressProxy::serve_dns() {
+  constexpr std::size_t kMax = 4096;
+  std::string buffer(kMax, '\0');
+  for (;;) {
+    udp::endpoint from;
+    boost::system::error_code ec;
+    const std::size_t n = co_await udp_queries_.async_receive_from(
+        asio::buffer(buffer), from, asio::redirect_error(asio::use_awaitable, ec));
+    if (ec == asio::error::operation_aborted) co_return;
+    if (ec) continue;
+    if (const auto answer = dns::answer_for_host(buffer.substr(0, n), kHostName, kHostAddress)) {
+      udp_queries_.send_to(asio::buffer(*answer), from, 0, ec);
+      continue;
+    }
+    Shares::Lease lease = query_shares_.acquire(from.address().to_string());
+    if (!lease) continue;
+    tasks_.spawn("DNS question", forward_query(buffer.substr(0, n), from, std::move(lease)));
+  }
+}
+
+Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Shares::Lease lease) {
+  constexpr Duration kTimeout = 2s;
+  for (const auto& server : resolvers()) {
+    const udp::endpoint to(server, kDnsPort);
+    udp::socket socket(env_.executor, to.protocol());
+    boost::system::error_code ec;
+    socket.connect(to, ec);
+    if (!ec) socket.send(asio::buffer(query), 0, ec);
+    if (ec) continue;
+    auto response = [](udp::socket* s) -> Task<std::string> {
+      std::string text(64 * 1024, '\0');
+      boost::system::error_code failed;
+      const std::size_t n = co_await s->async_receive(
+          asio::buffer(text), asio::redirect_error(asio::use_awaitable, failed));
+      text.resize(failed ? 0 : n);
+      co_return text;
+    };
+    Task<std::string> waiting = response(&socket);
+    Task<void> giving_up = race(env_.clock->sleep_for(kTimeout), lease.revoked());
+    const auto text = co_await race_for(std::move(waiting), std::move(giving_up));
+    if (!lease) co_return;
+    if (!text || text->empty()) continue;
+    udp_queries_.send_to(asio::buffer(*text), from, 0, ec);
+    co_return;
+  }
+}
+
+}  // namespace skiff::localcluster

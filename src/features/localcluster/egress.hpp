@@ -1,0 +1,58 @@
+// Egress for a local cluster: proxies TCP connections and DNS queries of its nodes and pods from
+// outside its namespaces. No other traffic leaves.
+#pragma once
+
+#include <boost/asio/ip/udp.hpp>
+#include <map>
+#include <set>
+
+#include "init_client.hpp"
+#include "skiff/base/shares.hpp"
+#include "syn_gate.hpp"
+
+namespace skiff::localcluster {
+
+class EgressProxy {
+ public:
+  EgressProxy(Env env, const InitClient& inside, std::uint16_t registry_port);
+  ~EgressProxy();
+  void start();
+  Task<void> stop();  // before the destructor
+  // Sets the ports of the host's loopback interface that new connections to kHostName may reach.
+  void allow_host_ports(const std::vector<std::string>& ports);
+
+ private:
+  using Flow = std::pair<asio::ip::tcp::endpoint, asio::ip::tcp::endpoint>;  // from, to
+  // An outside connection whose inside handshake has not completed yet.
+  struct Handshake {
+    std::optional<TcpSocket> outside;  // empty while connecting
+    TimePoint admitted{};
+    Shares::Lease lease;
+  };
+
+  Task<void> watch_handshakes();
+  Task<void> complete_handshake(SynGate::Syn syn, Shares::Lease lease);
+  Task<void> expire_handshakes();
+  Task<std::optional<TcpSocket>> connect_outside(asio::ip::tcp::endpoint to);
+  Task<void> accept(asio::ip::tcp::acceptor* listener, bool is_dns);
+  Task<void> forward_tcp_query(TcpSocket inside);
+  Task<void> serve_dns();
+  Task<void> forward_query(std::string query, asio::ip::udp::endpoint from, Shares::Lease lease);
+
+  Env env_;
+  bool stopping_ = false;
+  asio::ip::tcp::acceptor connections_;
+  asio::ip::tcp::acceptor tcp_queries_;
+  asio::ip::udp::socket udp_queries_;
+  SynGate gate_;
+  std::uint16_t registry_port_;
+  Shares handshake_shares_;  // by destination, because nodes masquerade their pods
+  Shares query_shares_;      // by node
+  std::map<Flow, Handshake> handshakes_;
+  Signal admitted_;
+  std::set<std::uint16_t> host_ports_;
+  std::set<std::uint16_t> reported_;  // host ports whose refusal has been logged
+  TaskGroup tasks_;
+};
+
+}  // namespace skiff::localcluster

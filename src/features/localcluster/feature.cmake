@@ -1,0 +1,1 @@
+skiff_module(localcluster FEATURE COLD MODULES commands)

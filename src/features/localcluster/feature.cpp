@@ -1,0 +1,32 @@
+// The feature of local clusters: `skiff up` and the commands that manage them.
+#include "skiff/localcluster/feature.hpp"
+
+#include "commands.hpp"
+#include "supervisor.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+class LocalClusterFeature final : public Feature {
+ public:
+  std::vector<Command> commands() const override {
+    return {
+        {"up", up_main, Command::Section::local_clusters,
+         "start a cluster in the background and point kubectl at it"},
+        {"ls", ls_main, Command::Section::local_clusters, "list local clusters"},
+        {"pause", pause_main, Command::Section::local_clusters, "suspend a local cluster"},
+        {"resume", resume_main, Command::Section::local_clusters, "resume a paused local cluster"},
+        {"stop", stop_main, Command::Section::local_clusters,
+         "stop a local cluster and keep its data"},
+        {"start", start_main, Command::Section::local_clusters, "start a stopped local cluster"},
+        {"down", down_main, Command::Section::local_clusters, "delete a local cluster"},
+        {"tour", tour_main, Command::Section::local_clusters, "run a one-minute demonstration"},
+        {"keep", supervisor_main}};
+  }
+};
+
+}  // namespace
+
+std::unique_ptr<Feature> make_feature() { return std::make_unique<LocalClusterFeature>(); }
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,100 @@
+#include "init_client.hpp"
+
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <csignal>
+
+namespace skiff::localcluster {
+
+InitClient::InitClient(Env env, InitProcess init,
+                       std::function<void(const std::string& name)> ended)
+    : env_(env),
+      init_(init),
+      ended_(std::move(ended)),
+      control_(env.executor, init.control),
+      sockets_(env.executor, 1024),
+      udp_sockets_(env.executor, 1024) {}
+
+// Process 1 of the inside takes everybody else with it; waiting for it waits for them.
+InitClient::~InitClient() {
+  ::kill(init_.pid, SIGKILL);
+  ::waitpid(init_.pid, nullptr, 0);
+  while (const auto fd = sockets_.try_pop()) ::close(*fd);
+  while (const auto fd = udp_sockets_.try_pop()) ::close(*fd);
+}
+
+Task<Result<void>> InitClient::start(TaskGroup& group) {
+  co_await control_.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
+  SKIFF_CO_TRY(InitMessage message, receive_init_message(init_.control));
+  if (message.words.size() == 2 && message.words[0] == "failed") {
+    co_return Error{Code::unavailable, message.words[1]};
+  }
+  if (message.descriptors.size() != listeners_.size()) {
+    co_return Error{Code::internal, "unexpected message from the namespace init process"};
+  }
+  listeners_ = message.descriptors;
+  group.spawn("the inside", listen());
+  co_return Result<void>();
+}
+
+Task<void> InitClient::listen() {
+  for (;;) {
+    co_await control_.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
+    const auto message = receive_init_message(init_.control);
+    if (!message) {
+      sockets_.close();
+      udp_sockets_.close();
+      ended_("");
+      co_return;
+    }
+    if (message->words.size() == 2 && message->words[0] == "ended") ended_(message->words[1]);
+    for (const int fd : message->descriptors) {
+      Channel<int>& waiting = message->words.back() == "udp" ? udp_sockets_ : sockets_;
+      if (!waiting.try_push(fd)) ::close(fd);
+    }
+  }
+}
+
+Task<Result<TcpSocket>> InitClient::connect(std::string address, std::uint16_t port) {
+  const InitMessage socket_request{{"socket", "tcp"}, {}};
+  SKIFF_CO_CHECK(send_init_message(init_.control, socket_request));
+  const auto fd = co_await sockets_.pop();
+  if (!fd) co_return Error{Code::unavailable, "the cluster has stopped"};
+  TcpSocket socket(env_.executor, asio::ip::tcp::v4(), *fd);
+  const asio::ip::tcp::endpoint to(asio::ip::make_address(address), port);
+  boost::system::error_code ec;
+  co_await socket.async_connect(to, asio::redirect_error(asio::use_awaitable, ec));
+  if (ec) co_return errno_error(ec.value(), "failed to connect to " + address);
+  co_return std::move(socket);
+}
+
+Task<Result<asio::ip::udp::socket>> InitClient::connect_udp(std::string address,
+                                                            std::uint16_t port) {
+  const InitMessage socket_request{{"socket", "udp"}, {}};
+  SKIFF_CO_CHECK(send_init_message(init_.control, socket_request));
+  const auto fd = co_await udp_sockets_.pop();
+  if (!fd) co_return Error{Code::unavailable, "the cluster has stopped"};
+  asio::ip::udp::socket socket(env_.executor, asio::ip::udp::v4(), *fd);
+  boost::system::error_code ec;
+  socket.connect({asio::ip::make_address(address), port}, ec);
+  if (!ec) socket.non_blocking(true, ec);
+  if (ec) co_return errno_error(ec.value(), "failed to connect to " + address);
+  co_return std::move(socket);
+}
+
+Result<void> InitClient::stop_machine(const std::string& name) {
+  return send_init_message(init_.control, {{"stop", name}, {}});
+}
+
+Result<void> InitClient::shut_down_machines() {
+  return send_init_message(init_.control, {{"shutdown"}, {}});
+}
+
+Result<void> InitClient::start_machine(const std::vector<std::string>& words) {
+  InitMessage message{{"machine"}, {}};
+  message.words.insert(message.words.end(), words.begin(), words.end());
+  return send_init_message(init_.control, message);
+}
+
+}  // namespace skiff::localcluster

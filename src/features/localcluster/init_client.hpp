@@ -1,0 +1,55 @@
+// The supervisor's client for the namespace init process of its local cluster.
+#pragma once
+
+#include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/ip/udp.hpp>
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "skiff/base/env.hpp"
+#include "skiff/base/relay.hpp"
+#include "skiff/localcluster/namespace_init.hpp"
+
+namespace skiff::localcluster {
+
+class InitClient {
+ public:
+  // Owns the namespace init process and its channel. `ended` receives the name of a machine that
+  // failed, or "" when the whole cluster has ended.
+  InitClient(Env env, InitProcess init, std::function<void(const std::string& name)> ended);
+  ~InitClient();
+
+  // Waits until the namespace init is ready, or returns its startup error. Then reads its messages
+  // in `group`, which must end before *this.
+  Task<Result<void>> start(TaskGroup& group);
+
+  // Connects to a machine's port from inside the cluster's network.
+  Task<Result<TcpSocket>> connect(std::string address, std::uint16_t port);
+  Task<Result<asio::ip::udp::socket>> connect_udp(std::string address, std::uint16_t port);
+  Result<void> start_machine(const std::vector<std::string>& words);
+  // Kills the machine. `ended` reports when it is gone.
+  Result<void> stop_machine(const std::string& name);
+  // Starts a graceful shutdown of every machine.
+  Result<void> shut_down_machines();
+
+  // The egress listener. SO_ORIGINAL_DST gives each connection's destination.
+  int outbound() const noexcept { return listeners_[0]; }
+  int dns_stream() const noexcept { return listeners_[1]; }
+  int dns_packets() const noexcept { return listeners_[2]; }
+  int syn_socket() const noexcept { return listeners_[3]; }
+
+ private:
+  Task<void> listen();
+
+  Env env_;
+  InitProcess init_;
+  std::function<void(const std::string& name)> ended_;
+  asio::posix::stream_descriptor control_;
+  Channel<int> sockets_;
+  Channel<int> udp_sockets_;
+  std::vector<int> listeners_ = {-1, -1, -1, -1};
+};
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,323 @@
+// skiff ls, pause, resume, stop, start, down: commands for existing local clusters.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <csignal>
+#include <cstdio>
+#include <filesystem>
+#include <set>
+
+#include "commands.hpp"
+#include "operations.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/cluster_selector.hpp"
+#include "skiff/cli/confirm.hpp"
+#include "skiff/cli/local_user.hpp"
+#include "skiff/cli/output_flag.hpp"
+#include "up_arguments.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+using api::Value;
+
+Value describe_cluster(const cli::LocalCluster& cluster) {
+  Value out = Value::object({{"name", cluster.name()}, {"directory", cluster.directory()}});
+  const auto s = cluster.settings();
+  out.set("status", !s                          ? "invalid"
+                    : cluster.supervisor() == 0 ? "stopped"
+                    : cluster.paused()          ? "paused"
+                                                : "running");
+  if (!s) return out;
+  out.set("nodes", s->nodes);
+  out.set("server", fmt::format("https://127.0.0.1:{}", s->port));
+  out.set("registry", fmt::format("localhost:{}", s->registry_port));
+  if (!s->contexts.empty()) out.set("context", s->contexts.back().name);
+  Value& ports = out.set("ports", Value::array());
+  for (const cli::ForwardedAddress& port : cluster.forwarded_addresses()) {
+    ports.push_back(Value::object({{"name", port.name}, {"address", port.address}}));
+  }
+  return out;
+}
+
+Value describe_clusters() {
+  Value out = Value::array();
+  for (const cli::LocalCluster& cluster : cli::LocalCluster::all())
+    out.push_back(describe_cluster(cluster));
+  const auto config = cli::user_kubeconfig();
+  for (const cli::RootCluster& c : cli::root_clusters(config ? *config : Value())) {
+    out.push_back(Value::object(
+        {{"name", c.name}, {"status", "unknown"}, {"server", c.server}, {"context", c.context}}));
+  }
+  return out;
+}
+
+void print_clusters(const Value& clusters) {
+  static constexpr const char* kRow = "{:<16} {:<8} {:<5} {:<24} {:<15} {:<20} {}\n";
+  fmt::print(kRow, "NAME", "STATUS", "NODES", "SERVER", "REGISTRY", "CONTEXT", "PORTS");
+  for (const Value& c : clusters.items()) {
+    std::string ports = c.has("directory") ? "" : "(belongs to root; see sudo skiff ls)";
+    for (const Value& port : c["ports"].items()) {
+      ports += (ports.empty() ? "" : ", ") + port["address"].as_string() + "=" +
+               port["name"].as_string();
+    }
+    fmt::print(kRow, c["name"].as_string(), c["status"].as_string(),
+               c.has("nodes") ? std::to_string(c["nodes"].as_int()) : "-",
+               c["server"].as_string_or("-"), c["registry"].as_string_or("-"),
+               c["context"].as_string_or("-"), ports.empty() ? "-" : ports);
+  }
+}
+
+Result<void> end_supervisor(const cli::LocalCluster& cluster, int signal) {
+  // The supervisor may be blocked on a message to the paused namespace init.
+  if (cluster.paused()) SKIFF_CHECK(signal_inside(cluster, SIGCONT));
+  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) ::kill(supervisor, signal);
+  constexpr int kTries = 12'000;
+  constexpr useconds_t kPause = 5'000;
+  for (int i = 0; cluster.supervisor() != 0; ++i) {
+    if (i == kTries)
+      return Error{Code::timeout, "timed out waiting for the cluster's supervisor to exit"};
+    ::usleep(kPause);
+  }
+  return {};
+}
+
+Result<void> stop(const cli::LocalCluster& cluster) {
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  return end_supervisor(cluster, SIGTERM);
+}
+
+Result<void> down(const cli::LocalCluster& cluster) {
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  SKIFF_TRY(cli::LocalClusterSettings settings, cluster.settings());
+  SKIFF_CHECK(
+      end_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
+  const auto own = cluster.read_kubeconfig();
+  const std::vector<cli::AddedContext> contexts = std::exchange(settings.contexts, {});
+  Result<void> result = remove_cluster(cluster);
+  if (!result) (void)cluster.save(settings);  // the next attempt has no contexts to remove
+  for (const cli::AddedContext& added : contexts) {
+    const Result<void> removed = own ? cli::unmerge_kubeconfig(added, *own) : own.error();
+    if (result && !removed)
+      result = annotate(removed.error(), "failed to remove context " + added.name);
+  }
+  return result;
+}
+
+int fail_lifecycle(const char* command, const Error& error) {
+  std::fprintf(stderr, "skiff %s: %s\n", command, error.message.c_str());
+  return 1;
+}
+
+bool has_context_in(const cli::LocalCluster& cluster, const std::string& kubeconfig) {
+  const auto is_it = [&](const std::string& file) {
+    std::error_code ec;
+    return std::filesystem::equivalent(file, kubeconfig, ec);
+  };
+  const auto settings = cluster.settings();
+  return is_it(cluster.kubeconfig()) ||
+         (settings &&
+          std::ranges::any_of(settings->contexts, is_it, &cli::AddedContext::kubeconfig));
+}
+
+// Under sudo, the invoking user's clusters are found too.
+bool is_of_invoking_user(const cli::LocalCluster& cluster) {
+  return cli::sudo_user() && !cluster.directory().starts_with(cli::clusters_directory());
+}
+
+// The cluster that `skiff down` means without a name. The current context says nothing about that:
+// any other command may have changed it.
+Result<cli::LocalCluster> only_candidate(const std::string& kubeconfig) {
+  std::vector<cli::LocalCluster> found = cli::LocalCluster::all();
+  std::erase_if(found, [&](const cli::LocalCluster& c) {
+    return is_of_invoking_user(c) || (!kubeconfig.empty() && !has_context_in(c, kubeconfig));
+  });
+  const auto current = cli::ClusterSelector{"", "", kubeconfig, ""}.select_local();
+  // Either there is none, or the user may mean a cluster of root.
+  if (!current && (found.empty() || current.error().code == Code::forbidden))
+    return current.error();
+  if (found.size() == 1 && (found[0].name() == "default" || !kubeconfig.empty())) return found[0];
+  if (found.empty()) found.push_back(*current);
+  std::string message = "failed to choose a cluster to delete; name one of:";
+  for (const cli::LocalCluster& one : found) message += " " + one.name();
+  return bad_request(message);
+}
+
+enum class LifecycleAction : std::uint8_t { start, change, remove };
+
+struct Selection {
+  std::vector<cli::LocalCluster> clusters;  // none after --help
+  bool yes = false;
+};
+
+// Parses the arguments and checks every name, so that a mistyped command changes nothing.
+Result<Selection> parse_clusters(const std::vector<std::string>& args, const char* usage,
+                                 LifecycleAction action) {
+  cli::ClusterSelector selector;
+  Selection out;
+  bool all = false;
+  bool help = false;
+  const bool removes = action == LifecycleAction::remove;
+  cli::Flags flags;
+  if (action != LifecycleAction::start)
+    flags.add("all", &all, "", "act on all local clusters", 'a');
+  flags.add("cluster", &selector.cluster, "NAME", "same as NAME");
+  flags.add("context", &selector.context, "NAME", "kubeconfig context of the cluster");
+  flags.add("kubeconfig", &selector.kubeconfig, "FILE",
+            "kubeconfig file (default: $KUBECONFIG, then ~/.kube/config)");
+  if (removes) flags.add("yes", &out.yes, "", "do not ask for confirmation on a terminal", 'y');
+  flags.add("help", &help, "", "show this help", 'h');
+  SKIFF_TRY(auto names, flags.parse(args));
+  if (help) {
+    std::printf("%s\n\n%s\n\nFlags:\n%s", usage,
+                removes ? "NAME can be omitted if the only cluster is \"default\"."
+                        : "NAME defaults to the cluster of kubectl's current context.",
+                flags.help().c_str());
+    return out;
+  }
+  for (const cli::Flags::Setting& flag : flags.settings()) {
+    if (flag.value_name.empty()) continue;
+    if (flag.value.empty()) return bad_request("--" + flag.name + ": expected " + flag.value_name);
+    if (all) return bad_request("--all cannot be combined with --" + flag.name);
+  }
+  if (all && !names.empty()) return bad_request("--all cannot be combined with cluster names");
+  if (all) {
+    out.clusters = cli::LocalCluster::all();
+    if (removes) std::erase_if(out.clusters, is_of_invoking_user);
+    return out;
+  }
+  if (action == LifecycleAction::start && names.size() > 1) {
+    return bad_request("unexpected argument \"" + names[1] + "\"");
+  }
+  if (names.empty() && !selector.cluster.empty())
+    names.push_back(std::exchange(selector.cluster, ""));
+  if (names.empty()) {
+    const bool unnamed = removes && selector.context.empty();
+    SKIFF_TRY(cli::LocalCluster cluster,
+              unnamed ? only_candidate(selector.kubeconfig) : selector.select_local());
+    out.clusters.push_back(std::move(cluster));
+  }
+  const std::string kubeconfig = std::exchange(selector.kubeconfig, "");
+  for (const std::string& name : std::set(names.begin(), names.end())) {
+    cli::ClusterSelector one = selector;
+    SKIFF_CHECK(one.set_name(name));
+    SKIFF_TRY(cli::LocalCluster cluster, one.select_local());
+    if (!kubeconfig.empty() && !has_context_in(cluster, kubeconfig)) {
+      return bad_request("the cluster \"" + name + "\" has no context in " + kubeconfig);
+    }
+    out.clusters.push_back(std::move(cluster));
+  }
+  return out;
+}
+
+Result<void> confirm_down(const Selection& selection) {
+  std::vector<std::string> targets;
+  for (const cli::LocalCluster& cluster : selection.clusters) {
+    const std::string target = "the cluster \"" + cluster.name() + "\" in " + cluster.directory();
+    if (is_of_invoking_user(cluster)) {
+      return Error{Code::forbidden,
+                   target + " does not belong to root; run this command without sudo"};
+    }
+    targets.push_back(target);
+  }
+  if (targets.empty() || selection.yes) return {};
+  return cli::confirm_deletion(join(targets, " and ") + ", with all volumes");
+}
+
+int for_each(const char* command, const char* usage, const std::vector<std::string>& args,
+             const char* done, Result<void> (*change)(const cli::LocalCluster& cluster),
+             LifecycleAction action = LifecycleAction::change) {
+  const auto selection = parse_clusters(args, usage, action);
+  if (!selection) return fail_lifecycle(command, selection.error());
+  if (action == LifecycleAction::remove) {
+    const Result<void> confirmed = confirm_down(*selection);
+    if (!confirmed) return fail_lifecycle(command, confirmed.error());
+  }
+  int code = 0;
+  for (const cli::LocalCluster& cluster : selection->clusters) {
+    const Result<void> changed = change(cluster);
+    if (changed) std::printf("Cluster \"%s\" %s.\n", cluster.name().c_str(), done);
+    if (!changed) code = fail_lifecycle(command, changed.error());
+  }
+  return code;
+}
+
+}  // namespace
+
+int ls_main(std::vector<std::string> args) {
+  cli::OutputFlag output;
+  bool help = false;
+  cli::Flags flags;
+  output.add_to(flags, true);
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest) return fail_lifecycle("ls", rest.error());
+  if (const auto known = output.check(); !known) return fail_lifecycle("ls", known.error());
+  if (help || !rest->empty()) {
+    std::fprintf(help ? stdout : stderr,
+                 "usage: skiff ls      list local clusters and their forwarded ports\n\nFlags:\n%s",
+                 flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  const Value clusters = describe_clusters();
+  if (output.json()) {
+    cli::print_json(clusters);
+  } else if (output.names()) {
+    for (const Value& c : clusters.items()) std::printf("%s\n", c["name"].as_string().c_str());
+  } else if (clusters.empty()) {
+    std::printf("No clusters. Create one with: skiff up\n");
+  } else {
+    print_clusters(clusters);
+  }
+  return 0;
+}
+
+int pause_main(std::vector<std::string> args) {
+  return for_each(
+      "pause", "usage: skiff pause [NAME...]      suspend a local cluster until skiff resume", args,
+      "is paused", [](const cli::LocalCluster& c) { return signal_inside(c, SIGSTOP); });
+}
+
+int resume_main(std::vector<std::string> args) {
+  return for_each("resume", "usage: skiff resume [NAME...]      resume a paused local cluster",
+                  args, "resumed",
+                  [](const cli::LocalCluster& c) { return signal_inside(c, SIGCONT); });
+}
+
+int stop_main(std::vector<std::string> args) {
+  return for_each(
+      "stop",
+      "usage: skiff stop [NAME...]      shut a local cluster down gracefully and keep its data",
+      args, "is stopped", stop);
+}
+
+int start_main(std::vector<std::string> args) {
+  const auto selection = parse_clusters(
+      args, "usage: skiff start [NAME]      start a stopped local cluster", LifecycleAction::start);
+  if (!selection) return fail_lifecycle("start", selection.error());
+  if (selection->clusters.empty()) return 0;
+  const auto settings = selection->clusters.front().settings();
+  if (!settings) return fail_lifecycle("start", settings.error());
+  UpArguments requested;
+  requested.name = selection->clusters.front().name();
+  requested.create = false;
+  if (!settings->contexts.empty()) requested.kubeconfig = settings->contexts.back().kubeconfig;
+  return bring_up("start", requested);
+}
+
+int down_main(std::vector<std::string> args) {
+  const auto current_context = [] {
+    const auto config = cli::user_kubeconfig();
+    return config ? (*config)["current-context"].as_string() : std::string();
+  };
+  const std::string before = current_context();
+  const int code =
+      for_each("down", "usage: skiff down [NAME...]      delete a local cluster and all its data",
+               args, "deleted", down, LifecycleAction::remove);
+  if (const std::string now = current_context(); !now.empty() && now != before) {
+    std::printf("kubectl now uses the context %s.\n", now.c_str());
+  }
+  return code;
+}
+
+}  // namespace skiff::localcluster

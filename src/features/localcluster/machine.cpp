@@ -1,0 +1,158 @@
+#include "machine.hpp"
+
+#include <fcntl.h>
+#include <spawn.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+
+#include "node_root.hpp"
+#include "skiff/base/clock.hpp"
+#include "skiff/linux/nftables.hpp"
+#include "skiff/linux/system.hpp"
+#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/process/process.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+using netlink::IpAddress;
+using netlink::Prefix;
+
+Result<void> join_cgroups(const std::vector<std::string>& files) {
+  for (const std::string& file : files) {
+    if (int r = sys::real_system().write_file(file.c_str(), "0"); r < 0) {
+      return errno_error(-r, "failed to join the cgroup " + file);
+    }
+  }
+  return {};
+}
+
+// Only the node itself may use kHostLoopbackAddress, not the pods behind it.
+Result<void> block_host_loopback() {
+  constexpr std::uint32_t kDestination = 16;  // in an IPv4 header
+  nft::Rule rule;
+  rule.payload(nft::Base::network, kDestination, 4, nft::Reg{0})
+      .compare(nft::Compare::eq, nft::Reg{0}, IpAddress::parse(kHostLoopbackAddress)->view())
+      .verdict({nft::Verdict::Type::drop, ""});
+  nft::Batch batch(nft::Family::ipv4, "skiff-machine");
+  batch.add_table();
+  batch.add_chain("forward", nft::BaseChain{"filter", nft::Hook::forward, nft::kPriorityFilter});
+  batch.add_rule("forward", rule);
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  return nft::commit(*socket, std::move(batch));
+}
+
+Result<void> configure_network(const MachineStart& start) {
+  char byte = 0;
+  if (::read(start.attached, &byte, 1) != 1)
+    return Error{Code::unavailable, "the node's veth interface was not created"};
+  ::close(start.attached);
+  if (int r = sys::real_system().loopback_up(); r < 0)
+    return errno_error(-r, "failed to bring up the loopback interface");
+  SKIFF_TRY(auto route, netlink::Route::open());
+  SKIFF_TRY(const auto eth0, route.link("eth0"));
+  const Prefix machines = *Prefix::parse(kBridgeNetwork);
+  const Prefix own{*IpAddress::parse(machine_address(start.number)), machines.length};
+  SKIFF_CHECK(route.add_address(eth0.index, own));
+  netlink::LinkChange up;
+  up.up = true;
+  SKIFF_CHECK(route.change_link(eth0.index, up));
+  netlink::RouteEntry out;
+  out.gateway = *IpAddress::parse(kBridgeAddress);
+  out.interface = eth0.index;
+  return route.add_route(out);
+}
+
+Result<void> write_output_to(const std::string& path) {
+  const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+  if (fd < 0) return errno_error(errno, "failed to open " + path);
+  ::dup2(fd, STDOUT_FILENO);
+  ::dup2(fd, STDERR_FILENO);
+  ::close(fd);
+  return {};
+}
+
+Result<void> set_up(const MachineStart& start) {
+  ::prctl(PR_SET_NAME, "skiff-machine");
+  const cli::LocalCluster cluster = cli::LocalCluster::at(start.directory);
+  SKIFF_CHECK(write_output_to(cluster.file("log")));
+  SKIFF_CHECK(join_cgroups(start.cgroup_files));
+  SKIFF_CHECK(enter_node_root(cluster, start.name));
+  SKIFF_CHECK(block_host_loopback());
+  if (int r = sys::real_system().set_hostname(start.name); r < 0) {
+    return errno_error(-r, "failed to set the host name");
+  }
+  return configure_network(start);
+}
+
+pid_t start_command(std::vector<std::string> command) {
+  std::vector<char*> argv;
+  for (std::string& word : command) argv.push_back(word.data());
+  argv.push_back(nullptr);
+  posix_spawnattr_t attributes;
+  posix_spawnattr_init(&attributes);
+  sigset_t none;
+  sigemptyset(&none);
+  posix_spawnattr_setsigmask(&attributes, &none);
+  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSID);
+  pid_t pid = -1;
+  const int error = ::posix_spawn(&pid, argv[0], nullptr, &attributes, argv.data(), environ);
+  posix_spawnattr_destroy(&attributes);
+  if (error == 0) return pid;
+  std::fprintf(stderr, "skiff: cannot run %s: %s\n", argv[0], sys::error_text(error));
+  return -1;
+}
+
+// The node's process, and whether the machine is shutting down. Shared with the signal handler.
+volatile std::sig_atomic_t node_process = 0;
+volatile std::sig_atomic_t machine_stopping = 0;
+
+void shut_down_machine(int) {
+  if (node_process <= 0) ::_exit(0);
+  const int saved = errno;
+  machine_stopping = 1;
+  ::close(::open(process::kShutdownMarker, O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
+  ::kill(node_process, SIGTERM);
+  errno = saved;
+}
+
+// Waits for `pid` and reaps other processes, because PID 1 inherits all orphans.
+int wait_for_command(pid_t pid) {
+  for (;;) {
+    int status = 0;
+    const pid_t ended = ::waitpid(-1, &status, 0);
+    if (ended < 0 && errno != EINTR) return 0;
+    if (ended == pid) return status;
+  }
+}
+
+}  // namespace
+
+int run_machine(const MachineStart& start) {
+  std::signal(SIGTERM, shut_down_machine);
+  if (const Result<void> ready = set_up(start); !ready) {
+    std::fprintf(stderr, "skiff: %s: %s\n", start.name.c_str(), ready.error().message.c_str());
+    return 1;
+  }
+  const RealClock clock;
+  constexpr Duration kLived = 5s;       // a process that exits sooner has failed to start
+  constexpr int kMaxEarlyCrashes = 20;  // it takes two to quarantine an object
+  for (int early_crashes = 0;;) {
+    const TimePoint began = clock.now();
+    const pid_t pid = start_command(start.command);
+    if (pid < 0) return 1;
+    node_process = pid;
+    const int status = wait_for_command(pid);
+    node_process = 0;
+    if (machine_stopping != 0 || (WIFEXITED(status) && WEXITSTATUS(status) == 0)) return 0;
+    early_crashes = clock.now() - began < kLived ? early_crashes + 1 : 0;
+    if (early_crashes > (WIFSIGNALED(status) ? kMaxEarlyCrashes : 0)) return 1;
+    std::fprintf(stderr, "skiff: the node crashed and is restarting; its pods keep running\n");
+  }
+}
+
+}  // namespace skiff::localcluster

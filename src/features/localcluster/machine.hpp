@@ -1,0 +1,24 @@
+// One node of a local cluster: a process that emulates a machine as PID 1 of its own namespaces and
+// runs skiff in them.
+#pragma once
+
+#include <string>
+#include <vector>
+
+namespace skiff::localcluster {
+
+struct MachineStart {
+  int number = 1;
+  std::string name;
+  std::string directory;                  // of the cluster
+  std::vector<std::string> cgroup_files;  // cgroup files to join, by writing "0" to each
+  std::vector<std::string> command;       // argv of the node's skiff
+  int attached = -1;                      // readable once eth0 is there
+};
+
+// Sets up mounts, host name and network, then runs the command and starts it again should it crash.
+// Returns the exit code of a command that ends by itself, or that cannot even start. SIGTERM
+// starts a graceful node shutdown.
+int run_machine(const MachineStart& start);
+
+}  // namespace skiff::localcluster

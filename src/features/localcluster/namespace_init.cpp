@@ -1,0 +1,471 @@
+#include "skiff/localcluster/namespace_init.hpp"
+
+#include <arpa/inet.h>
+#include <fcntl.h>
+#include <linux/sched.h>
+#include <netinet/in.h>
+#include <poll.h>
+#include <sched.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+#include <filesystem>
+#include <fstream>
+
+#include "machine.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/local_user.hpp"
+#include "skiff/linux/file_tree.hpp"
+#include "skiff/linux/nftables.hpp"
+#include "skiff/linux/program.hpp"
+#include "skiff/linux/system.hpp"
+#include "syn_gate.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+using netlink::IpAddress;
+using netlink::Prefix;
+
+constexpr const char* kBridge = "machines";
+constexpr std::size_t kMessageBytes = 64 * 1024;
+constexpr std::size_t kMaxDescriptors = 4;
+
+// --- users
+
+bool have_program(const char* path) { return ::access(path, X_OK) == 0; }
+
+struct IdRange {
+  std::int64_t first = 0;
+  std::int64_t count = 0;
+};
+
+// The user's first range in a file of NAME-OR-UID:FIRST:COUNT lines (subuid(5)); empty if it has
+// none.
+IdRange subordinate_ids(const char* path, const cli::LocalUser& user) {
+  std::ifstream file(path);
+  for (std::string line; std::getline(file, line);) {
+    std::string_view rest = line;
+    const std::string_view owner = next_token(rest, ':');
+    if (owner != user.name && owner != std::to_string(user.uid)) continue;
+    const std::string first(next_token(rest, ':')), count(rest);
+    return {std::atoll(first.c_str()), std::atoll(count.c_str())};
+  }
+  return {};
+}
+
+Result<void> map_users(pid_t pid, const IdMappings& users) {
+  const std::string process = "/proc/" + std::to_string(pid);
+  const auto uid = std::to_string(::geteuid());
+  const auto gid = std::to_string(::getegid());
+  if (users.count > 0) {
+    const auto map = [&](const std::string& program, const std::string& own,
+                         std::int64_t first) -> Result<void> {
+      sys::Program helper;
+      helper.words = {"/usr/bin/" + program, std::to_string(pid),        "0", own, "1", "1",
+                      std::to_string(first), std::to_string(users.count)};
+      SKIFF_TRY(const sys::ProgramResult result, sys::run_program(helper));
+      if (result.status == 0) return {};
+      return Error{
+          Code::forbidden,
+          "failed to map this user's ranges from /etc/subuid and /etc/subgid: " + result.errors};
+    };
+    SKIFF_CHECK(map("newuidmap", uid, users.first_uid));
+    return map("newgidmap", gid, users.first_gid);
+  }
+  sys::System& system = sys::real_system();
+  int r = system.write_file((process + "/setgroups").c_str(), "deny");
+  if (r >= 0) r = system.write_file((process + "/uid_map").c_str(), "0 " + uid + " 1");
+  if (r >= 0) r = system.write_file((process + "/gid_map").c_str(), "0 " + gid + " 1");
+  if (r >= 0) return {};
+  return errno_error(-r, "failed to set up an unprivileged user namespace");
+}
+
+// --- the namespace init process
+
+int tcp_listener(const char* address, std::uint16_t port, int type) {
+  const int fd = ::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+  sockaddr_in in{};
+  in.sin_family = AF_INET;
+  in.sin_port = htons(port);
+  ::inet_pton(AF_INET, address, &in.sin_addr);
+  constexpr int kWaiting = 128;
+  if (fd < 0 || ::bind(fd, reinterpret_cast<sockaddr*>(&in), sizeof in) != 0 ||
+      (type == SOCK_STREAM && ::listen(fd, kWaiting) != 0)) {
+    if (fd >= 0) ::close(fd);
+    return -1;
+  }
+  return fd;
+}
+
+std::uint16_t port_of(int fd) {
+  sockaddr_in in{};
+  socklen_t size = sizeof in;
+  ::getsockname(fd, reinterpret_cast<sockaddr*>(&in), &size);
+  return ntohs(in.sin_port);
+}
+
+// Redirects the connections that SynGate admits to the supervisor's listener. Other packets for
+// the outside are dropped, because this namespace does not forward.
+Result<void> send_outbound_to(std::uint16_t port) {
+  constexpr std::uint8_t kTcp = IPPROTO_TCP;
+  netlink::Bytes target;
+  nft::append_part(target, *IpAddress::parse(kBridgeAddress));
+  netlink::Bytes target_port;
+  nft::append_port(target_port, port);
+  using nft::Compare;
+  using nft::Reg;
+  nft::Rule rule;
+  rule.meta(nft::Meta::iif, Reg{0})
+      .compare_u32(Compare::eq, Reg{0}, kLoopbackIndex)
+      .meta(nft::Meta::l4proto, Reg{1})
+      .compare(Compare::eq, Reg{1}, netlink::Bytes{kTcp})
+      .load(Reg{2}, target)
+      .load(Reg{3}, target_port)
+      .dnat(nft::Family::ipv4, Reg{2}, Reg{3});
+  nft::Batch batch(nft::Family::ipv4, "skiff-hub");
+  batch.add_table();
+  batch.add_chain("out", nft::BaseChain{"nat", nft::Hook::prerouting, nft::kPriorityDstnat});
+  batch.add_rule("out", rule);
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  return nft::commit(*socket, std::move(batch));
+}
+
+Result<void> make_bridge() {
+  if (int r = sys::real_system().loopback_up(); r < 0)
+    return errno_error(-r, "failed to bring up the loopback interface");
+  // Exempt bridged node-to-node traffic from our rules, even if br_netfilter is loaded.
+  const auto apart = netlink::write_sysctl("net/bridge/bridge-nf-call-iptables", "0");
+  if (!apart && apart.error().code != Code::not_found) return apart;
+  // A new namespace inherits these from the host. SynGate depends on all of them being off.
+  for (const char* name : {"ip_forward", "conf/all/rp_filter", "conf/lo/rp_filter"}) {
+    SKIFF_CHECK(netlink::write_sysctl(std::string("net/ipv4/") + name, "0"));
+  }
+  SKIFF_TRY(auto route, netlink::Route::open());
+  constexpr netlink::MacAddress kMac = {0x0a, 0x58, 0x0a, 0x29, 0x00, 0xfe};
+  constexpr std::uint32_t kMtu = 1500;
+  SKIFF_CHECK(route.add_bridge(kBridge, kMac, kMtu));
+  SKIFF_TRY(const auto bridge, route.link(kBridge));
+  const Prefix own{*IpAddress::parse(kBridgeAddress), Prefix::parse(kBridgeNetwork)->length};
+  SKIFF_CHECK(route.add_address(bridge.index, own));
+  netlink::LinkChange up;
+  up.up = true;
+  SKIFF_CHECK(route.change_link(bridge.index, up));
+  netlink::RouteEntry to_services;
+  to_services.gateway = *IpAddress::parse(machine_address(1));
+  to_services.interface = bridge.index;
+  return route.add_route(to_services);
+}
+
+Result<void> mount_inside() {
+  sys::System& system = sys::real_system();
+  int r = system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
+  if (r < 0) return errno_error(-r, "failed to make mounts private");
+  r = system.mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, nullptr);
+  if (r >= 0) return {};
+  return errno_error(-r,
+                     "failed to mount /proc in the new namespace (not possible in a container that "
+                     "masks parts of /proc)");
+}
+
+class NamespaceInit {
+ public:
+  explicit NamespaceInit(int control) : control_(control) {}
+
+  int run() {
+    if (const Result<void> ready = begin(); !ready) {
+      (void)send_init_message(control_, {{"failed", ready.error().message}, {}});
+      return 1;
+    }
+    sigset_t children;
+    sigemptyset(&children);
+    sigaddset(&children, SIGCHLD);
+    ::sigprocmask(SIG_BLOCK, &children, nullptr);
+    const int ended = ::signalfd(-1, &children, SFD_CLOEXEC | SFD_NONBLOCK);
+    pollfd wait[] = {{control_, POLLIN, 0}, {ended, POLLIN, 0}};
+    for (;;) {
+      if (::poll(wait, 2, -1) < 0 && errno != EINTR) return 1;
+      if (wait[1].revents != 0) reap(ended);
+      if (wait[0].revents == 0) continue;
+      auto message = receive_init_message(control_);
+      if (!message) return 0;  // the supervisor has exited
+      handle_message(*message);
+    }
+  }
+
+ private:
+  Result<void> begin() {
+    SKIFF_CHECK(mount_inside());
+    SKIFF_CHECK(make_bridge());
+    const int out = tcp_listener(kBridgeAddress, 0, SOCK_STREAM);
+    const int dns_tcp = tcp_listener(kBridgeAddress, 53, SOCK_STREAM);
+    const int dns_udp = tcp_listener(kBridgeAddress, 53, SOCK_DGRAM);
+    if (out < 0 || dns_tcp < 0 || dns_udp < 0)
+      return errno_error(errno, "failed to listen in the cluster's network namespace");
+    SKIFF_CHECK(send_outbound_to(port_of(out)));
+    SKIFF_TRY(const UniqueFd gate, open_syn_socket(kBridge));
+    SKIFF_CHECK(send_init_message(control_, {{"ready"}, {out, dns_tcp, dns_udp, gate.get()}}));
+    for (const int fd : {out, dns_tcp, dns_udp}) ::close(fd);
+    return {};
+  }
+
+  void reap(int ended) {
+    signalfd_siginfo info{};
+    while (::read(ended, &info, sizeof info) > 0) {
+    }
+    for (;;) {
+      const pid_t pid = ::waitpid(-1, nullptr, WNOHANG);
+      if (pid <= 0) return;
+      const auto it = machines_.find(pid);
+      if (it == machines_.end()) continue;
+      (void)send_init_message(control_, {{"ended", it->second}, {}});
+      machines_.erase(it);
+    }
+  }
+
+  void handle_message(const InitMessage& message) {
+    const auto& words = message.words;
+    if (words.empty()) return;
+    if (words[0] == "socket") {
+      const int type = words.back() == "udp" ? SOCK_DGRAM : SOCK_STREAM;
+      const UniqueFd fd(::socket(AF_INET, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+      (void)send_init_message(control_, {words, {fd.get()}});
+      return;
+    }
+    if (words[0] == "shutdown") {
+      for (const auto& [pid, name] : machines_) ::kill(pid, SIGTERM);
+      return;
+    }
+    if (words[0] == "stop") {
+      for (const auto& [pid, name] : machines_) {
+        if (name == words.back()) ::kill(pid, SIGKILL);
+      }
+      return;
+    }
+    if (words[0] != "machine" || words.size() < 6) return;
+    MachineStart start;
+    start.number = std::atoi(words[1].c_str());
+    start.name = words[2];
+    start.directory = words[3];
+    std::size_t i = 4;
+    for (; i < words.size() && !words[i].empty(); ++i) start.cgroup_files.push_back(words[i]);
+    for (++i; i < words.size(); ++i) start.command.push_back(words[i]);
+    if (const auto started = start_machine(start); !started) {
+      std::fprintf(stderr, "skiff: %s: %s\n", start.name.c_str(), started.error().message.c_str());
+      (void)send_init_message(control_, {{"ended", start.name}, {}});
+    }
+  }
+
+  Result<void> start_machine(MachineStart start) {
+    int pipe[2];
+    if (::pipe2(pipe, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
+    start.attached = pipe[0];
+    constexpr std::uint64_t kOwn =
+        CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWUTS | CLONE_NEWIPC;
+    const pid_t pid = sys::real_system().fork_into(kOwn, -1, nullptr);
+    if (pid == 0) {
+      ::close(pipe[1]);
+      ::close(control_);
+      ::_exit(run_machine(start));
+    }
+    ::close(pipe[0]);
+    Result<void> done;
+    if (pid < 0) done = errno_error(-pid, "failed to create the node's namespaces");
+    if (done) {
+      machines_[pid] = start.name;
+      done = attach_to_bridge(pid, start.number);
+    }
+    if (done && ::write(pipe[1], "+", 1) != 1)
+      done = errno_error(errno, "failed to signal the node process");
+    ::close(pipe[1]);
+    if (!done && pid > 0) ::kill(pid, SIGKILL);
+    return done;
+  }
+
+  // Creates a veth pair between the bridge and the node's eth0.
+  static Result<void> attach_to_bridge(pid_t pid, int number) {
+    const std::string path = "/proc/" + std::to_string(pid) + "/ns/net";
+    const int netns = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+    if (netns < 0) return errno_error(errno, "failed to open " + path);
+    netlink::VethPair veth;
+    veth.name = "machine" + std::to_string(number);
+    veth.peer_name = "eth0";
+    veth.peer_netns = netns;
+    const auto attach = [&]() -> Result<void> {
+      SKIFF_TRY(auto route, netlink::Route::open());
+      // The kernel removes the link of an earlier machine with this number only after a delay.
+      if (const auto old = route.link(veth.name)) SKIFF_CHECK(route.delete_link(old->index));
+      SKIFF_CHECK(route.add_veth(veth));
+      SKIFF_TRY(const auto port, route.link(veth.name));
+      SKIFF_TRY(const auto bridge, route.link(kBridge));
+      netlink::LinkChange change;
+      change.master = bridge.index;
+      change.up = true;
+      return route.change_link(port.index, change);
+    };
+    const Result<void> done = attach();
+    ::close(netns);
+    return done;
+  }
+
+  int control_;
+  std::map<pid_t, std::string> machines_;
+};
+
+// Waits for the ID mappings, so that the following steps run as root.
+bool wait_for_start(int go) {
+  char byte = 0;
+  return ::read(go, &byte, 1) == 1;
+}
+
+}  // namespace
+
+std::string machine_address(int number) {
+  const Prefix machines = *Prefix::parse(kBridgeNetwork);
+  return IpAddress::v4(machines.address.v4_value() + static_cast<std::uint32_t>(number))
+      .to_string();
+}
+
+Result<void> send_init_message(int fd, const InitMessage& message) {
+  std::string text;
+  for (const std::string& word : message.words) text += word + '\0';
+  iovec data{text.data(), text.size()};
+  alignas(cmsghdr) char space[CMSG_SPACE(kMaxDescriptors * sizeof(int))] = {};
+  msghdr header{};
+  header.msg_iov = &data;
+  header.msg_iovlen = 1;
+  const std::size_t size = message.descriptors.size() * sizeof(int);
+  if (size > 0) {
+    header.msg_control = space;
+    header.msg_controllen = CMSG_SPACE(size);
+    cmsghdr* rights = CMSG_FIRSTHDR(&header);
+    rights->cmsg_level = SOL_SOCKET;
+    rights->cmsg_type = SCM_RIGHTS;
+    rights->cmsg_len = CMSG_LEN(size);
+    std::memcpy(CMSG_DATA(rights), message.descriptors.data(), size);
+  }
+  if (::sendmsg(fd, &header, MSG_NOSIGNAL) >= 0) return {};
+  return errno_error(errno, "failed to communicate over the cluster's control socket");
+}
+
+Result<InitMessage> receive_init_message(int fd) {
+  std::string text(kMessageBytes, '\0');
+  iovec data{text.data(), text.size()};
+  alignas(cmsghdr) char space[CMSG_SPACE(kMaxDescriptors * sizeof(int))] = {};
+  msghdr header{};
+  header.msg_iov = &data;
+  header.msg_iovlen = 1;
+  header.msg_control = space;
+  header.msg_controllen = sizeof space;
+  ssize_t n = 0;
+  do {
+    n = ::recvmsg(fd, &header, MSG_CMSG_CLOEXEC);
+  } while (n < 0 && errno == EINTR);
+  if (n < 0 && errno == EAGAIN)
+    return Error{Code::unavailable, "no control message is available yet"};
+  if (n <= 0) return Error{Code::canceled, "the cluster's control socket was closed"};
+  InitMessage message;
+  for (const cmsghdr* c = CMSG_FIRSTHDR(&header); c != nullptr;
+       c = CMSG_NXTHDR(&header, const_cast<cmsghdr*>(c))) {
+    if (c->cmsg_level != SOL_SOCKET || c->cmsg_type != SCM_RIGHTS) continue;
+    message.descriptors.resize((c->cmsg_len - CMSG_LEN(0)) / sizeof(int));
+    std::memcpy(message.descriptors.data(), CMSG_DATA(c), message.descriptors.size() * sizeof(int));
+  }
+  text.resize(static_cast<std::size_t>(n));
+  for (std::size_t at = 0; at < text.size();) {
+    const std::size_t end = text.find('\0', at);
+    message.words.push_back(text.substr(at, end - at));
+    at = end == std::string::npos ? text.size() : end + 1;
+  }
+  return message;
+}
+
+IdMappings find_id_mappings() {
+  IdMappings users;
+  users.own = ::geteuid() != 0;
+  if (!users.own || !have_program("/usr/bin/newuidmap") || !have_program("/usr/bin/newgidmap")) {
+    return users;
+  }
+  const std::optional<cli::LocalUser> user = cli::user_by_id(::geteuid());
+  if (!user) return users;  // newuidmap refuses a user without a name
+  const IdRange uids = subordinate_ids("/etc/subuid", *user);
+  const IdRange gids = subordinate_ids("/etc/subgid", *user);
+  users.first_uid = uids.first;
+  users.first_gid = gids.first;
+  users.count = std::min(uids.count, gids.count);
+  return users;
+}
+
+namespace {
+
+// Forks into `flags` (and users, where asked for); the child runs `function` once it is root.
+template <class F>
+Result<pid_t> fork_inside(const IdMappings& users, std::uint64_t flags, F function) {
+  int go[2];
+  if (::pipe2(go, O_CLOEXEC) != 0) return errno_error(errno, "failed to create a pipe");
+  if (users.own) flags |= CLONE_NEWUSER;
+  const pid_t pid = sys::real_system().fork_into(flags, -1, nullptr);
+  if (pid == 0) {
+    ::close(go[1]);
+    ::_exit(wait_for_start(go[0]) ? function() : 1);
+  }
+  ::close(go[0]);
+  Result<void> mapped;
+  if (pid < 0) mapped = errno_error(-pid, "failed to create the cluster's namespaces");
+  if (mapped && users.own) mapped = map_users(pid, users);
+  if (mapped && ::write(go[1], "+", 1) != 1)
+    mapped = errno_error(errno, "failed to start the namespace init process");
+  ::close(go[1]);
+  if (mapped) return pid;
+  if (pid > 0) ::waitpid(pid, nullptr, 0);  // it has seen the pipe close
+  return mapped.error();
+}
+
+}  // namespace
+
+Result<InitProcess> start_init(const IdMappings& users) {
+  int ends[2];
+  if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
+    return errno_error(errno, "failed to create a socket");
+  }
+  constexpr std::uint64_t kOwn = CLONE_NEWPID | CLONE_NEWNS | CLONE_NEWNET;
+  auto run = [&] {
+    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
+    ::prctl(PR_SET_NAME, "skiff-hub");
+    ::close(ends[0]);
+    return NamespaceInit(ends[1]).run();
+  };
+  const auto pid = fork_inside(users, kOwn, run);
+  ::close(ends[1]);
+  if (!pid) {
+    ::close(ends[0]);
+    return pid.error();
+  }
+  return InitProcess{*pid, ends[0]};
+}
+
+Result<int> run_as_namespace_root(const IdMappings& users, std::uint64_t namespaces,
+                                  const std::function<int()>& function) {
+  SKIFF_TRY(const pid_t pid, fork_inside(users, namespaces, function));
+  int status = 0;
+  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+  }
+  return WIFEXITED(status) ? WEXITSTATUS(status) : 128;
+}
+
+Result<void> remove_cluster_files(const std::string& directory) {
+  if (sys::remove_tree(directory)) return {};
+  const auto remove = [&] { return sys::remove_tree(directory) ? 0 : 1; };
+  if (const IdMappings users = find_id_mappings(); users.own) {
+    (void)run_as_namespace_root(users, 0, remove);
+  }
+  return sys::remove_tree(directory);  // reports what is left
+}
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,110 @@
+#include "node_config.hpp"
+
+#include <filesystem>
+#include <set>
+
+#include "node_root.hpp"
+#include "skiff/api/forwarded_ports.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/process/flag_list.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+using FlagSetting = cli::Flags::Setting;
+
+constexpr std::pair<const char*, const char*> kReservedFlags[] = {
+    {"data-dir", "set SKIFF_CLUSTERS to choose the directory"},
+    {"https-port", "use skiff up --port"},
+    {"bind-address", "use skiff up --address"},
+    {"node-name", "nodes are named node-1, node-2 and so on"},
+    {"node-ip", "node addresses are assigned automatically"},
+    {"server", "a local cluster has one server"},
+    {"cluster-reset", "a local cluster has one server"},
+    {"help", "see skiff server --help"}};
+
+// Applies `convert` to each host path in the flag's value.
+std::string convert_paths(const FlagSetting& flag, std::string (*convert)(const std::string&)) {
+  const bool is_path = flag.value_name.starts_with("FILE") || flag.value_name.starts_with("DIR");
+  // CNI plugins install themselves into each node's own directories.
+  if (!is_path || flag.name.starts_with("cni-")) return flag.value;
+  if (flag.value == "-" || flag.value == "none") return flag.value;
+  auto paths = split_nonempty<std::string>(flag.value, flag.value_name.ends_with("...") ? "," : "");
+  for (std::string& path : paths) path = convert(path);
+  return join(paths, ",");
+}
+
+std::string absolute_path(const std::string& path) {
+  std::error_code ec;
+  return std::filesystem::absolute(path, ec).lexically_normal();
+}
+
+}  // namespace
+
+Result<std::vector<std::string>> merge_server_flags(const std::vector<std::string>& stored,
+                                                    const std::vector<std::string>& args) {
+  std::map<std::string, std::string> merged;
+  for (const auto* list : {&stored, &args}) {
+    SKIFF_TRY(const auto flags, process::list_server_flags(*list));
+    for (const FlagSetting& flag : flags) merged[flag.name] = convert_paths(flag, absolute_path);
+  }
+  merged.erase("config");
+  for (const auto& [name, remedy] : kReservedFlags) {
+    if (!merged.contains(name)) continue;
+    return bad_request("--" + std::string(name) + " cannot be set for a local cluster; " + remedy);
+  }
+  std::vector<std::string> out;
+  for (const auto& [name, value] : merged) out.push_back("--" + name + "=" + value);
+  return out;
+}
+
+Result<void> check_server_flags(const std::vector<std::string>& flags) {
+  SKIFF_TRY(const process::ServerOptions options, process::parse_server_options(flags));
+  if (options.disabled("kubelet")) {
+    return bad_request("--disable kubelet cannot be set for a local cluster; use skiff server");
+  }
+  const std::string manifests = process::server_flag_value(options, "manifests");
+  for (const std::string& directory : split_nonempty<std::string>(manifests, ",")) {
+    std::error_code ec;
+    if (std::filesystem::is_directory(directory, ec)) continue;
+    return bad_request("--manifests " + directory + ": expected a directory");
+  }
+  return {};
+}
+
+Result<std::string> write_node_config(const cli::LocalCluster& cluster,
+                                      const cli::LocalClusterSettings& settings, int number) {
+  SKIFF_TRY(const auto flags, process::list_server_flags(settings.server_flags));
+  api::Value config = api::Value::object();
+  for (const FlagSetting& flag : flags) {
+    // An agent's --token is its join token.
+    if (number != 1 && (!process::is_agent_flag(flag.name) || flag.name.starts_with("token")))
+      continue;
+    std::string value = convert_paths(flag, cli::path_on_node);
+    if (number != 1 && flag.name == "disable") {
+      SKIFF_TRY(const process::ServerOptions options,
+                process::parse_server_options(settings.server_flags));
+      std::vector<std::string> components = options.disable;  // with aliases resolved
+      std::erase_if(components,
+                    [](const std::string& c) { return !process::is_agent_component(c); });
+      value = join(components, ",");
+    }
+    config.set(flag.name, std::move(value));
+  }
+  auto labels = split_nonempty<std::string>(config["node-label"].as_string(), ",");
+  labels.push_back(std::string(api::kLocalCluster) + "=" + cluster.name());
+  labels.push_back(std::string(api::kForwardedFrom) + "=" +
+                   (settings.address == "0.0.0.0" ? "127.0.0.1" : settings.address));
+  config.set("node-label", join(labels, ","));
+  const std::string directory = cluster.file(cli::node_name(number));
+  SKIFF_CHECK(files::write_private(directory + "/config.json", api::to_json(config)));
+  api::Value images = api::Value::object({{"loopbackHost", kHostLoopbackName}});
+  if (number != 1) images.set("sharedStore", cluster.file("node-1/images"));
+  SKIFF_CHECK(files::write_private(directory + "/images/local-node.json", api::to_json(images)));
+  return directory + "/config.json";
+}
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,25 @@
+// Turns the server flags of `skiff up` into the configuration of each node.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "skiff/cli/local_cluster.hpp"
+
+namespace skiff::localcluster {
+
+// Returns `stored` with the flags of `args` added or replaced, each as "--NAME=VALUE". Expands
+// --config and makes paths absolute, so that the result does not depend on the working directory.
+// Fails with bad_request if a flag is unknown or cannot be set in a local cluster.
+Result<std::vector<std::string>> merge_server_flags(const std::vector<std::string>& stored,
+                                                    const std::vector<std::string>& args);
+
+// Checks the values of a complete list of flags.
+Result<void> check_server_flags(const std::vector<std::string>& flags);
+
+// Prepares the data directory of node `number`, and returns the path of its --config file. Agents
+// get the server flags that they also have.
+Result<std::string> write_node_config(const cli::LocalCluster& cluster,
+                                      const cli::LocalClusterSettings& settings, int number);
+
+}  // namespace skiff::localcluster

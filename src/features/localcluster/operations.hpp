@@ -1,0 +1,44 @@
+// Operations that change a local cluster. All functions block.
+#pragma once
+
+#include <string>
+
+#include "skiff/base/unique_fd.hpp"
+#include "skiff/cli/local_cluster.hpp"
+
+namespace skiff::localcluster {
+
+// Makes the commands that create, change or delete one cluster run one after another. It is a lock
+// on the cluster's directory, which it creates if necessary, and removes again if it is empty.
+class ClusterLock {
+ public:
+  // Blocks until no other process holds the lock.
+  static Result<ClusterLock> acquire(const cli::LocalCluster& cluster);
+  ClusterLock(ClusterLock&&) = default;
+  ~ClusterLock();
+
+ private:
+  ClusterLock(std::string directory, UniqueFd fd)
+      : directory_(std::move(directory)), fd_(std::move(fd)) {}
+  std::string directory_;
+  UniqueFd fd_;
+};
+
+// Sends a signal to every process of the cluster except its supervisor.
+Result<void> signal_inside(const cli::LocalCluster& cluster, int number);
+
+// Fails with conflict if the directory of a new cluster has files, which would be deleted with it.
+Result<void> check_directory_is_unused(const cli::LocalCluster& cluster);
+
+// Removes the files of a cluster that is not running, and last its settings, so that a removal that
+// fails can be repeated. Requires the ClusterLock.
+Result<void> remove_cluster(const cli::LocalCluster& cluster);
+
+// Kills a node and all its pods, simulating a power loss. Fails with not_found if it is not
+// running.
+Result<void> power_off(const cli::LocalCluster& cluster, const std::string& node);
+
+// Fails if no TCP listener can be opened on `port` of the IPv4 `address`. The message has a remedy.
+Result<void> check_port(const std::string& address, std::int64_t port);
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,359 @@
+#include "port_forwarding.hpp"
+
+#include "skiff/api/forwarded_ports.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/process/flag_list.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::localcluster {
+
+using asio::ip::tcp;
+using asio::ip::udp;
+
+constexpr std::size_t kMaxDatagram = 65'535;
+constexpr Duration kEventInterval = 30min;  // Events expire after an hour
+constexpr std::size_t kMaxUdpFlows = 1024;  // per port; the least recently used one is closed
+
+// The datagrams of one client, which has its own socket in the cluster.
+struct PortForwarder::UdpFlow {
+  udp::socket inside;
+  TimePoint used;
+};
+
+// Its tasks share it, and end when its sockets are closed.
+struct PortForwarder::Listener {
+  explicit Listener(const Executor& executor) : acceptor(executor), datagrams(executor) {}
+  void close_flows() {
+    boost::system::error_code ignored;
+    for (auto& [client, flow] : std::exchange(flows, {})) flow->inside.close(ignored);
+  }
+  void close() {
+    boost::system::error_code ignored;
+    acceptor.close(ignored);
+    datagrams.close(ignored);
+    close_flows();
+  }
+
+  tcp::acceptor acceptor;
+  udp::socket datagrams;
+  std::map<udp::endpoint, std::shared_ptr<UdpFlow>> flows;
+  std::string address;  // "127.0.0.1:8080"
+  std::uint16_t host_port = 0;
+  PortTarget target;
+};
+
+PortForwarder::PortForwarder(Env env, InitClient& inside, std::string address, std::string file)
+    : env_(env),
+      init_client_(inside),
+      address_(std::move(address)),
+      file_(std::move(file)),
+      changed_(env.executor),
+      tasks_(env.executor) {}
+PortForwarder::~PortForwarder() = default;
+
+Task<void> PortForwarder::stop() {
+  stopping_ = true;
+  for (auto& [port, listener] : listeners_) listener->close();
+  tasks_.cancel();
+  co_await tasks_.join();
+}
+
+Result<void> PortForwarder::open_api_port(const cli::LocalClusterSettings& settings) {
+  const ClusterPort api{static_cast<std::uint16_t>(settings.port), false};
+  const PortTarget target{PortTarget::Kind::api, "", machine_address(1), api.number};
+  SKIFF_TRY(const ListenerPtr listener, open(address_, api, target));
+  if (address_ != "0.0.0.0" && address_ != "127.0.0.1") {
+    const Result<ListenerPtr> local = open("127.0.0.1", api, target);  // as in the kubeconfig
+    if (!local) {
+      listener->close();
+      return local.error();
+    }
+    listeners_.emplace(api, *local);
+  }
+  listeners_.emplace(api, listener);
+  plans_[""].plan[api] = target;
+  return {};
+}
+
+Result<void> PortForwarder::start(const cli::LocalClusterSettings& settings) {
+  PortPlan& fixed = plans_[""].plan;
+  for (const std::string& text : settings.publish) {
+    SKIFF_TRY(const cli::PublishedPort published, cli::PublishedPort::parse(text));
+    const ClusterPort port{published.cluster, published.udp};
+    const PortTarget target{PortTarget::Kind::node, "node-1:" + std::to_string(port.number),
+                            machine_address(1), port.number};
+    add_target(fixed, port, target);
+    auto listener = open(address_, {published.host, port.udp}, target);
+    if (!listener) return annotate(listener.error(), "--publish " + text);
+    listeners_.emplace(port, std::move(*listener));
+  }
+  SKIFF_TRY(const process::ServerOptions options,
+            process::parse_server_options(settings.server_flags));
+  const std::string ingress_ports = process::server_flag_value(options, "ingress-ports");
+  ingress_ = !ingress_ports.empty() && !options.disabled("ingress");
+  std::string_view rest = ingress_ports;
+  for (const char* name : {"http", "https"}) {
+    const std::uint16_t port = parse_integer<std::uint16_t>(next_token(rest, ',')).value_or(0);
+    const PortTarget target{PortTarget::Kind::ingress, std::string("ingress:") + name,
+                            machine_address(1), port};
+    if (ingress_) add_target(fixed, {port, false}, target);
+    ingress_ports_[name] = port;
+  }
+  reconcile();
+  return {};
+}
+
+Result<PortForwarder::ListenerPtr> PortForwarder::open(const std::string& address, ClusterPort port,
+                                                       const PortTarget& target) {
+  auto listener = std::make_shared<Listener>(env_.executor);
+  listener->address = address + ":" + std::to_string(port.number);
+  listener->host_port = port.number;
+  listener->target = target;
+  boost::system::error_code ec;
+  const asio::ip::address ip = asio::ip::make_address(address, ec);
+  if (port.udp) {
+    if (!ec) listener->datagrams.open(udp::v4(), ec);
+    if (!ec) listener->datagrams.bind({ip, port.number}, ec);
+    if (!ec) listener->datagrams.non_blocking(true, ec);
+  } else {
+    if (!ec) listener->acceptor.open(tcp::v4(), ec);
+    if (!ec) listener->acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
+    if (!ec) listener->acceptor.bind({ip, port.number}, ec);
+    if (!ec) listener->acceptor.listen(tcp::acceptor::max_listen_connections, ec);
+  }
+  if (ec) return errno_error(ec.value(), "failed to listen on " + listener->address);
+  tasks_.spawn("port", port.udp ? serve_udp(listener) : serve_tcp(listener));
+  return listener;
+}
+
+Result<PortForwarder::ListenerPtr> PortForwarder::open_any(ClusterPort port,
+                                                           const PortTarget& target) {
+  constexpr int kTries = 1000;
+  constexpr int kFirstUnprivileged = 1024;
+  constexpr int kOffset = 9000;  // not 8000: development servers commonly use 8080
+  auto listener = open(address_, port, target);
+  const int first = port.number + (port.number < kFirstUnprivileged ? kOffset : 1);
+  for (int n = first; !listener && n < first + kTries && n <= UINT16_MAX; ++n) {
+    listener = open(address_, {static_cast<std::uint16_t>(n), port.udp}, target);
+  }
+  return listener;
+}
+
+void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
+  if (informers_.empty()) {
+    tasks_.spawn("node annotation", annotate_node(&client));
+    events_ = std::make_unique<client::EventRecorder>(env_, client, "skiff-supervisor");
+    events_->start(tasks_);
+    tasks_.spawn("port events", repeat_events());
+    add_informer(client, client::resources::kServices, "", ports_of_service);
+    const client::Ref gateways{"gateway.networking.k8s.io", "v1", "gateways"};
+    if (ingress_) add_informer(client, gateways, "", ports_of_gateway);
+  }
+  // One watch per node leaves out the pods of simulated nodes, which can be very many.
+  while (watched_nodes_ < nodes) {
+    const std::string selector = "spec.nodeName=" + cli::node_name(++watched_nodes_);
+    add_informer(client, client::resources::kPods, selector, ports_of_pod);
+  }
+}
+
+void PortForwarder::add_informer(client::Client& client, client::Ref ref,
+                                 std::string field_selector,
+                                 PortPlan (*ports_of)(const api::Value& object)) {
+  client::ListOptions options;
+  options.field_selector = std::move(field_selector);
+  auto informer = std::make_unique<client::Informer>(env_, client, std::move(ref), options);
+  informer->add_handler(
+      [this, ports_of](const client::ObjectPtr& previous, const client::ObjectPtr& current) {
+        Claimant before;
+        if (previous) {
+          if (auto entry = plans_.extract(previous->uid())) before = std::move(entry.mapped());
+        }
+        const PortPlan now = current ? ports_of(current->root()) : PortPlan();
+        const bool same = previous && current && previous->uid() == current->uid();
+        if (!same) before.announced.clear();
+        if (!now.empty()) plans_[current->uid()] = {now, current, std::move(before.announced)};
+        if ((now != before.plan || (!same && !now.empty())) && !stopping_) reconcile();
+      });
+  informer->start(tasks_);
+  informers_.push_back(std::move(informer));
+}
+
+void PortForwarder::reconcile() {
+  PortPlan wanted;
+  for (const auto& [uid, claimant] : plans_) {
+    for (const auto& [port, target] : claimant.plan) add_target(wanted, port, target);
+  }
+  std::erase_if(listeners_, [&](const auto& entry) {
+    if (!wanted.contains(entry.first)) entry.second->close();
+    return !wanted.contains(entry.first);
+  });
+  for (auto& [port, listener] : listeners_) {
+    if (listener->target != wanted[port]) listener->close_flows();
+    listener->target = wanted[port];
+  }
+  for (const auto& [port, target] : wanted) {
+    if (listeners_.contains(port)) continue;
+    if (auto listener = open_any(port, target)) {
+      listeners_.emplace(port, std::move(*listener));
+    } else {
+      log::warn("up", "failed to forward a port", {{"error", listener.error()}});
+    }
+  }
+  write_file();
+  record_events();
+  changed_.notify_all();
+}
+
+void PortForwarder::record_events() {
+  for (auto& [uid, claimant] : plans_) {
+    if (!claimant.object) continue;
+    auto earlier = std::exchange(claimant.announced, {});
+    for (const auto& [port, target] : claimant.plan) {
+      const std::string name = "Port " + std::to_string(port.number) + (port.udp ? "/UDP" : "/TCP");
+      const auto found = listeners_.find(port);
+      const Listener* listener = found == listeners_.end() ? nullptr : found->second.get();
+      std::string message = name + " is not forwarded from the host: no free port was found";
+      if (listener != nullptr) {
+        const bool leads_here =
+            listener->target.address == target.address && listener->target.port == target.port;
+        if (!leads_here || listener->host_port == port.number) continue;
+        message = name + " is forwarded from " + listener->address + " on the host";
+      }
+      claimant.announced[port] = message;
+      if (earlier[port] == message) continue;
+      events_->event(*claimant.object, listener ? "Normal" : "Warning",
+                     listener ? "PortForwarded" : "PortNotForwarded", message);
+    }
+  }
+}
+
+Task<void> PortForwarder::repeat_events() {
+  while (!stopping_) {
+    co_await env_.clock->sleep_for(kEventInterval);
+    for (auto& [uid, claimant] : plans_) claimant.announced.clear();
+    record_events();
+  }
+}
+
+api::Value PortForwarder::node_annotations() const {
+  api::Value ports = api::Value::object();
+  api::Value targets = api::Value::object();
+  for (const auto& [port, listener] : listeners_) {
+    const std::int64_t on_host = listener->host_port;
+    const std::string key = (port.udp ? "UDP/" : "TCP/") + std::to_string(port.number);
+    if (on_host != port.number) {
+      ports.set(key, on_host);
+      targets.set(key, listener->target.name);
+    }
+    for (const auto& [name, number] : ingress_ports_) {
+      if (port == ClusterPort{number, false}) ports.set(name, on_host);
+    }
+  }
+  return api::Value::object({{api::kForwardedPorts, api::to_json(ports)},
+                             {api::kForwardedTargets, api::to_json(targets)}});
+}
+
+Task<void> PortForwarder::annotate_node(client::Client* client) {
+  const client::Ref node = client::resources::kNodes.at("", cli::node_name(1));
+  client::WriteOptions options;
+  options.field_manager = "skiff-supervisor";
+  api::Value written;
+  for (Duration pause = 20ms; !stopping_;) {
+    const api::Value ports = node_annotations();
+    if (ports == written) {
+      co_await changed_.wait();
+      continue;
+    }
+    api::Value patch;
+    patch.member("metadata").set("annotations", ports);
+    const auto patched = co_await client->patch(node, api::PatchType::merge, patch, options);
+    if (patched) written = ports;
+    if (patched) continue;
+    co_await env_.clock->sleep_for(pause);  // the node may not have registered yet
+    pause = std::min<Duration>(2 * pause, 2s);
+  }
+}
+
+void PortForwarder::write_file() const {
+  std::string text;
+  for (const auto& [port, listener] : listeners_) {
+    if (listener->target.kind == PortTarget::Kind::api) continue;
+    text += listener->target.name + (port.udp ? "/udp " : " ") + listener->address + "\n";
+  }
+  files::AtomicFile file(file_);
+  Result<void> done = file.open();
+  if (done) done = file.write(text);
+  if (done) done = file.commit();
+  if (done) return;
+  log::warn("up", "failed to write the list of forwarded ports", {{"error", done.error()}});
+}
+
+Task<void> PortForwarder::serve_tcp(ListenerPtr listener) {
+  while (listener->acceptor.is_open()) {
+    boost::system::error_code ec;
+    TcpSocket socket =
+        co_await listener->acceptor.async_accept(asio::redirect_error(asio::use_awaitable, ec));
+    if (ec == asio::error::operation_aborted || stopping_) co_return;
+    if (ec) {  // too many open files: some will close
+      co_await env_.clock->sleep_for(100ms);
+      continue;
+    }
+    tasks_.spawn("connection", forward_inbound(std::move(socket), listener->target));
+  }
+}
+
+Task<void> PortForwarder::forward_inbound(TcpSocket outside, PortTarget target) {
+  auto inside = co_await init_client_.connect(target.address, target.port);
+  if (inside && !stopping_) {
+    relay(tasks_, std::move(outside), std::move(*inside));
+    co_return;
+  }
+  boost::system::error_code ignored;
+  outside.set_option(asio::socket_base::linger(true, 0), ignored);  // closes with a reset
+}
+
+Task<void> PortForwarder::serve_udp(ListenerPtr listener) {
+  std::string buffer(kMaxDatagram, '\0');
+  auto& flows = listener->flows;
+  while (listener->datagrams.is_open()) {
+    udp::endpoint client;
+    boost::system::error_code ec;
+    const std::size_t n = co_await listener->datagrams.async_receive_from(
+        asio::buffer(buffer), client, asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) continue;
+    if (!flows.contains(client)) {
+      const PortTarget target = listener->target;
+      auto inside = co_await init_client_.connect_udp(target.address, target.port);
+      if (!inside || !listener->datagrams.is_open() || target != listener->target) continue;
+      if (flows.size() >= kMaxUdpFlows) {
+        const auto oldest =
+            std::ranges::min_element(flows, {}, [](const auto& f) { return f.second->used; });
+        oldest->second->inside.close(ec);
+        flows.erase(oldest);
+      }
+      flows[client] = std::make_shared<UdpFlow>(UdpFlow{std::move(*inside), {}});
+      tasks_.spawn("datagrams", return_datagrams(listener, client, flows[client]));
+    }
+    UdpFlow& flow = *flows.at(client);
+    flow.used = env_.clock->now();
+    flow.inside.send(asio::buffer(buffer, n), 0, ec);  // dropped if the buffer is full
+  }
+}
+
+Task<void> PortForwarder::return_datagrams(ListenerPtr listener, udp::endpoint client,
+                                           std::shared_ptr<UdpFlow> flow) {
+  while (flow->inside.is_open()) {
+    boost::system::error_code ec;
+    // Peeking waits for a datagram without holding a buffer for each idle client.
+    char first = 0;
+    co_await flow->inside.async_receive(asio::buffer(&first, 1), udp::socket::message_peek,
+                                        asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) continue;  // closed, or an ICMP error for an earlier datagram
+    std::string datagram(flow->inside.available(ec), '\0');
+    flow->inside.receive(asio::buffer(datagram), 0, ec);
+    if (!ec) listener->datagrams.send_to(asio::buffer(datagram), client, 0, ec);
+  }
+}
+
+}  // namespace skiff::localcluster

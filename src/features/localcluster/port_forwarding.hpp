@@ -1,0 +1,80 @@
+// Forwards host ports into a local cluster: the API server's, the Ingress ports, and the TCP and
+// UDP ports that Services, pods and Gateways open on the nodes.
+//
+// A port keeps its number on the host if possible. If it is in use, the next free one is chosen,
+// and if it needs root, the first free one from 9000 above it. The cluster's file `ports` lists the
+// result, and so does the node annotation api::kForwardedPorts. An object whose port has another
+// number on the host gets an Event.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+
+#include "init_client.hpp"
+#include "port_plan.hpp"
+#include "skiff/cli/local_cluster.hpp"
+#include "skiff/client/informer.hpp"
+#include "skiff/client/reconcile.hpp"
+
+namespace skiff::localcluster {
+
+class PortForwarder {
+ public:
+  PortForwarder(Env env, InitClient& inside, std::string address, std::string file);
+  ~PortForwarder();
+
+  // Opens the API server's port. After a failure, nothing is open.
+  Result<void> open_api_port(const cli::LocalClusterSettings& settings);
+  // Opens the other ports that are known from the settings. Fails if a published port is
+  // unavailable.
+  Result<void> start(const cli::LocalClusterSettings& settings);
+  // Opens and closes ports as objects change. Call it again after adding nodes. `client` must
+  // outlive this.
+  void watch(client::Client& client, std::int64_t nodes);
+  // Ends all connections; before the destructor.
+  Task<void> stop();
+
+ private:
+  struct Listener;
+  struct UdpFlow;
+  struct Claimant {
+    PortPlan plan;
+    client::ObjectPtr object;                      // null for the settings
+    std::map<ClusterPort, std::string> announced;  // the latest Event about each port
+  };
+  using ListenerPtr = std::shared_ptr<Listener>;
+
+  Result<ListenerPtr> open(const std::string& address, ClusterPort port, const PortTarget& target);
+  Result<ListenerPtr> open_any(ClusterPort port, const PortTarget& target);
+  void add_informer(client::Client& client, client::Ref ref, std::string field_selector,
+                    PortPlan (*ports_of)(const api::Value& object));
+  void reconcile();
+  void write_file() const;
+  api::Value node_annotations() const;
+  void record_events();
+  Task<void> repeat_events();
+  Task<void> annotate_node(client::Client* client);
+  Task<void> serve_tcp(ListenerPtr listener);
+  Task<void> forward_inbound(TcpSocket outside, PortTarget target);
+  Task<void> serve_udp(ListenerPtr listener);
+  Task<void> return_datagrams(ListenerPtr listener, asio::ip::udp::endpoint client,
+                              std::shared_ptr<UdpFlow> flow);
+
+  Env env_;
+  InitClient& init_client_;
+  std::string address_;
+  std::string file_;
+  bool stopping_ = false;
+  bool ingress_ = false;
+  std::int64_t watched_nodes_ = 0;
+  std::map<std::string, Claimant> plans_;  // by object UID; "" for those from the settings
+  std::multimap<ClusterPort, ListenerPtr> listeners_;
+  std::vector<std::unique_ptr<client::Informer>> informers_;
+  std::map<std::string, std::uint16_t> ingress_ports_;  // "http" and "https", in the cluster
+  std::unique_ptr<client::EventRecorder> events_;
+  Signal changed_;
+  TaskGroup tasks_;
+};
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,52 @@
+// The image registry of a local cluster: push and pull of the OCI distribution-spec v1.1, over
+// plain HTTP on 127.0.0.1. Listing and deletion are not supported.
+//
+// A pushed image runs in the cluster, so only root and the cluster's owner may connect. Browsers
+// and proxies that run as them are refused, and nodes may only pull.
+//
+//   DIRECTORY/blobs/HEX       layers, configurations and manifests, shared by all repositories
+//             types/HEX       the media type of a manifest
+//             tags/HEX        the digest of the manifest; HEX is the SHA-256 of "NAME:TAG"
+//             uploads/ID      unfinished uploads; removed at the next start
+#pragma once
+
+#include <deque>
+#include <set>
+#include <string>
+
+#include "skiff/http/bodies.hpp"
+
+namespace skiff::localcluster {
+
+// The source address of connections that the supervisor relays from the nodes to the registry.
+inline constexpr const char* kRelayedFromNodes = "127.41.0.1";
+
+class LocalRegistry final : public http::BodyHandler {
+ public:
+  LocalRegistry(Env env, std::string directory, uid_t owner, std::uint16_t port);
+
+  Result<void> listen();
+  Task<void> stop();  // before the destructor
+
+  bool reads_body(const http::Request& header) override;
+  Task<void> handle(http::Request request, http::Exchange& exchange) override;
+
+ private:
+  struct Call;
+  Task<Result<void>> dispatch(Call* call);
+  Task<Result<void>> authorize(Call* call);
+  Task<Result<void>> get_blob(Call* call, std::string hex, std::string type);
+  Task<Result<void>> get_manifest(Call* call);
+  Task<Result<void>> put_manifest(Call* call);
+  Task<Result<void>> upload(Call* call);
+  Task<Result<std::uint64_t>> append_body(Call* call, std::string path);
+
+  Env env_;
+  std::string directory_;
+  uid_t owner_;
+  std::deque<std::string> uploads_;  // IDs, oldest first
+  std::set<std::string> writing_;    // those with a request in progress
+  http::Server server_;
+};
+
+}  // namespace skiff::localcluster

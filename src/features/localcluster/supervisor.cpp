@@ -1,0 +1,346 @@
+#include "supervisor.hpp"
+
+#include <sched.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <boost/asio/signal_set.hpp>
+#include <csignal>
+#include <cstdio>
+#include <filesystem>
+
+#include "egress.hpp"
+#include "node_config.hpp"
+#include "port_forwarding.hpp"
+#include "registry.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/local_cluster.hpp"
+#include "skiff/linux/cgroup.hpp"
+#include "skiff/linux/system.hpp"
+#include "skiff/localcluster/delegation.hpp"
+#include "skiff/membership/join.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "skiff/pki/keys.hpp"
+#include "skiff/process/process.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+namespace fs = std::filesystem;
+
+// Creates the parent cgroup of all the cluster's nodes, so that they can be removed together.
+// Returns null if this user cannot create cgroups.
+Result<std::unique_ptr<sys::Cgroups>> make_groups(const cli::LocalCluster& cluster) {
+  sys::System& system = sys::real_system();
+  if (::geteuid() != 0) {
+    if (!has_delegated_cgroup()) return std::unique_ptr<sys::Cgroups>();
+    return sys::make_cgroups(system, "nodes");
+  }
+  const auto seen = sys::detect_cgroup_layout(system);
+  if (!seen && seen.error().code == Code::unavailable) {
+    // `ip netns exec` hides these mounts, so recreate them in a private mount namespace.
+    if (int r = system.unshare(CLONE_NEWNS); r < 0)
+      return errno_error(-r, "failed to create a namespace");
+    system.mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr);
+    SKIFF_CHECK(sys::mount_cgroup_hierarchies(system, cluster.file("cgroup")));
+  }
+  // Another user's cluster may have the same name, but not the same directory.
+  const std::string mark = pki::sha256_hex(cluster.directory()).substr(0, 8);
+  return sys::make_cgroups(system, "", "skiff-up-" + cluster.name() + "-" + mark);
+}
+
+// Files that a machine writes itself into to be in `group`.
+Result<std::vector<std::string>> enter_files(sys::Cgroups* groups, const std::string& group) {
+  std::vector<std::string> files;
+  if (groups == nullptr) return files;
+  SKIFF_CHECK(groups->create(group));
+  const sys::CgroupEntry entry = groups->entry(group);
+  files = entry.task_files;
+  if (!entry.unified_directory.empty()) files.push_back(entry.unified_directory + "/cgroup.procs");
+  return files;
+}
+
+// Nodes run the executable from the cluster's directory, where their image stores can link to it.
+Result<std::string> install_program(const cli::LocalCluster& cluster, const std::string& program) {
+  const std::string path = cluster.file("skiff");
+  std::error_code ec;
+  if (fs::equivalent(program, path, ec)) return path;
+  fs::remove(path, ec);
+  fs::create_hard_link(program, path, ec);
+  if (ec) fs::copy_file(program, path, ec);
+  if (ec) return errno_error(ec.value(), "failed to copy " + program + " to " + path);
+  return path;
+}
+
+class Supervisor {
+ public:
+  Supervisor(asio::io_context& io, cli::LocalCluster cluster, cli::LocalClusterSettings settings,
+             PortChoice choice, std::string program, InitProcess init, sys::Cgroups* groups)
+      : cluster_(std::move(cluster)),
+        settings_(std::move(settings)),
+        choice_(std::move(choice)),
+        program_(std::move(program)),
+        groups_(groups),
+        blocking_(1),
+        env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+        init_client_(env_, init, [this](const std::string& name) { machine_ended(name); }),
+        tasks_(env_.executor),
+        over_(env_.executor) {}
+
+  Task<void> run(int* exit_code) {
+    const Result<void> started = co_await start();
+    if (!started) {
+      std::fprintf(stderr, "skiff: %s\n", started.error().message.c_str());
+      *exit_code = 1;
+    }
+    while (started && !ending_) co_await over_.wait();
+    tasks_.cancel();
+    co_await tasks_.join();
+    if (ports_) co_await ports_->stop();
+    if (registry_) co_await registry_->stop();
+    if (outbound_) co_await outbound_->stop();
+  }
+
+ private:
+  Task<Result<void>> start() {
+    SKIFF_CO_CHECK(co_await init_client_.start(tasks_));
+    outbound_ = std::make_unique<EgressProxy>(env_, init_client_,
+                                              static_cast<std::uint16_t>(settings_.registry_port));
+    outbound_->allow_host_ports(settings_.allow_host_ports);
+    outbound_->start();
+    ports_ = std::make_unique<PortForwarder>(env_, init_client_, settings_.address,
+                                             cluster_.file("ports"));
+    SKIFF_CO_CHECK(open_ports());
+    SKIFF_CO_CHECK(ports_->start(settings_));
+    SKIFF_CO_CHECK(start_server());
+    tasks_.spawn("nodes", add_nodes());
+    tasks_.spawn("signals", wait_for_signals());
+    tasks_.spawn("memory trimming", process::trim_memory(&clock_));
+    co_return Result<void>();
+  }
+
+  Result<void> open_ports() {
+    const std::pair wanted(settings_.port, settings_.registry_port);
+    // The API server gives way to the registry, unless its own port is fixed.
+    if (choice_.fixed_port) choice_.avoided.push_back(std::to_string(settings_.port));
+    SKIFF_CHECK(listen_from(settings_.registry_port, choice_.fixed_registry_port,
+                            [this] { return start_registry(); }));
+    SKIFF_CHECK(listen_from(settings_.port, choice_.fixed_port,
+                            [this] { return ports_->open_api_port(settings_); }));
+    if (wanted == std::pair(settings_.port, settings_.registry_port)) return {};
+    return cluster_.save(settings_);
+  }
+
+  // Calls `listen` with each `port` from the current one until it succeeds.
+  Result<void> listen_from(std::int64_t& port, bool fixed,
+                           const std::function<Result<void>()>& listen) const {
+    if (fixed) return listen();
+    constexpr std::int64_t kTries = 1000;
+    Result<void> result = unavailable("failed to find a free port");
+    for (const auto last = std::min<std::int64_t>(port + kTries, UINT16_MAX); port <= last;
+         ++port) {
+      if (std::ranges::count(choice_.avoided, std::to_string(port)) == 0) result = listen();
+      if (result) break;
+    }
+    return result;
+  }
+
+  Result<void> start_registry() {
+    auto registry = std::make_unique<LocalRegistry>(
+        env_, cluster_.file("registry"), static_cast<uid_t>(settings_.user),
+        static_cast<std::uint16_t>(settings_.registry_port));
+    SKIFF_CHECK(registry->listen());
+    registry_ = std::move(registry);
+    return {};
+  }
+
+  Result<void> start_machine(int number, const std::vector<std::string>& flags) {
+    const std::string name = cli::node_name(number);
+    SKIFF_TRY(const auto groups, enter_files(groups_, name));
+    SKIFF_TRY(const std::string config, write_node_config(cluster_, settings_, number));
+    std::vector<std::string> words = {std::to_string(number), name, cluster_.directory()};
+    words.insert(words.end(), groups.begin(), groups.end());
+    words.emplace_back("");
+    words.insert(words.end(), {program_, number == 1 ? "server" : "agent", "--data-dir",
+                               cluster_.file(name), "--node-name", name, "--config", config});
+    words.insert(words.end(), flags.begin(), flags.end());
+    SKIFF_CHECK(init_client_.start_machine(words));
+    running_.insert(name);
+    return {};
+  }
+
+  Result<void> start_server() {
+    return start_machine(1, {"--https-port", std::to_string(settings_.port)});
+  }
+
+  // Every node that is wanted and does not run. Those that were there before need no token.
+  Task<Result<void>> start_agents() {
+    std::string token;
+    for (int n = 2; n <= settings_.nodes; ++n) {
+      if (running_.contains(cli::node_name(n))) continue;
+      if (token.empty()) {
+        SKIFF_CO_TRY(token, co_await make_token());
+        // Every local user can read a command line.
+        SKIFF_CO_CHECK(files::write_private(cluster_.file("join-token"), token));
+      }
+      if (shutting_down_) break;
+      const std::string server =
+          "https://" + machine_address(1) + ":" + std::to_string(settings_.port);
+      const std::vector<std::string> flags = {"--server", server, "--token-file",
+                                              cluster_.file("join-token")};
+      SKIFF_CO_CHECK(start_machine(n, flags));
+    }
+    co_return Result<void>();
+  }
+
+  Task<Result<std::string>> make_token() {
+    SKIFF_CO_TRY(const auto ca, pki::Certificate::from_pem(client_->access().tls.ca_pem));
+    const membership::JoinToken token = membership::make_join_token(random_, ca.fingerprint());
+    api::Value secret = membership::token_secret(token, clock_.wall() + 1h, "skiff up",
+                                                 membership::JoinRole::agent);
+    client::Ref ref = client::resources::kSecrets.in("kube-system");
+    SKIFF_CO_CHECK(co_await client_->create(std::move(ref), std::move(secret)));
+    co_return token.to_string();
+  }
+
+  // Waits until the API server responds.
+  Task<void> connect() {
+    constexpr Duration kPause = 20ms;
+    for (;; co_await clock_.sleep_for(kPause)) {
+      auto access = co_await client::load_kubeconfig(env_, cluster_.kubeconfig(), "");
+      if (!access) continue;
+      client_ = std::make_unique<client::HttpClient>(env_, std::move(*access), "skiff-supervisor");
+      http::ClientRequest request;
+      request.url = "/readyz";
+      const auto response = co_await client_->request(std::move(request));
+      if (response && response->status == 200) co_return;
+    }
+  }
+
+  Task<void> add_nodes() {
+    co_await connect();
+    for (;;) {
+      ports_->watch(*client_, settings_.nodes);
+      for (const std::string& name : running_) {
+        if (cli::node_number(name) > settings_.nodes) (void)init_client_.stop_machine(name);
+      }
+      const Result<void> started = co_await start_agents();
+      if (!started) log::error("up", "failed to start node", {{"error", started.error()}});
+      while (!recheck_) co_await over_.wait();
+      recheck_ = false;
+    }
+  }
+
+  void machine_ended(const std::string& name) {
+    running_.erase(name);
+    if (shutting_down_ && !name.empty() && !running_.empty()) return;
+    if (shutting_down_) return end();
+    if (!name.empty()) log::warn("up", "node process exited", {{"node", name}});
+    if (name.empty() || name == cli::node_name(1)) end();  // without its server there is no cluster
+  }
+
+  void end() {
+    ending_ = true;
+    over_.notify_all();
+  }
+
+  // Pods get the grace period of a node shutdown. The supervisor ends with the last node.
+  Task<void> shut_down() {
+    constexpr Duration kLimit = 45s;
+    if (init_client_.shut_down_machines()) co_await clock_.sleep_for(kLimit);
+    end();
+  }
+
+  // SIGHUP applies changed settings, SIGTERM shuts the nodes down, and SIGINT kills them.
+  Task<void> wait_for_signals() {
+    asio::signal_set signals(env_.executor, SIGINT, SIGTERM, SIGHUP);
+    for (;;) {
+      const int number = co_await signals.async_wait(asio::use_awaitable);
+      if (const auto fresh = cluster_.settings(); number == SIGHUP && fresh) {
+        settings_.nodes = fresh->nodes;
+        outbound_->allow_host_ports(fresh->allow_host_ports);
+        recheck_ = true;
+      }
+      if (number == SIGINT) ending_ = true;
+      if (number == SIGTERM && !std::exchange(shutting_down_, true))
+        tasks_.spawn("shutdown", shut_down());
+      over_.notify_all();
+    }
+  }
+
+  cli::LocalCluster cluster_;
+  cli::LocalClusterSettings settings_;
+  PortChoice choice_;
+  std::string program_;
+  sys::Cgroups* groups_;
+  RealClock clock_;
+  SystemRandom random_;
+  metrics::Registry metrics_;
+  BlockingPool blocking_;
+  Env env_;
+  InitClient init_client_;
+  std::unique_ptr<client::HttpClient> client_;
+  std::unique_ptr<EgressProxy> outbound_;
+  std::unique_ptr<PortForwarder> ports_;
+  std::unique_ptr<LocalRegistry> registry_;
+  TaskGroup tasks_;
+  Signal over_;
+  std::set<std::string> running_;
+  bool shutting_down_ = false;
+  bool recheck_ = false;
+  bool ending_ = false;
+};
+
+Result<int> keep(const cli::LocalCluster& cluster, const std::string& executable,
+                 const PortChoice& choice) {
+  SKIFF_CHECK(cluster.hold());
+  SKIFF_TRY(const std::string program, install_program(cluster, executable));
+  SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
+  SKIFF_TRY(const auto groups, make_groups(cluster));
+  // Before anything here has a thread.
+  SKIFF_TRY(const InitProcess init, start_init(find_id_mappings()));
+  int exit_code = 0;
+  {
+    asio::io_context io(1);
+    Supervisor supervisor(io, cluster, settings, choice, program, init, groups.get());
+    run_to_completion(io, supervisor.run(&exit_code));
+  }  // the inside has ended
+  if (groups) {
+    Result<void> gone = groups->kill("");
+    if (gone) gone = groups->remove("");
+    if (!gone) log::warn("up", "failed to remove cgroups", {{"error", gone.error()}});
+  }
+  return exit_code;
+}
+
+}  // namespace
+
+std::vector<std::string> PortChoice::to_flags() const {
+  std::vector<std::string> out;
+  if (fixed_port) out.emplace_back("--fixed-port");
+  if (fixed_registry_port) out.emplace_back("--fixed-registry-port");
+  for (const std::string& port : avoided) out.push_back("--avoid=" + port);
+  return out;
+}
+
+int supervisor_main(std::vector<std::string> args) {
+  PortChoice choice;
+  cli::Flags flags;
+  flags.add("fixed-port", &choice.fixed_port, "", "");
+  flags.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
+  flags.add("avoid", &choice.avoided, "PORT,...", "");
+  const auto words = flags.parse(args);
+  if (!words || words->size() != 2) return 1;
+  process::raise_file_limit();
+  ::umask(022);
+  const auto code = keep(cli::LocalCluster::at(words->front()), words->back(), choice);
+  if (code) return *code;
+  std::fprintf(stderr, "skiff: %s\n", code.error().message.c_str());
+  return 1;
+}
+
+}  // namespace skiff::localcluster

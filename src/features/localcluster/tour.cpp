@@ -1,0 +1,233 @@
+// `skiff tour`: a guided demonstration on a cluster, using commands that the user can repeat.
+#include <spawn.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <cstdio>
+#include <filesystem>
+#include <sstream>
+
+#include "commands.hpp"
+#include "operations.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/local_cluster.hpp"
+#include "skiff/http/client.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+class Tour {
+ public:
+  Tour(cli::LocalCluster cluster, std::int64_t pace_ms)
+      : cluster_(std::move(cluster)), pace_ms_(pace_ms) {
+    std::error_code ec;
+    program_ = std::filesystem::read_symlink("/proc/self/exe", ec);
+  }
+
+  int run() {
+    report("Create a three-node cluster in Linux namespaces on this machine.");
+    skiff("up " + cluster_.name() + " --nodes 3 --kubeconfig " + cluster_.file("kubeconfig"));
+    kubectl("get nodes");
+    report(
+        "Deploy three replicas of a small web server. Its image is built in, so nothing is "
+        "pulled.");
+    kubectl("create deployment web --image=skiff/demo --port=8080 --replicas=3");
+    kubectl("rollout status deployment/web --timeout=60s");
+    kubectl("get pods -o wide");
+    report("Load-balance them behind a Service. Each response names the pod that served it.");
+    kubectl("expose deployment web --port=80 --target-port=8080 --type=NodePort");
+    probe_service();
+    report("Delete a pod: the Deployment replaces it.");
+    kubectl("delete pod " + first_pod() + " --grace-period=0");
+    settle();
+    kubectl("get pods");
+    report("Perform a rolling update, then roll it back.");
+    kubectl("set env deployment/web GREETING=hello");
+    kubectl("rollout status deployment/web --timeout=60s");
+    kubectl("rollout undo deployment/web");
+    kubectl("rollout status deployment/web --timeout=60s");
+    report(
+        "Simulate a failure of node-3. Once its Node is deleted, its pods are recreated on other "
+        "nodes.");
+    power_off_node("node-3");
+    kubectl("delete node node-3");
+    // The pod garbage collector would wait 40 s in case the Node comes back.
+    kubectl("delete pods --field-selector spec.nodeName=node-3 --force");
+    settle();
+    kubectl("get pods -o wide");
+    report("Delete the Deployment, view its history and restore it.");
+    kubectl("delete deployment web");
+    skiff("history deployment/web --limit 3");
+    skiff("undo deployment/web");
+    kubectl("rollout status deployment/web --timeout=60s");
+    return failed_ ? 1 : 0;
+  }
+
+ private:
+  void report(const std::string& text) {
+    if (failed_) return;
+    ::usleep(static_cast<useconds_t>(pace_ms_) * 1000);
+    std::printf("\n%s\n", text.c_str());
+    std::fflush(stdout);
+  }
+
+  void kubectl(const std::string& words) { show("kubectl " + words, "kubectl " + words); }
+  void skiff(const std::string& words) { show("skiff " + words, words); }
+
+  void show(const std::string& shown, const std::string& words) {
+    if (failed_) return;
+    std::printf("$ %s\n", shown.c_str());
+    std::fflush(stdout);
+    ::usleep(static_cast<useconds_t>(pace_ms_) * 200);
+    failed_ = start(words) != 0;
+  }
+
+  // This program again, speaking to the tour's cluster.
+  int start(const std::string& words) const {
+    std::vector<std::string> all = {program_};
+    std::istringstream in(words);
+    for (std::string word; in >> word;) all.push_back(word);
+    std::vector<char*> argv;
+    for (std::string& word : all) argv.push_back(word.data());
+    argv.push_back(nullptr);
+    ::setenv("KUBECONFIG", cluster_.kubeconfig().c_str(), 1);
+    pid_t pid = 0;
+    if (::posix_spawn(&pid, program_.c_str(), nullptr, nullptr, argv.data(), environ) != 0)
+      return 1;
+    int status = 0;
+    while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+    }
+    return WIFEXITED(status) ? WEXITSTATUS(status) : 1;
+  }
+
+  // Where the Service's node port is on this machine.
+  std::string address() const {
+    for (const cli::ForwardedAddress& port : cluster_.forwarded_addresses()) {
+      if (port.name == "default/web:80") return port.address;
+    }
+    return "";
+  }
+
+  void probe_service() {
+    if (failed_) return;
+    constexpr int kTries = 200;
+    constexpr useconds_t kPause = 20'000;
+    for (int i = 0; i < kTries && address().empty(); ++i) ::usleep(kPause);
+    const std::string url = "http://" + address() + "/";
+    std::printf("$ curl %s   (six times)\n", url.c_str());
+    failed_ = cli::run_command("tour", [url](Env env) { return sample_responses(env, url); }) != 0;
+  }
+
+  static Task<Result<void>> sample_responses(Env env, std::string url) {
+    constexpr int kWanted = 6;
+    constexpr int kTries = 200;
+    int responded = 0;
+    for (int i = 0; i < kTries && responded < kWanted; ++i) {
+      http::Client client(env);  // a new connection each time
+      http::ClientRequest request;
+      request.url = url;
+      request.timeout = 5s;
+      const auto response = co_await client.request(std::move(request));
+      if (response && response->status == 200) {
+        std::printf("%s", response->body.c_str());
+        ++responded;
+      } else {
+        co_await env.clock->sleep_for(50ms);
+      }
+    }
+    if (responded == kWanted) co_return Result<void>();
+    co_return Error{Code::unavailable, "the service does not respond at " + url};
+  }
+
+  api::Value pods() {
+    api::Value list;
+    const std::string directory = cluster_.file("node-1");
+    const auto find = [&](Env env) -> Task<Result<void>> {
+      SKIFF_CO_TRY(const auto client, co_await cli::connect_server(env, directory));
+      SKIFF_CO_TRY(list,
+                   co_await cli::call_remote(client.get(), "/api/v1/namespaces/default/pods"));
+      co_return Result<void>();
+    };
+    failed_ = failed_ || cli::run_command("tour", find) != 0;
+    return list;
+  }
+
+  std::string first_pod() {
+    return pods()["items"][std::size_t{0}]["metadata"]["name"].as_string();
+  }
+
+  // Waits until three pods are running again and the lost ones are deleted.
+  void settle() {
+    constexpr int kTries = 600;
+    constexpr useconds_t kPause = 100'000;
+    for (int i = 0; i < kTries && !failed_; ++i, ::usleep(kPause)) {
+      const api::Value list = pods();
+      const auto all = list["items"].items();
+      const bool good = std::all_of(all.begin(), all.end(), [](const api::Value& pod) {
+        const api::Value& status = pod["status"]["containerStatuses"][std::size_t{0}];
+        return pod["metadata"]["deletionTimestamp"].is_null() && status["ready"].as_bool();
+      });
+      if (good && all.size() == 3) return;
+    }
+    failed_ = true;
+  }
+
+  void power_off_node(const std::string& node) {
+    if (failed_) return;
+    if (const auto done = power_off(cluster_, node); !done) {
+      std::fprintf(stderr, "skiff tour: %s\n", done.error().message.c_str());
+      failed_ = true;
+    }
+  }
+
+  cli::LocalCluster cluster_;
+  std::int64_t pace_ms_;
+  std::string program_;
+  bool failed_ = false;
+};
+
+}  // namespace
+
+int tour_main(std::vector<std::string> args) {
+  std::int64_t pace = ::isatty(STDOUT_FILENO) == 1 ? 1500 : 0;
+  bool keep = false;
+  bool help = false;
+  cli::Flags flags;
+  flags.add("pace", &pace, "MS",
+            "pause before each step, in milliseconds (default 1500 on a terminal)");
+  flags.add("keep", &keep, "", "keep the cluster after the tour");
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest || !rest->empty() || help || pace < 0 || pace > 60'000) {
+    std::fprintf(help ? stdout : stderr,
+                 "usage: skiff tour      demonstrate Deployments, Services, rollouts, node failure "
+                 "and undo\n\n"
+                 "Takes under a minute and needs no network access.\n\n"
+                 "Flags:\n%s",
+                 flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  const auto cluster = cli::LocalCluster::named("tour");
+  if (cluster->exists()) {  // the tour would change it and then delete it
+    std::fputs(
+        "skiff tour: failed to create cluster \"tour\": it already exists; remove it with skiff "
+        "down tour\n",
+        stderr);
+    return 1;
+  }
+  const int code = Tour(*cluster, pace).run();
+  if (keep) {
+    std::printf(
+        "\nThe cluster is still running. Use it with export KUBECONFIG=%s, and delete it with "
+        "skiff down tour.\n",
+        cluster->kubeconfig().c_str());
+    return code;
+  }
+  if (cluster->exists()) (void)down_main({"tour", "--yes"});
+  if (code == 0) std::printf("Tour complete. Create your own cluster with: skiff up\n");
+  return code;
+}
+
+}  // namespace skiff::localcluster

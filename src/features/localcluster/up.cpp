@@ -1,0 +1,396 @@
+// skiff up: creates, starts or updates a local cluster.
+#include <fcntl.h>
+#include <spawn.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <csignal>
+#include <cstdio>
+#include <cstring>
+#include <filesystem>
+#include <fstream>
+#include <set>
+#include <sstream>
+
+#include "commands.hpp"
+#include "node_root.hpp"
+#include "operations.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/confirm.hpp"
+#include "skiff/cli/connection.hpp"
+#include "skiff/cli/local_user.hpp"
+#include "skiff/commands/commands.hpp"
+#include "skiff/localcluster/delegation.hpp"
+#include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/process/proxy_environment.hpp"
+#include "up_arguments.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+std::string self_executable() {
+  std::error_code ec;
+  return fs::read_symlink("/proc/self/exe", ec);
+}
+
+// Starts the supervisor as a daemon in its own session, detached from the terminal.
+Result<pid_t> start_supervisor(const cli::LocalCluster& cluster, const PortChoice& ports) {
+  const std::string program = self_executable();
+  std::error_code ec;  // nodes cannot follow symbolic links on the host
+  const DelegatedScope scope = find_delegated_scope();
+  std::vector<std::string> words = scope.command;
+  words.insert(words.end(), {program, "keep", fs::canonical(cluster.directory(), ec), program});
+  for (const std::string& flag : ports.to_flags()) words.push_back(flag);
+  std::vector<char*> argv(words.size() + 1);
+  for (std::size_t i = 0; i < words.size(); ++i) argv[i] = words[i].data();
+  // The cluster inherits only the proxy settings from this shell.
+  if (const auto saved = process::save_proxy_environment(cluster.file("proxy.env")); !saved) {
+    std::fprintf(stderr, "warning: ignoring the proxy: %s\n", saved.error().message.c_str());
+  }
+  auto variables = process::local_proxy_environment(cluster.file("proxy.env"),
+                                                    kBridgeNetwork + std::string(",") + kHostName,
+                                                    kHostLoopbackName, cli::kHostRoot);
+  variables.emplace_back("PATH=/usr/sbin:/usr/bin:/sbin:/bin");
+  variables.insert(variables.end(), scope.environment.begin(), scope.environment.end());
+  std::vector<char*> environment(variables.size() + 1);
+  for (std::size_t i = 0; i < variables.size(); ++i) environment[i] = variables[i].data();
+  const std::string log = cluster.file("log");
+  posix_spawn_file_actions_t files;
+  posix_spawn_file_actions_init(&files);
+  posix_spawn_file_actions_addopen(&files, 0, "/dev/null", O_RDONLY, 0);
+  posix_spawn_file_actions_addopen(&files, 1, log.c_str(), O_WRONLY | O_CREAT | O_APPEND, 0600);
+  posix_spawn_file_actions_adddup2(&files, 1, 2);
+  posix_spawnattr_t attributes;
+  posix_spawnattr_init(&attributes);
+  posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID);
+  pid_t pid = 0;
+  const int error =
+      ::posix_spawn(&pid, argv[0], &files, &attributes, argv.data(), environment.data());
+  posix_spawnattr_destroy(&attributes);
+  posix_spawn_file_actions_destroy(&files);
+  if (error != 0) return errno_error(error, "failed to start " + program);
+  return pid;
+}
+
+// Returns the last fatal error in the log.
+std::string last_fatal_log(const cli::LocalCluster& cluster) {
+  std::ifstream in(cluster.file("log"));
+  std::string found;
+  for (std::string line; std::getline(in, line);) {
+    if (line.starts_with("skiff: ")) found = line.substr(7);
+  }
+  return found.empty() ? "see " + cluster.file("log") : found;
+}
+
+using AdminClient = std::shared_ptr<client::HttpClient>;
+
+// After a restart, a Node's stored status is Ready before its kubelet runs.
+Task<bool> node_responds(client::HttpClient* client, std::int64_t number) {
+  const client::Ref ref = client::resources::kNodes.at("", cli::node_name(number));
+  const auto node = co_await client->get(ref);
+  if (!node || !api::is_ready((*node)->root())) co_return false;
+  http::ClientRequest request;
+  request.url = client::path_of(ref) + "/proxy/healthz";
+  request.timeout = 5s;
+  const auto response = co_await client->request(std::move(request));
+  co_return response && response->status == 200;
+}
+
+Task<Result<AdminClient>> wait_until_ready(Env env, cli::LocalCluster cluster, std::int64_t nodes) {
+  constexpr Duration kPause = 10ms;
+  constexpr Duration kTimeout = 60s;
+  const TimePoint end = env.clock->now() + kTimeout;
+  const std::string data_dir = cluster.file("node-1");
+  AdminClient client;
+  std::int64_t next = 1;
+  for (; env.clock->now() < end; co_await env.clock->sleep_for(kPause)) {
+    if (cluster.supervisor() == 0) co_return Error{Code::unavailable, last_fatal_log(cluster)};
+    if (next == 1) {  // the server may not have written its current port yet
+      auto connected = co_await cli::connect_server(env, data_dir);
+      if (!connected) continue;
+      client = std::move(*connected);
+    }
+    for (; next <= nodes; ++next) {
+      const bool responds = co_await node_responds(client.get(), next);
+      if (!responds) break;
+    }
+    if (next > nodes) co_return client;
+  }
+  co_return Error{Code::timeout, cli::node_name(next) + " did not become ready within a minute: " +
+                                     last_fatal_log(cluster)};
+}
+
+// Saves the settings and has the supervisor apply them, starting it if necessary.
+Task<Result<void>> apply_settings(Env env, cli::LocalCluster cluster,
+                                  cli::LocalClusterSettings settings, PortChoice ports) {
+  SKIFF_CO_CHECK(cluster.save(settings));
+  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) {
+    if (cluster.paused()) SKIFF_CO_CHECK(signal_inside(cluster, SIGCONT));
+    ::kill(supervisor, SIGHUP);
+    co_return Result<void>();
+  }
+  std::error_code ec;
+  for (const char* name : {"log", "ports"}) fs::remove(cluster.file(name), ec);
+  SKIFF_CO_TRY(const pid_t pid, start_supervisor(cluster, ports));
+  while (cluster.supervisor() == 0 && ::waitpid(pid, nullptr, WNOHANG) == 0) {
+    co_await env.clock->sleep_for(1ms);
+  }
+  co_return Result<void>();
+}
+
+// Fails if a node above `nodes` holds the data of a volume that was not given up for deletion.
+Task<Result<void>> check_volumes(client::HttpClient* client, cli::LocalCluster cluster,
+                                 std::int64_t nodes) {
+  const client::ListOptions all;
+  SKIFF_CO_TRY(const auto list, co_await client->list(client::resources::kPersistentVolumes, all));
+  const auto refuse = [](const std::string& node, const std::string& reason) {
+    return Error{Code::conflict, "failed to remove " + node + ": it holds " + reason};
+  };
+  std::set<std::string> names;
+  for (const client::ObjectPtr& object : list.items) {
+    names.insert(object->name());
+    const api::corev1::PersistentVolume volume(object->root());
+    const auto terms = volume.spec().node_affinity().required().node_selector_terms();
+    const std::string& node = terms[0].match_expressions()[0].values()[0];
+    if (cli::node_number(node) <= nodes) continue;
+    const auto claim = volume.spec().claim_ref();
+    if (volume.status().phase() == "Bound") {
+      co_return refuse(node, "the data of the claim " + claim.namespace_() + "/" + claim.name() +
+                                 "; delete the claim first");
+    }
+    if (claim.is_set() && volume.spec().persistent_volume_reclaim_policy().str() != "Delete") {
+      co_return refuse(node, "the retained volume " + object->name() + "; delete it first");
+    }
+  }
+  for (std::int64_t number = nodes + 1; number <= kMaxMachines; ++number) {
+    std::error_code ec;
+    const std::string storage = cluster.file(cli::node_name(number) + "/storage");
+    for (const auto& entry : fs::directory_iterator(storage, ec)) {
+      const std::string name = entry.path().filename();
+      if (name.starts_with('.') || names.contains(name)) continue;
+      co_return refuse(cli::node_name(number), "data without a PersistentVolume; move or delete " +
+                                                   entry.path().string() + " first");
+    }
+  }
+  co_return Result<void>();
+}
+
+// Deletes what is left of a node that the supervisor no longer runs. The directory goes last, so
+// that an interrupted removal is repeated.
+Task<Result<void>> remove_node(Env env, cli::LocalCluster cluster, client::HttpClient* client,
+                               std::string name) {
+  constexpr int kTries = 1000;
+  for (int i = 0; i < kTries && power_off(cluster, name); ++i) co_await env.clock->sleep_for(10ms);
+  const client::Ref node = client::resources::kNodes.at("", name);
+  const auto deleted = co_await client->remove(node);
+  if (!deleted && deleted.error().code != Code::not_found) co_return deleted.error();
+  client::ListOptions on_node;
+  on_node.field_selector = "spec.nodeName=" + name;
+  SKIFF_CO_TRY(const auto pods, co_await client->list(client::resources::kPods, on_node));
+  for (const client::ObjectPtr& pod : pods.items) {  // the pod garbage collector would wait 40 s
+    client::DeleteOptions now;
+    now.grace_period_seconds = 0;
+    now.uid = pod->uid();
+    const client::Ref ref = client::resources::kPods.at(pod->key());
+    (void)co_await client->remove(ref, now);
+  }
+  co_return remove_cluster_files(cluster.file(name));
+}
+
+// Sets the node labels of `after`, and removes those that only `before` has.
+Task<Result<void>> apply_labels(client::HttpClient* client, std::vector<std::string> before,
+                                cli::LocalClusterSettings after) {
+  std::map<std::string, Value> patches;
+  for (const auto* labels : {&before, &after.labels}) {
+    for (std::string_view rest : *labels) {
+      const std::string node(next_token(rest, ':'));
+      const std::string_view key = next_token(rest, '=');
+      if (cli::node_number(node) > after.nodes) continue;
+      patches[node]
+          .member("metadata")
+          .member("labels")
+          .set(key, labels == &before ? Value() : Value(rest));
+    }
+  }
+  for (const auto& [node, patch] : patches) {
+    const client::Ref ref = client::resources::kNodes.at("", node);
+    const auto patched = co_await client->patch(ref, api::PatchType::merge, patch);
+    if (!patched) co_return annotate(patched.error(), "--labels");
+  }
+  co_return Result<void>();
+}
+
+// Tells tools such as Tilt where to push images (KEP-1755).
+Task<Result<void>> announce_registry(client::HttpClient* client, std::int64_t port) {
+  const Value hosting = Value::object({{"host", "localhost:" + std::to_string(port)}});
+  Value map = Value::object({{"apiVersion", "v1"}, {"kind", "ConfigMap"}});
+  map.member("metadata").set("name", "local-registry-hosting");
+  map.member("data").set("localRegistryHosting.v1", api::to_yaml(hosting));
+  const client::Ref ref =
+      client::resources::kConfigMaps.at("kube-public", "local-registry-hosting");
+  client::WriteOptions options;
+  options.field_manager = "skiff-up";
+  SKIFF_CO_CHECK(co_await client->patch(ref, api::PatchType::apply, map, options));
+  co_return Result<void>();
+}
+
+// Takes the cluster from the settings `before` to `after`.
+Task<Result<void>> converge(Env env, cli::LocalCluster cluster, cli::LocalClusterSettings before,
+                            cli::LocalClusterSettings after, PortChoice ports) {
+  // Fewer nodes and new labels are recorded only after checks that need the API server.
+  cli::LocalClusterSettings first = after;
+  first.nodes = std::max(before.nodes, after.nodes);
+  first.labels = before.labels;
+  SKIFF_CO_CHECK(co_await apply_settings(env, cluster, first, ports));
+  SKIFF_CO_TRY(const AdminClient client, co_await wait_until_ready(env, cluster, after.nodes));
+  SKIFF_CO_TRY(const cli::LocalClusterSettings running, cluster.settings());
+  after.port = running.port;
+  after.registry_port = running.registry_port;
+  if (after.nodes < first.nodes) {
+    SKIFF_CO_CHECK(co_await check_volumes(client.get(), cluster, after.nodes));
+  }
+  SKIFF_CO_CHECK(co_await apply_labels(client.get(), before.labels, after));
+  if (after.nodes < first.nodes || after.labels != first.labels) {
+    SKIFF_CO_CHECK(co_await apply_settings(env, cluster, after, ports));
+  }
+  for (std::int64_t number = kMaxMachines; number > after.nodes; --number) {
+    const std::string name = cli::node_name(number);
+    if (::access(cluster.file(name).c_str(), F_OK) != 0) continue;
+    SKIFF_CO_CHECK(co_await remove_node(env, cluster, client.get(), name));
+  }
+  // A conflict means that the user has pointed the ConfigMap at another registry.
+  const Result<void> announced = co_await announce_registry(client.get(), after.registry_port);
+  if (!announced && announced.error().code != Code::conflict) co_return announced;
+  co_return Result<void>();
+}
+
+// Returns one line for each feature that is unavailable on this host.
+std::string unavailable_features() {
+  if (::geteuid() == 0) return "";
+  std::string out;
+  if (const std::string limits = unenforced_limits(find_delegated_scope()); !limits.empty()) {
+    out += "Rootless mode: " + limits + ".\n";
+  }
+  // See find_id_mappings(): without a range of its own, the cluster has no user but this one.
+  if (find_id_mappings().count == 0) {
+    out +=
+        "Rootless mode: pods can only run as UID 0 (other UIDs need the uidmap package and ranges "
+        "in /etc/subuid and /etc/subgid).\n";
+  }
+  return out;
+}
+
+bool has_kubectl() {
+  std::istringstream directories(cli::variable("PATH"));
+  for (std::string directory; std::getline(directories, directory, ':');) {
+    if (::access((directory + "/kubectl").c_str(), X_OK) == 0) return true;
+  }
+  return false;
+}
+
+std::string shell_word(const std::string& text) {
+  const auto plain = [](unsigned char c) { return std::isalnum(c) != 0 || std::strchr("/._-", c); };
+  if (std::ranges::all_of(text, plain)) return text;
+  std::string out = "'";
+  for (const char c : text) out += c == '\'' ? std::string("'\\''") : std::string(1, c);
+  return out + "'";
+}
+
+// Prints how to access the cluster and suggests next steps.
+void print_next_steps(const cli::LocalCluster& cluster, const cli::LocalClusterSettings& settings) {
+  std::printf("%s now uses this cluster (context %s in %s).\n",
+              has_kubectl() ? "kubectl" : "kubectl is not installed, but skiff kubectl",
+              settings.contexts.back().name.c_str(), settings.contexts.back().kubeconfig.c_str());
+  for (const cli::ForwardedAddress& port : cluster.forwarded_addresses()) {
+    if (port.name != "ingress:http") continue;
+    const std::string number = port.address.substr(port.address.find(':'));
+    const bool on_localhost = settings.address == "127.0.0.1" || settings.address == "0.0.0.0";
+    std::printf("Ingress: http://%s%s    ",
+                on_localhost ? "NAME.localhost" : settings.address.c_str(),
+                number == ":80" ? "" : number.c_str());
+  }
+  std::printf("Registry: localhost:%lld\n", static_cast<long long>(settings.registry_port));
+  // The command must mean this cluster in any shell, and sudo drops the environment.
+  std::string prefix = cli::sudo_user() ? "sudo " : "";
+  if (!cli::variable("SKIFF_CLUSTERS").empty()) {
+    prefix += "SKIFF_CLUSTERS=" + shell_word(cli::clusters_directory()) + " ";
+  }
+  const char* name = cluster.name().c_str();
+  std::printf("Dashboard: skiff open %s    Demo: skiff tour    Delete: %sskiff down %s\n", name,
+              prefix.c_str(), name);
+}
+
+Result<cli::LocalCluster> find_or_name(const std::string& name) {
+  SKIFF_TRY(const cli::LocalCluster cluster, cli::LocalCluster::named(name));
+  SKIFF_CHECK(cluster.exists() ? cluster.become_owner() : Result<void>());
+  const auto existing = cli::ClusterSelector{name, "", "", ""}.select();
+  if (existing && existing->of_root) return existing->of_root->needs_sudo();
+  return cluster;
+}
+
+Task<Result<void>> up(Env env, UpArguments requested) {
+  SKIFF_CO_TRY(const cli::LocalCluster cluster, find_or_name(requested.name));
+  SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  const bool fresh = requested.create && !cluster.exists();
+  if (fresh) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
+  SKIFF_CO_TRY(cli::LocalClusterSettings settings, settings_for(cluster, requested));
+  SKIFF_CO_TRY(
+      const cli::LocalClusterSettings before,
+      fresh ? Result<cli::LocalClusterSettings>(cli::LocalClusterSettings()) : cluster.settings());
+  if (settings.nodes < before.nodes && !requested.yes) {
+    const std::string last =
+        settings.nodes + 1 == before.nodes ? "" : " to " + cli::node_name(before.nodes);
+    SKIFF_CO_CHECK(cli::confirm_deletion(cli::node_name(settings.nodes + 1) + last +
+                                         " of the cluster \"" + cluster.name() + "\""));
+  }
+  const TimePoint began = env.clock->now();
+  const PortChoice ports = port_choice(cluster, requested);
+  const Result<void> ready = co_await converge(env, cluster, before, settings, ports);
+  if (!ready) {
+    const bool ended = cluster.supervisor() == 0;
+    if (ended) (void)(fresh ? remove_cluster(cluster) : cluster.save(before));
+    const std::string reason = ended ? cli::userns_blocker() : "";
+    if (!reason.empty()) co_return Error{Code::forbidden, reason};
+    co_return ready.error();
+  }
+  SKIFF_CO_TRY(settings, cluster.settings());  // with the ports that the supervisor has chosen
+  const Result<void> merged = cli::merge_kubeconfig(cluster, settings, requested.kubeconfig);
+  const double seconds = std::chrono::duration<double>(env.clock->now() - began).count();
+  std::printf("Cluster \"%s\" is ready: %lld node%s, after %.2f s.\n", cluster.name().c_str(),
+              static_cast<long long>(settings.nodes), settings.nodes == 1 ? "" : "s", seconds);
+  if (fresh) std::fputs(unavailable_features().c_str(), stdout);
+  if (!merged) {
+    std::printf("%s\nUse it with: export KUBECONFIG=%s\n", merged.error().message.c_str(),
+                cluster.kubeconfig().c_str());
+  } else {
+    print_next_steps(cluster, settings);
+  }
+  co_return Result<void>();
+}
+
+}  // namespace
+
+int bring_up(const char* command, const UpArguments& requested) {
+  int code = cli::run_command(command, [&](Env env) { return up(env, requested); });
+  std::fflush(stdout);
+  for (const std::string& image : requested.images) {
+    const char* verb = image.starts_with('/') ? "import" : "load";
+    if (code == 0) code = commands::image_main({verb, "--cluster", requested.name, "--", image});
+  }
+  return code;
+}
+
+int up_main(std::vector<std::string> args) {
+  const auto requested = parse_up_arguments(std::move(args));
+  if (!requested) std::fprintf(stderr, "skiff up: %s\n", requested.error().message.c_str());
+  if (!requested) return 1;
+  return requested->help ? 0 : bring_up("up", *requested);
+}
+
+}  // namespace skiff::localcluster

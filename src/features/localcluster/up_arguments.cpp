@@ -1,0 +1,254 @@
+#include "up_arguments.hpp"
+
+#include <unistd.h>
+
+#include <cstdio>
+#include <filesystem>
+
+#include "node_config.hpp"
+#include "operations.hpp"
+#include "skiff/api/selector.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/local_user.hpp"
+#include "skiff/linux/netlink.hpp"
+#include "skiff/localcluster/namespace_init.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+// Server flags that `skiff up` accepts directly.
+struct ServerShortcuts {
+  std::int64_t simulated_nodes = 0;
+  std::string registries;
+  std::vector<std::string> manifests;
+};
+
+void add_up_flags(cli::Flags& f, UpArguments& a, ServerShortcuts& server) {
+  cli::LocalClusterSettings& v = a.values;
+  f.add("file", &a.file, "FILE",
+        "YAML cluster file whose keys are name, server-flags and the names of these flags", 'f');
+  f.add("nodes", &v.nodes, "N", "number of nodes; can be changed later (default 1)", 'n');
+  f.add("labels", &v.labels, "NODE:KEY=VALUE,...", "node labels, such as node-2:zone=b");
+  f.add("sim-nodes", &server.simulated_nodes, "N",
+        "number of additional simulated nodes (default 0)");
+  f.add("port", &v.port, "PORT", "API server port (default: the first free port from 6443)");
+  f.add("address", &v.address, "ADDR",
+        "IPv4 address that forwarded ports listen on (default 127.0.0.1)");
+  f.add("publish", &v.publish, "HOST-PORT:PORT[/udp],...",
+        "fixed host ports for ports of the cluster, such as 8080:80 for Ingresses");
+  f.add("allow-host-ports", &v.allow_host_ports, "PORT,...",
+        "TCP ports on the host's localhost that pods can reach as host.skiff.internal");
+  f.add("mounts", &v.mounts, "SOURCE[:TARGET[:ro]],...",
+        "host paths to share with all nodes, in addition to the home directory");
+  f.add("registry-port", &v.registry_port, "PORT",
+        "port of the cluster's image registry (default: the first free port from 5005)");
+  f.add("registries", &server.registries, "FILE",
+        "private registry mirrors, credentials and certificates, in k3s' registries.yaml format");
+  f.add("images", &a.images, "NAME|FILE,...", "images to load from Docker, Podman or archives");
+  f.add("manifests", &server.manifests, "DIR,...",
+        "directories of manifests to deploy automatically");
+  f.add("kubeconfig", &a.kubeconfig, "FILE",
+        "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
+  f.add("yes", &a.yes, "", "do not ask before deleting nodes", 'y');
+  f.add("help", &a.help, "", "show this help", 'h');
+}
+
+// Resolves the paths in `a` against the working directory, and puts `server_args` below its server
+// flags.
+Result<void> resolve_paths(UpArguments& a, const cli::Flags& flags,
+                           std::vector<std::string> server_args) {
+  std::error_code ec;
+  const auto absolute = [&](const std::string& path) {
+    const std::string expanded = path.starts_with("~/") ? cli::user_home() + path.substr(1) : path;
+    return fs::absolute(expanded, ec).lexically_normal().string();
+  };
+  for (std::string& mount : a.values.mounts) {
+    const std::size_t end = std::min(mount.find(':'), mount.size());
+    if (end > 0) mount.replace(0, end, absolute(mount.substr(0, end)));
+  }
+  for (std::string& image : a.images) {
+    if (image.starts_with('.') || fs::is_regular_file(absolute(image), ec)) image = absolute(image);
+  }
+  if (!a.kubeconfig.empty()) a.kubeconfig = absolute(a.kubeconfig);
+  for (const cli::Flags::Setting& flag : flags.settings()) {
+    const bool shortcut =
+        flag.name == "sim-nodes" || flag.name == "registries" || flag.name == "manifests";
+    if (a.given.insert(flag.name).second && shortcut) {
+      server_args.push_back("--" + flag.name + "=" + flag.value);
+    }
+  }
+  SKIFF_TRY(a.values.server_flags, merge_server_flags(server_args, a.values.server_flags));
+  return {};
+}
+
+Result<void> load_cluster_file(UpArguments& a, cli::Flags& flags, bool named) {
+  SKIFF_TRY(const std::string text, files::read(a.file));
+  auto document = api::parse_yaml(text);
+  if (!document) return annotate(document.error(), a.file);
+  if (!document->is_object()) return bad_request(a.file + ": expected a mapping");
+  const Value& name = (*document)["name"];
+  const Value& list = (*document)["server-flags"];
+  if ((!name.is_null() && !name.is_string()) || (!list.is_null() && !list.is_array())) {
+    return bad_request(a.file + ": expected a string for name and a list for server-flags");
+  }
+  if (!named) a.name = name.as_string_or(a.name);
+  std::vector<std::string> server_args;
+  for (const Value& word : list.items()) {
+    server_args.push_back(word.is_string() ? word.as_string() : api::to_json(word));
+  }
+  for (const char* key : {"name", "server-flags"}) document->erase(key);
+  SKIFF_CHECK(flags.load(*document, a.file));
+  // Paths in the file are relative to it. Those from the command line are absolute by now.
+  std::error_code ec;
+  const fs::path before = fs::current_path(ec);
+  fs::current_path(fs::absolute(a.file, ec).parent_path(), ec);
+  if (ec) return errno_error(ec.value(), "failed to enter the directory of " + a.file);
+  const Result<void> resolved = resolve_paths(a, flags, std::move(server_args));
+  fs::current_path(before, ec);
+  return resolved;
+}
+
+Result<void> check_values(cli::LocalClusterSettings& v) {
+  if (v.nodes < 1 || v.nodes > kMaxMachines) {
+    return bad_request("--nodes: expected 1 to " + std::to_string(kMaxMachines));
+  }
+  if (std::min(v.port, v.registry_port) < 1 || std::max(v.port, v.registry_port) > UINT16_MAX) {
+    return bad_request("--port and --registry-port must be between 1 and 65535");
+  }
+  if (v.address == "localhost") v.address = "127.0.0.1";
+  if (const auto address = netlink::IpAddress::parse(v.address); !address || address->v6) {
+    return bad_request("--address " + v.address + ": expected an IPv4 address");
+  }
+  for (const std::string& port : v.publish) SKIFF_CHECK(cli::PublishedPort::parse(port));
+  for (const std::string& port : v.allow_host_ports) {
+    if (parse_integer<std::uint16_t>(port).value_or(0) != 0) continue;
+    return bad_request("--allow-host-ports " + port + ": expected a port from 1 to 65535");
+  }
+  for (const std::string& text : v.mounts) {
+    SKIFF_TRY(const cli::NodeMount mount, cli::NodeMount::parse(text));
+    if (::access(mount.source.c_str(), F_OK) != 0) return errno_error(errno, "--mounts " + text);
+  }
+  return {};
+}
+
+Result<void> check_labels(const cli::LocalClusterSettings& s) {
+  for (const std::string& label : s.labels) {
+    std::string_view rest = label;
+    const std::int64_t node = cli::node_number(next_token(rest, ':'));
+    if (const auto valid = api::LabelSelector::parse(rest); !valid) {
+      return annotate(valid.error(), "--labels " + label);
+    }
+    if (node >= 1 && node <= s.nodes && rest.find('=') != std::string_view::npos) continue;
+    return bad_request("--labels " + label +
+                       ": expected NODE:KEY=VALUE, with a node from node-1 to " +
+                       cli::node_name(s.nodes));
+  }
+  return {};
+}
+
+// Only gives early and clear errors: a port is taken when the supervisor listens on it.
+Result<void> check_ports(const cli::LocalClusterSettings& s, const UpArguments& requested) {
+  const std::int64_t port = requested.given.contains("port") ? s.port : 0;
+  Result<void> api = check_port(s.address, port);
+  if (api) api = check_port("127.0.0.1", port);
+  if (!api) return annotate(api.error(), "--address and --port");
+  if (!requested.given.contains("registry-port")) return {};
+  const Result<void> registry = check_port("127.0.0.1", s.registry_port);
+  return registry ? registry : annotate(registry.error(), "--registry-port");
+}
+
+// The flag whose change needs a restart, or "".
+std::string needs_restart(const cli::LocalClusterSettings& a, const cli::LocalClusterSettings& b) {
+  if (a.port != b.port) return "--port";
+  if (a.registry_port != b.registry_port) return "--registry-port";
+  if (a.address != b.address) return "--address";
+  if (a.publish != b.publish) return "--publish";
+  if (a.mounts != b.mounts) return "--mounts";
+  return a.server_flags != b.server_flags ? "the server flags" : "";
+}
+
+}  // namespace
+
+Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
+  UpArguments a;
+  ServerShortcuts shortcuts;
+  cli::Flags flags;
+  add_up_flags(flags, a, shortcuts);
+  std::vector<std::string> server_args;
+  if (const auto dashes = std::find(args.begin(), args.end(), "--"); dashes != args.end()) {
+    server_args.assign(dashes + 1, args.end());
+    args.erase(dashes, args.end());
+  }
+  SKIFF_TRY(const auto names, flags.parse(args));
+  if (a.help) {
+    std::printf(
+        "usage: skiff up [NAME] [FLAGS] [-- SERVER FLAGS]\n\n"
+        "Creates, starts or updates a local cluster, which runs in the background in Linux "
+        "namespaces.\nServer flags that skiff agent also has apply to all nodes.\n\nFlags:\n%s",
+        flags.help().c_str());
+    return a;
+  }
+  if (names.size() > 1) return bad_request("unexpected argument \"" + names[1] + "\"");
+  if (!names.empty()) a.name = names.front();
+  SKIFF_CHECK(resolve_paths(a, flags, std::move(server_args)));
+  if (!a.file.empty()) SKIFF_CHECK(load_cluster_file(a, flags, !names.empty()));
+  SKIFF_CHECK(check_values(a.values));
+  return a;
+}
+
+PortChoice port_choice(const cli::LocalCluster& cluster, const UpArguments& requested) {
+  PortChoice choice{
+      requested.given.contains("port"), requested.given.contains("registry-port"), {}};
+  if (cluster.exists()) return choice;
+  // So that the ports of other clusters stay the same when they are started again.
+  for (const cli::LocalCluster& other : cli::LocalCluster::all()) {
+    const auto theirs = other.settings();
+    if (!theirs) continue;
+    choice.avoided.push_back(std::to_string(theirs->port));
+    choice.avoided.push_back(std::to_string(theirs->registry_port));
+  }
+  return choice;
+}
+
+Result<cli::LocalClusterSettings> settings_for(const cli::LocalCluster& cluster,
+                                               const UpArguments& requested) {
+  cli::LocalClusterSettings before;
+  before.home = cli::user_home().starts_with('/') ? cli::user_home() : "";
+  before.user = cli::sudo_user() ? cli::sudo_user()->uid : ::geteuid();
+  if (cluster.exists()) {
+    SKIFF_TRY(before, cluster.settings());
+  }
+  cli::LocalClusterSettings s = before;
+  const cli::LocalClusterSettings& v = requested.values;
+  const bool from_file = !requested.file.empty();
+  const auto sets = [&](const char* flag) { return from_file || requested.given.contains(flag); };
+  if (requested.given.contains("port")) s.port = v.port;
+  if (requested.given.contains("registry-port")) s.registry_port = v.registry_port;
+  if (sets("nodes")) s.nodes = v.nodes;
+  if (sets("address")) s.address = v.address;
+  if (sets("publish")) s.publish = v.publish;
+  if (sets("allow-host-ports")) s.allow_host_ports = v.allow_host_ports;
+  if (sets("mounts")) s.mounts = v.mounts;
+  std::erase_if(s.labels, [&](const std::string& label) {
+    return cli::node_number(label.substr(0, label.find(':'))) > s.nodes;
+  });
+  if (sets("labels")) s.labels = v.labels;
+  SKIFF_CHECK(check_labels(s));
+  if (from_file) s.server_flags.clear();
+  SKIFF_TRY(s.server_flags, merge_server_flags(s.server_flags, v.server_flags));
+  SKIFF_CHECK(check_server_flags(s.server_flags));
+  if (cluster.supervisor() == 0) {
+    SKIFF_CHECK(check_ports(s, requested));
+  } else if (const std::string flag = needs_restart(before, s); !flag.empty()) {
+    return bad_request("failed to change " + flag + ": the cluster \"" + cluster.name() +
+                       "\" is running; run skiff stop " + cluster.name() + " first");
+  }
+  return s;
+}
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,39 @@
+// The flags and the cluster file of `skiff up`, and how they change a cluster's settings.
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "skiff/cli/local_cluster.hpp"
+#include "supervisor.hpp"
+
+namespace skiff::localcluster {
+
+struct UpArguments {
+  std::string name = "default";
+  std::string kubeconfig;
+  std::string file;  // a cluster file describes everything: what it omits is reset
+  bool help = false;
+  bool yes = false;
+  bool create = true;           // false: fail if the cluster does not exist
+  std::set<std::string> given;  // names of the flags that were set
+  // The values of those flags, with absolute paths.
+  cli::LocalClusterSettings values;
+  std::vector<std::string> images;  // image names, and absolute paths of archives
+};
+
+// Reads the command line and then the cluster file. Prints the help if `help` is set.
+Result<UpArguments> parse_up_arguments(std::vector<std::string> args);
+
+// Returns the settings that the cluster should have. Fails with bad_request if a running cluster
+// would have to be restarted.
+Result<cli::LocalClusterSettings> settings_for(const cli::LocalCluster& cluster,
+                                               const UpArguments& requested);
+
+PortChoice port_choice(const cli::LocalCluster& cluster, const UpArguments& requested);
+
+// Creates, starts or updates the cluster. Returns the exit code of `command`. In up.cpp.
+int bring_up(const char* command, const UpArguments& requested);
+
+}  // namespace skiff::localcluster

@@ -1,0 +1,1 @@
+skiff_module(manifests FEATURE COLD MODULES process)

@@ -1,0 +1,50 @@
+// The feature of auto-deploying manifests.
+#include "skiff/manifests/feature.hpp"
+
+#include "manifests.hpp"
+#include "skiff/base/supervisor.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/process/process.hpp"
+
+namespace skiff::manifests {
+namespace {
+
+class ManifestsFeature final : public Feature {
+ public:
+  void add_flags(cli::Flags& flags, Role role) override {
+    if (role != Role::server) return;
+    flags.group("Add-ons");
+    flags.add(
+        "manifests", &directories_, "DIR,...",
+        "directories of manifests to deploy automatically, in addition to DATA_DIR/manifests");
+  }
+
+  Result<void> start_server(const ServerContext& server, TaskGroup& group) override {
+    if (server.options.fork) return {};
+    const Env env = component_env(server.env, "manifests");
+    const auto create = [this, env, server]() -> Result<void> {
+      ManifestController::Options options;
+      options.directories = directories_;
+      options.directories.push_back(server.options.data_dir + "/manifests");
+      SKIFF_CHECK(process::make_data_dir(options.directories.back()));
+      options.record = server.options.data_dir + "/manifests.json";
+      controller_ = std::make_unique<ManifestController>(env, server.registry, std::move(options));
+      return {};
+    };
+    SKIFF_CHECK(create());
+    supervise(env, group, &controller_, create);
+    return {};
+  }
+
+  void stop_server() override { controller_.reset(); }
+
+ private:
+  std::vector<std::string> directories_;
+  std::unique_ptr<ManifestController> controller_;
+};
+
+}  // namespace
+
+std::unique_ptr<Feature> make_feature() { return std::make_unique<ManifestsFeature>(); }
+
+}  // namespace skiff::manifests

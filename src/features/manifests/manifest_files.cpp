@@ -1,0 +1,230 @@
+#include "manifest_files.hpp"
+
+#include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/vfs.h>
+
+#include <algorithm>
+#include <csignal>
+#include <filesystem>
+#include <set>
+
+#include "skiff/api/object.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/base/unique_fd.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::manifests {
+namespace {
+
+namespace fs = std::filesystem;
+using api::Value;
+
+constexpr std::size_t kMaxFile = 32U << 20U;  // definitions of a large operator have several MB
+constexpr std::size_t kMaxFiles = 5000;
+constexpr std::string_view kSkip = ".skip";
+
+bool is_manifest(const fs::path& path) {
+  const std::string end = path.extension();
+  return end == ".yaml" || end == ".yml" || end == ".json";
+}
+
+// "My_App.v2.yaml" is the Addon "my-app".
+std::string addon_name(const fs::path& path) {
+  std::string name = lower(path.filename().string());
+  name.erase(std::min(name.find('.'), name.size()));
+  for (char& c : name) {
+    const bool good = (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9');
+    if (!good) c = '-';
+  }
+  return std::string(trim(name, "-"));
+}
+
+// Takes a read lease (fcntl(2)), which makes new writers wait until the descriptor is closed. Fails
+// if the file is open for writing. Succeeds without a lease where there are none.
+Result<UniqueFd> exclude_writers(const fs::path& path) {
+  UniqueFd file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+  struct statfs system {};
+  // A waiting writer sends a signal. SIGURG is ignored, whereas the default, SIGIO, is fatal.
+  if (!file || ::fstatfs(file.get(), &system) != 0 || ::fcntl(file.get(), F_SETSIG, SIGURG) != 0) {
+    return file;
+  }
+  // These also refuse a lease if their server has granted none.
+  const auto type = static_cast<std::uint32_t>(system.f_type);
+  if (type == NFS_SUPER_MAGIC || type == CIFS_SUPER_MAGIC || type == SMB2_SUPER_MAGIC) return file;
+  if (::fcntl(file.get(), F_SETLEASE, F_RDLCK) == 0 || errno != EAGAIN) return file;
+  return Error{Code::conflict, "a process has the file open for writing"};
+}
+
+ManifestFile read_one(const fs::path& path) {
+  ManifestFile file;
+  file.path = path.string();
+  std::error_code ec;
+  if (fs::file_size(path, ec) > kMaxFile && !ec) {
+    file.problem = "larger than " + std::to_string(kMaxFile >> 20U) + " MB";
+    return file;
+  }
+  const Result<UniqueFd> lease = exclude_writers(path);
+  Result<std::string> text =
+      lease ? files::read(path.string()) : Result<std::string>(lease.error());
+  if (!text) {
+    file.problem = text.error().message;
+    return file;
+  }
+  file.text = std::move(*text);
+  file.checksum = pki::sha256_hex(file.text);
+  return file;
+}
+
+// Namespaces and CRDs are applied first, because other objects may depend on them.
+int rank(const Value& document) {
+  const std::string& kind = document["kind"].as_string();
+  if (kind == "Namespace") return 0;
+  return kind == "CustomResourceDefinition" ? 1 : 2;
+}
+
+Result<void> add(Value document, std::size_t number, std::vector<Value>& out) {
+  const std::string& kind = document["kind"].as_string();
+  if (kind.ends_with("List") && document["items"].is_array()) {
+    for (Value& item : document.member("items").mutable_items()) {
+      SKIFF_CHECK(add(std::move(item), number, out));
+    }
+    return {};
+  }
+  const char* missing = nullptr;
+  if (document["metadata"]["name"].as_string().empty()) missing = "metadata.name";
+  if (kind.empty()) missing = "kind";
+  if (document["apiVersion"].as_string().empty()) missing = "apiVersion";
+  if (missing != nullptr) {
+    return Error{Code::bad_request, "document " + std::to_string(number) + " has no " + missing};
+  }
+  // Drop server-populated fields, in case the manifest was exported from a cluster.
+  document.erase("status");
+  for (const char* live :
+       {"managedFields", "resourceVersion", "uid", "creationTimestamp", "generation", "selfLink"}) {
+    document.member("metadata").erase(live);
+  }
+  out.push_back(std::move(document));
+  return {};
+}
+
+}  // namespace
+
+ManifestFiles read_manifests(const std::vector<std::string>& directories) {
+  ManifestFiles out;
+  std::set<std::string> skipped;
+  std::vector<fs::path> found;
+  for (const std::string& directory : directories) {
+    std::error_code ec;
+    if (!fs::is_directory(directory, ec)) continue;
+    out.directories.push_back(directory);
+    const auto options = fs::directory_options::follow_directory_symlink |
+                         fs::directory_options::skip_permission_denied;
+    fs::recursive_directory_iterator each(directory, options, ec);
+    for (; !ec && each != fs::recursive_directory_iterator(); each.increment(ec)) {
+      const fs::path& path = each->path();
+      const std::string name = path.filename().string();
+      std::error_code ignored;
+      out.has_links |= each->is_symlink(ignored);
+      if (name.starts_with('.')) {
+        if (each->is_directory(ignored)) each.disable_recursion_pending();
+      } else if (each->is_directory(ignored)) {
+        out.directories.push_back(path.string());
+      } else if (name.ends_with(kSkip)) {
+        skipped.insert(path.string().substr(0, path.string().size() - kSkip.size()));
+      } else if (is_manifest(path) && found.size() < kMaxFiles) {
+        found.push_back(path);
+      }
+    }
+  }
+  std::sort(found.begin(), found.end());
+  std::set<std::string> names;
+  for (const fs::path& path : found) {
+    std::string name = addon_name(path);
+    // Files that shared an Addon would take each other's objects for removed ones.
+    if (!names.insert(name).second) name += "-" + pki::sha256_hex(path.string()).substr(0, 8);
+    if (skipped.contains(path.string())) {
+      out.skipped.push_back(std::move(name));
+    } else {
+      out.files.emplace_back(read_one(path)).name = std::move(name);
+    }
+  }
+  return out;
+}
+
+Result<std::vector<Value>> parse_manifest(std::string_view text) {
+  api::ParseLimits limits;
+  limits.max_bytes = kMaxFile;
+  SKIFF_TRY(std::vector<Value> documents, api::parse_yaml_stream(text, limits));
+  std::vector<Value> out;
+  for (std::size_t i = 0; i < documents.size(); ++i) {
+    SKIFF_CHECK(add(std::move(documents[i]), i + 1, out));
+  }
+  if (out.empty()) return Error{Code::bad_request, "the file defines no objects"};
+  std::stable_sort(out.begin(), out.end(),
+                   [](const Value& a, const Value& b) { return rank(a) < rank(b); });
+  return out;
+}
+
+ManifestObject ManifestObject::of(const Value& document) {
+  const Value& metadata = document["metadata"];
+  return {document["apiVersion"].as_string(), document["kind"].as_string(),
+          metadata["namespace"].as_string(), metadata["name"].as_string()};
+}
+
+ManifestObject ManifestObject::from_record(const Value& record) {
+  return {record["apiVersion"].as_string(), record["kind"].as_string(),
+          record["namespace"].as_string(), record["name"].as_string()};
+}
+
+Value ManifestObject::to_record() const {
+  Value out = Value::object({{"apiVersion", api_version}, {"kind", kind}});
+  if (!ns.empty()) out.set("namespace", ns);
+  out.set("name", name);
+  return out;
+}
+
+std::string ManifestObject::identity() const {
+  const auto version = api::GroupVersion::parse(api_version);
+  return (version ? version->group : api_version) + "/" + kind + "/" + ns + "/" + name;
+}
+
+std::string ManifestObject::to_string() const {
+  return kind + " " + (ns.empty() ? "" : ns + "/") + name;
+}
+
+ManifestRecord ManifestRecord::read(const std::string& path) {
+  ManifestRecord record;
+  const auto text = files::read(path);
+  const auto document = text ? api::parse_json(*text) : Result<Value>(text.error());
+  if (!document) return record;
+  for (const api::Member& m : document->members()) {
+    record.applied.emplace(m.name, m.value.as_string());
+  }
+  return record;
+}
+
+Result<void> ManifestRecord::write(const std::string& path) const {
+  Value document = Value::object();
+  for (const auto& [name, file] : applied) document.set(name, file);
+  return files::write_private(path, api::to_json(document, 2) + "\n");
+}
+
+std::vector<std::string> removed_manifests(const ManifestRecord& record,
+                                           const ManifestFiles& present) {
+  std::set<std::string> kept(present.skipped.begin(), present.skipped.end());
+  for (const ManifestFile& file : present.files) kept.insert(file.name);
+  const auto& directories = present.directories;
+  std::vector<std::string> out;
+  for (const auto& [name, path] : record.applied) {
+    // An unmounted or no longer configured directory does not mean that its files were deleted.
+    const bool scanned = std::any_of(
+        directories.begin(), directories.end(),
+        [&p = path](const std::string& directory) { return p.starts_with(directory + "/"); });
+    if (scanned && !kept.contains(name)) out.push_back(name);
+  }
+  return out;
+}
+
+}  // namespace skiff::manifests

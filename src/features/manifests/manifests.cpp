@@ -1,0 +1,547 @@
+#include "manifests.hpp"
+
+#include <algorithm>
+
+#include "skiff/api/helpers/condition_updates.hpp"
+#include "skiff/api/views/meta.hpp"
+#include "skiff/linux/directory_watcher.hpp"
+#include "skiff/registry/scan.hpp"
+
+namespace skiff::manifests {
+namespace {
+
+using api::ObjectPtr;
+using api::Value;
+
+constexpr const char* kManager = "skiff-manifests";
+constexpr const char* kPrune = "skiff.io/prune";
+constexpr const char* kObjects = "objects";
+constexpr const char* kRemovedObjects = "removedObjects";
+constexpr const char* kNamespace = "kube-system";
+const client::Ref kAddons{"k3s.cattle.io", "v1", "addons", kNamespace};
+
+constexpr Duration kSettleDelay = 50ms;  // editors write in several steps
+constexpr Duration kInitialRetry = 200ms;
+constexpr Duration kResyncPeriod = 15s;  // as in k3s
+constexpr Duration kPruneDelay = 30s;    // for which no file may have changed
+constexpr Duration kPollPeriod = 60s;    // fallback without inotify
+
+constexpr const char* kDefinition = R"(
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: addons.k3s.cattle.io}
+spec:
+  group: k3s.cattle.io
+  scope: Namespaced
+  names: {plural: addons, singular: addon, kind: Addon, listKind: AddonList}
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    additionalPrinterColumns:
+    - {name: Source, type: string, jsonPath: .spec.source}
+    - {name: Applied, type: string, jsonPath: '.status.conditions[?(@.type=="Applied")].status'}
+    - {name: Message, type: string, jsonPath: '.status.conditions[?(@.type=="Applied")].message'}
+    - {name: Checksum, type: string, jsonPath: .spec.checksum, priority: 10}
+    schema:
+      openAPIV3Schema:
+        description: A file of a server's manifests directory, and what was applied from it.
+        type: object
+        properties:
+          spec:
+            description: The file and its checksum.
+            type: object
+            properties:
+              source: {type: string, description: The path of the file.}
+              checksum: {type: string, description: SHA-256 of the text that was applied last.}
+          status:
+            description: The Applied condition, and the objects that were applied from the file.
+            type: object
+            x-kubernetes-preserve-unknown-fields: true
+)";
+
+// Whether a manifest owns one of the object's fields. Takes the stored item, because components
+// receive objects without managedFields.
+bool is_applied_by_us(const registry::ItemPtr& item) {
+  namespace scan = registry::scan;
+  bool found = false;
+  scan::elements(scan::find(item->value, {"metadata", "managedFields"}),
+                 [&](std::string_view entry) {
+                   found = scan::equals(scan::find(entry, {"manager"}), kManager);
+                   return !found;
+                 });
+  return found;
+}
+
+const Value& applied_condition(const Value& addon) {
+  return addon["status"]["conditions"][std::size_t{0}];
+}
+
+Value records_of(const std::vector<ManifestObject>& objects) {
+  Value list = Value::array();
+  for (const ManifestObject& object : objects) list.push_back(object.to_record());
+  return list;
+}
+
+std::string names_of(const std::vector<ManifestObject>& objects) {
+  const std::size_t more = objects.size() - 1;
+  return objects.front().to_string() + (more == 0 ? "" : " and " + std::to_string(more) + " more");
+}
+
+// Whether deleting an object of this kind can delete data. What the controller of a custom resource
+// deletes is unknown: for a HelmChart, it is a release with its claims.
+bool may_hold_data(const api::Resource& resource) {
+  return resource.custom != nullptr || resource.is("", "namespaces") ||
+         resource.is("", "persistentvolumeclaims") || resource.is("", "persistentvolumes") ||
+         resource.is("apiextensions.k8s.io", "customresourcedefinitions");
+}
+
+}  // namespace
+
+ManifestController::ManifestController(Env env, registry::Registry& registry, Options options)
+    : env_(env),
+      registry_(registry),
+      options_(std::move(options)),
+      direct_(registry, registry::master_user(kManager)),
+      events_(env, client_, "manifests") {}
+
+void ManifestController::start(TaskGroup& group) {
+  events_.start(group);
+  group.spawn("manifests", run());
+}
+
+Task<void> ManifestController::run() {
+  sys::DirectoryWatcher notices(env_);
+  std::vector<std::string> watched;
+  Duration retry = kInitialRetry;
+  for (;;) {
+    auto read = [directories = options_.directories] { return read_manifests(directories); };
+    ManifestFiles seen = co_await env_.blocking->run(std::move(read));
+    const bool noticed = notices.watch(seen.directories);
+    // Rescan to find files that were created in a new directory before it was watched.
+    if (seen.directories != watched) {
+      watched = seen.directories;
+      continue;
+    }
+    const bool missing = seen.directories.size() < options_.directories.size();
+    const bool blind = seen.has_links || missing || !noticed;
+    const bool settled = co_await sync_files(std::move(seen));
+    std::optional<Duration> limit;
+    if (blind) limit = kPollPeriod;
+    if (!addons_.empty()) limit = kResyncPeriod;
+    if (!settled) limit = retry;
+    retry = settled ? kInitialRetry : std::min(retry * 2, kResyncPeriod);
+    const bool changed = co_await notices.changed(limit);
+    if (changed) co_await env_.clock->sleep_for(kSettleDelay);
+  }
+}
+
+Task<void> ManifestController::keep(const ManifestRecord* record) {
+  auto write = [path = options_.record, copy = *record] { return copy.write(path); };
+  const Result<void> written = co_await env_.blocking->run(std::move(write));
+  if (!written)
+    log::warn("app", "failed to save the list of applied manifests", {{"error", written.error()}});
+}
+
+Task<bool> ManifestController::sync_files(ManifestFiles seen) {
+  auto read = [path = options_.record] { return ManifestRecord::read(path); };
+  const ManifestRecord before = co_await env_.blocking->run(std::move(read));
+  const std::vector<std::string> removed = removed_manifests(before, seen);
+  if (seen.files.empty() && removed.empty()) {
+    addons_.clear();
+    versions_.clear();
+    co_return true;
+  }
+  Result<void> ready = co_await define_addons();
+  if (ready) ready = co_await read_addons();
+  if (!ready) {
+    log::debug("app", "manifests cannot be applied yet", {{"error", ready.error()}});
+    co_return false;
+  }
+  // Record the files before applying them, so that they are known after a crash.
+  ManifestRecord record = before;
+  for (const ManifestFile& file : seen.files) record.applied[file.name] = file.path;
+  if (!(record == before)) co_await keep(&record);
+
+  const ManifestRecord applying = record;
+
+  update_versions(seen);
+  bool settled = true;
+  for (const ManifestFile& file : seen.files) {
+    const Result<void> synced = co_await sync_file(&file);
+    if (!synced) {
+      log::warn("app", "failed to sync a manifest",
+                {{"file", file.path}, {"error", synced.error()}});
+    }
+    settled = settled && synced && versions_.at(file.name).done;
+  }
+  for (const std::string& name : removed) {
+    const Result<bool> gone = co_await sync_missing_file(name);
+    if (gone && *gone) record.applied.erase(name);
+    if (gone) continue;
+    log::warn("app", "failed to update the Addon of a missing manifest",
+              {{"addon", name}, {"error", gone.error()}});
+    settled = false;
+  }
+  if (!(record == applying)) co_await keep(&record);
+  co_return settled;
+}
+
+void ManifestController::update_versions(const ManifestFiles& seen) {
+  auto earlier = std::exchange(versions_, {});
+  wanted_.clear();
+  for (const ManifestFile& file : seen.files) {
+    Version& version = versions_[file.name];
+    auto known = earlier.extract(file.name);
+    if (known && known.mapped().checksum == file.checksum &&
+        known.mapped().problem == file.problem) {
+      version = std::move(known.mapped());
+    } else {
+      changed_at_ = env_.clock->now();
+      version.checksum = file.checksum;
+      version.problem = file.problem;
+      if (!file.problem.empty()) continue;
+      const auto documents = parse_manifest(file.text);
+      if (!documents) version.invalid = documents.error().message;
+      if (!documents) continue;
+      for (const Value& document : *documents)
+        version.objects.push_back(ManifestObject::of(document));
+    }
+    for (const ManifestObject& object : version.objects) wanted_.insert(placed(object).identity());
+  }
+  if (!earlier.empty()) changed_at_ = env_.clock->now();
+}
+
+// The Addon CRD is created on demand, because most clusters have no manifests.
+Task<Result<void>> ManifestController::define_addons() {
+  if (defined_) co_return Result<void>();
+  if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
+    Value definition = *api::parse_yaml(kDefinition);
+    const client::Ref at = client::resources::kCustomResourceDefinitions;
+    const auto created = co_await client_.create(at, std::move(definition));
+    if (!created && created.error().code != Code::already_exists) co_return created.error();
+    // The CRD is established by a controller, possibly on another server.
+    if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
+      co_return Error{Code::unavailable, "the Addon CRD is not established yet"};
+    }
+  }
+  defined_ = true;
+  co_return Result<void>();
+}
+
+Task<Result<void>> ManifestController::read_addons() {
+  const client::ListOptions all;
+  SKIFF_CO_TRY(const client::List list, co_await client_.list(kAddons, all));
+  addons_.clear();
+  for (const ObjectPtr& addon : list.items) addons_.emplace(addon->name(), addon);
+  co_return Result<void>();
+}
+
+api::ResourcePtr ManifestController::resource_of(const ManifestObject& object) const {
+  const auto gv = api::GroupVersion::parse(object.api_version);
+  if (!gv) return {};
+  return registry_.catalog().find_kind(gv->group, gv->version, object.kind);
+}
+
+ManifestObject ManifestController::placed(ManifestObject object) const {
+  const api::ResourcePtr resource = resource_of(object);
+  if (!resource) return object;
+  if (!resource->namespaced) object.ns.clear();
+  if (resource->namespaced && object.ns.empty()) object.ns = "default";
+  return object;
+}
+
+ManifestController::Objects ManifestController::recorded(const std::string& addon,
+                                                         std::string_view list) const {
+  Objects out;
+  const auto known = addons_.find(addon);
+  if (known == addons_.end()) return out;
+  for (const Value& record : (*known->second)["status"][list].items()) {
+    out.push_back(placed(ManifestObject::from_record(record)));
+  }
+  return out;
+}
+
+// Applies a file once after startup and after each change, and in between only what is missing.
+Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
+  Version& version = versions_.at(file->name);
+  const auto addon = addons_.find(file->name);
+  const bool known = version.done && addon != addons_.end();
+  Outcome outcome;
+  // The Addon may be that of a missing file with the same name, whose objects stay.
+  if (addon != addons_.end() && (*addon->second)["spec"]["source"].as_string() == file->path) {
+    outcome.objects = recorded(file->name, kObjects);
+    outcome.removed = recorded(file->name, kRemovedObjects);
+  }
+  if (!version.usable()) {
+    if (known) co_return Result<void>();
+    outcome.reason = version.problem.empty() ? "ParseManifestFailed" : "ReadManifestFailed";
+    outcome.message = version.problem + version.invalid;
+    SKIFF_CO_CHECK(co_await note(file, std::move(outcome)));
+    version.done = true;
+    co_return Result<void>();
+  }
+  std::set<std::string> missing;
+  if (known) {
+    auto find = find_missing(version.objects);
+    SKIFF_CO_TRY(missing, co_await std::move(find));
+    if (missing.empty() && outcome.removed.empty()) co_return Result<void>();
+  }
+  Objects earlier = std::move(outcome.removed);
+  earlier.insert(earlier.end(), outcome.objects.begin(), outcome.objects.end());
+  version.done = false;
+  outcome.message = version.warnings;
+  if (!known || !missing.empty()) {
+    SKIFF_CO_TRY(std::vector<Value> documents, parse_manifest(file->text));
+    auto apply = apply_objects(std::move(documents), std::move(missing));
+    outcome = co_await std::move(apply);
+    version.warnings = outcome.message;
+  }
+  // An object may be on its way to a file that is still being written.
+  const bool prunes =
+      outcome.reason.empty() && env_.clock->now() - changed_at_ >= kPruneDelay &&
+      std::ranges::all_of(versions_, [](const auto& v) { return v.second.usable(); });
+  auto find = find_leftovers(std::move(earlier));
+  SKIFF_CO_TRY(const Objects leftovers, co_await std::move(find));
+  outcome.removed.clear();
+  for (const ManifestObject& object : leftovers) {
+    Result<bool> deleted = false;
+    if (prunes) deleted = co_await prune(object);
+    if (!deleted || !*deleted) outcome.removed.push_back(object);
+    if (deleted) continue;
+    outcome.reason = "PruneFailed";
+    outcome.message = object.to_string() + ": " + deleted.error().message;
+  }
+  const bool applied = outcome.reason.empty();
+  if (applied && !outcome.removed.empty()) {
+    outcome.message += outcome.message.empty() ? "" : "; ";
+    outcome.message += "removed from the file but not deleted: " + names_of(outcome.removed);
+  }
+  SKIFF_CO_CHECK(co_await note(file, std::move(outcome)));
+  version.done = applied;  // another manifest or a user may fix a failure
+  co_return Result<void>();
+}
+
+Task<Result<registry::ItemPtr>> ManifestController::fetch(ManifestObject object) {
+  registry::Target target{resource_of(object), object.ns, object.name, ""};
+  if (!target.resource) co_return registry::ItemPtr();
+  auto request = registry_.fetch(std::move(target), registry::ListOptions());
+  Result<registry::ItemPtr> item = co_await std::move(request);
+  if (!item && item.error().code == Code::not_found) co_return registry::ItemPtr();
+  co_return item;
+}
+
+Task<Result<std::set<std::string>>> ManifestController::find_missing(Objects objects) {
+  std::set<std::string> out;
+  for (ManifestObject& object : objects) {
+    object = placed(object);
+    // These end, and are then deleted by their controllers. They must not run again.
+    const api::ResourcePtr resource = resource_of(object);
+    if (resource && (resource->is("batch", "jobs") || resource->is("", "pods"))) continue;
+    SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
+    if (item) continue;
+    log::info("app", "an object of a manifest is missing", {{"object", object.to_string()}});
+    out.insert(object.identity());
+  }
+  co_return out;
+}
+
+Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<Value> documents,
+                                                                    std::set<std::string> only) {
+  Outcome out;
+  std::vector<std::string> warnings;
+  std::size_t failed = 0;
+  for (Value& document : documents) {
+    const ManifestObject object = placed(ManifestObject::of(document));
+    out.objects.push_back(object);
+    wanted_.insert(object.identity());  // its kind may have been unknown a moment ago
+    if (!only.empty() && !only.contains(object.identity())) continue;
+    const Result<void> applied = co_await apply_object(std::move(document), &warnings);
+    if (applied) continue;
+    if (failed++ == 0) out.message = object.to_string() + ": " + applied.error().message;
+  }
+  if (failed != 0) {
+    out.reason = "ApplyManifestFailed";
+    if (failed > 1) out.message += " (and " + std::to_string(failed - 1) + " more)";
+    co_return out;
+  }
+  for (const std::string& warning : warnings) {
+    out.message += (out.message.empty() ? "warning: " : "; ") + warning;
+  }
+  co_return out;
+}
+
+Task<Result<void>> ManifestController::apply_object(Value document,
+                                                    std::vector<std::string>* warnings) {
+  const ManifestObject object = placed(ManifestObject::of(document));
+  registry::Target target;
+  target.resource = resource_of(object);
+  if (!target.resource) {
+    co_return Error{Code::not_found, "no matches for kind \"" + object.kind + "\" in version \"" +
+                                         object.api_version + "\""};
+  }
+  target.ns = object.ns;
+  target.name = object.name;
+  if (!object.ns.empty()) document.member("metadata").set("namespace", object.ns);
+  registry::WriteContext context;
+  context.force = true;
+  registry::User user;
+  user.name = kManager;
+  user.groups = {"system:masters", "system:authenticated"};
+  context.user = std::make_shared<const registry::User>(std::move(user));
+  context.manager = kManager;
+  context.field_validation = registry::FieldValidation::warn;
+  context.warnings = warnings;
+  const auto written = co_await registry_.patch(std::move(target), api::PatchType::apply,
+                                                std::move(document), std::move(context));
+  if (!written) co_return written.error();
+  if (registry::object_of(written->item)->deleting()) {
+    co_return Error{Code::conflict, "it is being deleted, and will be created again afterwards"};
+  }
+  co_return Result<void>();
+}
+
+Task<Result<ManifestController::Objects>> ManifestController::find_leftovers(Objects objects) {
+  Objects out;
+  for (const ManifestObject& object : objects) {
+    if (wanted_.contains(object.identity())) continue;
+    SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
+    if (item && is_applied_by_us(item)) out.push_back(object);
+  }
+  co_return out;
+}
+
+Task<Result<bool>> ManifestController::prune(ManifestObject object) {
+  const api::ResourcePtr resource = resource_of(object);
+  if (!resource || may_hold_data(*resource)) co_return false;
+  // It may be in a file that is skipped or missing, or on another server.
+  for (const auto& [name, addon] : addons_) {
+    if (versions_.contains(name)) continue;
+    for (const ManifestObject& other : recorded(name, kObjects)) {
+      if (other.identity() == object.identity()) co_return false;
+    }
+  }
+  SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
+  if (!item || !is_applied_by_us(item)) co_return false;
+  const ObjectPtr present = registry::object_of(item);
+  if (present->annotations()[kPrune].as_string() != "true") co_return false;
+  auto check = owns_storage(present->uid());
+  SKIFF_CO_TRY(const bool owner, co_await std::move(check));
+  if (owner) co_return false;
+  client::DeleteOptions options;
+  options.propagation_policy = "Background";
+  options.uid = present->uid();
+  const client::Ref at{std::string(resource->group),
+                       std::string(resource->version),
+                       std::string(resource->plural),
+                       object.ns,
+                       object.name,
+                       ""};
+  const auto removed = co_await client_.remove(at, options);
+  if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+  log::info("app", "deleted object that was removed from its manifest",
+            {{"object", object.to_string()}});
+  co_return true;
+}
+
+// Whether the garbage collector would delete a claim, a volume or a namespace with the object
+// `uid`, as it does the claims of a StatefulSet with persistentVolumeClaimRetentionPolicy Delete.
+Task<Result<bool>> ManifestController::owns_storage(std::string uid) {
+  using namespace client::resources;
+  const client::Ref kinds[] = {kPersistentVolumeClaims, kPersistentVolumes, kNamespaces};
+  const client::ListOptions all;
+  std::vector<ObjectPtr> dependents;
+  for (const client::Ref& kind : kinds) {
+    SKIFF_CO_TRY(const client::List list, co_await client_.list(kind, all));
+    dependents.insert(dependents.end(), list.items.begin(), list.items.end());
+  }
+  std::set<std::string> visited;
+  while (!dependents.empty()) {
+    const ObjectPtr dependent = std::move(dependents.back());
+    dependents.pop_back();
+    const auto owners = api::metav1::ObjectMeta(dependent->metadata()).owner_references();
+    for (const auto owner : owners) {
+      if (owner.uid() == uid) co_return true;
+      if (!visited.insert(owner.uid()).second) continue;
+      const ManifestObject named{owner.api_version(), owner.kind(), dependent->ns(), owner.name()};
+      const ManifestObject object = placed(named);
+      SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
+      if (item) dependents.push_back(registry::object_of(item));
+    }
+  }
+  co_return false;
+}
+
+Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
+  const auto known = addons_.find(name);
+  if (known == addons_.end()) co_return true;
+  ManifestFile file;
+  file.name = name;
+  file.path = (*known->second)["spec"]["source"].as_string();
+  Outcome outcome{recorded(name, kObjects), recorded(name, kRemovedObjects), "ManifestMissing", ""};
+  Objects objects = outcome.objects;
+  objects.insert(objects.end(), outcome.removed.begin(), outcome.removed.end());
+  auto find = find_leftovers(std::move(objects));
+  SKIFF_CO_TRY(const Objects leftovers, co_await std::move(find));
+  if (!leftovers.empty()) {
+    outcome.message = "the file is missing; not deleted: " + names_of(leftovers);
+    SKIFF_CO_CHECK(co_await note(&file, std::move(outcome)));
+    co_return false;
+  }
+  const client::Ref at = kAddons.at(kNamespace, name);
+  const auto removed = co_await client_.remove(at);
+  if (!removed && removed.error().code != Code::not_found) co_return removed.error();
+  addons_.erase(name);
+  log::info("app", "manifest removed", {{"file", file.path}});
+  co_return true;
+}
+
+// Writes the Addon, and an Event where something has changed.
+Task<Result<void>> ManifestController::note(const ManifestFile* file, Outcome outcome) {
+  const auto known = addons_.find(file->name);
+  const Value none;
+  const Value& before = known == addons_.end() ? none : known->second->root();
+  const bool good = outcome.reason.empty();
+  Value condition = Value::object({{"type", "Applied"}, {"status", good ? "True" : "False"}});
+  condition.set("reason", good ? "AppliedManifest" : outcome.reason);
+  condition.set("message", outcome.message);
+  const Value& last = applied_condition(before);
+  const bool same_status = last["status"] == condition["status"];
+  condition.set("lastTransitionTime", api::transition_time(last, good ? "True" : "False",
+                                                           format_time(env_.clock->wall())));
+  Value next = Value::object({{"apiVersion", "k3s.cattle.io/v1"}, {"kind", "Addon"}});
+  next.set("metadata", before["metadata"]);
+  next.member("metadata").set("name", file->name);
+  next.member("metadata").set("namespace", kNamespace);
+  next.set("spec", Value::object({{"source", file->path}, {"checksum", file->checksum}}));
+  const bool news = !(last["message"] == condition["message"]) || !same_status ||
+                    !(before["spec"] == next["spec"]);
+  Value& status = next.member("status");
+  status.set("conditions", Value::array({std::move(condition)}));
+  status.set(kObjects, records_of(outcome.objects));
+  if (!outcome.removed.empty()) status.set(kRemovedObjects, records_of(outcome.removed));
+  if (before["spec"] == next["spec"] && before["status"] == next["status"]) {
+    co_return Result<void>();
+  }
+  const client::Ref at = before.is_null() ? kAddons : kAddons.at(kNamespace, file->name);
+  Result<ObjectPtr> written = Error{};
+  if (before.is_null()) {
+    written = co_await client_.create(at, std::move(next));
+  } else {
+    written = co_await client_.update(at, std::move(next));
+  }
+  if (!written) co_return written.error();
+  addons_.insert_or_assign(file->name, *written);
+  if (!news) co_return Result<void>();
+  const std::string what = good ? "Applied manifest at " : "Manifest at ";
+  const std::string detail = outcome.message.empty() ? "" : ": " + outcome.message;
+  events_.event(**written, good ? "Normal" : "Warning", good ? "AppliedManifest" : outcome.reason,
+                what + file->path + detail);
+  log::write(
+      good ? log::Level::info : log::Level::warn, "app",
+      good ? "manifest applied" : "failed to apply manifest",
+      {{"file", file->path}, {"objects", outcome.objects.size()}, {"error", outcome.message}});
+  co_return Result<void>();
+}
+
+}  // namespace skiff::manifests

@@ -1,0 +1,1 @@
+skiff_module(simulated FEATURE COLD MODULES cli controllers feature registry scheduler)

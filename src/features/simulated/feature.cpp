@@ -1,0 +1,62 @@
+// The feature of simulated nodes, in a server and in `skiff sim`.
+#include "skiff/simulated/feature.hpp"
+
+#include "commands.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/yaml_file.hpp"
+#include "skiff/controllers/controller.hpp"
+#include "skiff/simulated/nodes.hpp"
+
+namespace skiff::simulated {
+namespace {
+
+class SimulatedFeature final : public Feature {
+ public:
+  std::vector<Command> commands() const override {
+    return {{"sim", sim_main, Command::Section::development, "simulate a cluster in virtual time"}};
+  }
+
+  void add_flags(cli::Flags& flags, Role role) override {
+    if (role != Role::server) return;
+    flags.group("Simulation");
+    flags.add("sim-nodes", &nodes_, "N",
+              "number of simulated nodes to add to the cluster (default 0)");
+    flags.add("sim-pods", &rules_file_, "FILE",
+              "file with rules for how pods on simulated nodes start, exit and fail");
+  }
+
+  Result<void> check_flags() override {
+    constexpr std::int64_t kMaxNodes = 1'000'000;
+    if (nodes_ >= 0 && nodes_ <= kMaxNodes) return {};
+    return bad_request("--sim-nodes: expected a number from 0 to 1000000");
+  }
+
+  // Also runs without nodes, to delete those of an earlier start.
+  Result<void> add_controllers(const process::ServerOptions&, Controllers& out) const override {
+    SKIFF_TRY(const Options options, load_options());
+    out.push_back(
+        {"simulated-nodes", "simulated-node-controller", [options](controllers::Context c) {
+           return controllers::make_controller<Nodes>(c.env, *c.client, *c.informers, options);
+         }});
+    return {};
+  }
+
+ private:
+  Result<Options> load_options() const {
+    if (rules_file_.empty()) return Options{nodes_, {}};
+    const auto document = cli::read_yaml_file(rules_file_);
+    if (!document) return annotate(document.error(), "--sim-pods");
+    auto rules = parse_rules(*document);
+    if (!rules) return annotate(rules.error(), "--sim-pods " + rules_file_);
+    return Options{nodes_, std::move(*rules)};
+  }
+
+  std::int64_t nodes_ = 0;
+  std::string rules_file_;
+};
+
+}  // namespace
+
+std::unique_ptr<Feature> make_feature() { return std::make_unique<SimulatedFeature>(); }
+
+}  // namespace skiff::simulated

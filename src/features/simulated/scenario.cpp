@@ -1,0 +1,98 @@
+#include "scenario.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "skiff/api/schedule.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/cli/yaml_file.hpp"
+
+namespace skiff::simulated {
+namespace {
+
+using api::Value;
+using Kind = SimEvent::Kind;
+
+Result<std::string> read_manifest(const std::filesystem::path& directory, const Value& name) {
+  if (name.as_string().empty()) return bad_request("expected the name of a file with manifests");
+  return files::read(directory / name.as_string());
+}
+
+std::string names_of(const std::vector<std::string>& nodes) {
+  std::string out;
+  for (const std::string& n : nodes) out += (out.empty() ? "" : ", ") + n;
+  return out;
+}
+
+Result<SimEvent> parse_event(const Value& document, const std::filesystem::path& directory) {
+  SimEvent out;
+  SKIFF_TRY(out.at, api::parse_go_duration(document["at"].as_string()));
+  for (const api::Member& m : document.members()) {
+    const std::string_view name = m.name;
+    if (name == "at") continue;
+    if (!out.text.empty())
+      return bad_request("an event must have exactly one of apply, silent, back and restart");
+    if (name == "apply") {
+      SKIFF_TRY(out.manifest, read_manifest(directory, m.value));
+      out.text = m.value.as_string() + " is applied";
+    } else if (name == "silent" || name == "back") {
+      out.kind = name == "silent" ? Kind::silent : Kind::back;
+      for (const Value& node : m.value.items()) out.nodes.push_back(node.as_string());
+      out.text = names_of(out.nodes) + (name == "silent" ? " become unreachable" : " recover");
+    } else if (name == "restart") {
+      out.kind = Kind::restart;
+      out.text = "the control plane is killed and starts again";
+    } else {
+      return bad_request("unknown field \"" + std::string(name) + "\"");
+    }
+  }
+  if (out.text.empty()) return bad_request("expected one of apply, silent, back and restart");
+  return out;
+}
+
+Result<void> read_field(std::string_view name, const Value& value,
+                        const std::filesystem::path& directory, SimScenario& out) {
+  if (name == "nodes") {
+    out.nodes = value.as_int(-1);
+    if (out.nodes < 0) return bad_request("expected a number");
+  } else if (name == "seed") {
+    out.seed = static_cast<std::uint64_t>(value.as_int());
+  } else if (name == "lasts") {
+    SKIFF_TRY(out.lasts, api::parse_go_duration(value.as_string()));
+  } else if (name == "manifests") {
+    for (const Value& file : value.items()) {
+      SimEvent& event = out.events.emplace_back();
+      SKIFF_TRY(event.manifest, read_manifest(directory, file));
+      event.text = file.as_string() + " is applied";
+    }
+  } else if (name == "events") {
+    for (const Value& event : value.items()) {
+      SKIFF_TRY(out.events.emplace_back(), parse_event(event, directory));
+    }
+  } else if (name != "pods") {
+    return bad_request(
+        "unknown field; valid fields are nodes, seed, lasts, manifests, pods and events");
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<SimScenario> read_scenario(const std::string& path) {
+  SKIFF_TRY(const Value document, cli::read_yaml_file(path));
+  SimScenario out;
+  for (const api::Member& m : document.members()) {
+    const Result<void> read =
+        read_field(m.name, m.value, std::filesystem::path(path).parent_path(), out);
+    if (!read) return annotate(read.error(), path + ": " + std::string(m.name));
+  }
+  if (document.has("pods")) {
+    auto rules = simulated::parse_rules(document);
+    if (!rules) return annotate(rules.error(), path);
+    out.pods = std::move(*rules);
+  }
+  std::ranges::stable_sort(out.events, {}, &SimEvent::at);
+  return out;
+}
+
+}  // namespace skiff::simulated

@@ -1,0 +1,206 @@
+// `skiff sim FILE`: a cluster in virtual time, from a seed.
+#include <algorithm>
+#include <cstdio>
+#include <fstream>
+#include <map>
+#include <set>
+
+#include "commands.hpp"
+#include "report.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/pod_resources.hpp"
+#include "skiff/base/fnv.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/simulated/cluster.hpp"
+
+namespace skiff::simulated {
+namespace {
+
+using api::Quantity;
+using api::Value;
+using client::resources::kEvents;
+using client::resources::kNodes;
+using client::resources::kPods;
+
+constexpr int kSamples = 240;
+
+struct Amount {
+  Quantity cpu;
+  Quantity memory;
+  void add(const api::ResourceList& more) {
+    if (const auto at = more.find("cpu"); at != more.end()) cpu += at->second;
+    if (const auto at = more.find("memory"); at != more.end()) memory += at->second;
+  }
+};
+
+double share(const Quantity& part, const Quantity& whole) {
+  const auto all = static_cast<double>(whole.milli_value());
+  return all == 0 ? 0 : static_cast<double>(part.milli_value()) / all;
+}
+
+std::vector<api::ObjectPtr> all_of(Cluster& cluster, const client::Ref& ref) {
+  auto list = cluster.run(cluster.client().list(ref, {}));
+  return list ? std::move(list->items) : std::vector<api::ObjectPtr>();
+}
+
+void count_pod(const Value& pod, SimSample& out) {
+  const std::string& phase = pod["status"]["phase"].as_string();
+  if (phase == "Succeeded") {
+    ++out.succeeded;
+  } else if (phase == "Failed") {
+    ++out.failed;
+  } else if (pod["spec"]["nodeName"].as_string().empty()) {
+    ++out.pending;
+  } else {
+    ++(api::is_ready(pod) ? out.running : out.starting);
+  }
+}
+
+SimSample take_sample(Cluster& cluster, Duration at) {
+  SimSample out;
+  out.at = at;
+  Amount wanted;
+  Amount there;
+  std::set<std::string> ready;
+  for (const api::ObjectPtr& node : all_of(cluster, kNodes)) {
+    if (!api::is_ready(node->root())) continue;
+    ready.insert(node->name());
+    there.add(api::amounts_of((*node)["status"]["allocatable"]));
+  }
+  out.ready_nodes = static_cast<std::int64_t>(ready.size());
+  for (const api::ObjectPtr& pod : all_of(cluster, kPods)) {
+    count_pod(pod->root(), out);
+    const std::string& phase = (*pod)["status"]["phase"].as_string();
+    const bool over = api::is_terminal_phase(phase);
+    if (!over && ready.contains((*pod)["spec"]["nodeName"].as_string())) {
+      wanted.add(api::pod_requests(pod->root()));
+    }
+  }
+  out.cpu = share(wanted.cpu, there.cpu);
+  out.memory = share(wanted.memory, there.memory);
+  return out;
+}
+
+std::vector<SimProblem> problems(Cluster& cluster) {
+  std::map<std::string, SimProblem> by_reason;
+  for (const api::ObjectPtr& event : all_of(cluster, kEvents)) {
+    if ((*event)["type"].as_string() != "Warning") continue;
+    SimProblem& p = by_reason[(*event)["reason"].as_string()];
+    p.reason = (*event)["reason"].as_string();
+    p.message = (*event)["message"].as_string();
+    p.count += std::max<std::int64_t>((*event)["count"].as_int(), 1);
+  }
+  std::vector<SimProblem> out;
+  for (auto& [reason, p] : by_reason) out.push_back(std::move(p));
+  std::ranges::stable_sort(out, std::greater<>(), &SimProblem::count);
+  return out;
+}
+
+// A hash of the name, node and phase of every pod.
+std::string checksum(Cluster& cluster) {
+  std::uint64_t hash = kFnv64OffsetBasis;
+  for (const api::ObjectPtr& pod : all_of(cluster, kPods)) {
+    const std::string text = pod->key().to_string() + '@' + (*pod)["spec"]["nodeName"].as_string() +
+                             '/' + (*pod)["status"]["phase"].as_string() + '\n';
+    hash = fnv1a_64(text, hash);
+  }
+  char text[17];
+  std::snprintf(text, sizeof text, "%016llx", static_cast<unsigned long long>(hash));
+  return text;
+}
+
+Result<void> apply_event(Cluster& cluster, const SimEvent& event) {
+  if (event.kind == SimEvent::Kind::apply) return cluster.apply(event.manifest);
+  if (event.kind == SimEvent::Kind::restart) {
+    cluster.restart_controllers();
+    return {};
+  }
+  const char* value = event.kind == SimEvent::Kind::silent ? "silent" : "true";
+  for (const std::string& node : event.nodes) {
+    const Value note = Value::object({{"skiff.io/simulated", value}});
+    const Value change = Value::object({{"metadata", Value::object({{"annotations", note}})}});
+    const client::WriteOptions options;
+    const auto done = cluster.run(
+        cluster.client().patch(kNodes.at("", node), api::PatchType::merge, change, options));
+    if (!done) return done.error();
+  }
+  return {};
+}
+
+Result<SimReport> play(const std::string& name, SimScenario scenario) {
+  const RealClock watch;
+  const TimePoint began = watch.now();
+  ClusterOptions options;
+  options.nodes = scenario.nodes;
+  options.pods = scenario.pods;
+  options.seed = scenario.seed;
+  Cluster cluster(std::move(options));
+  const TimePoint start = cluster.env().clock->now();
+  const auto run_to = [&](Duration at) {
+    cluster.run_for(std::max(start + at - cluster.env().clock->now(), Duration::zero()));
+  };
+  SimReport out;
+  out.name = name;
+  auto next = scenario.events.begin();
+  for (int i = 0; i <= kSamples; ++i) {
+    const Duration at = scenario.lasts * i / kSamples;
+    for (; next != scenario.events.end() && next->at <= at; ++next) {
+      run_to(next->at);
+      const Result<void> done = apply_event(cluster, *next);
+      if (!done) return annotate(done.error(), next->text);
+    }
+    run_to(at);
+    out.samples.push_back(take_sample(cluster, at));
+  }
+  out.problems = problems(cluster);
+  out.state = checksum(cluster);
+  out.scenario = std::move(scenario);
+  out.seconds = std::chrono::duration<double>(watch.now() - began).count();
+  return out;
+}
+
+int fail_sim(const Error& error) {
+  std::fprintf(stderr, "skiff sim: %s\n", error.message.c_str());
+  return 1;
+}
+
+}  // namespace
+
+int sim_main(std::vector<std::string> args) {
+  std::string html;
+  std::int64_t seed = -1;
+  bool help = false;
+  cli::Flags flags;
+  flags.add("html", &html, "FILE", "write an HTML report with charts to this file");
+  flags.add("seed", &seed, "N",
+            "random seed for generated names and tie-breaking (default: the scenario's seed)");
+  flags.add("help", &help, "", "show this help", 'h');
+  const auto rest = flags.parse(args);
+  if (!rest || help || rest->size() != 1) {
+    std::fprintf(
+        help ? stdout : stderr,
+        "usage: skiff sim FILE [FLAGS]\n\n"
+        "Simulates a cluster in virtual time, using the real API server, scheduler and controllers "
+        "with simulated nodes. The same file and seed give the same result.\n\n"
+        "Flags:\n%s",
+        flags.help().c_str());
+    return help ? 0 : 1;
+  }
+  log::set_level(log::Level::error);  // the report contains the events
+  auto scenario = read_scenario(rest->front());
+  if (!scenario) return fail_sim(scenario.error());
+  if (seed >= 0) scenario->seed = static_cast<std::uint64_t>(seed);
+  const auto report = play(rest->front(), std::move(*scenario));
+  if (!report) return fail_sim(report.error());
+  std::printf("%s", as_text(*report).c_str());
+  if (html.empty()) return 0;
+  std::ofstream out(html);
+  out << as_html(*report);
+  out.close();
+  if (!out) return fail_sim({Code::unavailable, "failed to write " + html});
+  std::printf("\nCharts: %s\n", html.c_str());
+  return 0;
+}
+
+}  // namespace skiff::simulated

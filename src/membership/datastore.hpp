@@ -1,0 +1,21 @@
+// Datastore settings derived from the server's flags.
+#pragma once
+
+#include <memory>
+
+#include "skiff/etcd/etcd.hpp"
+#include "skiff/process/options.hpp"
+#include "skiff/store/store.hpp"
+
+namespace skiff::membership {
+
+// The settings of an external etcd: reads the files they name. `cluster`: Identity::permanent_id,
+// or
+// "" where that is not known yet. Blocking. Fails with one line for the user.
+Result<etcd::EtcdOptions> etcd_options(const process::ServerOptions& options, std::string cluster);
+
+// The settings of the local database.
+store::SqliteOptions sqlite_options(const process::ServerOptions& options,
+                                    std::shared_ptr<const store::Encryptor> encryptor);
+
+}  // namespace skiff::membership

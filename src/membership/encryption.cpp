@@ -1,0 +1,254 @@
+#include "skiff/membership/encryption.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "skiff/api/schema.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/linux/program.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::membership {
+namespace {
+
+constexpr Duration kCommandLimit = 30s;
+
+std::string keys_path(const std::string& directory) { return directory + "/encryption.keys"; }
+std::string progress_path(const std::string& directory) { return directory + "/encryption.json"; }
+
+constexpr std::string_view kFileHead =
+    "# Encryption keys for the Secrets in state.db: the first encrypts, all decrypt.\n"
+    "# Anyone with this file and the database can read the Secrets. Keep a copy with your "
+    "backups.\n";
+
+Result<void> write_keys(const std::string& directory, const pki::EncryptionKeys& keys) {
+  return files::write_private(keys_path(directory), std::string(kFileHead) + keys.to_text());
+}
+
+Result<pki::EncryptionKeys> parse_keys(const Result<std::string>& text, const std::string& where) {
+  if (!text) return annotate(text.error(), "encryption keys");
+  auto keys = pki::EncryptionKeys::parse(*text);
+  if (!keys) return annotate(keys.error(), "encryption keys of " + where);
+  return keys;
+}
+
+}  // namespace
+
+KeyEncryptor::KeyEncryptor(Random& random, std::vector<std::string> prefixes,
+                           pki::EncryptionKeys keys)
+    : random_(random),
+      prefixes_(std::move(prefixes)),
+      keys_(std::make_shared<const pki::EncryptionKeys>(std::move(keys))) {}
+
+bool KeyEncryptor::covers(std::string_view key) const {
+  return std::any_of(prefixes_.begin(), prefixes_.end(),
+                     [&](const std::string& p) { return key.starts_with(p); });
+}
+
+std::string KeyEncryptor::encrypt(std::string_view key, std::string_view value) const {
+  return keys()->encrypt(random_, key, value);
+}
+
+Result<std::string> KeyEncryptor::open(std::string_view key, std::string_view encrypted) const {
+  return keys()->open(key, encrypted);
+}
+
+void KeyEncryptor::set_keys(pki::EncryptionKeys keys) {
+  keys_.store(std::make_shared<const pki::EncryptionKeys>(std::move(keys)));
+}
+
+Result<std::vector<std::string>> encryption_prefixes(const std::vector<std::string>& kinds) {
+  std::vector<std::string> out;
+  for (const std::string& kind : kinds) {
+    if (kind == "none" && kinds.size() == 1) break;
+    const std::size_t dot = kind.find('.');
+    const std::string plural = kind.substr(0, dot);
+    const std::string group = dot == std::string::npos ? "" : kind.substr(dot + 1);
+    const auto all = api::resources();
+    const auto found = std::find_if(all.begin(), all.end(), [&](const api::Resource& r) {
+      return r.plural == plural && r.group == group;
+    });
+    if (found == all.end() || found->is_volatile) {
+      return Error{Code::bad_request,
+                   "--encrypt " + kind + ": " +
+                       (found != all.end() ? "Leases and Events are not encrypted"
+                                           : "unknown resource; use plural names with their API "
+                                             "group, such as secrets or deployments.apps")};
+    }
+    out.push_back("/" + (group.empty() ? "core" : group) + "/" + plural + "/");
+  }
+  return out;
+}
+
+Result<std::unique_ptr<Encryption>> Encryption::open(Env env,
+                                                     const process::ServerOptions& options) {
+  const std::string directory = options.data_dir + "/pki";
+  SKIFF_TRY(auto prefixes, encryption_prefixes(options.encrypt));
+  SKIFF_TRY(Progress progress, read_progress(progress_path(directory)));
+  const bool from_file = !options.encryption_keys.empty();
+  const bool from_command = !options.encryption_keys_command.empty();
+  const auto make = [&](Source source, pki::EncryptionKeys keys) {
+    auto encryptor =
+        std::make_shared<KeyEncryptor>(*env.random, std::move(prefixes), std::move(keys));
+    return std::unique_ptr<Encryption>(
+        new Encryption(env, options, source, std::move(encryptor), std::move(progress)));
+  };
+  if (from_file) {
+    SKIFF_TRY(auto keys, parse_keys(files::read(options.encryption_keys), options.encryption_keys));
+    return make(Source::file, std::move(keys));
+  }
+  if (from_command) {
+    const std::string& command = options.encryption_keys_command;
+    SKIFF_TRY(auto keys, parse_keys(output_of(command, kCommandLimit), "\"" + command + "\""));
+    return make(Source::command, std::move(keys));
+  }
+  const std::string path = keys_path(directory);
+  const Result<std::string> kept = files::read(path);
+  if (kept || kept.error().code != Code::not_found) {
+    SKIFF_TRY(auto keys, parse_keys(kept, path));
+    return make(Source::made, std::move(keys));
+  }
+  if (!progress.encrypted_with.empty()) {
+    return Error{Code::not_found,
+                 "the encryption keys are missing: this server's data is encrypted with the key " +
+                     progress.encrypted_with + ", which was in " + path +
+                     " or set by --encryption-keys; restore the key file"};
+  }
+  const pki::EncryptionKeys fresh = pki::EncryptionKeys::generate(*env.random);
+  SKIFF_CHECK(write_keys(directory, fresh));
+  return make(Source::made, fresh);
+}
+
+Result<void> Encryption::adopt(const process::ServerOptions& options,
+                               const std::string& keys_text) {
+  SKIFF_TRY(const auto keys, pki::EncryptionKeys::parse(keys_text));
+  return write_keys(options.data_dir + "/pki", keys);
+}
+
+Encryption::Encryption(Env env, const process::ServerOptions& options, Source source,
+                       std::shared_ptr<KeyEncryptor> encryptor, Progress progress)
+    : env_(env),
+      directory_(options.data_dir + "/pki"),
+      kinds_(join(options.encrypt, ",")),
+      origin_(source == Source::file      ? options.encryption_keys
+              : source == Source::command ? options.encryption_keys_command
+                                          : keys_path(directory_)),
+      source_(source),
+      encryptor_(std::move(encryptor)),
+      progress_(std::move(progress)) {}
+
+Result<Encryption::Progress> Encryption::read_progress(const std::string& path) {
+  const Result<std::string> text = files::read(path);
+  if (!text && text.error().code == Code::not_found) return Progress();
+  if (!text) return text.error();
+  const auto document = api::parse_json(*text);
+  // The progress file only avoids repeated work, so it is safe to start over.
+  if (!document) return Progress();
+  Progress p;
+  p.encrypted_with = (*document)["encryptedWith"].as_string();
+  p.kinds = (*document)["kinds"].as_string();
+  p.revision = (*document)["revision"].as_int();
+  return p;
+}
+
+Result<void> Encryption::write_progress() const {
+  const api::Value document = api::Value::object({{"encryptedWith", progress_.encrypted_with},
+                                                  {"kinds", progress_.kinds},
+                                                  {"revision", progress_.revision}});
+  return files::write_private(progress_path(directory_), api::to_json(document) + "\n");
+}
+
+std::string Encryption::own_keys() const {
+  return source_ == Source::made ? encryptor_->keys()->to_text() : "";
+}
+
+std::string Encryption::keys_to_keep() const {
+  return source_ == Source::command ? "" : encryptor_->keys()->to_text();
+}
+
+Task<Result<void>> Encryption::reload() {
+  const Source source = source_;
+  const std::string origin = origin_;
+  const auto read = [&]() -> Result<pki::EncryptionKeys> {
+    if (source == Source::command) return parse_keys(output_of(origin, kCommandLimit), origin);
+    return parse_keys(files::read(origin), origin);
+  };
+  SKIFF_CO_TRY(pki::EncryptionKeys fresh, co_await env_.blocking->run(read));
+  const std::vector<std::string> had = encryptor_->keys()->ids();
+  const std::vector<std::string> has = fresh.ids();
+  const auto lacks = [&](const std::string& id) {
+    return !id.empty() && std::find(has.begin(), has.end(), id) == has.end();
+  };
+  // The current encryption key must stay, as must the previous one until all objects are rewritten.
+  const std::string needed = lacks(had.front()) ? had.front() : progress_.encrypted_with;
+  if (lacks(needed)) {
+    co_return Error{Code::conflict,
+                    "the key " + needed + " is missing in " + origin +
+                        ", and values are still encrypted with it; keep it below the new key until "
+                        "skiff encryption status reports it as no longer needed"};
+  }
+  encryptor_->set_keys(std::move(fresh));
+  log::info("app", "encryption keys reloaded", {{"active_key", has.front()}});
+  trigger();
+  co_return Result<void>();
+}
+
+Task<Result<void>> Encryption::add_key(std::string key, bool encrypt) {
+  if (source_ != Source::made) {
+    co_return Error{Code::conflict,
+                    "the encryption keys come from " + public_origin() +
+                        ": put the new key there, above the others, on every server, and run "
+                        "skiff encryption reload"};
+  }
+  SKIFF_CO_TRY(const auto more, pki::EncryptionKeys::parse(key));
+  const pki::EncryptionKeys keys = encryptor_->keys()->with(more, encrypt);
+  const std::string directory = directory_;
+  const auto write = [&] { return write_keys(directory, keys); };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(write));
+  encryptor_->set_keys(keys);
+  log::info("app", encrypt ? "new encryption key activated" : "new encryption key added",
+            {{"key", more.ids().front()}});
+  trigger();
+  co_return Result<void>();
+}
+
+// A command line may contain credentials, or the keys themselves.
+std::string Encryption::public_origin() const {
+  return source_ == Source::command ? "--encryption-keys-command" : origin_;
+}
+
+api::Value Encryption::status() const {
+  const std::vector<std::string> ids = encryptor_->keys()->ids();
+  api::Value keys = api::Value::array();
+  for (const std::string& id : ids) keys.push_back(id);
+  static constexpr std::string_view kSources[] = {"file", "command", "generated"};
+  api::Value out = api::Value::object({{"source", kSources[static_cast<int>(source_)]},
+                                       {"from", public_origin()},
+                                       {"kinds", kinds_},
+                                       {"encrypting", ids.front()},
+                                       {"rewritten", done_},
+                                       {"total", total_},
+                                       {"done", !due()}});
+  out.set("keys", std::move(keys));
+  const bool free = !due() && store_ && store_->compacted() >= progress_.revision;
+  out.set("oldKeysNeeded", ids.size() > 1 && !free);
+  return out;
+}
+
+Result<std::string> output_of(const std::string& command, Duration limit) {
+  const std::string what = "\"" + command + "\"";
+  auto end = sys::run_program({.words = {"sh", "-c", command}, .limit = limit});
+  if (!end && end.error().code == Code::timeout) {
+    return Error{Code::unavailable, what + " timed out"};
+  }
+  if (!end && end.error().code == Code::too_large) {
+    return Error{Code::unavailable, what + " exceeded the output size limit"};
+  }
+  if (!end) return end.error();
+  if (end->status == 0) return std::move(end->output);
+  const std::string output_note = end->errors.empty() ? "" : " printed \"" + end->errors + "\" and";
+  return Error{Code::unavailable, what + output_note + " failed"};
+}
+
+}  // namespace skiff::membership

@@ -1,0 +1,295 @@
+#include "skiff/membership/join.hpp"
+
+#include <algorithm>
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/offset_clock.hpp"
+#include "skiff/base/seconds.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/client/http_client.hpp"
+#include "skiff/http/proxy.hpp"
+#include "skiff/membership/encryption.hpp"
+#include "skiff/membership/trust.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "skiff/process/version.hpp"
+
+namespace skiff::membership {
+namespace {
+
+constexpr std::string_view kPrefix = "skiff10::";
+constexpr std::size_t kIdLength = 6;
+constexpr std::size_t kSecretLength = 16;
+// This name is in every server's certificate, regardless of its address.
+constexpr const char* kCommonName = "kubernetes";
+constexpr const char* kCaPath = "/skiff/v1/ca";
+
+bool plain(std::string_view text, std::size_t length, std::string_view alphabet) {
+  return text.size() == length && text.find_first_not_of(alphabet) == std::string_view::npos;
+}
+constexpr std::string_view kWord = "abcdefghijklmnopqrstuvwxyz0123456789";
+
+std::string random_word(Random& random, std::size_t length) {
+  std::string out;
+  while (out.size() < length) out += kWord[random.below(kWord.size())];
+  return out;
+}
+
+std::string decoded(const api::Value& secret, std::string_view field) {
+  auto text = base64_decode(secret["data"][field].as_string());
+  return text ? std::move(*text) : std::string();
+}
+
+// "1 h 5 min", rounded: for people.
+std::string amount(Duration d) {
+  const auto minutes = std::chrono::round<std::chrono::minutes>(d).count();
+  const std::int64_t hours = minutes / 60;
+  std::string out = hours > 0 ? std::to_string(hours) + " h " : "";
+  return out + std::to_string(minutes % 60) + " min";
+}
+
+Task<Result<api::Value>> send_request(http::Client* client, http::ClientRequest request) {
+  http::allow_proxy(request);
+  request.timeout = 60s;
+  request.max_body = 1U << 20U;
+  const std::string url = request.url;
+  auto response = co_await client->request(std::move(request));
+  if (!response) {
+    co_return annotate(response.error(), "cannot join at " + url.substr(0, url.find("/skiff/")));
+  }
+  if (response->status / 100 != 2) {
+    Error refused = client::error_from_response(response->status, response->body);
+    if (refused.message.starts_with("cannot join")) co_return refused;
+    co_return annotate(std::move(refused), "cannot join");
+  }
+  auto document = api::parse_json(response->body);
+  if (!document) {
+    co_return Error{Code::unavailable, "cannot join: " + url + " is not a skiff server"};
+  }
+  co_return std::move(*document);
+}
+
+// Asks for a server's public information over a connection that is verified with `ca_pem`.
+Task<Result<api::Value>> request_verified(Env env, std::string server, std::string ca_pem) {
+  http::ClientOptions options;
+  options.tls.ca_pem = std::move(ca_pem);
+  options.tls.server_name = kCommonName;
+  http::Client client(env, std::move(options));
+  http::ClientRequest request;
+  request.url = server + kCaPath;
+  co_return co_await send_request(&client, std::move(request));
+}
+
+// Servers join one at a time, so concurrent joins wait and retry.
+Task<Result<api::Value>> try_servers(Env env, http::Client* client, http::ClientRequest request) {
+  constexpr Duration kPause = 500ms;
+  constexpr Duration kTimeout = 60s;
+  const TimePoint end = env.clock->now() + kTimeout;
+  for (;;) {
+    http::ClientRequest one = request;
+    auto response = co_await send_request(client, std::move(one));
+    const bool busy =
+        !response && response.error().code == Code::conflict &&
+        response.error().message.ends_with("another membership change is in progress");
+    if (!busy || env.clock->now() >= end) co_return response;
+    co_await env.clock->sleep_for(kPause);
+  }
+}
+
+// Fetches the CA certificate and verifies it against the token's hash.
+Task<Result<std::string>> fetch_ca(Env env, process::ServerOptions options, JoinToken token) {
+  SKIFF_CO_TRY(const api::Value response,
+               co_await request_ca(env, options.server, token.cluster_id));
+  // Report clock skew explicitly instead of as a certificate validity error.
+  const auto theirs = parse_clamped_time(response["time"].as_string());
+  if (theirs) SKIFF_CO_CHECK(check_clocks(env.clock->wall(), *theirs));
+  co_return response["ca"].as_string();
+}
+
+Result<void> save_keys(const process::ServerOptions& options, const api::Value& response,
+                       const JoinToken& token) {
+  const std::string directory = options.data_dir + "/pki";
+  const pki::KeyPair ca{response["ca"].as_string(), response["caKey"].as_string()};
+  SKIFF_TRY(const auto cluster_ca, pki::CertificateAuthority::load(ca));
+  const std::string trusted =
+      cluster_ca.certificate().to_pem() + response["files"]["ca-trust.crt"].as_string();
+  if (!find_certificate(trusted, token.cluster_id)) {
+    return Error{Code::unauthorized, "cannot join: the server returned a different CA"};
+  }
+  const std::string account_key = response["serviceAccountKey"].as_string();
+  SKIFF_TRY([[maybe_unused]] const auto key, pki::PrivateKey::from_pem(account_key));
+  const std::string encryption = response["encryptionKeys"].as_string();
+  if (!encryption.empty()) SKIFF_CHECK(Encryption::adopt(options, encryption));
+  SKIFF_CHECK(files::write_private(directory + "/service-account.key", account_key));
+  SKIFF_CHECK(import_trust_files(directory, response["files"]));
+  return pki::save_key_pair(directory, "ca", ca);
+}
+
+}  // namespace
+
+Result<JoinToken> JoinToken::parse(std::string_view text) {
+  const Error malformed{
+      Code::bad_request,
+      "--token is not a valid join token: expected skiff10::HASH::ID.SECRET, as "
+      "printed by skiff token create, or a pre-shared token of at least 16 characters, as SECRET "
+      "or skiff10::HASH::shared:SECRET"};
+  if (!text.starts_with(kPrefix)) return malformed;
+  text.remove_prefix(kPrefix.size());
+  const std::size_t colons = text.find("::");
+  const std::size_t dot = text.find('.');
+  if (colons == std::string_view::npos || dot == std::string_view::npos || dot < colons + 2) {
+    return malformed;
+  }
+  JoinToken token;
+  token.cluster_id = text.substr(0, colons);
+  token.id = text.substr(colons + 2, dot - colons - 2);
+  token.secret = text.substr(dot + 1);
+  if (!plain(token.cluster_id, 64, "0123456789abcdef") || !plain(token.id, kIdLength, kWord) ||
+      !plain(token.secret, kSecretLength, kWord)) {
+    return malformed;
+  }
+  return token;
+}
+
+std::string JoinToken::to_string() const {
+  return std::string(kPrefix) + cluster_id + "::" + id + "." + secret;
+}
+
+JoinToken make_join_token(Random& random, std::string cluster_id) {
+  JoinToken token;
+  token.cluster_id = std::move(cluster_id);
+  token.id = random_word(random, kIdLength);
+  token.secret = random_word(random, kSecretLength);
+  return token;
+}
+
+api::Value token_secret(const JoinToken& token, WallTime expires, std::string_view description,
+                        JoinRole who) {
+  const auto encoded = [](std::string_view text) { return base64_encode(text); };
+  api::Value data = api::Value::object({{"token-id", encoded(token.id)},
+                                        {"token-secret", encoded(token.secret)},
+                                        {"expiration", encoded(format_time(expires))},
+                                        {"description", encoded(description)},
+                                        {"usage-bootstrap-authentication", encoded("true")}});
+  if (who == JoinRole::server) data.set("usage-skiff-join-server", encoded("true"));
+  api::Value doc = api::Value::object({{"apiVersion", "v1"}, {"kind", "Secret"}});
+  doc.set("metadata", api::Value::object(
+                          {{"name", "bootstrap-token-" + token.id}, {"namespace", "kube-system"}}));
+  doc.set("type", "bootstrap.kubernetes.io/token");
+  doc.set("data", std::move(data));
+  return doc;
+}
+
+Result<void> check_token(const api::Value& document, std::string_view secret, WallTime now) {
+  const Error wrong{Code::unauthorized,
+                    "the token is unknown or was deleted; create one with skiff token create"};
+  if (decoded(document, "usage-skiff-join-server") != "true") return wrong;
+  if (!pki::constant_time_equal(decoded(document, "token-secret"), secret)) return wrong;
+  const auto expires = parse_clamped_time(decoded(document, "expiration"));
+  if (!expires || *expires <= now) {
+    return Error{Code::unauthorized,
+                 "the token has expired; create a new one with skiff token create"};
+  }
+  return {};
+}
+
+Result<void> check_clocks(WallTime mine, WallTime theirs) {
+  const Duration ahead = mine - theirs;
+  if (std::chrono::abs(ahead) <= kMaxClockSkew) return {};
+  return Error{Code::conflict, "cannot join: this machine's clock is " +
+                                   amount(std::chrono::abs(ahead)) +
+                                   (ahead > Duration::zero() ? " ahead of" : " behind") +
+                                   " the server's; synchronize it (NTP) and try again"};
+}
+
+api::Value cluster_settings(const process::ServerOptions& o) {
+  api::Value settings = api::Value::object({{"cluster-cidr", o.cluster_cidr},
+                                            {"service-cidr", o.service_cidr},
+                                            {"service-node-port-range", o.node_ports},
+                                            {"cluster-domain", o.cluster_domain},
+                                            {"pod-network", o.pod_network}});
+  if (!o.nameservers.empty()) settings.set("cluster-dns", o.nameservers);
+  if (o.disabled("ingress")) settings.set("disable", "ingress");
+  return settings;
+}
+
+Result<void> check_settings(const api::Value& mine, const api::Value& cluster) {
+  for (const api::Member& m : cluster.members()) {
+    const std::string flag{std::string_view(m.name)};
+    const std::string& here = mine[flag].as_string();
+    if (here == m.value.as_string()) continue;
+    return Error{Code::conflict, "cannot join: this cluster was started with --" + flag + " " +
+                                     m.value.as_string() + ", and this server has " + here +
+                                     "; use the cluster's value"};
+  }
+  return {};
+}
+
+Task<Result<api::Value>> request_unverified(Env env, std::string server, std::string path) {
+  http::ClientOptions options;
+  options.tls.insecure_skip_verify = true;
+  http::Client client(env, std::move(options));
+  http::ClientRequest request;
+  request.url = server + path;
+  request.timeout = 60s;
+  request.max_body = 1U << 20U;
+  http::allow_proxy(request);
+  const std::string context = "cannot join at " + server;
+  const auto response = co_await client.request(std::move(request));
+  if (!response) co_return annotate(response.error(), context);
+  const std::string other = "the endpoint is not a skiff server that accepts joins";
+  if (response->status != 200) {
+    // The body is left out, because anyone may have written it.
+    Error refused = client::error_from_response(response->status, "");
+    if (refused.code == Code::not_found) refused.message = other;
+    co_return annotate(std::move(refused), context);
+  }
+  auto document = api::parse_json(response->body);
+  if (!document) co_return annotate(unavailable(other), context);
+  co_return std::move(*document);
+}
+
+Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id) {
+  auto asking = request_unverified(env, server, kCaPath);
+  SKIFF_CO_TRY(const api::Value claimed, co_await std::move(asking));
+  const auto certificate = find_certificate(claimed["ca"].as_string(), cluster_id);
+  if (!certificate) {
+    co_return Error{Code::unauthorized, "cannot join: the server at " + server +
+                                            " has a CA that does not match the token; check "
+                                            "--server, or create a token on that server"};
+  }
+  const std::string ca_pem = certificate->to_pem();
+  Result<api::Value> verified = co_await request_verified(env, server, ca_pem);
+  const auto claimed_time = parse_clamped_time(claimed["time"].as_string());
+  if (verified || verified.error().code != Code::unauthorized || !claimed_time) co_return verified;
+  // This machine's clock may be wrong. The claimed time applies only to this one connection.
+  OffsetClock claimed_clock(*env.clock);
+  if (!claimed_clock.observe_time(*claimed_time, Duration::zero())) co_return verified;
+  env.clock = &claimed_clock;
+  co_return co_await request_verified(env, server, ca_pem);
+}
+
+Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::string id) {
+  SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options.token));
+  SKIFF_CO_TRY(const std::string ca, co_await fetch_ca(env, options, token));
+  http::ClientOptions trusting;
+  trusting.tls.ca_pem = ca;
+  trusting.tls.server_name = kCommonName;
+  http::Client client(env, std::move(trusting));
+  api::Value body = api::Value::object({{"token", token.id + "." + token.secret},
+                                        {"name", options.node_name},
+                                        {"id", id},
+                                        {"address", options.own_url()},
+                                        {"time", format_time(env.clock->wall())},
+                                        {"version", process::kubernetes_version()}});
+  body.set("settings", cluster_settings(options));
+  http::ClientRequest request;
+  request.method = http::Method::post;
+  request.url = options.server + "/skiff/v1/join";
+  request.headers.add("Content-Type", "application/json");
+  request.body = api::to_json(body);
+  SKIFF_CO_TRY(const api::Value response, co_await try_servers(env, &client, std::move(request)));
+  const auto keep = [&] { return save_keys(options, response, token); };
+  co_return co_await env.blocking->run(keep);
+}
+
+}  // namespace skiff::membership

@@ -1,0 +1,463 @@
+#include "raft_membership.hpp"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "datastore.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/membership/apiserver_endpoints.hpp"
+#include "skiff/membership/join.hpp"
+#include "skiff/membership/shared_tokens.hpp"
+#include "skiff/process/start_error.hpp"
+#include "skiff/process/version.hpp"
+
+namespace skiff::membership {
+namespace {
+
+constexpr Duration kRetry = 1s;
+
+std::string membership_path(const std::string& data_dir) { return data_dir + "/server.json"; }
+
+raft::Id parse_id(const std::string& text) { return std::strtoull(text.c_str(), nullptr, 10); }
+
+const ServerRecord* record_of(const std::vector<ServerRecord>& records, raft::Id id) {
+  const auto found = std::ranges::find(records, std::to_string(id), &ServerRecord::id);
+  return found == records.end() ? nullptr : &*found;
+}
+
+// A member without a record goes by its ID, so that it can be removed.
+std::string member_name(const std::vector<ServerRecord>& records, raft::Id id) {
+  const ServerRecord* record = record_of(records, id);
+  return record != nullptr ? record->name : std::to_string(id);
+}
+
+}  // namespace
+
+Result<Membership> Membership::read(const std::string& data_dir) {
+  const std::string path = membership_path(data_dir);
+  SKIFF_TRY(const std::string text, files::read(path));
+  const auto document = api::parse_json(text);
+  Membership m;
+  if (document) {
+    m.name = (*document)["name"].as_string();
+    m.id = parse_id((*document)["id"].as_string());
+    m.joins = (*document)["joins"].as_bool();
+    m.joining = (*document)["joining"].as_bool();
+    m.removed = (*document)["removed"].as_bool();
+  }
+  if (m.id == 0 || m.name.empty()) {
+    return Error{
+        Code::invalid,
+        path + " is corrupt; restore it from a backup, or rejoin with an empty data directory"};
+  }
+  return m;
+}
+
+Result<void> Membership::write(const std::string& data_dir) const {
+  const api::Value document = api::Value::object({{"name", name},
+                                                  {"id", std::to_string(id)},
+                                                  {"joins", joins},
+                                                  {"joining", joining},
+                                                  {"removed", removed}});
+  return files::write_private(membership_path(data_dir), api::to_json(document) + "\n");
+}
+
+Result<ServerRecord> ServerRecord::parse(std::string_view json) {
+  SKIFF_TRY(const api::Value document, api::parse_json(json));
+  ServerRecord r;
+  r.name = document["name"].as_string();
+  r.id = document["id"].as_string();
+  r.address = document["address"].as_string();
+  r.version = document["version"].as_string();
+  return r;
+}
+
+std::string ServerRecord::to_json() const {
+  return api::to_json(
+      api::Value::object({{"name", name}, {"id", id}, {"address", address}, {"version", version}}));
+}
+
+std::vector<ServerRecord> server_records(const store::Store& store) {
+  std::vector<ServerRecord> out;
+  const auto page = store.range(store::Range::prefix(kServerRecords));
+  if (!page) return out;
+  for (const store::ItemPtr& item : page->items) {
+    if (auto record = ServerRecord::parse(item->value)) out.push_back(std::move(*record));
+  }
+  return out;
+}
+
+RaftMembership::RaftMembership(Env env, process::ServerOptions options)
+    : env_(env), options_(std::move(options)) {}
+RaftMembership::~RaftMembership() = default;
+
+bool RaftMembership::shares(const process::ServerOptions& options) {
+  return options.cluster_init || options.cluster_reset || !options.server.empty() ||
+         path_exists(membership_path(options.data_dir));
+}
+
+Result<void> RaftMembership::check_new_directory() const {
+  for (const char* name : {"/state.db", "/pki/ca.crt"}) {
+    if (!path_exists(options_.data_dir + name)) continue;
+    return Error{Code::conflict, options_.data_dir +
+                                     " already contains a cluster; join with an empty --data-dir, "
+                                     "or omit --server to start the existing cluster"};
+  }
+  return {};
+}
+
+Task<Result<void>> RaftMembership::prepare() {
+  const auto known = Membership::read(options_.data_dir);
+  if (!known && known.error().code != Code::not_found) co_return known.error();
+  const bool begins = options_.server.empty();
+  if (known) {
+    me_ = *known;
+    if (me_.removed) {
+      co_return Error{Code::conflict,
+                      "this server was removed from its cluster: to have it join again, start it "
+                      "with an empty --data-dir"};
+    }
+    if (me_.name != options_.node_name) {
+      co_return Error{Code::conflict, "this data directory belongs to server " + me_.name +
+                                          "; start it with --node-name " + me_.name};
+    }
+    if (!me_.joining) co_return Result<void>();
+    if (begins) {
+      co_return Error{Code::conflict,
+                      "this server has not finished joining; set --server and --token again"};
+    }
+  } else if (options_.cluster_reset) {
+    co_return Error{
+        Code::conflict,
+        options_.data_dir +
+            " does not belong to a high-availability cluster; start without --cluster-reset"};
+  } else {
+    me_ = {options_.node_name, raft::random_id(*env_.random), !begins, !begins, false};
+    if (!begins) SKIFF_CO_CHECK(check_new_directory());
+  }
+  first_start_ = true;
+  if (begins) co_return me_.write(options_.data_dir);
+  if (options_.token.empty()) {
+    co_return Error{Code::bad_request,
+                    "--token is required to join; run skiff token create on an existing server"};
+  }
+  std::vector<std::string> servers(1, options_.server);
+  process::JoinWait wait(options_.data_dir);
+  auto resolving =
+      resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait);
+  SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
+  // Persist the ID before joining, so that a retry after a lost response uses the same ID.
+  SKIFF_CO_CHECK(me_.write(options_.data_dir));
+  const Result<void> joined = co_await join_cluster(env_, options_, std::to_string(me_.id));
+  if (!joined) co_return joined.error();
+  me_.joining = false;
+  co_return me_.write(options_.data_dir);
+}
+
+Result<http::Handler*> RaftMembership::connect(const Identity& identity) {
+  raft::HttpNetworkOptions o;
+  o.tls = peer_tls(identity);
+  peers_ = std::make_unique<http::Client>(env_, http::ClientOptions{.tls = o.tls});
+  network_ = raft::make_http_network(env_, std::move(o));
+  return &network_->handler();
+}
+
+Result<std::unique_ptr<store::Log>> RaftMembership::open_log(
+    std::shared_ptr<const store::Encryptor> encryptor) {
+  if (options_.datastore != "sqlite") {
+    return Error{Code::conflict, options_.data_dir +
+                                     " belongs to a Raft cluster member; remove --datastore " +
+                                     options_.datastore};
+  }
+  store::SqliteOptions sqlite = sqlite_options(options_, encryptor);
+  // Acknowledged writes are already durable in the Raft log.
+  sqlite.durability = store::Durability::relaxed;
+  SKIFF_TRY(auto inner, store::open_sqlite_log(env_, std::move(sqlite)));
+  return make_log(std::move(inner), std::move(encryptor));
+}
+
+Task<void> RaftMembership::wait_for_state(store::Store* store) {
+  if (arrived()) co_return;
+  log::info("app", "waiting for the cluster's state");
+  for (;;) {
+    if (arrived()) {
+      const auto current = co_await store->barrier();
+      if (current) co_return;
+    }
+    co_await env_.clock->sleep_for(100ms);
+  }
+}
+
+Task<api::Value> RaftMembership::report() {
+  api::Value out = status();
+  out.set("datastore", "raft");
+  co_return out;
+}
+
+Result<void> RaftMembership::set_identity(const Identity& identity) {
+  SKIFF_CHECK(peers_->set_tls(peer_tls(identity)));
+  return network_->set_tls(peer_tls(identity));
+}
+
+Result<std::unique_ptr<store::Log>> RaftMembership::make_log(
+    std::unique_ptr<store::Log> inner, std::shared_ptr<const store::Encryptor> encryptor) {
+  raft::EntriesOptions entries;
+  entries.directory = options_.data_dir + "/raft";
+  if (options_.durability == "relaxed") entries.durability = store::Durability::relaxed;
+  SKIFF_TRY(entries_, raft::open_raft_entries(env_, std::move(entries)));
+  raft::RaftOptions o;
+  o.id = me_.id;
+  o.address = options_.own_url();
+  o.start = options_.cluster_reset ? raft::Start::reset
+            : me_.joins            ? raft::Start::join
+                                   : raft::Start::bootstrap;
+  o.inner = std::move(inner);
+  o.network = network_.get();
+  o.entries = entries_.get();
+  o.encryptor = std::move(encryptor);
+  if (options_.raft_election_interval > Duration::zero()) {
+    o.election_timeout = options_.raft_election_interval;
+    o.heartbeat = std::min(o.heartbeat, o.election_timeout / 3);
+  }
+#if defined(__SANITIZE_THREAD__)
+  // ThreadSanitizer slows the event loop so much that ordinary requests would cause elections.
+  o.election_timeout *= 4;
+  o.heartbeat *= 4;
+#endif
+  SKIFF_TRY(auto log, raft::make_raft_log(env_, std::move(o)));
+  log_ = log.get();
+  return std::unique_ptr<store::Log>(std::move(log));
+}
+
+void RaftMembership::start(TaskGroup& group, std::function<void()> removed) {
+  group.spawn("cluster: record", register_member());
+  group.spawn("cluster: voter", become_voter());
+  group.spawn("cluster: removal", watch_removal(std::move(removed)));
+  group.spawn("cluster: endpoints", reconcile_endpoints());
+}
+
+Task<void> RaftMembership::transfer_leadership() {
+  if (!log_) co_return;
+  const raft::RaftStatus s = log_->status();
+  const bool other = std::any_of(s.servers.begin(), s.servers.end(), [](const auto& p) {
+    return !p.self && p.healthy && p.server.role == raft::Role::voter;
+  });
+  if (s.leader != s.id || !other) co_return;
+  const Result<void> done = co_await log_->transfer_leadership(0);
+  if (!done) log::warn("app", "failed to transfer leadership", {{"error", done.error()}});
+}
+
+Task<void> RaftMembership::stop() {
+  log_ = nullptr;  // went with the store
+  if (network_) co_await network_->stop();
+  entries_.reset();
+}
+
+std::optional<raft::PeerStatus> RaftMembership::find(raft::Id id) const {
+  if (!log_) return std::nullopt;
+  for (raft::PeerStatus& peer : log_->status().servers) {
+    if (peer.server.id == id) return std::move(peer);
+  }
+  return std::nullopt;
+}
+
+// The first server does not join, so it must write its own member record.
+Task<void> RaftMembership::register_member() {
+  store::Store& store = registry_->store();
+  const ServerRecord me{me_.name, std::to_string(me_.id), options_.own_url(),
+                        process::kubernetes_version()};
+  for (;;) {
+    const std::string key = std::string(kServerRecords) + me.name;
+    const auto have = store.get(key);
+    if (have && (*have)->value == me.to_json()) co_return;
+    store::Op op;
+    op.key = key;
+    op.value = me.to_json();
+    std::vector<store::Op> ops;
+    ops.push_back(std::move(op));
+    const auto verdicts = co_await store.commit(std::move(ops));
+    if (verdicts.front()) co_return;
+    co_await env_.clock->sleep_for(kRetry);
+  }
+}
+
+Task<void> RaftMembership::become_voter() {
+  for (;;) {
+    const auto me = find(me_.id);
+    if (me && me->server.role == raft::Role::voter) co_return;
+    const Result<void> promoted = co_await log_->promote(me_.id);
+    if (promoted) {
+      log::info("app", "server promoted to voter");
+      co_return;
+    }
+    log::debug("app", "failed to promote server to voter; retrying", {{"error", promoted.error()}});
+    co_await env_.clock->sleep_for(kRetry);
+  }
+}
+
+Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
+  while (log_->status().state != "removed") co_await log_->status_changed();
+  me_.removed = true;
+  if (const auto ok = me_.write(options_.data_dir); !ok) {
+    log::warn("app", "failed to record this server's removal", {{"error", ok.error()}});
+  }
+  log::warn("app", "this server was removed from its cluster; stopping");
+  removed();
+}
+
+// Only the leader can be sure of a quorum to write its observations.
+Task<void> RaftMembership::reconcile_endpoints() {
+  store::Store& store = registry_->store();
+  for (;;) {
+    while (store.leader_role() != store::LeaderRole::here) co_await store.leader_changed();
+    ApiServerEndpoints endpoints(*registry_, *peers_, options_.own_url());
+    while (store.leader_role() == store::LeaderRole::here) {
+      std::vector<std::string> members;
+      for (const raft::PeerStatus& p : log_->status().servers) members.push_back(p.server.address);
+      const Result<void> synced = co_await endpoints.sync(std::move(members));
+      // A single server needs no polling.
+      if (synced && log_->status().servers.size() == 1) co_await log_->status_changed();
+      co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
+    }
+  }
+}
+
+Result<void> RaftMembership::check_newcomer(const ServerRecord& newcomer) const {
+  const std::vector<ServerRecord> records = server_records(registry_->store());
+  for (const raft::PeerStatus& member : log_->status().servers) {
+    if (member.server.id == parse_id(newcomer.id)) continue;  // it repeats its request
+    const std::string name = member_name(records, member.server.id);
+    if (name != newcomer.name && member.server.address != newcomer.address) continue;
+    return Error{Code::already_exists, "this cluster has a server named " + name + " already, at " +
+                                           member.server.address + "; use another " +
+                                           (name == newcomer.name ? "--node-name" : "address") +
+                                           ", or remove the old server with skiff server remove " +
+                                           name};
+  }
+  return {};
+}
+
+// `expect` is the record's present revision, or 0 if there is none. Returns the new one.
+Task<Result<store::Revision>> RaftMembership::write_record(ServerRecord record,
+                                                           store::Revision expect) {
+  std::vector<store::Op> ops(1);
+  ops[0].key = std::string(kServerRecords) + record.name;
+  ops[0].value = record.to_json();
+  ops[0].expect = expect;
+  const auto verdicts = co_await registry_->store().commit(std::move(ops));
+  if (!verdicts.front()) co_return verdicts.front().error();
+  co_return (*verdicts.front())->modified;
+}
+
+Task<Result<void>> RaftMembership::admit(ServerRecord role) {
+  store::Store& store = registry_->store();
+  const raft::Id id = parse_id(role.id);
+  if (id == 0) co_return Error{Code::bad_request, "the join request has no server ID"};
+  SKIFF_CO_CHECK(co_await store.barrier());
+  SKIFF_CO_CHECK(check_newcomer(role));
+  const auto have = store.get(std::string(kServerRecords) + role.name);
+  auto claiming = write_record(role, have ? (*have)->modified : 0);
+  SKIFF_CO_TRY(const store::Revision claimed, co_await std::move(claiming));
+  raft::Server server{id, role.address, raft::Role::standby};
+  SKIFF_CO_CHECK(co_await log_->add(std::move(server)));
+  // Until now, another newcomer of this name could take the record for a leftover and replace it.
+  // Writing it again makes exactly one of the two fail.
+  auto confirming = write_record(role, claimed);
+  const auto confirmed = co_await std::move(confirming);
+  if (confirmed) co_return Result<void>();
+  if (confirmed.error().code != Code::conflict) co_return confirmed.error();
+  const std::vector<ServerRecord> records = server_records(store);
+  if (record_of(records, id) != nullptr) co_return Result<void>();  // its own repeated request
+  SKIFF_CO_CHECK(co_await log_->remove(id));
+  co_return Error{Code::already_exists,
+                  "another server is joining as " + role.name + "; use another --node-name"};
+}
+
+Task<Result<void>> RaftMembership::remove(std::string name) {
+  store::Store& store = registry_->store();
+  SKIFF_CO_CHECK(co_await store.barrier());
+  const std::vector<ServerRecord> records = server_records(store);
+  const raft::RaftStatus status = log_->status();
+  const auto member = std::ranges::find_if(status.servers, [&](const raft::PeerStatus& p) {
+    return member_name(records, p.server.id) == name;
+  });
+  const std::string key = std::string(kServerRecords) + name;
+  const auto record = store.get(key);
+  if (member == status.servers.end() && !record) {
+    co_return Error{Code::not_found,
+                    "there is no server named " + name + ": skiff status shows them"};
+  }
+  if (member != status.servers.end()) SKIFF_CO_CHECK(co_await log_->remove(member->server.id));
+  if (!record) co_return Result<void>();
+  std::vector<store::Op> ops(1);
+  ops[0].type = store::Op::Type::erase;
+  ops[0].key = key;
+  ops[0].expect = (*record)->modified;
+  // A server that removed itself cannot write, but a leftover record has no effect.
+  co_await store.commit(std::move(ops));
+  co_return Result<void>();
+}
+
+Result<void> RaftMembership::check() const {
+  const std::string failure = log_->status().failure;
+  if (failure.empty()) return {};
+  return unavailable(failure);
+}
+
+std::string RaftMembership::leader_address() const {
+  if (!log_) return "";
+  const raft::RaftStatus s = log_->status();
+  if (s.leader == s.id) return "";
+  for (const raft::PeerStatus& p : s.servers) {
+    if (p.server.id == s.leader) return p.server.address;
+  }
+  return "";
+}
+
+bool RaftMembership::arrived() const {
+  if (!first_start_ || !me_.joins) return true;
+  return log_->status().applied > 0 && find(me_.id).has_value();
+}
+
+bool RaftMembership::settled() {
+  if (!log_) return false;
+  const raft::RaftStatus s = log_->status();
+  if (!settle_mark_) settle_mark_ = s.last;
+  return s.snapshot >= *settle_mark_;
+}
+
+api::Value RaftMembership::status() const {
+  api::Value servers = api::Value::array();
+  const raft::RaftStatus s = log_->status();
+  const auto records = server_records(registry_->store());
+  for (const raft::PeerStatus& p : s.servers) {
+    const ServerRecord* record = record_of(records, p.server.id);
+    api::Value one = api::Value::object(
+        {{"name", member_name(records, p.server.id)},
+         {"address", p.server.address},
+         {"role", p.leader || p.server.id == s.leader ? "leader" : name_of(p.server.role)},
+         {"self", p.self},
+         {"healthy", p.healthy},
+         {"lag", p.lag}});
+    one.set("version", record == nullptr ? "" : record->version);
+    if (p.last_contact) {
+      one.set("lastContactMs",
+              std::chrono::round<std::chrono::milliseconds>(*p.last_contact).count());
+    }
+    if (p.receiving_snapshot) one.set("receivingSnapshot", true);
+    if (!p.failure.empty()) one.set("error", p.failure);
+    servers.push_back(std::move(one));
+  }
+  api::Value out = api::Value::object({{"state", s.state},
+                                       {"term", s.term},
+                                       {"quorum", s.quorum},
+                                       {"leaderKnown", s.leader != 0},
+                                       {"committed", s.committed},
+                                       {"applied", s.applied},
+                                       {"entryBytes", s.entry_bytes}});
+  if (!s.failure.empty()) out.set("error", s.failure);
+  out.set("servers", std::move(servers));
+  return out;
+}
+
+}  // namespace skiff::membership

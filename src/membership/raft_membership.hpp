@@ -1,0 +1,107 @@
+// High availability with Raft: this server's identity (DATA_DIR/server.json), its replica of the
+// log, and the member list (one store record per server) with its maintenance.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "skiff/api/value.hpp"
+#include "skiff/membership/certificates.hpp"
+#include "skiff/membership/membership.hpp"
+#include "skiff/process/options.hpp"
+#include "skiff/raft/http_network.hpp"
+#include "skiff/raft/raft.hpp"
+#include "skiff/registry/registry.hpp"
+
+namespace skiff::membership {
+
+// DATA_DIR/server.json.
+struct Membership {
+  std::string name;
+  raft::Id id = 0;
+  bool joins = false;    // joined a cluster rather than bootstrapping one
+  bool joining = false;  // the join request is still unanswered
+  bool removed = false;  // removed from the cluster; must not rejoin with this data
+
+  // Fails with not_found for a standalone server's data directory.
+  static Result<Membership> read(const std::string& data_dir);
+  Result<void> write(const std::string& data_dir) const;
+};
+
+// Records give members their names. One whose ID is not in the Raft configuration is left over from
+// a restore, a reset or a removal, and has no effect.
+inline constexpr std::string_view kServerRecords = "/skiff/servers/";
+std::vector<ServerRecord> server_records(const store::Store& store);
+
+class RaftMembership final : public ClusterMembership {
+ public:
+  RaftMembership(Env env, process::ServerOptions options);
+  ~RaftMembership() override;
+
+  // Whether `options` or the data directory say that the log is shared.
+  static bool shares(const process::ServerOptions& options);
+
+  // Determines this server's ID, joining the cluster if it is new. Call before creating
+  // certificates, because a joining server receives the cluster CA here.
+  Task<Result<void>> prepare() override;
+  // Makes the network, whose handler() is mounted at raft::kRaftPath before the log is opened.
+  Result<http::Handler*> connect(const Identity& identity) override;
+  Result<void> set_identity(const Identity& identity) override;
+  Result<std::unique_ptr<store::Log>> open_log(
+      std::shared_ptr<const store::Encryptor> encryptor) override;
+  Task<void> wait_for_state(store::Store* store) override;
+  // `inner`: this server's own database.
+  Result<std::unique_ptr<store::Log>> make_log(std::unique_ptr<store::Log> inner,
+                                               std::shared_ptr<const store::Encryptor> encryptor);
+
+  // Writes this server's record, becomes a voter, maintains the kubernetes endpoints. `removed` is
+  // called once, when this server is removed from the cluster.
+  void start(TaskGroup& group, std::function<void()> removed) override;
+  // Transfers leadership, to avoid an election delay. Call before closing the port.
+  Task<void> transfer_leadership() override;
+  // After the store was closed.
+  Task<void> stop() override;
+
+  // Writes a joining server's record and adds it to the Raft configuration.
+  Task<Result<void>> admit(ServerRecord role) override;
+  Task<Result<void>> remove(std::string name) override;
+  Result<void> check() const override;
+  api::Value status() const;
+  Task<api::Value> report() override;
+  bool shared() const override { return true; }
+  // https://... of the leader; "" when it is not known, or is this server.
+  std::string leader_address() const override;
+  // Returns true once the entries written before the first call have been compacted locally.
+  bool settled() override;
+  // Returns true if this server has joined and caught up at least once.
+  bool arrived() const;
+
+ private:
+  Result<void> check_new_directory() const;
+  Result<void> check_newcomer(const ServerRecord& newcomer) const;
+  Task<Result<store::Revision>> write_record(ServerRecord record, store::Revision expect);
+  Task<void> register_member();
+  Task<void> become_voter();
+  Task<void> watch_removal(std::function<void()> removed);
+  Task<void> reconcile_endpoints();
+  std::optional<raft::PeerStatus> find(raft::Id id) const;
+
+  Env env_;
+  process::ServerOptions options_;
+  Membership me_;
+  bool first_start_ = false;
+  std::unique_ptr<raft::HttpNetwork> network_;
+  std::unique_ptr<http::Client> peers_;  // for readiness probes
+  std::unique_ptr<raft::Entries> entries_;
+  raft::RaftLog* log_ = nullptr;  // owned by the store
+  std::optional<raft::Index> settle_mark_;
+};
+
+inline bool path_exists(const std::string& path) {
+  std::error_code ec;
+  return std::filesystem::exists(path, ec);
+}
+
+}  // namespace skiff::membership

@@ -1,0 +1,265 @@
+#include "skiff/membership/tunnel_server.hpp"
+
+#include <algorithm>
+#include <list>
+
+#include "skiff/api/schema.hpp"
+#include "skiff/apiserver/apiserver.hpp"
+#include "tcp_stream.hpp"
+
+namespace skiff::membership {
+namespace {
+
+using asio::ip::tcp;
+
+constexpr std::string_view kUserPrefix = "system:node:";
+constexpr Duration kDirectConnectTimeout = 2s;  // until a node counts as out of reach
+constexpr Duration kSpareTimeout = 10s;         // for the node to open its next connection
+constexpr Duration kAcceptTimeout = 1min;       // for a caller of way() to connect
+constexpr Duration kMinProbeInterval = 1s;
+constexpr Duration kMaxProbeInterval = 10s;
+const std::string kLocal = "127.0.0.1:";
+
+std::string address_of(const api::Object& node) {
+  for (const api::Value& a : node["status"]["addresses"].items()) {
+    if (a["type"].as_string() == "InternalIP") return a["address"].as_string();
+  }
+  return "";
+}
+
+}  // namespace
+
+struct TunnelServer::Listener {
+  explicit Listener(const Executor& executor) : acceptor(executor), changed(executor) {}
+  tcp::acceptor acceptor;
+  Signal changed;
+  std::string node;
+  std::string target;
+  std::string address;
+  std::size_t expected = 0;  // callers of way() that have not connected yet
+  TimePoint expected_until;  // a caller with a pooled connection never does
+  std::size_t connections = 0;
+};
+
+// An accepted connection. It keeps its listener open: HTTP clients pool connections by address, so
+// the port must not be reused for another target in the meantime.
+struct TunnelServer::Connection {
+  Connection(std::shared_ptr<Listener> from, tcp::socket socket)
+      : listener(std::move(from)), stream(std::move(socket)) {
+    ++listener->connections;
+  }
+  ~Connection() {
+    --listener->connections;
+    listener->changed.notify_all();
+  }
+  std::shared_ptr<Listener> listener;
+  TcpStream stream;
+};
+
+// A connection that waits to be used.
+struct TunnelServer::IdleConnection {
+  explicit IdleConnection(Executor executor) : taken(std::move(executor)) {}
+  Signal taken;
+  std::unique_ptr<Connection> other;  // the connection to relay to
+};
+
+// A tunneled node. It outlives its connections, which may all end before their replacements arrive.
+struct TunnelServer::Site {
+  explicit Site(Executor executor) : changed(std::move(executor)) {}
+  Signal changed;
+  std::list<IdleConnection*> spares;
+  std::string peer;       // source address of the latest connection
+  TimePoint last_active;  // when a spare was last added or taken
+  bool direct = false;    // result of the latest probe
+  bool removed = false;
+};
+
+TunnelServer::TunnelServer(Env env, registry::Registry& registry)
+    : env_(env), registry_(registry), tasks_(env.executor) {}
+TunnelServer::~TunnelServer() = default;
+
+std::string TunnelServer::node_of(const http::Request& request) const {
+  const auto& certificate = request.connection->client_certificate;
+  if (!certificate || certificate->not_after < env_.clock->wall()) return "";
+  const auto& groups = certificate->organizations;
+  const bool member = std::find(groups.begin(), groups.end(), "system:nodes") != groups.end();
+  const std::string& name = certificate->common_name;
+  return member && name.starts_with(kUserPrefix) ? name.substr(kUserPrefix.size()) : "";
+}
+
+// A node address that differs from its source address may belong to another host on our network.
+Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
+  const auto item = registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""});
+  if (!item) co_return false;
+  const registry::ObjectPtr node = registry::object_of(*item);
+  if (address_of(*node) != peer) co_return false;
+  const auto port = (*node)["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_int(10250);
+  const auto connected = co_await TcpStream::connect(env_, peer, static_cast<std::uint16_t>(port),
+                                                     kDirectConnectTimeout);
+  co_return connected.has_value();
+}
+
+Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<Site> site) {
+  log::info("app", "node tunnel connected", {{"node", name}});
+  for (Duration interval = kMinProbeInterval;;) {
+    co_await env_.clock->sleep_for(interval);
+    auto probe = reachable(name, site->peer);
+    const bool direct = co_await std::move(probe);
+    const bool was_direct = std::exchange(site->direct, direct);
+    if (site->spares.empty()) {
+      if (env_.clock->now() >= site->last_active + kSpareTimeout) break;
+    } else if (direct && was_direct) {
+      // The extra round has let requests that were already routed to the tunnel connect.
+      log::info("app", "a node is reached directly", {{"node", name}});
+      break;
+    }
+    interval = direct ? kMinProbeInterval : std::min(interval * 2, kMaxProbeInterval);
+  }
+  sites_.erase(name);
+  site->removed = true;
+  for (IdleConnection* spare : site->spares) spare->taken.notify_all();
+}
+
+Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange) {
+  if (request.path != kTunnelPath || request.method != http::Method::get) {
+    exchange.respond(apiserver::status_response({Code::not_found, "unknown skiff API path"}));
+    co_return;
+  }
+  const std::string name = node_of(request);
+  if (name.empty()) {
+    const Error refused{Code::forbidden, "a node client certificate is required"};
+    exchange.respond(apiserver::status_response(refused));
+    co_return;
+  }
+  const std::string peer = request.connection->peer_address;
+  const bool direct = !sites_.contains(name) && co_await reachable(name, peer);
+  if (direct) {
+    http::Response not_needed;
+    not_needed.status = 204;
+    exchange.respond(std::move(not_needed));
+    co_return;
+  }
+  request = http::Request();  // this may last for days
+  http::Headers headers;
+  headers.add("Upgrade", kTunnelProtocol);
+  const auto stream = co_await exchange.upgrade(std::move(headers));
+  if (!stream || stopped_) co_return;
+  if (!sites_.contains(name)) {
+    sites_[name] = std::make_shared<Site>(env_.executor);
+    tasks_.spawn("tunnel monitor", monitor(name, sites_[name]));
+  }
+  const std::shared_ptr<Site> site = sites_[name];
+  IdleConnection spare(env_.executor);
+  site->peer = peer;
+  site->last_active = env_.clock->now();
+  site->spares.push_back(&spare);
+  site->changed.notify_all();
+  struct UnregisterGuard {
+    Site* site;
+    IdleConnection* spare;
+    ~UnregisterGuard() { site->spares.remove(spare); }
+  } const leaver{site.get(), &spare};
+  // The node sends nothing unsolicited, so a completed read means that it disconnected.
+  auto gone = [](http::ByteStream* bytes) -> Task<void> { co_await bytes->read(); };
+  auto taken = [](IdleConnection* s, Site* at) -> Task<void> {
+    while (!s->other && !at->removed) co_await s->taken.wait();
+  };
+  auto leaving = gone(*stream);
+  auto taking = taken(&spare, site.get());
+  co_await race(std::move(leaving), std::move(taking));
+  if (!spare.other) co_return;
+  http::Buffers whereto;
+  whereto.emplace_back(spare.other->listener->target + "\n");
+  const Result<void> sent = co_await (*stream)->write(std::move(whereto));
+  if (sent) co_await http::join(env_.clock, *stream, &spare.other->stream);
+}
+
+std::string TunnelServer::way(const std::string& node, const std::string& target) {
+  const auto site = sites_.find(node);
+  if (site == sites_.end() || site->second->direct || stopped_) return "";
+  const auto [entry, created] = listeners_.try_emplace({node, target});
+  if (created) entry->second = std::make_shared<Listener>(env_.executor);
+  const std::shared_ptr<Listener> listener = entry->second;
+  ++listener->expected;
+  listener->expected_until = env_.clock->now() + kAcceptTimeout;
+  if (!created) return listener->address;
+  const tcp::endpoint here(asio::ip::address_v4::loopback(), 0);
+  boost::system::error_code ec;
+  listener->acceptor.open(here.protocol(), ec);
+  if (!ec) listener->acceptor.bind(here, ec);
+  if (!ec) listener->acceptor.listen(asio::socket_base::max_listen_connections, ec);
+  if (ec) {
+    log::warn("app", "failed to open a tunnel listener", {{"node", node}, {"error", ec.message()}});
+    listeners_.erase(entry);
+    return kLocal + "0";  // port 0 refuses connections
+  }
+  listener->node = node;
+  listener->target = target;
+  listener->address = kLocal + std::to_string(listener->acceptor.local_endpoint(ec).port());
+  tasks_.spawn("tunnel to " + node, race(accept_all(listener), remove_when_unused(listener)));
+  return listener->address;
+}
+
+Task<void> TunnelServer::accept_all(std::shared_ptr<Listener> listener) {
+  while (!stopped_) {
+    boost::system::error_code ec;
+    tcp::socket socket(env_.executor);
+    co_await listener->acceptor.async_accept(socket, asio::redirect_error(asio::use_awaitable, ec));
+    if (ec || stopped_) {
+      co_await env_.clock->sleep_for(100ms);
+      continue;
+    }
+    if (listener->expected > 0) --listener->expected;
+    tasks_.spawn("tunnel connection",
+                 relay_stream(std::make_unique<Connection>(listener, std::move(socket))));
+  }
+}
+
+Task<void> TunnelServer::remove_when_unused(std::shared_ptr<Listener> listener) {
+  auto all_connected = [](Listener* l) -> Task<void> {
+    while (l->expected > 0) co_await l->changed.wait();
+  };
+  for (;;) {
+    while (listener->connections > 0) co_await listener->changed.wait();
+    if (listener->expected == 0 || env_.clock->now() >= listener->expected_until) break;
+    auto connected = all_connected(listener.get());
+    auto timeout = env_.clock->sleep_until(listener->expected_until);
+    co_await race(std::move(connected), std::move(timeout));
+  }
+  listeners_.erase({listener->node, listener->target});
+}
+
+Task<void> TunnelServer::relay_stream(std::unique_ptr<Connection> connection) {
+  const std::string node = connection->listener->node;
+  if (!sites_.contains(node)) co_return;
+  const std::shared_ptr<Site> site = sites_[node];
+  auto has_spare = [](Site* s) -> Task<void> {
+    while (s->spares.empty()) co_await s->changed.wait();
+  };
+  const TimePoint start = env_.clock->now();
+  while (site->spares.empty()) {
+    // A burst of any size is served as long as the node keeps opening connections.
+    const TimePoint deadline = std::max(start, site->last_active) + kSpareTimeout;
+    if (env_.clock->now() >= deadline) {
+      log::warn("app", "no tunnel connection is available for the node", {{"node", node}});
+      co_return;
+    }
+    auto available = has_spare(site.get());
+    auto timeout = env_.clock->sleep_until(deadline);
+    co_await race(std::move(available), std::move(timeout));
+  }
+  IdleConnection* spare = site->spares.front();
+  site->spares.pop_front();
+  site->last_active = env_.clock->now();
+  spare->other = std::move(connection);
+  spare->taken.notify_all();
+}
+
+Task<void> TunnelServer::stop() {
+  stopped_ = true;
+  tasks_.cancel();
+  co_await tasks_.join();
+  listeners_.clear();
+}
+
+}  // namespace skiff::membership

@@ -1,0 +1,27 @@
+#include "skiff/process/command_line.hpp"
+
+#include <algorithm>
+
+namespace skiff::process {
+namespace {
+
+std::vector<std::string> saved_command_line;  // NOLINT: written once, by main()
+
+}  // namespace
+
+void hide_tokens(int argc, char** argv) {
+  saved_command_line.assign(argv, argv + argc);
+  const std::vector<std::string>& words = saved_command_line;
+  for (std::size_t i = 1; i < words.size(); ++i) {
+    for (const std::string flag : {"--token", "--agent-token"}) {
+      if (words[i - 1] == flag) std::fill(argv[i], argv[i] + words[i].size(), '*');
+      if (words[i].starts_with(flag + "=")) {
+        std::fill(argv[i] + flag.size() + 1, argv[i] + words[i].size(), '*');
+      }
+    }
+  }
+}
+
+const std::vector<std::string>& original_command_line() { return saved_command_line; }
+
+}  // namespace skiff::process

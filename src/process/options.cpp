@@ -1,0 +1,534 @@
+#include "skiff/process/options.hpp"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cctype>
+#include <charconv>
+
+#include "cluster_options.hpp"
+#include "node_identity.hpp"
+#include "skiff/api/quantity.hpp"
+#include "skiff/api/value.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/config_files.hpp"
+#include "skiff/cli/flags.hpp"
+#include "skiff/cli/paths.hpp"
+#include "skiff/linux/ranges.hpp"
+#include "skiff/process/access_options.hpp"
+#include "skiff/process/data_dir.hpp"
+#include "skiff/process/flag_list.hpp"
+#include "skiff/process/runtime_handlers.hpp"
+
+namespace skiff::process {
+namespace {
+
+constexpr std::array<std::string_view, 12> kComponents = {
+    "scheduler", "controllers", "kubelet",   "network",       "proxy",          "dns",
+    "ingress",   "helm",        "servicelb", "local-storage", "metrics-server", "network-policy"};
+constexpr std::array<std::string_view, 5> kAgentComponents = {"network", "proxy", "dns", "ingress",
+                                                              "network-policy"};
+
+void add_workload_flags(cli::Flags& f, ServerOptions& o) {
+  f.group("Scheduling and autoscaling");
+  f.add("scheduler-config", &o.scheduler_config, "FILE",
+        "KubeSchedulerConfiguration file with scheduler profiles, plugins and extenders");
+  f.add("horizontal-pod-autoscaler-sync-period", &o.autoscaler_period, "DURATION",
+        "interval between HorizontalPodAutoscaler (HPA) evaluations (default 15s)");
+}
+
+void add_network_flags(cli::Flags& f, ServerOptions& o) {
+  f.group("Networking");
+  f.add("cluster-cidr", &o.cluster_cidr, "CIDR[,CIDR]",
+        "pod IP range: IPv4, IPv6, or both for dual-stack (default 10.42.0.0/16, or fd00:42::/56 "
+        "if --node-ip is IPv6 only)");
+  f.add("service-cidr", &o.service_cidr, "CIDR[,CIDR]",
+        "Service IP range: IPv4, IPv6, or both for dual-stack (default 10.43.0.0/16, or "
+        "fd00:43::/112 if --node-ip is IPv6 only)");
+  f.add("service-node-port-range", &o.node_ports, "MIN-MAX",
+        "NodePort range for Services (default 30000-32767)");
+  f.add("cluster-domain", &o.cluster_domain, "NAME", "cluster DNS domain (default cluster.local)");
+}
+
+// Flags shared by servers and agents.
+void add_registry_flags(cli::Flags& f, ServerOptions& o) {
+  f.group("Images and registries");
+  f.add("default-registry", &o.default_registry, "HOST",
+        "registry for image names without a host that are not present locally; none to disable "
+        "such pulls (default docker.io)");
+  f.add("registries", &o.registries, "FILE",
+        "private registry mirrors, credentials and certificates, in k3s' registries.yaml format "
+        "(default /etc/skiff/registries.yaml, if it exists)");
+}
+
+void add_storage_flags(cli::Flags& f, ServerOptions& o) {
+  f.group("Datastore");
+  f.add("datastore", &o.datastore, "KIND",
+        "datastore: sqlite (default), memory (not persistent), or comma-separated http(s):// etcd "
+        "endpoints");
+  f.add("datastore-prefix", &o.datastore_prefix, "PREFIX",
+        "etcd key prefix for this cluster (default /skiff)");
+  f.add("datastore-cafile", &o.datastore_ca, "FILE",
+        "CA bundle that verifies the etcd server (default: system CAs)");
+  f.add("datastore-certfile", &o.datastore_cert, "FILE", "etcd client certificate file");
+  f.add("datastore-keyfile", &o.datastore_key, "FILE", "etcd client private key file");
+  f.add("datastore-user", &o.datastore_user, "NAME", "user name for etcd authentication");
+  f.add("datastore-password-file", &o.datastore_password, "FILE",
+        "file with the password for etcd authentication");
+  f.add("durability", &o.durability, "MODE",
+        "write durability: full (default) survives power loss; relaxed survives a crash of skiff, "
+        "but power loss may drop the last seconds of acknowledged writes");
+  f.add("history", &o.history, "DURATION",
+        "how long to retain old object versions for skiff history and skiff undo (default 24h, or "
+        "1h with etcd)");
+  f.add("history-bytes", &o.history_bytes, "SIZE",
+        "maximum disk space in bytes for old object versions; 0 for no limit (default 256Mi)");
+  f.group("Encryption at rest");
+  f.add("encrypt", &o.encrypt, "KIND,...",
+        "resources to encrypt at rest, such as secrets,configmaps, or none (default secrets)");
+  f.add("encryption-keys", &o.encryption_keys, "FILE",
+        "encryption key file with one base64 32-byte key per line; the first encrypts, all decrypt "
+        "(default: generated in the data directory)");
+  f.add("encryption-keys-command", &o.encryption_keys_command, "CMD",
+        "shell command that prints the encryption keys, so that they are not stored on disk");
+}
+
+void add_flags(cli::Flags& f, ServerOptions& o) {
+  f.group("General");
+  f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + cli::default_data_dir() + ")",
+        'd');
+  f.add("config", &o.config, "FILE",
+        "YAML configuration file whose keys are flag names without the leading dashes; "
+        "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
+  f.add("disable", &o.disable, "COMPONENT,...",
+        "components to disable: scheduler, controllers, kubelet, network, proxy, dns (or coredns), "
+        "ingress (or traefik), helm, servicelb, local-storage, metrics-server, network-policy "
+        "(NetworkPolicy enforcement)");
+  f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
+  f.add("help", &o.help, "", "show this help", 'h');
+  f.group("API server");
+  f.add("bind-address", &o.bind_address, "ADDR",
+        "IP address that the API server listens on (default 0.0.0.0)");
+  f.add("https-port", &o.https_port, "PORT", "API server port (default 6443)");
+  f.add("tls-san", &o.tls_san, "NAME,...",
+        "additional host names or IP addresses (SANs) for the API server certificate");
+  f.add("write-kubeconfig", &o.write_kubeconfig, "FILE",
+        "write a copy of the admin kubeconfig to this file");
+  f.group("High availability");
+  f.add(
+      "cluster-init", &o.cluster_init, "",
+      "initialize a high-availability cluster; converts an existing single-server data directory");
+  f.add("server", &o.server, "URL",
+        "URL of an existing server whose cluster to join; requires --token");
+  f.add("token", &o.token, "TOKEN",
+        "with --server, the token to join with; otherwise a pre-shared token of at least 16 "
+        "characters that admits servers and agents and is a bearer token with admin permissions");
+  f.add("agent-token", &o.agent_token, "TOKEN",
+        "pre-shared token of at least 16 characters that admits only agents; has no effect with "
+        "--server");
+  f.add("token-file", &o.access->join_token_file, "FILE", "file with the token; overrides --token");
+  f.add("agent-token-file", &o.access->agent_token_file, "FILE",
+        "file with the token that admits only agents; overrides --agent-token");
+  f.add("cluster-reset", &o.cluster_reset, "",
+        "recover from permanent loss of quorum: make this server the only member, then exit");
+  f.add("raft-election-timeout", &o.raft_election_timeout, "DURATION",
+        "in a high-availability cluster, how long a server waits for the leader before it starts "
+        "an election; set the same value on all servers (default 450ms)");
+  f.group("Node");
+  f.add("node-name", &o.node_name, "NAME",
+        "node name (default: the name used at the last start, or else the host name)");
+  f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
+        "node IP address, or one per IP family for dual-stack (default: the source address of the "
+        "default route)");
+  f.add("kubelet-port", &o.kubelet_port, "PORT", "kubelet API port (default 10250)");
+  add_network_flags(f, o);
+  add_registry_flags(f, o);
+  add_storage_flags(f, o);
+  add_workload_flags(f, o);
+  add_access_flags(f, *o.access);
+}
+
+void add_agent_flags(cli::Flags& f, ServerOptions& o) {
+  f.group("Cluster");
+  f.add("server", &o.servers, "URL,...",
+        "URLs of one or more servers of the cluster, as https://HOST:6443");
+  f.add("token", &o.token, "TOKEN",
+        "pre-shared token, or join token from skiff token create --agent; required only on the "
+        "first start");
+  f.add("token-file", &o.access->join_token_file, "FILE", "file with the token; overrides --token");
+  f.group("General");
+  f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + cli::default_data_dir() + ")",
+        'd');
+  f.add("config", &o.config, "FILE",
+        "YAML configuration file whose keys are flag names without the leading dashes; "
+        "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
+  f.add("disable", &o.disable, "COMPONENT,...",
+        "components to disable: network, proxy, dns, ingress, network-policy (NetworkPolicy "
+        "enforcement)");
+  f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
+  f.add("help", &o.help, "", "show this help", 'h');
+  f.group("Node");
+  f.add("node-name", &o.node_name, "NAME",
+        "node name (default: the name used at the last start, or else the host name)");
+  f.add("node-ip", &o.node_ip, "ADDR[,ADDR]",
+        "node IP address, or one per IP family for dual-stack (default: the source address used to "
+        "reach the server)");
+  f.add("bind-address", &o.bind_address, "ADDR",
+        "IP address that the kubelet API listens on (default 0.0.0.0)");
+  f.add("kubelet-port", &o.kubelet_port, "PORT", "kubelet API port (default 10250)");
+  f.group("Offline operation");
+  f.add("autonomous", &o.autonomous, "",
+        "start the last known pods when no server is reachable; the control plane does not replace "
+        "them while this node is offline");
+  f.add("encryption-keys-command", &o.encryption_keys_command, "CMD",
+        "shell command that prints the base64 32-byte key for the offline cache (default: a key "
+        "generated in the data directory)");
+  add_registry_flags(f, o);
+}
+
+// Flags shared by servers and agents.
+void add_node_flags(cli::Flags& f, ServerOptions& o) {
+  f.group("Node");
+  f.add("kubelet-config", &o.kubelet_config, "FILE",
+        "KubeletConfiguration file: max pods, eviction thresholds, image garbage collection, "
+        "static pods");
+  f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels to set on this node");
+  f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
+        "taints to set when this node first registers");
+  f.add("runtime-handler", &o.runtime_handlers, "NAME=PATH,...",
+        "RuntimeClass handlers; PATH is the absolute path of a runc-compatible OCI runtime, or "
+        "skiff for the built-in runtime");
+  f.add("deleted-volume-retention", &o.deleted_volume_retention, "DURATION",
+        "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
+        "it at once (default: --history on a server, 24h on an agent)");
+  f.group("Images and registries");
+  f.add("image-credential-provider-config", &o.credential_providers, "FILE",
+        "CredentialProviderConfig file that lists image credential provider plugins");
+  f.add("image-credential-provider-bin-dir", &o.credential_provider_dir, "DIR",
+        "directory of the image credential provider plugins");
+  f.group("Networking");
+  f.add(
+      "cluster-dns", &o.nameservers, "ADDR,...",
+      "DNS server addresses for pods (default: the tenth address of --service-cidr; agents default "
+      "to the cluster's setting at join time)");
+  f.add("proxy-mode", &o.proxy_mode, "MODE",
+        "Service proxy mode: nftables or userspace (default: nftables if available)");
+  f.add("pod-network", &o.pod_network, "KIND",
+        "pod network backend: plain (default), wireguard (encrypted between nodes) or cni "
+        "(external plugins); agents default to the cluster's setting at join time");
+  f.add("cni-conf-dir", &o.cni_config_dir, "DIR",
+        "CNI configuration directory, for --pod-network cni (default /etc/cni/net.d)");
+  f.add("cni-bin-dir", &o.cni_plugin_dirs, "DIR,...",
+        "CNI plugin directories, for --pod-network cni (default /opt/cni/bin,/usr/lib/cni)");
+}
+
+Result<void> check_store(ServerOptions& o) {
+  // Later errors quote the value, and the SQL connection strings of k3s contain passwords.
+  if (o.datastore.find_first_of("@?=") != std::string::npos) {
+    return bad_request(
+        "--datastore must not contain credentials or parameters: use sqlite, memory or an "
+        "http(s):// etcd endpoint with --datastore-user");
+  }
+  if (o.datastore != "sqlite" && o.datastore != "memory" && !o.external_datastore()) {
+    return bad_request("unknown --datastore \"" + o.datastore +
+                       "\": use sqlite, memory or an http(s):// etcd endpoint");
+  }
+  if (o.durability != "full" && o.durability != "relaxed") {
+    return bad_request("unknown --durability \"" + o.durability + "\": use full or relaxed");
+  }
+  const std::string* needs_etcd[] = {&o.datastore_ca, &o.datastore_cert, &o.datastore_key,
+                                     &o.datastore_user, &o.datastore_password};
+  for (const std::string* value : needs_etcd) {
+    if (o.external_datastore() || value->empty()) continue;
+    return bad_request("--datastore-... flags require etcd; set --datastore to an etcd endpoint");
+  }
+  if (o.datastore_user.empty() != o.datastore_password.empty()) {
+    return bad_request("--datastore-user and --datastore-password-file must be set together");
+  }
+  if (o.datastore_cert.empty() != o.datastore_key.empty()) {
+    return bad_request("--datastore-certfile and --datastore-keyfile must be set together");
+  }
+  if (o.history.empty()) o.history = o.external_datastore() ? "1h" : "24h";
+  const auto age = parse_span(o.history);
+  if (!age) return annotate(age.error(), "--history");
+  o.history_age = *age;
+  const auto size = api::Quantity::parse(o.history_bytes);
+  if (!size || size->negative()) {
+    return bad_request("--history-bytes " + o.history_bytes +
+                       ": expected a size such as 256Mi or 1G");
+  }
+  o.history_size = static_cast<std::size_t>(size->value());
+  if (!o.encryption_keys.empty() && !o.encryption_keys_command.empty()) {
+    return bad_request("--encryption-keys and --encryption-keys-command are mutually exclusive");
+  }
+  return {};
+}
+
+// Validates each address and CIDR flag individually.
+Result<void> check_addresses(ServerOptions& o) {
+  const std::string given = o.node_ip;
+  if (const std::size_t comma = given.find(','); comma != std::string::npos) {
+    o.second_node_ip = given.substr(comma + 1);
+    o.node_ip.resize(comma);
+  }
+  const auto first = netlink::IpAddress::parse(o.node_ip);
+  const auto second = netlink::IpAddress::parse(o.second_node_ip);
+  const bool bad_first = !o.node_ip.empty() && !first;
+  const bool bad_second =
+      !o.second_node_ip.empty() && (!second || !first || first->v6 == second->v6);
+  if (bad_first || bad_second) {
+    return bad_request(
+        "--node-ip " + given +
+        ": expected an IP address, or an IPv4 and an IPv6 address separated by a comma");
+  }
+  if (o.agent) return {};
+  const ServerOptions usual;
+  if (first && first->v6 && !second) {
+    if (o.cluster_cidr == usual.cluster_cidr) o.cluster_cidr = "fd00:42::/56";
+    if (o.service_cidr == usual.service_cidr) o.service_cidr = "fd00:43::/112";
+  }
+  const auto pods = netlink::Ranges::parse(o.cluster_cidr);
+  if (!pods) return annotate(pods.error(), "--cluster-cidr");
+  const auto services = netlink::Ranges::parse(o.service_cidr);
+  if (!services) return annotate(services.error(), "--service-cidr");
+  for (const netlink::Prefix& range : services->list) {
+    if (pods->of(range.address.v6) != nullptr || o.disabled("kubelet")) continue;
+    return bad_request("--service-cidr " + range.to_string() +
+                       " requires a pod range of the same IP family; add one to --cluster-cidr");
+  }
+  return {};
+}
+
+std::string default_dns_addresses(const std::string& service_cidr) {
+  const auto ranges = netlink::Ranges::parse(service_cidr);
+  std::vector<std::string> addresses;
+  if (!ranges) return "";
+  for (const netlink::Prefix& range : ranges->list) {
+    const netlink::IpAddress tenth = netlink::nth_address(range, 10);
+    if (!range.contains(tenth)) return "";
+    addresses.push_back(tenth.to_string());
+  }
+  return join(addresses, ",");
+}
+
+// Validates --cluster-dns and translates k3s' component names.
+Result<void> check_builtins(ServerOptions& o) {
+  for (const std::string_view address : split_nonempty(o.nameservers, ",")) {
+    const auto parsed = netlink::IpAddress::parse(address);
+    if (!parsed) return annotate(parsed.error(), "--cluster-dns");
+  }
+  // As in k3s, pods keep using the usual address, where the replacement is expected.
+  if (o.disabled("coredns") && o.nameservers.empty() && !o.agent) {
+    o.nameservers = default_dns_addresses(o.service_cidr);
+  }
+  std::ranges::replace(o.disable, std::string("coredns"), std::string("dns"));
+  std::ranges::replace(o.disable, std::string("traefik"), std::string("ingress"));
+  return {};
+}
+
+Result<void> check_node(ServerOptions& o, std::span<const std::string_view> components) {
+  o.deleted_volume_age = o.history_age > Duration::zero() ? o.history_age : 24h;
+  if (!o.deleted_volume_retention.empty()) {
+    const auto age = parse_span(o.deleted_volume_retention);
+    if (!age) return annotate(age.error(), "--deleted-volume-retention");
+    o.deleted_volume_age = *age;
+  }
+  for (const std::string& label : o.node_labels) {
+    if (label.find('=') == std::string::npos)
+      return bad_request("--node-label " + label + ": expected KEY=VALUE");
+  }
+  SKIFF_CHECK(check_node_metadata(o));
+  SKIFF_CHECK(parse_runtime_handlers(o.runtime_handlers));
+  for (const std::string& taint : o.node_taints) {
+    const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||
+                        taint.ends_with(":NoExecute");
+    if (!effect) {
+      return bad_request(
+          "--node-taint " + taint +
+          ": expected KEY=VALUE:EFFECT, with NoSchedule, PreferNoSchedule or NoExecute");
+    }
+  }
+  if (o.https_port < 1 || o.https_port > 65535 || o.kubelet_port < 1 || o.kubelet_port > 65535) {
+    return bad_request("--https-port and --kubelet-port must be between 1 and 65535");
+  }
+  const std::string& mode = o.proxy_mode;
+  if (!mode.empty() && mode != "nftables" && mode != "userspace") {
+    return bad_request("--proxy-mode " + mode + ": expected nftables or userspace");
+  }
+  const std::string& network = o.pod_network;
+  if (!network.empty() && network != "plain" && network != "wireguard" && network != "cni") {
+    return bad_request("--pod-network " + network + ": expected plain, wireguard or cni");
+  }
+  for (const std::string& name : o.disable) {
+    if (std::find(components.begin(), components.end(), name) != components.end()) continue;
+    std::string known;
+    for (const std::string_view c : components)
+      known += (known.empty() ? "" : ", ") + std::string(c);
+    return bad_request("unknown component \"" + name + "\" for --disable: use " + known);
+  }
+  for (const auto& feature : o.features) SKIFF_CHECK(feature->check_flags());
+  return {};
+}
+
+Result<void> check(ServerOptions& o) {
+  SKIFF_CHECK(check_store(o));
+  SKIFF_CHECK(check_cluster(o));
+  SKIFF_CHECK(check_addresses(o));
+  const auto period = parse_span(o.autoscaler_period);
+  if (!period || *period < 1s) {
+    return bad_request("--horizontal-pod-autoscaler-sync-period " + o.autoscaler_period +
+                       ": expected a duration such as 15s");
+  }
+  o.autoscaler_interval = *period;
+  SKIFF_CHECK(check_builtins(o));
+  return check_node(o, kComponents);
+}
+
+Result<void> check_agent(ServerOptions& o) {
+  const std::string wanted = "skiff agent requires --server https://HOST:6443";
+  if (o.servers.empty()) return bad_request(wanted);
+  for (std::string& server : o.servers) {
+    while (server.ends_with('/')) server.pop_back();
+    if (!server.starts_with("https://")) return bad_request(wanted + ", not " + server);
+  }
+  o.server = o.servers.front();
+  o.agent = true;
+  SKIFF_CHECK(check_addresses(o));
+  SKIFF_CHECK(check_builtins(o));
+  return check_node(o, kAgentComponents);
+}
+
+Result<ServerOptions> parse(std::span<const std::string> args,
+                            std::span<const std::string> environment, bool agent) {
+  ServerOptions options;
+  cli::Flags flags;
+  add_role_flags(flags, options, agent);
+  SKIFF_TRY(const auto rest, flags.parse(args));
+  if (!rest.empty()) return bad_request("unexpected argument \"" + rest.front() + "\"");
+  if (options.help) return options;
+  for (const auto& [name, value] : settings_in_environment(environment, agent)) {
+    api::Value setting = api::Value::object();
+    setting.set(name, value);
+    SKIFF_CHECK(flags.load(setting, "environment"));
+  }
+  if (!options.config.empty()) {
+    SKIFF_TRY(const auto document, cli::read_config_files(options.config));
+    SKIFF_CHECK(flags.load(document, options.config));
+  }
+  if (options.data_dir.empty()) options.data_dir = cli::default_data_dir();
+  options.data_dir = cli::normal_path(options.data_dir);
+  SKIFF_CHECK(read_join_token_files(options));
+  if (options.node_name.empty()) options.node_name = NodeRecord::read(options.data_dir).node_name;
+  if (options.node_name.empty()) options.node_name = default_node_name();
+  if (options.cni_plugin_dirs.empty()) options.cni_plugin_dirs = {"/opt/cni/bin", "/usr/lib/cni"};
+  if (options.default_registry == "none") options.default_registry.clear();
+  return options;
+}
+
+std::string help_of(bool agent) {
+  ServerOptions options;
+  cli::Flags flags;
+  add_role_flags(flags, options, agent);
+  return "\n\n" + flags.help();
+}
+
+}  // namespace
+
+bool ServerOptions::disabled(std::string_view component) const {
+  return std::find(disable.begin(), disable.end(), component) != disable.end();
+}
+
+bool ServerOptions::external_datastore() const {
+  return datastore.starts_with("http://") || datastore.starts_with("https://");
+}
+
+std::string ServerOptions::own_url() const {
+  const bool v6 = node_ip.find(':') != std::string::npos;
+  return "https://" + (v6 ? "[" + node_ip + "]" : node_ip) + ":" + std::to_string(https_port);
+}
+
+std::string ServerOptions::cluster_dns() const {
+  const auto ranges = netlink::Ranges::parse(service_cidr);
+  if (disabled("dns") || !ranges) return "";
+  // The server moves to the address in --cluster-dns only if that is a cluster IP. Others belong to
+  // a cache or replacement, such as NodeLocal DNSCache.
+  std::vector<std::string> addresses;
+  for (const netlink::Prefix& range : ranges->list) {
+    std::string chosen = default_dns_addresses(range.to_string());
+    for (const std::string_view text : split_nonempty(nameservers, ",")) {
+      const auto address = netlink::IpAddress::parse(text);
+      if (!address || !range.contains(*address)) continue;
+      chosen = address->to_string();
+      break;
+    }
+    if (chosen.empty()) return "";
+    addresses.push_back(std::move(chosen));
+  }
+  return join(addresses, ",");
+}
+
+std::vector<std::pair<std::string, std::string>> settings_in_environment(
+    std::span<const std::string> environment, bool agent) {
+  constexpr std::string_view kVariablePrefix = "SKIFF_";
+  ServerOptions unused;
+  cli::Flags flags;
+  add_role_flags(flags, unused, agent);
+  std::vector<std::pair<std::string, std::string>> out;
+  for (const std::string& variable : environment) {
+    const std::size_t equals = variable.find('=');
+    if (!variable.starts_with(kVariablePrefix) || equals >= variable.size() - 1) continue;
+    std::string name = lower(variable.substr(0, equals).substr(kVariablePrefix.size()));
+    std::replace(name.begin(), name.end(), '_', '-');
+    // Other variables with the prefix belong to other commands, or to the other role.
+    api::Value probe = api::Value::object();
+    probe.set(name, "");
+    const Result<void> known = flags.load(probe, "");
+    if (name == "help" || (!known && known.error().message.starts_with("unknown flag"))) continue;
+    out.emplace_back(std::move(name), variable.substr(equals + 1));
+  }
+  return out;
+}
+
+Result<ServerOptions> parse_server_options(std::span<const std::string> args,
+                                           std::span<const std::string> environment) {
+  SKIFF_TRY(ServerOptions options, parse(args, environment, false));
+  if (options.help) return options;
+  SKIFF_CHECK(check(options));
+  if (options.encrypt.empty()) options.encrypt = {"secrets"};
+  if (options.pod_network.empty()) options.pod_network = "plain";
+  return options;
+}
+
+void add_role_flags(cli::Flags& flags, ServerOptions& options, bool agent) {
+  (agent ? add_agent_flags : add_flags)(flags, options);
+  add_node_flags(flags, options);
+  for (const auto& feature : options.features) {
+    feature->add_flags(flags, agent ? Feature::Role::agent : Feature::Role::server);
+  }
+}
+
+bool is_agent_component(std::string_view component) {
+  return std::ranges::find(kAgentComponents, component) != kAgentComponents.end();
+}
+
+std::string server_help() {
+  return "usage: skiff server [FLAGS]\n\nRuns the control plane and a node." + help_of(false);
+}
+
+Result<ServerOptions> parse_agent_options(std::span<const std::string> args,
+                                          std::span<const std::string> environment) {
+  SKIFF_TRY(ServerOptions options, parse(args, environment, true));
+  options.agent = true;
+  if (options.help) return options;
+  SKIFF_CHECK(check_agent(options));
+  return options;
+}
+
+std::string agent_help() {
+  return "usage: skiff agent --server URL --token TOKEN [FLAGS]\n\n"
+         "Runs an agent (worker) node that joins an existing cluster." +
+         help_of(true);
+}
+
+}  // namespace skiff::process

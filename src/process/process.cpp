@@ -1,0 +1,159 @@
+#include "skiff/process/process.hpp"
+
+#include <fcntl.h>
+#include <malloc.h>
+#include <sys/file.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstdio>
+#include <filesystem>
+#include <fstream>
+#include <vector>
+
+#include "skiff/api/version.hpp"
+#include "skiff/base/atomic_file.hpp"
+#include "skiff/base/crash_report.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/log.hpp"
+#include "skiff/linux/huge_pages.hpp"
+#include "skiff/linux/program.hpp"
+#include "skiff/linux/system.hpp"
+#include "skiff/process/command_line.hpp"
+#include "skiff/process/crash_history.hpp"
+#include "skiff/process/version.hpp"
+#include "skiff/process/watchdog_options.hpp"
+
+namespace skiff::process {
+
+bool set_log_level(const std::string& name) {
+  const auto level = log::parse_level(name);
+  if (level) {
+    log::set_level(*level);
+  } else {
+    std::fprintf(stderr, "skiff: %s\n", level.error().message.c_str());
+  }
+  return level.has_value();
+}
+
+void raise_file_limit() {
+  rlimit limit{};
+  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
+  // Containers inherit the limit, and some programs close or allocate for every possible
+  // descriptor.
+  constexpr rlim_t kMaxOpenFiles = 1U << 20U;
+  limit.rlim_cur = std::min(limit.rlim_max, kMaxOpenFiles);
+  ::setrlimit(RLIMIT_NOFILE, &limit);
+}
+
+Result<void> make_data_dir(const std::string& path) {
+  std::error_code ec;
+  const bool created = std::filesystem::create_directories(path, ec);
+  if (ec) {
+    return annotate(errno_error(ec.value(), "failed to create the data directory " + path),
+                    "choose another with --data-dir");
+  }
+  ::chmod(path.c_str(), 0700);
+  // Images and volumes would inherit a default ACL, which changes what pods may access.
+  ::removexattr(path.c_str(), "system.posix_acl_default");
+  return created ? files::sync_parent_directory(path) : Result<void>();
+}
+
+Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir) {
+  // This kind of lock is inherited just as the sockets are. It is held until the process ends.
+  const int fd = ::open(data_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  if (fd < 0) co_return true;
+  const TimePoint limit = clock->now() + 2s;
+  while (::flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+    if (clock->now() >= limit) co_return false;
+    co_await clock->sleep_for(5ms);
+  }
+  co_return true;
+}
+
+Task<void> trim_memory(Clock* clock) {
+  co_await clock->sleep_for(5s);
+  ::malloc_trim(0);
+  sys::drop_program_pages();
+  // By itself, malloc returns only the free end of a heap to the kernel. Trimming takes longer on a
+  // large heap, so the period grows with it.
+  constexpr int kPeriodPerTrimTime = 2000;
+  for (Duration period = 1min;;) {
+    co_await clock->sleep_for(period);
+    const TimePoint began = clock->now();
+    ::malloc_trim(0);
+    period = std::clamp<Duration>((clock->now() - began) * kPeriodPerTrimTime, 1min, 15min);
+  }
+}
+
+Task<void> use_huge_pages(Env env) {
+  constexpr std::size_t kLargeHeapBytes = 128U << 20U;
+  constexpr long kMinPageFaults = 2000;  // NOLINT: the type of ru_minflt
+  if (!sys::huge_pages_allowed()) co_return;
+  for (rusage before{}, usage{};;) {
+    const std::span<std::byte> heap = sys::main_heap();
+    const bool large = heap.size() >= kLargeHeapBytes;
+    ::getrusage(RUSAGE_THREAD, &usage);
+    // Only page faults add small pages. Compacting memory for huge pages adds to memory pressure.
+    if (large && usage.ru_minflt - before.ru_minflt >= kMinPageFaults && !MemoryMonitor::is_low()) {
+      before = usage;
+      std::function<void()> collapse = [heap] { sys::collapse_resident_pages(heap); };
+      co_await env.blocking->run(std::move(collapse));
+    }
+    co_await env.clock->sleep_for(large ? 1s : 10s);
+  }
+}
+
+std::shared_ptr<void> watch_process(const std::string& data_dir) {
+  install_crash_handler(CrashHistory(data_dir).latest_report(), SKIFF_VERSION);
+  auto options = watchdog_options();
+  if (options) options->memory_limit = sys::MemoryLimitReader();
+  if (options) return std::make_shared<Watchdog>(std::move(*options));
+  std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
+  return nullptr;
+}
+
+int reexec() {
+  std::vector<std::string> words = original_command_line();
+  std::vector<char*> argv;
+  for (std::string& word : words) argv.push_back(word.data());
+  argv.push_back(nullptr);
+  ::execv("/proc/self/exe", argv.data());
+  std::fprintf(stderr, "skiff: failed to restart: %s\n", sys::error_text(errno));
+  return 1;
+}
+
+bool host_shutting_down() {
+  if (::access(kShutdownMarker, F_OK) == 0) return true;
+  // OpenRC enters this runlevel, also for a reboot, before it stops the services.
+  const Result<std::string> runlevel = files::read("/run/openrc/softlevel");
+  if (runlevel && runlevel->starts_with("shutdown")) return true;
+  const auto state = sys::run_program({.words = {"systemctl", "is-system-running"}, .limit = 5s});
+  return state && state->output.starts_with("stopping");
+}
+
+// Cancels repeatedly: a task that waits for another thread outlives its cancellation briefly and
+// may start new tasks.
+Task<void> stop_all(TaskGroup* group, Clock* clock) {
+  constexpr Duration kPollPeriod = 20ms;
+  for (group->cancel(); group->size() > 0; group->cancel()) co_await clock->sleep_for(kPollPeriod);
+  co_await group->join();
+}
+
+void exit_if_stuck(asio::steady_timer* timer, std::function<std::string()> waits_for) {
+  timer->expires_after(12s);
+  timer->async_wait([waits_for = std::move(waits_for)](boost::system::error_code ec) {
+    if (ec) return;
+    log::error("app", "graceful shutdown timed out, exiting now; no acknowledged write is lost",
+               {{"waiting_for", waits_for()}});
+    std::_Exit(1);
+  });
+}
+
+std::string kubernetes_version() { return api::git_version() + "." SKIFF_VERSION; }
+
+}  // namespace skiff::process

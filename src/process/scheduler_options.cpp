@@ -1,0 +1,30 @@
+#include "skiff/process/scheduler_options.hpp"
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/yaml_file.hpp"
+#include "skiff/pki/certificate.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::process {
+
+Result<scheduler::Options> load_scheduler_options(const std::string& file,
+                                                  const Features& features) {
+  scheduler::Options out;
+  for (const auto& feature : features) feature->add_scheduler_plugins(out);
+  if (file.empty()) return out;
+  const std::string flag = "--scheduler-config " + file;
+  const auto document = cli::read_yaml_file(file);
+  if (!document) return annotate(document.error(), "--scheduler-config");
+  const auto read_pem = [](const std::string& base64, const std::string& path) {
+    return path.empty() ? base64_decode(base64) : files::read(path);
+  };
+  auto configuration = scheduler::Configuration::parse(*document, read_pem);
+  if (!configuration) return annotate(configuration.error(), flag);
+  out.configuration = std::move(*configuration);
+  const Result<void> good = scheduler::Scheduler::check(out);
+  if (!good) return annotate(good.error(), flag);
+  return out;
+}
+
+}  // namespace skiff::process

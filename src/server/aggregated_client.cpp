@@ -1,0 +1,158 @@
+#include "aggregated_client.hpp"
+
+#include <algorithm>
+
+#include "skiff/client/watch_line.hpp"
+
+namespace skiff::server {
+namespace {
+
+// Returns the unescaped URL path.
+std::string plain_path(const client::Ref& ref) {
+  std::string path = "/apis/" + ref.group + "/" + ref.version;
+  if (!ref.ns.empty()) path += "/namespaces/" + ref.ns;
+  path += "/" + ref.resource;
+  if (!ref.name.empty()) path += "/" + ref.name;
+  return path;
+}
+
+bool is_review(const client::Ref& ref) {
+  return ref.group == "authentication.k8s.io" || ref.group == "authorization.k8s.io";
+}
+
+api::Value body_of(const client::DeleteOptions& options) {
+  api::Value out = api::Value::object({{"apiVersion", "v1"}, {"kind", "DeleteOptions"}});
+  if (!options.propagation_policy.empty()) {
+    out.set("propagationPolicy", options.propagation_policy);
+  }
+  if (!options.uid.empty()) out.member("preconditions").set("uid", options.uid);
+  if (!options.resource_version.empty()) {
+    out.member("preconditions").set("resourceVersion", options.resource_version);
+  }
+  return out;
+}
+
+// Watches an aggregated API server by long polling: each request returns the changes, and the next
+// resumes from there. Nothing runs between calls of next(), and each idle watch holds one
+// connection.
+class RemoteWatch final : public client::WatchStream {
+ public:
+  RemoteWatch(const LoopbackClient& api, std::string path, std::string revision)
+      : api_(api), path_(std::move(path)), revision_(std::move(revision)) {}
+
+  Task<Result<std::vector<client::WatchEvent>>> next() override {
+    std::vector<std::pair<std::string, std::string>> query;
+    query.emplace_back("watch", "true");
+    query.emplace_back("allowWatchBookmarks", "true");
+    query.emplace_back("resourceVersion", revision_);
+    SKIFF_CO_TRY(const std::string lines, co_await api_.first_lines(path_, std::move(query)));
+    std::vector<client::WatchEvent> events;
+    for (std::size_t at = 0, end = 0; (end = lines.find('\n', at)) != lines.npos; at = end + 1) {
+      if (end == at) continue;
+      const std::string_view line = std::string_view(lines).substr(at, end - at);
+      SKIFF_CO_TRY(client::WatchEvent event, client::event_from_line(line));
+      revision_ = event.object->resource_version();
+      events.push_back(std::move(event));
+    }
+    if (events.empty()) co_return Error{Code::unavailable, "the server ended the watch"};
+    co_return events;
+  }
+
+ private:
+  const LoopbackClient& api_;
+  std::string path_;
+  std::string revision_;
+};
+
+}  // namespace
+
+AggregatedClient::AggregatedClient(registry::Registry& registry, http::Handler& api,
+                                   const registry::User& user,
+                                   registry::DirectClient::Options options)
+    : registry_(registry),
+      here_(registry, user, std::move(options)),
+      api_(api, user.name, user.groups) {}
+
+bool AggregatedClient::elsewhere(const client::Ref& ref) const {
+  return !ref.group.empty() && !registry_.catalog().find(ref.group, ref.version, ref.resource);
+}
+
+Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListOptions options) {
+  if (!elsewhere(ref)) co_return co_await here_.list(std::move(ref), std::move(options));
+  std::vector<std::pair<std::string, std::string>> query;
+  if (options.limit > 0) query.emplace_back("limit", std::to_string(options.limit));
+  if (!options.continue_token.empty()) query.emplace_back("continue", options.continue_token);
+  if (!options.label_selector.empty()) query.emplace_back("labelSelector", options.label_selector);
+  SKIFF_CO_TRY(api::Value found, co_await api_.get(plain_path(ref), std::move(query)));
+  client::List out;
+  out.resource_version = found["metadata"]["resourceVersion"].as_string();
+  out.continue_token = found["metadata"]["continue"].as_string();
+  for (const api::Value& item : found["items"].items()) {
+    out.items.push_back(api::Object::make(item));
+  }
+  co_return out;
+}
+
+Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
+                                                         client::DeleteOptions options) {
+  if (!elsewhere(ref)) co_return co_await here_.remove(std::move(ref), std::move(options));
+  SKIFF_CO_TRY(api::Value response, co_await api_.remove(plain_path(ref), body_of(options)));
+  co_return api::Object::make(std::move(response));
+}
+
+Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
+    std::vector<client::Write> writes) {
+  const bool all_here = std::ranges::none_of(writes, [this](const client::Write& write) {
+    return write.type == client::Write::Type::remove && elsewhere(write.ref);
+  });
+  if (all_here) co_return co_await here_.batch(std::move(writes));
+  std::vector<Result<client::ObjectPtr>> out;
+  for (client::Write& write : writes) {
+    if (write.type == client::Write::Type::remove) {
+      out.push_back(co_await remove(std::move(write.ref), std::move(write.delete_options)));
+      continue;
+    }
+    std::vector<client::Write> one;
+    one.push_back(std::move(write));
+    auto done = co_await here_.batch(std::move(one));
+    out.push_back(std::move(done.front()));
+  }
+  co_return out;
+}
+
+Task<Result<client::ObjectPtr>> AggregatedClient::get(client::Ref ref) {
+  if (!elsewhere(ref)) co_return co_await here_.get(std::move(ref));
+  std::vector<std::pair<std::string, std::string>> nothing;
+  SKIFF_CO_TRY(api::Value found, co_await api_.get(plain_path(ref), std::move(nothing)));
+  co_return api::Object::make(std::move(found));
+}
+Task<Result<std::unique_ptr<client::WatchStream>>> AggregatedClient::watch(
+    client::Ref ref, client::ListOptions options) {
+  if (!elsewhere(ref)) co_return co_await here_.watch(std::move(ref), std::move(options));
+  co_return std::unique_ptr<client::WatchStream>(
+      std::make_unique<RemoteWatch>(api_, plain_path(ref), std::move(options.resource_version)));
+}
+Task<Result<client::ObjectPtr>> AggregatedClient::create(client::Ref ref, api::Value object,
+                                                         client::WriteOptions options) {
+  if (!is_review(ref)) {
+    co_return co_await here_.create(std::move(ref), std::move(object), std::move(options));
+  }
+  SKIFF_CO_TRY(api::Value response, co_await api_.create(plain_path(ref), std::move(object)));
+  co_return api::Object::make(std::move(response));
+}
+Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::Value object,
+                                                         client::WriteOptions options) {
+  if (!elsewhere(ref)) {
+    co_return co_await here_.update(std::move(ref), std::move(object), std::move(options));
+  }
+  const std::string path = plain_path(ref.of(object));
+  SKIFF_CO_TRY(api::Value response, co_await api_.update(path, std::move(object)));
+  co_return api::Object::make(std::move(response));
+}
+Task<Result<client::ObjectPtr>> AggregatedClient::patch(client::Ref ref, api::PatchType type,
+                                                        api::Value patch,
+                                                        client::WriteOptions options) {
+  return here_.patch(std::move(ref), type, std::move(patch), std::move(options));
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,69 @@
+#include "builtins.hpp"
+
+#include "skiff/api/helpers/builtins.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/feature/builtin_objects.hpp"
+
+namespace skiff::server {
+namespace builtins {
+
+using api::ObjectPtr;
+using api::Value;
+using client::Ref;
+
+// Deletes the built-in Service unless it has the wanted address. Its controller recreates it.
+Task<Result<void>> sync_dns(client::Client* client, std::string addresses) {
+  const Ref slice_ref = client::resources::kEndpointSlices.at("kube-system", "kube-dns");
+  const Result<ObjectPtr> slice = co_await client->get(slice_ref);
+  if (!slice && slice.error().code != Code::not_found) co_return slice.error();
+  if (!slice || (*slice)->labels()["endpointslice.kubernetes.io/managed-by"].as_string() !=
+                    "cluster-dns-controller.skiff") {
+    co_return Result<void>();
+  }
+  const std::string first(split(addresses, ',').front());
+  const ObjectPredicate outdated_service = [first](const api::Object& o) {
+    return o["spec"]["selector"].empty() && o["spec"]["clusterIP"].as_string() != first;
+  };
+  const ObjectPredicate outdated_slice = [first](const api::Object& o) {
+    return o["endpoints"][std::size_t{0}]["addresses"][std::size_t{0}].as_string() != first;
+  };
+  const Ref service = client::resources::kServices.at("kube-system", "kube-dns");
+  SKIFF_CO_CHECK(co_await remove_builtin_object(client, service, outdated_service));
+  co_return co_await remove_builtin_object(client, slice_ref, outdated_slice);
+}
+
+// The provisioner keeps running without its class, so that existing volumes can be deleted.
+Task<Result<void>> sync_storage_class(client::Client* client, bool enabled) {
+  const Ref classes{"storage.k8s.io", "v1", "storageclasses"};
+  Value document = api::local_path_class();
+  const Ref ref = classes.of(document);
+  const ObjectPredicate is_builtin = [](const api::Object& o) {
+    return o["provisioner"].as_string() == api::kLocalPathProvisioner;
+  };
+  if (!enabled) co_return co_await remove_builtin_object(client, ref, is_builtin);
+  Result<ObjectPtr> present = co_await client->get(ref);
+  if (!present && present.error().code == Code::not_found) {
+    present = co_await client->create(classes, std::move(document));
+  }
+  if (!present) co_return present.error();
+  co_return Result<void>();
+}
+
+Task<Result<void>> sync_once(client::Client* client, const process::ServerOptions* options) {
+  const bool storage = !options->disabled("local-storage");
+  SKIFF_CO_CHECK(co_await sync_storage_class(client, storage));
+  const std::string dns = options->cluster_dns();
+  SKIFF_CO_CHECK(co_await sync_dns(client, dns));
+  if (options->disabled("servicelb")) {
+    SKIFF_CO_CHECK(co_await clear_load_balancer_addresses(client, client::resources::kServices));
+  }
+  co_return Result<void>();
+}
+
+}  // namespace builtins
+
+Task<void> sync_builtins(Env env, client::Client* client, const process::ServerOptions* options) {
+  return retry_builtin_sync(env, [=] { return builtins::sync_once(client, options); });
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,254 @@
+#include "skiff/server/cluster_api.hpp"
+
+#include "skiff/api/schema.hpp"
+#include "skiff/apiserver/apiserver.hpp"
+#include "skiff/apiserver/node_bindings.hpp"
+#include "skiff/apiserver/readiness.hpp"
+#include "skiff/base/loop_latency.hpp"
+#include "skiff/base/seconds.hpp"
+#include "skiff/membership/join.hpp"
+#include "skiff/membership/readiness.hpp"
+#include "skiff/membership/trust.hpp"
+#include "skiff/pki/certificate.hpp"
+
+namespace skiff::server {
+namespace {
+
+http::Response as_json(int status, const api::Value& document) {
+  http::Buffers body;
+  body.emplace_back(api::to_json(document) + "\n");
+  return http::Response::make(status, "application/json", std::move(body));
+}
+
+Error unknown() { return {Code::not_found, "unknown skiff API path"}; }
+
+}  // namespace
+
+ClusterApi::ClusterApi(Env env, const process::ServerOptions& options,
+                       const membership::Identity& identity, registry::Registry& registry,
+                       membership::Encryption& encryption,
+                       membership::ClusterMembership& membership)
+    : env_(env),
+      options_(options),
+      identity_(identity),
+      registry_(registry),
+      encryption_(encryption),
+      membership_(membership) {}
+
+Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
+  const Response result = co_await dispatch(&request);
+  exchange.respond(result ? as_json(200, *result) : apiserver::status_response(result.error()));
+}
+
+Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
+  const std::string& path = request->path;
+  const http::Method method = request->method;
+  if (path == "/skiff/v1/ca" && method == http::Method::get) {
+    api::Value out =
+        api::Value::object({{"ca", identity_.ca_pem}, {"time", format_time(env_.clock->wall())}});
+    out.set("settings", membership::cluster_settings(options_));
+    out.set("cluster", identity_.permanent_id);
+    co_return out;
+  }
+  if (path == "/skiff/v1/join" && method == http::Method::post) co_return co_await join(request);
+  if (path == "/skiff/v1/node-certificate" && method == http::Method::post) {
+    co_return co_await node_certificate(request);
+  }
+  if (path == "/skiff/v1/status" && method == http::Method::get) {
+    co_return co_await status(request->query.get("local") == "true");
+  }
+  constexpr std::string_view kServers = "/skiff/v1/servers/";
+  if (path.starts_with(kServers) && method == http::Method::delete_) {
+    const std::string name = path.substr(kServers.size());
+    co_return co_await remove_server(name);
+  }
+  if (path == "/skiff/v1/encryption" && method == http::Method::get) co_return encryption_.status();
+  if (path == "/skiff/v1/encryption/reload" && method == http::Method::post) {
+    SKIFF_CO_CHECK(co_await encryption_.reload());
+    co_return encryption_.status();
+  }
+  if (path == "/skiff/v1/encryption/keys" && method == http::Method::post) {
+    co_return co_await add_encryption_key(request);
+  }
+  co_return unknown();
+}
+
+// A server that is no member, such as a renamed or stopped one, may still have its name reserved.
+Task<ClusterApi::Response> ClusterApi::remove_server(std::string name) {
+  const api::Value report = co_await membership_.report();
+  const bool member = std::ranges::any_of(report["servers"].items(), [&](const api::Value& server) {
+    return server["name"].as_string() == name;
+  });
+  const Result<void> removed = co_await membership_.remove(name);
+  if (!removed && (member || !report["quorum"].as_bool())) co_return removed.error();
+  apiserver::NodeBindings bindings(registry_);
+  // A server that removed itself may be unable to write; repeating the command releases its name.
+  const Result<void> released = co_await bindings.release_server(name);
+  if (!removed && !released) co_return removed.error();
+  co_return api::Value::object({{"removed", name}});
+}
+
+Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
+  if (!membership_.shared()) {
+    co_return Error{Code::conflict,
+                    "the target is a single server; restart it with --cluster-init, which keeps "
+                    "its data, then join"};
+  }
+  const auto body = api::parse_json(request->body);
+  if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
+  const std::string token = (*body)["token"].as_string();
+  const std::size_t dot = token.find('.');
+  const std::string id = token.substr(0, dot);
+  registry::Target target{api::find_resource("", "v1", "secrets"), "kube-system",
+                          "bootstrap-token-" + id, ""};
+  SKIFF_CO_CHECK(co_await registry_.catch_up());  // the token may be new, or revoked
+  const auto secret = registry_.get(target);
+  const std::string shown = dot == std::string::npos ? "" : token.substr(dot + 1);
+  const api::Value none;
+  SKIFF_CO_CHECK(membership::check_token(secret ? registry::object_of(*secret)->root() : none,
+                                         shown, env_.clock->wall()));
+  const auto theirs = parse_clamped_time((*body)["time"].as_string());
+  if (!theirs) co_return Error{Code::bad_request, "the request has no valid timestamp"};
+  SKIFF_CO_CHECK(membership::check_clocks(*theirs, env_.clock->wall()));
+  SKIFF_CO_CHECK(
+      membership::check_settings((*body)["settings"], membership::cluster_settings(options_)));
+  membership::ServerRecord role;
+  role.name = (*body)["name"].as_string();
+  role.id = (*body)["id"].as_string();
+  role.address = (*body)["address"].as_string();
+  role.version = (*body)["version"].as_string();
+  const auto url = http::Url::parse(role.address);
+  const bool bad_name = role.name.empty() || role.name.find('/') != std::string::npos;
+  if (bad_name || !url || !url->tls) {
+    co_return Error{Code::bad_request, "the request lacks a name or an https address"};
+  }
+  apiserver::NodeBindings bindings(registry_);
+  const std::vector<std::string> hosts;  // the new server records them when it starts
+  SKIFF_CO_CHECK(co_await bindings.bind_server(role.name, hosts));
+  auto admitting = membership_.admit(role);
+  SKIFF_CO_CHECK(co_await std::move(admitting));
+  SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
+  SKIFF_CO_TRY(const api::Value trust, membership::export_trust_files(options_.data_dir + "/pki"));
+  log::info("app", "server is joining", {{"name", role.name}, {"address", role.address}});
+  co_return api::Value::object({{"ca", ca.certificate_pem},
+                                {"caKey", ca.key_pem},
+                                {"files", trust},
+                                {"serviceAccountKey", identity_.service_account_key_pem},
+                                {"encryptionKeys", encryption_.own_keys()}});
+}
+
+// Renews an expired node certificate. The request must be signed with that certificate's key, and
+// the Node must still exist, so deleting the Node revokes access.
+Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* request) {
+  constexpr std::string_view kNode = "system:node:";
+  SKIFF_CO_TRY(const api::Value body, api::parse_json(request->body));
+  const std::string& pem = body["certificate"].as_string();
+  SKIFF_CO_TRY(const auto old, pki::Certificate::from_pem(pem));
+  SKIFF_CO_CHECK(pki::verify_chain(pem, identity_.ca_pem, old.not_after() - std::chrono::seconds(1),
+                                   pki::Purpose::client));
+  SKIFF_CO_TRY(const auto wanted, pki::SigningRequest::from_pem(body["request"].as_string()));
+  const pki::Subject subject = old.subject();
+  const bool node = subject.organizations == std::vector<std::string>{"system:nodes"} &&
+                    subject.common_name.starts_with(kNode);
+  if (!node || wanted.public_key_pem != old.public_key().to_pem()) {
+    co_return Error{Code::unauthorized, "invalid node certificate or key"};
+  }
+  const std::string name = subject.common_name.substr(kNode.size());
+  SKIFF_CO_CHECK(co_await registry_.catch_up());
+  if (!registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""})) {
+    co_return Error{Code::forbidden, "the cluster has no node " + name +
+                                         " any more: empty its data directory and join with a "
+                                         "token"};
+  }
+  SKIFF_CO_CHECK(apiserver::NodeBindings(registry_).check_key(name, old.public_key().id()));
+  SKIFF_CO_TRY(const auto pair, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
+  SKIFF_CO_TRY(const auto authority, pki::CertificateAuthority::load(pair));
+  pki::LeafOptions leaf;
+  leaf.subject = subject;
+  leaf.client = true;
+  leaf.lifetime = std::chrono::hours(1);
+  SKIFF_CO_TRY(std::string fresh,
+               authority.sign(*env_.clock, *env_.random, old.public_key(), leaf));
+  log::info("app", "renewing an expired node certificate", {{"node", name}});
+  co_return api::Value::object({{"certificate", std::move(fresh)}});
+}
+
+Task<ClusterApi::Response> ClusterApi::status(bool local) {
+  Response out = co_await servers(local);
+  if (out && !local && membership_.shared()) co_await measure_readiness(&*out);
+  if (!out) co_return out;
+  for (const auto& feature : options_.features) feature->add_status(*out);
+  if (!warnings_) co_return out;
+  const api::Value own = warnings_();  // in addition to the leader's
+  for (const api::Value& warning : own.items()) out->member("warnings").push_back(warning);
+  co_return out;
+}
+
+Task<ClusterApi::Response> ClusterApi::servers(bool local) {
+  api::Value out = co_await membership_.report();
+  out.set("revision", registry_.store().revision());
+  out.set("compacted", registry_.store().compacted());
+  out.set("servedBy", options_.node_name);
+  const auto turn = std::chrono::duration_cast<std::chrono::milliseconds>(LoopLatency::longest());
+  out.set("longestTurnMs", static_cast<std::int64_t>(turn.count()));
+  // Only the leader knows the replication lag of the followers.
+  const std::string leader = local ? "" : membership_.leader_address();
+  if (leader.empty()) co_return out;
+  http::ClientOptions o;
+  o.tls = membership::peer_tls(identity_);
+  o.connect_timeout = 1s;
+  http::Client client(env_, std::move(o));
+  http::ClientRequest request;
+  request.url = leader + "/skiff/v1/status?local=true";
+  request.timeout = 2s;
+  const auto responded = co_await client.request(std::move(request));
+  if (!responded || responded->status != 200) co_return out;
+  auto theirs = api::parse_json(responded->body);
+  if (!theirs) co_return out;
+  co_return std::move(*theirs);
+}
+
+// Being in contact with the leader or with etcd does not mean that a server can serve. Sets "ready"
+// for this server, and corrects "quorum" and the members' health.
+Task<void> ClusterApi::measure_readiness(api::Value* report) {
+  Result<void> own = membership_.check();
+  if (own) own = co_await apiserver::check_consistent_read(env_.clock, &registry_.store());
+  report->set("ready", own.has_value());
+  const auto mark_unhealthy = [](api::Value* member, const std::string& cause) {
+    member->set("healthy", false);
+    member->set("error", cause);
+  };
+  std::vector<api::Value*> others;
+  std::vector<std::string> addresses;
+  for (api::Value& member : report->member("servers").mutable_items()) {
+    if (member["name"].as_string() == options_.node_name) {
+      if (!own) mark_unhealthy(&member, "not ready: " + own.error().message);
+    } else if (member["healthy"].as_bool()) {
+      others.push_back(&member);
+      addresses.push_back(member["address"].as_string());
+    }
+  }
+  http::ClientOptions options;
+  options.tls = membership::peer_tls(identity_);
+  http::Client client(env_, std::move(options));
+  membership::ReadinessQuery query;
+  query.components = true;
+  auto probing = membership::probe_servers(&client, std::move(addresses), query);
+  const std::vector<membership::Readiness> results = co_await std::move(probing);
+  for (std::size_t i = 0; i < others.size(); ++i) {
+    if (!results[i].ready()) mark_unhealthy(others[i], results[i].cause);
+  }
+  if (!own && std::ranges::none_of(results, &membership::Readiness::ready))
+    report->set("quorum", false);
+}
+
+Task<ClusterApi::Response> ClusterApi::add_encryption_key(const http::Request* request) {
+  const auto body = api::parse_json(request->body);
+  if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
+  std::string key = (*body)["key"].as_string();
+  const bool encrypt = (*body)["encrypt"].as_bool();
+  SKIFF_CO_CHECK(co_await encryption_.add_key(std::move(key), encrypt));
+  co_return encryption_.status();
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,49 @@
+#include "connection_threads.hpp"
+
+#include <sched.h>
+
+#include "skiff/base/text.hpp"
+#include "skiff/process/process.hpp"
+#include "skiff/process/watchdog_options.hpp"
+
+namespace skiff::server {
+namespace {
+
+Result<std::size_t> connection_thread_count() {
+  constexpr std::size_t kMax = 64;
+  if (const char* text = std::getenv("SKIFF_CONNECTION_THREADS"); text != nullptr && *text != 0) {
+    const auto count = parse_integer<std::size_t>(text);
+    if (count && *count <= kMax) return *count;
+    return bad_request("SKIFF_CONNECTION_THREADS: expected a number from 0 to 64");
+  }
+  cpu_set_t allowed;
+  // The call fails only if the machine has more CPUs than the set can hold.
+  const bool known = ::sched_getaffinity(0, sizeof allowed, &allowed) == 0;
+  const int cpus = known ? CPU_COUNT(&allowed) : CPU_SETSIZE;
+  return default_connection_threads(static_cast<std::size_t>(cpus), MemoryMonitor::limit());
+}
+
+}  // namespace
+
+std::size_t default_connection_threads(std::size_t cpus, std::size_t memory_limit) {
+  constexpr std::size_t kMaxDefault = 8;
+  // The stacks of a thread and its watchdog take 16 MiB of RLIMIT_DATA, even when unused.
+  constexpr std::size_t kMemoryPerThread = 256U << 20U;
+  return std::min({cpus / 2, memory_limit / kMemoryPerThread, kMaxDefault});
+}
+
+Result<http::ConnectionThreads> connection_threads() {
+  SKIFF_TRY(const std::size_t count, connection_thread_count());
+  SKIFF_TRY(const Watchdog::Options main_loop, process::watchdog_options());
+  struct Monitors {
+    explicit Monitors(Duration timeout) : watchdog({.timeout = timeout}) {}
+    MemoryMonitor memory{sys::MemoryLimitReader()};
+    Watchdog watchdog;
+  };
+  const auto prepare = [timeout = main_loop.timeout] {
+    return std::make_shared<Monitors>(timeout);
+  };
+  return http::ConnectionThreads{count, prepare};
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,244 @@
+#include "leader.hpp"
+
+#include <map>
+
+#include "aggregated_client.hpp"
+#include "builtins.hpp"
+#include "skiff/base/supervisor.hpp"
+#include "skiff/proxy/proxy.hpp"
+
+namespace skiff::server {
+
+// Lasts until the components that write under it are told to stop, so that a write of theirs cannot
+// pass under a later term of the same server.
+class Leader::Term final : public registry::Leadership {
+ public:
+  Term(const store::Store& store, const etcd::Election* election)
+      : store_(store), election_(election), token_(election ? election->term() : 0) {}
+
+  bool is_held() const override {
+    if (ended_) return false;
+    return election_ ? election_->is_leader() : store_.leader_role() == store::LeaderRole::here;
+  }
+  store::Revision election_term() const override { return token_; }
+  void end() noexcept { ended_ = true; }
+
+ private:
+  const store::Store& store_;
+  const etcd::Election* election_;
+  store::Revision token_;
+  bool ended_ = false;
+};
+
+struct Leader::Components {
+  Components(Env env, registry::Registry& registry, http::Handler& api,
+             const etcd::Election* election)
+      : registry(registry),
+        api(api),
+        term(std::make_shared<Term>(registry.store(), election)),
+        fenced{.leadership = term},
+        manager(registry, registry::component_user("system:kube-controller-manager"), fenced),
+        scheduler_client(registry, registry::component_user("system:kube-scheduler"), fenced),
+        builtins_client(registry, registry::master_user("system:builtin-addons"), fenced),
+        informers(component_env(env, "leader-informers"), manager) {}
+
+  client::Client& controller_client(const std::string& account) {
+    const auto [at, added] = accounts.try_emplace(account, nullptr);
+    if (added) {
+      const registry::User user = registry::controller_user(account);
+      at->second = std::make_unique<AggregatedClient>(registry, api, user, fenced);
+    }
+    return *at->second;
+  }
+
+  registry::Registry& registry;
+  http::Handler& api;
+  std::shared_ptr<Term> term;
+  registry::DirectClient::Options fenced;
+  registry::DirectClient manager;  // reads for all controllers
+  std::map<std::string, std::unique_ptr<client::Client>> accounts;
+  registry::DirectClient scheduler_client;
+  registry::DirectClient builtins_client;
+  client::InformerFactory informers;
+  std::unique_ptr<controllers::Controllers> controllers;
+  std::unique_ptr<scheduler::Scheduler> scheduler;
+};
+
+Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
+               const process::ServerOptions& options, scheduler::Options scheduler,
+               Feature::Controllers feature_controllers, const membership::Identity& identity,
+               etcd::Election* election)
+    : env_(env),
+      registry_(registry),
+      api_(api),
+      options_(options),
+      autoscaler_api_(api, "system:serviceaccount:kube-system:horizontal-pod-autoscaler",
+                      {"system:serviceaccounts", "system:serviceaccounts:kube-system"}),
+      autoscaler_period_(options.autoscaler_interval),
+      cluster_cidr_(options.cluster_cidr),
+      cluster_dns_(options.cluster_dns()),
+      node_ports_in_use_{"TCP/" + std::to_string(options.https_port),
+                         "TCP/" + std::to_string(options.kubelet_port),
+                         "TCP/" + std::to_string(proxy::kHealthPort)},
+      run_controllers_(!options.disabled("controllers")),
+      run_scheduler_(!options.disabled("scheduler")),
+      serves_ingresses_(!options.disabled("ingress")),
+      scheduler_(std::move(scheduler)),
+      feature_controllers_(std::move(feature_controllers)),
+      fork_(options.fork),
+      api_only_(options.api_only),
+      identity_(identity),
+      pki_directory_(options.data_dir + "/pki"),
+      election_(election),
+      leading_(env.executor),
+      following_(env.executor) {}
+
+Leader::~Leader() = default;
+
+void Leader::start() {
+  Lifecycle lifecycle;
+  lifecycle.start = [this](TaskGroup& group) { group.spawn("leader", follow()); };
+  lifecycle.stop = [this] { return resign(); };
+  supervise(component_env(env_, "leader-election"), following_, std::move(lifecycle));
+}
+
+Task<void> Leader::await_leadership() {
+  constexpr Duration kRetry = 30s;
+  store::Store& store = registry_.store();
+  if (!election_) {
+    while (store.leader_role() != store::LeaderRole::here) co_await store.leader_changed();
+    co_return;
+  }
+  for (;;) {
+    const Result<void> elected = co_await election_->campaign();
+    if (elected) co_return;
+    log::error("app", "leader election failed; controllers and scheduler cannot run",
+               {{"error", elected.error()}});
+    co_await env_.clock->sleep_for(kRetry);
+  }
+}
+
+Task<void> Leader::await_leadership_loss() {
+  if (election_) {
+    co_await election_->lost();
+    co_return;
+  }
+  store::Store& store = registry_.store();
+  while (store.leader_role() == store::LeaderRole::here) co_await store.leader_changed();
+}
+
+namespace {
+
+using Names = std::set<std::string, std::less<>>;
+
+Names all_except(const Names& some) {
+  Names out;
+  for (const std::string_view name : controllers::Controllers::names()) {
+    if (!some.contains(name)) out.emplace(name);
+  }
+  return out;
+}
+
+// The controllers whose work upstream does inside kube-apiserver.
+Names apiserver_controllers() {
+  return {"apiservice-availability", "apiservice-registration", "customresourcedefinition",
+          "flowcontrol"};
+}
+
+// The controllers that still run alongside an external kube-controller-manager.
+Names no_controller_managers() {
+  Names out = apiserver_controllers();
+  out.insert({"cluster-dns", "gateway", "ingress", "local-path", "runtimeclass",
+              "service-ip-address", "service-lb"});
+  return out;
+}
+
+}  // namespace
+
+controllers::Options Leader::controller_options() const {
+  controllers::Options o;
+  o.ca_pem = identity_.published_ca_pem;
+  o.front_proxy = [this] { return membership::tls_identity(identity_.front_proxy); };
+  o.cluster_cidr = cluster_cidr_;
+  o.cluster_dns = cluster_dns_;
+  o.node_ports_in_use = node_ports_in_use_;
+  o.autoscaler_period = autoscaler_period_;
+  o.read_api = [this](std::string path, controllers::ApiQuery query) {
+    return autoscaler_api_.get(std::move(path), std::move(query));
+  };
+  // A fork's nodes send no heartbeats, which must not cause evictions.
+  if (fork_) o.disabled = {"nodelifecycle", "taint-eviction"};
+  if (!run_controllers_) o.disabled = all_except(no_controller_managers());
+  if (api_only_) o.disabled = all_except(apiserver_controllers());
+  if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
+  if (!serves_ingresses_) o.disabled.insert({"ingress", "gateway"});
+  if (!api_only_) o.additional = feature_controllers_;
+  const auto pair = pki::load_key_pair(pki_directory_, "ca");
+  auto authority = pair ? pki::CertificateAuthority::load(*pair) : pair.error();
+  if (authority) {
+    o.authority = std::move(*authority);
+  } else {
+    log::error("app", "failed to load the CA; certificate signing is disabled",
+               {{"error", authority.error()}});
+  }
+  return o;
+}
+
+void Leader::start_components() {
+  parts_ = std::make_unique<Components>(env_, registry_, api_, election_);
+  for (const controllers::ControllerDescriptor& controller : feature_controllers_) {
+    if (!controller.privileged) continue;
+    parts_->accounts[controller.account] = std::make_unique<registry::DirectClient>(
+        registry_, registry::master_user("system:" + controller.account), parts_->fenced);
+  }
+  const auto client_of = [this](const std::string& account) -> client::Client& {
+    return parts_->controller_client(account);
+  };
+  parts_->controllers = std::make_unique<controllers::Controllers>(
+      env_, client_of, parts_->informers, controller_options());
+  const Env scheduler_env = component_env(env_, "scheduler");
+  const auto make_scheduler = [this, scheduler_env] {
+    const ComponentScope scope(scheduler_env);
+    parts_->scheduler = std::make_unique<scheduler::Scheduler>(
+        scheduler_env, parts_->scheduler_client, parts_->informers, scheduler_);
+    return Result<void>();
+  };
+  if (run_scheduler_) make_scheduler().value();
+  supervise(env_, "leader-informers", leading_,
+            [this](TaskGroup& group) { parts_->informers.start(group); });
+  parts_->controllers->start(leading_);
+  if (!api_only_ && !fork_) {
+    supervise(env_, "builtin-addons", leading_, [this](TaskGroup& group) {
+      group.spawn("built-in add-ons", sync_builtins(env_, &parts_->builtins_client, &options_));
+    });
+  }
+  supervise(scheduler_env, leading_, &parts_->scheduler, make_scheduler);
+}
+
+Task<void> Leader::follow() {
+  while (!stopping_) {
+    co_await await_leadership();
+    start_components();
+    co_await await_leadership_loss();
+    log::info("app", "leadership lost; stopping controllers");
+    co_await resign();
+    // Joining a TaskGroup disables cancellation for this task, so enable it again.
+    co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
+  }
+}
+
+Task<void> Leader::resign() {
+  if (parts_) parts_->term->end();
+  leading_.cancel();
+  co_await leading_.join();
+  parts_.reset();
+}
+
+Task<void> Leader::stop() {
+  stopping_ = true;
+  following_.cancel();
+  co_await following_.join();
+  co_await resign();
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,70 @@
+// Runs the controllers and the scheduler on the leader only: the server that commits writes or,
+// with an external datastore, the winner of the leader election. They start and stop as leadership
+// is gained and lost. Two servers may briefly both act as leader, but only the writes of the
+// current one are committed (registry::Leadership).
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "loopback_client.hpp"
+#include "skiff/controllers/controllers.hpp"
+#include "skiff/etcd/etcd.hpp"
+#include "skiff/membership/certificates.hpp"
+#include "skiff/process/options.hpp"
+#include "skiff/registry/direct_client.hpp"
+#include "skiff/scheduler/scheduler.hpp"
+
+namespace skiff::server {
+
+class Leader {
+ public:
+  // `registry`, `api`, `identity` (which may be renewed meanwhile) and `election` (null: follow the
+  // store's leadership) outlive this.
+  Leader(Env env, registry::Registry& registry, http::Handler& api,
+         const process::ServerOptions& options, scheduler::Options scheduler,
+         Feature::Controllers feature_controllers, const membership::Identity& identity,
+         etcd::Election* election);
+  ~Leader();
+
+  void start();
+  // Stops all components. After start(), must complete before destruction.
+  Task<void> stop();
+  bool leading() const noexcept { return parts_ != nullptr; }
+
+ private:
+  class Term;
+  struct Components;
+  Task<void> follow();
+  Task<void> await_leadership();
+  Task<void> await_leadership_loss();
+  void start_components();
+  controllers::Options controller_options() const;
+  Task<void> resign();
+
+  Env env_;
+  registry::Registry& registry_;
+  http::Handler& api_;
+  const process::ServerOptions options_;
+  LoopbackClient autoscaler_api_;
+  Duration autoscaler_period_;
+  std::string cluster_cidr_;
+  std::string cluster_dns_;
+  std::set<std::string> node_ports_in_use_;
+  bool run_controllers_;
+  bool run_scheduler_;
+  bool serves_ingresses_;
+  scheduler::Options scheduler_;
+  Feature::Controllers feature_controllers_;
+  bool fork_;
+  bool api_only_;
+  const membership::Identity& identity_;
+  std::string pki_directory_;
+  etcd::Election* election_;
+  bool stopping_ = false;
+  std::unique_ptr<Components> parts_;
+  TaskGroup leading_;    // tasks that run while leader
+  TaskGroup following_;  // watches for leadership changes
+};
+
+}  // namespace skiff::server

@@ -1,0 +1,65 @@
+#include "skiff/server/mux.hpp"
+
+#include <algorithm>
+
+#include "skiff/apiserver/bodies.hpp"
+
+namespace skiff::server {
+namespace {
+
+http::Response not_ready_response() {
+  http::Buffers body;
+  body.push_back(http::Buffer::literal(
+      R"({"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure",)"
+      R"("message":"the server is starting, or waits for the other servers",)"
+      R"("reason":"ServiceUnavailable","details":{"retryAfterSeconds":1},"code":503})"));
+  http::Response response = http::Response::make(503, "application/json", std::move(body));
+  response.headers.add("Retry-After", "1");
+  return response;
+}
+
+Task<void> reject(http::Exchange* exchange) {
+  exchange->respond(not_ready_response());
+  co_return;
+}
+
+}  // namespace
+
+void Mux::mount(std::string prefix, http::Handler* handler) {
+  std::erase_if(mounts_, [&](const Mount& m) { return m.prefix == prefix; });
+  mounts_.push_back({std::move(prefix), handler});
+  std::stable_sort(mounts_.begin(), mounts_.end(), [](const Mount& a, const Mount& b) {
+    return a.prefix.size() > b.prefix.size();
+  });
+}
+
+// No coroutine itself: its frame would stand for as long as a watch lasts.
+Task<void> Mux::handle(http::Request request, http::Exchange& exchange) {
+  http::Handler* handler = handler_of(request);
+  if (handler == nullptr) return reject(&exchange);
+  return handler->handle(std::move(request), exchange);
+}
+
+// The API server, which has the shortest prefix, verifies tokens for every path.
+http::Authentication Mux::authenticate(const http::Request& header) {
+  http::Handler* root = mounts_.empty() ? nullptr : mounts_.back().handler;
+  return root == nullptr ? http::Authentication::unknown : root->authenticate(header);
+}
+
+std::string Mux::tenant(const http::Request& header) {
+  http::Handler* root = mounts_.empty() ? nullptr : mounts_.back().handler;
+  return root == nullptr ? "" : root->tenant(header);
+}
+
+bool Mux::reads_body(const http::Request& header) {
+  return apiserver::streams_request_body(header);
+}
+
+http::Handler* Mux::handler_of(const http::Request& request) const {
+  const auto found = std::find_if(mounts_.begin(), mounts_.end(), [&](const Mount& m) {
+    return request.path.starts_with(m.prefix);
+  });
+  return found == mounts_.end() ? nullptr : found->handler;
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,568 @@
+#include "skiff/server/server.hpp"
+
+#include <boost/asio/signal_set.hpp>
+
+#include "aggregated_client.hpp"
+#include "connection_threads.hpp"
+#include "leader.hpp"
+#include "skiff/agent/addresses.hpp"
+#include "skiff/agent/worker.hpp"
+#include "skiff/apiserver/apiserver.hpp"
+#include "skiff/base/files.hpp"
+#include "skiff/base/loop_latency.hpp"
+#include "skiff/cli/kubeconfig_file.hpp"
+#include "skiff/membership/certificates.hpp"
+#include "skiff/membership/encryption.hpp"
+#include "skiff/membership/membership.hpp"
+#include "skiff/membership/server_name.hpp"
+#include "skiff/membership/shared_tokens.hpp"
+#include "skiff/membership/tunnel_server.hpp"
+#include "skiff/process/access_options.hpp"
+#include "skiff/process/data_dir.hpp"
+#include "skiff/process/data_ownership.hpp"
+#include "skiff/process/process.hpp"
+#include "skiff/process/process_metrics.hpp"
+#include "skiff/process/proxy_environment.hpp"
+#include "skiff/process/scheduler_options.hpp"
+#include "skiff/process/start_error.hpp"
+#include "skiff/process/supervision.hpp"
+#include "skiff/process/token_file.hpp"
+#include "skiff/process/version.hpp"
+#include "skiff/process/zpages.hpp"
+#include "skiff/raft/http_network.hpp"
+#include "skiff/server/cluster_api.hpp"
+#include "skiff/server/mux.hpp"
+#include "skiff/store/format.hpp"
+
+namespace skiff::server {
+namespace {
+
+using netlink::IpAddress;
+using netlink::Prefix;
+using netlink::Ranges;
+
+http::TlsServerOptions api_tls(const membership::Identity& identity) {
+  http::TlsServerOptions tls;
+  tls.identity = membership::tls_identity(identity.server);
+  tls.client_ca_pem = identity.client_ca_pem;
+  return tls;
+}
+
+http::TlsClientOptions node_client_tls(const membership::Identity& identity) {
+  http::TlsClientOptions tls;
+  tls.ca_pem = identity.ca_pem;
+  tls.identity = membership::tls_identity(identity.node_api_user);
+  return tls;
+}
+
+class Server {
+ public:
+  Server(asio::io_context& io, process::ServerOptions options)
+      : options_(std::move(options)),
+        blocking_(3),
+        supervision_({io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
+                     options_.data_dir, options_.node_name),
+        env_(supervision_.env()),
+        api_env_(component_env(env_, "apiserver")),
+        core_(api_env_.executor),
+        parts_(env_.executor),
+        ended_(env_.executor),
+        shutdown_timer_(env_.executor) {
+    process::publish_process(metrics_);
+  }
+
+  Task<void> run(int* exit_code) {
+    const Result<void> started = co_await start();
+    process::report_start(options_.data_dir, started);
+    if (!started) {
+      *exit_code = 1;
+    } else if (options_.cluster_reset) {
+      std::printf(
+          "Cluster reset: this server is now the only member. Start it without --cluster-reset, "
+          "then rejoin the other servers with empty data directories.\n");
+    } else {
+      for (const auto& feature : options_.features) feature->on_ready(options_);
+      log::info("app", "skiff is ready",
+                {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
+      turns_.emplace(metrics_);  // excludes the slow iterations during startup
+      while (!over_) co_await ended_.wait();
+      log::info("app", "stopping; pods keep running");
+      if (address_lost_) *exit_code = process::kRestartExitCode;
+    }
+    shutdown_timer_.cancel();  // pods have their own grace periods
+    supervision_.stop_restarting();
+    if (worker_) co_await worker_->kill_pods();
+    limit_shutdown();
+    co_await stop();
+    shutdown_timer_.cancel();
+  }
+
+ private:
+  std::string server_url() const {
+    const std::string& address = options_.bind_address;
+    const std::string host = address == "0.0.0.0" || address == "::" ? "127.0.0.1" : address;
+    return "https://" + host + ":" + std::to_string(options_.https_port);
+  }
+
+  Task<Result<void>> start() {
+    SKIFF_CO_TRY(ranges_.cluster, Ranges::parse(options_.cluster_cidr));
+    SKIFF_CO_TRY(ranges_.service, Ranges::parse(options_.service_cidr));
+    if (agent::uses_ipv6(options_) && options_.bind_address == "0.0.0.0")
+      options_.bind_address = "::";
+    SKIFF_CO_CHECK(check_cluster_range());
+    SKIFF_CO_CHECK(agent::check_cidrs_of_new_cluster(options_));
+    choose_node_ip();
+    process::exempt_cluster_from_proxy(options_);
+    SKIFF_CO_TRY(scheduler_,
+                 process::load_scheduler_options(options_.scheduler_config, options_.features));
+    for (const auto& feature : options_.features) {
+      SKIFF_CO_CHECK(feature->add_controllers(options_, feature_controllers_));
+    }
+    if (options_.datastore == "sqlite") {  // before anything is written to the data directory
+      SKIFF_CO_CHECK(store::reject_obsolete_database(options_.data_dir + "/state.db"));
+    }
+    SKIFF_CO_CHECK(process::claim_data_dir(options_.data_dir));
+    // If the previous process keeps running, a later step fails with a specific error.
+    co_await process::wait_for_predecessor(env_.clock, options_.data_dir);
+    process::free_space_if_full(options_.data_dir);
+    if (has_database()) SKIFF_CO_CHECK(process::check_state_is_present(options_));
+    membership_ = membership::make_membership(critical_component_env(env_, "store"), options_);
+    SKIFF_CO_CHECK(co_await membership_->prepare());
+    service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
+    SKIFF_CO_TRY(identity_,
+                 advised(membership::load_or_create_identity(env_, options_, service_ip_)));
+    SKIFF_CO_TRY(encryption_, membership::Encryption::open(env_, options_));
+    SKIFF_CO_CHECK(co_await open());
+    if (options_.cluster_reset) co_return Result<void>();
+    co_await membership_->wait_for_state(store_.get());
+    SKIFF_CO_CHECK(co_await start_api());
+    SKIFF_CO_CHECK(write_startup_files());
+    co_return co_await start_components();
+  }
+
+  bool has_database() const { return options_.datastore == "sqlite"; }
+
+  // Adds the recovery advice to an error that indicates corrupt files.
+  template <class T>
+  Result<T> advised(Result<T> result) const {
+    if (result || !has_database()) return result;
+    const Code code = result.error().code;
+    if (code != Code::invalid && code != Code::internal && code != Code::conflict) return result;
+    return process::with_recovery_advice(result.error(), options_);
+  }
+
+  // A full disk must not prevent the start, because only a running kubelet can free space.
+  Result<void> write_startup_files() {
+    process::NodeRecord record{options_.node_name, ""};
+    if (has_database()) record.datastore = membership_->shared() ? "raft" : "sqlite";
+    for (const Result<void>& written : {record.write(options_.data_dir), write_kubeconfigs()}) {
+      if (written) continue;
+      if (written.error().code != Code::unavailable) return written;
+      log::error("app", "failed to write a file; continuing", {{"error", written.error()}});
+    }
+    return {};
+  }
+
+  void choose_node_ip() {
+    chose_address_ = options_.node_ip.empty() && runs_network();
+    agent::find_node_addresses(options_, ranges_.cluster, "skiff0");
+    if (!options_.node_ip.empty()) return;
+    if (!runs_network() || options_.pod_network == "cni") {
+      options_.node_ip = "127.0.0.1";
+      return;
+    }
+    // A machine with no link at all: the pods' bridge is reachable from here and from every pod.
+    for (const Prefix& range : ranges_.cluster.list) {
+      const IpAddress first = netlink::nth_address(range, 1);
+      ranges_.node_addresses.push_back(first);
+      (options_.node_ip.empty() ? options_.node_ip : options_.second_node_ip) = first.to_string();
+    }
+  }
+
+  bool runs_network() const {
+    return !options_.disabled("network") && !options_.disabled("kubelet");
+  }
+
+  Result<void> check_cluster_range() const {
+    for (const Prefix& range : ranges_.cluster.list) {
+      const bool v6 = range.address.v6;
+      const bool good = range.length >= 8 && range.length <= (v6 ? 126 : 30);
+      if (good || !runs_network()) continue;
+      return Error{Code::bad_request,
+                   "--cluster-cidr " + range.to_string() + ": expected a prefix from /8 to " +
+                       (v6 ? "/126, such as fd00:42::/56" : "/30, such as 10.42.0.0/16")};
+    }
+    return {};
+  }
+
+  Result<void> listen() {
+    http::ServerOptions o;
+    o.address = options_.bind_address;
+    o.port = static_cast<std::uint16_t>(options_.https_port);
+    o.tls = api_tls(identity_);
+    o.format_rejection = apiserver::ApiServer::format_rejection;
+    o.name = "apiserver";
+    SKIFF_TRY(http::ConnectionThreads threads, connection_threads());
+    https_ =
+        std::make_unique<http::ThreadedServer>(api_env_, mux_, std::move(o), std::move(threads));
+    SKIFF_CHECK(https_->listen());
+    listening_ = true;
+    return {};
+  }
+
+  // Peers must be connected before the replicated store can open.
+  Task<Result<void>> open() {
+    SKIFF_CO_TRY(http::Handler * peers, membership_->connect(identity_));
+    if (peers) {
+      mux_.mount(std::string(raft::kRaftPath), peers);
+      SKIFF_CO_CHECK(listen());
+    }
+    SKIFF_CO_TRY(auto log, advised(membership_->open_log(encryption_->encryptor())));
+    const store::StoreOptions store_options;
+    const Env store_env = critical_component_env(env_, "store");
+    auto opened = co_await store::Store::open(store_env, std::move(log), store_options);
+    SKIFF_CO_TRY(store_, advised(std::move(opened)));
+    if (!listening_) SKIFF_CO_CHECK(listen());
+    co_return Result<void>();
+  }
+
+  Result<registry::Options> registry_options() {
+    registry::Options o;
+    o.service_cidr = options_.service_cidr;
+    const std::size_t dash = options_.node_ports.find('-');
+    o.node_port_min = std::atoi(options_.node_ports.c_str());
+    o.node_port_max =
+        dash == std::string::npos ? 0 : std::atoi(options_.node_ports.c_str() + dash + 1);
+    if (o.node_port_min < 1 || o.node_port_max > 65535 || o.node_port_max < o.node_port_min) {
+      return Error{Code::bad_request, "--service-node-port-range " + options_.node_ports +
+                                          ": expected MIN-MAX, such as 30000-32767"};
+    }
+    o.shared = membership_->shared();
+    // With high availability, the leader lists the reachable servers. default/kubernetes has the
+    // family of the first range, and so must its endpoint.
+    const bool v6 = ranges_.service.list.front().address.v6;
+    for (const std::string& text : {options_.node_ip, options_.second_node_ip}) {
+      const auto address = IpAddress::parse(text);
+      if (address && address->v6 == v6 && !address->loopback()) o.advertise_address = text;
+    }
+    o.advertise_port = static_cast<int>(options_.https_port);
+    o.tokens = tokens_.get();
+    if (options_.disabled("metrics-server")) o.disabled_groups.insert("metrics.k8s.io");
+    SKIFF_TRY(o.admission, process::admission_settings(*options_.access));
+    for (const auto& feature : options_.features) feature->add_admission_plugins(options_, o);
+    return o;
+  }
+
+  Result<void> make_token_issuer() {
+    SKIFF_TRY(auto key, pki::PrivateKey::from_pem(identity_.service_account_key_pem));
+    apiserver::TokenOptions token_options{std::move(key), {}, "", {}};
+    for (const pki::PublicKey& other : identity_.other_service_account_keys) {
+      if (other.id() == token_options.signing_key.public_key().id()) continue;
+      token_options.older_keys.push_back(other);
+    }
+    token_options.issuer = options_.given.service_account_issuer;
+    if (token_options.issuer.empty()) {
+      token_options.issuer = "https://kubernetes.default.svc." + options_.cluster_domain;
+    }
+    tokens_ = std::make_unique<apiserver::ServiceAccountTokens>(env_, std::move(token_options));
+    return {};
+  }
+
+  Task<Result<void>> start_api() {
+    SKIFF_CO_CHECK(make_token_issuer());
+    SKIFF_CO_TRY(auto registry_settings, registry_options());
+    registry_ =
+        std::make_unique<registry::Registry>(api_env_, *store_, std::move(registry_settings));
+    SKIFF_CO_CHECK(co_await registry_->start(core_));
+    if (!options_.fork && !options_.api_only) {
+      SKIFF_CO_CHECK(
+          co_await membership::reserve_server_name(registry_.get(), &core_, &options_, &identity_));
+    }
+
+    tunnels_ =
+        std::make_unique<membership::TunnelServer>(component_env(env_, "tunnel"), *registry_);
+    apiserver::Options api_options;
+    api_options.git_version = process::kubernetes_version();
+    api_options.way = [this](const std::string& node, const std::string& target) {
+      return tunnels_->way(node, target);
+    };
+    api_options.kubelet_tls = node_client_tls(identity_);
+    api_options.own_node = options_.node_name;
+    if (options_.binds_one_address()) api_options.own_node_address = options_.bind_address;
+    if (!options_.token.empty() && options_.server.empty()) {
+      registry::User user;
+      user.name = "system:admin";
+      user.groups = {"system:masters"};
+      api_options.static_tokens.push_back({options_.token, std::move(user)});
+    }
+    SKIFF_CO_CHECK(process::add_token_file(options_.access->token_file, api_options.static_tokens));
+    api_options.client_ca_pem = identity_.client_ca_pem;
+    api_options.front_proxy = membership::tls_identity(identity_.front_proxy);
+    api_options.front_proxy_ca_pem = identity_.front_proxy_ca_pem;
+    SKIFF_CO_TRY(auto access, process::access_settings(*options_.access, options_.data_dir));
+    SKIFF_CO_TRY(access_, co_await apiserver::Access::make(api_env_, std::move(access)));
+    api_options.access = access_.get();
+    api_options.checks.push_back({"membership", [this] { return membership_->check(); }});
+    api_options.checks.push_back({"components", [this] { return supervision_.check(); }});
+    for (const auto& feature : options_.features) {
+      SKIFF_CO_CHECK(feature->add_routes(feature_context(), api_options));
+    }
+    api_ = std::make_unique<apiserver::ApiServer>(api_env_, *registry_, tokens_.get(),
+                                                  std::move(api_options));
+    membership_->know(*registry_);
+    loopback_client_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_,
+                                                    *encryption_, *membership_);
+    loopback_client_->set_warnings([this] { return warnings(); });
+    for (const std::string_view path : ClusterApi::kBootstrapPaths) {
+      mux_.mount(std::string(path), loopback_client_.get());
+    }
+    for (const std::string_view path : ClusterApi::kAuthorizedPaths) {
+      api_->mount(std::string(path), loopback_client_.get());
+    }
+    shared_tokens_ = std::make_unique<membership::SharedTokens>(
+        env_, options_, *registry_, identity_.ca_pem, identity_.cluster_id);
+    mux_.mount(membership::SharedTokens::kPath, shared_tokens_.get());
+    supervise(env_, "shared-tokens", core_, [this](TaskGroup& group) {
+      group.spawn("pre-shared tokens", shared_tokens_->reconcile());
+    });
+    api_->mount(membership::kTunnelPath, tunnels_.get());
+    zpages_ = process::apiserver_zpages(&clock_, &options_);
+    for (const char* path : {"/flagz", "/statusz"}) api_->mount(path, zpages_.get());
+    mux_.mount("/", api_.get());
+    supervise(env_, "apiserver", core_, [this](TaskGroup& group) {
+      access_->start(group);
+      api_->start(group);
+    });
+    handle_signals();
+    api_->set_ready();
+    co_return Result<void>();
+  }
+
+  Feature::ServerContext feature_context() const {
+    return {env_, options_, identity_, *encryption_, *registry_};
+  }
+
+  api::Value warnings() const {
+    api::Value out = supervision_.warnings();
+    if (worker_) worker_->problems().append_unpublished(out);
+    agent::append_ca_expiry(identity_.ca_pem, clock_.wall(), out);
+    return out;
+  }
+
+  Result<void> write_kubeconfigs() {
+    const std::string text = membership::make_kubeconfig(identity_.published_ca_pem, "skiff-admin",
+                                                         identity_.admin, server_url());
+    SKIFF_CHECK(files::write_private(options_.kubeconfig(), text));
+    if (!options_.write_kubeconfig.empty()) {
+      SKIFF_CHECK(cli::export_kubeconfig(options_.write_kubeconfig, text));
+    }
+    return {};
+  }
+
+  Task<Result<void>> start_components() {
+    supervision_client_ = std::make_unique<registry::DirectClient>(
+        *registry_, registry::master_user("skiff:supervisor"));
+    supervision_.start(parts_, *supervision_client_, false);
+    leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_,
+                                       feature_controllers_, identity_, membership_->election());
+    leader_->start();
+    const registry::DirectClient::Options own_node{.lists_without_quorum = true};
+    node_client_ = std::make_unique<AggregatedClient>(
+        *registry_, *api_, registry::node_user(options_.node_name), own_node);
+    worker_ = std::make_unique<agent::Worker>(env_, options_, ranges_, *node_client_);
+    SKIFF_CO_CHECK(co_await worker_->make(identity_));
+    SKIFF_CO_CHECK(co_await worker_->start(parts_));
+    start_maintenance();
+    for (const auto& feature : options_.features) {
+      SKIFF_CO_CHECK(feature->start_server(feature_context(), parts_));
+    }
+    supervise(env_, "memory-trimming", parts_, [this](TaskGroup& group) {
+      group.spawn("trim memory", process::trim_memory(&clock_));
+      group.spawn("huge pages", process::use_huge_pages(env_));
+    });
+    co_return Result<void>();
+  }
+
+  void start_maintenance() {
+    supervise(env_, "membership", core_,
+              [this](TaskGroup& group) { membership_->start(group, [this] { end(); }); });
+    supervise(env_, "encryption", core_, [this](TaskGroup& group) {
+      encryption_->start(group, *store_, [this] { return membership_->settled(); });
+    });
+    supervise(env_, "certificates", core_, [this](TaskGroup& group) {
+      group.spawn("certificates", membership::rotate_identity(
+                                      env_, options_, service_ip_, identity_.renew_at,
+                                      [this](const membership::Identity& fresh) { adopt(fresh); }));
+    });
+    if (has_database()) {
+      supervise(env_, "disk-reserve", parts_, [this](TaskGroup& group) {
+        group.spawn("disk reserve", process::restore_reserve(env_, options_.data_dir));
+      });
+    }
+    if (!chose_address_) return;
+    supervise(env_, "node-address", core_,
+              [this](TaskGroup& group) { group.spawn("own address", watch_address()); });
+  }
+
+  // Only new connections use the new certificates.
+  void adopt(const membership::Identity& fresh) {
+    identity_ = fresh;
+    const auto warn_on_failure = [](const char* who, const Result<void>& ok) {
+      if (!ok)
+        log::error("app", "failed to load the renewed certificate",
+                   {{"component", who}, {"error", ok.error()}});
+    };
+    warn_on_failure("API server", https_->set_tls(api_tls(fresh)));
+    api_->set_kubelet_tls(node_client_tls(fresh));
+    warn_on_failure("the kubeconfig", write_kubeconfigs());
+    api_->set_front_proxy(membership::tls_identity(fresh.front_proxy));
+    warn_on_failure("connections to other servers", membership_->set_identity(fresh));
+    worker_->set_identity(fresh);
+  }
+
+  void end() {
+    over_ = true;
+    ended_.notify_all();
+  }
+
+  // Certificates, endpoints, routes and statuses speak of the node's address. Pods notice nothing
+  // of a new start, and it leaves none of them behind.
+  Task<void> watch_address() {
+    // A single server falls back to the bridge's address, unless it has that already: the bridge
+    // may take long to appear. A server with peers keeps its address while it has no other.
+    const bool falls_back = !membership_->shared() && ranges_.node_addresses.empty();
+    co_await agent::address_lost(&clock_, options_.node_ip, "skiff0", falls_back);
+    log::info("app", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
+    address_lost_ = true;
+    if (stop_signals_) stop_signals_->clear();  // a signal now ends the process instead
+    end();
+  }
+
+  // Until this is called, a signal ends the process at once, which may be waiting for a quorum.
+  void handle_signals() {
+    stop_signals_.emplace(env_.executor, SIGINT, SIGTERM);
+    reload_signals_.emplace(env_.executor, SIGHUP);
+    supervise(env_, "signals", core_, [this](TaskGroup& group) {
+      if (stop_signals_) group.spawn("stop", wait_for_signal());
+      group.spawn("reload", reload_on_signal());
+    });
+  }
+
+  void limit_shutdown() {
+    process::exit_if_stuck(&shutdown_timer_,
+                           [this] { return std::string(stopping_) + ": " + running_tasks(); });
+  }
+
+  Task<void> wait_for_signal() {
+    co_await stop_signals_->async_wait(asio::use_awaitable);
+    stop_signals_.reset();          // a second signal ends the process at once
+    if (!turns_) limit_shutdown();  // the rest of the startup comes first
+    end();
+  }
+
+  Task<void> reload_on_signal() {
+    for (;;) {
+      co_await reload_signals_->async_wait(asio::use_awaitable);
+      const Result<void> read = co_await encryption_->reload();
+      if (!read)
+        log::error("app", "failed to reload encryption keys; keeping the current keys",
+                   {{"error", read.error()}});
+    }
+  }
+
+  std::string running_tasks() const {
+    std::string out;
+    for (const TaskGroup* group : {&parts_, &core_}) {
+      for (const std::string& name : group->names()) out += (out.empty() ? "" : ", ") + name;
+    }
+    return out;
+  }
+
+  // Stops components in reverse start order, so that each stops before its dependencies.
+  Task<void> stop() {
+    if (api_) api_->set_ready(false);
+    stopping_ = "the kubelet";
+    if (worker_) co_await worker_->stop_kubelet();
+    stopping_ = "controllers and scheduler";
+    if (leader_) co_await leader_->stop();
+    stopping_ = "etcd leader election";
+    if (membership_) co_await membership_->leave_election();
+    stopping_ = "node components";
+    co_await process::stop_all(&parts_, &clock_);
+    stopping_ = "the container runtime";
+    if (worker_) co_await worker_->stop();
+    worker_.reset();
+    leader_.reset();
+    stopping_ = "leadership transfer";
+    if (store_) co_await membership_->transfer_leadership();  // while peers are still connected
+    stopping_ = "open connections";
+    if (tunnels_) co_await tunnels_->stop();
+    if (listening_) co_await https_->stop(2s);
+    https_.reset();
+    stopping_ = "API server components";
+    co_await process::stop_all(&core_, &clock_);
+    loopback_client_.reset();
+    api_.reset();
+    for (const auto& feature : options_.features) feature->stop_server();
+    tunnels_.reset();
+    registry_.reset();
+    stopping_ = "the store";
+    if (store_) {
+      const Result<void> closed = co_await store_->close();
+      if (!closed) log::error("app", "failed to close the datastore", {{"error", closed.error()}});
+    }
+    store_.reset();
+    stopping_ = "connections to other servers";
+    if (membership_) co_await membership_->stop();
+  }
+
+  process::ServerOptions options_;
+  RealClock clock_;
+  SystemRandom random_;
+  metrics::Registry metrics_;
+  std::optional<LoopLatency> turns_;
+  BlockingPool blocking_;
+  process::Supervision supervision_;
+  Env env_;
+  Env api_env_;
+  TaskGroup core_;   // registry, store and certificate maintenance
+  TaskGroup parts_;  // everything that stands on the API
+  Signal ended_;
+  asio::steady_timer shutdown_timer_;
+  std::optional<asio::signal_set> stop_signals_, reload_signals_;
+  bool over_ = false;
+  bool listening_ = false;
+  bool chose_address_ = false;  // the node IP was autodetected
+  bool address_lost_ = false;
+  const char* stopping_ = "the startup";  // the part that stop() waits for
+  agent::WorkerCidrs ranges_;
+  std::string service_ip_;
+  membership::Identity identity_;
+  std::unique_ptr<membership::Encryption> encryption_;
+  std::unique_ptr<membership::ClusterMembership> membership_;
+  std::unique_ptr<store::Store> store_;
+  std::unique_ptr<apiserver::ServiceAccountTokens> tokens_;
+  std::unique_ptr<registry::Registry> registry_;
+  std::unique_ptr<membership::TunnelServer> tunnels_;
+  std::unique_ptr<apiserver::Access> access_;
+  std::shared_ptr<http::Handler> zpages_;
+  std::unique_ptr<apiserver::ApiServer> api_;
+  std::unique_ptr<ClusterApi> loopback_client_;
+  std::unique_ptr<membership::SharedTokens> shared_tokens_;
+  Mux mux_;
+  std::unique_ptr<http::ThreadedServer> https_;
+  std::unique_ptr<AggregatedClient> node_client_;
+  std::unique_ptr<registry::DirectClient> supervision_client_;
+  scheduler::Options scheduler_;
+  Feature::Controllers feature_controllers_;
+  std::unique_ptr<Leader> leader_;
+  std::unique_ptr<agent::Worker> worker_;
+};
+
+}  // namespace
+
+int run_server(process::ServerOptions options) {
+  return process::run_process<Server>(std::move(options));
+}
+
+}  // namespace skiff::server

@@ -1,0 +1,73 @@
+"""No two folders of src include each other's headers. Public headers need no check here, because
+the dependencies between modules have no cycle."""
+import os
+import re
+
+# The pairs that still do. Remove a pair when it is untangled, and add none.
+KNOWN = {
+    ("api", "api/codec"),
+    ("api/codec", "api/crd"),
+    ("api/crd", "api/validation"),
+    ("apiserver", "apiserver/access"),
+    ("apiserver", "apiserver/admission"),
+    ("apiserver", "apiserver/aggregator"),
+    ("apiserver", "apiserver/authz"),
+    ("apiserver", "apiserver/filters"),
+    ("apiserver", "apiserver/flowcontrol"),
+    ("apiserver", "apiserver/handlers"),
+    ("apiserver", "apiserver/proxy"),
+    ("apiserver/access", "apiserver/authz"),
+    ("apiserver/filters", "apiserver/handlers"),
+    ("apiserver/handlers", "apiserver/proxy"),
+    ("controllers", "controllers/apimachinery"),
+    ("controllers", "controllers/auth"),
+    ("controllers", "controllers/dra"),
+    ("controllers", "controllers/network"),
+    ("controllers", "controllers/node"),
+    ("controllers", "controllers/storage"),
+    ("features/ingress/policy", "features/ingress/proxy"),
+    ("features/kubectl", "features/kubectl/cmd"),
+    ("features/kubectl", "features/kubectl/kustomize"),
+    ("kubelet", "kubelet/devices"),
+    ("kubelet", "kubelet/eviction"),
+    ("kubelet", "kubelet/images"),
+    ("kubelet", "kubelet/pod"),
+    ("kubelet", "kubelet/volumes"),
+    ("kubelet/pod", "kubelet/prober"),
+    ("kubelet/pod", "kubelet/server"),
+    ("kubelet/pod", "kubelet/stats"),
+    ("kubelet/pod", "kubelet/volumes"),
+    ("kubelet/stats", "kubelet/volumes"),
+    ("proxy", "proxy/nftables"),
+    ("proxy", "proxy/userspace"),
+    ("proxy/nftables", "proxy/userspace"),
+    ("raft", "raft/storage"),
+    ("registry", "registry/admission"),
+    ("registry", "registry/bootstrap"),
+    ("registry", "registry/read"),
+    ("registry", "registry/strategy"),
+    ("registry", "registry/write"),
+    ("registry/read", "registry/write"),
+    ("scheduler", "scheduler/plugins"),
+}
+
+
+def included_folders(root):
+    """Yields (folder, included folder, file) for the includes of private headers, relative to src."""
+    source = root / "src"
+    for path in sorted(source.rglob("*.?pp")):
+        parts = path.relative_to(source).parts
+        module = source.joinpath(*parts[: 2 if parts[0] == "features" else 1])
+        for name in re.findall(r'^#include "([^"]+)"', path.read_text(), re.M):
+            header = next((base / name for base in (path.parent, module) if (base / name).is_file()), None)
+            if header:
+                yield os.path.relpath(path.parent, source), os.path.relpath(header.parent, source), path
+
+
+def problems(root):
+    edges = {(folder, other): path for folder, other, path in included_folders(root)}
+    mutual = {(a, b) for a, b in edges if a < b and (b, a) in edges}
+    for a, b in sorted(mutual - KNOWN):
+        yield f"src/{a} and src/{b} include each other, as in {edges[a, b].name} and {edges[b, a].name}"
+    for a, b in sorted(KNOWN - mutual):
+        yield f"tests/tidy/folders.py: {a} and {b} no longer include each other; remove the pair"

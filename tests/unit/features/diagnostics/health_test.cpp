@@ -1,0 +1,84 @@
+// Tests the health summary for unhealthy nodes and pods.
+#include "skiff/diagnostics/health.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+using namespace skiff;
+using namespace skiff::diagnostics;
+
+namespace {
+
+Health of(const char* nodes, const char* pods) {
+  return cluster_health(api::Value(), *api::parse_yaml(nodes), {.pods = *api::parse_yaml(pods)});
+}
+
+}  // namespace
+
+TEST_CASE("a healthy cluster has a summary and no warnings") {
+  const Health h =
+      of(R"(items: [{metadata: {name: a}, status: {conditions: [{type: Ready, status: "True"}]}}])",
+         R"(items: [{status: {phase: Running}}, {status: {phase: Succeeded}}])");
+  CHECK(h.nodes == "1 node, 1 ready");
+  CHECK(h.pods == "2 pods: 1 running, 1 succeeded");
+  CHECK(h.warnings.empty());
+}
+
+TEST_CASE("each warning has a remedy") {
+  const Health h = of(R"(
+items:
+- {metadata: {name: a}, status: {conditions: [{type: Ready, status: Unknown, message: silent}]}}
+- {metadata: {name: b}, spec: {unschedulable: true}, status: {conditions: [{type: Ready, status: "True"}]}}
+)",
+                      R"(
+items:
+- metadata: {name: p, namespace: x}
+  status: {phase: Running, containerStatuses: [{state: {waiting: {reason: CrashLoopBackOff}}}]}
+- metadata: {name: q, namespace: x}
+  status: {phase: Pending, containerStatuses: [{state: {waiting: {reason: ErrImagePull, message: none}}}]}
+- metadata: {name: r, namespace: x}
+  status: {phase: Pending, conditions: [{type: PodScheduled, status: "False", reason: Unschedulable, message: full}]}
+- metadata: {name: s, namespace: x}
+  status: {phase: Pending, containerStatuses: [{state: {waiting: {reason: ContainerCreating}}}]}
+)");
+  REQUIRE(h.warnings.size() == 5);
+  CHECK(h.warnings[0].what == "node a is not ready: silent");
+  CHECK(h.warnings[1].advice == "skiff kubectl uncordon b");
+  CHECK(h.warnings[2].advice == "skiff kubectl logs -n x p");
+  CHECK(h.warnings[3].what == "pod x/q failed to pull its image: none");
+  CHECK(h.warnings[4].what == "pod x/r is unschedulable: full");
+  CHECK(h.warnings[4].advice == "skiff why -n x r");
+}
+
+TEST_CASE("a container that restarted with its node has not crashed") {
+  const auto warnings = [](const std::string& reason) {
+    const std::string pods = R"(items: [{status: {phase: Running, containerStatuses: [{
+      restartCount: 3, state: {running: {}}, lastState: {terminated: {exitCode: 137, reason: )" +
+                             reason + "}}}]}}]";
+    return of("items: []", pods.c_str()).warnings.size();
+  };
+  CHECK(warnings("ContainerStatusUnknown") == 0);
+  CHECK(warnings("Error") == 1);
+}
+
+TEST_CASE("a blocked event loop is reported") {
+  const api::Value none;
+  const auto turn = [&](int ms) {
+    const api::Value server = api::Value::object({{"servedBy", "a"}, {"longestTurnMs", ms}});
+    return cluster_health(server, none, {}).warnings;
+  };
+  CHECK(turn(40).empty());
+  REQUIRE(turn(900).size() == 1);
+  CHECK(turn(900)[0].what.starts_with("server a blocked its event loop for 900 ms"));
+}
+
+TEST_CASE("the number of warnings is limited") {
+  std::string pods = "items:\n";
+  for (int i = 0; i < 50; ++i) {
+    pods +=
+        "- {metadata: {name: p, namespace: x}, status: {containerStatuses: [{state: {waiting: "
+        "{reason: CrashLoopBackOff}}}]}}\n";
+  }
+  const Health h = of("items: []", pods.c_str());
+  CHECK(h.warnings.size() == kMaxWarnings);
+  CHECK(h.warnings.back().what == "and 31 more");
+}

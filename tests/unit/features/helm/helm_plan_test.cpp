@@ -1,0 +1,146 @@
+#include "helm_plan.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+#include "helm_kinds.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/pki/keys.hpp"
+
+namespace skiff::helm {
+namespace {
+
+api::ObjectPtr chart(const std::string& spec, const std::string& metadata = "") {
+  return api::Object::make(*api::parse_yaml(
+      "apiVersion: helm.cattle.io/v1\nkind: HelmChart\nmetadata: {name: web, namespace: "
+      "kube-system, uid: u" +
+      metadata + "}\nspec:\n" + spec));
+}
+
+const HelmSettings kSettings{"example/helm:1", {{"HTTP_PROXY", "http://proxy"}}};
+
+const Value& container(const HelmInstall& plan) {
+  return plan.job["spec"]["template"]["spec"]["containers"][std::size_t{0}];
+}
+
+std::string variable(const HelmInstall& plan, const std::string& name) {
+  for (const Value& v : container(plan)["env"].items()) {
+    if (v["name"].as_string() == name) return v["value"].as_string();
+  }
+  return "-";
+}
+
+const Value& needed(const HelmInstall& plan, const std::string& kind) {
+  static const Value none;
+  for (const Value& v : plan.needed) {
+    if (v["kind"].as_string() == kind) return v;
+  }
+  return none;
+}
+
+TEST_CASE("a HelmChart produces the Job that its image expects") {
+  const auto c = chart(
+      "  chart: grafana\n  repo: https://charts.example\n  version: 1.2.3\n"
+      "  targetNamespace: monitoring\n  createNamespace: true\n"
+      "  set: {b: 3, a: \"x,y\", live: \"true\"}\n"
+      "  valuesContent: |\n    image: {tag: master}\n");
+  const HelmInstall plan = plan_install(*c, Value(), {}, kSettings);
+  CHECK(api::to_json(container(plan)["args"]) ==
+        R"(["install","--namespace","monitoring","--create-namespace","--version","1.2.3",)"
+        R"("--set-string","a=x\\,y","--set","b=3","--set","live=true"])");
+  CHECK(container(plan)["image"].as_string() == "example/helm:1");
+  CHECK(variable(plan, "CHART") == "web/grafana");
+  CHECK(variable(plan, "TARGET_NAMESPACE") == "monitoring");
+  CHECK(variable(plan, "FAILURE_POLICY") == "reinstall");
+  CHECK(variable(plan, "HTTP_PROXY") == "http://proxy");
+  const Value& values = needed(plan, "Secret")["data"];
+  CHECK(*base64_decode(values["HelmChartValuesContent"].as_string()) == "image: {tag: master}\n");
+  CHECK(needed(plan, "ClusterRoleBinding")["subjects"][std::size_t{0}]["name"].as_string() ==
+        "helm-web");
+  CHECK(plan.job["metadata"]["name"].as_string() == "helm-install-web");
+}
+
+TEST_CASE("HelmChartConfig values and failure policy override the chart's") {
+  const auto c = chart("  chart: x\n  failurePolicy: retry\n  valuesContent: 'a: 1'\n");
+  const Value config = *api::parse_yaml(
+      "spec: {valuesContent: 'a: 2', values: {b: 1}, failurePolicy: abort, valuesSecrets: [{name: "
+      "s, keys: [k1, k2]}]}");
+  const HelmInstall plan = plan_install(*c, config, {}, kSettings);
+  CHECK(variable(plan, "FAILURE_POLICY") == "abort");
+  std::vector<std::string> paths;
+  for (const Value& volume : plan.job["spec"]["template"]["spec"]["volumes"].items()) {
+    for (const Value& source : volume["projected"]["sources"].items()) {
+      for (const Value& item : source["secret"]["items"].items()) {
+        paths.push_back(item["path"].as_string());
+      }
+    }
+  }
+  CHECK(paths.size() == 5);
+  CHECK(std::is_sorted(paths.begin(), paths.end()));
+  CHECK(paths.front() == "values-0-000-HelmChart-ValuesContent.yaml");
+}
+
+TEST_CASE("only release-relevant fields change a HelmChart's hash") {
+  const auto hash = [](const std::string& spec, const std::string& metadata = "") {
+    return plan_install(*chart(spec, metadata), Value(), {}, kSettings).hash;
+  };
+  const std::string one = hash("  chart: x\n");
+  CHECK(one == hash("  chart: x\n", ", labels: {a: b}, resourceVersion: \"7\""));
+  for (const char* other :
+       {"  chart: y\n", "  chart: x\n  version: \"2\"\n", "  chart: x\n  set: {a: 1}\n",
+        "  chart: x\n  valuesContent: 'a: 1'\n", "  chart: x\n  backOffLimit: 3\n",
+        "  chart: x\n  chartContent: QUJD\n"}) {
+    CAPTURE(other);
+    CHECK(one != hash(other));
+  }
+  const auto secret = api::Object::make(*api::parse_yaml("data: {a: QQ==}"));
+  CHECK(one != plan_install(*chart("  chart: x\n"), Value(), {secret}, kSettings).hash);
+}
+
+TEST_CASE("uninstall Jobs have no owner, so that foreground deletion cannot deadlock") {
+  const auto c = chart("  chart: x\n", ", deletionTimestamp: \"2026-01-01T00:00:00Z\"");
+  const HelmInstall plan = plan_uninstall(*c, kSettings);
+  CHECK(api::to_json(container(plan)["args"]) == R"(["delete"])");
+  CHECK_FALSE(plan.job["metadata"].has("ownerReferences"));
+  CHECK_FALSE(needed(plan, "ServiceAccount")["metadata"].has("ownerReferences"));
+}
+
+TEST_CASE("HelmCharts managed by another controller are skipped") {
+  CHECK(helm_unmanaged(chart("  chart: x\n")->root()).empty());
+  CHECK(helm_unmanaged(chart("  chart: x\n",
+                             ", annotations: {helmcharts.cattle.io/managed-by: "
+                             "helm-controller}")
+                           ->root())
+            .empty());
+  CHECK_FALSE(helm_unmanaged(chart("  repo: x\n")->root()).empty());
+  CHECK_FALSE(helm_unmanaged(chart("  chart: x\n",
+                                   ", annotations: {helmcharts.helm.cattle.io/"
+                                   "unmanaged: \"\"}")
+                                 ->root())
+                  .empty());
+  CHECK_FALSE(helm_unmanaged(chart("  chart: x\n",
+                                   ", annotations: {helmcharts.cattle.io/managed-by: "
+                                   "other}")
+                                 ->root())
+                  .empty());
+}
+
+TEST_CASE("a failed Job shows in the chart's status") {
+  const auto c = chart("  chart: x\n");
+  CHECK(api::find_condition(helm_status(c->root(), Value()), "Failed")["status"].as_string() ==
+        "False");
+  const Value job = *api::parse_yaml(
+      "status: {conditions: [{type: Failed, status: \"True\", message: too often}]}");
+  const Value status = helm_status(c->root(), job);
+  CHECK(api::find_condition(status, "Failed")["status"].as_string() == "True");
+  CHECK(api::find_condition(status, "Failed")["message"].as_string().ends_with("too often"));
+}
+
+TEST_CASE("the Helm CRDs are valid") {
+  const auto all = helm_definitions();
+  REQUIRE(all.size() == 2);
+  CHECK(all[0]["spec"]["names"]["kind"].as_string() == "HelmChart");
+  CHECK(all[1]["spec"]["names"]["kind"].as_string() == "HelmChartConfig");
+}
+
+}  // namespace
+}  // namespace skiff::helm
