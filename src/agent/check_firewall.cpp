@@ -1,6 +1,6 @@
 #include "skiff/agent/check_firewall.hpp"
 
-#include <fstream>
+#include <sstream>
 
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
@@ -26,7 +26,8 @@ sys::Finding check_firewall(const std::string& data_dir) {
   const process::ServerOptions defaults;
   std::string cidr;
   auto port = static_cast<std::uint16_t>(defaults.https_port);
-  std::ifstream(data_dir + kPodTrafficFile) >> cidr >> port;
+  if (const auto text = files::read(data_dir + kPodTrafficFile))
+    std::istringstream(*text) >> cidr >> port;
   auto ranges = netlink::Ranges::parse(cidr);
   if (!ranges) ranges = netlink::Ranges::parse(defaults.cluster_cidr);
   const auto report = firewall::inspect({*ranges, port});

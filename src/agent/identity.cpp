@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/yaml_file.hpp"
@@ -62,12 +63,10 @@ Result<std::string> certificate_in(const api::Object& request) {
 }
 
 Task<Result<std::string>> await_certificate(Env env, client::Client* client, std::string name) {
-  constexpr Duration kFirst = 50ms;
-  constexpr Duration kMax = 5s;
   const TimePoint begin = env.clock->now();
   bool warned = false;
-  for (Duration pause = kFirst;; pause = std::min(pause * 2, kMax)) {
-    co_await env.clock->sleep_for(pause);
+  for (Backoff backoff(50ms, 5s);;) {
+    co_await env.clock->sleep_for(backoff.next());
     const Result<client::ObjectPtr> request = co_await client->get(kRequests.at("", name));
     // Old requests are garbage-collected, and a clock step can make any request look old.
     if (!request && request.error().code == Code::not_found) {

@@ -1,11 +1,10 @@
 #include "offline_store.hpp"
 
 #include <filesystem>
-#include <fstream>
-#include <sstream>
 
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/pki/keys.hpp"
 
 namespace skiff::agent {
@@ -47,9 +46,8 @@ std::string OfflineStore::encode(const CachedResponse& response) const {
 }
 
 Result<CachedResponsePtr> OfflineStore::read_file(const std::string& path) const {
-  std::stringstream encrypted;
-  encrypted << std::ifstream(path, std::ios::binary).rdbuf();
-  SKIFF_TRY(const std::string text, encryptor_->open(kEncryptionContext, encrypted.str()));
+  SKIFF_TRY(const std::string encrypted, files::read(path, 2 * kMaxResponseBytes));
+  SKIFF_TRY(const std::string text, encryptor_->open(kEncryptionContext, encrypted));
   const api::ParseLimits limits{.max_bytes = kMaxResponseBytes, .max_depth = 1000};
   SKIFF_TRY(api::Value in, api::parse_json(text, limits));
   auto out = std::make_shared<CachedResponse>();
@@ -111,7 +109,7 @@ void OfflineStore::changed(const CachedResponsePtr& response) {
 }
 
 Task<void> OfflineStore::save(CachedResponsePtr response) {
-  while (writing_) co_await changed_.wait();
+  const auto lock = co_await write_mutex_.lock();
   if (!response->dirty) co_return;
   const std::string path = path_of(response->key);
   const std::string text = response->removed ? "" : encode(*response);
@@ -128,25 +126,15 @@ Task<void> OfflineStore::save(CachedResponsePtr response) {
     if (text.empty() || !written) std::filesystem::remove(path, ec);
     return written;
   };
-  writing_ = true;
-  const std::shared_ptr<void> unlock(nullptr, [this](void*) {
-    writing_ = false;
-    changed_.notify_all();
-  });
   // Changes made during the write mark the response again. A cancelled write leaves it marked.
   response->dirty = false;
-  Result<void> written;
-  try {
-    written = co_await env_.blocking->run(write);
-  } catch (...) {
-    response->dirty = true;
-    throw;
-  }
+  ScopeExit mark_dirty([&] { changed(response); });
+  const Result<void> written = co_await env_.blocking->run(write);
+  if (written) mark_dirty.release();
   const TimePoint now = env_.clock->now();
   const Duration cost = std::chrono::milliseconds(text.size() * 1000 / kWriteBytesPerSecond);
   response->next_write = std::clamp<TimePoint>(response->next_write, now - kWriteBurst, now) + cost;
   if (!written) response->next_write = std::max(response->next_write, now + kWriteRetryDelay);
-  if (!written) response->dirty = true;
   if (!written && !failing_) {
     log::error("app", "failed to write the offline cache",
                {{"request", response->key}, {"error", written.error()}});

@@ -6,6 +6,7 @@
 #include <memory>
 #include <string>
 
+#include "skiff/base/mutex.hpp"
 #include "skiff/client/client.hpp"
 #include "skiff/store/log.hpp"
 
@@ -70,7 +71,7 @@ class OfflineStore {
   bool autonomous_;
   std::map<std::string, CachedResponsePtr> responses_;  // by key
   Signal changed_;
-  bool writing_ = false;
+  Mutex write_mutex_{env_.executor};
   bool failing_ = false;  // the failure was logged
 };
 

@@ -1,9 +1,8 @@
 #include "skiff/agent/pod_cidr.hpp"
 
-#include <fstream>
-
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::agent {
 
@@ -41,11 +40,11 @@ PodCidr::PodCidr(Env env, client::Client& client, client::InformerFactory& infor
 
 // "NODE RANGES": under another name this is another node.
 Ranges PodCidr::remembered() const {
-  std::ifstream in(file_);
-  std::string node;
-  std::string text;
-  in >> node >> text;
-  auto ranges = Ranges::parse(text);
+  const Result<std::string> text = files::read(file_);
+  if (!text) return {};
+  std::string_view rest = trim(*text, "\n");
+  const std::string_view node = next_token(rest, ' ');
+  auto ranges = Ranges::parse(rest);
   if (node != node_name_ || !ranges) return {};
   return std::move(*ranges);
 }

@@ -9,7 +9,7 @@
 #include <cerrno>
 #include <cstdlib>
 #include <filesystem>
-#include <fstream>
+#include <sstream>
 
 #include "skiff/api/value.hpp"
 #include "skiff/base/files.hpp"
@@ -249,7 +249,8 @@ Result<void> LocalCluster::require_running() const {
 std::vector<ForwardedAddress> LocalCluster::forwarded_addresses() const {
   std::vector<ForwardedAddress> out;
   if (supervisor() == 0) return out;
-  std::ifstream in(file("ports"));
+  const Result<std::string> text = files::read(file("ports"));
+  std::istringstream in(text ? *text : "");
   for (ForwardedAddress line; in >> line.name >> line.address;) out.push_back(line);
   return out;
 }

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <cerrno>
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
@@ -119,7 +120,7 @@ Task<Result<std::optional<api::Value>>> query_server(Env env, Arguments args, ht
   auto ended = co_await race_for(std::move(pending_call), std::move(showing));
   Result<http::ClientResponse> response = std::move(*ended);
   const auto node_unavailable = [&] {
-    return !response && response.error().message.find("refused") != std::string::npos;
+    return !response && response.error().reason == ErrorReason::from_errno(ECONNREFUSED);
   };
   // Right after a start the API answers a moment before the node does.
   for (int i = 0; node_unavailable() && i < kNodeAttempts && co_await is_reachable(env, &access);

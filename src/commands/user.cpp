@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
@@ -115,7 +116,7 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
   SKIFF_CO_CHECK(co_await client->update(approval, std::move(approved)));
   constexpr Duration kTimeout = 30s;
   const TimePoint end = env.clock->now() + kTimeout;
-  for (Duration pause = 20ms;; pause *= 2) {
+  for (Backoff backoff(20ms, kTimeout);;) {
     SKIFF_CO_TRY(created, co_await client->get(at));
     for (const Value& c : (*created)["status"]["conditions"].items()) {
       if (c["type"].as_string() == "Failed") {
@@ -132,7 +133,7 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
           Code::timeout,
           "timed out waiting for the certificate to be signed; check that controllers are enabled"};
     }
-    co_await env.clock->sleep_for(pause);
+    co_await env.clock->sleep_for(backoff.next());
   }
 }
 

@@ -198,8 +198,8 @@ Result<int> start_connect(const Endpoint& endpoint) {
   if (::connect(fd, &address.any, size) == 0 || errno == EINPROGRESS) return fd;
   const int number = errno;
   ::close(fd);
-  return Error{Code::unavailable,
-               errno_error(number, "failed to connect to " + endpoint.text).message};
+  return make_error(Code::unavailable, ErrorReason::from_errno(number),
+                    errno_error(number, "failed to connect to " + endpoint.text).message);
 }
 
 int connect_error(int fd) noexcept {

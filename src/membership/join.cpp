@@ -87,9 +87,7 @@ Task<Result<api::Value>> try_servers(Env env, http::Client* client, http::Client
   for (;;) {
     http::ClientRequest one = request;
     auto response = co_await send_request(client, std::move(one));
-    const bool busy =
-        !response && response.error().code == Code::conflict &&
-        response.error().message.ends_with("another membership change is in progress");
+    const bool busy = !response && has_cause(response.error(), kMembershipChangeInProgress);
     if (!busy || env.clock->now() >= end) co_return response;
     co_await env.clock->sleep_for(kPause);
   }

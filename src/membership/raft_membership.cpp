@@ -31,6 +31,15 @@ std::string member_name(const std::vector<ServerRecord>& records, raft::Id id) {
   return record != nullptr ? record->name : std::to_string(id);
 }
 
+// Raft changes one member at a time, and reports a concurrent change as a conflict.
+Error with_retry_cause(Error error) {
+  if (error.code != Code::conflict) return error;
+  auto details = std::make_shared<ErrorDetails>();
+  details->causes.push_back({kMembershipChangeInProgress, error.message, ""});
+  error.details = std::move(details);
+  return error;
+}
+
 }  // namespace
 
 Result<Membership> Membership::read(const std::string& data_dir) {
@@ -359,7 +368,8 @@ Task<Result<void>> RaftMembership::admit(ServerRecord role) {
   auto claiming = write_record(role, have ? (*have)->modified : 0);
   SKIFF_CO_TRY(const store::Revision claimed, co_await std::move(claiming));
   raft::Server server{id, role.address, raft::Role::standby};
-  SKIFF_CO_CHECK(co_await log_->add(std::move(server)));
+  const Result<void> added = co_await log_->add(std::move(server));
+  if (!added) co_return with_retry_cause(added.error());
   // Until now, another newcomer of this name could take the record for a leftover and replace it.
   // Writing it again makes exactly one of the two fail.
   auto confirming = write_record(role, claimed);

@@ -1,6 +1,7 @@
 #include "skiff/membership/server_name.hpp"
 
 #include "skiff/apiserver/node_bindings.hpp"
+#include "skiff/base/backoff.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -8,13 +9,13 @@ namespace {
 Task<void> record_server_name(registry::Registry* registry, std::string name,
                               std::vector<std::string> hosts) {
   apiserver::NodeBindings bindings(*registry);
-  for (Duration delay = 100ms;; delay = std::min<Duration>(delay * 2, 10s)) {
+  for (Backoff backoff(100ms, 10s);;) {
     const Result<void> bound = co_await bindings.bind_server(name, hosts);
     if (bound) co_return;
     if (bound.error().code == Code::forbidden) {
       log::error("app", "failed to reserve the server's node name", {{"error", bound.error()}});
     }
-    co_await registry->env().clock->sleep_for(delay);
+    co_await registry->env().clock->sleep_for(backoff.next());
   }
 }
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/proxy.hpp"
@@ -78,7 +79,7 @@ Task<Result<std::unique_ptr<http::ByteStream>>> TunnelClient::open() {
 }
 
 Task<void> TunnelClient::keep(TaskGroup* group) {
-  Duration pause = kInitialDelay;
+  Backoff backoff(kInitialDelay, kMaxDelay);
   for (;;) {
     auto stream = co_await open();
     if (stream && !*stream) {
@@ -87,7 +88,7 @@ Task<void> TunnelClient::keep(TaskGroup* group) {
     }
     Result<std::string> target = std::string();
     if (stream) {
-      pause = kInitialDelay;
+      backoff.reset();
       target = co_await read_line(stream->get());
     } else {
       target = stream.error();
@@ -99,9 +100,8 @@ Task<void> TunnelClient::keep(TaskGroup* group) {
     }
     log::debug("app", "failed to open a tunnel to the server",
                {{"server", options_.server}, {"error", target.error()}});
-    auto backoff = env_.clock->sleep_for(pause);
-    co_await race(std::move(backoff), tls_changed_.wait());
-    pause = std::min(pause * 2, kMaxDelay);
+    auto delay = env_.clock->sleep_for(backoff.next());
+    co_await race(std::move(delay), tls_changed_.wait());
   }
 }
 

@@ -5,6 +5,8 @@
 
 #include "skiff/api/schema.hpp"
 #include "skiff/apiserver/apiserver.hpp"
+#include "skiff/base/backoff.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "tcp_stream.hpp"
 
 namespace skiff::membership {
@@ -101,8 +103,8 @@ Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
 
 Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<Site> site) {
   log::info("app", "node tunnel connected", {{"node", name}});
-  for (Duration interval = kMinProbeInterval;;) {
-    co_await env_.clock->sleep_for(interval);
+  for (Backoff backoff(kMinProbeInterval, kMaxProbeInterval);;) {
+    co_await env_.clock->sleep_for(backoff.next());
     auto probe = reachable(name, site->peer);
     const bool direct = co_await std::move(probe);
     const bool was_direct = std::exchange(site->direct, direct);
@@ -113,7 +115,7 @@ Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<Site> site) {
       log::info("app", "a node is reached directly", {{"node", name}});
       break;
     }
-    interval = direct ? kMinProbeInterval : std::min(interval * 2, kMaxProbeInterval);
+    if (direct) backoff.reset();
   }
   sites_.erase(name);
   site->removed = true;
@@ -154,11 +156,7 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   site->last_active = env_.clock->now();
   site->spares.push_back(&spare);
   site->changed.notify_all();
-  struct UnregisterGuard {
-    Site* site;
-    IdleConnection* spare;
-    ~UnregisterGuard() { site->spares.remove(spare); }
-  } const leaver{site.get(), &spare};
+  const ScopeExit unregister([&] { site->spares.remove(&spare); });
   // The node sends nothing unsolicited, so a completed read means that it disconnected.
   auto gone = [](http::ByteStream* bytes) -> Task<void> { co_await bytes->read(); };
   auto taken = [](IdleConnection* s, Site* at) -> Task<void> {

@@ -481,10 +481,7 @@ std::vector<std::pair<std::string, std::string>> settings_in_environment(
     std::string name = lower(variable.substr(0, equals).substr(kVariablePrefix.size()));
     std::replace(name.begin(), name.end(), '_', '-');
     // Other variables with the prefix belong to other commands, or to the other role.
-    api::Value probe = api::Value::object();
-    probe.set(name, "");
-    const Result<void> known = flags.load(probe, "");
-    if (name == "help" || (!known && known.error().message.starts_with("unknown flag"))) continue;
+    if (name == "help" || !flags.has(name)) continue;
     out.emplace_back(std::move(name), variable.substr(equals + 1));
   }
   return out;

@@ -108,11 +108,11 @@ Task<void> use_huge_pages(Env env) {
   }
 }
 
-std::shared_ptr<void> watch_process(const std::string& data_dir) {
+std::unique_ptr<Watchdog> watch_process(const std::string& data_dir) {
   install_crash_handler(CrashHistory(data_dir).latest_report(), SKIFF_VERSION);
   auto options = watchdog_options();
   if (options) options->memory_limit = sys::MemoryLimitReader();
-  if (options) return std::make_shared<Watchdog>(std::move(*options));
+  if (options) return std::make_unique<Watchdog>(std::move(*options));
   std::fprintf(stderr, "skiff: %s\n", options.error().message.c_str());
   return nullptr;
 }

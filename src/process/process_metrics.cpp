@@ -4,9 +4,10 @@
 #include <unistd.h>
 
 #include <filesystem>
-#include <fstream>
 #include <sstream>
 
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/process/version.hpp"
 
 namespace skiff::process {
@@ -21,9 +22,9 @@ struct Stat {
 };
 
 Stat read_stat() {
-  std::ifstream in("/proc/self/stat");
-  std::string text;
-  std::getline(in, text);
+  const Result<std::string> stat = files::read("/proc/self/stat");
+  if (!stat) return {};
+  const std::string& text = *stat;
   std::istringstream fields(text.substr(std::min(text.rfind(')') + 1, text.size())));
   std::vector<double> values;
   std::string state;
@@ -41,9 +42,11 @@ Stat read_stat() {
 }
 
 double boot_time() {
-  std::ifstream in("/proc/stat");
-  for (std::string line; std::getline(in, line);) {
-    if (line.starts_with("btime ")) return std::atof(line.c_str() + 6);
+  const Result<std::string> text = files::read("/proc/stat");
+  if (!text) return 0;
+  for (const std::string_view line : split(*text, '\n')) {
+    if (line.starts_with("btime "))
+      return static_cast<double>(parse_integer(line.substr(6)).value_or(0));
   }
   return 0;
 }

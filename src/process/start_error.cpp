@@ -11,6 +11,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/cli/paths.hpp"
 #include "skiff/http/client.hpp"
+#include "skiff/http/proxy.hpp"
 #include "skiff/process/data_dir.hpp"
 
 namespace skiff::process {
@@ -52,13 +53,15 @@ void JoinWait::report_unreachable(const std::string& server, const Error& error)
 }
 
 std::string unreachable_advice(const std::string& server, const Error& error) {
-  const auto says = [&](const char* text) { return error.message.find(text) != std::string::npos; };
   const auto url = http::Url::parse(server);
   if (!url) return "";
-  if (says(": proxy ")) return "; check HTTPS_PROXY, or add " + url->host + " to NO_PROXY";
-  if (says("onnection refused")) return "; check that skiff is running on " + url->host;
+  if (error.reason == http::kProxyConnectFailed)
+    return "; check HTTPS_PROXY, or add " + url->host + " to NO_PROXY";
+  if (error.reason == ErrorReason::from_errno(ECONNREFUSED))
+    return "; check that skiff is running on " + url->host;
   // ufw drops packets, and firewalld answers with an ICMP error.
-  if (error.code != Code::timeout && !says("o route to host")) return "";
+  if (error.code != Code::timeout && error.reason != ErrorReason::from_errno(EHOSTUNREACH))
+    return "";
   return fmt::format(
       "; if {0} is up, its firewall may block the port: there, run \"ufw allow {1}/tcp\" or "
       "\"firewall-cmd --permanent --add-port={1}/tcp && firewall-cmd --reload\"",

@@ -10,6 +10,9 @@
 
 namespace skiff::http {
 
+// The reason of an error if the connection to the proxy could not be opened.
+inline constexpr ErrorReason kProxyConnectFailed{"ProxyConnectFailed"};
+
 // Lets the request go through the proxy in this process's environment. Other requests, such as
 // probes and those to pods and nodes, always connect directly.
 void allow_proxy(ClientRequest& request);

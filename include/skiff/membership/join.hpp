@@ -59,6 +59,9 @@ Task<Result<api::Value>> request_unverified(Env env, std::string server, std::st
 // another cluster. Sends no secrets.
 Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id);
 
+// The cause of a conflict after which a joining server repeats its request.
+inline constexpr const char* kMembershipChangeInProgress = "MembershipChangeInProgress";
+
 // Joins through options.server and writes the received keys to DATA_DIR/pki. `id` is this server's
 // Raft ID. On failure, writes nothing and returns one user-facing line.
 Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::string id);

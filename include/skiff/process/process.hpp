@@ -10,6 +10,7 @@
 #include "skiff/base/memory.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/base/program.hpp"
+#include "skiff/base/watchdog.hpp"
 #include "skiff/linux/memory_limit.hpp"
 #include "skiff/process/options.hpp"
 
@@ -57,7 +58,7 @@ int reexec();
 
 // Installs the crash handler and starts the watchdog for the calling thread's event loop. Reports
 // an invalid setting on stderr and returns null.
-std::shared_ptr<void> watch_process(const std::string& data_dir);
+std::unique_ptr<Watchdog> watch_process(const std::string& data_dir);
 
 // Runs `Part` as the process's main component and returns the exit code.
 template <class Part>
@@ -72,7 +73,7 @@ int run_process(ServerOptions options) {
     const OffloadPool workers(MemoryMonitor::limit() < (2ULL << 30U) ? 2 : 4);
     asio::io_context io(1);
     Part part(io, std::move(options));
-    const std::shared_ptr<void> watchdog = watch_process(data_dir);
+    const std::unique_ptr<Watchdog> watchdog = watch_process(data_dir);
     if (!watchdog) return 1;
     run_to_completion(io, part.run(&exit_code));
   }

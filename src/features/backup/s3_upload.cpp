@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/created_files.hpp"
 #include "snapshot.hpp"
 
@@ -69,8 +70,6 @@ void SnapshotUploader::trigger() {
   changed_.notify_all();
 }
 
-Task<void> SnapshotUploader::pause(Duration limit) { co_await env_.clock->sleep_for(limit); }
-
 Task<Result<void>> SnapshotUploader::reconcile() {
   const std::string prefix = folder_prefix(options_.place);
   const std::string directory = options_.directory;
@@ -96,7 +95,7 @@ Task<Result<void>> SnapshotUploader::reconcile() {
 }
 
 Task<void> SnapshotUploader::run() {
-  Duration wait = kInitialDelay;
+  Backoff backoff(kInitialDelay, kMaxDelay);
   for (;;) {
     while (!due_) co_await changed_.wait();
     due_ = false;
@@ -104,12 +103,11 @@ Task<void> SnapshotUploader::run() {
     failure_ = done ? "" : done.error().message;
     on_result_(failure_);
     if (done) {
-      wait = kInitialDelay;
+      backoff.reset();
       continue;
     }
     log::error("app", "failed to upload snapshot; retrying", {{"error", done.error()}});
-    co_await race(changed_.wait(), pause(wait));
-    wait = std::min(2 * wait, kMaxDelay);
+    co_await race(changed_.wait(), env_.clock->sleep_for(backoff.next()));
     due_ = true;
   }
 }

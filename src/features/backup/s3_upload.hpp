@@ -48,7 +48,6 @@ class SnapshotUploader {
 
  private:
   Task<Result<void>> reconcile();
-  Task<void> pause(Duration limit);
 
   Env env_;
   Options options_;

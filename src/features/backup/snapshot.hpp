@@ -7,6 +7,7 @@
 
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/isolated_calls.hpp"
+#include "skiff/base/mutex.hpp"
 #include "skiff/store/snapshot.hpp"
 #include "skiff/store/store.hpp"
 #include "snapshot_names.hpp"
@@ -54,8 +55,7 @@ class SnapshotScheduler final : public apiserver::Backups {
   Save save_;
   Newest newest_;
   bool first_ = true;  // none was taken yet
-  bool busy_ = false;
-  Signal idle_;
+  Mutex mutex_{env_.executor};
   IsolatedCalls listings_{env_};  // the directory may be a network mount
   store::Revision last_ = 0;      // of the last that was kept
   WallTime last_time_{};

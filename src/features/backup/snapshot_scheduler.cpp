@@ -128,11 +128,7 @@ Result<Value> describe_snapshots(const std::string& directory, const std::string
 
 SnapshotScheduler::SnapshotScheduler(Env env, SnapshotSchedulerOptions options, Save save,
                                      Newest newest)
-    : env_(env),
-      options_(std::move(options)),
-      save_(std::move(save)),
-      newest_(std::move(newest)),
-      idle_(env.executor) {
+    : env_(env), options_(std::move(options)), save_(std::move(save)), newest_(std::move(newest)) {
   options_.keep = std::max<std::size_t>(options_.keep, 1);
 }
 
@@ -177,14 +173,7 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bo
 }
 
 Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool temporary) {
-  while (busy_) co_await idle_.wait();
-  busy_ = true;
-  // Freed however this ends, also by cancellation.
-  const auto release = [this](void*) {
-    busy_ = false;
-    idle_.notify_all();
-  };
-  const std::unique_ptr<void, decltype(release)> held(this, release);
+  const auto lock = co_await mutex_.lock();
   std::string path =
       options_.directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid() + ".snapshot";
   if (!temporary) {

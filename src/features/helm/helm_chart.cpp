@@ -7,6 +7,7 @@
 #include "helm_kinds.hpp"
 #include "helm_plan.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 
@@ -108,10 +109,10 @@ Task<Result<void>> HelmController::define() {
 
 Task<void> HelmController::begin(TaskGroup* group) {
   co_await context_.informers->wait_synced();
-  for (Duration wait = kInitialWait;; wait = std::min(wait * 2, kMaxWait)) {
+  for (Backoff backoff(kInitialWait, kMaxWait);;) {
     const Result<void> defined = co_await define();
     if (defined) break;
-    co_await context_.env.clock->sleep_for(wait);
+    co_await context_.env.clock->sleep_for(backoff.next());
   }
   if (co_await stop_requested()) co_return;
   client::run_reconciler(context_.env, *group, *this, own_);

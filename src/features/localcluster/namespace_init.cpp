@@ -16,9 +16,9 @@
 #include <cerrno>
 #include <csignal>
 #include <filesystem>
-#include <fstream>
 
 #include "machine.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/local_user.hpp"
 #include "skiff/linux/file_tree.hpp"
@@ -49,9 +49,9 @@ struct IdRange {
 // The user's first range in a file of NAME-OR-UID:FIRST:COUNT lines (subuid(5)); empty if it has
 // none.
 IdRange subordinate_ids(const char* path, const cli::LocalUser& user) {
-  std::ifstream file(path);
-  for (std::string line; std::getline(file, line);) {
-    std::string_view rest = line;
+  const Result<std::string> text = files::read(path);
+  if (!text) return {};
+  for (std::string_view rest : split(*text, '\n')) {
     const std::string_view owner = next_token(rest, ':');
     if (owner != user.name && owner != std::to_string(user.uid)) continue;
     const std::string first(next_token(rest, ':')), count(rest);

@@ -12,6 +12,7 @@
 #include "skiff/api/value.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/peer_uid.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
@@ -318,7 +319,7 @@ Task<Result<void>> LocalRegistry::upload(Call* call) {
   }
   const std::string path = directory_ + "/uploads/" + id;
   if (!writing_.insert(id).second) co_return Error{Code::conflict, "the upload is in use"};
-  const std::shared_ptr<void> release(nullptr, [&](void*) { writing_.erase(id); });
+  const ScopeExit release([&] { writing_.erase(id); });
   SKIFF_CO_TRY(const std::uint64_t size, co_await append_body(call, path));
   http::Response response;
   if (request.method == http::Method::delete_) {

@@ -4,6 +4,7 @@
 
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/views/meta.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/linux/directory_watcher.hpp"
 #include "skiff/registry/scan.hpp"
 
@@ -113,7 +114,7 @@ void ManifestController::start(TaskGroup& group) {
 Task<void> ManifestController::run() {
   sys::DirectoryWatcher notices(env_);
   std::vector<std::string> watched;
-  Duration retry = kInitialRetry;
+  Backoff backoff(kInitialRetry, kResyncPeriod);
   for (;;) {
     auto read = [directories = options_.directories] { return read_manifests(directories); };
     ManifestFiles seen = co_await env_.blocking->run(std::move(read));
@@ -129,8 +130,8 @@ Task<void> ManifestController::run() {
     std::optional<Duration> limit;
     if (blind) limit = kPollPeriod;
     if (!addons_.empty()) limit = kResyncPeriod;
-    if (!settled) limit = retry;
-    retry = settled ? kInitialRetry : std::min(retry * 2, kResyncPeriod);
+    if (!settled) limit = backoff.next();
+    if (settled) backoff.reset();
     const bool changed = co_await notices.changed(limit);
     if (changed) co_await env_.clock->sleep_for(kSettleDelay);
   }

@@ -83,6 +83,7 @@ Task<Connected> connect_any(Pool* pool, std::span<const Endpoint> endpoints) {
     const int number = connect_error(*fd);
     if (number == 0) co_return std::move(stream);
     problem.message = errno_error(number, "failed to connect to " + endpoints.front().text).message;
+    problem.reason = ErrorReason::from_errno(number);
   }
   if (rest.empty() || other) co_return problem;
   co_return co_await connect_any(pool, rest);
@@ -167,7 +168,11 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<Proxy
     const Result<void> opened = co_await std::move(opening);
     if (!opened) stream = opened.error();
   }
-  if (!stream && proxy) co_return annotate(stream.error(), "proxy " + peer.authority());
+  if (!stream && proxy) {
+    Error error = annotate(stream.error(), "proxy " + peer.authority());
+    error.reason = kProxyConnectFailed;
+    co_return error;
+  }
   if (!stream || !url.tls) co_return stream;
   auto session = tls->client_session(env.clock->wall(), url.host, may_resume ? url.port : 0);
   if (!session) co_return session.error();
