@@ -326,11 +326,12 @@ Task<Result<NodeIdentity>> renew_node_identity(Env env, process::ServerOptions o
   co_return out;
 }
 
-Task<Result<NodeIdentity>> join_as_node(Env env, process::ServerOptions options, Value words) {
+Task<Result<NodeIdentity>> join_as_node(Env env, process::ServerOptions options,
+                                        Value server_info) {
   SKIFF_CO_TRY(const membership::JoinToken token, membership::JoinToken::parse(options.token));
   NodeIdentity out;
-  out.ca_pem = words["ca"].as_string();
-  out.settings = words["settings"];
+  out.ca_pem = server_info["ca"].as_string();
+  out.settings = server_info["settings"];
   client::ClusterAccess access = out.access(options.server);
   access.tls.identity = {};
   access.token = token.id + "." + token.secret;

@@ -39,7 +39,7 @@ PodCidr::PodCidr(Env env, client::Client& client, client::InformerFactory& infor
 }
 
 // "NODE RANGES": under another name this is another node.
-Ranges PodCidr::remembered() const {
+Ranges PodCidr::load_saved() const {
   const Result<std::string> text = files::read(file_);
   if (!text) return {};
   std::string_view rest = trim(*text, "\n");
@@ -49,8 +49,8 @@ Ranges PodCidr::remembered() const {
   return std::move(*ranges);
 }
 
-Task<void> PodCidr::remember(Ranges ranges) {
-  if (remembered() == ranges) co_return;
+Task<void> PodCidr::save(Ranges ranges) {
+  if (load_saved() == ranges) co_return;
   const std::string file = file_;
   const std::string text = node_name_ + " " + ranges.to_string() + "\n";
   auto write = [file, text] { return files::write_private(file, text); };
@@ -61,7 +61,7 @@ Task<void> PodCidr::remember(Ranges ranges) {
 }
 
 Task<Result<void>> PodCidr::begin() {
-  Ranges known = remembered();
+  Ranges known = load_saved();
   if (known.empty()) {
     const client::Ref own = kNodes.at("", node_name_);
     const auto node = co_await client_.get(own);
@@ -70,7 +70,7 @@ Task<Result<void>> PodCidr::begin() {
   if (known.empty()) co_return Result<void>();
   SKIFF_CO_CHECK(co_await open_(known));
   current_ = known;
-  co_await remember(known);
+  co_await save(known);
   co_return Result<void>();
 }
 
@@ -98,7 +98,7 @@ Task<void> PodCidr::follow() {
       continue;
     }
     current_ = ranges;
-    co_await remember(ranges);
+    co_await save(ranges);
   }
 }
 

@@ -89,20 +89,20 @@ Task<Result<NodeIdentity>> ServerConnection::find_identity() {
   const Duration limit = has_settings ? kServerTimeout : Duration(24h);
   auto handshake = with_timeout(clock_, limit, "waiting for a server",
                                 servers_.handshake(std::move(cluster_id), &wait));
-  Result<api::Value> words = co_await std::move(handshake);
+  Result<api::Value> server_info = co_await std::move(handshake);
   // rotate_certificates() renews the certificates once a server is reachable. A refusal may
   // come from anyone on the network, so it must not keep the node's pods from starting either.
-  if (!words && has_settings) {
-    log::warn("app", "starting without a server", {{"error", words.error()}});
+  if (!server_info && has_settings) {
+    log::warn("app", "starting without a server", {{"error", server_info.error()}});
     if (!whole) known->serving = known->client;  // lets the kubelet API listen until then
     co_return known;
   }
-  if (!words) co_return words.error();
+  if (!server_info) co_return server_info.error();
   options_.server = servers_.current();
   wait.report("the node's certificates are not issued yet; on a server, run skiff kubectl get csr");
-  if (!known) co_return co_await join_as_node(env_, options_, std::move(*words));
+  if (!known) co_return co_await join_as_node(env_, options_, std::move(*server_info));
   if (!has_settings) {
-    known->settings = (*words)["settings"];
+    known->settings = (*server_info)["settings"];
     SKIFF_CO_CHECK(save_node_settings(options_, known->settings));
   }
   if (whole && known->valid_at(clock_.wall())) co_return known;

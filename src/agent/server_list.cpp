@@ -84,8 +84,8 @@ void ServerList::demote_current() {
   if (std::erase(all_, current_) > 0) all_.push_back(current_);
 }
 
-void ServerList::sync_clock(const api::Value& words) {
-  const auto theirs = parse_clamped_time(words["time"].as_string());
+void ServerList::sync_clock(const api::Value& server_info) {
+  const auto theirs = parse_clamped_time(server_info["time"].as_string());
   if (!theirs) return;
   const WallTime before = clock_.wall();
   const bool wrong = clock_.observe_time(*theirs, membership::kMaxClockSkew);
@@ -102,15 +102,15 @@ Task<Result<api::Value>> ServerList::handshake(std::string cluster_id, process::
   bool warned = false;
   for (;;) {
     for (const std::string& url : std::vector<std::string>(all_)) {
-      auto words = co_await membership::request_ca(env_, url, cluster_id);
-      if (words) {
+      auto server_info = co_await membership::request_ca(env_, url, cluster_id);
+      if (server_info) {
         current_ = url;
-        sync_clock(*words);
-        co_return words;
+        sync_clock(*server_info);
+        co_return server_info;
       }
-      if (!is_transient(words.error())) co_return words;
-      if (wait != nullptr) wait->report_unreachable(url, words.error());
-      if (!warned) log::warn("app", "waiting for the server", {{"error", words.error()}});
+      if (!is_transient(server_info.error())) co_return server_info;
+      if (wait != nullptr) wait->report_unreachable(url, server_info.error());
+      if (!warned) log::warn("app", "waiting for the server", {{"error", server_info.error()}});
     }
     warned = true;
     co_await clock_.sleep_for(kRetry);
@@ -123,12 +123,12 @@ Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
   request.url = url + "/skiff/v1/ca";
   request.timeout = kResponseTimeout;
   SKIFF_CO_TRY(const auto response, co_await http->request(std::move(request)));
-  const auto words = api::parse_json(response.body);
-  if (response.status != 200 || !words) {
+  const auto server_info = api::parse_json(response.body);
+  if (response.status != 200 || !server_info) {
     co_return Error{Code::unavailable, "HTTP status " + std::to_string(response.status)};
   }
-  sync_clock(*words);
-  served_ca_pem_ = (*words)["ca"].as_string();
+  sync_clock(*server_info);
+  served_ca_pem_ = (*server_info)["ca"].as_string();
   co_return Result<void>();
 }
 
@@ -138,10 +138,10 @@ Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::s
   const Result<void> requested = co_await fetch_time(http, url);
   if (requested || requested.error().code != Code::unauthorized) co_return requested;
   auto pending_call = membership::request_ca(env_, url, cluster_id);
-  const auto words = co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"),
-                                           std::move(pending_call));
-  if (!words) co_return words.error();
-  sync_clock(*words);
+  const auto server_info = co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"),
+                                                 std::move(pending_call));
+  if (!server_info) co_return server_info.error();
+  sync_clock(*server_info);
   co_return co_await fetch_time(http, url);
 }
 
@@ -187,7 +187,7 @@ Task<bool> ServerList::choose_ready(http::Client* http) {
 }
 
 // A watch, because the agent must already know the other servers when its own fails.
-Task<void> ServerList::learn(client::Client* client) {
+Task<void> ServerList::discover_servers(client::Client* client) {
   ServerSliceSink sink(env_.executor);
   auto adopt_all = [](ServerList* self, ServerSliceSink* from) -> Task<void> {
     for (;;) {
@@ -216,7 +216,7 @@ Task<void> ServerList::adopt_list(std::vector<std::string> listed) {
 
 Task<void> ServerList::follow(std::string ca_pem, client::Client* client, Callbacks callbacks) {
   callbacks_ = std::move(callbacks);
-  return race(monitor(std::move(ca_pem)), learn(client));
+  return race(monitor(std::move(ca_pem)), discover_servers(client));
 }
 
 Task<void> ServerList::monitor(std::string ca_pem) {

@@ -35,7 +35,7 @@ Task<Result<void>> remove_server(Env env, AdminArguments requested) {
 }
 
 Task<Result<void>> create_token(Env env, AdminArguments requested) {
-  auto life = process::parse_span(requested.ttl);
+  auto life = process::parse_duration_flag(requested.ttl);
   if (!life || *life <= Duration::zero()) {
     co_return Error{Code::bad_request,
                     "--ttl " + requested.ttl + ": expected a duration such as 30m, 24h or 7d"};

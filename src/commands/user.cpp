@@ -37,7 +37,7 @@ struct UserArguments {
   std::string role;
   std::string ns;
   std::vector<std::string> groups;
-  std::string span = "365d";
+  std::string ttl = "365d";
   cli::OutputFlag output;
   bool help = false;
   std::vector<std::string> words;
@@ -123,9 +123,9 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
         co_return Error{Code::forbidden, c["message"].as_string()};
       }
     }
-    const std::string& signed_one = (*created)["status"]["certificate"].as_string();
-    if (!signed_one.empty()) {
-      SKIFF_CO_TRY(std::string pem, base64_decode(signed_one));
+    const std::string& certificate = (*created)["status"]["certificate"].as_string();
+    if (!certificate.empty()) {
+      SKIFF_CO_TRY(std::string pem, base64_decode(certificate));
       co_return pki::KeyPair{std::move(pem), key.to_pem()};
     }
     if (env.clock->now() > end) {
@@ -138,10 +138,10 @@ Task<Result<pki::KeyPair>> issue_certificate(Env env, client::HttpClient* client
 }
 
 Task<Result<void>> add(Env env, UserArguments requested) {
-  const auto life = process::parse_span(requested.span);
+  const auto life = process::parse_duration_flag(requested.ttl);
   if (!life || *life < 10min) {
     co_return Error{Code::bad_request,
-                    "--ttl " + requested.span + ": expected a duration such as 12h or 30d"};
+                    "--ttl " + requested.ttl + ": expected a duration such as 12h or 30d"};
   }
   const bool reserved = requested.words[1].starts_with("system:") ||
                         std::any_of(requested.groups.begin(), requested.groups.end(),
@@ -227,7 +227,7 @@ Task<Result<void>> list_users(Env env, UserArguments requested) {
   co_return Result<void>();
 }
 
-bool fits(const UserArguments& a) {
+bool has_valid_arguments(const UserArguments& a) {
   if (a.words.empty()) return false;
   if (a.words[0] == "add") return a.words.size() == 2 && !a.role.empty();
   if (a.words[0] == "rm") return a.words.size() == 2;
@@ -243,7 +243,7 @@ int user_main(std::vector<std::string> args) {
   flags.add("namespace", &requested.ns, "NS",
             "namespace in which to grant the role (default: cluster-wide)", 'n');
   flags.add("group", &requested.groups, "NAME,...", "groups that the user belongs to");
-  flags.add("ttl", &requested.span, "DURATION", "client certificate lifetime (default 365d)");
+  flags.add("ttl", &requested.ttl, "DURATION", "client certificate lifetime (default 365d)");
   flags.add("server", &requested.server, "URL", "API server URL to write into the kubeconfig");
   requested.cluster.add_flags(flags);
   requested.output.add_to(flags);
@@ -258,7 +258,7 @@ int user_main(std::vector<std::string> args) {
     return 1;
   }
   requested.words = std::move(*rest);
-  if (requested.help || !fits(requested)) {
+  if (requested.help || !has_valid_arguments(requested)) {
     std::fprintf(requested.help ? stdout : stderr, "%s\nFlags:\n%s", kUserUsage,
                  flags.help().c_str());
     return requested.help ? 0 : 1;

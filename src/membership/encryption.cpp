@@ -100,7 +100,8 @@ Result<std::unique_ptr<Encryption>> Encryption::open(Env env,
   }
   if (from_command) {
     const std::string& command = options.encryption_keys_command;
-    SKIFF_TRY(auto keys, parse_keys(output_of(command, kCommandLimit), "\"" + command + "\""));
+    SKIFF_TRY(auto keys,
+              parse_keys(run_key_command(command, kCommandLimit), "\"" + command + "\""));
     return make(Source::command, std::move(keys));
   }
   const std::string path = keys_path(directory);
@@ -163,7 +164,7 @@ std::string Encryption::own_keys() const {
   return source_ == Source::made ? encryptor_->keys()->to_text() : "";
 }
 
-std::string Encryption::keys_to_keep() const {
+std::string Encryption::keys_for_snapshot() const {
   return source_ == Source::command ? "" : encryptor_->keys()->to_text();
 }
 
@@ -171,7 +172,8 @@ Task<Result<void>> Encryption::reload() {
   const Source source = source_;
   const std::string origin = origin_;
   const auto read = [&]() -> Result<pki::EncryptionKeys> {
-    if (source == Source::command) return parse_keys(output_of(origin, kCommandLimit), origin);
+    if (source == Source::command)
+      return parse_keys(run_key_command(origin, kCommandLimit), origin);
     return parse_keys(files::read(origin), origin);
   };
   SKIFF_CO_TRY(pki::EncryptionKeys fresh, co_await env_.blocking->run(read));
@@ -236,7 +238,7 @@ api::Value Encryption::status() const {
   return out;
 }
 
-Result<std::string> output_of(const std::string& command, Duration limit) {
+Result<std::string> run_key_command(const std::string& command, Duration limit) {
   const std::string what = "\"" + command + "\"";
   auto end = sys::run_program({.words = {"sh", "-c", command}, .limit = limit});
   if (!end && end.error().code == Code::timeout) {

@@ -16,7 +16,7 @@ constexpr Duration kRetireCheck = 10min;
 
 }  // namespace
 
-store::Op touch(const store::Item& item) {
+store::Op rewrite_op(const store::Item& item) {
   static const auto kAuthor = std::make_shared<const std::string>("system:skiff/encryption");
   store::Op op;
   op.key = item.key;
@@ -37,10 +37,11 @@ bool Encryption::due() const {
   return progress_.encrypted_with != encryptor_->keys()->ids().front() || progress_.kinds != kinds_;
 }
 
-void Encryption::start(TaskGroup& group, store::Store& store, std::function<bool()> old_free) {
+void Encryption::start(TaskGroup& group, store::Store& store,
+                       std::function<bool()> old_keys_unused) {
   group_ = &group;
   store_ = &store;
-  old_free_ = std::move(old_free);
+  old_keys_unused_ = std::move(old_keys_unused);
   rewriting_ = retiring_ = false;  // after a restart, the tasks have been cancelled
   trigger();
 }
@@ -63,7 +64,7 @@ Task<bool> Encryption::rewrite_page(std::string prefix, std::string* from) {
   const auto page = store_->range(range, kPage);
   if (!page) co_return false;
   std::vector<store::Op> ops;
-  for (const store::ItemPtr& item : page->items) ops.push_back(touch(*item));
+  for (const store::ItemPtr& item : page->items) ops.push_back(rewrite_op(*item));
   if (!ops.empty()) {
     const auto verdicts = co_await store_->commit(std::move(ops));
     for (const auto& verdict : verdicts) {
@@ -121,7 +122,7 @@ Task<void> Encryption::rewrite() {
 // Removes generated keys once no readable data is encrypted with them.
 Task<void> Encryption::retire() {
   for (;;) {
-    const bool free = !due() && store_->compacted() >= progress_.revision && old_free_();
+    const bool free = !due() && store_->compacted() >= progress_.revision && old_keys_unused_();
     if (free || encryptor_->keys()->size() < 2) break;
     co_await env_.clock->sleep_for(kRetireCheck);
   }

@@ -40,7 +40,7 @@ std::string decoded(const api::Value& secret, std::string_view field) {
 }
 
 // "1 h 5 min", rounded: for people.
-std::string amount(Duration d) {
+std::string format_minutes(Duration d) {
   const auto minutes = std::chrono::round<std::chrono::minutes>(d).count();
   const std::int64_t hours = minutes / 60;
   std::string out = hours > 0 ? std::to_string(hours) + " h " : "";
@@ -80,7 +80,8 @@ Task<Result<api::Value>> request_verified(Env env, std::string server, std::stri
 }
 
 // Servers join one at a time, so concurrent joins wait and retry.
-Task<Result<api::Value>> try_servers(Env env, http::Client* client, http::ClientRequest request) {
+Task<Result<api::Value>> send_join_request(Env env, http::Client* client,
+                                           http::ClientRequest request) {
   constexpr Duration kPause = 500ms;
   constexpr Duration kTimeout = 60s;
   const TimePoint end = env.clock->now() + kTimeout;
@@ -194,7 +195,7 @@ Result<void> check_clocks(WallTime mine, WallTime theirs) {
   const Duration ahead = mine - theirs;
   if (std::chrono::abs(ahead) <= kMaxClockSkew) return {};
   return Error{Code::conflict, "cannot join: this machine's clock is " +
-                                   amount(std::chrono::abs(ahead)) +
+                                   format_minutes(std::chrono::abs(ahead)) +
                                    (ahead > Duration::zero() ? " ahead of" : " behind") +
                                    " the server's; synchronize it (NTP) and try again"};
 }
@@ -285,7 +286,8 @@ Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::st
   request.url = options.server + "/skiff/v1/join";
   request.headers.add("Content-Type", "application/json");
   request.body = api::to_json(body);
-  SKIFF_CO_TRY(const api::Value response, co_await try_servers(env, &client, std::move(request)));
+  SKIFF_CO_TRY(const api::Value response,
+               co_await send_join_request(env, &client, std::move(request)));
   const auto keep = [&] { return save_keys(options, response, token); };
   co_return co_await env.blocking->run(keep);
 }

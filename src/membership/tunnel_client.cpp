@@ -63,7 +63,8 @@ Result<void> TunnelClient::set_tls(http::TlsClientOptions tls) {
 }
 
 void TunnelClient::start(TaskGroup& group) {
-  for (int i = 0; i < kIdleConnections; ++i) group.spawn("tunnel", keep(&group));
+  for (int i = 0; i < kIdleConnections; ++i)
+    group.spawn("tunnel", maintain_idle_connection(&group));
 }
 
 Task<Result<std::unique_ptr<http::ByteStream>>> TunnelClient::open() {
@@ -78,7 +79,7 @@ Task<Result<std::unique_ptr<http::ByteStream>>> TunnelClient::open() {
                                          " for " + kTunnelPath};
 }
 
-Task<void> TunnelClient::keep(TaskGroup* group) {
+Task<void> TunnelClient::maintain_idle_connection(TaskGroup* group) {
   Backoff backoff(kInitialDelay, kMaxDelay);
   for (;;) {
     auto stream = co_await open();
@@ -94,7 +95,7 @@ Task<void> TunnelClient::keep(TaskGroup* group) {
       target = stream.error();
     }
     if (target) {
-      auto leading = lead(std::move(*stream), std::move(*target));
+      auto leading = relay(std::move(*stream), std::move(*target));
       group->spawn("tunnel in use", std::move(leading));
       continue;
     }
@@ -105,7 +106,7 @@ Task<void> TunnelClient::keep(TaskGroup* group) {
   }
 }
 
-Task<void> TunnelClient::lead(std::unique_ptr<http::ByteStream> server, std::string target) {
+Task<void> TunnelClient::relay(std::unique_ptr<http::ByteStream> server, std::string target) {
   const auto to = TunnelTarget::parse(target, options_);
   if (!to) {
     log::warn("app", "failed to connect to the tunnel target", {{"error", to.error()}});

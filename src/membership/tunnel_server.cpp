@@ -17,7 +17,7 @@ using asio::ip::tcp;
 constexpr std::string_view kUserPrefix = "system:node:";
 constexpr Duration kDirectConnectTimeout = 2s;  // until a node counts as out of reach
 constexpr Duration kSpareTimeout = 10s;         // for the node to open its next connection
-constexpr Duration kAcceptTimeout = 1min;       // for a caller of way() to connect
+constexpr Duration kAcceptTimeout = 1min;       // for a caller of local_endpoint() to connect
 constexpr Duration kMinProbeInterval = 1s;
 constexpr Duration kMaxProbeInterval = 10s;
 const std::string kLocal = "127.0.0.1:";
@@ -38,7 +38,7 @@ struct TunnelServer::Listener {
   std::string node;
   std::string target;
   std::string address;
-  std::size_t expected = 0;  // callers of way() that have not connected yet
+  std::size_t expected = 0;  // callers of local_endpoint() that have not connected yet
   TimePoint expected_until;  // a caller with a pooled connection never does
   std::size_t connections = 0;
 };
@@ -66,8 +66,8 @@ struct TunnelServer::IdleConnection {
 };
 
 // A tunneled node. It outlives its connections, which may all end before their replacements arrive.
-struct TunnelServer::Site {
-  explicit Site(Executor executor) : changed(std::move(executor)) {}
+struct TunnelServer::TunneledNode {
+  explicit TunneledNode(Executor executor) : changed(std::move(executor)) {}
   Signal changed;
   std::list<IdleConnection*> spares;
   std::string peer;       // source address of the latest connection
@@ -101,7 +101,7 @@ Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
   co_return connected.has_value();
 }
 
-Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<Site> site) {
+Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode> site) {
   log::info("app", "node tunnel connected", {{"node", name}});
   for (Backoff backoff(kMinProbeInterval, kMaxProbeInterval);;) {
     co_await env_.clock->sleep_for(backoff.next());
@@ -147,10 +147,10 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   const auto stream = co_await exchange.upgrade(std::move(headers));
   if (!stream || stopped_) co_return;
   if (!sites_.contains(name)) {
-    sites_[name] = std::make_shared<Site>(env_.executor);
+    sites_[name] = std::make_shared<TunneledNode>(env_.executor);
     tasks_.spawn("tunnel monitor", monitor(name, sites_[name]));
   }
-  const std::shared_ptr<Site> site = sites_[name];
+  const std::shared_ptr<TunneledNode> site = sites_[name];
   IdleConnection spare(env_.executor);
   site->peer = peer;
   site->last_active = env_.clock->now();
@@ -159,7 +159,7 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   const ScopeExit unregister([&] { site->spares.remove(&spare); });
   // The node sends nothing unsolicited, so a completed read means that it disconnected.
   auto gone = [](http::ByteStream* bytes) -> Task<void> { co_await bytes->read(); };
-  auto taken = [](IdleConnection* s, Site* at) -> Task<void> {
+  auto taken = [](IdleConnection* s, TunneledNode* at) -> Task<void> {
     while (!s->other && !at->removed) co_await s->taken.wait();
   };
   auto leaving = gone(*stream);
@@ -172,7 +172,7 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   if (sent) co_await http::join(env_.clock, *stream, &spare.other->stream);
 }
 
-std::string TunnelServer::way(const std::string& node, const std::string& target) {
+std::string TunnelServer::local_endpoint(const std::string& node, const std::string& target) {
   const auto site = sites_.find(node);
   if (site == sites_.end() || site->second->direct || stopped_) return "";
   const auto [entry, created] = listeners_.try_emplace({node, target});
@@ -230,8 +230,8 @@ Task<void> TunnelServer::remove_when_unused(std::shared_ptr<Listener> listener) 
 Task<void> TunnelServer::relay_stream(std::unique_ptr<Connection> connection) {
   const std::string node = connection->listener->node;
   if (!sites_.contains(node)) co_return;
-  const std::shared_ptr<Site> site = sites_[node];
-  auto has_spare = [](Site* s) -> Task<void> {
+  const std::shared_ptr<TunneledNode> site = sites_[node];
+  auto has_spare = [](TunneledNode* s) -> Task<void> {
     while (s->spares.empty()) co_await s->changed.wait();
   };
   const TimePoint start = env_.clock->now();

@@ -139,9 +139,9 @@ Result<Value> read_admission_config(const std::filesystem::path& file) {
   return document;
 }
 
-Result<void> read_span(const std::string& text, const char* flag, Duration& out) {
+Result<void> read_duration_flag(const std::string& text, const char* flag, Duration& out) {
   if (text.empty()) return {};
-  const auto span = parse_span(text);
+  const auto span = parse_duration_flag(text);
   if (!span) return annotate(span.error(), flag);
   out = *span;
   return {};
@@ -155,14 +155,14 @@ Result<apiserver::AccessSettings> access_settings(const AccessOptions& o,
   if (out.audit.log_path.empty()) out.audit.log_path = data_dir + "/audit/audit.log";
   if (out.audit.log_path == "none") out.audit.log_path.clear();
   SKIFF_TRY(out.authentication.jwt, oidc_entry(o));
-  SKIFF_CHECK(read_span(o.token_webhook_ttl, "--authentication-token-webhook-cache-ttl",
-                        out.authentication.webhook_cache_ttl));
-  SKIFF_CHECK(read_span(o.access_webhook_authorized_ttl,
-                        "--authorization-webhook-cache-authorized-ttl",
-                        out.authorization.webhook_authorized_ttl));
-  SKIFF_CHECK(read_span(o.access_webhook_unauthorized_ttl,
-                        "--authorization-webhook-cache-unauthorized-ttl",
-                        out.authorization.webhook_unauthorized_ttl));
+  SKIFF_CHECK(read_duration_flag(o.token_webhook_ttl, "--authentication-token-webhook-cache-ttl",
+                                 out.authentication.webhook_cache_ttl));
+  SKIFF_CHECK(read_duration_flag(o.access_webhook_authorized_ttl,
+                                 "--authorization-webhook-cache-authorized-ttl",
+                                 out.authorization.webhook_authorized_ttl));
+  SKIFF_CHECK(read_duration_flag(o.access_webhook_unauthorized_ttl,
+                                 "--authorization-webhook-cache-unauthorized-ttl",
+                                 out.authorization.webhook_unauthorized_ttl));
   const auto& modes = out.authorization.modes;
   const bool webhook = std::find(modes.begin(), modes.end(), "Webhook") != modes.end();
   if (webhook == out.authorization.webhook_config.empty()) {

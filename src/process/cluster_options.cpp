@@ -12,7 +12,7 @@ Result<void> parse_election_timeout(ServerOptions& o) {
   if (o.datastore != "sqlite") {
     return bad_request("--raft-election-timeout has no effect with --datastore " + o.datastore);
   }
-  Result<Duration> timeout = parse_span(text);
+  Result<Duration> timeout = parse_duration_flag(text);
   if (text.ends_with("ms")) {
     const int ms = parse_integer<int>(text.substr(0, text.size() - 2)).value_or(0);
     timeout = Duration(std::chrono::milliseconds(ms));

@@ -5,7 +5,7 @@
 
 namespace skiff::process {
 
-Result<Duration> parse_span(std::string_view text) {
+Result<Duration> parse_duration_flag(std::string_view text) {
   std::int64_t number = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
   const std::string_view unit(end, static_cast<std::size_t>(text.data() + text.size() - end));

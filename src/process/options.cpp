@@ -250,7 +250,7 @@ Result<void> check_store(ServerOptions& o) {
     return bad_request("--datastore-certfile and --datastore-keyfile must be set together");
   }
   if (o.history.empty()) o.history = o.external_datastore() ? "1h" : "24h";
-  const auto age = parse_span(o.history);
+  const auto age = parse_duration_flag(o.history);
   if (!age) return annotate(age.error(), "--history");
   o.history_age = *age;
   const auto size = api::Quantity::parse(o.history_bytes);
@@ -330,7 +330,7 @@ Result<void> check_builtins(ServerOptions& o) {
 Result<void> check_node(ServerOptions& o, std::span<const std::string_view> components) {
   o.deleted_volume_age = o.history_age > Duration::zero() ? o.history_age : 24h;
   if (!o.deleted_volume_retention.empty()) {
-    const auto age = parse_span(o.deleted_volume_retention);
+    const auto age = parse_duration_flag(o.deleted_volume_retention);
     if (!age) return annotate(age.error(), "--deleted-volume-retention");
     o.deleted_volume_age = *age;
   }
@@ -375,7 +375,7 @@ Result<void> check(ServerOptions& o) {
   SKIFF_CHECK(check_store(o));
   SKIFF_CHECK(check_cluster(o));
   SKIFF_CHECK(check_addresses(o));
-  const auto period = parse_span(o.autoscaler_period);
+  const auto period = parse_duration_flag(o.autoscaler_period);
   if (!period || *period < 1s) {
     return bad_request("--horizontal-pod-autoscaler-sync-period " + o.autoscaler_period +
                        ": expected a duration such as 15s");

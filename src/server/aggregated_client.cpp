@@ -70,15 +70,15 @@ AggregatedClient::AggregatedClient(registry::Registry& registry, http::Handler& 
                                    const registry::User& user,
                                    registry::DirectClient::Options options)
     : registry_(registry),
-      here_(registry, user, std::move(options)),
+      direct_(registry, user, std::move(options)),
       api_(api, user.name, user.groups) {}
 
-bool AggregatedClient::elsewhere(const client::Ref& ref) const {
+bool AggregatedClient::needs_api_server(const client::Ref& ref) const {
   return !ref.group.empty() && !registry_.catalog().find(ref.group, ref.version, ref.resource);
 }
 
 Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListOptions options) {
-  if (!elsewhere(ref)) co_return co_await here_.list(std::move(ref), std::move(options));
+  if (!needs_api_server(ref)) co_return co_await direct_.list(std::move(ref), std::move(options));
   std::vector<std::pair<std::string, std::string>> query;
   if (options.limit > 0) query.emplace_back("limit", std::to_string(options.limit));
   if (!options.continue_token.empty()) query.emplace_back("continue", options.continue_token);
@@ -95,7 +95,7 @@ Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListO
 
 Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
                                                          client::DeleteOptions options) {
-  if (!elsewhere(ref)) co_return co_await here_.remove(std::move(ref), std::move(options));
+  if (!needs_api_server(ref)) co_return co_await direct_.remove(std::move(ref), std::move(options));
   SKIFF_CO_TRY(api::Value response, co_await api_.remove(plain_path(ref), body_of(options)));
   co_return api::Object::make(std::move(response));
 }
@@ -103,9 +103,9 @@ Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
 Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
     std::vector<client::Write> writes) {
   const bool all_here = std::ranges::none_of(writes, [this](const client::Write& write) {
-    return write.type == client::Write::Type::remove && elsewhere(write.ref);
+    return write.type == client::Write::Type::remove && needs_api_server(write.ref);
   });
-  if (all_here) co_return co_await here_.batch(std::move(writes));
+  if (all_here) co_return co_await direct_.batch(std::move(writes));
   std::vector<Result<client::ObjectPtr>> out;
   for (client::Write& write : writes) {
     if (write.type == client::Write::Type::remove) {
@@ -114,36 +114,36 @@ Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
     }
     std::vector<client::Write> one;
     one.push_back(std::move(write));
-    auto done = co_await here_.batch(std::move(one));
+    auto done = co_await direct_.batch(std::move(one));
     out.push_back(std::move(done.front()));
   }
   co_return out;
 }
 
 Task<Result<client::ObjectPtr>> AggregatedClient::get(client::Ref ref) {
-  if (!elsewhere(ref)) co_return co_await here_.get(std::move(ref));
+  if (!needs_api_server(ref)) co_return co_await direct_.get(std::move(ref));
   std::vector<std::pair<std::string, std::string>> nothing;
   SKIFF_CO_TRY(api::Value found, co_await api_.get(plain_path(ref), std::move(nothing)));
   co_return api::Object::make(std::move(found));
 }
 Task<Result<std::unique_ptr<client::WatchStream>>> AggregatedClient::watch(
     client::Ref ref, client::ListOptions options) {
-  if (!elsewhere(ref)) co_return co_await here_.watch(std::move(ref), std::move(options));
+  if (!needs_api_server(ref)) co_return co_await direct_.watch(std::move(ref), std::move(options));
   co_return std::unique_ptr<client::WatchStream>(
       std::make_unique<RemoteWatch>(api_, plain_path(ref), std::move(options.resource_version)));
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::create(client::Ref ref, api::Value object,
                                                          client::WriteOptions options) {
   if (!is_review(ref)) {
-    co_return co_await here_.create(std::move(ref), std::move(object), std::move(options));
+    co_return co_await direct_.create(std::move(ref), std::move(object), std::move(options));
   }
   SKIFF_CO_TRY(api::Value response, co_await api_.create(plain_path(ref), std::move(object)));
   co_return api::Object::make(std::move(response));
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::Value object,
                                                          client::WriteOptions options) {
-  if (!elsewhere(ref)) {
-    co_return co_await here_.update(std::move(ref), std::move(object), std::move(options));
+  if (!needs_api_server(ref)) {
+    co_return co_await direct_.update(std::move(ref), std::move(object), std::move(options));
   }
   const std::string path = plain_path(ref.of(object));
   SKIFF_CO_TRY(api::Value response, co_await api_.update(path, std::move(object)));
@@ -152,7 +152,7 @@ Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::V
 Task<Result<client::ObjectPtr>> AggregatedClient::patch(client::Ref ref, api::PatchType type,
                                                         api::Value patch,
                                                         client::WriteOptions options) {
-  return here_.patch(std::move(ref), type, std::move(patch), std::move(options));
+  return direct_.patch(std::move(ref), type, std::move(patch), std::move(options));
 }
 
 }  // namespace skiff::server

@@ -28,10 +28,10 @@ class AggregatedClient final : public client::Client {
   Task<std::vector<Result<client::ObjectPtr>>> batch(std::vector<client::Write> writes) override;
 
  private:
-  bool elsewhere(const client::Ref& ref) const;
+  bool needs_api_server(const client::Ref& ref) const;
 
   registry::Registry& registry_;
-  registry::DirectClient here_;
+  registry::DirectClient direct_;
   LoopbackClient api_;
 };
 

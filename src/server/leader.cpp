@@ -146,7 +146,7 @@ Names apiserver_controllers() {
 }
 
 // The controllers that still run alongside an external kube-controller-manager.
-Names no_controller_managers() {
+Names skiff_only_controllers() {
   Names out = apiserver_controllers();
   out.insert({"cluster-dns", "gateway", "ingress", "local-path", "runtimeclass",
               "service-ip-address", "service-lb"});
@@ -168,7 +168,7 @@ controllers::Options Leader::controller_options() const {
   };
   // A fork's nodes send no heartbeats, which must not cause evictions.
   if (fork_) o.disabled = {"nodelifecycle", "taint-eviction"};
-  if (!run_controllers_) o.disabled = all_except(no_controller_managers());
+  if (!run_controllers_) o.disabled = all_except(skiff_only_controllers());
   if (api_only_) o.disabled = all_except(apiserver_controllers());
   if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
   if (!serves_ingresses_) o.disabled.insert({"ingress", "gateway"});

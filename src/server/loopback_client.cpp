@@ -86,7 +86,7 @@ LoopbackClient::LoopbackClient(http::Handler& handler, std::string user,
   certificate.organizations = std::move(groups);
   certificate.not_after = WallTime::max();
   who->client_certificate = std::move(certificate);
-  who_ = std::move(who);
+  connection_ = std::move(who);
 }
 
 Task<Result<api::Value>> LoopbackClient::get(
@@ -124,25 +124,25 @@ Task<Result<std::string>> LoopbackClient::first_lines(
   http::Request request;
   request.method_name = "GET";
   for (auto& [name, value] : query) request.query.add(std::move(name), std::move(value));
-  request = made(std::move(request), std::move(path));
+  request = with_identity(std::move(request), std::move(path));
   FirstLines exchange;
   co_await handler_.handle(std::move(request), exchange);
   co_return exchange.lines();
 }
 
-http::Request LoopbackClient::made(http::Request request, std::string path) const {
+http::Request LoopbackClient::with_identity(http::Request request, std::string path) const {
   request.target = http::percent_encode(path, "/");
   if (!request.query.empty()) request.target += "?" + request.query.to_string();
   request.path = std::move(path);
   request.headers.add("Accept", "application/json");
   request.headers.add("User-Agent", "skiff");
-  request.connection = who_;
+  request.connection = connection_;
   return request;
 }
 
 Task<Result<api::Value>> LoopbackClient::send_request(http::Request request,
                                                       std::string path) const {
-  request = made(std::move(request), std::move(path));
+  request = with_identity(std::move(request), std::move(path));
   BufferedExchange exchange;
   co_await handler_.handle(std::move(request), exchange);
   co_return exchange.document();

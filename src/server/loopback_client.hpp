@@ -28,13 +28,13 @@ class LoopbackClient {
       std::string path, std::vector<std::pair<std::string, std::string>> query) const;
 
  private:
-  http::Request made(http::Request request, std::string path) const;
+  http::Request with_identity(http::Request request, std::string path) const;
   Task<Result<api::Value>> send(http::Method method, std::string name, std::string path,
                                 api::Value body) const;
   Task<Result<api::Value>> send_request(http::Request request, std::string path) const;
 
   http::Handler& handler_;
-  std::shared_ptr<const http::ConnectionInfo> who_;
+  std::shared_ptr<const http::ConnectionInfo> connection_;
 };
 
 }  // namespace skiff::server

@@ -84,8 +84,8 @@ class Server {
       for (const auto& feature : options_.features) feature->on_ready(options_);
       log::info("app", "skiff is ready",
                 {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
-      turns_.emplace(metrics_);  // excludes the slow iterations during startup
-      while (!over_) co_await ended_.wait();
+      loop_latency_.emplace(metrics_);  // excludes the slow iterations during startup
+      while (!stop_requested_) co_await ended_.wait();
       log::info("app", "stopping; pods keep running");
       if (address_lost_) *exit_code = process::kRestartExitCode;
     }
@@ -130,7 +130,7 @@ class Server {
     SKIFF_CO_CHECK(co_await membership_->prepare());
     service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
     SKIFF_CO_TRY(identity_,
-                 advised(membership::load_or_create_identity(env_, options_, service_ip_)));
+                 with_advice(membership::load_or_create_identity(env_, options_, service_ip_)));
     SKIFF_CO_TRY(encryption_, membership::Encryption::open(env_, options_));
     SKIFF_CO_CHECK(co_await open());
     if (options_.cluster_reset) co_return Result<void>();
@@ -144,7 +144,7 @@ class Server {
 
   // Adds the recovery advice to an error that indicates corrupt files.
   template <class T>
-  Result<T> advised(Result<T> result) const {
+  Result<T> with_advice(Result<T> result) const {
     if (result || !has_database()) return result;
     const Code code = result.error().code;
     if (code != Code::invalid && code != Code::internal && code != Code::conflict) return result;
@@ -217,11 +217,11 @@ class Server {
       mux_.mount(std::string(raft::kRaftPath), peers);
       SKIFF_CO_CHECK(listen());
     }
-    SKIFF_CO_TRY(auto log, advised(membership_->open_log(encryption_->encryptor())));
+    SKIFF_CO_TRY(auto log, with_advice(membership_->open_log(encryption_->encryptor())));
     const store::StoreOptions store_options;
     const Env store_env = critical_component_env(env_, "store");
     auto opened = co_await store::Store::open(store_env, std::move(log), store_options);
-    SKIFF_CO_TRY(store_, advised(std::move(opened)));
+    SKIFF_CO_TRY(store_, with_advice(std::move(opened)));
     if (!listening_) SKIFF_CO_CHECK(listen());
     co_return Result<void>();
   }
@@ -284,7 +284,7 @@ class Server {
     apiserver::Options api_options;
     api_options.git_version = process::kubernetes_version();
     api_options.way = [this](const std::string& node, const std::string& target) {
-      return tunnels_->way(node, target);
+      return tunnels_->local_endpoint(node, target);
     };
     api_options.kubelet_tls = node_client_tls(identity_);
     api_options.own_node = options_.node_name;
@@ -310,14 +310,14 @@ class Server {
     api_ = std::make_unique<apiserver::ApiServer>(api_env_, *registry_, tokens_.get(),
                                                   std::move(api_options));
     membership_->know(*registry_);
-    loopback_client_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_,
-                                                    *encryption_, *membership_);
-    loopback_client_->set_warnings([this] { return warnings(); });
+    cluster_api_ = std::make_unique<ClusterApi>(env_, options_, identity_, *registry_, *encryption_,
+                                                *membership_);
+    cluster_api_->set_warnings([this] { return warnings(); });
     for (const std::string_view path : ClusterApi::kBootstrapPaths) {
-      mux_.mount(std::string(path), loopback_client_.get());
+      mux_.mount(std::string(path), cluster_api_.get());
     }
     for (const std::string_view path : ClusterApi::kAuthorizedPaths) {
-      api_->mount(std::string(path), loopback_client_.get());
+      api_->mount(std::string(path), cluster_api_.get());
     }
     shared_tokens_ = std::make_unique<membership::SharedTokens>(
         env_, options_, *registry_, identity_.ca_pem, identity_.cluster_id);
@@ -421,7 +421,7 @@ class Server {
   }
 
   void end() {
-    over_ = true;
+    stop_requested_ = true;
     ended_.notify_all();
   }
 
@@ -455,8 +455,8 @@ class Server {
 
   Task<void> wait_for_signal() {
     co_await stop_signals_->async_wait(asio::use_awaitable);
-    stop_signals_.reset();          // a second signal ends the process at once
-    if (!turns_) limit_shutdown();  // the rest of the startup comes first
+    stop_signals_.reset();                 // a second signal ends the process at once
+    if (!loop_latency_) limit_shutdown();  // the rest of the startup comes first
     end();
   }
 
@@ -501,7 +501,7 @@ class Server {
     https_.reset();
     stopping_ = "API server components";
     co_await process::stop_all(&core_, &clock_);
-    loopback_client_.reset();
+    cluster_api_.reset();
     api_.reset();
     for (const auto& feature : options_.features) feature->stop_server();
     tunnels_.reset();
@@ -520,7 +520,7 @@ class Server {
   RealClock clock_;
   SystemRandom random_;
   metrics::Registry metrics_;
-  std::optional<LoopLatency> turns_;
+  std::optional<LoopLatency> loop_latency_;
   BlockingPool blocking_;
   process::Supervision supervision_;
   Env env_;
@@ -530,7 +530,7 @@ class Server {
   Signal ended_;
   asio::steady_timer shutdown_timer_;
   std::optional<asio::signal_set> stop_signals_, reload_signals_;
-  bool over_ = false;
+  bool stop_requested_ = false;
   bool listening_ = false;
   bool chose_address_ = false;  // the node IP was autodetected
   bool address_lost_ = false;
@@ -547,7 +547,7 @@ class Server {
   std::unique_ptr<apiserver::Access> access_;
   std::shared_ptr<http::Handler> zpages_;
   std::unique_ptr<apiserver::ApiServer> api_;
-  std::unique_ptr<ClusterApi> loopback_client_;
+  std::unique_ptr<ClusterApi> cluster_api_;
   std::unique_ptr<membership::SharedTokens> shared_tokens_;
   Mux mux_;
   std::unique_ptr<http::ThreadedServer> https_;

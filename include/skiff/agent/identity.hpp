@@ -43,9 +43,10 @@ Result<std::string> token_for_joining(const process::ServerOptions& options);
 void save_node_certificates(const process::ServerOptions& options, NodeIdentity& identity);
 Result<void> save_node_settings(const process::ServerOptions& options, const api::Value& settings);
 
-// Joins through options.server with options.token. `words` is the result of
+// Joins through options.server with options.token. `server_info` is the result of
 // ServerList::handshake. Errors are one user-facing line.
-Task<Result<NodeIdentity>> join_as_node(Env env, process::ServerOptions options, api::Value words);
+Task<Result<NodeIdentity>> join_as_node(Env env, process::ServerOptions options,
+                                        api::Value server_info);
 
 // Renews the certificates of `old` that are due, or both if `all`. An expired certificate can be
 // renewed as long as the Node exists. Succeeds even if the certificates cannot be saved.

@@ -28,8 +28,8 @@ class PodCidr {
   void start(TaskGroup& group);
 
  private:
-  netlink::Ranges remembered() const;  // empty: nothing
-  Task<void> remember(netlink::Ranges ranges);
+  netlink::Ranges load_saved() const;  // empty: nothing
+  Task<void> save(netlink::Ranges ranges);
   void inspect(const api::Object& node);
   Task<void> follow();
 

@@ -60,9 +60,9 @@ class ServerList {
   Task<void> monitor(std::string ca_pem);
   Task<bool> choose_ready(http::Client* http);
   void switch_to(const std::string& url);
-  Task<void> learn(client::Client* client);
+  Task<void> discover_servers(client::Client* client);
   Task<void> adopt_list(std::vector<std::string> listed);
-  void sync_clock(const api::Value& words);
+  void sync_clock(const api::Value& server_info);
   void merge(const std::vector<std::string>& listed);
 
   Env env_;

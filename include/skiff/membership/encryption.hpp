@@ -48,7 +48,7 @@ Result<std::vector<std::string>> encryption_prefixes(const std::vector<std::stri
 
 // Runs `command` in a shell and returns what it prints; fails when that takes over `limit`, is over
 // a mebibyte, or the command fails. Blocks.
-Result<std::string> output_of(const std::string& command, Duration limit);
+Result<std::string> run_key_command(const std::string& command, Duration limit);
 
 class Encryption {
  public:
@@ -63,11 +63,11 @@ class Encryption {
   std::string own_keys() const;
   // Returns the keys for an encrypted snapshot, or "" if they come from a command, since those must
   // never be written to disk.
-  std::string keys_to_keep() const;
+  std::string keys_for_snapshot() const;
 
-  // Starts re-encrypting the objects in `store`, which must outlive `group`. `old_free` reports
-  // that nothing outside the store's history (Raft entries) needs older keys.
-  void start(TaskGroup& group, store::Store& store, std::function<bool()> old_free);
+  // Starts re-encrypting the objects in `store`, which must outlive `group`. `old_keys_unused`
+  // reports that nothing outside the store's history (Raft entries) needs older keys.
+  void start(TaskGroup& group, store::Store& store, std::function<bool()> old_keys_unused);
 
   // Reloads the keys from the file or command. Fails with conflict if a key still in use is
   // missing.
@@ -104,7 +104,7 @@ class Encryption {
   Progress progress_;
   TaskGroup* group_ = nullptr;
   store::Store* store_ = nullptr;
-  std::function<bool()> old_free_;
+  std::function<bool()> old_keys_unused_;
   bool rewriting_ = false;
   bool rewrite_pending_ = false;
   bool retiring_ = false;
@@ -113,6 +113,6 @@ class Encryption {
 };
 
 // Returns a compare-and-swap Op that rewrites the object unchanged, so that it is re-encrypted.
-store::Op touch(const store::Item& item);
+store::Op rewrite_op(const store::Item& item);
 
 }  // namespace skiff::membership

@@ -35,10 +35,10 @@ class TunnelClient {
   Result<void> set_tls(http::TlsClientOptions tls);
 
  private:
-  Task<void> keep(TaskGroup* group);
+  Task<void> maintain_idle_connection(TaskGroup* group);
   // Opens an idle tunnel connection. Returns null if no tunnel is needed.
   Task<Result<std::unique_ptr<http::ByteStream>>> open();
-  Task<void> lead(std::unique_ptr<http::ByteStream> server, std::string target);
+  Task<void> relay(std::unique_ptr<http::ByteStream> server, std::string target);
 
   Env env_;
   TunnelOptions options_;

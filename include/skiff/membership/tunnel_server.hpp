@@ -39,21 +39,21 @@ class TunnelServer final : public http::Handler {
   // Where a connection to `target` ("ADDRESS:PORT" of a pod on the node, "" for its kubelet)
   // begins: "127.0.0.1:PORT". "" when the node can be connected to like any other. The address is
   // valid for one connection, made within a minute.
-  std::string way(const std::string& node, const std::string& target);
+  std::string local_endpoint(const std::string& node, const std::string& target);
 
   // Closes all such ports.
   Task<void> stop();
 
  private:
   struct IdleConnection;
-  struct Site;
+  struct TunneledNode;
   struct Listener;
   struct Connection;
 
   std::string node_of(const http::Request& request) const;
   Task<bool> reachable(std::string name, std::string peer);
   // Removes the site when its node has disconnected or has become directly reachable.
-  Task<void> monitor(std::string name, std::shared_ptr<Site> site);
+  Task<void> monitor(std::string name, std::shared_ptr<TunneledNode> site);
   Task<void> accept_all(std::shared_ptr<Listener> listener);
   Task<void> remove_when_unused(std::shared_ptr<Listener> listener);
   // Pairs `connection` with one that the node has opened.
@@ -61,7 +61,7 @@ class TunnelServer final : public http::Handler {
 
   Env env_;
   registry::Registry& registry_;
-  std::map<std::string, std::shared_ptr<Site>> sites_;  // by node
+  std::map<std::string, std::shared_ptr<TunneledNode>> sites_;  // by node
   // By node and target.
   std::map<std::pair<std::string, std::string>, std::shared_ptr<Listener>> listeners_;
   bool stopped_ = false;

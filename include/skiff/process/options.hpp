@@ -127,6 +127,6 @@ std::vector<std::pair<std::string, std::string>> settings_in_environment(
 
 // Parses "90s", "30m", "24h", "7d", or "0" for none. Fails with bad_request, giving the expected
 // format.
-Result<Duration> parse_span(std::string_view text);
+Result<Duration> parse_duration_flag(std::string_view text);
 
 }  // namespace skiff::process

@@ -38,7 +38,7 @@ struct ClusterOptions {
   // Wraps a component's API client, for fault injection. `who` is "scheduler", a controller's
   // ServiceAccount ("deployment-controller"), or "" for the client that they share for reads.
   std::function<std::unique_ptr<client::Client>(client::Client& api, const std::string& who)>
-      between;
+      wrap_client;
 };
 
 class Cluster {

@@ -117,7 +117,7 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   co_return recovered ? recovered->revision : kRevisionBump;
 }
 
-Result<void> check_fits(const SnapshotInfo& info, const RestoreRequest& r) {
+Result<void> check_same_cluster(const SnapshotInfo& info, const RestoreRequest& r) {
   std::error_code ec;
   if (fs::exists(r.data_dir + "/server.json", ec)) {
     return bad_request(r.data_dir +
@@ -311,7 +311,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   std::string staged = stage.path();
   SKIFF_CO_TRY(const std::string file, co_await fetch(env, r, std::move(staged)));
   SKIFF_CO_TRY(const Found found, open_file(r, file, stage.path()));
-  SKIFF_CO_CHECK(check_fits(found.info, r));
+  SKIFF_CO_CHECK(check_same_cluster(found.info, r));
   SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, found, stage.path()));
   store::SnapshotOptions how;
   how.encryptor = encryptors.opens;

@@ -29,7 +29,7 @@ Result<SnapshotSchedulerOptions> snapshot_scheduler_options(
                                              const std::string& encrypted) -> Result<void> {
     SKIFF_TRY(const std::string passphrase, read_passphrase(file, true));
     ClusterKeys now = keys;
-    now.encryption = encryption.keys_to_keep();
+    now.encryption = encryption.keys_for_snapshot();
     return encrypt_snapshot(*env.random, passphrase, now, snapshot, encrypted);
   };
   return o;
@@ -38,19 +38,19 @@ Result<SnapshotSchedulerOptions> snapshot_scheduler_options(
 }  // namespace
 
 ServerSnapshots::ServerSnapshots(Env env, const process::ServerOptions& options,
-                                 SnapshotSchedulerOptions snapshotter, SnapshotScheduler::Save save,
+                                 SnapshotSchedulerOptions scheduler, SnapshotScheduler::Save save,
                                  store::Store& store)
     : env_(env),
       node_(options.node_name),
-      snapshotter_(env, std::move(snapshotter), std::move(save),
-                   [&store] { return store.revision(); }) {}
+      scheduler_(env, std::move(scheduler), std::move(save),
+                 [&store] { return store.revision(); }) {}
 
 Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::ServerContext& server,
                                                                const SnapshotSettings& settings) {
   const Env env = server.env;
   const process::ServerOptions& options = server.options;
   store::Store& store = server.registry.store();
-  SKIFF_TRY(SnapshotSchedulerOptions snapshotter,
+  SKIFF_TRY(SnapshotSchedulerOptions scheduler,
             snapshot_scheduler_options(env, options, settings, server.identity, server.encryption));
   store::SnapshotOptions how;
   how.cluster = server.identity.permanent_id;
@@ -58,28 +58,28 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
   auto save = [env, &store, how](std::string path) {
     return store::save_snapshot(env, store, std::move(path), how);
   };
-  SnapshotUploader::Options copies;
-  copies.directory = snapshotter.directory;
-  copies.created = snapshotter.created;
-  copies.uploaded = options.data_dir + "/uploaded-snapshots";
-  copies.owner = snapshotter.owner;
+  SnapshotUploader::Options upload;
+  upload.directory = scheduler.directory;
+  upload.created = scheduler.created;
+  upload.uploaded = options.data_dir + "/uploaded-snapshots";
+  upload.owner = scheduler.owner;
   std::unique_ptr<ServerSnapshots> out(
-      new ServerSnapshots(env, options, std::move(snapshotter), std::move(save), store));
+      new ServerSnapshots(env, options, std::move(scheduler), std::move(save), store));
   ServerSnapshots* self = out.get();
-  const SnapshotTargets& places = settings.targets;
-  if (!places.bucket.empty()) {
-    SKIFF_TRY(copies.place, s3::ServiceRef::parse(places.bucket));
-    copies.keep = static_cast<std::size_t>(places.s3_retention > 0 ? places.s3_retention
-                                                                   : settings.retention);
-    s3::Settings s3_settings = places.s3;
+  const SnapshotTargets& targets = settings.targets;
+  if (!targets.bucket.empty()) {
+    SKIFF_TRY(upload.place, s3::ServiceRef::parse(targets.bucket));
+    upload.keep = static_cast<std::size_t>(targets.s3_retention > 0 ? targets.s3_retention
+                                                                    : settings.retention);
+    s3::Settings s3_settings = targets.s3;
     SKIFF_CHECK(s3_settings.complete(s3::process_environment()));
-    out->copies_ = std::make_unique<SnapshotUploader>(
-        env, std::move(s3_settings), std::move(copies),
+    out->uploader_ = std::make_unique<SnapshotUploader>(
+        env, std::move(s3_settings), std::move(upload),
         [self](const std::string& failure) { self->notify(kRemote, failure); });
   }
-  out->snapshotter_.on_result = [self](const std::string& failure) {
+  out->scheduler_.on_result = [self](const std::string& failure) {
     self->notify(kLocal, failure);
-    if (failure.empty() && self->copies_) self->copies_->trigger();
+    if (failure.empty() && self->uploader_) self->uploader_->trigger();
   };
   return out;
 }
@@ -89,8 +89,8 @@ void ServerSnapshots::start(TaskGroup& group, registry::Registry& registry) {
       std::make_unique<registry::DirectClient>(registry, registry::master_user("skiff:snapshots"));
   events_ = std::make_unique<client::EventRecorder>(env_, *client_, "snapshots", node_);
   events_->start(group);
-  group.spawn("snapshots", snapshotter_.run());
-  if (copies_) group.spawn("copies of snapshots", copies_->run());
+  group.spawn("snapshots", scheduler_.run());
+  if (uploader_) group.spawn("copies of snapshots", uploader_->run());
 }
 
 void ServerSnapshots::notify(const char* place, const std::string& failure) {
@@ -114,17 +114,17 @@ void ServerSnapshots::notify(const char* place, const std::string& failure) {
 
 std::vector<std::string> ServerSnapshots::failures() const {
   std::vector<std::string> out;
-  if (!snapshotter_.failure().empty())
-    out.push_back("failed to save snapshot: " + snapshotter_.failure());
-  if (copies_ && !copies_->failure().empty()) {
-    out.push_back("failed to upload snapshot: " + copies_->failure());
+  if (!scheduler_.failure().empty())
+    out.push_back("failed to save snapshot: " + scheduler_.failure());
+  if (uploader_ && !uploader_->failure().empty()) {
+    out.push_back("failed to upload snapshot: " + uploader_->failure());
   }
   return out;
 }
 
 Task<Result<api::Value>> ServerSnapshots::report() {
-  SKIFF_CO_TRY(api::Value doc, co_await snapshotter_.report());
-  if (copies_) doc.set("copies", copies_->report());
+  SKIFF_CO_TRY(api::Value doc, co_await scheduler_.report());
+  if (uploader_) doc.set("copies", uploader_->report());
   co_return doc;
 }
 

@@ -22,7 +22,7 @@ class ServerSnapshots final : public apiserver::Backups {
                                                        const SnapshotSettings& settings);
 
   Task<Result<store::SnapshotInfo>> take(bool temporary) override {
-    return snapshotter_.take(temporary);
+    return scheduler_.take(temporary);
   }
   Task<Result<api::Value>> report() override;
   // Returns the current snapshot and upload errors, for `skiff status`.
@@ -32,14 +32,14 @@ class ServerSnapshots final : public apiserver::Backups {
 
  private:
   ServerSnapshots(Env env, const process::ServerOptions& options,
-                  SnapshotSchedulerOptions snapshotter, SnapshotScheduler::Save save,
+                  SnapshotSchedulerOptions scheduler, SnapshotScheduler::Save save,
                   store::Store& store);
   void notify(const char* place, const std::string& failure);
 
   Env env_;
   std::string node_;
-  SnapshotScheduler snapshotter_;
-  std::unique_ptr<SnapshotUploader> copies_;  // null: no bucket
+  SnapshotScheduler scheduler_;
+  std::unique_ptr<SnapshotUploader> uploader_;  // null: no bucket
   std::unique_ptr<registry::DirectClient> client_;
   std::unique_ptr<client::EventRecorder> events_;
 };

@@ -142,7 +142,7 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
   if (!encryption && encryption.error().code == Code::unavailable) {
     SKIFF_CO_TRY(const process::ServerOptions options, options_of(requested));
     SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, options));
-    out.encryption = opened->keys_to_keep();
+    out.encryption = opened->keys_for_snapshot();
     co_return out;
   }
   if (!encryption) co_return encryption.error();

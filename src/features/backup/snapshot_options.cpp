@@ -45,7 +45,7 @@ void add_snapshot_flags(cli::Flags& f, SnapshotSettings& settings) {
 }
 
 Result<void> check_snapshot_flags(SnapshotSettings& settings) {
-  const auto every = process::parse_span(settings.schedule);
+  const auto every = process::parse_duration_flag(settings.schedule);
   if (!every) return annotate(every.error(), "--snapshot-schedule");
   settings.interval = *every;
   if (settings.retention < 1) return bad_request("--snapshot-retention: expected 1 or more");

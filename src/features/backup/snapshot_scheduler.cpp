@@ -44,7 +44,7 @@ Result<void> prepare_directory(const SnapshotSchedulerOptions& options,
 }
 
 // Deletes this server's snapshots beyond `keep`, now that the newest is verified.
-Result<void> retire(const SnapshotSchedulerOptions& options, const std::string& newest) {
+Result<void> prune_snapshots(const SnapshotSchedulerOptions& options, const std::string& newest) {
   SKIFF_TRY(const std::vector<std::string> created, files::read_created(options.created));
   std::vector<std::string> own;
   std::vector<std::string> kept;
@@ -163,7 +163,7 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bo
     } else {
       SKIFF_CHECK(store::check_snapshot(path));
     }
-    return retire(options, fs::path(path).filename());
+    return prune_snapshots(options, fs::path(path).filename());
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(finish));
   info.path = path;

@@ -266,7 +266,7 @@ void start_browser(std::string link) {
 }
 
 // Each Enter makes another link: for a second browser, or when the first was used up.
-Task<void> more_links(Env env, dashboard::Dashboard* page) {
+Task<void> print_links_on_enter(Env env, dashboard::Dashboard* page) {
   asio::posix::stream_descriptor in(env.executor, ::dup(STDIN_FILENO));
   std::array<char, 256> line{};
   boost::system::error_code ec;
@@ -289,7 +289,7 @@ Task<Result<void>> serve(Env env, OpenArguments requested) {
   std::fflush(stdout);
   if (!requested.no_browser) start_browser(link);
   TaskGroup tasks(env.executor);
-  if (terminal) tasks.spawn("more links", more_links(env, first->page.get()));
+  if (terminal) tasks.spawn("more links", print_links_on_enter(env, first->page.get()));
   asio::signal_set signals(env.executor, SIGINT, SIGTERM);
   co_await signals.async_wait(asio::use_awaitable);
   tasks.cancel();

@@ -145,7 +145,7 @@ void report_encryption(const Cluster& cluster, CheckCounts& tally) {
   }
 }
 
-void broadcast(const Cluster& cluster, CheckCounts& tally) {
+void report_cluster(const Cluster& cluster, CheckCounts& tally) {
   for (const ObjectPtr& node : cluster.nodes) {
     const std::string& range = (*node)["spec"]["podCIDR"].as_string();
     tally.report(
@@ -258,7 +258,7 @@ Task<void> check(Env env, cli::ClusterSelector selector, std::vector<std::string
   CheckCounts tally;
   tally.json = json;
   if (way.empty()) {
-    broadcast(cluster, tally);
+    report_cluster(cluster, tally);
   } else {
     report_path(cluster, way[0], way[1], tally);
   }

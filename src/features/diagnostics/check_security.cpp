@@ -110,8 +110,8 @@ Task<Finding> profiling(const Probe* p) {
 }
 
 // Asks the API server whether a user is authorized for an action.
-Task<Result<bool>> may(client::HttpClient* client, std::string user, std::string group,
-                       const char* verb, const char* resource) {
+Task<Result<bool>> is_allowed(client::HttpClient* client, std::string user, std::string group,
+                              const char* verb, const char* resource) {
   Value attributes = Value::object({{"namespace", "kube-system"}, {"verb", verb}});
   attributes.set("resource", resource);
   attributes.set("name", "skiff-check-security");
@@ -126,7 +126,8 @@ Task<Result<bool>> may(client::HttpClient* client, std::string user, std::string
 }
 
 Task<Finding> rbac_enabled(const Probe* p) {
-  const auto allowed = co_await may(p->client, "nobody", "system:authenticated", "get", "secrets");
+  const auto allowed =
+      co_await is_allowed(p->client, "nobody", "system:authenticated", "get", "secrets");
   if (!allowed) co_return Finding{CheckStatus::fail, allowed.error().message};
   co_return evaluate(!*allowed, *allowed ? "a user without a role can read Secrets"
                                          : "a user without a role cannot read Secrets");
@@ -134,7 +135,7 @@ Task<Finding> rbac_enabled(const Probe* p) {
 
 Task<Finding> nodes_restricted(const Probe* p) {
   const auto allowed =
-      co_await may(p->client, "system:node:skiff-check", "system:nodes", "get", "secrets");
+      co_await is_allowed(p->client, "system:node:skiff-check", "system:nodes", "get", "secrets");
   if (!allowed) co_return Finding{CheckStatus::fail, allowed.error().message};
   co_return evaluate(!*allowed, *allowed ? "a node can read Secrets that its pods do not use"
                                          : "a node can only read Secrets that its pods use");

@@ -34,7 +34,7 @@ std::vector<asio::ip::address> resolvers() {
 }
 
 // Returns the connection's original destination, before it was redirected here.
-std::optional<tcp::endpoint> wanted_by(TcpSocket& socket) {
+std::optional<tcp::endpoint> original_destination(TcpSocket& socket) {
   sockaddr_in in{};
   socklen_t size = sizeof in;
   if (::getsockopt(socket.native_handle(), SOL_IP, SO_ORIGINAL_DST, &in, &size) != 0) {
@@ -164,7 +164,8 @@ Task<void> EgressProxy::accept(tcp::acceptor* listener, bool is_dns) {
       tasks_.spawn("DNS connection", forward_tcp_query(std::move(socket)));
       continue;
     }
-    const Flow flow(socket.remote_endpoint(ec), wanted_by(socket).value_or(tcp::endpoint()));
+    const Flow flow(socket.remote_endpoint(ec),
+                    original_destination(socket).value_or(tcp::endpoint()));
     auto it = handshakes_.find(flow);
     // NAT changes the source port if a recent connection to another destination had the same one.
     // Unused connections to one destination are interchangeable.

@@ -34,7 +34,7 @@ namespace fs = std::filesystem;
 
 // Creates the parent cgroup of all the cluster's nodes, so that they can be removed together.
 // Returns null if this user cannot create cgroups.
-Result<std::unique_ptr<sys::Cgroups>> make_groups(const cli::LocalCluster& cluster) {
+Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cli::LocalCluster& cluster) {
   sys::System& system = sys::real_system();
   if (::geteuid() != 0) {
     if (!has_delegated_cgroup()) return std::unique_ptr<sys::Cgroups>();
@@ -295,12 +295,12 @@ class Supervisor {
   bool ending_ = false;
 };
 
-Result<int> keep(const cli::LocalCluster& cluster, const std::string& executable,
-                 const PortChoice& choice) {
+Result<int> run_supervisor(const cli::LocalCluster& cluster, const std::string& executable,
+                           const PortChoice& choice) {
   SKIFF_CHECK(cluster.hold());
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
   SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
-  SKIFF_TRY(const auto groups, make_groups(cluster));
+  SKIFF_TRY(const auto groups, open_cgroups(cluster));
   // Before anything here has a thread.
   SKIFF_TRY(const InitProcess init, start_init(find_id_mappings()));
   int exit_code = 0;
@@ -337,7 +337,7 @@ int supervisor_main(std::vector<std::string> args) {
   if (!words || words->size() != 2) return 1;
   process::raise_file_limit();
   ::umask(022);
-  const auto code = keep(cli::LocalCluster::at(words->front()), words->back(), choice);
+  const auto code = run_supervisor(cli::LocalCluster::at(words->front()), words->back(), choice);
   if (code) return *code;
   std::fprintf(stderr, "skiff: %s\n", code.error().message.c_str());
   return 1;

@@ -137,7 +137,7 @@ Task<void> ManifestController::run() {
   }
 }
 
-Task<void> ManifestController::keep(const ManifestRecord* record) {
+Task<void> ManifestController::save_record(const ManifestRecord* record) {
   auto write = [path = options_.record, copy = *record] { return copy.write(path); };
   const Result<void> written = co_await env_.blocking->run(std::move(write));
   if (!written)
@@ -162,7 +162,7 @@ Task<bool> ManifestController::sync_files(ManifestFiles seen) {
   // Record the files before applying them, so that they are known after a crash.
   ManifestRecord record = before;
   for (const ManifestFile& file : seen.files) record.applied[file.name] = file.path;
-  if (!(record == before)) co_await keep(&record);
+  if (!(record == before)) co_await save_record(&record);
 
   const ManifestRecord applying = record;
 
@@ -184,7 +184,7 @@ Task<bool> ManifestController::sync_files(ManifestFiles seen) {
               {{"addon", name}, {"error", gone.error()}});
     settled = false;
   }
-  if (!(record == applying)) co_await keep(&record);
+  if (!(record == applying)) co_await save_record(&record);
   co_return settled;
 }
 
@@ -208,7 +208,8 @@ void ManifestController::update_versions(const ManifestFiles& seen) {
       for (const Value& document : *documents)
         version.objects.push_back(ManifestObject::of(document));
     }
-    for (const ManifestObject& object : version.objects) wanted_.insert(placed(object).identity());
+    for (const ManifestObject& object : version.objects)
+      wanted_.insert(with_namespace(object).identity());
   }
   if (!earlier.empty()) changed_at_ = env_.clock->now();
 }
@@ -244,7 +245,7 @@ api::ResourcePtr ManifestController::resource_of(const ManifestObject& object) c
   return registry_.catalog().find_kind(gv->group, gv->version, object.kind);
 }
 
-ManifestObject ManifestController::placed(ManifestObject object) const {
+ManifestObject ManifestController::with_namespace(ManifestObject object) const {
   const api::ResourcePtr resource = resource_of(object);
   if (!resource) return object;
   if (!resource->namespaced) object.ns.clear();
@@ -258,7 +259,7 @@ ManifestController::Objects ManifestController::recorded(const std::string& addo
   const auto known = addons_.find(addon);
   if (known == addons_.end()) return out;
   for (const Value& record : (*known->second)["status"][list].items()) {
-    out.push_back(placed(ManifestObject::from_record(record)));
+    out.push_back(with_namespace(ManifestObject::from_record(record)));
   }
   return out;
 }
@@ -278,7 +279,7 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
     if (known) co_return Result<void>();
     outcome.reason = version.problem.empty() ? "ParseManifestFailed" : "ReadManifestFailed";
     outcome.message = version.problem + version.invalid;
-    SKIFF_CO_CHECK(co_await note(file, std::move(outcome)));
+    SKIFF_CO_CHECK(co_await update_addon(file, std::move(outcome)));
     version.done = true;
     co_return Result<void>();
   }
@@ -318,7 +319,7 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
     outcome.message += outcome.message.empty() ? "" : "; ";
     outcome.message += "removed from the file but not deleted: " + names_of(outcome.removed);
   }
-  SKIFF_CO_CHECK(co_await note(file, std::move(outcome)));
+  SKIFF_CO_CHECK(co_await update_addon(file, std::move(outcome)));
   version.done = applied;  // another manifest or a user may fix a failure
   co_return Result<void>();
 }
@@ -335,7 +336,7 @@ Task<Result<registry::ItemPtr>> ManifestController::fetch(ManifestObject object)
 Task<Result<std::set<std::string>>> ManifestController::find_missing(Objects objects) {
   std::set<std::string> out;
   for (ManifestObject& object : objects) {
-    object = placed(object);
+    object = with_namespace(object);
     // These end, and are then deleted by their controllers. They must not run again.
     const api::ResourcePtr resource = resource_of(object);
     if (resource && (resource->is("batch", "jobs") || resource->is("", "pods"))) continue;
@@ -353,7 +354,7 @@ Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<
   std::vector<std::string> warnings;
   std::size_t failed = 0;
   for (Value& document : documents) {
-    const ManifestObject object = placed(ManifestObject::of(document));
+    const ManifestObject object = with_namespace(ManifestObject::of(document));
     out.objects.push_back(object);
     wanted_.insert(object.identity());  // its kind may have been unknown a moment ago
     if (!only.empty() && !only.contains(object.identity())) continue;
@@ -374,7 +375,7 @@ Task<ManifestController::Outcome> ManifestController::apply_objects(std::vector<
 
 Task<Result<void>> ManifestController::apply_object(Value document,
                                                     std::vector<std::string>* warnings) {
-  const ManifestObject object = placed(ManifestObject::of(document));
+  const ManifestObject object = with_namespace(ManifestObject::of(document));
   registry::Target target;
   target.resource = resource_of(object);
   if (!target.resource) {
@@ -465,7 +466,7 @@ Task<Result<bool>> ManifestController::owns_storage(std::string uid) {
       if (owner.uid() == uid) co_return true;
       if (!visited.insert(owner.uid()).second) continue;
       const ManifestObject named{owner.api_version(), owner.kind(), dependent->ns(), owner.name()};
-      const ManifestObject object = placed(named);
+      const ManifestObject object = with_namespace(named);
       SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
       if (item) dependents.push_back(registry::object_of(item));
     }
@@ -486,7 +487,7 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
   SKIFF_CO_TRY(const Objects leftovers, co_await std::move(find));
   if (!leftovers.empty()) {
     outcome.message = "the file is missing; not deleted: " + names_of(leftovers);
-    SKIFF_CO_CHECK(co_await note(&file, std::move(outcome)));
+    SKIFF_CO_CHECK(co_await update_addon(&file, std::move(outcome)));
     co_return false;
   }
   const client::Ref at = kAddons.at(kNamespace, name);
@@ -498,7 +499,7 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
 }
 
 // Writes the Addon, and an Event where something has changed.
-Task<Result<void>> ManifestController::note(const ManifestFile* file, Outcome outcome) {
+Task<Result<void>> ManifestController::update_addon(const ManifestFile* file, Outcome outcome) {
   const auto known = addons_.find(file->name);
   const Value none;
   const Value& before = known == addons_.end() ? none : known->second->root();

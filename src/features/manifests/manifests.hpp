@@ -46,13 +46,13 @@ class ManifestController {
     std::string checksum;
     std::string problem;  // why it cannot be read
     std::string invalid;  // why it cannot be parsed
-    Objects objects;      // not yet placed()
+    Objects objects;      // not yet with_namespace()
     bool done = false;    // applied, or found unusable, and its Addon says so
     std::string warnings;
     bool usable() const { return problem.empty() && invalid.empty(); }
   };
   Task<void> run();
-  Task<void> keep(const ManifestRecord* record);
+  Task<void> save_record(const ManifestRecord* record);
   Task<Result<void>> define_addons();
   Task<Result<void>> read_addons();
   void update_versions(const ManifestFiles& seen);
@@ -71,10 +71,10 @@ class ManifestController {
   Task<Result<bool>> owns_storage(std::string uid);
   // Returns true once the Addon is gone, which it is when none of its objects is left.
   Task<Result<bool>> sync_missing_file(std::string name);
-  Task<Result<void>> note(const ManifestFile* file, Outcome outcome);
+  Task<Result<void>> update_addon(const ManifestFile* file, Outcome outcome);
   api::ResourcePtr resource_of(const ManifestObject& object) const;
   // Sets the namespace to "default" or clears it, according to the kind's scope.
-  ManifestObject placed(ManifestObject object) const;
+  ManifestObject with_namespace(ManifestObject object) const;
   // Returns a list in an Addon's status.
   Objects recorded(const std::string& addon, std::string_view list) const;
 

@@ -26,9 +26,9 @@ struct Cluster::State {
         : api(api), options(options), informers(env, client_of("")) {}
 
     client::Client& client_of(const std::string& who) {
-      if (!options.between) return api;
+      if (!options.wrap_client) return api;
       std::unique_ptr<client::Client>& client = clients[who];
-      if (!client) client = options.between(api, who);
+      if (!client) client = options.wrap_client(api, who);
       return *client;
     }
 
@@ -71,7 +71,7 @@ struct Cluster::State {
     while (!done) step();
   }
 
-  Task<void> record_time(TimePoint end, bool* over) {
+  Task<void> set_at(TimePoint end, bool* over) {
     co_await env.clock->sleep_until(end);
     *over = true;
   }
@@ -205,7 +205,7 @@ bool Cluster::run_until(const std::function<bool()>& done, Duration limit) {
   State& s = *state_;
   bool over = false;
   TaskGroup timer(s.env.executor);
-  timer.spawn("the limit", s.record_time(s.env.clock->now() + limit, &over));
+  timer.spawn("the limit", s.set_at(s.env.clock->now() + limit, &over));
   bool there = done();
   while (!there && !over) {
     s.step();

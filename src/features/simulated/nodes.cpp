@@ -127,7 +127,7 @@ struct Nodes::State {
   }
 
   // Returns the write for a due step, or nullopt if the step is stale.
-  std::optional<Write> carry_out(const Due& next) {
+  std::optional<Write> write_for_step(const Due& next) {
     const ObjectPtr pod = pods.get(next.pod);
     if (!pod || pod->resource_version() != next.revision) return std::nullopt;
     if (!is_simulated((*pod)["spec"]["nodeName"].as_string())) return std::nullopt;
@@ -155,7 +155,7 @@ struct Nodes::State {
     std::vector<Due> steps;
     const TimePoint now = env.clock->now();
     while (!due.empty() && due.top().when <= now && writes.size() < kBatch) {
-      if (auto write = carry_out(due.top())) {
+      if (auto write = write_for_step(due.top())) {
         writes.push_back(std::move(*write));
         steps.push_back(due.top());
       }
@@ -195,7 +195,7 @@ struct Nodes::State {
     }
   }
 
-  Task<void> play() {
+  Task<void> run_pods() {
     co_await pods.wait_synced();  // until then, some addresses in use are unknown
     for (;;) {
       while (!waking.empty()) co_await wake_nodes();
@@ -265,7 +265,7 @@ Nodes::Nodes(Env env, client::Client& client, client::InformerFactory& informers
 Nodes::~Nodes() = default;
 
 void Nodes::start(TaskGroup& group) {
-  group.spawn("simulated nodes", state_->play());
+  group.spawn("simulated nodes", state_->run_pods());
   group.spawn("number of simulated nodes", state_->reconcile_count());
 }
 

@@ -10,7 +10,7 @@ namespace {
 using api::Value;
 
 // "2s" or "1s-3s"
-Result<DurationRange> parse_between(const std::string& text) {
+Result<DurationRange> parse_duration_range(const std::string& text) {
   const std::size_t dash = text.find('-');
   SKIFF_TRY(const Duration minimum, api::parse_go_duration(text.substr(0, dash)));
   if (dash == std::string::npos) return DurationRange{minimum, minimum};
@@ -20,7 +20,7 @@ Result<DurationRange> parse_between(const std::string& text) {
 }
 
 // "10%"
-Result<double> parse_share(const Value& value) {
+Result<double> parse_percentage(const Value& value) {
   const std::string& text = value.as_string();
   int percent = -1;
   const char* end = text.data() + text.size();
@@ -40,14 +40,14 @@ Result<Rule> parse_rule(const Value& document) {
     } else if (name == "selector") {
       SKIFF_TRY(out.selector, api::LabelSelector::parse(m.value.as_string()));
     } else if (name == "starts") {
-      SKIFF_TRY(out.starts, parse_between(m.value.as_string()));
+      SKIFF_TRY(out.starts, parse_duration_range(m.value.as_string()));
     } else if (name == "runs") {
-      SKIFF_TRY(out.runs, parse_between(m.value.as_string()));
+      SKIFF_TRY(out.runs, parse_duration_range(m.value.as_string()));
     } else if (name == "exitCode") {
       if (!m.value.is_int()) return bad_request("exitCode: expected a number");
       out.exit_code = static_cast<int>(m.value.as_int());
     } else if (name == "fails") {
-      SKIFF_TRY(out.fails, parse_share(m.value));
+      SKIFF_TRY(out.fails, parse_percentage(m.value));
     } else {
       return bad_request(
           "unknown field \"" + std::string(name) +

@@ -128,7 +128,7 @@ Result<void> apply_event(Cluster& cluster, const SimEvent& event) {
   return {};
 }
 
-Result<SimReport> play(const std::string& name, SimScenario scenario) {
+Result<SimReport> run_scenario(const std::string& name, SimScenario scenario) {
   const RealClock watch;
   const TimePoint began = watch.now();
   ClusterOptions options;
@@ -191,7 +191,7 @@ int sim_main(std::vector<std::string> args) {
   auto scenario = read_scenario(rest->front());
   if (!scenario) return fail_sim(scenario.error());
   if (seed >= 0) scenario->seed = static_cast<std::uint64_t>(seed);
-  const auto report = play(rest->front(), std::move(*scenario));
+  const auto report = run_scenario(rest->front(), std::move(*scenario));
   if (!report) return fail_sim(report.error());
   std::printf("%s", as_text(*report).c_str());
   if (html.empty()) return 0;

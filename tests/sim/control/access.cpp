@@ -100,7 +100,7 @@ void AccessChecker::check_nodes_respond() {
     expect("/api/v1/nodes/" + name + "/proxy/healthz", "ok");
     const std::string pod = pod_url(*machine);
     if (!pod.empty()) expect(pod + std::to_string(kPodPort) + "/proxy/", name);
-    const bool tunneled = !cluster_.https->tunnels().way(name, "").empty();
+    const bool tunneled = !cluster_.https->tunnels().local_endpoint(name, "").empty();
     if (tunneled == (machine->link == Link::direct)) {
       abandon_run("tunnel: " + name + (tunneled ? " has one that it does not need" : " has none"));
     }
@@ -128,7 +128,7 @@ void AccessChecker::check_tunnels_close() {
     abandon_run(fmt::format("leak: a socket on {}:{} is open", socket.address, socket.port));
   }
   for (const auto& machine : cluster_.machines) {
-    if (cluster_.https->tunnels().way(machine->clock.name(), "").empty()) continue;
+    if (cluster_.https->tunnels().local_endpoint(machine->clock.name(), "").empty()) continue;
     abandon_run("leak: the tunnel of " + machine->clock.name() + " outlives its node");
   }
 }

@@ -95,19 +95,19 @@ TEST_CASE("missing or invalid keys produce a one-line error and no changes") {
 }
 
 TEST_CASE("keys are read from a command, with a timeout") {
-  CHECK(output_of("printf 'a\\nb\\n'", 10s).value() == "a\nb\n");
-  CHECK(output_of("echo no >&2; exit 3", 10s).error().message.ends_with(" failed"));
-  CHECK(output_of("sleep 60", 50ms).error().message == "\"sleep 60\" timed out");
+  CHECK(run_key_command("printf 'a\\nb\\n'", 10s).value() == "a\nb\n");
+  CHECK(run_key_command("echo no >&2; exit 3", 10s).error().message.ends_with(" failed"));
+  CHECK(run_key_command("sleep 60", 50ms).error().message == "\"sleep 60\" timed out");
   // The shell's children exit too, which closes their end of this pipe.
   int ends[2];
   REQUIRE(::pipe(ends) == 0);
   const std::string holder = "sleep 60 3>&" + std::to_string(ends[1]) + "; true";
-  CHECK(!output_of(holder, 50ms));
+  CHECK(!run_key_command(holder, 50ms));
   ::close(ends[1]);
   pollfd closed{ends[0], POLLIN, 0};
   CHECK(::poll(&closed, 1, 10'000) == 1);
   ::close(ends[0]);
-  CHECK(output_of("yes", 10s).error().message == "\"yes\" exceeded the output size limit");
+  CHECK(run_key_command("yes", 10s).error().message == "\"yes\" exceeded the output size limit");
 }
 
 TEST_CASE("touching an object changes nothing but its revision") {
@@ -115,7 +115,7 @@ TEST_CASE("touching an object changes nothing but its revision") {
   const auto store = make_store(loop);
   const store::ItemPtr before = put(loop, *store, "/core/secrets/a/s");
   std::vector<store::Op> ops;
-  ops.push_back(touch(*before));
+  ops.push_back(rewrite_op(*before));
   const auto verdicts = finish(loop, store->commit(std::move(ops)));
   REQUIRE(ok(verdicts.front()));
   const store::ItemPtr after = *verdicts.front();
@@ -124,7 +124,7 @@ TEST_CASE("touching an object changes nothing but its revision") {
   CHECK(after->value == R"({"kind":"Secret","metadata":{"name":"s","resourceVersion":")" +
                             std::to_string(after->modified) + R"("},"data":{}})");
   std::vector<store::Op> late;
-  late.push_back(touch(*before));
+  late.push_back(rewrite_op(*before));
   const auto lost = finish(loop, store->commit(std::move(late)));
   CHECK(lost.front().error().code == Code::conflict);
   close(loop, *store);

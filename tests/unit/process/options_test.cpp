@@ -70,10 +70,10 @@ TEST_CASE("agent flags are parsed") {
 }
 
 TEST_CASE("duration flags are parsed") {
-  CHECK(parse_span("0").value() == Duration::zero());
-  CHECK(parse_span("7d").value() == std::chrono::hours(168));
+  CHECK(parse_duration_flag("0").value() == Duration::zero());
+  CHECK(parse_duration_flag("7d").value() == std::chrono::hours(168));
   for (const char* text : {"", "h", "-1h", "1.5h", "5", "1000001s", "5 h"}) {
-    CHECK_FALSE(parse_span(text).has_value());
+    CHECK_FALSE(parse_duration_flag(text).has_value());
   }
 }
 

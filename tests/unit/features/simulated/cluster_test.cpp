@@ -113,7 +113,7 @@ TEST_CASE("controllers converge despite lost writes and restarts") {
     simulated::ClusterOptions options;
     options.nodes = 3;
     options.seed = seed;
-    options.between = [](client::Client& api, const std::string&) {
+    options.wrap_client = [](client::Client& api, const std::string&) {
       return std::make_unique<Unreliable>(api);
     };
     simulated::Cluster cluster(std::move(options));
