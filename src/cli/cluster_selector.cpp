@@ -8,6 +8,7 @@
 #include "skiff/cli/kubeconfig_file.hpp"
 #include "skiff/cli/local_user.hpp"
 #include "skiff/cli/paths.hpp"
+#include "skiff/cli/quoting.hpp"
 
 namespace skiff::cli {
 namespace {
@@ -168,11 +169,12 @@ std::string ClusterSelector::as_flags() const {
                                         : Result<LocalClusterSettings>(LocalClusterSettings());
     name =
         settings && !settings->contexts.empty() ? settings->contexts.back().name : target->context;
-    if (!config || !has_context(*config, name)) return "--kubeconfig " + target->kubeconfig;
+    if (!config || !has_context(*config, name))
+      return "--kubeconfig " + shell_word(target->kubeconfig);
   }
   std::vector<std::string> words;
-  if (!kubeconfig.empty()) words.push_back("--kubeconfig " + kubeconfig);
-  if (!name.empty()) words.push_back("--context " + name);
+  if (!kubeconfig.empty()) words.push_back("--kubeconfig " + shell_word(kubeconfig));
+  if (!name.empty()) words.push_back("--context " + shell_word(name));
   return join(words, " ");
 }
 

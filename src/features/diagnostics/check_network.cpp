@@ -8,6 +8,7 @@
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/output_flag.hpp"
+#include "skiff/cli/quoting.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/network/explain.hpp"
 #include "skiff/network/routes.hpp"
@@ -59,7 +60,7 @@ struct CheckCounts {
   std::size_t bad = 0;
   Value checks = Value::array();
   void report(bool ok, const std::string& text) {
-    if (!json) std::printf("%-5s %s\n", ok ? "ok" : "MISS", text.c_str());
+    if (!json) std::printf("%-5s %s\n", ok ? "ok" : "MISS", cli::one_line(text).c_str());
     checks.push_back(Value::object({{"result", ok ? "pass" : "fail"}, {"detail", text}}));
     if (!ok) ++bad;
   }

@@ -8,6 +8,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/cli/quoting.hpp"
 #include "skiff/network/host_firewall.hpp"
 
 namespace skiff::diagnostics {
@@ -21,12 +22,7 @@ const Value& condition(const Value& object, std::string_view type) {
 
 void add_reported_warnings(const Value& warnings, Health& out) {
   for (const Value& warning : warnings.items()) {
-    Health::Warning shown{warning["what"].as_string(), warning["advice"].as_string()};
-    // A node writes its own text, which must not control the terminal.
-    for (std::string* text : {&shown.what, &shown.advice}) {
-      std::erase_if(*text, [](char c) { return c < ' ' || c == '\x7f'; });
-    }
-    out.warnings.push_back(std::move(shown));
+    out.warnings.push_back({warning["what"].as_string(), warning["advice"].as_string()});
   }
 }
 
@@ -45,15 +41,17 @@ void check_node(const Value& node, Health& out) {
   const Value& ready = condition(node, "Ready");
   const std::string& local_cluster = node["metadata"]["labels"][api::kLocalCluster].as_string();
   if (ready["status"].as_string() != "True" && !local_cluster.empty()) {
-    out.warnings.push_back({"node " + name + " is not ready: " + ready["message"].as_string(),
-                            "skiff up " + local_cluster + " starts nodes that have stopped"});
+    out.warnings.push_back(
+        {"node " + name + " is not ready: " + ready["message"].as_string(),
+         "skiff up " + cli::shell_word(local_cluster) + " starts nodes that have stopped"});
   } else if (ready["status"].as_string() != "True") {
     out.warnings.push_back({"node " + name + " is not ready: " + ready["message"].as_string(),
                             "restart skiff on that node; if the machine is permanently lost: skiff "
                             "kubectl delete node " +
-                                name});
+                                cli::shell_word(name)});
   } else if (node["spec"]["unschedulable"].as_bool()) {
-    out.warnings.push_back({"node " + name + " is cordoned", "skiff kubectl uncordon " + name});
+    out.warnings.push_back(
+        {"node " + name + " is cordoned", "skiff kubectl uncordon " + cli::shell_word(name)});
   }
   const Value& annotations = node["metadata"]["annotations"];
   if (annotations.has(network::kFirewallProblemAnnotation)) {
@@ -73,7 +71,7 @@ void check_node(const Value& node, Health& out) {
 void check_members(const Value& server, Health& out) {
   const bool removable = server["datastore"].as_string() == "raft" && server["quorum"].as_bool();
   const auto removal = [](const std::string& name) {
-    return "; if it is permanently lost: skiff server remove " + name;
+    return "; if it is permanently lost: skiff server remove " + cli::shell_word(name);
   };
   for (const Value& member : server["servers"].items()) {
     if (member["healthy"].as_bool()) continue;
@@ -124,9 +122,9 @@ void add_moved_ports(const Value& node, Health& out) {
   if (!ports || !targets) return;
   for (const auto& [port, target] : targets->members()) {
     const std::string number = std::to_string((*ports)[port].as_int());
-    out.moved_ports.push_back({std::string(port),
+    out.moved_ports.push_back({cli::one_line(std::string(port)),
                                metadata.labels()[api::kForwardedFrom] + ":" + number,
-                               target.as_string()});
+                               cli::one_line(target.as_string())});
   }
 }
 
@@ -145,13 +143,20 @@ std::vector<Health::Warning> machine_warnings(const Value& server, const Value& 
     while (next < out.warnings.size())
       out.warnings[next++].node = node["metadata"]["name"].as_string();
   }
+  for (Health::Warning& warning : out.warnings) {
+    warning.what = cli::one_line(std::move(warning.what));
+    warning.advice = cli::one_line(std::move(warning.advice));
+  }
   return std::move(out.warnings);
 }
 
 std::string with_cluster_flags(std::string advice, const std::string& flags) {
+  if (flags.empty()) return advice;
+  const std::size_t quoted =
+      advice.find('\'');  // what follows may be data that looks like a command
   for (const std::string_view command : {"skiff kubectl ", "skiff why ", "skiff image load "}) {
     const std::size_t at = advice.find(command);
-    if (at != std::string::npos && !flags.empty()) advice.insert(at + command.size(), flags + " ");
+    if (at < quoted) return advice.insert(at + command.size(), flags + " ");
   }
   return advice;
 }
@@ -168,13 +173,13 @@ Health cluster_health(const Value& server, const Value& nodes, const Workloads& 
   out.nodes = counted(nodes["items"].size(), "node") + ", " + std::to_string(ready) + " ready";
   std::map<std::string, std::size_t> phases;
   for (const Value& pod : pods["items"].items()) {
-    ++phases[lower(pod["status"]["phase"].as_string())];
+    ++phases[cli::one_line(lower(pod["status"]["phase"].as_string()))];
   }
   for (WorkloadProblem& problem : diagnose(workloads)) {
     out.warnings.push_back({std::move(problem.what), std::move(problem.advice)});
   }
   for (const std::string& message : workloads.unreadable) {
-    out.warnings.push_back({message, "use credentials that can list them"});
+    out.warnings.push_back({cli::one_line(message), "use credentials that can list them"});
   }
   out.pods = counted(pods["items"].size(), "pod");
   const char* separator = ": ";

@@ -8,6 +8,7 @@
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/output_flag.hpp"
+#include "skiff/cli/quoting.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/diagnostics/health.hpp"
 #include "skiff/process/data_dir.hpp"
@@ -21,6 +22,12 @@ struct StatusArguments {
   cli::OutputFlag output;
   std::vector<std::string> words;
 };
+
+// Prints one line, whatever the arguments contain.
+template <class... Args>
+void print_line(fmt::format_string<Args...> format, Args&&... args) {
+  std::printf("%s\n", cli::one_line(fmt::format(format, std::forward<Args>(args)...)).c_str());
+}
 
 std::string lag_of(const api::Value& server) {
   if (server["receivingSnapshot"].as_bool()) return "receiving a snapshot";
@@ -40,13 +47,13 @@ void print_table(const api::Value& status) {
   std::printf("%-20s %-30s %-8s %-10s %s\n", "SERVER", "ADDRESS", "ROLE", "LAG", "HEALTH");
   for (const api::Value& s : status["servers"].items()) {
     const std::string name = s["name"].as_string() + (s["self"].as_bool() ? " *" : "");
-    std::printf("%-20s %-30s %-8s %-10s %s\n", name.c_str(), s["address"].as_string().c_str(),
-                s["role"].as_string().c_str(), lag_of(s).c_str(), health_of(s).c_str());
+    print_line("{:<20} {:<30} {:<8} {:<10} {}", name, s["address"].as_string(),
+               s["role"].as_string(), lag_of(s), health_of(s));
   }
-  std::printf(
-      "\ndatastore %s, revision %lld, history from %lld; reported by %s (*)\n",
-      status["datastore"].as_string().c_str(), static_cast<long long>(status["revision"].as_int()),
-      static_cast<long long>(status["compacted"].as_int()), status["servedBy"].as_string().c_str());
+  std::printf("\n");
+  print_line("datastore {}, revision {}, history from {}; reported by {} (*)",
+             status["datastore"].as_string(), status["revision"].as_int(),
+             status["compacted"].as_int(), status["servedBy"].as_string());
   if (cli::over_etcd(status) && !status["quorum"].as_bool()) {
     std::printf("NO ETCD: writes and consistent reads fail.\n");
   } else if (!status["quorum"].as_bool()) {
@@ -56,7 +63,7 @@ void print_table(const api::Value& status) {
         "there.\n");
   }
   if (const std::string& failure = status["error"].as_string(); !failure.empty()) {
-    std::printf("error: %s\n", failure.c_str());
+    print_line("error: {}", failure);
   }
 }
 
@@ -70,11 +77,10 @@ Task<void> print_manifests(client::HttpClient* client) {
   for (const client::ObjectPtr& addon : list->items) {
     const api::Value& status = (*addon)["status"];
     const api::Value& applied = status["conditions"][std::size_t{0}];
-    std::printf("%-20s %-8s %-8zu %s\n", addon->name().c_str(),
-                applied["status"].as_string().c_str(), status["objects"].size(),
-                (*addon)["spec"]["source"].as_string().c_str());
+    print_line("{:<20} {:<8} {:<8} {}", addon->name(), applied["status"].as_string(),
+               status["objects"].size(), (*addon)["spec"]["source"].as_string());
     const std::string& message = applied["message"].as_string();
-    if (!message.empty()) std::printf("  %s\n", message.c_str());
+    if (!message.empty()) print_line("  {}", message);
   }
 }
 
@@ -102,7 +108,8 @@ void print_warnings(const std::string& summary, const std::vector<Health::Warnin
 // Prints node, pod and server health, with a remedy for each problem.
 void print_health(const Result<Health>& health, const api::Value& status) {
   if (health) return print_warnings(health->nodes + "; " + health->pods, health->warnings);
-  const std::string unknown = "The health of nodes and pods is unknown: " + health.error().message;
+  const std::string unknown =
+      "The health of nodes and pods is unknown: " + cli::one_line(health.error().message);
   const std::vector<Health::Warning> warnings = machine_warnings(status, api::Value());
   if (!warnings.empty()) return print_warnings(unknown, warnings);
   std::printf("%s\n\n", unknown.c_str());

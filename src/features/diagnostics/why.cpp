@@ -8,6 +8,7 @@
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/output_flag.hpp"
+#include "skiff/cli/quoting.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/diagnostics/why.hpp"
 #include "skiff/process/options.hpp"
@@ -41,7 +42,7 @@ std::string scores_text(const NodeReport& node) {
 }
 
 void print(const Explanation& e, const api::NamespacedName& pod) {
-  fmt::print("{} ({}).\n\n", verdict_of(e, pod), e.scheduler);
+  fmt::print("{} ({}).\n\n", cli::one_line(verdict_of(e, pod)), e.scheduler);
   std::size_t width = 4;
   for (const NodeReport& node : e.nodes) width = std::max(width, node.node.size());
   fmt::print("{:<{}}  {:<5}  {}\n", "NODE", width, "SCORE", "WHY");
@@ -53,7 +54,8 @@ void print(const Explanation& e, const api::NamespacedName& pod) {
     std::string name = node.node;
     std::string score = "no";
     for (const NodeReport::Rejection& rejection : node.rejections) {
-      fmt::print("{:<{}}  {:<5}  {}\n", name, width, score, rejection_text(rejection));
+      fmt::print("{:<{}}  {:<5}  {}\n", name, width, score,
+                 cli::one_line(rejection_text(rejection)));
       name.clear();
       score.clear();
     }

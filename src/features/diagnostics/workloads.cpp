@@ -10,6 +10,7 @@
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/seconds.hpp"
+#include "skiff/cli/quoting.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -100,7 +101,7 @@ class Diagnosis {
   }
 
   static std::string address_of(api::metav1::ObjectMeta object) {
-    return "-n " + object.namespace_() + " " + object.name();
+    return "-n " + cli::shell_word(object.namespace_()) + " " + cli::shell_word(object.name());
   }
 
   void add(const char* group, const char* resource, const std::string& kind,
@@ -108,9 +109,10 @@ class Diagnosis {
     if (symptom.advice.empty()) {
       symptom.advice = "skiff kubectl describe " + kind + " " + address_of(object);
     }
-    out_.push_back({group, resource, object.namespace_(), object.name(), symptom.reason,
-                    kind + " " + object.namespace_() + "/" + object.name() + " " + symptom.text,
-                    symptom.advice});
+    out_.push_back(
+        {group, resource, object.namespace_(), object.name(), symptom.reason,
+         cli::one_line(kind + " " + object.namespace_() + "/" + object.name() + " " + symptom.text),
+         cli::one_line(symptom.advice)});
   }
 
   std::optional<Symptom> check_container(corev1::Pod pod, corev1::ContainerStatus c,
@@ -142,18 +144,20 @@ class Diagnosis {
       const bool stopped = exit.exit_code() == 0 || exit.exit_code() > 128;
       const std::string probe = stopped ? failed_probe(pod, c.name(), exit.started_at()) : "";
       if (!probe.empty()) text += " after: " + probe;
-      return Symptom{
-          loops ? "CrashLoopBackOff" : "Error", text,
-          fmt::format("skiff kubectl logs {}{}{}", restarted ? "-p " : "",
-                      address_of(pod.metadata()), c.name().empty() ? "" : " -c " + c.name())};
+      return Symptom{loops ? "CrashLoopBackOff" : "Error", text,
+                     fmt::format("skiff kubectl logs {}{}{}", restarted ? "-p " : "",
+                                 address_of(pod.metadata()),
+                                 c.name().empty() ? "" : " -c " + cli::shell_word(c.name()))};
     }
     if (reason == "ErrImagePull" || reason == "ImagePullBackOff" || reason == "ErrImageNeverPull" ||
         reason == "InvalidImageName") {
       const std::string image = c.image().empty() ? "" : " " + c.image();
+      const char* separator = c.image().starts_with('-') ? " -- " : " ";
+      const std::string argument = image.empty() ? "" : separator + cli::shell_word(c.image());
       return Symptom{
           "ImagePullBackOff",
           "failed to pull its image" + image + ": " + pull_failure_cause(waiting.message()),
-          "correct the image name or, for a local build: skiff image load" + image};
+          "correct the image name or, for a local build: skiff image load" + argument};
     }
     if (reason.empty() || reason == "ContainerCreating" || reason == "PodInitializing") return {};
     return Symptom{reason, "failed to start: " + reason + ": " + waiting.message()};
@@ -256,8 +260,8 @@ class Diagnosis {
         const api::batchv1::JobCondition failed(api::find_condition(job.status().json(), "Failed"));
         add("batch", "jobs", "job", job.metadata(),
             {failed.reason(), "failed: " + failed.message(),
-             "skiff kubectl logs -n " + job.metadata().namespace_() + " job/" +
-                 job.metadata().name()});
+             "skiff kubectl logs -n " + cli::shell_word(job.metadata().namespace_()) + " " +
+                 cli::shell_word("job/" + job.metadata().name())});
       } else {
         check_creation("batch", "jobs", "job", job.metadata(),
                        job.status().active() == 0 && !api::is_condition_true(item, "Complete"));

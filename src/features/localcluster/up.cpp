@@ -22,6 +22,7 @@
 #include "skiff/cli/confirm.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/local_user.hpp"
+#include "skiff/cli/quoting.hpp"
 #include "skiff/commands/commands.hpp"
 #include "skiff/localcluster/delegation.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
@@ -294,14 +295,6 @@ bool has_kubectl() {
   return false;
 }
 
-std::string shell_word(const std::string& text) {
-  const auto plain = [](unsigned char c) { return std::isalnum(c) != 0 || std::strchr("/._-", c); };
-  if (std::ranges::all_of(text, plain)) return text;
-  std::string out = "'";
-  for (const char c : text) out += c == '\'' ? std::string("'\\''") : std::string(1, c);
-  return out + "'";
-}
-
 // Prints how to access the cluster and suggests next steps.
 void print_next_steps(const cli::LocalCluster& cluster, const cli::LocalClusterSettings& settings) {
   std::printf("%s now uses this cluster (context %s in %s).\n",
@@ -319,7 +312,7 @@ void print_next_steps(const cli::LocalCluster& cluster, const cli::LocalClusterS
   // The command must mean this cluster in any shell, and sudo drops the environment.
   std::string prefix = cli::sudo_user() ? "sudo " : "";
   if (!cli::variable("SKIFF_CLUSTERS").empty()) {
-    prefix += "SKIFF_CLUSTERS=" + shell_word(cli::clusters_directory()) + " ";
+    prefix += "SKIFF_CLUSTERS=" + cli::shell_word(cli::clusters_directory()) + " ";
   }
   const char* name = cluster.name().c_str();
   std::printf("Dashboard: skiff open %s    Demo: skiff tour    Delete: %sskiff down %s\n", name,

@@ -82,3 +82,32 @@ TEST_CASE("the number of warnings is limited") {
   CHECK(h.warnings.size() == kMaxWarnings);
   CHECK(h.warnings.back().what == "and 31 more");
 }
+
+TEST_CASE("API data adds no lines to warnings and no words to their commands") {
+  const Health h = of(R"(
+items:
+- metadata: {name: a, annotations: {skiff.io/problems: '[{"what": "x\ny", "advice": "x\ry"}]'}}
+  status: {conditions: [{type: Ready, status: Unknown, message: "silent\n! forged"}]}
+)",
+                      R"(
+items:
+- metadata: {name: p, namespace: x}
+  status: {containerStatuses: [{image: "a';b $(c)\nd", state: {waiting: {reason: ErrImagePull, message: "e\nf"}}}]}
+- metadata: {name: q, namespace: x}
+  status: {containerStatuses: [{name: "c;d", state: {waiting: {reason: CrashLoopBackOff}}}]}
+- metadata: {name: r, namespace: x}
+  status: {containerStatuses: [{image: --all, state: {waiting: {reason: ErrImagePull}}}]}
+- metadata: {name: s, namespace: x}
+  status: {containerStatuses: [{image: "example.test/web:1", state: {waiting: {reason: ErrImagePull}}}]}
+)");
+  REQUIRE(h.warnings.size() == 6);
+  for (const Health::Warning& warning : h.warnings) {
+    CHECK((warning.what + warning.advice).find_first_of("\r\n") == std::string::npos);
+  }
+  CHECK(h.warnings[2].advice.ends_with(R"(skiff image load 'a'\'';b $(c) d')"));
+  CHECK(h.warnings[3].advice == "skiff kubectl logs -n x q -c 'c;d'");
+  CHECK(h.warnings[4].advice.ends_with("skiff image load -- --all"));
+  CHECK(h.warnings[5].advice.ends_with("skiff image load example.test/web:1"));
+  CHECK(with_cluster_flags("skiff image load 'skiff why x'", "--context c") ==
+        "skiff image load --context c 'skiff why x'");
+}
