@@ -115,6 +115,30 @@ Result<void> remove_tables() {
   return removed;
 }
 
+// Whether a node has run since the last boot and has not been uninstalled.
+bool has_runtime_state() {
+  std::error_code ec;
+  for (const auto& entry : fs::directory_iterator("/run", ec)) {
+    if (!entry.path().filename().string().starts_with("skiff")) continue;
+    for (const char* name : {"sandboxes", "host-changes"}) {
+      if (fs::exists(entry.path() / name, ec)) return true;
+    }
+  }
+  return false;
+}
+
+// Where /sys/fs/cgroup is empty, sys::make_cgroups() mounts the hierarchies here, for all nodes.
+Result<void> remove_cgroup_mounts() {
+  const fs::path directory = "/run/skiff/cgroup";
+  std::error_code ec;
+  if (!fs::exists(directory, ec) || has_runtime_state()) return {};
+  SKIFF_CHECK(process::unmount_below(directory));
+  std::vector<fs::path> empty(fs::directory_iterator(directory, ec), fs::directory_iterator());
+  empty.insert(empty.end(), {directory, directory.parent_path()});
+  for (const fs::path& path : empty) ::rmdir(path.c_str());
+  return {};
+}
+
 Task<Result<void>> undo_kernel_changes(Env env, std::string data_dir,
                                        std::vector<std::string>* report) {
   const std::string state = process::runtime_state_dir(data_dir);
@@ -130,7 +154,7 @@ Task<Result<void>> undo_kernel_changes(Env env, std::string data_dir,
   ::umount2(state.c_str(), MNT_DETACH);
   std::error_code ec;
   fs::remove_all(state, ec);
-  co_return outcome;
+  co_return remove_cgroup_mounts();
 }
 
 void remove_alias(const std::string& data_dir) {

@@ -257,6 +257,22 @@ def uninstall_without_a_service_manager_keeps_foreign_files():
     check_host_is_as_before()
 
 
+def uninstall_removes_the_cgroup_mounts_of_a_host_without_any():
+    """As under `ip netns exec`, which hides /sys/fs/cgroup."""
+    script = f"""
+        umount --recursive --lazy /sys/fs/cgroup
+        skiff server --data-dir {HOME}/hidden --node-name node --disable proxy,dns,network,ingress 2> {HOME}/hidden.log &
+        until grep -q 'skiff is ready' {HOME}/hidden.log; do kill -0 $!; sleep 0.1; done
+        kill $!; wait $!
+        grep -q ' /run/skiff/cgroup/' /proc/self/mountinfo
+        skiff uninstall --yes --data-dir {HOME}/hidden
+        if grep ' /run/skiff' /proc/self/mountinfo; then exit 1; fi
+    """
+    done = subprocess.run(["unshare", "--mount", "sh", "-ec", script], capture_output=True, text=True, timeout=120)
+    check(done.returncode == 0, done.stdout + done.stderr + text_of(HOME / "hidden.log"))
+    check_host_is_as_before()
+
+
 def uninstall_knows_every_entry_of_the_data_directory():
     known = set(
         re.findall(r'"([^"]+)"', SOURCES["src/process/data_ownership.cpp"].split("kDataEntries[] = {")[1].split("}")[0])
@@ -277,6 +293,7 @@ sys.exit(
             a_directory_that_skiff_never_used_is_kept,
             a_proxy_without_rules_turns_localnet_off,
             uninstall_without_a_service_manager_keeps_foreign_files,
+            uninstall_removes_the_cgroup_mounts_of_a_host_without_any,
             uninstall_knows_every_entry_of_the_data_directory,
         ],
         Teardown(),
