@@ -248,7 +248,8 @@ Task<Result<std::unique_ptr<client::WatchStream>>> OfflineClient::watch(Ref ref,
   if (was_offline) co_return Error{Code::expired, "the cached list is gone"};
   // Garbage collection may have removed the list during an outage. Without it, pods' deletions
   // would not be recorded and other objects would be missing after a reboot.
-  if (!cached && !store_.full()) co_return Error{Code::expired, "the list is not cached"};
+  if (!cached && !store_.may_refuse_list(ref))
+    co_return Error{Code::expired, "the list is not cached"};
   auto calling = call(server_.watch(std::move(ref), std::move(options)), Fallback::none);
   SKIFF_CO_TRY(Stream stream, co_await std::move(calling));
   if (!cached) co_return stream;

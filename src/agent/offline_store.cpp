@@ -10,7 +10,6 @@
 namespace skiff::agent {
 namespace {
 
-constexpr std::size_t kMaxResponses = 4096;
 constexpr std::size_t kMaxResponseBytes = 32U << 20U;
 constexpr std::size_t kWriteBytesPerSecond = 4096;  // for each response
 constexpr Duration kWriteBurst = 1min;              // unused time that may be spent at once
@@ -21,11 +20,13 @@ constexpr const char* kEncryptionContext = "offline cache";
 }  // namespace
 
 OfflineStore::OfflineStore(Env env, std::string directory,
-                           std::shared_ptr<const store::Encryptor> encryptor, bool autonomous)
+                           std::shared_ptr<const store::Encryptor> encryptor, bool autonomous,
+                           std::size_t capacity)
     : env_(env),
       directory_(std::move(directory)),
       encryptor_(std::move(encryptor)),
       autonomous_(autonomous),
+      capacity_(capacity),
       changed_(env.executor) {}
 
 std::string OfflineStore::path_of(const std::string& key) const {
@@ -68,10 +69,7 @@ void OfflineStore::load() {
   std::error_code ec;
   for (const auto& file : std::filesystem::directory_iterator(directory_, ec)) {
     const Result<CachedResponsePtr> response = read_file(file.path());
-    if (response && *response) {
-      responses_[(*response)->key] = *response;
-      continue;
-    }
+    if (response && *response && insert(*response)) continue;
     if (!response) {
       log::warn("app", "discarding an unusable file of the offline cache",
                 {{"file", file.path().string()}, {"error", response.error()}});
@@ -92,13 +90,34 @@ CachedResponsePtr OfflineStore::find_or_add(const std::string& key, CachedRespon
   response->key = key;
   response->verb = verb;
   response->ref = std::move(ref);
-  if (!full()) return responses_[key] = response;
+  if (insert(response)) return response;
   log::warn("app", "the offline cache is full", {{"request", key}});
   response->removed = true;
   return response;
 }
 
-bool OfflineStore::full() const noexcept { return responses_.size() >= kMaxResponses; }
+bool OfflineStore::insert(const CachedResponsePtr& response) {
+  // The node's components make a fixed number of cluster-wide lists, and all pods depend on them.
+  if (response->verb != CachedResponse::Verb::list || !response->ref.ns.empty()) {
+    response->lease = shares_.acquire(response->ref.ns);
+    if (!response->lease) return false;
+    response->lease.on_revoked([this, key = response->key] { evict(key); });
+  }
+  responses_[response->key] = response;
+  return true;
+}
+
+void OfflineStore::evict(const std::string& key) {
+  const CachedResponsePtr response = find(key);
+  responses_.erase(key);
+  response->removed = response->dirty = true;
+  evicted_.push_back(response);
+  changed_.notify_all();
+}
+
+bool OfflineStore::may_refuse_list(const client::Ref& ref) const noexcept {
+  return !ref.ns.empty() && responses_.size() >= capacity_;
+}
 
 bool OfflineStore::protects(const CachedResponse& list) const {
   return autonomous_ && list.key.find(" spec.nodeName=") != std::string::npos;
@@ -145,21 +164,24 @@ Task<void> OfflineStore::save(CachedResponsePtr response) {
 Task<void> OfflineStore::remove(CachedResponsePtr response) {
   if (find(response->key) != response) co_return;
   responses_.erase(response->key);
+  response->lease = {};
   response->removed = response->dirty = true;
   co_await save(std::move(response));
 }
 
 Task<void> OfflineStore::save_due(TimePoint now) {
-  std::vector<CachedResponsePtr> due;
+  std::vector<CachedResponsePtr> due = evicted_;
+  const std::size_t evicted = due.size();
   for (const auto& [key, response] : responses_) {
     if (response->dirty && response->next_write <= now) due.push_back(response);
   }
   for (const CachedResponsePtr& response : due) co_await save(response);
+  evicted_.erase(evicted_.begin(), evicted_.begin() + static_cast<std::ptrdiff_t>(evicted));
 }
 
 Task<void> OfflineStore::run() {
   for (;;) {
-    TimePoint next = TimePoint::max();
+    TimePoint next = evicted_.empty() ? TimePoint::max() : env_.clock->now();
     for (const auto& [key, response] : responses_) {
       if (response->dirty) next = std::min(next, response->next_write);
     }

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "skiff/base/mutex.hpp"
+#include "skiff/base/shares.hpp"
 #include "skiff/client/client.hpp"
 #include "skiff/store/log.hpp"
 
@@ -29,25 +30,28 @@ struct CachedResponse {
   bool dirty = false;         // differs from the file
   bool removed = false;
   TimePoint next_write{};
+  Shares::Lease lease;  // of its namespace's share
 };
 using CachedResponsePtr = std::shared_ptr<CachedResponse>;
 
 class OfflineStore {
  public:
   // Files written with another value of `autonomous` are discarded: their pods were not protected
-  // from replacement, or are no longer.
+  // from replacement, or are no longer. Namespaces share the `capacity`, a number of responses.
   OfflineStore(Env env, std::string directory, std::shared_ptr<const store::Encryptor> encryptor,
-               bool autonomous);
+               bool autonomous, std::size_t capacity = 4096);
 
   // Reads all files and deletes those that are unusable. Blocks.
   void load();
 
   const std::map<std::string, CachedResponsePtr>& all() const noexcept { return responses_; }
   CachedResponsePtr find(const std::string& key) const;  // null when absent
-  // Returns the existing or a new response. Beyond a fixed number, new ones are not kept.
+  // Returns the existing or a new response. If the cache is full, a new one displaces the oldest of
+  // the namespace that has the most, or is not kept.
   CachedResponsePtr find_or_add(const std::string& key, CachedResponse::Verb verb, client::Ref ref);
   bool failing() const noexcept { return failing_; }  // the latest write failed
-  bool full() const noexcept;
+  // Whether a new list of `ref` might not be kept.
+  bool may_refuse_list(const client::Ref& ref) const noexcept;
   // Whether `list` holds pods that this node would start without a server.
   bool protects(const CachedResponse& list) const;
   // Schedules a write. Large responses are written less often, to limit flash wear.
@@ -63,13 +67,18 @@ class OfflineStore {
   std::string path_of(const std::string& key) const;
   Result<CachedResponsePtr> read_file(const std::string& path) const;
   std::string encode(const CachedResponse& response) const;
+  bool insert(const CachedResponsePtr& response);  // false if there is no room
+  void evict(const std::string& key);
   Task<void> save_due(TimePoint now);
 
   Env env_;
   std::string directory_;
   std::shared_ptr<const store::Encryptor> encryptor_;
   bool autonomous_;
+  std::size_t capacity_;
+  Shares shares_{capacity_, Shares::WhenLargest::refuse};
   std::map<std::string, CachedResponsePtr> responses_;  // by key
+  std::vector<CachedResponsePtr> evicted_;              // whose files have yet to be deleted
   Signal changed_;
   Mutex write_mutex_{env_.executor};
   bool failing_ = false;  // the failure was logged

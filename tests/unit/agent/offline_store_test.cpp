@@ -1,0 +1,53 @@
+#include "offline_store.hpp"
+
+#include <catch2/catch_test_macros.hpp>
+
+#include "support/fixture.hpp"
+
+namespace skiff::agent {
+namespace {
+
+struct NoEncryption final : store::Encryptor {
+  bool covers(std::string_view) const override { return true; }
+  std::string encrypt(std::string_view, std::string_view value) const override {
+    return std::string(value);
+  }
+  Result<std::string> open(std::string_view, std::string_view value) const override {
+    return std::string(value);
+  }
+};
+
+}  // namespace
+
+TEST_CASE("a namespace that fills the offline cache does not keep others out") {
+  test::Loop loop;
+  const test::Directory directory;
+  const auto encryptor = std::make_shared<NoEncryption>();
+  OfflineStore store(loop.env, directory.path, encryptor, true, 4);
+  test::Tasks tasks(loop);
+  tasks.group.spawn("write", store.run());
+  const auto add = [&](const std::string& ns, const std::string& name) {
+    const client::Ref ref = client::resources::kSecrets.at(ns, name);
+    store.changed(store.find_or_add(ns + "/" + name, CachedResponse::Verb::get, ref));
+    loop.run(1s);
+  };
+  const auto keys = [](const OfflineStore& of) {
+    std::vector<std::string> out;
+    for (const auto& [key, response] : of.all()) out.push_back(key);
+    return out;
+  };
+  for (const char* name : {"1", "2", "3", "4", "5"}) add("large", name);
+  CHECK(keys(store) == std::vector<std::string>{"large/1", "large/2", "large/3", "large/4"});
+  add("small", "1");
+  store.changed(store.find_or_add("pods", CachedResponse::Verb::list, client::resources::kPods));
+  add("large", "6");
+  const std::vector<std::string> kept{"large/2", "large/3", "large/4", "pods", "small/1"};
+  CHECK(keys(store) == kept);
+
+  // The displaced response is gone from the disk too.
+  OfflineStore restarted(loop.env, directory.path, encryptor, true, 100);
+  restarted.load();
+  CHECK(keys(restarted) == kept);
+}
+
+}  // namespace skiff::agent
