@@ -129,6 +129,8 @@ Task<IsolatedCalls::Outcome> IsolatedCalls::call(std::string key, Duration limit
   co_return call->value;
 }
 
+bool IsolatedCalls::is_inline() const { return runs_inline(env_.blocking); }
+
 Task<Result<void>> IsolatedCalls::drain(std::string prefix, Duration limit) {
   while (const std::shared_ptr<State> state = state_) {
     const auto entry = state->calls.lower_bound(prefix);

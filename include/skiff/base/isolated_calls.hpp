@@ -42,6 +42,9 @@ class IsolatedCalls {
   // with timeout if one of them has run for `limit`.
   Task<Result<void>> drain(std::string prefix, Duration limit);
 
+  // Whether calls run on the caller's thread.
+  bool is_inline() const;
+
  private:
   using Work = std::function<std::any()>;
   using Outcome = Result<std::shared_ptr<const std::any>>;

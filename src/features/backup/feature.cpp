@@ -1,6 +1,8 @@
 // The backup feature: a server's snapshots, and the commands that save, restore and copy its state.
 #include "skiff/backup/feature.hpp"
 
+#include <optional>
+
 #include "commands.hpp"
 #include "fork_nodes.hpp"
 #include "server_snapshots.hpp"
@@ -25,7 +27,9 @@ class BackupFeature final : public Feature {
   Result<void> check_flags() override { return check_snapshot_flags(settings_); }
 
   Result<void> add_routes(const ServerContext& server, apiserver::Options& api) override {
-    SKIFF_TRY(snapshots_, ServerSnapshots::make(server, settings_));
+    ServerContext own = server;
+    own.env.blocking = &thread_.emplace(1);
+    SKIFF_TRY(snapshots_, ServerSnapshots::make(own, settings_));
     api.backups = snapshots_.get();
     return {};
   }
@@ -45,6 +49,7 @@ class BackupFeature final : public Feature {
   void stop_server() override {
     fork_client_.reset();
     snapshots_.reset();
+    thread_.reset();
   }
 
   void add_status(api::Value& status) const override {
@@ -70,6 +75,7 @@ class BackupFeature final : public Feature {
 
  private:
   SnapshotSettings settings_;
+  std::optional<BlockingPool> thread_;  // for the snapshot directory, which may be a network mount
   std::unique_ptr<ServerSnapshots> snapshots_;
   std::unique_ptr<registry::DirectClient> fork_client_;  // reports the status of a fork's pods
 };

@@ -47,6 +47,8 @@ class SnapshotScheduler final : public apiserver::Backups {
 
  private:
   Task<Result<store::SnapshotInfo>> take_snapshot(std::string path, bool kept);
+  Task<Result<store::SnapshotInfo>> take_in_turn(bool temporary);
+  Task<Result<std::vector<std::string>>> list_directory();
   std::string path_of(const SnapshotName& name) const;
   Task<Duration> initial_delay();
 

@@ -16,6 +16,7 @@ using store::SnapshotInfo;
 
 constexpr std::string_view kTemporaryPrefix = ".aside-";
 constexpr Duration kRetry = 10min;
+constexpr Duration kListingTimeout = 1min;
 
 // Lists `names` before they are created. With `first`, also removes the temporary files that a
 // killed process left.
@@ -172,17 +173,31 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bo
   co_return info;
 }
 
+Task<Result<std::vector<std::string>>> SnapshotScheduler::list_directory() {
+  auto list = [directory = options_.directory]() -> Result<std::vector<std::string>> {
+    return list_snapshots(directory);
+  };
+  return listings_.run("list " + options_.directory, kListingTimeout, std::move(list));
+}
+
 Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool temporary) {
+  Result<SnapshotInfo> done = co_await take_in_turn(temporary);
+  if (temporary) co_return done;
+  failure_ = done ? "" : done.error().message;
+  if (on_result) on_result(failure_);
+  co_return done;
+}
+
+Task<Result<SnapshotInfo>> SnapshotScheduler::take_in_turn(bool temporary) {
+  // The later steps cannot be abandoned, so they begin only if the directory responds.
+  SKIFF_CO_CHECK(co_await list_directory());
   const auto lock = co_await mutex_.lock();
   std::string path =
       options_.directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid() + ".snapshot";
   if (!temporary) {
     SnapshotName name;
     // Retention and restore order snapshots by name, which must hold with a clock in 1970 too.
-    std::function<std::vector<std::string>()> list_files = [directory = options_.directory] {
-      return list_snapshots(directory);
-    };
-    const std::vector<std::string> files = co_await env_.blocking->run(list_files);
+    SKIFF_CO_TRY(const std::vector<std::string> files, co_await list_directory());
     name.time = env_.clock->wall();
     if (!files.empty()) {
       const WallTime newest = SnapshotName::parse(files.back())->time;
@@ -192,11 +207,7 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool temporary) {
     if (options_.encrypt) name.owner = options_.owner;
     path = path_of(name);
   }
-  Result<SnapshotInfo> done = co_await take_snapshot(std::move(path), !temporary);
-  if (temporary) co_return done;
-  failure_ = done ? "" : done.error().message;
-  if (on_result) on_result(failure_);
-  co_return done;
+  co_return co_await take_snapshot(std::move(path), !temporary);
 }
 
 Task<Result<Value>> SnapshotScheduler::report() {
@@ -206,7 +217,7 @@ Task<Result<Value>> SnapshotScheduler::report() {
     if (!fs::exists(directory, ec)) return Value::array();
     return describe_snapshots(directory, "");
   };
-  auto listing = listings_.run(directory, 1min, std::move(list_files));
+  auto listing = listings_.run(directory, kListingTimeout, std::move(list_files));
   SKIFF_CO_TRY(Value items, co_await std::move(listing));
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.every).count();
   Value doc = Value::object({{"directory", options_.directory}, {"everySeconds", seconds}});
@@ -218,11 +229,9 @@ Task<Result<Value>> SnapshotScheduler::report() {
 }
 
 Task<Duration> SnapshotScheduler::initial_delay() {
-  const std::string directory = options_.directory;
-  std::function<std::vector<std::string>()> list_files = [directory] {
-    return list_snapshots(directory);
-  };
-  std::vector<std::string> files = co_await env_.blocking->run(list_files);
+  Result<std::vector<std::string>> listed = co_await list_directory();
+  if (!listed) co_return Duration::zero();  // the first snapshot reports it
+  std::vector<std::string>& files = *listed;
   // After a configuration change, take the first snapshot immediately.
   std::erase_if(files, [this](const std::string& file) {
     return SnapshotName::parse(file)->owner != options_.owner;

@@ -94,7 +94,10 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   auto read = [fd, target = disk, limits = options.limits, arch] {
     return open_archive(fd, target, limits, arch);
   };
-  auto open = co_await env.blocking->run(std::move(read));
+  // The archive may be on a mount that hangs. The steps use `fd` and the lease, so this task has to
+  // wait for them, but the shared threads do not.
+  BlockingPool reader(imports.is_inline() ? 0 : 1);
+  auto open = co_await reader.run(std::move(read));
   if (!open) co_return open.error();
   const auto& found = (*open)->archive->images();
   if (!name.empty() && found.size() != 1) {
@@ -131,7 +134,7 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   auto unpack = [archive = *open, target = disk, wanted, limits = options.limits] {
     return unpack_missing(*archive->archive, target, wanted, limits);
   };
-  auto layers = co_await env.blocking->run(std::move(unpack));
+  auto layers = co_await reader.run(std::move(unpack));
   if (!layers) co_return layers.error();
   for (const auto& l : *layers) note_unpacked(l);
   std::vector<Image> images;
@@ -153,15 +156,20 @@ Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, st
     auto images = co_await state->import_fd(STDIN_FILENO, std::move(name));
     co_return std::move(images);
   }
-  auto open = [path]() -> Result<int> {
+  auto open = [path]() -> Result<std::shared_ptr<UniqueFd>> {
     const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
     if (fd < 0) return errno_error(errno, "failed to read " + path);
-    return fd;
+    return std::make_shared<UniqueFd>(fd);
   };
-  const auto fd = co_await state->env.blocking->run(std::move(open));
-  if (!fd) co_return fd.error();
-  const UniqueFd file(*fd);
-  auto images = co_await state->import_fd(file.get(), std::move(name));
+  // Imports cannot share a descriptor, so a retry waits for the earlier call instead of joining it.
+  constexpr Duration kOpenTimeout = 1min;
+  const std::string prefix = path + " #";
+  auto draining = state->imports.drain(prefix, kOpenTimeout);
+  SKIFF_CO_CHECK(co_await std::move(draining));
+  auto opening = state->imports.run(prefix + std::to_string(++state->import_count), kOpenTimeout,
+                                    std::move(open));
+  SKIFF_CO_TRY(const std::shared_ptr<UniqueFd> file, co_await std::move(opening));
+  auto images = co_await state->import_fd(file->get(), std::move(name));
   if (!images) co_return annotate(images.error(), path);
   co_return std::move(images);
 }

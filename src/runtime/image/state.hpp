@@ -13,6 +13,7 @@
 #include "image/index.hpp"
 #include "image/local_node.hpp"
 #include "image/registry.hpp"
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/runtime/images.hpp"
 
@@ -96,6 +97,8 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
                             ImageReference ref);
 
   Env env;
+  IsolatedCalls imports{env};  // opens archives
+  std::uint64_t import_count = 0;
   ImageOptions options;
   ImageDisk disk;
   TaskGroup group;

@@ -37,7 +37,7 @@ class Node(harness.Cluster):
         shutil.rmtree(HOME)
 
 
-node = Node()
+node = Node(flags=["--snapshot-dir", str(HUNG / "snapshots")])
 
 
 def mount(source, point):
@@ -161,6 +161,21 @@ def other_pods_go_on():
     others_go_on("second")
 
 
+def snapshots_and_imports_wait_alone():
+    commands = [["image", "import", HUNG / f"d{i}/image.tar"] for i in MANY] + [["snapshot", "save", HOME / "saved"]]
+    waiting = [
+        subprocess.Popen([node.skiff, *words, "--data-dir", node.data], stderr=subprocess.DEVNULL) for words in commands
+    ]
+    try:
+        others_go_on("beside-imports")
+        others_go_on("beside-snapshot")  # by now, all requests have arrived
+        check(all(process.poll() is None for process in waiting), "a command did not wait for the mount")
+    finally:
+        for process in waiting:
+            process.kill()
+            process.wait()
+
+
 def stalled_pods_get_events():
     try:
         wait_for("the Events", lambda: warned([*NEW_PODS, *(f"stuck{i}" for i in MANY)]), 40, 0.5)
@@ -195,6 +210,7 @@ STEPS = [
     the_mount_hangs,
     statistics_have_the_other_volumes,
     other_pods_go_on,
+    snapshots_and_imports_wait_alone,
     stalled_pods_get_events,
     limits_are_enforced_beside_a_hung_mount,
     stalled_pods_can_be_deleted,
