@@ -16,6 +16,7 @@ NOT_APPLICABLE = {
     "hostile_streams": "limits memory, and a sanitizer's shadow memory exceeds the limit",
     "shared_tables": "limits memory, and a sanitizer's shadow memory exceeds the limit",
     "arm64": "tests the arm64 release binary",
+    "custom_server": "tests the release libraries",
     "embedded": "tests the release libraries",
     "hardening": "tests the static release binary",
     "package": "packages the static release binary",
