@@ -3,6 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 
 #include "helm_kinds.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
