@@ -25,7 +25,6 @@ OTHERS = (
     "kubelet/configuration.cpp",
     "kubelet/server/configz.cpp",  # KubeletConfiguration
     "kubelet/images/image_api.cpp",  # responses for `skiff image`
-    "controllers/addons/helm_",  # k3s' HelmChart
     "kubelet/images/credential_",  # credential provider configuration, requests and responses
     "kubelet/devices/cdi.cpp",  # specifications of the Container Device Interface
     "kubelet/volumes/csi_checkpoint.cpp",
@@ -35,6 +34,7 @@ OTHERS = (
     "registry/write/ingress_warnings.",  # the Gateway API
     "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
     "simulated/rules.cpp",  # rules for simulated pods
+    "simulated/scenario.cpp",  # the scenario of skiff sim
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
     "scheduler/extender.cpp",  # scheduler extender requests and responses
     "network/cni",  # the Container Network Interface

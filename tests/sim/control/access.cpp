@@ -11,13 +11,13 @@
 namespace skiff::sim {
 
 void AccessChecker::check_credentials() {
-  const app::Identity& server = cluster_.identity;
+  const membership::Identity& server = cluster_.identity;
   check_certificate("the API server's serving certificate", server.server);
   check_certificate("the API server's client certificate", server.node_api_user);
   check_certificate("the administrator's certificate", server.admin);
   for (const auto& machine : cluster_.machines) {
     const std::string& name = machine->clock.name();
-    const app::NodeIdentity* identity = machine->identity();
+    const agent::NodeIdentity* identity = machine->identity();
     if (identity == nullptr) abandon_run("credentials: " + name + " has not started");
     check_certificate("the client certificate of " + name, identity->client);
     check_certificate("the serving certificate of " + name, identity->serving);
@@ -60,7 +60,7 @@ void AccessChecker::check_tokens(Machine& machine) {
 }
 
 Task<Result<http::ClientResponse>> AccessChecker::get(std::string url) {
-  const app::Identity& identity = cluster_.identity;
+  const membership::Identity& identity = cluster_.identity;
   if (std::exchange(admin_pem_, identity.admin.certificate_pem) != admin_pem_) {
     client::ClusterAccess access;
     access.server = fmt::format("https://{}:{}", kServerAddress, kServerPort);
@@ -100,7 +100,7 @@ void AccessChecker::check_nodes_respond() {
     expect("/api/v1/nodes/" + name + "/proxy/healthz", "ok");
     const std::string pod = pod_url(*machine);
     if (!pod.empty()) expect(pod + std::to_string(kPodPort) + "/proxy/", name);
-    const bool tunneled = !cluster_.https->tunnels().way(name, "").empty();
+    const bool tunneled = !cluster_.https->tunnels().local_endpoint(name, "").empty();
     if (tunneled == (machine->link == Link::direct)) {
       abandon_run("tunnel: " + name + (tunneled ? " has one that it does not need" : " has none"));
     }
@@ -128,7 +128,7 @@ void AccessChecker::check_tunnels_close() {
     abandon_run(fmt::format("leak: a socket on {}:{} is open", socket.address, socket.port));
   }
   for (const auto& machine : cluster_.machines) {
-    if (cluster_.https->tunnels().way(machine->clock.name(), "").empty()) continue;
+    if (cluster_.https->tunnels().local_endpoint(machine->clock.name(), "").empty()) continue;
     abandon_run("leak: the tunnel of " + machine->clock.name() + " outlives its node");
   }
 }
